@@ -112,6 +112,34 @@ fn every_documented_key_is_generated_or_excluded() {
     }
 }
 
+#[path = "../matrix/transform/keys.rs"]
+mod transformed;
+
+/// The suite keys that cannot change a verdict, with the reason.
+const NEUTRAL: &[(&str, &str)] = &[
+    ("suite.follow-up", "it acts after the verdict"),
+    ("cell.image", "it selects where the same run takes place"),
+    ("cell.claims", "it is read as `asserts`, which is generated"),
+];
+
+#[test]
+fn every_suite_key_that_can_affect_a_verdict_is_generated_or_transformed() {
+    let is_covered = |path: &str| {
+        let mut tops = transformed::TRANSFORMED_KEYS
+            .iter()
+            .chain(NEUTRAL.iter().map(|it| &it.0));
+        tops.any(|top| format!("{path}.").starts_with(&format!("{top}.")))
+    };
+    let mut missing = &documented_keys() - &generated_keys();
+    missing.retain(|path| {
+        (path.starts_with("cell.") || path.starts_with("suite.")) && !is_covered(path)
+    });
+    assert!(
+        missing.is_empty(),
+        "generate these, or set them in truth/matrix/transform.rs: {missing:?}"
+    );
+}
+
 #[test]
 fn the_first_500_suites_contain_the_edge_cases() {
     let cells: String = CASES[..500]

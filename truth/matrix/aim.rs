@@ -16,7 +16,10 @@ pub fn defect_instruction(case: &Case, history: &History, target: &str) -> Resul
         let mut names = target.split(|c: char| !c.is_alphanumeric());
         names.any(|name| name == node)
     };
-    let fault = history.faults().first().map(|fault| fault.begin_time());
+    let mut faults = history.faults().into_iter();
+    let fault = faults
+        .find(|it| it.begin.f() == case.pair.fault.name())
+        .map(|it| it.begin_time());
     let before_fault = |op: &Op<'_>| fault.is_none_or(|fault| op.end() < Some(fault));
     // Newest first.
     let served: Vec<Op<'_>> = (history.ops().rev().filter(before_fault))
@@ -28,7 +31,12 @@ pub fn defect_instruction(case: &Case, history: &History, target: &str) -> Resul
         value: op.input().to_json(),
     });
     // The fault cannot explain the failures of another server.
-    let mut servers = served.iter().filter_map(|op| op.node());
+    // A command addresses all servers.
+    let all = history.header.nodes.iter().filter(|_| served.is_empty());
+    let mut servers = served
+        .iter()
+        .filter_map(|op| op.node())
+        .chain(all.map(String::as_str));
     let server = servers.find(|node| !is_target(node)).map(str::to_owned);
     let order = match &case.pair.defect {
         Defect::RefuseKind(kind) => Some(Instruction::Refuse(RefusalTarget::Kind(kind.clone()))),

@@ -14,8 +14,10 @@ mod pairs;
 mod profile;
 mod run;
 mod saboteur;
+mod sample;
 mod summary;
 mod testbed;
+mod transform;
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -41,13 +43,19 @@ struct Options {
     /// Run only the fixed sample of `./test all`
     #[arg(long)]
     sample: bool,
+    /// Run this many random pairs, each under one or two transformations
+    #[arg(long, value_name = "COUNT", conflicts_with = "sample")]
+    transformed: Option<usize>,
+    /// Run the pairs under these transformations
+    #[arg(long, value_delimiter = ',', conflicts_with_all = ["sample", "transformed"])]
+    with: Vec<transform::Transformation>,
     /// Print the pairs and the exclusions, and run nothing
     #[arg(long)]
     list: bool,
     /// How many clusters run at once
     #[arg(long, short, default_value = "4")]
     jobs: NonZeroUsize,
-    /// The seed of every run
+    /// The seed of every run, and of `--transformed`
     #[arg(long, default_value_t = 1)]
     seed: u64,
     /// The binary under test
@@ -86,9 +94,17 @@ async fn main() -> ExitCode {
 async fn run_campaign(options: &Options) -> Result<ExitCode> {
     let mut matrix = Matrix::generate();
     if options.sample {
-        matrix = matrix.into_ci_sample();
+        matrix = matrix.into_ci_sample().with_one_transformation_each();
     }
     matrix.retain_matching(&options.patterns)?;
+    if let Some(count) = options.transformed {
+        matrix = matrix.into_transformed(count, options.seed);
+    } else if !options.with.is_empty() {
+        matrix = matrix.with_transformations(&options.with);
+    }
+    if matrix.pairs.is_empty() {
+        return Err("the transformations apply to none of the pairs".into());
+    }
     if options.list {
         print!("{matrix}");
         return Ok(ExitCode::SUCCESS);

@@ -23,6 +23,8 @@ pub struct Setup {
     pub client: String,
     /// The name of the workload.
     pub workload: String,
+    /// Its name in the cell. The clients of any other workload have no defect.
+    pub restated_as: String,
     /// Whether the proxy presents the system as two consensus groups.
     pub is_sharded: bool,
 }

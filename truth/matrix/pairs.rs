@@ -12,6 +12,7 @@ use params::Params;
 
 use crate::error::Result;
 use crate::profile::{Traffic, WorkloadProfile};
+use crate::transform::{RESTATED, Transformation};
 
 /// The fault that is combined with every workload. Every testbed survives it, whereas a paused etcd
 /// leader revokes live leases when it resumes.
@@ -136,19 +137,40 @@ pub enum DefectStart {
 /// A defect in a run of one workload with one fault.
 #[derive(Clone)]
 pub struct DefectFaultPair {
-    /// `WORKLOAD/DEFECT` or `FAULT/DEFECT`.
+    /// `WORKLOAD/DEFECT` or `FAULT/DEFECT`, and then `+TRANSFORMATION` for each.
     pub id: String,
     pub profile: WorkloadProfile,
     pub fault: &'static dyn Fault,
     pub defect: Defect,
+    pub transformations: Vec<Transformation>,
 }
 
-fn default_effect(fault: &dyn Fault) -> Effect {
+pub fn default_effect(fault: &dyn Fault) -> Effect {
     let params = Params::resolve(&nemeses::declared(fault), []);
     fault.effect(&params.expect("the defaults are valid"))
 }
 
 impl DefectFaultPair {
+    pub fn has(&self, transformation: Transformation) -> bool {
+        self.transformations.contains(&transformation)
+    }
+
+    pub fn id_suffix(&self) -> String {
+        self.transformations
+            .iter()
+            .flat_map(|it| ["+".to_owned(), it.name()])
+            .collect()
+    }
+
+    /// The name of the defective workload in the cell.
+    pub fn workload_name(&self) -> &'static str {
+        match self.transformations.first() {
+            Some(Transformation::Table | Transformation::Generator) => RESTATED,
+            Some(Transformation::Command) => workloads::COMMAND,
+            _ => self.profile.name(),
+        }
+    }
+
     /// When the defect starts. That is during the fault, where a checker is most likely to excuse
     /// it wrongly, unless the defect needs a running process, a reachable server or an open watch,
     /// or the fault legitimately explains it.
@@ -180,6 +202,9 @@ impl DefectFaultPair {
             own.partition(|name| LIVENESS.contains(name));
         liveness.insert(0, "availability");
         safety.retain(|name| *name != "coverage");
+        if self.has(Transformation::Command) {
+            (liveness, safety) = (vec!["server-recovery"], vec!["command"]);
+        }
         match self.defect {
             Defect::RefuseKind(_)
             | Defect::RefuseKey
@@ -274,6 +299,7 @@ impl Matrix {
                 profile: profile.clone(),
                 fault,
                 defect,
+                transformations: Vec::new(),
             }),
         }
     }

@@ -64,6 +64,10 @@ impl WorkloadProfile {
         &self.settings
     }
 
+    pub fn has_resource(&self) -> bool {
+        self.workload.vault(&self.params).is_some()
+    }
+
     pub fn checkers(&self) -> Vec<&'static str> {
         self.workload.checkers(&self.params)
     }

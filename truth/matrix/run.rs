@@ -4,11 +4,11 @@
 use std::fs::{self, File};
 use std::os::unix::process::ExitStatusExt as _;
 use std::path::{Path, PathBuf};
-use std::process::Stdio;
+use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
 
-use history::Header;
 use history::clock::Clock;
+use history::{Header, WorkloadPart};
 use nemeses::{Entry, Step};
 use serde_json::json;
 
@@ -18,6 +18,7 @@ use crate::order::{self, ORDER, SETUP, Setup};
 use crate::pairs::{Defect, DefectFaultPair, DefectStart};
 use crate::summary::Report;
 use crate::testbed::Testbed;
+use crate::transform::{PROGRAMS, Transformation};
 
 /// Several times the duration of the longest run.
 const TIMEOUT: Duration = Duration::from_secs(300);
@@ -54,7 +55,11 @@ impl Case {
         let (workload, fault) = (self.pair.profile.name(), self.pair.fault.name());
         let sharded = if self.is_sharded() { "sharded-" } else { "" };
         Case {
-            id: format!("twin/{workload}-{fault}-{sharded}{}", self.testbed.name),
+            id: format!(
+                "twin/{workload}-{fault}-{sharded}{}{}",
+                self.testbed.name,
+                self.pair.id_suffix()
+            ),
             is_twin: true,
             ..self.clone()
         }
@@ -94,18 +99,8 @@ impl Runner {
     async fn run_and_fill_report(&self, case: &Case, report: &mut Report) -> Result<()> {
         let dir = &report.dir;
         self.write_files(case, dir)?;
-        let output = File::create(dir.join("run.txt"))?;
-        #[expect(clippy::disallowed_methods, reason = "starts the binary under test")]
-        let mut schism = tokio::process::Command::new(&self.schism)
-            .args(["run", "suite.toml", "--seed", &self.seed.to_string()])
-            .current_dir(dir)
-            .stdin(Stdio::null())
-            .stdout(output.try_clone()?)
-            .stderr(output)
-            .kill_on_drop(true)
-            .spawn()?;
         let status = tokio::select! {
-            status = tokio::time::timeout(TIMEOUT, schism.wait()) => {
+            status = tokio::time::timeout(TIMEOUT, self.run_suite(case, dir)) => {
                 status.map_err(|_| format!("timed out after {TIMEOUT:?}"))??
             }
             Err(error) = inject_defect(case, dir), if !case.is_twin => return Err(error),
@@ -125,6 +120,37 @@ impl Runner {
         Ok(())
     }
 
+    /// Runs the case's commands, and returns the status of the last.
+    async fn run_suite(&self, case: &Case, dir: &Path) -> Result<ExitStatus> {
+        let run = |options| format!("run suite.toml --seed {} {options}", self.seed);
+        let lines = if case.pair.has(Transformation::Shard) {
+            vec![
+                run("--run-id r --shard 1/2"),
+                run("--run-id r --shard 2/2"),
+                "merge results --results merged".to_owned(),
+            ]
+        } else if case.pair.has(Transformation::Repeat) {
+            vec![run("--repeat 2 --jobs 1")]
+        } else {
+            vec![run("")]
+        };
+        let (output, mut status) = (File::create(dir.join("run.txt"))?, ExitStatus::default());
+        for line in lines {
+            #[expect(clippy::disallowed_methods, reason = "starts the binary under test")]
+            let mut schism = tokio::process::Command::new(&self.schism);
+            schism
+                .args(line.split_whitespace())
+                .current_dir(dir)
+                .kill_on_drop(true);
+            schism
+                .stdin(Stdio::null())
+                .stdout(output.try_clone()?)
+                .stderr(output.try_clone()?);
+            status = schism.status().await?;
+        }
+        Ok(status)
+    }
+
     fn write_files(&self, case: &Case, dir: &Path) -> Result<()> {
         if dir.exists() {
             fs::remove_dir_all(dir)?;
@@ -134,6 +160,7 @@ impl Runner {
         let setup = Setup {
             client: system.client_line(system.defaults(), &shell_quote(&self.schism))?,
             workload: case.pair.profile.name().to_owned(),
+            restated_as: case.pair.workload_name().to_owned(),
             is_sharded: case.is_sharded(),
         };
         order::write_json_atomically(&dir.join(SETUP), &setup)?;
@@ -152,9 +179,8 @@ impl Runner {
             let params = params.ok_or("`params` is not a table")?;
             params.insert(param.to_owned(), value.into());
         }
-        fs::write(path, toml::to_string(&definition)?)?;
 
-        let cell = json!({
+        let mut cell = json!({
             "id": CELL,
             "system": format!("./{name}"),
             "nodes": case.testbed.nodes,
@@ -162,7 +188,18 @@ impl Runner {
             "workload-params": case.pair.profile.settings(),
             "faults": [{"fault": case.pair.fault.name()}],
         });
-        let mut suite = toml::to_string(&json!({"name": SUITE, "cell": [cell]}))?;
+        let mut definition = json!(definition);
+        for one in &case.pair.transformations {
+            one.apply(&case.pair, case.testbed, &mut cell, &mut definition);
+        }
+        fs::write(path, toml::to_string(&definition)?)?;
+        for (file, text) in PROGRAMS.into_iter().chain([systems::PYTHON_MODULE]) {
+            fs::write(dir.join(name).join(file), text)?;
+        }
+        let other = json!({"id": "other", "system": "conclave", "nodes": 1, "workload": "ids", "time-limit": "1s"});
+        let other = case.pair.has(Transformation::Shard).then_some(other);
+        let cells = Vec::from_iter(other.into_iter().chain([cell]));
+        let mut suite = toml::to_string(&json!({"name": SUITE, "cell": cells}))?;
         if case.pair.changes_membership() {
             suite.push_str(case.testbed.membership_bugs);
         }
@@ -174,28 +211,36 @@ fn shell_quote(path: &Path) -> String {
     systems::quote(&path.to_string_lossy())
 }
 
-/// Activates the defect on schedule, and later ends it if it is an outage. Never returns if the
+/// Activates the defect on schedule, and ends it after the outage or the run. Never returns if the
 /// fault does not reach the awaited step.
 async fn inject_defect(case: &Case, dir: &Path) -> Result<()> {
-    let (run, fault) = wait_for_ledger_entry(dir, Step::Verified).await;
+    let (run, fault) = wait_for_ledger_entry(case, dir, Step::Verified).await;
     if case.pair.defect_start() == DefectStart::DuringFault {
         tokio::time::sleep(INTO_FAULT).await;
     } else {
-        wait_for_ledger_entry(dir, Step::VerifiedHealed).await;
+        wait_for_ledger_entry(case, dir, Step::VerifiedHealed).await;
         tokio::time::sleep(AFTER_HEALING).await;
     }
-    let history = history::read_path(&run.join("history.jsonl"))?.history;
+    let mut history = history::read_path(&run.join("history.jsonl"))?.history;
+    let parts = WorkloadPart::all_of(&history.header);
+    if let Some(part) = parts.iter().find(|it| it.name == case.pair.workload_name()) {
+        history = part.history(&history)?.0;
+    }
     let target = fault.resolved.unwrap_or_default();
     order::write_json_atomically(
         &dir.join(ORDER),
         &aim::defect_instruction(case, &history, &target)?,
     )?;
     if case.pair.defect == Defect::Outage {
-        wait_for_ledger_entry(dir, Step::VerifiedHealed).await;
+        wait_for_ledger_entry(case, dir, Step::VerifiedHealed).await;
         tokio::time::sleep(outage_duration_after_healing(&history.header)?).await;
-        fs::rename(dir.join(ORDER), dir.join("ended-order.json"))?;
+    } else {
+        // A repetition has no defect.
+        while !run.join("report.md").exists() {
+            tokio::time::sleep(LEDGER_POLL).await;
+        }
     }
-    Ok(())
+    Ok(fs::rename(dir.join(ORDER), dir.join("ended-order.json"))?)
 }
 
 /// How long an outage continues after healing: one second more than the default availability bound,
@@ -205,17 +250,22 @@ fn outage_duration_after_healing(header: &Header) -> Result<Duration> {
         let missing = || format!("the history header has no `{name}`");
         header.param_ms(name).ok_or_else(missing)
     };
-    let bound_ms = param("bound_ms")? + 3 * param("election_timeout_ms")?;
-    Ok(Duration::from_millis(bound_ms + 1000))
+    let bound_ns = param("bound_ms")? + 3 * param("election_timeout_ms")?;
+    Ok(Duration::from_nanos(bound_ns) + Duration::from_secs(1))
 }
 
 /// Waits for a step of the fault, and returns the run's directory and the ledger entry.
-async fn wait_for_ledger_entry(dir: &Path, step: Step) -> (PathBuf, Entry) {
+async fn wait_for_ledger_entry(case: &Case, dir: &Path, step: Step) -> (PathBuf, Entry) {
     let find = || {
         let run = run_dir(dir)?;
         let ledger = fs::read_to_string(run.join("faults.jsonl")).ok()?;
         let mut entries = nemeses::read_ledger(&ledger).ok()?.into_iter();
-        Some((run, entries.find(|entry| entry.step == step)?))
+        Some((
+            run,
+            entries.find(|entry| {
+                entry.step == step && entry.fault.as_deref() == Some(case.pair.fault.name())
+            })?,
+        ))
     };
     loop {
         if let Some(found) = find() {

@@ -47,11 +47,20 @@ pub async fn run_client_proxy(dir: &Path) -> Result<ExitCode> {
     ));
     let to_harness = spawn_writer(stdout);
     let mut poll = tokio::time::interval(POLL);
-    let mut has_fired = false;
+    let (mut has_fired, mut is_spared) = (false, false);
     loop {
         let outputs = tokio::select! {
             line = requests.next_line(), if to_client.is_some() => match line? {
-                Some(line) => proxy.handle_request(serde_json::from_str(&line)?),
+                Some(line) => {
+                    let message: Value = serde_json::from_str(&line)?;
+                    if let Some(name) = message["workload"].as_str() {
+                        is_spared = name != setup.workload && name != setup.restated_as;
+                    }
+                    match is_spared && message["f"] != "status" {
+                        true => vec![Output::ToClient(message, Duration::ZERO)],
+                        false => proxy.handle_request(message),
+                    }
+                }
                 None => {
                     to_client = None;
                     continue;
@@ -61,7 +70,7 @@ pub async fn run_client_proxy(dir: &Path) -> Result<ExitCode> {
                 Some(line) => proxy.handle_reply(serde_json::from_str(&line)?),
                 None => break,
             },
-            _ = poll.tick() => match order::read_json_if_exists(&dir.join(ORDER))? {
+            _ = poll.tick(), if !is_spared => match order::read_json_if_exists(&dir.join(ORDER))? {
                 Some(Instruction::Crash { node, services }) if !has_fired => {
                     Vec::from_iter(crash::abort_service_process(&node, &services).map(Output::Effect))
                 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use crate::pairs::{Exclusion, write_exclusions};
 
 /// The share of defect runs that must violate a matching property.
-const DETECTED_PERCENT_MIN: usize = 90;
+const DETECTED_PERCENT_MIN: usize = 95;
 
 /// The outcome of one run.
 #[derive(Debug, Default)]

@@ -1,0 +1,16 @@
+//! The suite keys that only the transformations set. The generator's guard reads this list too.
+
+pub const TRANSFORMED_KEYS: &[&str] = &[
+    "cell.checkers",
+    "cell.command",
+    "cell.compress-history",
+    "cell.fault-jitter",
+    "cell.faults.every",
+    "cell.faults.optional",
+    "cell.faults.repeat",
+    "cell.faults.until",
+    "cell.fixed-in",
+    "cell.known",
+    "cell.phases",
+    "cell.zones",
+];
