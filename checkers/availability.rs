@@ -67,7 +67,7 @@ pub(crate) static AVAILABILITY: Property = Property {
      of a run (lease plus election timeout, or two election timeouts) restarts whenever a \
      server fault starts or ends, and grows by one election timeout for a lost leader and for \
      each new term, by three at most. A brief fault that spares the leader restarts nothing, and \
-     only its own duration is excluded. The default bound is suspended while the quorum needs slow or lossy \
+     only the longest one in a gap is excluded. The default bound is suspended while the quorum needs slow or lossy \
      links, and during elections without a fully connected majority. It is also suspended \
      while the leader or a server that the quorum needs is degraded (a disk fault, a rolling \
      restart): set a bound to check those periods. The result states the suspensions. It is \

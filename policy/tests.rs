@@ -19,6 +19,9 @@ struct TestRun {
     stopped_ms: u64,
     recovery: Recovery,
     properties: Vec<Property>,
+    /// Whether an `until` condition or a step ended the fault.
+    has_until: bool,
+    observations: Vec<Event>,
 }
 
 pub(crate) fn fault_event(ms: u64, f: &str, value: Value) -> Event {
@@ -77,12 +80,14 @@ impl TestRun {
             verified: [true; 2],
             stopped_ms: 10_000,
             recovery: Recovery::Ready,
+            has_until: false,
+            observations: Vec::new(),
             properties: vec![property("stale-writes", Checked::valid())],
         }
     }
 
     fn judge(&self, status: &RunStatus<'_>) -> Judgement {
-        let mut events = Vec::new();
+        let mut events = self.observations.clone();
         for &(ms, thread, f, error) in &self.ops {
             let event = |kind| {
                 Event::new(ms * MS, Process::Number(thread), kind, f, Value::Null)
@@ -97,7 +102,10 @@ impl TestRun {
             events.extend([event(Kind::Invoke), reply]);
         }
         for (at, phase) in ["begin", "end"].into_iter().enumerate() {
-            let value = json!({ "id": 1, "phase": phase, "target": self.target, "verified": self.verified[at] });
+            let mut value = json!({ "id": 1, "phase": phase, "target": self.target, "verified": self.verified[at] });
+            if self.has_until {
+                value["until"] = json!({"met": true});
+            }
             events.push(fault_event(self.fault_ms[at], "freeze", value));
         }
         events.push(workload_stop_event(self.stopped_ms));
@@ -262,4 +270,43 @@ fn an_expected_violation_does_not_mask_other_failures() {
     assert_eq!(counts_as(&run, control), Outcome::Inconclusive);
     run.properties.push(violated_property("split-brain"));
     assert_eq!(counts_as(&run, failed), Outcome::Violation);
+}
+
+#[test]
+fn a_scenario_is_owed_however_the_fault_was_written() {
+    for (is_planned, has_until) in [(true, false), (true, true), (false, false), (false, true)] {
+        let respell = |run: &mut TestRun, leader: &str| {
+            let exposure = Exposure {
+                silencing: vec![1],
+                lease_ns: run.obligations.handover.then_some(2000 * MS),
+                reading: vec!["test".to_owned()],
+            };
+            let status = Event::new(
+                0,
+                Process::observer(),
+                Kind::Info,
+                "leader",
+                json!({"leader": leader}),
+            );
+            run.observations = vec![exposure.to_event(), status.with_node(leader)];
+            run.obligations.faults[0].scenario.take_if(|_| !is_planned);
+            run.has_until = has_until;
+        };
+        let isolate = |read_ms, leader| {
+            move |run: &mut TestRun| {
+                run.isolate_and_read_server(read_ms);
+                respell(run, leader);
+            }
+        };
+        assert_passes(isolate(5000, "n1"));
+        assert_inconclusive("isolated server was not read", isolate(2100, "n1"));
+        if !is_planned {
+            assert_passes(isolate(2100, "n2"));
+        }
+        assert_passes(|run| respell(run, "n1"));
+        assert_inconclusive("no other client took over", |run| {
+            run.ops[2].0 = 7000;
+            respell(run, "n1");
+        });
+    }
 }

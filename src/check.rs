@@ -3,6 +3,8 @@
 //! Shared by `schism run` and `schism check`: a verdict does not depend on where a history comes
 //! from.
 
+#[cfg(test)]
+mod composition_tests;
 pub mod custom;
 mod model;
 pub mod parts;
@@ -14,7 +16,7 @@ use std::time::Duration;
 
 use checkers::{Budget, Checker, Findings, Reason};
 use history::clock::Clock;
-use history::{Header, History, Rule};
+use history::{EventRef, Header, History, Meaning, Rule};
 use policy::{Expect, Judgement, Property, RunStatus};
 use report::result::{Outcome, RunResult};
 
@@ -125,7 +127,8 @@ fn run_checker(
         "linearizable" => checkers::register_violations(history),
         _ => Vec::new(),
     };
-    if violations.is_empty() {
+    let is_searched = violations.is_empty();
+    if is_searched {
         violations.push(found);
         violations.extend(checker.typed_violations(history, budget));
     }
@@ -137,10 +140,22 @@ fn run_checker(
             history,
         ))
     });
+    let is_read = |event: EventRef<'_>| event.meaning() == Meaning::Read;
+    // A search cannot pass an impossible update, as it can a wrong read.
+    let hides_reads = is_searched
+        && checker.name() == "linearizable"
+        && history.header.has_known_violation(checker.name())
+        && history.events().any(is_read)
+        && violations
+            .iter()
+            .any(|it| !it.rows.iter().any(|row| is_read(history.event(row.event))));
+    let why =
+        || Reason::Coverage("the reads after an impossible update were not checked".to_owned());
     let mut violations = violations.into_iter();
     first.counterexample = violations.next();
     std::iter::once(first)
         .chain(violations.map(Findings::invalid))
+        .chain(hides_reads.then(|| Findings::unknown(why())))
         .collect()
 }
 

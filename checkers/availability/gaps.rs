@@ -55,7 +55,7 @@ pub(super) struct GapMeter {
     demand: Spans,
     /// Fault transitions, at which the measurement of a gap restarts.
     restarts: Spans,
-    /// The periods of minor faults, which do not end a gap and do not count toward it.
+    /// The periods of minor faults, which do not end a gap. The longest does not count toward it.
     minor: Spans,
     /// Periods in which the default bound does not apply.
     suspensions: Spans,
@@ -221,14 +221,17 @@ impl GapMeter {
         for (start, end) in complement(&join(breaks)) {
             let mut parts = within(demand, start, end).peekable();
             while let Some((from, mut to)) = parts.next() {
-                let mut excused = covered_ns(&self.minor, from, to);
+                let mut idle = 0;
                 while let Some(next) = parts.next_if(|next| next.0 - to <= IDLE_MAX) {
-                    excused += next.0 - to + covered_ns(&self.minor, next.0, next.1);
+                    idle += next.0 - to;
                     to = next.1;
                 }
+                let minor = within(&self.minor, from, to)
+                    .map(|span| span.1 - span.0)
+                    .max();
                 let length = host
                     .time_counted_toward_bound(from, to)
-                    .saturating_sub(excused);
+                    .saturating_sub(idle + minor.unwrap_or(0));
                 visit(Gap { from, to, length });
             }
         }

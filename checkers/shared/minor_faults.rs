@@ -1,5 +1,5 @@
-//! Finds the faults that are too brief and too far from the leader to need a recovery. Each explains
-//! its own duration, so repeating one cannot hide an outage.
+//! Finds the faults that are too brief and too far from the leader to need a recovery. One explains
+//! at most its own duration, so repeating it cannot hide an outage.
 
 use history::{History, Rule};
 
@@ -28,8 +28,9 @@ pub(crate) fn without_minor_faults(history: &History) -> (Vec<Fault<'_>>, Spans)
     let is_minor = |fault: &Fault<'_>| {
         let (from, to) = (fault.begin_time(), fault.end_time());
         let lasted_ns = to.saturating_sub(from);
+        // The nemesis denies a majority if any server is slow, because that one might lead.
         if lasted_ns > longest_ns
-            || fault.majority == Some(false)
+            || fault.majority == Some(false) && fault.text("links") != Some("impaired")
             || fault.damage_time().is_some()
             || fault.begin.value().get("members").is_some()
         {

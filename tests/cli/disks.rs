@@ -87,3 +87,46 @@ fn disk_faults_are_refused_without_access_to_dev_fuse() {
         &["cannot inject `power-loss`", "chmod 666 /dev/fuse"],
     );
 }
+
+#[test]
+#[ignore = "needs /dev/fuse: ./test all"]
+fn a_failed_write_shows_in_neither_a_mapping_nor_a_read() {
+    const SERVER: &str = "import itertools, mmap, os, sys, time
+file, log = (os.open(name, os.O_RDWR | os.O_CREAT) for name in ('data/file', 'data/log'))
+stored, failed = bytearray(3 * 4096), 0
+os.write(file, stored)
+view = mmap.mmap(file, 0, prot=mmap.PROT_READ)
+for number in itertools.count(1):
+    at, size = [(0, 8192), (100, 9), (4000, 5000)][number % 3]
+    try:
+        if number % 4 == 0:
+            os.write(log, b'an append to a page that is not cached')
+        os.pwrite(file, data := os.urandom(size), at)
+        stored[at : at + size] = data
+    except OSError:
+        failed += 1
+    if view[:] != stored or os.pread(file, len(stored), 0) != stored:
+        print('visible', flush=True)
+    if failed == 8:
+        print('tested', flush=True)
+    time.sleep(0.02)
+";
+    let dir = dir_with_suite(
+        "name = 't'\n[[cell]]\nid = 'a'\nsystem = './db'\ntime-limit = '4s'\n\
+         faults = [{ at = '1s', fault = 'disk-error', for = '2s', params.operations = 'write' }]",
+    );
+    assert_eq!(schism(&dir, &["init", "db"]).code, 0);
+    let client = "import schism\nschism.serve(type('C', (), {'__init__': lambda *_: None, 'status': lambda *_: {'leader': 'n1'}}))";
+    let system = "nodes = 1\ndata = 'data'\nclient = 'python3 client.py'\nstart = 'exec python3 {{folder}}/server.py'";
+    for (name, text) in [
+        ("server.py", SERVER),
+        ("client.py", client),
+        ("system.toml", system),
+    ] {
+        fs::write(dir.path().join("db").join(name), text).unwrap();
+    }
+    let out = schism(&dir, &["run", "s.toml"]);
+    assert_eq!(out.code, 0, "{}{}", out.stdout, out.stderr);
+    let log = fs::read_to_string(suite_run_dir(&dir, "t").join("a/nodes/n1/db.log")).unwrap();
+    assert!(log.contains("tested") && !log.contains("visible"), "{log}");
+}

@@ -6,6 +6,7 @@ mod assertions;
 mod attach;
 mod bad_input;
 mod check;
+mod combinations;
 mod containers;
 mod custom_checkers;
 mod disks;

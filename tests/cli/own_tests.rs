@@ -13,12 +13,15 @@ use crate::assertions::{assert_contains, assert_exit_and_output, assert_exits, s
 use crate::files::{dir_with_suite, read, read_json_lines, write};
 use crate::support::{program_command, run_to_exit, suite_run_dir};
 
-/// A suite whose command runs `later` in every execution but the first.
+const CONNECT: &str = r#"bash -c ': >"/dev/tcp/${SCHISM_N1/://}"'"#;
+
+/// A suite whose command reports one passed test, and then runs `later` in every execution but the
+/// first.
 fn suite_with_command(later: &str) -> String {
     format!(
-        "name = 's'\n[[cell]]\nid = 'c'\nsystem = 'conclave'\nnodes = 1\ntime-limit = '2s'\n\
-         command = {{ timeout = '1s', artifacts = ['*.xml'], \
-         run = '''[ -e ran ] || exec touch ran; {later}''' }}"
+        "name = 's'\n[[cell]]\nid = 'c'\nsystem = 'conclave'\nnodes = 1\ntime-limit = '2s'\nsettle = '1s'\n\
+         command = {{ timeout = '2s', artifacts = ['**/r.xml'], run = '''\
+         echo '<testsuite><testcase name=\"t\"/></testsuite>' >r.xml; [ -e ran ] || exec touch ran; {later} ''' }}"
     )
 }
 
@@ -38,13 +41,14 @@ fn a_command_that_fails_without_faults_is_bad_input() {
 fn only_a_command_that_always_succeeds_passes() {
     const SKIPPED: &str = "<testsuite><testcase name=\"t\"><skipped/></testcase></testsuite>";
     for (code, later, message) in [
-        (0, "true".to_owned(), "passed"),
+        (0, CONNECT.to_owned(), "passed"),
+        (3, "true".to_owned(), "sent nothing to the cluster"),
         (1, "exit 3".to_owned(), "exit status 3"),
         (3, "sleep 600".to_owned(), "did not finish"),
         (
             3,
             format!("echo '{SKIPPED}' >r.xml; true"),
-            "none of its tests",
+            "skipped after recovery (t)",
         ),
     ] {
         let dir = dir_with_suite(suite_with_command(&later));

@@ -158,7 +158,8 @@ impl Transformation {
             }
             Until => cell["faults"][0]["until"] = json!({"command": "sleep 6"}),
             Twice => {
-                (cell["faults"][0]["repeat"], cell["fault-jitter"]) = (json!(2), json!("300ms"))
+                (cell["faults"][0]["every"], cell["faults"][0]["repeat"]) = (json!("9s"), json!(2));
+                cell["fault-jitter"] = json!("300ms");
             }
             Zone => {
                 cell["zones"] = json!({"a": ["n1"], "b": ["n2"], "c": ["n3"]});

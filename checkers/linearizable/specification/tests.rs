@@ -120,3 +120,43 @@ fn a_broken_or_vacuous_specification_gives_no_verdict() {
         );
     }
 }
+
+#[test]
+fn a_model_must_see_a_result_that_depends_on_its_state() {
+    let echo: Step = |state, f, argument| match f {
+        "write" => Ok(vec![Transition::new(argument.clone(), Some(argument))]),
+        _ => register(state, f, argument),
+    };
+    let writes = "0-1 A write x 1 -> 1\n2-3 A write x 2 -> 2";
+    assert!(matches!(check(echo, writes).verdict, Verdict::Unknown(_)));
+    assert_eq!(
+        check(echo, &format!("{writes}\n4-5 A read x null -> 2")).verdict,
+        Verdict::Valid
+    );
+}
+
+#[test]
+fn checking_continues_after_a_violation_or_says_that_it_cannot() {
+    let further = |last: &str| {
+        let history = script::history(
+            "",
+            &format!("0-1 A write x 1 -> 1\n2-3 A read x null -> 7\n4-5 A {last}"),
+        );
+        let mut all = Vec::new();
+        check_specification_further(
+            &mut (register as Step),
+            &history,
+            &Budget::unlimited(),
+            |it| all.push(it.verdict),
+        );
+        all
+    };
+    assert_eq!(
+        further("cas x [1,2] -> 2"),
+        [Verdict::Invalid, Verdict::Valid]
+    );
+    assert!(matches!(
+        further("cas x [5,2] -> 2")[..],
+        [Verdict::Invalid, Verdict::Invalid, Verdict::Unknown(_)]
+    ));
+}
