@@ -1,6 +1,6 @@
 //! Reads a run's obligations, and the recorded facts that must satisfy them, from its history.
 
-use history::{EventRef, History, Process, RecordedFault, ValueRef};
+use history::{EventRef, History, Kind, Meaning, Process, RecordedFault, ValueRef};
 
 use crate::faults::optional::OptionalFaults;
 use crate::{Exposure, FaultObligation, MissedFault, Obligations, Observation, Recovery};
@@ -161,4 +161,10 @@ pub(crate) fn was_condition_met(fault: &RecordedFault<'_>) -> Option<bool> {
 
 fn u64_field(event: EventRef<'_>, field: &str) -> Option<u64> {
     event.value().get(field)?.as_u64()
+}
+
+pub(crate) fn is_grant(event: EventRef<'_>) -> bool {
+    event.kind() == Kind::Ok
+        && event.meaning() == Meaning::Acquire
+        && history::is_grant(event.value())
 }

@@ -4,10 +4,10 @@ mod exposure;
 
 use std::collections::BTreeMap;
 
-use history::{EventRef, Kind, Meaning, Op, Operations, RecordedFault};
+use history::{Kind, Meaning, Op, Operations, RecordedFault};
 
 use crate::Scenario;
-use crate::evidence::{Evidence, Injection};
+use crate::evidence::{Evidence, Injection, is_grant};
 
 pub(crate) fn unmet_obligations(evidence: &Evidence<'_>) -> Vec<String> {
     if crate::observed::is_run_of_observed_application(evidence.history) {
@@ -77,12 +77,6 @@ fn all_pauses_missed_write_barrier(evidence: &Evidence<'_>) -> bool {
         recorded.begin.value().get("barrier")?.as_bool()
     };
     evidence.faults.iter().filter_map(at_barrier).max() == Some(false)
-}
-
-pub(crate) fn is_grant(event: EventRef<'_>) -> bool {
-    event.kind() == Kind::Ok
-        && event.meaning() == Meaning::Acquire
-        && history::is_grant(event.value())
 }
 
 fn had_lock_takeover_during_fault(evidence: &Evidence<'_>, injection: &Injection<'_>) -> bool {

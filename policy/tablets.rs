@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use history::History;
 
-use crate::scenario::is_grant;
+use crate::evidence::is_grant;
 
 /// Describes the unmet obligation. A tablet's handover does not count as a handover of the master's
 /// lock.

@@ -1,7 +1,5 @@
 //! Classifies the errors of client operations.
 
-use std::sync::LazyLock;
-
 use history::{Meaning, Op, Operations, Outcome, Rule, split_function};
 
 /// The error of a client that is still blocked in an earlier call.
@@ -93,12 +91,15 @@ fn declares_refusal(op: &Op<'_>, code: &str) -> Option<bool> {
 }
 
 fn may_be_lock_function(op: &Op<'_>) -> bool {
-    static STANDARD: LazyLock<Vec<&str>> = LazyLock::new(crate::functions);
+    /// The writes of the built-in workloads whose names have no [`Meaning`].
+    const WRITES: &[&str] = &[
+        "append", "dequeue", "generate", "remove", "send", "transfer", "txn",
+    ];
     let f = split_function(op.f()).1;
     !op.invoke.history().header.follows(Rule::DECLARED_REFUSALS)
         || matches!(
             op.invoke.meaning(),
             Meaning::Acquire | Meaning::Renew | Meaning::Release
         )
-        || !STANDARD.contains(&f)
+        || Meaning::of_name(f) == Meaning::Other && !WRITES.contains(&f)
 }

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use checkers::leaders::views;
 use history::{Kind, Meaning};
 
-use crate::evidence::{Evidence, Injection};
+use crate::evidence::{Evidence, Injection, is_grant};
 use crate::obligations::Exposure;
 use crate::{FaultObligation, Scenario};
 
@@ -99,7 +99,7 @@ fn silenced_holder(evidence: &Evidence<'_>, injection: &Injection<'_>) -> bool {
             (event.meaning(), event.kind()),
             (Meaning::Release | Meaning::Lost, _) | (Meaning::Renew, Kind::Fail)
         );
-        if super::is_grant(event) {
+        if is_grant(event) {
             holders.insert(key, client);
         } else if has_left && holders.get(&key) == Some(&client) {
             holders.remove(&key);

@@ -132,6 +132,15 @@ fn workload_parts(cell: &Cell) -> Vec<WorkloadPart> {
         }
         part.params
             .extend([one.declaration().operations.to_param()]);
+        if let Some(Value::Array(writes)) = cell.checker_params.get("writes") {
+            let all = writes
+                .iter()
+                .filter_map(Value::as_str)
+                .map(history::split_function);
+            let own = all.filter(|(workload, _)| workload.unwrap_or(cell.workload.name()) == name);
+            part.params
+                .insert("writes".to_owned(), own.map(|(_, f)| f).collect());
+        }
         // These are required of the run as a whole.
         part.params
             .extend(["required", "min_values_read"].map(|it| (it.to_owned(), Value::Null)));

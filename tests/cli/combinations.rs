@@ -65,7 +65,7 @@ fn dir_with_cell(bug: &str, keys: &str) -> TempDir {
         ("client.py", CLIENT),
         ("g.py", GENERATOR),
     ] {
-        write(&dir, format!("db/{name}"), text);
+        write(&dir, &format!("db/{name}"), text);
     }
     dir
 }
