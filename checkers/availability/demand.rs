@@ -4,7 +4,7 @@
 //! should serve it. The idle time between failed writes counts if the servers had no leader, or if
 //! one thread failed too often in a row for stale connections and redirects to explain it.
 
-use history::{EventRef, History, Op, Outcome, Rule};
+use history::{EventRef, History, Op, Outcome};
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::phases::{Leader, Phase};
@@ -59,10 +59,7 @@ pub(super) fn write_demand_periods(
     };
     // Each pending write, and whether it has been at a working server since it was sent.
     let mut pending: Vec<(Attempt<'_>, bool)> = Vec::new();
-    let (mut previous, mut busy_until) = ((None, 0), 0);
-    let bounds = ["availability_bound_ms", "bound_ms"];
-    let bound = bounds.iter().find_map(|name| history.header.param_ms(name));
-    let idle_max = bound.filter(|_| history.header.follows(Rule::IDLE_CLIENTS));
+    let mut previous = (None, 0);
     for phase in phases {
         let current = (phase.leader.node(), phase.topology_since);
         if current != previous {
@@ -79,11 +76,6 @@ pub(super) fn write_demand_periods(
         pending.retain(|(attempt, _)| attempt.end > phase.to);
         while let Some(attempt) = attempts.next_if(|attempt| attempt.start < phase.to) {
             sweep.advance_to(attempt.start);
-            // Failures that lie further apart than the bound may belong to separate outages.
-            if idle_max.is_some_and(|ns| attempt.start.saturating_sub(busy_until) > ns) {
-                sweep.failures = Failures::default();
-            }
-            busy_until = attempt.end.max(busy_until);
             let is_direct = sweep.is_at_healthy_server(&attempt, phase);
             sweep.record_pending_demand(&attempt, phase, is_direct);
             sweep.record_outcome(&attempt, phase);

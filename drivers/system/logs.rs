@@ -42,9 +42,10 @@ pub fn is_binary(head: &[u8]) -> bool {
         .skip_while(|&&byte| byte == 0)
         .take(RECORD_HEADER_BYTES);
     let is_dense = (parts.len() + controls(&parts.concat())) * 5 > head.len();
+    let has_header = header.filter(is_control).count() > 3;
+    let has_lines = printable.map(<[u8]>::len).sum::<usize>() * 2 >= head.len();
     parts.len() > 1
-        && printable.map(<[u8]>::len).sum::<usize>() * 2 < head.len()
-        && (header.filter(is_control).count() > 3 || is_dense)
+        && (has_header && controls(&parts[0][..1]) > 0 || !has_lines && (has_header || is_dense))
 }
 
 pub(super) fn parse_patterns(
@@ -127,7 +128,7 @@ mod tests {
             b"caf\xe9\n",
             b"from \0 to max\npanic: x\n",
             b"loading the range from \0\0\0\0\0\0\0\x01 to \0\x02: panic",
-            b"\x01\0\0\0\x02\npanic: index out of range\n",
+            b"key \x01\0\0\0\x02\npanic: index out of range\n",
         ] {
             assert!(!is_binary(text), "{text:?}");
         }

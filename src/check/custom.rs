@@ -141,15 +141,18 @@ impl CustomChecker {
                 })]
             });
         all.into_iter()
-            .map(|checked| self.qualify(checked, history))
+            .map(|checked| self.qualify(name, checked, history))
             .collect()
     }
 
-    fn qualify(&self, checked: Checked, history: &History) -> Checked {
+    fn qualify(&self, name: &str, checked: Checked, history: &History) -> Checked {
         let checked = match (history.damage(), &checked.verdict) {
             (Some(damage), Verdict::Valid | Verdict::Invalid) => checked.open(format!(
                 "{damage}; a custom checker needs the whole history"
             )),
+            (_, Verdict::Invalid) if !self.model && history.header.has_known_violation(name) => {
+                checked.blind_spot(format!("`{name}` reports one violation, so a known one may hide others: make it report that one last"))
+            }
             _ => checked,
         };
         let kind = if self.model {

@@ -72,7 +72,8 @@ fn dir_with_cell(bug: &str, keys: &str) -> TempDir {
 
 #[track_caller]
 fn assert_cell(bug: &str, keys: &str, code: i32, text: &str) {
-    assert_exit_and_output(dir_with_cell(bug, keys), "run s.toml", code, text);
+    let dir = dir_with_cell(bug, keys);
+    assert_exit_and_output(dir.path(), "run s.toml", code, text);
 }
 
 #[test]
@@ -117,5 +118,10 @@ fn the_client_probes_the_recovery_after_a_command() {
         "db/system.toml",
         format!("params.recovery-time = '1s'\n{SYSTEM}"),
     );
-    assert_exit_and_output(dir, "run s.toml", 1, "`write` worked before the faults");
+    assert_exit_and_output(
+        dir.path(),
+        "run s.toml",
+        1,
+        "`write` worked before the faults",
+    );
 }

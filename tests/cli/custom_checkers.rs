@@ -115,3 +115,21 @@ fn bad_definitions_are_refused() {
         assert_contains(&stderr, &["s.toml:8:", message]);
     }
 }
+
+#[test]
+fn a_known_violation_of_a_custom_checker_is_a_blind_spot() {
+    let known =
+        "{ fingerprint = 'even:odd-value', issue = 'https://example.com/1', owner = 'y', expires = 2999-01-01 }";
+    let (dir, checker) = (
+        tempfile::tempdir().unwrap(),
+        INVALID.replace(": <b>1</b>", ""),
+    );
+    write(
+        &dir,
+        "s.toml",
+        format!("{CELL}checkers.even = {checker:?}\nknown = {known}"),
+    );
+    assert_exits(0, &dir, &["run", "s.toml"]);
+    let result = read(suite_run_dir(&dir, "s").join("c/result.json"));
+    assert_contains(&result, &["a known one may hide others"]);
+}

@@ -116,7 +116,7 @@ for number in itertools.count(1):
          faults = [{ at = '1s', fault = 'disk-error', for = '2s', params.operations = 'write' }]",
     );
     assert_eq!(schism(&dir, &["init", "db"]).code, 0);
-    let client = "import schism\nschism.serve(type('C', (), {'__init__': lambda *_: None, 'status': lambda *_: {'leader': 'n1'}}))";
+    let client = "import schism\nschism.serve(type('C', (), {'__init__': lambda *_: None, 'status': lambda *_: {'leader': 'n1', 'term': 1}}))";
     let system = "nodes = 1\ndata = 'data'\nclient = 'python3 client.py'\nstart = 'exec python3 {{folder}}/server.py'";
     for (name, text) in [
         ("server.py", SERVER),

@@ -207,10 +207,10 @@ mod tests {
     }
 
     #[test]
-    fn one_run_in_ten_may_be_inconclusive_or_violate_another_property() {
+    fn one_run_in_twenty_may_be_inconclusive_or_violate_another_property() {
         for (exit, violated) in [(3, &[][..]), (1, &["availability"])] {
-            assert!(matrix_passes(9, defect_run_report(exit, violated)));
-            assert!(!matrix_passes(8, defect_run_report(exit, violated)));
+            assert!(matrix_passes(19, defect_run_report(exit, violated)));
+            assert!(!matrix_passes(18, defect_run_report(exit, violated)));
         }
     }
 

@@ -90,6 +90,11 @@ impl Model for Lease {
         is_allowed.then(|| op.written_value().unwrap_or(holder))
     }
 
+    /// Whether a lease is granted depends on its holder, although it may expire at any time.
+    fn observes(&self, _op: &Action) -> bool {
+        true
+    }
+
     fn effect(&self, op: &Action) -> Effect<Val> {
         super::register::action_effect(*op)
     }

@@ -76,9 +76,11 @@ impl<'s> CachedSteps<'s> {
         let observes = results.any(|(call, result)| {
             let after = self.step(INITIAL, call, result);
             after.is_none_or(|after| {
-                [after, last]
-                    .iter()
-                    .any(|&from| self.step(from, call, result).is_none())
+                let sets = [after, last].map(|set| self.sets.all[set as usize].clone());
+                sets.concat().into_iter().any(|state| {
+                    let from = self.sets.intern(&[state].into());
+                    self.step(from, call, result).is_none()
+                })
             })
         });
         // A specification need not answer for a state in which the history never made the call.

@@ -88,7 +88,8 @@ fn a_read_of_null_is_not_a_wildcard() {
     let text = r#"
         param initial 0
         0-1 A write x 1 -> 1
-        2-3 A read x null -> null"#;
+        2-3 A read x null -> null
+        4-5 A read x null -> 1"#;
     assert_eq!(linearizability_verdict(text), Verdict::Invalid);
     let declared = format!("param nil_reads \"unknown\"\n{text}");
     assert_eq!(linearizability_verdict(&declared), Verdict::Valid);
