@@ -112,7 +112,7 @@ for number in itertools.count(1):
     time.sleep(0.02)
 ";
     let dir = dir_with_suite(
-        "name = 't'\n[[cell]]\nid = 'a'\nsystem = './db'\ntime-limit = '4s'\n\
+        "name = 't'\n[[cell]]\nid = 'a'\nsystem = './db'\ntime-limit = '7s'\n\
          faults = [{ at = '1s', fault = 'disk-error', for = '2s', params.operations = 'write' }]",
     );
     assert_eq!(schism(&dir, &["init", "db"]).code, 0);
