@@ -88,7 +88,7 @@ pub(super) async fn start(
         }
     }
     if cell.is_bug_fixed_in(&facts.version) {
-        run.cell.expect = None;
+        run.cell.drop_expectation();
         journal.notes.push(format!(
             "no violation is expected: version {} has the fix",
             facts.version

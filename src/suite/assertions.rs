@@ -92,6 +92,19 @@ impl Cell {
             .is_some_and(|fixed| version_numbers(version) >= version_numbers(fixed))
     }
 
+    /// Removes `expect`, and asserts again what was left out because of it.
+    pub fn drop_expectation(&mut self) {
+        self.expect = None;
+        for name in self.checkers() {
+            if self.asserts_all
+                && checkers::needs(name, Situation::ReplicaStates)
+                && !self.is_asserted(name)
+            {
+                self.asserts.push(name.to_owned());
+            }
+        }
+    }
+
     /// Whether `checker-params` has a parameter of this checker.
     pub(super) fn sets_checker_params(&self, checker: &str) -> bool {
         self.checker_params

@@ -119,8 +119,8 @@ impl Cell {
     /// Whether the cell's properties need clients that compete for a lock.
     pub(super) fn needs_lock_contention(&self) -> bool {
         let subject = match &self.expect {
-            Some(Expect::Invalid(names)) => names,
-            Some(Expect::Valid) | None => &self.asserts,
+            Some(Expect::Invalid(names)) if self.fixed_in.is_none() => names,
+            _ => &self.asserts,
         };
         self.has_holders()
             && subject

@@ -236,6 +236,16 @@ fn fixed_in_applies_from_that_version_on() {
 }
 
 #[test]
+fn a_version_with_the_fix_is_tested_as_without_expect() {
+    let keys = "expect = 'invalid:split-brain'\nfixed-in = '1.0'";
+    assert!(parse_cell("lock", keys).schedule.derives_handovers);
+    let mut cell = parse_cell("register", keys);
+    assert!(!cell.is_asserted("replicas"));
+    cell.drop_expectation();
+    assert!(cell.is_asserted("replicas"));
+}
+
+#[test]
 fn duration_without_a_unit_gets_a_hint() {
     for rest in [
         "time-limit = 30",

@@ -118,8 +118,7 @@ fn bad_definitions_are_refused() {
 
 #[test]
 fn a_known_violation_of_a_custom_checker_is_a_blind_spot() {
-    let known =
-        "{ fingerprint = 'even:odd-value', issue = 'https://example.com/1', owner = 'y', expires = 2999-01-01 }";
+    let known = "{ fingerprint = 'even:odd-value', issue = 'https://example.com/1', owner = 'y', expires = 2999-01-01 }";
     let (dir, checker) = (
         tempfile::tempdir().unwrap(),
         INVALID.replace(": <b>1</b>", ""),

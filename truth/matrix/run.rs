@@ -188,6 +188,16 @@ impl Runner {
             "workload-params": case.pair.profile.settings(),
             "faults": [{"fault": case.pair.fault.name()}],
         });
+        // A short run may append too little to need a new block.
+        if case
+            .pair
+            .fault
+            .params()
+            .iter()
+            .any(|it| it.name == "overwrites")
+        {
+            cell["faults"][0]["params"] = json!({"overwrites": true});
+        }
         let mut definition = json!(definition);
         for one in &case.pair.transformations {
             one.apply(&case.pair, case.testbed, &mut cell, &mut definition);
