@@ -7,6 +7,8 @@
 
 pub(crate) mod settings;
 
+use std::collections::BTreeMap;
+
 use history::Meaning;
 use params::Params;
 use serde_json::{Map, Value, json};
@@ -26,6 +28,13 @@ pub const TARGETED: &str = "targeted";
 /// The function name of the unsolicited update that reports the exit of a thread's client process.
 /// The thread then no longer assumes that it holds a lock.
 pub const CLIENT_EXITED: &str = "client-exited";
+
+/// The function name of the unsolicited update that reports the end of a fault. Its value is the
+/// fault's id.
+pub const FAULT_ENDED: &str = "fault-ended";
+
+/// The time between the end of a fault and the handover after it, in nanoseconds.
+pub const HANDOVER_DELAY_NS: u64 = 1_000_000_000;
 
 /// The operations and rules of a holder, for the reference page.
 pub(crate) const DETAILS: &str = "\
@@ -146,6 +155,8 @@ pub(crate) struct Holders {
     holders: Vec<Holder>,
     /// When each key was last released.
     released: Vec<u64>,
+    /// When the handover after each fault is due, by fault id. A further occurrence postpones it.
+    handovers_after_faults: BTreeMap<u64, u64>,
     /// Whether the latest write of each key is indeterminate and unread.
     has_unread_write: Vec<bool>,
     /// The number of writes that took longer than the lease duration.
@@ -165,7 +176,7 @@ struct HolderSettings {
     renew_every: u64,
     get_ratio: f64,
     backoff: u64,
-    handovers: Vec<u64>,
+    handovers: settings::Handovers,
 }
 
 #[derive(Debug, Clone)]
@@ -265,7 +276,7 @@ impl Holders {
             renew_every,
             get_ratio: params.ratio("get-ratio"),
             backoff: params.duration_ns("backoff"),
-            handovers: settings::parse_lock_handover_times(params).unwrap_or_default(),
+            handovers: settings::parse_handovers(params).unwrap_or_default(),
         };
         let seed = Seed::new(setup.seed).named("holder");
         let keys = usize_param(params, "keys");
@@ -284,6 +295,7 @@ impl Holders {
         Holders {
             holders: holders.collect(),
             released: vec![0; keys],
+            handovers_after_faults: BTreeMap::new(),
             has_unread_write: vec![false; keys],
             stalled_writes: 0,
             config,
@@ -320,7 +332,8 @@ impl Holders {
                 *renews_first = self.stalled_writes % 4 == 3;
             }
             (HolderOp::Put, State::Holding(hold)) => {
-                let is_due = |at: &u64| (*released..update.time).contains(at);
+                let planned = self.config.handovers.times.iter();
+                let mut handovers = planned.chain(self.handovers_after_faults.values());
                 // Resumed holders take turns, so that two pauses test a late renewal and a late
                 // release. The stalled write was sent either way.
                 let has_stalled = update.time - since > hold.ttl;
@@ -332,7 +345,7 @@ impl Holders {
                     (hold.renew_at, hold.write_at) = (update.time, update.time);
                 } else if update.time < hold.keep_until {
                     hold.writes_left = hold.writes_left.max(1);
-                } else if self.config.handovers.iter().any(is_due) {
+                } else if handovers.any(|at| (*released..update.time).contains(at)) {
                     hold.writes_left = 0;
                 }
             }
@@ -440,6 +453,10 @@ impl Generator for Holders {
                 if let Some(holder) = self.holders.get_mut(update.thread) {
                     holder.delay_next_acquire(update.time, &self.config);
                 }
+            }
+            Outcome::Unasked if update.f == FAULT_ENDED && self.config.handovers.after_faults => {
+                let (fault, at) = (update.value.as_u64(), update.time + HANDOVER_DELAY_NS);
+                self.handovers_after_faults.insert(fault.unwrap_or(0), at);
             }
             Outcome::Unasked => {}
             Outcome::Ok | Outcome::Fail | Outcome::Info => {

@@ -46,7 +46,7 @@ pub use declaration::Declaration;
 pub use driver::{Driver, Step};
 pub use error::Error;
 pub use generator::Generator;
-pub use holder::{CLIENT_EXITED, TARGETED, is_grant, is_loss};
+pub use holder::{CLIENT_EXITED, FAULT_ENDED, HANDOVER_DELAY_NS, TARGETED, is_grant, is_loss};
 pub use names::intern;
 pub use random;
 pub use workload::{COMMAND, HOLDER_KEY, OBSERVED, Placement, STATUS, Setup, Vault, Workload};

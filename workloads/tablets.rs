@@ -55,8 +55,8 @@ const PARAMS: &[Param] = &[
         ..HOLDER
     },
     Param {
-        about: "times at which the master resigns, such as \"500ms,9s\"; a suite derives one before \
-                its faults and one after them",
+        about: "times at which the master resigns, such as \"500ms,9s\"; `after-faults` is a second \
+                after each fault ends. A suite derives one before its faults and one after them",
         ..HANDOVERS
     },
     BACKOFF,

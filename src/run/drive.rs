@@ -456,10 +456,18 @@ impl Driver {
         }
     }
 
-    /// Records an external event, and tells the generator if it begins a phase.
+    /// Records an external event, and tells the generator if it begins a phase or ends a fault.
     fn relay_event(&mut self, event: Event, generator_driver: &mut GeneratorDriver) {
         if event.f == workloads::PHASE && event.process == Process::observer() {
             generator_driver.report(&Update::unasked(self.clock.now(), &event.f, &event.value));
+        }
+        if event.process == Process::nemesis() && event.value["phase"] == "end" {
+            let now = self.clock.now();
+            let ended = Update::unasked(now, workloads::FAULT_ENDED, &event.value["id"]);
+            // Combinators pass an update only to the generator that has its thread.
+            for thread in 0..self.threads.len() {
+                generator_driver.report(&Update { thread, ..ended });
+            }
         }
         self.record_external_event(event);
     }

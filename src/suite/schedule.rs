@@ -237,14 +237,29 @@ impl Cell {
                     .for_ns
                     .unwrap_or_else(|| self.default_fault_duration_ns())
         };
-        let late = self.faults.iter().map(|fault| end_ns(fault) + SECOND).max();
-        let late = late.filter(|late_ns| late_ns + takes_ns <= self.time_limit);
-        let times: Vec<String> = early.into_iter().chain(late).map(exact_ns).collect();
+        let late = if self.has_fault_with_unplanned_end() {
+            Some("after-faults".to_owned())
+        } else {
+            let ends = self.faults.iter().map(end_ns);
+            let late = ends.max().map(|ns| ns + workloads::HANDOVER_DELAY_NS);
+            late.filter(|late_ns| late_ns + takes_ns <= self.time_limit)
+                .map(exact_ns)
+        };
+        let times: Vec<String> = early.map(exact_ns).into_iter().chain(late).collect();
         if times.is_empty() {
             exact_ns(early_ns)
         } else {
             times.join(",")
         }
+    }
+
+    /// Whether only the run shows when some fault ends for the last time. An optional fault may
+    /// never begin.
+    fn has_fault_with_unplanned_end(&self) -> bool {
+        self.faults.iter().any(|fault| {
+            !fault.optional
+                && (fault.until.is_some() || fault.trigger.is_some() || fault.every.is_some())
+        })
     }
 
     fn random_plan(&self, seed: u64) -> Result<Vec<PlannedFault>, nemeses::Error> {

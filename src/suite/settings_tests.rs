@@ -246,6 +246,30 @@ fn a_version_with_the_fix_is_tested_as_without_expect() {
 }
 
 #[test]
+fn the_last_handover_follows_the_faults_however_they_are_written() {
+    for (keys, expected) in [
+        ("faults = [{ fault = 'kill', for = '3s' }]", "500ms,6s"),
+        (
+            "faults = [{ fault = 'kill', until = { command = 'true' } }]",
+            "500ms,after-faults",
+        ),
+        (
+            "faults = [{ fault = 'kill', every = '9s', repeat = 2 }]",
+            "500ms,after-faults",
+        ),
+        (
+            "faults = [{ fault = 'kill', name = 'k' }]\n\
+             phases = [{ start = 'k' }, { wait = '9s' }, { heal = 'k' }]",
+            "after-faults",
+        ),
+    ] {
+        let cell = parse_cell("lock", keys).with_drawn_plan(1).unwrap();
+        let handovers = cell.workload_params.text("handovers");
+        assert!(handovers.ends_with(expected), "{keys}: {handovers}");
+    }
+}
+
+#[test]
 fn duration_without_a_unit_gets_a_hint() {
     for rest in [
         "time-limit = 30",

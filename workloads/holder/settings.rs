@@ -27,7 +27,8 @@ pub(crate) const HOLDER: Param = Param {
 pub(crate) const HANDOVERS: Param = Param {
     name: "handovers",
     kind: ParamKind::Text(""),
-    about: "times at which every lock is released early, such as \"500ms,9s\"; unless \
+    about: "times at which every lock is released early, such as \"500ms,9s\"; \
+            `after-faults` is a second after each fault ends. Unless \
             `writes-per-hold` is set, a suite derives one before its faults and one after them",
 };
 
@@ -149,16 +150,27 @@ pub(crate) fn validate_params(params: &Params) -> Result<(), Error> {
     if params.duration_ns("renew-every") >= params.duration_ns("ttl") {
         return refuse("renew-every", "must be shorter than `ttl`".to_owned());
     }
-    match parse_lock_handover_times(params) {
+    match parse_handovers(params) {
         Ok(_) => Ok(()),
         Err(error) => refuse("handovers", error.to_string()),
     }
 }
 
-/// Parses the parameter `handovers`: the times at which every lock is released, in nanoseconds.
-pub(super) fn parse_lock_handover_times(params: &Params) -> Result<Vec<u64>, params::Error> {
-    let times = params.text("handovers").split_terminator(',');
-    times
-        .map(|time| params::parse_duration(time.trim()))
-        .collect()
+/// The parameter `handovers`: when every lock is released.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Handovers {
+    /// Nanoseconds since the run began.
+    pub(super) times: Vec<u64>,
+    pub(super) after_faults: bool,
+}
+
+pub(super) fn parse_handovers(params: &Params) -> Result<Handovers, params::Error> {
+    let mut handovers = Handovers::default();
+    for entry in params.text("handovers").split_terminator(',') {
+        match entry.trim() {
+            "after-faults" => handovers.after_faults = true,
+            time => handovers.times.push(params::parse_duration(time)?),
+        }
+    }
+    Ok(handovers)
 }

@@ -451,3 +451,23 @@ fn a_holder_reacquires_the_lock_after_its_client_exits() {
         assert!(matches!(driver.step(2 * S), crate::Step::Invoke(op) if op.f == expected));
     }
 }
+
+#[test]
+fn a_handover_follows_the_end_of_a_fault_only_on_request() {
+    let releases = |handovers: &str| {
+        let given = json!({"writes-per-hold": 1_000_000, "handovers": handovers});
+        let mut holders = new_holders(given, 3, 7);
+        for ended in [5 * S, 9 * S] {
+            holders.update(&Update::unasked(ended, FAULT_ENDED, &json!(1)));
+        }
+        let mut service = LockService::new(true, (0, 0));
+        let trace = simulate(holders, 3, 20 * S, move |now, op| {
+            service.respond_with_holder_paused(now, op)
+        });
+        let events = trace.events.iter();
+        let released = events.filter(|it| it.f == "release" && it.outcome == Outcome::Ok);
+        Vec::from_iter(released.map(|it| it.time / S))
+    };
+    assert_eq!(releases("2s"), [2]);
+    assert_eq!(releases("2s, after-faults"), [2, 10]);
+}
