@@ -58,7 +58,8 @@ pub(crate) static AVAILABILITY: Property = Property {
      lock that is held, a cas that did not match, a declared refusal), for each workload. Writes to the protected resource \
      and read-only transactions are ignored. Time counts only while a running client with a clear \
      link has a write pending at the leader, while its writes fail there at least three times \
-     in a row, or while writes fail and no leader has a quorum. A client that chooses its own \
+     in a row, or while writes fail and no leader has a quorum. A read that times out counts like \
+     a write if its thread also writes. A client that chooses its own \
      server gets one more attempt per server. If the leader is unknown, refusals count once \
      every healthy server has refused. Timeouts do not count if they are shorter than 100 ms \
      or four median write latencies, or if the quorum needs slow or lossy links. Time without \

@@ -2,13 +2,14 @@
 //!
 //! Only that time counts against the servers. A write counts while it is pending at a server that
 //! should serve it. The idle time between failed writes counts if the servers had no leader, or if
-//! one thread failed too often in a row for stale connections and redirects to explain it.
+//! one thread failed too often in a row for stale connections and redirects to explain it. A read
+//! that times out counts like a write, because it keeps its thread from sending one.
 
-use history::{EventRef, History, Op, Outcome};
+use history::{EventRef, History, Op, Outcome, Rule};
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::phases::{Leader, Phase};
-use super::writes::Writes;
+use super::writes::{WriteClassifier, Writes};
 use crate::actors::{self, Actors};
 use crate::shared::error_codes::{error_code, has_definite_result, is_client_side_error};
 use crate::shared::faults::ELECTION_TIMEOUT;
@@ -44,7 +45,20 @@ pub(super) fn write_demand_periods(
     let timeout = history.header.param_ms(OP_TIMEOUT);
     let ops = writes.invoked.iter().map(|event| event.op());
     let sent = ops.filter(|op| !is_client_side_error(op));
-    let mut attempts = sent.map(|op| Attempt::of(op, &actors, timeout)).peekable();
+    let mut attempts = Vec::from_iter(sent.map(|op| Attempt::of(op, &actors, timeout)));
+    if history.header.follows(Rule::BLOCKED_CLIENTS) {
+        let writers = FxHashSet::from_iter(attempts.iter().map(|it| it.thread));
+        let functions = WriteClassifier::of(history);
+        let reads = (history.ops())
+            .filter(|op| functions.is_steady_read(op) && !is_client_side_error(op))
+            .filter(|op| op.outcome() != Outcome::Ok)
+            .map(|op| Attempt::of(op, &actors, timeout));
+        attempts.extend(
+            reads.filter(|it| it.outcome == AttemptOutcome::TimedOut && writers.contains(&it.thread)),
+        );
+        attempts.sort_by_key(|attempt| attempt.start);
+    }
+    let mut attempts = attempts.into_iter().peekable();
     let mut sweep = DemandSweep {
         servers,
         slow_timeouts,

@@ -144,6 +144,23 @@ fn only_the_leader_has_to_accept_writes() {
 }
 
 #[test]
+fn a_writer_that_is_blocked_by_a_read_is_not_idle() {
+    let outage = |is_steady: bool, line: &str| {
+        let functions = serde_json::json!({"keys": "key", "functions": {
+            "read": {"access": "read", "steady": is_steady},
+            "write": {"access": "write", "steady": true},
+        }});
+        has_outage(&[&format!("param operations {functions}"), line])
+    };
+    let blocked = "1000-6000 0 read x null -> info timeout @n1";
+    assert!(outage(true, blocked));
+    assert!(!outage(false, blocked));
+    assert!(!outage(true, &blocked.replace("n1", "n2")));
+    assert!(!outage(true, &blocked.replace(" 0 ", " 1 ")));
+    assert!(!outage(true, "1000-6000 0 read x null -> 1 @n1"));
+}
+
+#[test]
 fn isolated_failures_do_not_prove_an_outage() {
     let lost = |at| repeated_writes(at..at + 1, 1, "info connection-lost @n1");
     assert!(!has_outage(&[&lost(1000), &lost(9000)]));

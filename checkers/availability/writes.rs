@@ -1,6 +1,6 @@
 //! Identifies the writes to the system under test, and which of them completed.
 
-use history::{EventRef, History, Kind, Meaning, Op, Operation, Operations};
+use history::{Access, EventRef, History, Kind, Meaning, Op, Operation, Operations};
 use rustc_hash::FxHashMap;
 use serde_json::Value;
 
@@ -131,6 +131,13 @@ impl WriteClassifier {
             Some(operation) => operation.writes(op.invoke.value()),
             None => self.inferred[function],
         }
+    }
+
+    /// Whether the workload declares that a healthy system always serves this read.
+    pub(super) fn is_steady_read(&self, op: &Op<'_>) -> bool {
+        self.declared[op.invoke.f_id() as usize].is_some_and(|operation| {
+            operation.steady && operation.access != Access::Resource && !self.is_write(op)
+        })
     }
 }
 
