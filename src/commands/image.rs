@@ -4,7 +4,8 @@
 mod archive;
 
 use std::fs;
-use std::io::Seek;
+use std::io::{Seek, Write};
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
@@ -105,8 +106,14 @@ bare="$(mktemp -d)"
 mount --bind "$1" "$bare"
 trap 'umount "$bare"; rmdir "$bare"' EXIT
 cp "$bare"/boot/vmlinuz-* "$SCHISM_IMAGE/vmlinuz"
-mke2fs -q -F -t ext4 -O ^has_journal -d "$bare" "$SCHISM_IMAGE/disk.img" 16G
-"#;
+mke2fs -q -F -t ext4 -O ^has_journal -d "$bare" "$SCHISM_IMAGE/disk.img" 16G"#;
+
+/// A hook that removes this host's APT settings from the root file system, because they may have
+/// passwords. mmdebstrap would keep both the options and the sources.
+const FORGET_APT_SETTINGS: &str = r#"set -e
+cd "$1"
+rm -f etc/apt/apt.conf.d/99mmdebstrap var/log/apt/*
+find etc/apt -type f \( -name '*.list' -o -name '*.sources' \) -exec sed -Ei 's#://[^/[:space:]]*@#://#g' {} +"#;
 
 /// Builds the disk and the kernel of a VM image.
 async fn build_vm_image(
@@ -121,11 +128,13 @@ async fn build_vm_image(
     fs::create_dir_all(&image.folder).map_err(failed)?;
     // Build in a temporary directory, so that no partial file is ever visible.
     let new = tempfile::TempDir::new_in(&image.folder).map_err(failed)?;
-    let mut make = mmdebstrap_command(system, &[KERNEL]).await;
+    let settings = tempfile::tempdir().map_err(failed)?;
+    let make = mmdebstrap_command(system, &[KERNEL], settings.path()).await;
+    let mut make = make.map_err(failed)?;
     make.arg("--format=null")
         .arg(format!("--customize-hook={MAKE_DISK}"));
     make.args([release, "-"])
-        .args(write_apt_sources(release, new.path()).map_err(failed)?);
+        .args(write_apt_sources(release, settings.path()).map_err(failed)?);
     // Skip the initrd that the kernel package would generate; it is not needed.
     make.env("INITRD", "No").env("SCHISM_IMAGE", new.path());
     make.stdin(Stdio::null()).stdout(Stdio::null());
@@ -139,15 +148,23 @@ async fn build_vm_image(
 }
 
 /// The `mmdebstrap` command for a system's packages and installed versions, without its release and
-/// output arguments.
-async fn mmdebstrap_command(system: &System, tools: &[&str]) -> Command {
+/// output arguments. It reads APT's options from a file in `dir`.
+async fn mmdebstrap_command(
+    system: &System,
+    tools: &[&str],
+    dir: &Path,
+) -> std::io::Result<Command> {
     let packages = system.packages().iter().map(String::as_str);
     let packages = Vec::from_iter(packages.chain(tools.iter().copied()));
     let mut make = kill_on_drop_command(MMDEBSTRAP);
     make.args(["--variant=minbase", "--quiet"]);
-    for option in apt_options().await {
-        make.arg(format!("--aptopt={option}"));
-    }
+    // Every user of this host can read a command's arguments.
+    let options = dir.join("apt.conf");
+    let mut private = fs::File::options();
+    let private = private.write(true).create_new(true).mode(0o600);
+    (private.open(&options)?).write_all(apt_options().await.as_bytes())?;
+    make.arg("--aptopt").arg(options);
+    make.arg(format!("--customize-hook={FORGET_APT_SETTINGS}"));
     if !packages.is_empty() {
         make.arg(format!("--include={}", packages.join(",")));
     }
@@ -160,7 +177,7 @@ async fn mmdebstrap_command(system: &System, tools: &[&str]) -> Command {
         make.arg(format!(r#"--customize-hook=mkdir -p "$1{to}""#));
         make.arg(format!("--customize-hook=sync-in {from} {to}"));
     }
-    make
+    Ok(make)
 }
 
 /// Runs a command, and fails unless it succeeds. `hint` is shown if it cannot start.
@@ -214,7 +231,8 @@ async fn build_root_archive(
     let dir = tempfile::tempdir().map_err(failed)?;
     // With a pipe, a failed build would replace the image with an empty one.
     let mut archive = tempfile::tempfile().map_err(failed)?;
-    let mut make = mmdebstrap_command(system, tools).await;
+    let make = mmdebstrap_command(system, tools, dir.path()).await;
+    let mut make = make.map_err(failed)?;
     make.args([release, "-"])
         .args(write_apt_sources(release, dir.path()).map_err(failed)?);
     make.stdin(Stdio::null())
@@ -235,13 +253,13 @@ fn kill_on_drop_command(program: &str) -> Command {
 }
 
 /// This host's APT `Acquire` options, such as proxies and relaxed checks.
-async fn apt_options() -> Vec<String> {
+async fn apt_options() -> String {
     let mut dump = kill_on_drop_command("apt-config");
     let dumped = dump.args(["dump", "Acquire"]).output().await;
     let bytes = dumped.map(|dumped| dumped.stdout).unwrap_or_default();
     let text = String::from_utf8_lossy(&bytes);
     let set = text.lines().filter(|line| !line.ends_with("\"\";"));
-    set.map(str::to_owned).collect()
+    set.map(|line| format!("{line}\n")).collect()
 }
 
 /// The codename of this host's release, if it runs Debian.
@@ -277,4 +295,37 @@ fn write_apt_sources(release: &str, dir: &Path) -> std::io::Result<Option<PathBu
     let path = dir.join(name);
     fs::write(&path, text.replace(&suite, &format!(" {release}")))?;
     Ok(Some(path))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn an_image_keeps_no_password_of_apt() {
+        let root = tempfile::tempdir().unwrap();
+        let apt = root.path().join("etc/apt");
+        fs::create_dir_all(apt.join("apt.conf.d")).unwrap();
+        let (options, sources) = (
+            apt.join("apt.conf.d/99mmdebstrap"),
+            apt.join("sources.list"),
+        );
+        fs::write(
+            &options,
+            "Acquire::http::Proxy \"http://a:secret@proxy.invalid\";",
+        )
+        .unwrap();
+        fs::write(
+            &sources,
+            "deb https://a:se@cret@mirror.invalid/debian sid main\n",
+        )
+        .unwrap();
+        let mut hook = kill_on_drop_command("sh");
+        hook.args(["-c", FORGET_APT_SETTINGS, "hook"])
+            .arg(root.path());
+        run_to_success(&mut hook, "").await.unwrap();
+        assert!(!options.exists());
+        let kept = fs::read_to_string(sources).unwrap();
+        assert_eq!(kept, "deb https://mirror.invalid/debian sid main\n");
+    }
 }
