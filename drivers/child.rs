@@ -257,7 +257,7 @@ impl SharedState {
         if errors.len() == ERROR_LINES {
             errors.pop_front();
         }
-        errors.push_back(line.chars().take(ERROR_CHARS).collect());
+        errors.push_back(crate::secrets::excerpt(line, ERROR_CHARS));
     }
 
     /// Marks the program as unusable and drops all pending requests.

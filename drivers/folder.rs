@@ -1,17 +1,23 @@
 //! A system's directory: its definition, client and supporting files.
 //!
 //! A run uses a copy, so that it can be replayed from its results. Hidden entries (a virtual
-//! environment, a repository) are linked instead of copied. The modules that implement the client
-//! protocol are added next to any client that lacks its own.
+//! environment, a repository, a password) are not part of it; see `hidden.rs`. The modules that
+//! implement the client protocol are added next to any client that lacks its own.
+
+mod hidden;
 
 use std::collections::BTreeMap;
 use std::fs::{self, File, Permissions};
 use std::io::{self, Write as _};
 use std::os::unix::fs::{PermissionsExt as _, symlink};
 use std::path::{Path, PathBuf};
+use std::sync::LazyLock;
 use std::time::SystemTime;
 
+use regex::Regex;
 use sha2::{Digest as _, Sha256};
+
+pub use self::hidden::HiddenCopies;
 
 pub(crate) const DEFINITION_FILE: &str = "system.toml";
 
@@ -83,6 +89,8 @@ pub struct Folder {
     files: BTreeMap<PathBuf, Entry>,
     /// Hidden entries, with their absolute paths.
     links: BTreeMap<PathBuf, PathBuf>,
+    /// Whether the directory is a stored copy, which only lists its hidden entries.
+    is_stored: bool,
 }
 
 #[derive(Debug, Clone)]
@@ -104,6 +112,15 @@ fn with_unix_newlines(name: &str, content: Vec<u8>) -> Vec<u8> {
     }
 }
 
+/// Whether this is the directory of a suite run or a search, such as `20261218T031500Z-3vc94ss6`.
+fn is_results_dir(path: &Path) -> bool {
+    static NAME: LazyLock<Regex> = LazyLock::new(|| {
+        Regex::new(r"^(search-)?\d{8}T\d{6}Z-[0-9a-z]{8}$").expect("a valid pattern")
+    });
+    let target = fs::read_link(path).unwrap_or_else(|_| path.to_owned());
+    (target.file_name()).is_some_and(|name| NAME.is_match(&name.to_string_lossy()))
+}
+
 impl Folder {
     /// Creates a directory from the embedded files of a built-in system.
     pub(crate) fn built_in(files: &[(&str, &str)]) -> Folder {
@@ -117,7 +134,7 @@ impl Folder {
         });
         Folder {
             files: files.collect(),
-            links: BTreeMap::new(),
+            ..Folder::default()
         }
     }
 
@@ -141,7 +158,11 @@ impl Folder {
             let (name, path) = (entry.file_name(), entry.path());
             let name = name.to_string_lossy();
             let relative = subdirectory.join(&*name);
-            if EXCLUDED.contains(&&*name) {
+            if EXCLUDED.contains(&&*name) || is_results_dir(&path) {
+                continue;
+            }
+            if relative == Path::new(hidden::LIST) {
+                self.read_hidden_list(&path)?;
                 continue;
             }
             if name.starts_with('.') {
@@ -216,11 +237,25 @@ impl Folder {
         sources.digest()
     }
 
-    /// Writes a copy to `dir`, adding the client modules that are missing.
+    /// Writes a copy to `dir`, with the client modules that are missing, and links to the hidden
+    /// entries.
     ///
     /// # Errors
     /// [`FolderError::Io`].
     pub fn write_to(&self, dir: &Path) -> Result<(), FolderError> {
+        self.write_visible_files(dir)?;
+        for (name, target) in &self.links {
+            let path = dir.join(name);
+            if !path.exists() {
+                let parent = path.parent().unwrap_or(dir);
+                let linked = fs::create_dir_all(parent).and_then(|()| symlink(target, &path));
+                linked.map_err(io_error_at(&path))?;
+            }
+        }
+        Ok(())
+    }
+
+    fn write_visible_files(&self, dir: &Path) -> Result<(), FolderError> {
         fs::create_dir_all(dir).map_err(io_error_at(dir))?;
         for (name, entry) in &self.files {
             let path = dir.join(name);
@@ -228,12 +263,6 @@ impl Folder {
                 fs::create_dir_all(parent).map_err(io_error_at(parent))?;
             }
             entry.write(&path).map_err(io_error_at(&path))?;
-        }
-        for (name, target) in &self.links {
-            let path = dir.join(name);
-            if !path.exists() {
-                symlink(target, &path).map_err(io_error_at(&path))?;
-            }
         }
         for (name, text) in self.missing_modules().chain([PYTHON_MODULE]) {
             let module = dir.join(name);
@@ -301,6 +330,23 @@ mod tests {
         assert_eq!(Folder::read(&copy).unwrap().digest(), folder.digest());
         fs::write(source.join("run"), "c").unwrap();
         assert_ne!(Folder::read(source).unwrap().digest(), folder.digest());
+    }
+
+    #[test]
+    fn results_under_any_name_do_not_change_the_digest() {
+        let dir = tempfile::tempdir().unwrap();
+        fs::write(dir.path().join("run"), "a").unwrap();
+        let digest = Folder::read(dir.path()).unwrap().digest();
+        for (parent, name) in [
+            ("shards/explore-db", "search-20261218T031500Z-3vc94ss6"),
+            ("night", "20261218T031500Z-3vc94ss6"),
+        ] {
+            let parent = dir.path().join(parent);
+            fs::create_dir_all(parent.join(name)).unwrap();
+            fs::write(parent.join(name).join("index.html"), "b").unwrap();
+            symlink(name, parent.join("latest")).unwrap();
+        }
+        assert_eq!(Folder::read(dir.path()).unwrap().digest(), digest);
     }
 
     #[test]

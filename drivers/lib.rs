@@ -40,7 +40,7 @@ mod watch;
 
 pub use crate::built_in::{PROGRAMS, SYSTEMS, VAULT, find, is_untested};
 pub use crate::error::Error;
-pub use crate::folder::{Folder, FolderError, PYTHON_MODULE};
+pub use crate::folder::{Folder, FolderError, HiddenCopies, PYTHON_MODULE};
 pub use crate::server::{Server, Service};
 pub use crate::status::Status;
 pub use crate::system::parameters::{LeaseSlack, Timing};

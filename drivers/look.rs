@@ -264,7 +264,7 @@ impl System {
         };
         version_in(&said).ok_or_else(|| LookError::Version {
             line,
-            said: said.chars().take(300).collect(),
+            said: crate::secrets::excerpt(&said, 300),
             install: match said.starts_with(NOT_INSTALLED) {
                 true => String::new(),
                 false => self.install(),

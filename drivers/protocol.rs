@@ -23,11 +23,14 @@ pub const KEY_PREFIX: &str = "key_prefix";
 /// The function that deletes all keys under [`KEY_PREFIX`]. A client that supports it must apply
 /// the prefix to every key.
 pub const DELETE_PREFIX: &str = "delete-prefix";
+/// The optional function that fails if the client's credentials do not suffice. A client that
+/// supports it must write nothing for it, also not at its start.
+pub const CHECK_ACCESS: &str = "check-access";
 
 /// The optional function that returns a server's own copy of the data.
 pub const REPLICA_STATE: &str = "replica-state";
 
-const QUOTED_BYTES_MAX: usize = 300;
+const QUOTED_CHARS_MAX: usize = 300;
 
 /// A protocol violation, with the offending line.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -45,8 +48,9 @@ pub type Malformed = ProtocolError;
 
 impl ProtocolError {
     pub(crate) fn new(problem: impl ToString, line: &[u8]) -> ProtocolError {
-        let shown = &line[..line.len().min(QUOTED_BYTES_MAX)];
-        let mut quoted = String::from_utf8_lossy(shown).trim_end().to_owned();
+        let line = String::from_utf8_lossy(line);
+        let shown = crate::secrets::excerpt(&line, QUOTED_CHARS_MAX);
+        let mut quoted = shown.trim_end().to_owned();
         if shown.len() < line.len() {
             quoted.push_str("...");
         }

@@ -11,7 +11,7 @@ use std::fs;
 use std::io;
 use std::path::Path;
 use std::process::Stdio;
-use std::sync::OnceLock;
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use memchr::memmem;
 use tokio::process::Command;
@@ -20,6 +20,23 @@ use self::masking::Mask;
 
 /// The minimum length of a secret. Masking a shorter one would also mask unrelated text.
 pub const LEAST_BYTES: usize = 8;
+
+/// The masks of all [`Secrets`] that exist, for [`excerpt`].
+static MASKS: Mutex<Vec<Weak<Mask>>> = Mutex::new(Vec::new());
+
+/// The first `chars_max` characters of a program's output. Text that has to be cut is masked first,
+/// with every secret of this process, because a part of a secret cannot be recognized later.
+pub fn excerpt(text: &str, chars_max: usize) -> String {
+    let Some((end, _)) = text.char_indices().nth(chars_max) else {
+        return text.to_owned();
+    };
+    let masks = MASKS.lock().unwrap_or_else(PoisonError::into_inner).clone();
+    let mut text = text.as_bytes().to_vec();
+    for mask in masks.iter().filter_map(Weak::upgrade) {
+        mask.mask_beginning(&mut text, end);
+    }
+    String::from_utf8_lossy(&text[..end]).into_owned()
+}
 
 /// An error in fetching a secret.
 #[derive(Debug, thiserror::Error)]
@@ -69,7 +86,7 @@ pub struct Secrets {
     variables: Vec<(String, String)>,
     /// The variables of `[environment]`, which are passed on like secrets but not masked.
     unmasked: Vec<String>,
-    mask: OnceLock<Option<Mask>>,
+    mask: Option<Arc<Mask>>,
 }
 
 impl std::fmt::Debug for Secrets {
@@ -85,7 +102,7 @@ impl Secrets {
         Secrets {
             variables: Vec::new(),
             unmasked: Vec::new(),
-            mask: OnceLock::new(),
+            mask: None,
         }
     }
 
@@ -127,22 +144,30 @@ impl Secrets {
             }
             variables.push((env_name(name), secret));
         }
-        Ok(Secrets {
-            variables,
+        let secrets = Secrets {
             unmasked: unmasked.keys().map(|name| env_name(name)).collect(),
-            mask: OnceLock::new(),
-        })
+            ..Secrets::none()
+        };
+        Ok(secrets.with_variables(variables))
     }
 
     pub(crate) fn with_variables(
         mut self,
         variables: impl IntoIterator<Item = (String, String)>,
     ) -> Secrets {
+        let mut variables = variables.into_iter().peekable();
+        if variables.peek().is_none() {
+            return self;
+        }
         for variable in variables {
             self.variables.retain(|(name, _)| *name != variable.0);
             self.variables.push(variable);
         }
-        self.mask.take();
+        let secrets = self.masked_variables().map(|(_, secret)| secret.as_str());
+        self.mask = Mask::new(secrets).map(Arc::new);
+        let mut masks = MASKS.lock().unwrap_or_else(PoisonError::into_inner);
+        masks.retain(|mask| mask.strong_count() > 0);
+        masks.extend(self.mask.as_ref().map(Arc::downgrade));
         self
     }
 
@@ -162,14 +187,9 @@ impl Secrets {
         self.masked_variables().next().is_none()
     }
 
-    fn get_or_build_mask(&self) -> Option<&Mask> {
-        let secrets = self.masked_variables().map(|(_, secret)| secret.as_str());
-        self.mask.get_or_init(|| Mask::new(secrets)).as_ref()
-    }
-
     /// Replaces every secret in a text with asterisks.
     pub fn hide(&self, text: String) -> String {
-        match self.get_or_build_mask() {
+        match self.mask.as_ref() {
             Some(mask) => mask.mask_text(&text),
             None => text,
         }
@@ -180,7 +200,8 @@ impl Secrets {
     /// # Errors
     /// If the file may still contain secrets.
     pub fn hide_in_file(&self, path: &Path) -> io::Result<()> {
-        self.get_or_build_mask()
+        self.mask
+            .as_ref()
             .map_or(Ok(()), |mask| mask.mask_file(path))
     }
 
@@ -189,7 +210,7 @@ impl Secrets {
     /// # Errors
     /// The path of a file that may still contain secrets, and the cause.
     pub fn hide_in(&self, dir: &Path) -> Result<(), (String, io::Error)> {
-        let Some(mask) = self.get_or_build_mask() else {
+        let Some(mask) = self.mask.as_ref() else {
             return Ok(());
         };
         let mut dirs = vec![dir.to_owned()];
@@ -291,6 +312,17 @@ mod tests {
             2 * plain.len()
         );
         assert_eq!(fs::read(other.path().join("kept")).unwrap(), plain);
+    }
+
+    #[tokio::test]
+    async fn an_excerpt_has_no_part_of_a_secret() {
+        let _secrets = fetch_secrets(&[("key", "echo Marmal\u{e4}de42")]).await;
+        let line = "\u{fc}: Marmal\u{e4}de42, and more";
+        for chars in 0..line.chars().count() {
+            let shown = excerpt(line, chars);
+            assert!(!shown.contains(['M', '4', '\u{fffd}']), "{shown}");
+        }
+        assert_eq!(excerpt(line, 6), "\u{fc}: ***");
     }
 
     #[tokio::test]

@@ -238,7 +238,10 @@ impl System {
         let fetch = async || {
             let dir = Path::new(&self.path).parent();
             let dir = dir.filter(|dir| !dir.as_os_str().is_empty() && !self.is_built_in);
-            let dir = dir.unwrap_or(Path::new("."));
+            // A stored copy lacks the hidden files that the commands may read.
+            let copy = self.folder.temporary_copy_if_stored();
+            let dir =
+                (copy.as_ref().map(tempfile::TempDir::path).or(dir)).unwrap_or(Path::new("."));
             let secrets = Secrets::fetch(&self.secret_lines, &self.environment_lines, dir).await?;
             for (file, content) in self.folder.files() {
                 secrets.check_no_secret_in_file(&file.display().to_string(), content)?;

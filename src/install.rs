@@ -31,12 +31,15 @@ pub fn install(system: &System, installation: &Installation) -> Result<(), Vec<I
     if installation.is_installed() {
         return Ok(());
     }
+    let client = system.client_line(system.defaults(), "schism");
+    let client = client.unwrap_or_default();
     let mut errors = Vec::new();
     for source in &installation.sources {
         let workspace = Workspace {
             label: &installation.label,
             dir: installation.dir(),
             lock: &lock,
+            python: python_in(&client),
         };
         match install_from(source, system, &workspace) {
             Ok(()) => return Ok(()),
@@ -46,6 +49,14 @@ pub fn install(system: &System, installation: &Installation) -> Result<(), Vec<I
         let _ = fs::remove_dir_all(&workspace.dir);
     }
     Err(errors)
+}
+
+/// The absolute path of a Python interpreter in a shell command.
+fn python_in(command: &str) -> Option<&str> {
+    command.split_whitespace().find(|word| {
+        let name = word.rsplit('/').next().unwrap_or_default();
+        word.starts_with('/') && name.starts_with("python")
+    })
 }
 
 /// Waits until no other process installs this version.
@@ -85,9 +96,15 @@ fn install_from(
     }
     fs::create_dir_all(dir.join("bin")).map_err(io_error_at(dir))?;
     let build = dir.join("build");
-    if source.build.is_some() || !source.go.is_empty() {
-        let copied = system.folder().write_to(&build);
-        copied.map_err(|error| InstallError::Io(build.clone(), io::Error::other(error)))?;
+    let hidden = (source.build.is_some() || !source.go.is_empty())
+        .then(|| system.folder().write_for_build(&build))
+        .transpose()
+        .map_err(|error| InstallError::Io(build.clone(), io::Error::other(error)))?;
+    for name in hidden.iter().flat_map(|hidden| &hidden.too_large) {
+        output::eprintln(format_args!(
+            "warning: {} is too large to be copied for the build",
+            name.display()
+        ));
     }
     type Registry = fn(&Workspace, &[String]) -> Result<Digests, InstallError>;
     let registries: [(&[String], Registry); 5] = [
@@ -111,6 +128,9 @@ fn install_from(
         let mut shell = tools::find(&["sh"], "install a POSIX shell")?;
         shell.args(["-ec", &format!("{ENVIRONMENT}; {script}")]);
         workspace.run("`build`", shell.current_dir(&build).env("SOFTWARE", dir))?;
+    }
+    if let Some(hidden) = hidden {
+        hidden.remove_unchanged().map_err(io_error_at(&build))?;
     }
     let list = digests
         .iter()

@@ -124,7 +124,7 @@ pub(super) fn sizes_by_suffix(dir: &Path, ending: &str) -> Vec<(String, u64)> {
 pub(super) fn tail(path: &Path, lines: usize) -> Result<String, Refusal> {
     let len = fs::metadata(path).map_err(io_refusal("read", path))?.len();
     let bytes = read(path, len.saturating_sub(TAIL_BYTES), TAIL_BYTES)?;
-    let text = String::from_utf8_lossy(&bytes);
+    let text = end_of_file_as_text(&bytes, len);
     let all: Vec<&str> = text.lines().collect();
     Ok(all[all.len().saturating_sub(lines)..].join("\n"))
 }
@@ -136,12 +136,31 @@ pub(super) fn output_tail(file: &File) -> std::io::Result<String> {
     let len = file.metadata()?.len();
     let mut bytes = vec![0; len.min(OUTPUT_BYTES) as usize];
     file.read_exact_at(&mut bytes, len.saturating_sub(OUTPUT_BYTES))?;
-    Ok(String::from_utf8_lossy(&bytes).into_owned())
+    Ok(end_of_file_as_text(&bytes, len))
+}
+
+/// The last bytes of a file of length `len`, without a first line or word that was cut. That could
+/// be the end of a secret, which the controller would not recognize.
+fn end_of_file_as_text(bytes: &[u8], len: u64) -> String {
+    let text = String::from_utf8_lossy(bytes);
+    if bytes.len() as u64 >= len {
+        return text.into_owned();
+    }
+    let end = (text.trim_end().find('\n')).or_else(|| text.find([' ', '\0']));
+    let rest = end.map_or("", |end| &text[end..]);
+    rest.strip_prefix('\n').unwrap_or(rest).to_owned()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_end_of_a_file_begins_with_a_whole_line_or_word() {
+        assert_eq!(end_of_file_as_text(b"ord a\nb\n", 8), "ord a\nb\n");
+        assert_eq!(end_of_file_as_text(b"ord a\nb\n", 9), "b\n");
+        assert_eq!(end_of_file_as_text(b"ord a\n", 9), " a\n");
+    }
 
     #[test]
     fn paths_do_not_leave_the_directory() {

@@ -48,6 +48,15 @@ impl Mask {
         String::from_utf8_lossy(&self.pattern.replace_all(text.as_bytes(), stars)).into_owned()
     }
 
+    /// Masks every secret that begins before `end`, in place.
+    pub(super) fn mask_beginning(&self, text: &mut [u8], end: usize) {
+        let searched = text.len().min(end + self.longest);
+        let found = self.pattern.find_iter(&text[..searched]);
+        for range in Vec::from_iter(found.map(|found| found.range())) {
+            text[range].fill(b'*');
+        }
+    }
+
     /// Masks a file without changing its length.
     pub(super) fn mask_file(&self, path: &Path) -> io::Result<()> {
         let file = File::open(path)?;

@@ -122,11 +122,18 @@ fn check_version_syntax(version: &str) -> Result<(), String> {
     }
 }
 
-/// Whether one version is the other, or the other with more parts: 3.5 and 3.5.16.
+/// Whether one version is the other, or the other with more parts: 3.5 and 3.5.16. Debian's
+/// prerelease 3.7.0~rc.1 is neither 3.7.0 nor 3.7.
 pub fn versions_agree(one: &str, other: &str) -> bool {
     let extends = |long: &str, short: &str| {
-        let rest = long.strip_prefix(short);
-        rest.is_some_and(|rest| !rest.starts_with(|c: char| c.is_ascii_digit()))
+        long.strip_prefix(short).is_some_and(|rest| {
+            let after_numbers = rest.trim_start_matches(|c: char| c.is_ascii_digit() || c == '.');
+            // `~` also marks repackaged sources and, in a revision, backports.
+            let is_prerelease = after_numbers.strip_prefix('~').is_some_and(|tag| {
+                !tag.starts_with("ds") && !tag.starts_with("dfsg") && !short.contains('-')
+            });
+            !rest.starts_with(|c: char| c.is_ascii_digit()) && !is_prerelease
+        })
     };
     extends(one, other) || extends(other, one)
 }
@@ -257,13 +264,22 @@ impl System {
         check_version_syntax(version).map_err(|why| self.error_at(table.span(), why))?;
         let alternatives = table.get_ref().alternatives.iter();
         let written = [table].into_iter().chain(alternatives);
-        let mut sources = written
-            .map(|source| self.render_source(source.get_ref(), version))
-            .collect::<Result<Vec<_>, _>>()?;
-        sources.retain(|source| source.packages().next().is_some());
+        let mut sources = Vec::new();
+        for raw in written.map(Spanned::get_ref) {
+            let source = self.render_source(raw, version)?;
+            // A source whose packages all render as nothing does not have this version.
+            let lists = [&raw.maven, &raw.conda, &raw.pypi, &raw.debian, &raw.go];
+            let only_builds = lists.iter().all(|list| list.is_empty())
+                && (source.build.as_ref()).is_some_and(|script| !script.trim().is_empty());
+            if only_builds || source.packages().next().is_some() {
+                sources.push(source);
+            }
+        }
         if sources.is_empty() {
             let error = self.error_at(table.span(), format!("no package for version {version}"));
-            return Err(error.help("list some in `maven`, `conda`, `pypi`, `debian` or `go`"));
+            return Err(error.help(
+                "list some in `maven`, `conda`, `pypi`, `debian` or `go`, or only write `build`",
+            ));
         }
         let mut hash = Sha256::new();
         hash.update(serde_json::to_vec(&sources).unwrap_or_default());

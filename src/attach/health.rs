@@ -81,7 +81,7 @@ impl HealthCheck {
         log.read_to_end(&mut output)?;
         Err(io::Error::other(
             match String::from_utf8_lossy(&output).trim().lines().next_back() {
-                Some(line) => format!("{line:.400} ({status})"),
+                Some(line) => format!("{} ({status})", systems::secrets::excerpt(line, 400)),
                 None => status.to_string(),
             },
         ))

@@ -6,6 +6,7 @@ use std::path::Path;
 use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
 
+use systems::secrets::excerpt;
 use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::process::{Child, ChildStdin, ChildStdout, Command};
 use tokio::task::JoinHandle;
@@ -100,13 +101,14 @@ impl Program {
             .map(str::trim)
             .rfind(|it| it.starts_with("File \""));
         let place = place.map_or_else(String::new, |place| format!("; {place}"));
-        format!("{status} ({last:.QUOTED_CHARS$}{place:.QUOTED_CHARS$})")
+        let [last, place] = [last, &place].map(|text| excerpt(text, QUOTED_CHARS));
+        format!("{status} ({last}{place})")
     }
 }
 
 /// The beginning of a line of a program's protocol, for a message.
 pub fn quote(line: &str) -> String {
-    format!("`{:.QUOTED_CHARS$}`", line.trim())
+    format!("`{}`", excerpt(line.trim(), QUOTED_CHARS))
 }
 
 /// Runs a script to completion. Dropping the future kills its process group.

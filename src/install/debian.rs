@@ -101,10 +101,22 @@ fn list_other_releases(workspace: &Workspace) -> Result<Vec<String>, InstallErro
     query.args(["indextargets", "--format", "$(REPO_URI)", "Label: Debian"]);
     let mirrors = workspace.run("finding the Debian mirror", &mut query)?;
     let mirror = mirrors.lines().find(|line| line.contains(":/"));
-    let mirror = mirror.ok_or_else(|| InstallError::Step {
-        step: "finding the Debian mirror".to_owned(),
-        output: "    apt has no package lists of Debian: run `apt-get update`".to_owned(),
-    })?;
+    let Some(mirror) = mirror else {
+        // Any package that apt knows shows that its lists are there.
+        let mut lookup = apt("apt-cache", &[])?;
+        let listed = workspace.run("looking up dpkg", lookup.args(["madison", "dpkg"]))?;
+        let output = match listed.contains('|') {
+            true => {
+                "    apt has no Debian sources, and this distribution lacks the version: \
+                     choose one that it has, or install on Debian"
+            }
+            false => "    apt has no package lists of Debian: run `apt-get update`",
+        };
+        return Err(InstallError::Step {
+            step: "finding the Debian mirror".to_owned(),
+            output: output.to_owned(),
+        });
+    };
     let state = workspace.dir.join("apt");
     let line =
         |release| format!("deb [signed-by={KEYRING} target=Packages] {mirror} {release} main\n");
@@ -142,6 +154,10 @@ mod tests {
             ("3.5.16-4", "3.5.1", false),
             ("3.5-1", "3.5.16", false),
             ("3.5.16-4", "", true),
+            ("3.7.0~rc.1-1", "3.7.0", false),
+            ("3.7.0~rc.1-1", "3.7", false),
+            ("3.7.0~ds1-1", "3.7.0", true),
+            ("3.7.0-1~bpo12+1", "3.7.0-1", true),
         ] {
             assert_eq!(
                 super::is_build_of(version, wanted),

@@ -3,6 +3,7 @@
 
 use std::fmt::Write as _;
 use std::fs;
+use std::path::Path;
 
 use serde::Deserialize;
 
@@ -95,8 +96,14 @@ pub(super) fn pypi(
     workspace: &Workspace,
     requirements: &[String],
 ) -> Result<Digests, InstallError> {
+    let python = workspace.python.filter(|path| Path::new(path).is_file());
     let pip = |arguments: &[&str]| {
         let mut pip = tools::find(&["pip3", "pip"], "install pip (`apt install python3-pip`)")?;
+        // The user's settings may ask for what `--target` excludes.
+        pip.env("PIP_USER", "0").env("PIP_REQUIRE_VIRTUALENV", "0");
+        if let Some(python) = &python {
+            pip.env("PIP_PYTHON", python);
+        }
         pip.current_dir(&workspace.dir)
             .arg("--disable-pip-version-check")
             .args(arguments);

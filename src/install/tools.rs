@@ -21,6 +21,8 @@ pub(super) struct Workspace<'a> {
     pub label: &'a str,
     pub dir: PathBuf,
     pub lock: &'a File,
+    /// The interpreter that the client's command names by its path, and that must load the wheels.
+    pub python: Option<&'a str>,
 }
 
 /// A command for the first of these programs that is on the PATH.

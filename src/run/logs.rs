@@ -309,8 +309,7 @@ impl<'p> LogScan<'p> {
 }
 
 fn truncate_line(line: &[u8]) -> String {
-    let text = String::from_utf8_lossy(line);
-    text.chars().take(TEXT_CHARS).collect()
+    systems::secrets::excerpt(&String::from_utf8_lossy(line), TEXT_CHARS)
 }
 
 #[cfg(test)]

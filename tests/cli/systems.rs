@@ -204,7 +204,7 @@ fn secrets_are_masked_in_all_results_and_output() {
             let kind = entry.file_type().unwrap();
             if kind.is_dir() {
                 dirs.push(entry.path());
-            } else if kind.is_file() {
+            } else if entry.path().is_file() {
                 files += 1;
                 let bytes = fs::read(entry.path()).unwrap();
                 let text = String::from_utf8_lossy(&bytes);
@@ -216,6 +216,9 @@ fn secrets_are_masked_in_all_results_and_output() {
     for printed in [&out.stdout, &out.stderr] {
         assert!(!printed.contains(part), "{printed}");
     }
+
+    // No link leads to the password, and a replay still finds it.
+    assert_exits(0, &dir, &["run", run.join("plan.toml").to_str().unwrap()]);
 
     // The secret is also masked in a startup error.
     replace_in_file(&description, "tee note.log\n", "cat; exit 7\n");
