@@ -3,6 +3,7 @@
 //! same (`docs/nights.md`).
 
 use std::path::Path;
+use std::time::Duration;
 
 use clap::Parser;
 use report::result::Exit;
@@ -16,6 +17,8 @@ const SLURM: &str = include_str!("render/slurm.sh");
 const GITHUB: &str = include_str!("render/github.yml");
 /// The most jobs that a GitHub Actions matrix may have.
 const SEARCH_SHARDS_MAX: usize = 256;
+/// The longest search that leaves a job on GitHub time for its setup and its last trials.
+const GITHUB_SEARCH_MAX: Duration = Duration::from_secs(6 * 3600 - 15 * 60);
 
 /// What the shards of a job run.
 struct Work {
@@ -26,6 +29,8 @@ struct Work {
     command: &'static str,
     subject: String,
     options: Vec<String>,
+    /// How long each shard runs, if that is known.
+    duration: Option<Duration>,
 }
 
 fn suite_work(spec: &Path, shards: usize) -> Result<Work, Exit> {
@@ -52,6 +57,7 @@ fn suite_work(spec: &Path, shards: usize) -> Result<Work, Exit> {
         command: "run",
         subject: spec.to_owned(),
         options: Vec::new(),
+        duration: None,
     })
 }
 
@@ -94,7 +100,7 @@ fn search_work(words: &[String], shards: usize) -> Result<Work, Exit> {
     if words.iter().any(|word| word.contains(char::is_control)) {
         return Err(usage_error("the search must have no control characters"));
     }
-    super::explore::parse_within(&search)?;
+    let within = Duration::from_nanos(super::explore::parse_within(&search)?);
     let nodes = search.nodes.first().copied();
     let suite = suite_for_cluster("explore", &search.system, nodes, &search.system_param);
     let suite = suite.map_err(super::spec_error)?;
@@ -104,6 +110,7 @@ fn search_work(words: &[String], shards: usize) -> Result<Work, Exit> {
         command: "explore",
         subject: search.system,
         options: options.to_vec(),
+        duration: Some(within),
     })
 }
 
@@ -112,6 +119,13 @@ pub fn render(args: &RenderArgs) -> CommandResult {
         Some(spec) => suite_work(spec, args.shards)?,
         None => search_work(&args.search, args.shards)?,
     };
+    if matches!(args.scheduler, Scheduler::Github) && work.duration > Some(GITHUB_SEARCH_MAX) {
+        output::eprintln(
+            "warning: GitHub ends a job after six hours, which leaves too little time for this \
+             search: use `--within 5h30m` and more shards, or a self-hosted runner with \
+             `timeout-minutes`",
+        );
+    }
     let spec = &work.subject;
     let options = work.options.iter();
     let options = options.map(|word| format!(" {}", shell_words::quote(word)));

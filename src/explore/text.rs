@@ -158,17 +158,48 @@ pub(super) fn as_suite(search: &Search) -> Option<String> {
         for line in evidence.summary.lines() {
             let _ = write!(cells, "\n# {}", printable(line));
         }
-        for line in evidence.cell.lines() {
-            // A relative path would be resolved from this file.
-            let _ = match search.system_dir.as_deref() {
-                Some(dir) if line.starts_with("system = ") => {
-                    write!(cells, "\nsystem = {}", toml::Value::from(dir))
-                }
-                _ => write!(cells, "\n{line}"),
-            };
-        }
-        cells.push('\n');
+        // A relative path would be resolved from this file.
+        let moved =
+            (search.system_dir.as_deref()).and_then(|dir| with_system_dir(&evidence.cell, dir));
+        let _ = writeln!(
+            cells,
+            "\n{}",
+            moved.as_ref().unwrap_or(&evidence.cell).trim_end()
+        );
     }
     let name = toml::Value::from(format!("{}-findings", search.settings.system));
     (!cells.is_empty()).then(|| format!("name = {name}\n{cells}"))
+}
+
+/// The text of a cell with another directory for its system, and the same version.
+fn with_system_dir(cell: &str, dir: &str) -> Option<String> {
+    #[derive(serde::Deserialize)]
+    struct Suite {
+        cell: [Cell; 1],
+    }
+    #[derive(serde::Deserialize)]
+    struct Cell {
+        system: toml::Spanned<String>,
+    }
+    let [Cell { system }] = toml::from_str::<Suite>(cell).ok()?.cell;
+    let moved = match systems::software::split_version(system.get_ref()) {
+        (_, Some(version)) if !dir.ends_with(&format!("@{version}")) => format!("{dir}@{version}"),
+        _ => dir.to_owned(),
+    };
+    let mut cell = cell.to_owned();
+    cell.replace_range(system.span(), &toml::Value::from(moved).to_string());
+    Some(cell)
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn only_the_directory_of_a_system_is_replaced() {
+        let cell = |system: &str| {
+            format!("[[cell]]\nabout = '''\nsystem = 1\n'''\nsystem = \"{system}\"\n")
+        };
+        for (from, to) in [("./db@2.1", "/a/db@2.1"), (".", "/a/db")] {
+            assert_eq!(super::with_system_dir(&cell(from), "/a/db"), Some(cell(to)));
+        }
+    }
 }

@@ -158,6 +158,16 @@ fn slurm_runs_a_suite_and_requeues_a_failed_shard() {
 }
 
 #[test]
+fn a_search_that_outlasts_a_github_job_gets_a_warning() {
+    let dir = tempfile::tempdir().unwrap();
+    for (within, is_too_long) in [("5h30m", false), ("6h", true)] {
+        let line = format!("render github --shards 2 -- explore conclave --within {within}");
+        let out = assert_exits(0, &dir, &Vec::from_iter(line.split(' ')));
+        assert_eq!(out.stderr.contains("six hours"), is_too_long);
+    }
+}
+
+#[test]
 #[ignore = "needs python3-jsonschema and python3-yaml: ./test all"]
 fn the_rendered_github_workflow_matches_its_schema() {
     let dir = tempfile::tempdir().unwrap();
