@@ -34,6 +34,10 @@ pub(crate) trait Nodes: Debug + Send + Sync {
         None
     }
 
+    fn interruptions(&self) -> crate::Interruptions {
+        crate::Interruptions::default()
+    }
+
     /// Destroys the nodes and the network, and waits until they are gone.
     async fn destroy(&mut self) -> Result<(), Error>;
 }

@@ -109,6 +109,12 @@ impl Cluster {
         self.made.container(node)
     }
 
+    /// The record of the periods in which an agent could not be reached.
+    #[must_use]
+    pub fn interruptions(&self) -> crate::Interruptions {
+        self.made.interruptions()
+    }
+
     /// The network between the nodes.
     #[must_use]
     pub fn network(&self) -> &Network {

@@ -27,6 +27,7 @@ mod emulation;
 mod error;
 mod evidence;
 mod frame;
+mod interruptions;
 pub mod journal;
 pub mod kubectl;
 mod links;
@@ -50,7 +51,8 @@ pub use backends::files::own_program;
 pub use backends::local::bench;
 pub use backends::local::capabilities::{Capability, WALL_CLOCKS, capabilities};
 pub use backends::machines::pods::{
-    AgentPods, PodAgents, TargetPod, create_in_pods, executable_path_in_image,
+    AgentPods, PodAgents, PodOptions, TargetPod, create_in_pods, create_in_pods_with,
+    executable_path_in_image,
 };
 pub use backends::machines::{CUT_LINKS, MACHINE_CLOCK, NODE_NETWORKS, SLOW_LINKS, look};
 pub use backends::trial::try_out;
@@ -65,6 +67,7 @@ pub use evidence::{
     ClockEvidence, ClockUsage, FreezeEvidence, FreezeMethod, KillEvidence, MachineClock,
     ProcessClock, ProcessState, ThawEvidence,
 };
+pub use interruptions::Interruptions;
 pub use links::{Applied, LinkCount, LinkCounters, LinkMatrix, LinkPolicy};
 pub use network::Network;
 pub use node::{Node, NodeEvent, NodePod, Pipe};
@@ -81,6 +84,7 @@ pub use vitals::{Gap, Vitals};
 
 use backends::containers::init;
 use backends::local::sandbox;
+use backends::machines::pods::relay::in_pod as relay;
 use backends::machines::remote;
 use backends::vm::guest;
 use emulation::attach;
@@ -97,6 +101,7 @@ pub fn dispatch() -> Option<ExitCode> {
         Some(name @ (init::NODE | init::SHELL | init::HOST_SHELL)) => Some(init::main(name)),
         Some(attach::SUBCOMMAND) => Some(attach::main()),
         Some(remote::SUBCOMMAND) => Some(remote::main()),
+        Some(relay::SUBCOMMAND) => Some(relay::main()),
         Some(guest::SUBCOMMAND) => Some(guest::main()),
         _ => None,
     }

@@ -13,7 +13,7 @@ use sha1::{Digest, Sha1};
 
 use crate::client::{Client, Failure, Node, Op, OpTimeout, Program, Setup};
 use crate::leases::Leaseholder;
-use crate::protocol::{DELETE_PREFIX, REPLICA_STATE};
+use crate::protocol::{CHECK_ACCESS, DELETE_PREFIX, REPLICA_STATE};
 use crate::watch::value_size;
 use client::election::Elections;
 use client::messaging::Messaging;
@@ -60,6 +60,7 @@ pub(crate) static PROGRAM: Program = Program {
         "status",
         REPLICA_STATE,
         DELETE_PREFIX,
+        CHECK_ACCESS,
     ],
     client: |setup, thread| {
         Transactions::wrap_client(setup, thread, Box::new(Etcd::new(setup, thread)))
@@ -84,7 +85,10 @@ struct Etcd {
 #[async_trait(?Send)]
 impl Client for Etcd {
     async fn invoke(&mut self, op: &Op, timeout: &mut OpTimeout) -> Result<Value, Failure> {
-        if !matches!(&*op.f, "status" | REPLICA_STATE | DELETE_PREFIX) {
+        if !matches!(
+            &*op.f,
+            "status" | REPLICA_STATE | DELETE_PREFIX | CHECK_ACCESS
+        ) {
             if let Some(watch) = &mut self.watch {
                 return watch.invoke(op, timeout).await;
             }

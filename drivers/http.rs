@@ -18,7 +18,7 @@ use std::task::Poll;
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::client::conn::http1::{self, SendRequest};
-use hyper::header::{CONTENT_TYPE, HOST, HeaderValue};
+use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HOST, HeaderMap, HeaderValue};
 use hyper::{Method, Request};
 use hyper_util::rt::TokioIo;
 use serde::Serialize;
@@ -45,6 +45,8 @@ pub struct Endpoint {
     host: HeaderValue,
     open: Option<IdleConnection>,
     may_use_tls: bool,
+    /// The headers of every request besides `Host` and `Content-Type`.
+    headers: HeaderMap,
 }
 
 #[derive(Debug)]
@@ -73,6 +75,7 @@ impl Endpoint {
             host,
             open: None,
             may_use_tls: false,
+            headers: HeaderMap::new(),
         }
     }
 
@@ -82,6 +85,17 @@ impl Endpoint {
             may_use_tls: true,
             ..Endpoint::new(addr)
         }
+    }
+
+    /// Sets the `Authorization` header of later requests. An empty token removes it.
+    pub(crate) fn set_authorization(&mut self, token: &str) {
+        match HeaderValue::from_str(token)
+            .ok()
+            .filter(|it| !it.is_empty())
+        {
+            Some(token) => self.headers.insert(AUTHORIZATION, token),
+            None => self.headers.remove(AUTHORIZATION),
+        };
     }
 
     /// Posts a JSON body and waits for the response.
@@ -120,13 +134,14 @@ impl Endpoint {
         body: Bytes,
         op_timeout: &mut OpTimeout,
     ) -> Result<Answer, Failure> {
-        let request = Request::builder()
+        let mut request = Request::builder()
             .method(method)
             .uri(path)
             .header(HOST, self.host.clone())
             .header(CONTENT_TYPE, HeaderValue::from_static("application/json"))
             .body(Full::new(body))
             .expect("paths are constants");
+        request.headers_mut().extend(self.headers.clone());
         let open = self.reuse_or_connect(op_timeout).await?;
         // The connection is moved out of `self` during the request, so a timeout or cancellation
         // closes it.

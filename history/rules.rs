@@ -50,6 +50,7 @@ rules! {
     4 MINOR_FAULTS           "A brief fault that spares the leader explains only its own duration."
     4 IDLE_CLIENTS           "Time in which no write was due is no part of an outage."
     4 BLOCKED_CLIENTS        "A writer whose read times out at the leader is not idle."
+    4 FAILED_SHUTDOWNS       "An error status with which a stopped service exits is a blind spot."
     4 OBSERVED_STATE         "A model passes only if some result depends on its state."
     4 IDS_PER_KEY            "Each key of a run's workload has its own ids."
     4 NARROW_KNOWN           "A known violation hides no other, and waives only what it explains."

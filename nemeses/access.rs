@@ -73,6 +73,27 @@ pub trait ClusterAccess: Send + Sync {
         Vec::new()
     }
 
+    /// What the network let through before any fault; `None` if it has no policies of its own.
+    fn routes(&self) -> Option<&crate::Routes> {
+        None
+    }
+
+    /// Whether a TCP connection from one node to a port of another is accepted or refused in time.
+    async fn is_answered(
+        &self,
+        from: &str,
+        _to: &str,
+        _port: u16,
+        _within: std::time::Duration,
+    ) -> Result<bool, Error> {
+        Err(Error::Spec(format!("{from} does not support connections")))
+    }
+
+    /// How long a request may wait for a lost connection to its agent to be restored.
+    fn reconnection_time(&self) -> std::time::Duration {
+        std::time::Duration::ZERO
+    }
+
     /// Sends `count` probe datagrams with this nonce from one node to the agent of another.
     async fn send_probes(&self, from: &str, to: &str, nonce: u64, count: u32) -> Result<(), Error>;
 

@@ -14,6 +14,7 @@ use cluster::{
 };
 
 use crate::access::{ClusterAccess, DropCounts};
+use crate::routes::Routes;
 use crate::run::Clock;
 
 /// A connection through a Service that takes longer counts as blocked.
@@ -37,6 +38,7 @@ pub struct OnCluster {
     restart: Arc<dyn Restart>,
     /// The monotonic time at which the run began.
     began_ns: u64,
+    routes: Option<Routes>,
 }
 
 impl OnCluster {
@@ -48,7 +50,14 @@ impl OnCluster {
             network: cluster.network().clone(),
             restart,
             began_ns: cluster::clock::monotonic_ns().saturating_sub(clock()),
+            routes: None,
         }
+    }
+
+    /// Makes network faults be verified in the ways that these routes allow.
+    #[must_use]
+    pub fn with_routes(self, routes: Option<Routes>) -> OnCluster {
+        OnCluster { routes, ..self }
     }
 
     fn node(&self, name: &str) -> Result<&Node, Error> {
@@ -126,6 +135,35 @@ impl ClusterAccess for OnCluster {
             (address, connected.is_ok())
         });
         futures_util::future::join_all(attempts).await
+    }
+
+    fn routes(&self) -> Option<&Routes> {
+        self.routes.as_ref()
+    }
+
+    async fn is_answered(
+        &self,
+        from: &str,
+        to: &str,
+        port: u16,
+        within: Duration,
+    ) -> Result<bool, Error> {
+        let address = SocketAddr::new(self.node(to)?.current_addr(), port);
+        let agent = self.node(from)?.beside_services();
+        match agent.connect(address, within).await {
+            Ok(()) => Ok(true),
+            Err(error) => match error.refusal() {
+                Some(refusal) => Ok(refusal.kind != cluster::RefusalKind::Timeout),
+                None => Err(error),
+            },
+        }
+    }
+
+    fn reconnection_time(&self) -> Duration {
+        match self.nodes.iter().any(|node| node.pod().is_some()) {
+            true => cluster::kubectl::RECONNECT_WITHIN,
+            false => Duration::ZERO,
+        }
     }
 
     async fn send_probes(&self, from: &str, to: &str, nonce: u64, count: u32) -> Result<(), Error> {

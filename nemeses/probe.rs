@@ -7,8 +7,12 @@
 //!
 //! A fault that is limited to ports is probed from each of them, and from the agent's own port,
 //! which it must not affect. Links of a Kubernetes pod that is being replaced cannot be probed.
+//!
+//! Between pods, partitions are also probed on the system's own ports, and all faults only there if
+//! a network policy drops the datagrams (`probe/connections.rs`).
 
 mod bursts;
+mod connections;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -21,6 +25,7 @@ use tokio::time::{Instant, sleep};
 pub(crate) use self::bursts::Symptom;
 use crate::evidence::{Evidence, Proof};
 use crate::installed::{ClusterChanges, LinkSnapshot};
+use crate::routes::Routes;
 
 type Link = (String, String);
 
@@ -145,7 +150,14 @@ async fn verify_links_on_port(
             let absent = absent.join(", ");
             return Err(format!("cut short: the pod of {absent} is being replaced").into());
         }
+        let routes = installed.access.routes();
         let proof = match expected {
+            _ if routes.is_some_and(Routes::blocks_datagrams) => {
+                match connections::across(installed, links, port).await {
+                    Ok(connections) => connections::verify(installed, connections, expected).await,
+                    Err(error) => Err(error),
+                }
+            }
             ExpectedState::Cut => verify_links_partitioned(installed, links, &merged).await,
             ExpectedState::Lossy(loss) => verify_packet_loss(installed, links, &merged, loss).await,
             ExpectedState::Slow(least) => {
@@ -158,6 +170,12 @@ async fn verify_links_on_port(
                 bursts::verify_links_unaffected(installed, links, &merged, policy).await
             }
             ExpectedState::Healed => verify_links_healed(installed, links, &merged).await,
+        };
+        let proof = match (proof, expected) {
+            (Ok(Ok(evidence)), ExpectedState::Cut) => {
+                verify_connections_blocked(installed, links, port, evidence).await
+            }
+            (proof, _) => proof,
         };
         if installed.access.absent_nodes().1 != pod_generation {
             continue;
@@ -232,17 +250,35 @@ async fn verify_links_partitioned(
     };
     let observed = send_and_count_probes(installed, merged.port, &watched, PROBES, enough).await?;
     let (cut, control) = observed.split_at(links.len());
-    let proof = check_partition_probe_counts(cut, control.first());
-    if merged.port.is_some() {
-        return Ok(proof);
-    }
-    let services = verify_services_blocked(installed, links).await;
-    Ok(proof.and_then(|mut evidence| {
-        if let tried @ 1.. = services? {
-            evidence.says += &format!("; 0 of {tried} connections through Services succeeded");
+    Ok(check_partition_probe_counts(cut, control.first()))
+}
+
+/// Adds to the evidence of a partition that no connection passes it, directly or through a Service.
+async fn verify_connections_blocked(
+    installed: &ClusterChanges,
+    links: &BTreeSet<Link>,
+    port: Option<u16>,
+    mut evidence: Evidence,
+) -> Result<Proof, Error> {
+    let is_probed = (installed.access.routes()).is_some_and(Routes::blocks_datagrams);
+    let direct = connections::across(installed, links, port).await?;
+    if !is_probed && !direct.is_empty() {
+        match connections::verify(installed, direct, ExpectedState::Cut).await? {
+            Ok(more) => evidence.says += &format!("; {}", more.says),
+            failed => return Ok(failed),
         }
-        Ok(evidence)
-    }))
+    }
+    if port.is_some() {
+        return Ok(Ok(evidence));
+    }
+    Ok(verify_services_blocked(installed, links)
+        .await
+        .map(|tried| {
+            if tried > 0 {
+                evidence.says += &format!("; 0 of {tried} connections through Services succeeded");
+            }
+            evidence
+        }))
 }
 
 fn check_partition_probe_counts(cut: &[ProbeCounts], control: Option<&ProbeCounts>) -> Proof {

@@ -204,6 +204,7 @@ impl RunState {
         limit: Duration,
         future: impl Future<Output = Proof>,
     ) -> bool {
+        let limit = limit + self.installed.access.reconnection_time();
         let proof = timeout(limit, future)
             .await
             .unwrap_or_else(|_| Err(Evidence::says(format!("timed out after {limit:?}"))));

@@ -8,6 +8,7 @@ pub mod health;
 pub mod inspect;
 pub mod kubernetes;
 mod safety;
+mod script;
 mod service;
 pub mod target;
 
@@ -22,9 +23,11 @@ use systems::System;
 use self::file::AttachFile;
 use self::kubernetes::AttachedPods;
 
-pub use self::safety::{NOT_ON_PODS, ON_PODS};
+pub use self::safety::{NOT_ON_PODS, ON_PODS, network_lack, restart_risk};
+pub use self::script::run_script;
+use self::service::server_services;
 pub use self::service::{Service, quote};
-use self::target::{AttachedCluster, server_services};
+use self::target::AttachedCluster;
 use crate::suite::{self, Cell, Suite, print_error};
 use crate::{machines, output};
 
@@ -100,11 +103,21 @@ impl Servers {
     }
 }
 
+/// What `doctor` learns from an attach file for Kubernetes.
+pub struct FoundPods {
+    pub pods: Arc<AttachedPods>,
+    /// The built-in system or the directory that the file's `system` names, if there is one.
+    pub system: Option<String>,
+    /// The file's `system-params`, as `NAME=VALUE`.
+    pub system_params: Vec<String>,
+    pub allowed_faults: Vec<String>,
+}
+
 /// Checks the permissions and the pods of an attach file for Kubernetes.
 ///
 /// # Errors
 /// The exit code, after the reasons have been printed.
-pub async fn find_pods(path: &Path) -> Result<Arc<AttachedPods>, Exit> {
+pub async fn find_pods(path: &Path) -> Result<FoundPods, Exit> {
     let file = AttachFile::load(path).map_err(print_error)?;
     if file.kubernetes().is_none() {
         return Err(refuse(
@@ -112,7 +125,19 @@ pub async fn find_pods(path: &Path) -> Result<Arc<AttachedPods>, Exit> {
         ));
     }
     let servers = Servers::find(&file, None, &[]).await?;
-    servers.pods().cloned().ok_or(Exit::Usage)
+    let name = &file.settings.system;
+    let is_system = |dir: &std::path::PathBuf| System::load(dir).is_ok_and(|it| it.name() == name);
+    let own = [file.dir().join(name), file.dir()]
+        .into_iter()
+        .find(is_system);
+    let allowed = file.settings.allow_faults.iter();
+    Ok(FoundPods {
+        pods: servers.pods().cloned().ok_or(Exit::Usage)?,
+        system: (own.map(|dir| dir.display().to_string()))
+            .or_else(|| systems::find(name).map(|_| name.clone())),
+        system_params: file.system_params_as_flags(),
+        allowed_faults: allowed.map(|name| name.get_ref().clone()).collect(),
+    })
 }
 
 /// Points cells at the cluster in an attach file.
@@ -124,12 +149,15 @@ pub struct Attacher {
 impl Attacher {
     /// Assigns a cell's nodes to the cluster, and returns the reasons why it cannot run there.
     pub fn assign(&self, cell: &mut Cell) -> Result<Vec<String>, SpecError> {
+        let pods = self.servers.pods().map(Arc::as_ref);
+        if cell.schedule.draws_all_faults {
+            safety::narrow_random_faults(cell, &self.file, pods)?;
+        }
         let roster = cell.roster_with_spares();
         let (assigned, count) = match &self.servers {
             Servers::Hosts(hosts, count) => (machines::assign_to_nodes(hosts, &roster), *count),
             Servers::Pods(pods) => (Ok(pods.hosts_for(&roster)), pods.names().len()),
         };
-        let pods = self.servers.pods().map(Arc::as_ref);
         let mut refusals = safety::rejection_reasons(cell, &self.file, count, pods)?;
         match assigned {
             Ok(assigned) => cell.backend = Backend::Machines(assigned),
@@ -224,6 +252,12 @@ pub async fn retarget_suite(
     inspect::check_cluster_is_attachable(suite, &attach).await?;
     // The inspection may have found that a fault is not supported.
     attacher.assign_all(suite)?;
+    for cell in suite.cells.iter().filter(|it| it.schedule.draws_all_faults) {
+        let (id, names) = (&cell.id, cell.random_faults.join(", "));
+        (suite.warnings).push(format!(
+            "{id}: on this cluster, `faults = \"all\"` means {names}"
+        ));
+    }
     Ok(attacher)
 }
 
@@ -245,6 +279,9 @@ fn servers_and_client_hosts(mut servers: Vec<Machine>, listed: &[Machine]) -> Ve
 /// Prints what a suite would do to the cluster.
 pub fn print_dry_run(suite: &Suite, seed: Option<u64>) -> Exit {
     let seed = seed.unwrap_or_else(suite::fresh_seed);
+    for warning in &suite.warnings {
+        output::eprintln(format_args!("warning: {warning}"));
+    }
     if let Some(attach) = suite.cells.first().and_then(|cell| cell.attach.as_ref()) {
         if let Some(pods) = &attach.pods {
             output::line(format_args!(
@@ -301,6 +338,6 @@ pub fn print_dry_run(suite: &Suite, seed: Option<u64>) -> Exit {
             ));
         }
     }
-    output::line("dry run: no operation was sent and no fault injected");
+    output::line("dry run: nothing was written, and no fault injected");
     Exit::Passed
 }

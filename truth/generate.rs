@@ -34,6 +34,7 @@ const EXCLUDED: &[(&str, &str)] = &[
     ("cell.phases", "the oracle compares `at` with plan.toml"),
     ("cell.zones", "the oracle does not resolve targets by zone"),
     ("cell.claims", "a deprecated name of `asserts`"),
+    ("cell.if-installed", "it only decides whether a cell runs"),
     ("cell.fixed-in", "it only changes `expect`"),
     (
         "cell.fault-jitter",

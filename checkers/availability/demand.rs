@@ -54,7 +54,9 @@ pub(super) fn write_demand_periods(
             .filter(|op| op.outcome() != Outcome::Ok)
             .map(|op| Attempt::of(op, &actors, timeout));
         attempts.extend(
-            reads.filter(|it| it.outcome == AttemptOutcome::TimedOut && writers.contains(&it.thread)),
+            reads.filter(|it| {
+                it.outcome == AttemptOutcome::TimedOut && writers.contains(&it.thread)
+            }),
         );
         attempts.sort_by_key(|attempt| attempt.start);
     }

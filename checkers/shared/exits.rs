@@ -90,6 +90,12 @@ fn fault_declares_exit(fault: &Fault<'_>, how: &str) -> bool {
     exits.is_some_and(|mut exits| exits.any(|exit| exit.as_str() == Some(how)))
 }
 
+/// Whether an exit after SIGTERM has the status of an error, which may also be that of a crash.
+fn is_failed_shutdown(history: &History, how: &str) -> bool {
+    matches!(how, "exit status 1" | "exit status 2")
+        && history.header.follows(Rule::FAILED_SHUTDOWNS)
+}
+
 /// The faults that may stop the services of one node, indexed by time.
 struct NodeFaults<'a, 'h> {
     faults: Vec<&'a Fault<'h>>,
@@ -167,6 +173,7 @@ fn attribute_exits_to_faults(history: &History) -> Vec<(EventRef<'_>, Cause<'_>)
                 .find(|fault| explained.insert((node, service, fault.begin.index())));
             let cause = match fault {
                 None => Cause::Unexplained,
+                Some(fault) if fault.may_kill(node) && is_failed_shutdown(history, how) => Cause::Excused(**fault),
                 Some(fault) if how == "signal 9" || fault_declares_exit(fault, how) => Cause::Stopped,
                 Some(fault) => Cause::Excused(**fault),
             };

@@ -103,6 +103,9 @@ pub(crate) fn main() -> ExitCode {
     }
 }
 
+/// The environment variable which says that a relay closes the channel if the controller is gone.
+pub(crate) const RELAYED: &str = "SCHISM_RELAYED";
+
 fn run_agent(
     name: &str,
     addr: IpAddr,
@@ -154,7 +157,7 @@ fn run_agent(
         });
         let reason = tokio::select! {
             reason = receive => format!("channel closed: {reason}"),
-            () = watchdog.wait_until_expired(), if is_stdio => "timed out waiting for the controller".to_owned(),
+            () = watchdog.wait_until_expired(), if is_stdio && std::env::var_os(RELAYED).is_none() => "timed out waiting for the controller".to_owned(),
         };
         // `eprintln!` would panic if standard error was closed with the channel.
         let _ = writeln!(std::io::stderr(), "agent {}: {reason}", agent.name);

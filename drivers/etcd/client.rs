@@ -5,6 +5,7 @@
 //! resends a request. etcd's own libraries are not used because they silently retry and switch
 //! members.
 
+mod auth;
 pub(super) mod election;
 pub(super) mod messaging;
 mod replica;
@@ -26,7 +27,7 @@ use super::gateway::{
 use crate::client::{DEFAULT_KEY, Failure, Op, OpTimeout, Route, Setup};
 use crate::http::Endpoint;
 use crate::leases::{Grant, Leases, NOT_HELD};
-use crate::protocol::{DELETE_PREFIX, KEY_PREFIX};
+use crate::protocol::{CHECK_ACCESS, DELETE_PREFIX, KEY_PREFIX};
 
 /// The connections of one worker to the members.
 #[derive(Debug)]
@@ -68,7 +69,7 @@ impl MemberConnections {
         timeout: &mut OpTimeout,
     ) -> Result<R, Failure> {
         let node = self.route.choose(op.node);
-        let posted = self.endpoints[node].post(path, body, timeout).await;
+        let posted = self.post_as_user(node, path, body, timeout).await;
         let response = posted.inspect_err(|_| self.route.avoid(node))?;
         parse_response(&response).inspect_err(|failure| {
             if matches!(failure, Failure::Indefinite(_))
@@ -345,6 +346,19 @@ impl MemberConnections {
         Ok(self.put(op, key, &Value::Null, timeout).await?.into())
     }
 
+    /// Reads a key under this run's prefix, which a user needs a permission for.
+    async fn check_access(&mut self, op: &Op, timeout: &mut OpTimeout) -> Result<Value, Failure> {
+        match self.read(op, false, timeout).await {
+            Err(failure) if failure.is_definite_with_code("unauthorized") => {
+                Err(Failure::definite(
+                    "unauthorized: `etcd-password`, and `etcd-user` unless it is root, must name a user \
+                 who may read and write the key prefix",
+                ))
+            }
+            read => read,
+        }
+    }
+
     /// Deletes all keys of this run, and returns their number.
     async fn delete_prefix(&mut self, op: &Op, timeout: &mut OpTimeout) -> Result<Value, Failure> {
         let prefix = &self.key_prefix;
@@ -403,6 +417,7 @@ impl MemberConnections {
             "cas" => self.invoke_cas(op, timeout).await,
             "add" => self.add_to_set(op, timeout).await,
             "final-read" => self.final_read(op, timeout).await,
+            CHECK_ACCESS => self.check_access(op, timeout).await,
             DELETE_PREFIX => self.delete_prefix(op, timeout).await,
             "generate" => self.generate_id(op, timeout).await,
             _ => Err(Failure::unknown_function(op)),

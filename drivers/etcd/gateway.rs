@@ -224,6 +224,9 @@ const fn indefinite_error(
     }
 }
 
+/// The messages for a token that has expired, or that a restarted member has forgotten.
+pub(super) const INVALID_TOKEN: [&str; 2] = ["invalid auth token", "revision of auth store is old"];
+
 /// The classified errors. Any other error is indefinite.
 pub(crate) static ERRORS: &[ErrorClass] = &[
     definite_error(
@@ -255,6 +258,21 @@ pub(crate) static ERRORS: &[ErrorClass] = &[
         "etcdserver: mvcc: required revision has been compacted",
         "compacted",
         "the revisions of a request are checked before any of it is applied",
+    ),
+    definite_error(
+        "etcdserver: user name is empty",
+        "unauthorized",
+        "authentication is enabled, and the request had no token",
+    ),
+    definite_error(
+        "etcdserver: authentication failed",
+        "unauthorized",
+        "the login was refused, so the request was not sent",
+    ),
+    definite_error(
+        "etcdserver: permission denied",
+        "unauthorized",
+        "permissions are checked before any of a request is applied",
     ),
     indefinite_error(
         "etcdserver: mvcc: database space exceeded",

@@ -87,13 +87,14 @@ impl Endpoint {
         body: RequestLines,
         op_timeout: &mut OpTimeout,
     ) -> Result<ResponseLines, Failure> {
-        let request = Request::post(path)
+        let mut request = Request::post(path)
             .header(HOST, self.host.clone())
             .header(CONTENT_TYPE, "application/json")
             // Otherwise Go's server discards the rest of the request before it responds.
             .header(CONNECTION, "close")
             .body(body)
             .expect("paths are constants");
+        request.headers_mut().extend(self.headers.clone());
         let socket = TokioIo::new(self.connect(op_timeout).await?);
         let (mut sender, driver) = http1::handshake::<_, RequestLines>(socket)
             .await

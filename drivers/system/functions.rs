@@ -42,7 +42,9 @@ impl System {
         };
         let listed: BTreeSet<&str> = declared.get_ref().iter().map(String::as_str).collect();
         let actual: BTreeSet<&str> = hello.can.iter().map(String::as_str).collect();
-        let differing: Vec<&str> = listed.symmetric_difference(&actual).copied().collect();
+        // No plan depends on this function, and a built-in client may have gained it.
+        let differing = listed.symmetric_difference(&actual).copied();
+        let differing = Vec::from_iter(differing.filter(|&f| f != crate::protocol::CHECK_ACCESS));
         if differing.is_empty() {
             return Ok(());
         }

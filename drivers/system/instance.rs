@@ -159,6 +159,33 @@ impl System {
         self.secrets().clone().with_variables(values)
     }
 
+    /// Adds secrets that only exist once the cluster does, by name. Only the first call of this or
+    /// [`System::set_secrets`] has an effect.
+    ///
+    /// # Errors
+    /// If one is too short, or has a reserved name.
+    pub fn add_secrets(&self, further: &[(String, String)]) -> Result<(), SecretError> {
+        for (name, value) in further {
+            if secrets::is_reserved_env_name(name) {
+                return Err(SecretError::Line {
+                    name: name.clone(),
+                    line: secrets::env_name(name),
+                    why: "is a reserved environment variable: use another name".to_owned(),
+                });
+            }
+            if value.len() < secrets::LEAST_BYTES {
+                return Err(SecretError::Short(name.clone()));
+            }
+        }
+        if !further.is_empty() {
+            let further =
+                (further.iter()).map(|(name, value)| (secrets::env_name(name), value.clone()));
+            let all = self.secrets().clone().with_variables(further);
+            self.generated.get_or_init(|| all);
+        }
+        Ok(())
+    }
+
     /// Sets the secrets of an instance. Only the first call has an effect.
     ///
     /// # Errors

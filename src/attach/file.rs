@@ -180,6 +180,17 @@ impl AttachFile {
         Ok(params)
     }
 
+    /// The system parameters of the running cluster, as `NAME=VALUE`.
+    pub(super) fn system_params_as_flags(&self) -> Vec<String> {
+        let flags = self.settings.system_params.iter().map(|(name, value)| {
+            let text = value
+                .as_str()
+                .map_or_else(|| value.to_string(), str::to_owned);
+            format!("{}={text}", name.get_ref())
+        });
+        flags.collect()
+    }
+
     /// Builds the [`AttachedCluster`] for the system and the servers of this cell.
     pub(super) fn to_attached_cluster(
         &self,

@@ -3,25 +3,26 @@
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::path::Path;
-use std::time::Duration;
 
 use cluster::attachment::Inspection;
-use cluster::{Cluster, ClusterSpec, Node, ShellCommand};
-use nemeses::Effect;
+use cluster::{Cluster, ClusterSpec, Node};
+use futures_util::future::join_all;
+use nemeses::{Effect, Routes};
 use report::result::Exit;
-use systems::protocol::{DELETE_PREFIX, KEY_PREFIX};
+use serde_json::Value;
+use systems::protocol::{CHECK_ACCESS, DELETE_PREFIX, KEY_PREFIX};
 
-use super::kubernetes::LivePods;
+use super::kubernetes::{LivePods, PodTraits};
 use super::safety::removes_pods;
+use super::script::{COMMAND_WITHIN, run_script};
 use super::service::Service;
 use super::target::AttachedCluster;
 use crate::machines::hosts_of;
 use crate::output;
+use crate::run::client_session::{ClientSession, Request, Response};
 use crate::run::clients::{HELLO_WITHIN, start_and_handshake};
 use crate::run::deploy::{self, Layout};
 use crate::suite::{Cell, Suite};
-
-const COMMAND_WITHIN: Duration = Duration::from_secs(20);
 
 /// An exit code and its reason.
 type InspectError = (Exit, String);
@@ -63,11 +64,20 @@ pub(super) async fn check_cluster_is_attachable(
             .map_err(harness_error)?;
         deploy::bind_systems_to_cluster(cell, dir.path(), &cluster);
         let checked = async {
+            let inspected =
+                check_services_are_targetable(suite, cell, attach, &cluster, pods.as_deref())
+                    .await?;
             check_client(cell, attach, &cluster, &system_dir).await?;
-            if let Some(pods) = &pods {
-                check_pods(suite, attach, &cluster, pods).await?;
+            let network = check_network_faults_reach_services(&inspected)
+                .and_then(|()| check_no_shared_service_is_used(pods.as_deref(), &inspected));
+            let mut faults = suite.cells.iter().flat_map(Cell::possible_faults);
+            match &pods {
+                Some(pods) => {
+                    check_pods(suite, (cell, attach), &cluster, pods, network.err()).await
+                }
+                None if faults.all(|(it, params)| it.effect(&params).hits_programs()) => Ok(()),
+                None => network.map_err(|why| (Exit::Usage, why)),
             }
-            check_services_are_targetable(suite, cell, attach, &cluster, pods.as_deref()).await
         };
         let mut checked = checked
             .await
@@ -84,12 +94,14 @@ pub(super) async fn check_cluster_is_attachable(
     })
 }
 
-/// Checks that deleted pods would be replaced, and finds out whether packets can be delayed.
+/// Checks that deleted pods would be replaced, and records their [`PodTraits`]. `bypass` says which
+/// traffic would pass a network fault.
 async fn check_pods(
     suite: &Suite,
-    attach: &AttachedCluster,
+    (cell, attach): (&Cell, &AttachedCluster),
     cluster: &Cluster,
     pods: &LivePods,
+    bypass: Option<String>,
 ) -> Result<(), InspectError> {
     let faults = suite.cells.iter().flat_map(Cell::possible_faults);
     let names = Vec::from_iter(faults.map(|(fault, _)| fault.name()));
@@ -101,17 +113,38 @@ async fn check_pods(
             format!("no controller would replace the pod {pod}: remove `{fault}`"),
         ));
     }
-    // A search has not drawn its faults yet.
-    for node in cluster
-        .nodes()
-        .iter()
-        .filter(|_| names.contains(&"slow") || attach.is_deployed())
-    {
-        if let (Err(why), Some(source)) = (check_netem(node).await, &attach.pods) {
-            source.latency_lack.get_or_init(|| why);
-        }
+    let nodes = cluster.nodes();
+    let routes = survey_routes(cell, cluster).await.map_err(harness_error)?;
+    let unverifiable = (routes.blocks_datagrams() && !routes.has_connections()).then(|| {
+        "the pods reach each other neither on UDP port 7 nor on a port of system.toml: allow one in \
+         their network policy"
+            .to_owned()
+    });
+    let netem = join_all(nodes.iter().map(check_netem)).await;
+    let at_risk = nodes.iter().filter(|_| !attach.is_deployed());
+    let losses = join_all(at_risk.map(|node| pods.restart_losses(node))).await;
+    let traits = PodTraits {
+        latency_lack: netem.into_iter().find_map(Result::err),
+        link_lack: bypass.or(unverifiable),
+        blocks_datagrams: routes.blocks_datagrams(),
+        restart_losses: losses.concat(),
+    };
+    if let Some(source) = &attach.pods {
+        source.traits.get_or_init(|| traits);
     }
     Ok(())
+}
+
+/// Finds out how the network faults of a cell can be verified between pods.
+pub async fn survey_routes(cell: &Cell, cluster: &Cluster) -> Result<Routes, cluster::Error> {
+    let limited = cell
+        .possible_faults()
+        .flat_map(|(fault, params)| match fault.effect(&params) {
+            Effect::Impaired(policy) => Vec::from_iter(policy.ports.listed()),
+            _ => Vec::new(),
+        });
+    let (own, limited) = (Vec::from_iter(cell.system.ports()), Vec::from_iter(limited));
+    Routes::survey(cluster.nodes(), &own, &limited).await
 }
 
 /// Tries netem in the network of one of schism's own pods.
@@ -121,8 +154,8 @@ pub async fn check_netem(node: &Node) -> Result<(), String> {
     run_script(node, script).await.map(drop)
 }
 
-/// Checks that the client starts and, if necessary, supports key prefixes. It gets no real server
-/// addresses, because it might write during its handshake.
+/// Checks that the client starts, supports key prefixes if necessary, and has access. At first it
+/// gets no real server addresses, because it might write during its handshake.
 async fn check_client(
     cell: &Cell,
     attach: &AttachedCluster,
@@ -130,42 +163,72 @@ async fn check_client(
     system_dir: &Path,
 ) -> Result<(), InspectError> {
     let mut hello = Layout::new(cell).client_hello(cell, cluster);
-    for node in &mut hello.nodes {
+    let prefix = cell.needs_key_prefix().then(|| attach.fresh_key_prefix());
+    (hello.params).insert(KEY_PREFIX.to_owned(), prefix.unwrap_or_default().into());
+    let mut offline = hello.clone();
+    for node in &mut offline.nodes {
         node.addr = "127.0.0.1:0".to_owned();
     }
-    hello
-        .params
-        .insert(KEY_PREFIX.to_owned(), attach.fresh_key_prefix().into());
     let script = deploy::client_script(&cell.system, &cell.system_params, system_dir, cluster)
         .map_err(harness_error)?;
     let node = &cluster.nodes()[0];
-    let spec = deploy::shell_service("client", &script, cell.system.secrets());
-    match start_and_handshake(node, &spec, &hello, HELLO_WITHIN).await {
-        Ok(client)
-            if !cell.needs_key_prefix() || client.hello.can.iter().any(|f| f == DELETE_PREFIX) =>
-        {
-            Ok(())
+    let start = async |name: &str, hello| {
+        let spec = deploy::shell_service(name, &script, cell.system.secrets());
+        match start_and_handshake(node, &spec, hello, HELLO_WITHIN).await {
+            Ok(client) => Ok(ClientSession::new(client)),
+            Err(error) => Err(harness_error(deploy::client_error(node, name, error).await)),
         }
-        Ok(_) => Err((
+    };
+    let (client, system) = (start("client", &offline).await?, cell.system.name());
+    if cell.needs_key_prefix() && !client.supports(DELETE_PREFIX) {
+        return Err((
             Exit::Usage,
             format!(
-                "the client of {} does not support `{DELETE_PREFIX}`, so it may overwrite existing keys; see `schism docs attach`",
-                cell.system.name()
+                "the client of {system} does not support `{DELETE_PREFIX}`, so it may overwrite existing keys; see `schism docs attach`"
             ),
-        )),
-        Err(error) => Err(harness_error(
-            deploy::client_error(node, &spec.name, error).await,
-        )),
+        ));
     }
+    if !client.supports(CHECK_ACCESS) {
+        return Ok(());
+    }
+    let request = Request {
+        thread: 0,
+        node: Some(node.name()),
+        f: CHECK_ACCESS,
+        key: Value::Null,
+        value: Value::Null,
+        timeout: COMMAND_WITHIN / 2,
+    };
+    let mut client = start(CHECK_ACCESS, &hello).await?;
+    let why = match client.call(&request, COMMAND_WITHIN).await {
+        Ok(Response::Ok(_)) => return Ok(()),
+        Ok(Response::Fail(why) | Response::Info(why)) => why,
+        Err(error) => error.to_string(),
+    };
+    Err((
+        if why.starts_with("unauthorized") {
+            Exit::Usage
+        } else {
+            Exit::Harness
+        },
+        format!(
+            "the client of {system} cannot use {}: {why}\nhint: `[secrets]` or `[kubernetes.secrets]` \
+             in the attach file gives it credentials; see `schism docs attach`",
+            node.name()
+        ),
+    ))
 }
 
-async fn check_services_are_targetable(
+/// Each service with its place, for messages, and its node.
+type Inspected<'a> = Vec<(String, &'a Node, Inspection)>;
+
+async fn check_services_are_targetable<'a>(
     suite: &Suite,
     cell: &Cell,
     attach: &AttachedCluster,
-    cluster: &Cluster,
+    cluster: &'a Cluster,
     pods: Option<&LivePods>,
-) -> Result<(), InspectError> {
+) -> Result<Inspected<'a>, InspectError> {
     let faults = suite.cells.iter().flat_map(Cell::possible_faults);
     let effects = Vec::from_iter(faults.map(|(fault, params)| fault.effect(&params)));
     let stops = effects.iter().any(|effect| {
@@ -209,14 +272,7 @@ async fn check_services_are_targetable(
             check_port_ownership(node, port, &owned, &location).await?;
         }
     }
-    // A search has not drawn its faults yet.
-    if effects.is_empty() && attach.is_deployed()
-        || effects.iter().any(|effect| !effect.hits_programs())
-    {
-        check_network_faults_reach_services(&inspected).map_err(|why| (Exit::Usage, why))?;
-        check_no_shared_service_is_used(pods, &inspected).map_err(|why| (Exit::Usage, why))?;
-    }
-    Ok(())
+    Ok(inspected)
 }
 
 /// The ports on which connections to the node's address reach a service.
@@ -272,9 +328,14 @@ async fn check_port_ownership(
     node.connect(address, COMMAND_WITHIN)
         .await
         .map_err(|error| {
-            harness_error(format!(
-                "{error}; check `address` in the machines file and `port` in system.toml"
-            ))
+            let remedy = match node.pod() {
+                Some(_) => {
+                    "a network policy must admit the agents' pods, which get their `labels` \
+                            from `[kubernetes.agents]`; also check"
+                }
+                None => "check `address` in the machines file and",
+            };
+            harness_error(format!("{error}; {remedy} `port` in system.toml"))
         })?;
     if owned.contains(&port) {
         return Ok(());
@@ -307,7 +368,11 @@ async fn inspect_service(
         None => harness_error(&error),
     })?;
     if let Err(why) = run_script(&node.beside_services(), &service.check_log).await {
-        let why = format!("cannot read the log of {name}: {why}; set `log` to its file");
+        let remedy = match node.pod() {
+            Some(_) => "the container runtime must write it to /var/log/pods",
+            None => "set `log` to its file",
+        };
+        let why = format!("cannot read the log of {name}: {why}; {remedy}");
         return Err((Exit::Usage, why));
     }
     if let Some(script) = service.check_stop.as_ref().filter(|_| will_be_stopped) {
@@ -360,21 +425,6 @@ fn check_no_shared_service_is_used(
         }
     }
     Ok(())
-}
-
-/// Runs a script on a node, and returns its standard output if it succeeds.
-pub async fn run_script(node: &Node, script: &str) -> Result<String, String> {
-    let command = ShellCommand {
-        script: script.to_owned(),
-        env: Vec::new(),
-        timeout: COMMAND_WITHIN,
-    };
-    let output = node.run(command).await.map_err(|error| error.to_string())?;
-    match (output.succeeded(), output.stderr.trim().lines().next_back()) {
-        (true, _) => Ok(output.stdout),
-        (false, Some(line)) => Err(line.to_owned()),
-        (false, None) => Err(format!("the command {output}")),
-    }
 }
 
 #[cfg(test)]

@@ -7,16 +7,20 @@ mod live;
 mod members;
 mod namespace;
 mod permissions;
+mod secrets;
 mod selection;
 mod state;
+mod storage;
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use cluster::kubectl::Kubectl;
-use cluster::{AgentPods, Cluster, ClusterSpec, Machine};
+use cluster::{AgentPods, Cluster, ClusterSpec, Machine, PodAgents, TargetPod};
 use nemeses::Roster;
+use systems::System;
 use tokio::time::{Instant, sleep};
 
 pub use self::exits::ExitCause;
@@ -24,10 +28,11 @@ pub use self::follow::ServiceChange;
 pub use self::live::LivePods;
 use self::members::{Members, Unusable, name_of};
 use self::namespace::FreshNamespace;
+use self::selection::OPT_IN_LABEL;
 pub use self::selection::PodSelection;
+pub use self::storage::RestartLoss;
+use super::service::server_services;
 
-/// The label by which a namespace opts in.
-const OPT_IN_LABEL: &str = "schism-allow-attach";
 /// How long a run waits for pods that were just deployed, or that an earlier run has replaced.
 const READY_WITHIN: Duration = Duration::from_secs(180);
 const READY_POLL: Duration = Duration::from_millis(700);
@@ -42,8 +47,20 @@ pub struct AttachedPods {
     may_remove: bool,
     /// The names of the pods when the suite began; none if each run deploys its own.
     names: Vec<String>,
-    /// Why the nodes cannot delay packets, once that is known.
-    pub latency_lack: OnceLock<String>,
+    /// What the inspection before a suite has found.
+    pub traits: OnceLock<PodTraits>,
+}
+
+/// The properties of the pods and their network that decide which faults can run.
+#[derive(Debug, Clone, Default)]
+pub struct PodTraits {
+    /// Why the nodes cannot delay packets.
+    pub latency_lack: Option<String>,
+    /// Why no network fault could be verified, or some traffic would pass it.
+    pub link_lack: Option<String>,
+    /// Whether network faults are verified only by connections to the system's ports.
+    pub blocks_datagrams: bool,
+    pub restart_losses: Vec<RestartLoss>,
 }
 
 impl AttachedPods {
@@ -77,7 +94,7 @@ impl AttachedPods {
             dir,
             may_remove,
             names,
-            latency_lack: OnceLock::new(),
+            traits: OnceLock::new(),
         })
     }
 
@@ -106,22 +123,33 @@ impl AttachedPods {
         roster.names().map(host).collect()
     }
 
-    /// Agents that attach to no pod.
-    pub fn agent_pods(&self) -> AgentPods {
-        AgentPods {
+    /// Whether the clients get variables from Secrets.
+    pub fn has_secrets(&self) -> bool {
+        !self.selection.secrets.is_empty()
+    }
+
+    /// Creates nodes whose servers attach to these pods.
+    pub async fn start_agents(
+        &self,
+        spec: &ClusterSpec,
+        targets: BTreeMap<String, TargetPod>,
+    ) -> Result<(Cluster, PodAgents), cluster::Error> {
+        let pods = AgentPods {
             kubectl: self.kubectl.clone(),
             namespace: self.selection.agent_namespace.clone(),
             image: self.selection.agent_image.clone(),
-            targets: Default::default(),
-        }
+            targets,
+        };
+        cluster::create_in_pods_with(spec, &pods, &self.selection.agents).await
     }
 
-    /// Deploys or finds this many servers with these services, and creates the nodes of a run.
+    /// Deploys or finds this many servers, adds their Secrets to the system, and creates the nodes of
+    /// a run.
     pub async fn create_cluster(
         &self,
         spec: &ClusterSpec,
         servers: usize,
-        services: &[String],
+        system: &System,
     ) -> Result<(Cluster, Arc<LivePods>), String> {
         let (kubectl, selection) = (&self.kubectl, &self.selection);
         let fresh = match self.are_deployed() {
@@ -132,7 +160,14 @@ impl AttachedPods {
             .as_ref()
             .map_or(&selection.namespace, |it| &it.name)
             .clone();
-        let members = match self.await_members(&namespace, servers, services).await {
+        let members = async {
+            let services = server_services(system);
+            let members = self.await_members(&namespace, servers, &services).await?;
+            let secrets = secrets::read(kubectl, selection, &namespace).await?;
+            let added = system.add_secrets(&secrets);
+            added.map(|()| members).map_err(|error| error.to_string())
+        };
+        let members = match members.await {
             Ok(members) => members,
             Err(why) => {
                 if let Some(fresh) = fresh {
@@ -151,11 +186,7 @@ impl AttachedPods {
             selection.lease.clone(),
             fresh,
         );
-        let agents = AgentPods {
-            targets: pods.targets(),
-            ..self.agent_pods()
-        };
-        match cluster::create_in_pods(spec, &agents).await {
+        match self.start_agents(spec, pods.targets()).await {
             Ok((cluster, agents)) => {
                 pods.agents.get_or_init(|| agents);
                 Ok((cluster, pods))

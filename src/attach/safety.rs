@@ -2,28 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use nemeses::{Capability, Effect, Until};
+use cluster::actions::Action as NodeAction;
+use nemeses::{Capability, Effect, Fault, Requirement, Until};
 use params::{Params, SpecError};
 use serde_json::Value;
 
 use super::file::AttachFile;
-use super::kubernetes::AttachedPods;
-use crate::suite::{Action, Cell, needs_pods};
-
-/// The built-in faults that change neither data nor membership. A new fault is refused until it is
-/// listed here.
-const SAFE: &[&str] = &[
-    "cut",
-    "freeze",
-    "kill",
-    "lossy",
-    "reset",
-    "restart",
-    "rolling-restart",
-    "slow",
-];
-/// Clock faults, which expire data in a system that measures TTLs in wall-clock time.
-const CLOCKS: &[&str] = &["clock", "clock-drift"];
+use super::kubernetes::{AttachedPods, PodTraits, RestartLoss};
+use crate::suite::{Action, Cell, needs_own_host, needs_pods};
 
 /// The faults that work on pods.
 pub const ON_PODS: &[&str] = &[
@@ -43,7 +29,7 @@ pub const NOT_ON_PODS: &str = "is not supported on Kubernetes";
 enum Permission {
     Always,
     /// Allowed if `allow-faults` accepts this risk.
-    OptIn(&'static str),
+    OptIn(String),
     Never(&'static str),
 }
 
@@ -52,30 +38,110 @@ pub(super) fn removes_pods(fault: &str) -> bool {
     nemeses::find(fault).is_some_and(needs_pods)
 }
 
-fn fault_permission(cell: &Cell, file: &AttachFile, fault: &str) -> Permission {
-    let on_pods = file.kubernetes().is_some();
-    match cell.system.fault(fault) {
-        None if file.deploys() && ON_PODS.contains(&fault) => Permission::Always,
-        None if removes_pods(fault) => match on_pods {
-            true => Permission::OptIn(
-                "cannot be undone, and destroys the data outside persistent volumes",
-            ),
-            false => Permission::Never("needs Kubernetes"),
-        },
-        None if on_pods && fault == "slow" => {
-            Permission::OptIn("remains if its agent's pod is killed")
-        }
-        Some(_) if cell.system.is_built_in() => {
-            Permission::Never("is a script for a cluster that schism owns")
-        }
-        Some(_) => Permission::OptIn("is a script, which may change any data"),
-        None if SAFE.contains(&fault) => Permission::Always,
-        None if CLOCKS.contains(&fault) => Permission::OptIn("may expire data that has a TTL"),
-        None if nemeses::find(fault).is_some_and(|fault| fault.damages_data()) => {
-            Permission::Never("destroys data")
-        }
-        None => Permission::Never("needs control of the cluster's disks, members or hosts"),
+fn default_params(fault: &dyn Fault) -> Params {
+    Params::resolve(&nemeses::declared(fault), []).unwrap_or_default()
+}
+
+/// What a built-in fault may harm wherever it runs, by its declaration.
+fn declared_permission(fault: &dyn Fault) -> Permission {
+    let params = default_params(fault);
+    let effect = fault.effect(&params);
+    let is_of_processes =
+        |action| matches!(action, NodeAction::Reset(_) | NodeAction::ClockDrift(_));
+    let needs_control = |it: &Requirement| !matches!(it, Requirement::Servers | Requirement::Pods);
+    if fault.damages_data() {
+        Permission::Never("destroys data")
+    } else if needs_own_host(fault)
+        || fault.requirements().iter().any(needs_control)
+        || !fault.action(&params).is_none_or(is_of_processes)
+        || Capability::needed_for(effect).contains(&Capability::Shape)
+    {
+        Permission::Never("needs control of the cluster's disks, members or hosts")
+    } else if needs_pods(fault) {
+        let risk = "cannot be undone, and destroys the data outside persistent volumes";
+        Permission::OptIn(risk.to_owned())
+    } else if matches!(effect, Effect::ClockMoved { .. }) {
+        Permission::OptIn("may expire data that has a TTL".to_owned())
+    } else {
+        Permission::Always
     }
+}
+
+/// How a fault may make the kubelet restart a container that then loses data.
+pub fn restart_risk(fault: &dyn Fault, losses: &[RestartLoss]) -> Option<String> {
+    let ends_process = matches!(fault.effect(&default_params(fault)), Effect::Ended { .. });
+    let loss = (losses.iter()).find(|loss| ends_process || loss.has_liveness_probe)?;
+    let how = match ends_process {
+        true => "restarts",
+        false => "may make a liveness probe restart",
+    };
+    Some(format!(
+        "{how} a container, which may erase data: {}",
+        loss.why
+    ))
+}
+
+fn fault_permission(
+    cell: &Cell,
+    file: &AttachFile,
+    fault: &dyn Fault,
+    pods: Option<&AttachedPods>,
+) -> Permission {
+    match cell.system.fault(fault.name()) {
+        Some(_) if cell.system.is_built_in() => {
+            return Permission::Never("is a script for a cluster that schism owns");
+        }
+        Some(_) => return Permission::OptIn("is a script, which may change any data".to_owned()),
+        None => {}
+    }
+    let Some(pods) = pods else {
+        return match needs_pods(fault) {
+            true => Permission::Never("needs Kubernetes"),
+            false => declared_permission(fault),
+        };
+    };
+    let needs = Capability::needed_for(fault.effect(&default_params(fault)));
+    let losses = pods.traits.get().map_or(&[][..], |it| &it.restart_losses);
+    match declared_permission(fault) {
+        Permission::OptIn(_) | Permission::Always if file.deploys() => Permission::Always,
+        Permission::Always => match restart_risk(fault, losses) {
+            Some(risk) => Permission::OptIn(risk),
+            None if needs.contains(&Capability::Delay) => {
+                Permission::OptIn("remains if its agent's pod is killed".to_owned())
+            }
+            None => Permission::Always,
+        },
+        other => other,
+    }
+}
+
+/// Narrows `faults = "all"` to those that may run against the cluster, including the ones for pods.
+pub(super) fn narrow_random_faults(
+    cell: &mut Cell,
+    file: &AttachFile,
+    pods: Option<&AttachedPods>,
+) -> Result<(), SpecError> {
+    let mut names = Vec::new();
+    for fault in cell.drawable_faults() {
+        let alone = Cell {
+            faults: Vec::new(),
+            phases: Default::default(),
+            command: None,
+            random_faults: vec![fault.name().to_owned()],
+            ..cell.clone()
+        };
+        if fault_rejections(&alone, file, pods)?.is_empty() {
+            names.extend(alone.random_faults);
+        }
+    }
+    // Without any, the cell is refused with the reason for each.
+    if !names.is_empty() {
+        cell.random_faults = names;
+        if cell.schedule.dense.is_some() {
+            cell.prepare_for_dense_plan();
+        }
+    }
+    Ok(())
 }
 
 /// The reasons why a cell cannot run against the cluster.
@@ -92,15 +158,15 @@ pub(super) fn rejection_reasons(
             cell.system.name()
         )]);
     }
-    let mut refusals = Vec::from_iter(fault_rejections(cell, file)?);
+    let mut refusals = Vec::from_iter(fault_rejections(cell, file, pods)?);
     let version = cell.system.selected_version(&cell.system_params);
     if let Some(version) = version.filter(|_| cell.system.installs_servers()) {
         refusals.push(format!(
             "it selects {system}@{version}, but attached servers keep their version: remove it"
         ));
     }
-    if let Some(pods) = pods {
-        refusals.extend(pod_rejections(cell, file, pods));
+    if pods.is_some() {
+        refusals.extend(pod_rejections(cell, file));
     } else if !is_restartable_without_hooks(cell) {
         refusals.push(format!("{system} uses `[roles]`, `[events]`, `restart` or `after-start`, which need services that schism starts: remove them from a copy of its definition"));
     }
@@ -138,7 +204,7 @@ fn is_supported_on_pods(cell: &Cell, fault: &str) -> bool {
     ON_PODS.contains(&fault) && cell.system.fault(fault).is_none()
 }
 
-fn pod_rejections(cell: &Cell, file: &AttachFile, pods: &AttachedPods) -> Vec<String> {
+fn pod_rejections(cell: &Cell, file: &AttachFile) -> Vec<String> {
     let (system, mut refusals) = (&cell.system, Vec::new());
     if !system.roles().is_empty()
         || system
@@ -158,23 +224,27 @@ fn pod_rejections(cell: &Cell, file: &AttachFile, pods: &AttachedPods) -> Vec<St
     if cell.zones.delayed_links().next().is_some() {
         refusals.push("pods keep their real latency: remove it from `zones`".to_owned());
     }
-    if let Some(why) = pods.latency_lack.get()
-        && cell
-            .possible_faults()
-            .any(|(fault, _)| fault.name() == "slow")
-    {
-        refusals.push(format!("`slow` needs netem on the Kubernetes nodes: {why}"));
-    }
-    let shapes = cell.possible_faults().filter(|(fault, params)| {
-        Capability::needed_for(fault.effect(params)).contains(&Capability::Shape)
-            && fault.name() == "slow"
-    });
-    refusals.extend(
-        shapes
-            .take(1)
-            .map(|_| "`slow` cannot be limited to ports here: remove `port`".to_owned()),
-    );
     refusals
+}
+
+/// Why the pods' network does not support a fault with this effect.
+pub fn network_lack(effect: Effect, traits: &PodTraits) -> Option<String> {
+    let needs = Capability::needed_for(effect);
+    if needs.contains(&Capability::Shape) {
+        Some("cannot be limited to ports here: remove `port`".to_owned())
+    } else if let Some(why) = traits
+        .latency_lack
+        .as_ref()
+        .filter(|_| needs.contains(&Capability::Delay))
+    {
+        Some(format!("needs netem on the Kubernetes nodes: {why}"))
+    } else {
+        let why = traits
+            .link_lack
+            .as_ref()
+            .filter(|_| !effect.hits_programs());
+        why.map(|why| format!("does not work here: {why}"))
+    }
 }
 
 /// Whether the attach file's commands suffice to restart the system: it has no roles, event
@@ -194,20 +264,25 @@ fn is_same_value_or_duration(one: &Value, other: &Value) -> bool {
     one == other || duration(one).is_some_and(|ns| Some(ns) == duration(other))
 }
 
-fn fault_rejections(cell: &Cell, file: &AttachFile) -> Result<BTreeSet<String>, SpecError> {
+fn fault_rejections(
+    cell: &Cell,
+    file: &AttachFile,
+    pods: Option<&AttachedPods>,
+) -> Result<BTreeSet<String>, SpecError> {
     let allowed = &file.settings.allow_faults;
     for name in allowed {
-        let why = match fault_permission(cell, file, name.get_ref()) {
-            _ if cell.find_fault(name.get_ref()).is_none() => {
-                "unknown fault; see `schism list faults`".to_owned()
-            }
-            Permission::OptIn(_) => continue,
-            Permission::Always if file.deploys() => continue,
-            Permission::Always => "this fault is always allowed: remove it".to_owned(),
-            Permission::Never(why) => format!("this fault {why}, and cannot be allowed"),
+        let fault = cell.find_fault(name.get_ref());
+        let why = match fault.map(|fault| fault_permission(cell, file, fault, pods)) {
+            None => "unknown fault; see `schism list faults`".to_owned(),
+            Some(Permission::OptIn(_)) => continue,
+            // Whether it needs consent depends on the pods.
+            Some(Permission::Always) if pods.is_some() => continue,
+            Some(Permission::Always) => "this fault is always allowed: remove it".to_owned(),
+            Some(Permission::Never(why)) => format!("this fault {why}, and cannot be allowed"),
         };
         return Err(file.error_at(name.span(), why));
     }
+    let traits = pods.map(|pods| pods.traits.get().cloned().unwrap_or_default());
     let mut refusals = BTreeSet::new();
     for (fault, params) in cell.possible_faults() {
         let name = fault.name();
@@ -218,12 +293,19 @@ fn fault_rejections(cell: &Cell, file: &AttachFile) -> Result<BTreeSet<String>, 
             ));
             continue;
         }
-        refusals.insert(match (fault_permission(cell, file, name), fault.effect(&params)) {
+        if let Some(why) = traits
+            .as_ref()
+            .and_then(|it| network_lack(fault.effect(&params), it))
+        {
+            refusals.insert(format!("`{name}` {why}"));
+            continue;
+        }
+        refusals.insert(match (fault_permission(cell, file, fault, pods), fault.effect(&params)) {
             (Permission::Never(why), _) => format!("`{name}` {why}: remove it from `faults` and `random-faults`"),
             (Permission::OptIn(_), Effect::Degraded { exits: [_, ..] }) => format!("`{name}` makes services exit without stopping their supervisor: use `kill` or `restart`"),
             (Permission::OptIn(why), _) if allowed.iter().all(|one| one.get_ref() != name) => format!("`{name}` {why}: if that is acceptable, add it to `allow-faults` in the attach file"),
-            (Permission::Always, _) if name == "kill" && !params.text("command").is_empty() => "`kill` cannot keep one program of an attached service down: remove `command`".to_owned(),
-            (Permission::Always, effect) if effect.stays() && file.kubernetes().is_some() => "the kubelet restarts a killed server: remove `restart = false`".to_owned(),
+            _ if name == "kill" && cell.system.fault(name).is_none() && !params.text("command").is_empty() => "`kill` cannot keep one program of an attached service down: remove `command`".to_owned(),
+            (_, effect) if effect.stays() && file.kubernetes().is_some() => "the kubelet restarts a killed server: remove `restart = false`".to_owned(),
             _ => continue,
         });
     }
@@ -253,4 +335,41 @@ fn fault_rejections(cell: &Cell, file: &AttachFile) -> Result<BTreeSet<String>, 
         refusals.insert("an `until` command may change any data: use `log` or `writes`".to_owned());
     }
     Ok(refusals)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_declarations_say_which_faults_are_harmless_and_which_need_consent() {
+        let names = |wanted: fn(&Permission) -> bool| {
+            let faults = nemeses::FAULTS
+                .iter()
+                .filter(|it| wanted(&declared_permission(**it)));
+            Vec::from_iter(BTreeSet::from_iter(faults.map(|it| it.name()))).join(" ")
+        };
+        assert_eq!(
+            names(|it| matches!(it, Permission::Always)),
+            "cut freeze kill lossy reset restart rolling-restart slow"
+        );
+        assert_eq!(
+            names(|it| matches!(it, Permission::OptIn(_))),
+            "clock clock-drift delete-pod evict"
+        );
+    }
+
+    #[test]
+    fn a_liveness_probe_lets_any_fault_erase_data() {
+        let is_risky = |name, has_liveness_probe| {
+            let loss = RestartLoss {
+                why: String::new(),
+                has_liveness_probe,
+            };
+            restart_risk(nemeses::find(name).unwrap(), &[loss]).is_some()
+        };
+        assert!(is_risky("kill", false) && is_risky("cut", true) && is_risky("freeze", true));
+        assert!(!is_risky("cut", false));
+        assert_eq!(restart_risk(nemeses::find("kill").unwrap(), &[]), None);
+    }
 }

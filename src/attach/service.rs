@@ -31,6 +31,33 @@ pub struct Service {
     pub is_container: bool,
 }
 
+/// A shell function that prints the path at which an agent finds a file of its Kubernetes node. The
+/// kernel would resolve an absolute link, such as cri-dockerd makes, in the agent's own files.
+const ON_NODE: &str = r#"on_node() (
+    root=${NODE_ROOT:-/proc/1/root} at= rest=$1 links=0
+    while [ -n "$rest" ]; do
+        rest=${rest#/}; part=${rest%%/*}; rest=${rest#"$part"}
+        if [ -L "$root$at/$part" ] && [ $((links += 1)) -le 40 ]; then
+            rest=$(readlink "$root$at/$part")$rest
+            case $rest in /*) at= ;; esac
+        else at=$at/$part; fi
+    done
+    echo "$root$at"
+)"#;
+
+/// A sed script that extracts a container's output. Docker stores each line as JSON. In the format
+/// of the CRI, a line begins with its time, its stream, and P if it is continued.
+const CONTAINER_LOG_TO_TEXT: &str = r#"/^\{"log":/{
+    s/^\{"log":"(.*)","stream":.*/\1/; s/\\\\/\x01/g; s/(\\r)?\\n$//; s/\\"/"/g; s/\\t/\t/g
+    s/\\u003c/</g; s/\\u003e/>/g; s/\\u0026/\&/g; s/\x01/\\/g; b
+}
+:a; /^\S+ \S+ P /{N; s/^(\S+ \S+ )P (.*)\n\S+ \S+ (.) /\1\3 \2/; ta}; s/^\S+ \S+ \S+ //"#;
+
+/// The names of the services of a system's servers.
+pub fn server_services(system: &systems::System) -> Vec<String> {
+    Vec::from_iter(system.services_on("n1").map(|(name, _)| name.to_owned()))
+}
+
 /// Quotes text as one shell word.
 pub fn quote(text: &str) -> String {
     format!("'{}'", text.replace('\'', r"'\''"))
@@ -137,7 +164,7 @@ impl Service {
         restarts: Option<u64>,
     ) -> Service {
         let logs = quote(&format!(
-            "/proc/1/root/var/log/pods/{namespace}_{pod}_{uid}/{container}"
+            "/var/log/pods/{namespace}_{pod}_{uid}/{container}"
         ));
         // The kubelet mounts a file into each container whose path names the pod and the container.
         let mounted = quote(&format!("/pods/{uid}/containers/{container}/"));
@@ -154,17 +181,20 @@ impl Service {
                 start: "true".to_owned(),
                 stop: String::new(),
             },
-            // Each run has a file. A line begins with its time, its stream, and P if it is continued.
+            // Each run has a file.
             follow_log: format!(
-                r"run={run} lines={lines}
+                r#"{ON_NODE}
+                run={run} lines={lines} reader=
                 while :; do
-                    tail -n $lines -s 0.05 -F {logs}/$run.log 2>/dev/null &
-                    run=$((run + 1)) lines=+1
-                    until [ -e {logs}/$run.log ]; do sleep 0.2; done
-                    sleep 0.1; kill $!
-                done | sed -uE ':a; /^\S+ \S+ P /{{N; s/^(\S+ \S+ )P (.*)\n\S+ \S+ (.) /\1\3 \2/; ta}}; s/^\S+ \S+ \S+ //'"
+                    [ -e "$(on_node {logs}/$run.log)" ] || lines=+1
+                    until file=$(on_node {logs}/$run.log); [ -e "$file" ]; do sleep 0.2; done
+                    [ -z "$reader" ] || {{ sleep 0.1; kill $reader; }}
+                    tail -n $lines -s 0.05 -F "$file" 2>/dev/null &
+                    run=$((run + 1)) lines=+1 reader=$!
+                done | sed -uE {}"#,
+                quote(CONTAINER_LOG_TO_TEXT)
             ),
-            check_log: format!("head -c 1 {logs}/{run}.log >/dev/null"),
+            check_log: format!("{ON_NODE}\nhead -c 1 \"$(on_node {logs}/{run}.log)\" >/dev/null"),
             check_stop: None,
             published_ports: None,
             is_container: true,
@@ -268,6 +298,32 @@ mod tests {
             .output()
             .unwrap();
         (!output.status.success()).then(|| String::from_utf8_lossy(&output.stderr).into_owned())
+    }
+
+    #[test]
+    #[expect(clippy::disallowed_methods, reason = "runs the scripts under test")]
+    fn a_pod_log_is_found_through_absolute_links_and_decoded() {
+        use std::os::unix::fs::symlink;
+        let node = tempfile::tempdir().unwrap();
+        std::fs::create_dir_all(node.path().join("data/pods")).unwrap();
+        symlink("/data/pods", node.path().join("pods")).unwrap();
+        symlink("/data/docker.log", node.path().join("data/pods/0.log")).unwrap();
+        let log = [
+            r#"{"log":"panic: \"a\\n\" \u003cb\u003e\n","stream":"stderr","time":"2026"}"#,
+            "2026 stdout P one ",
+            "2026 stdout F line\n",
+        ];
+        std::fs::write(node.path().join("data/docker.log"), log.join("\n")).unwrap();
+        let sed = quote(CONTAINER_LOG_TO_TEXT);
+        let output = std::process::Command::new("sh")
+            .args([
+                "-ec",
+                &format!("{ON_NODE}\nsed -E {sed} $(on_node /pods/0.log)"),
+            ])
+            .env("NODE_ROOT", node.path())
+            .output();
+        let text = String::from_utf8(output.unwrap().stdout).unwrap();
+        assert_eq!(text, "panic: \"a\\n\" <b>\none line\n");
     }
 
     #[test]

@@ -25,11 +25,6 @@ pub struct AttachedCluster {
     pub(super) halted: Mutex<Option<String>>,
 }
 
-/// The names of the services of a system's servers.
-pub fn server_services(system: &System) -> Vec<String> {
-    Vec::from_iter(system.services_on("n1").map(|(name, _)| name.to_owned()))
-}
-
 impl AttachedCluster {
     /// Creates the nodes of a run with this many servers, which can attach to their services.
     pub async fn create_cluster(
@@ -43,9 +38,7 @@ impl AttachedCluster {
             let cluster = cluster::create_attached(spec, isolated, &attached).await;
             return Ok((cluster.map_err(|error| error.to_string())?, None));
         };
-        let (cluster, pods) = pods
-            .create_cluster(spec, servers, &server_services(system))
-            .await?;
+        let (cluster, pods) = pods.create_cluster(spec, servers, system).await?;
         Ok((cluster, Some(pods)))
     }
 

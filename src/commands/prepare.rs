@@ -99,19 +99,27 @@ pub(super) async fn select_runnable_cells(
     if !problems.errors.is_empty() {
         return Err(print_spec_errors(problems.errors));
     }
-    if selection.if_installed {
-        suite.cells.retain(|cell| !problems.is_uninstalled(cell));
-        let left_out = problems.missing.iter();
-        suite.warnings.extend(
-            left_out.map(|(name, why)| format!("skipping {name}, which is not installed: {why}")),
-        );
-        if suite.cells.is_empty() {
-            output::error("no system of the suite is installed");
-            return Err(Exit::Nothing);
+    let is_optional = |cell: &Cell| selection.if_installed || cell.if_installed;
+    (suite.cells).retain(|cell| !is_optional(cell) || !problems.is_uninstalled(cell));
+    let lacks_system = suite.cells.iter().any(|cell| problems.is_uninstalled(cell));
+    for (name, why) in &problems.missing {
+        match lacks_system {
+            true => refusals.push(format!("{name}: {why}")),
+            false => {
+                (suite.warnings).push(format!("skipping {name}, which is not installed: {why}"))
+            }
         }
-    } else {
-        let missing = problems.missing.iter();
-        refusals.extend(missing.map(|(name, why)| format!("{name}: {why}")));
+    }
+    if suite.cells.is_empty() {
+        for (name, why) in &problems.missing {
+            output::error(format_args!("{name}: {why}"));
+        }
+        output::error("no system of the suite is installed");
+        return Err(if selection.if_installed {
+            Exit::Nothing
+        } else {
+            Exit::Usage
+        });
     }
     refusals.extend(problems.refusals);
     if refusals.is_empty() {
@@ -121,7 +129,7 @@ pub(super) async fn select_runnable_cells(
         output::error(refusal);
     }
     output::eprintln(HINT);
-    if !selection.if_installed && !problems.missing.is_empty() {
+    if lacks_system {
         output::eprintln("hint: `--if-installed` skips systems that are not installed");
     }
     Err(Exit::Usage)

@@ -2,11 +2,14 @@
 
 use std::borrow::Cow;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use cluster::attachment::Attachment;
 use cluster::{Cluster, Node, ServiceSpec, ShellCommand};
 use futures_util::future::join_all;
+use history::Access;
+use history::clock::Clock;
 use serde_json::Value;
 use systems::protocol::{DELETE_PREFIX, Hello, Invoke, KEY_PREFIX};
 
@@ -15,12 +18,14 @@ use super::error::StageError;
 use super::exits::Exits;
 use super::identify::SystemFacts;
 use super::journal::Journal;
+use super::state::RunState;
 use super::{clients, deploy, observe};
 use crate::attach::kubernetes::LivePods;
 use crate::attach::target::AttachedCluster;
-use crate::attach::{Service, inspect, quote};
+use crate::attach::{Service, inspect, quote, run_script};
 use crate::suite::Cell;
 
+const SUCCESS_POLL: Duration = Duration::from_millis(10);
 const CHECK_EVERY: Duration = Duration::from_millis(200);
 /// The timeout for an agent's response. The connection to a lost agent stays open while its host
 /// restores the services.
@@ -121,6 +126,15 @@ pub(super) async fn attach(
             .follow(cluster, &cell.system, Arc::new(on_change))
             .await;
         followed.map_err(StageError::Attached)?;
+        let faults = Vec::from_iter(
+            cell.possible_faults()
+                .map(|(it, params)| it.effect(&params)),
+        );
+        if faults.iter().any(|effect| !effect.hits_programs()) {
+            let routes = inspect::survey_routes(cell, cluster).await;
+            let routes = routes.map_err(|error| StageError::Attached(error.to_string()))?;
+            pods.routes.get_or_init(|| routes);
+        }
     }
     Ok(hello)
 }
@@ -152,7 +166,7 @@ pub(super) async fn read_version(
         .flatten();
     let installed = installed.filter(|_| services.iter().all(|service| !service.is_container));
     if let Some(script) = attach.version.clone().or(installed) {
-        match inspect::run_script(&node, &script)
+        match run_script(&node, &script)
             .await
             .map(|output| systems::look::version_in(&output))
         {
@@ -166,7 +180,7 @@ pub(super) async fn read_version(
     for service in services {
         if let Ok(inspection) = node.inspect(service.control()).await
             && let script = format!("sha256sum /proc/{}/exe", inspection.main.pid)
-            && let Ok(output) = inspect::run_script(&node, &script).await
+            && let Ok(output) = run_script(&node, &script).await
             && let Some((digest, _)) = output.split_once(' ')
         {
             facts
@@ -288,6 +302,37 @@ async fn skip_cleanup_through_stopped_pods(cell: &Cell, servers: &[&Node]) {
     }
 }
 
+/// Waits until the workload has succeeded on an attached cluster. Faults would otherwise harm its
+/// other users without testing anything.
+pub(super) async fn wait_for_first_success(
+    cell: &Cell,
+    (state, ok): (&RunState, &AtomicU64),
+    clock: Clock,
+) -> Result<(), StageError> {
+    // A command has passed once already.
+    if cell.attach.is_none() || cell.faults.is_empty() || cell.command.is_some() {
+        return Ok(());
+    }
+    let mut functions = state.operations.functions.values();
+    let needs_write = !cell.is_observed() && functions.any(|it| it.access == Access::Write);
+    let has_succeeded = || match needs_write {
+        true => state.has_written.load(Ordering::Relaxed),
+        false => ok.load(Ordering::Relaxed) > 0,
+    };
+    while !has_succeeded() {
+        if clock.now() >= cell.time_limit {
+            return Err(StageError::Attached(format!(
+                "no fault was injected, because no {} succeeded in {}: see the errors in the \
+                 history, and check the client's credentials and permissions",
+                if needs_write { "write" } else { "operation" },
+                params::format_ns(cell.time_limit)
+            )));
+        }
+        tokio::time::sleep(SUCCESS_POLL).await;
+    }
+    Ok(())
+}
+
 /// Waits until the health command fails, or a service exits or starts in a way that ends the run.
 pub(super) async fn wait_for_unplanned_disruption(
     attach: Option<Arc<AttachedCluster>>,
@@ -333,8 +378,12 @@ fn agents_of(servers: &[&Node]) -> Vec<Node> {
 /// The errors of the servers that do not respond, or whose services exited or started without a
 /// fault.
 async fn attached_service_errors(servers: &[&Node]) -> Vec<cluster::Error> {
+    let within = match servers.iter().any(|node| node.pod().is_some()) {
+        true => RESPONSE_WITHIN + cluster::kubectl::RECONNECT_WITHIN,
+        false => RESPONSE_WITHIN,
+    };
     let checks = agents_of(servers).into_iter().map(|agent| async move {
-        let checked = tokio::time::timeout(RESPONSE_WITHIN, agent.check_attached()).await;
+        let checked = tokio::time::timeout(within, agent.check_attached()).await;
         checked.unwrap_or_else(|_| Err(cluster::Error::Closed(agent.name().to_owned())))
     });
     join_all(checks)

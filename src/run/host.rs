@@ -105,6 +105,8 @@ impl HostMonitor {
             full_since_ns: None,
             was_full: false,
             longest_ns: 0,
+            interruptions: cluster.interruptions(),
+            interrupted_until_ns: began_ns,
         };
         let mut monitor = MonitorTask {
             nodes: watched.collect(),
@@ -201,6 +203,10 @@ impl MonitorTask {
         if let Ok(mut own) = self.own.lock() {
             own.end_disk_full_period();
             self.health.disk_was_full = own.was_full;
+            for period in own.interruptions.since(self.problems.began_ns) {
+                (self.health)
+                    .record_stall(period.end - period.start, "the connection to Kubernetes");
+            }
             if own.longest_ns > 0 {
                 self.health.record_stall(own.longest_ns, "the harness");
             }
@@ -208,6 +214,9 @@ impl MonitorTask {
     }
 
     async fn poll_agents(&mut self) {
+        if let Ok(mut own) = self.own.lock() {
+            own.check_interruptions();
+        }
         let responses: Vec<_> = self
             .nodes
             .iter()
@@ -356,6 +365,9 @@ struct HarnessMonitor {
     full_since_ns: Option<u64>,
     was_full: bool,
     longest_ns: u64,
+    interruptions: cluster::Interruptions,
+    /// The end of the last interruption that was recorded.
+    interrupted_until_ns: u64,
 }
 
 impl HarnessMonitor {
@@ -371,6 +383,18 @@ impl HarnessMonitor {
             self.full_since_ns.get_or_insert(last_ns);
         } else {
             self.end_disk_full_period();
+        }
+    }
+
+    /// Records the time in which an agent could not be reached as a stall of the harness: it sent no
+    /// request there, and recorded the replies late.
+    fn check_interruptions(&mut self) {
+        for period in self.interruptions.since(self.interrupted_until_ns) {
+            // Each record of a lasting interruption must be long enough to count as a full stall.
+            let from_ns = period.start.min(period.end.saturating_sub(1_000_000_000));
+            let details = json!({ "cause": "the connection to Kubernetes was interrupted" });
+            (self.problems).record_problem(None, "stopped", (from_ns, period.end), details);
+            self.interrupted_until_ns = period.end;
         }
     }
 

@@ -86,7 +86,12 @@ pub(super) fn build_nemesis(
     }
     let history = LiveHistory::new(run.history_path(), state.clone());
     system.recording.get_or_init(|| history);
-    let access = OnCluster::new(shared.cluster, system.clone(), &clock);
+    let access = OnCluster::new(shared.cluster, system.clone(), &clock).with_routes(
+        system
+            .pods
+            .as_ref()
+            .and_then(|pods| pods.routes.get().cloned()),
+    );
     let mut processes = shared.programs.clone();
     processes.insert(VAULT.to_owned(), deploy::service_names(cell, VAULT));
     let fault_events = Arc::new(Mutex::new(FaultEvents::for_plan(plan.faults())));

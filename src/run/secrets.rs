@@ -16,7 +16,10 @@ const USER_CHANGES: &[&str] = &["setpriv", "runuser", "su", "sudo", "gosu", "cho
 /// Fetches the secrets. Until they are redacted, only this user can open the run's directory.
 pub(super) async fn fetch_secrets(run: &RunContext) -> Result<(), String> {
     let systems = [&run.cell.system, &run.cell.resource];
-    let mut has_secrets = false;
+    let mut has_secrets = run
+        .cell
+        .attached_pods()
+        .is_some_and(|pods| pods.has_secrets());
     for system in systems {
         has_secrets |= !system
             .ask_secrets()
@@ -44,8 +47,8 @@ pub(super) fn redact_history(run: &RunContext) -> std::io::Result<()> {
     Ok(())
 }
 
-/// Redacts the secrets in all files and messages so far, from which the result is derived. If that
-/// succeeds, restores the directory's `permissions`.
+/// Removes the links to hidden files, and redacts the secrets in all files and messages so far, from
+/// which the result is derived. If that succeeds, restores the directory's `permissions`.
 pub(super) fn redact(
     run: &RunContext,
     journal: &mut Journal,
@@ -53,6 +56,12 @@ pub(super) fn redact(
     mut permissions: Option<Permissions>,
 ) {
     let cell = &run.cell;
+    for (system, dir) in super::testbed::systems_with_copy_dirs(cell) {
+        if let Err(error) = system.folder().replace_links_with_list(&run.dir.join(dir)) {
+            let why = format!("cannot remove a link to a hidden file: {error}");
+            journal.record_failure("secrets", why);
+        }
+    }
     for secrets in [cell.system.secrets(), cell.resource.secrets()] {
         let errors = journal
             .stages

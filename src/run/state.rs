@@ -1,6 +1,7 @@
 //! The live state of a run. The recorder feeds it every event, and targets and triggers read it.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use history::{Access, Event, Header, Kind, Operations, Process};
 use nemeses::{Occurrences, OpType, TriggerEvent};
@@ -20,6 +21,8 @@ pub struct RunState {
     pub named_invocation: Arc<tokio::sync::Notify>,
     /// The workload's functions, to recognize writes.
     pub operations: Arc<Operations>,
+    /// Whether a write has succeeded.
+    pub has_written: Arc<AtomicBool>,
     /// The context for tracking lock holders; `None` in workloads without locks.
     locks: Option<Arc<LockWorkload>>,
 }
@@ -72,6 +75,7 @@ impl RunState {
             .record_operation(&event.f, kind, event.time, event.node.as_deref());
         if kind == OpType::Ok && self.is_write(event) {
             self.occurrences.record_write(event.time);
+            self.has_written.store(true, Ordering::Relaxed);
         }
         if let Some(locks) = &self.locks
             && locks.is_for_tracked_lock(event)

@@ -132,6 +132,8 @@ async fn inject_faults(
     nemesis: &mut RecoveryPhase,
     journal: &mut Journal,
 ) -> Result<(), StageError> {
+    super::attached::wait_for_first_success(&run.cell, (&shared.state, &shared.ok), shared.clock)
+        .await?;
     retime_faults_for_granted_lease(run, shared, journal).await;
     let running = nemesis.nemesis.insert(NemesisTask::start(run, shared)?);
     if let Some(phases) = phases {

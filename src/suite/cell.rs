@@ -36,6 +36,8 @@ pub struct Cell {
     /// The budgets of each checker.
     pub limits: crate::check::Limits,
     pub compresses_history: bool,
+    /// Whether the cell is skipped if its system is not installed.
+    pub if_installed: bool,
     pub system: Arc<System>,
     pub system_params: Params,
     /// The resource that the workload's locks protect; unused without locks.

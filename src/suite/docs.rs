@@ -243,6 +243,12 @@ const CELL: &[DocumentedKey] = &[
         "`false`",
         "store the history compressed",
     ),
+    Plain(
+        "if-installed",
+        "true",
+        "`false`",
+        "skip the cell with a warning if its system is not installed, as `--if-installed` does for all cells",
+    ),
 ];
 
 const FAULT: &[DocumentedKey] = &[

@@ -363,6 +363,7 @@ impl SuiteResolver<'_> {
             RawFaultNames::All => (&[][..], true),
         };
         if is_all {
+            cell.schedule.draws_all_faults = true;
             let mut all = cell.drawable_faults();
             all.retain(|&fault| {
                 !fault.damages_data() && !needs_own_host(fault) && !needs_pods(fault)

@@ -137,6 +137,7 @@ pub struct RawCell {
     pub check_time_limit: Option<Spanned<String>>,
     pub check_memory: Option<Spanned<u64>>,
     pub compress_history: Option<bool>,
+    pub if_installed: Option<bool>,
     #[serde(default)]
     pub workload_params: RawParams,
     pub system: Option<Spanned<String>>,
@@ -351,6 +352,7 @@ impl RawCell {
             check_time_limit,
             check_memory,
             compress_history,
+            if_installed,
             system,
             resource,
             nodes,

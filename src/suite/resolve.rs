@@ -174,6 +174,7 @@ impl SuiteResolver<'_> {
             zones: zones.zones.clone(),
             limits,
             compresses_history: raw.compress_history.unwrap_or(false),
+            if_installed: raw.if_installed.unwrap_or(false),
             system,
             system_params,
             resource,

@@ -40,6 +40,8 @@ pub struct Schedule {
     pub(super) derives_settle: bool,
     /// Which times of each listed fault are derived. Cleared when the random faults are drawn.
     pub(super) faults: Vec<DerivedTimes>,
+    /// Whether `random-faults` has `faults = "all"`, which an attached cluster narrows.
+    pub draws_all_faults: bool,
     /// The `version` of `random-faults`.
     pub(super) generator: Option<usize>,
     /// The options of a dense plan, which also shortens the time after its faults.

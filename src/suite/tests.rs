@@ -118,6 +118,7 @@ fn describe_cell_fields(cell: &Cell) -> String {
         zones,
         limits,
         compresses_history,
+        if_installed: _,
     } = cell;
     let further: Vec<&str> = further_workloads
         .iter()

@@ -87,7 +87,7 @@ class Client(Recipes):
         if (json.loads(base64.b64decode(found[0]["Value"])) if found else None) != old:
             raise schism.Fail("mismatch")
         if not self._ask(op, "PUT", f"kv/{op.key}?cas={found[0]['ModifyIndex'] if found else 0}", new):
-            raise schism.Fail("mismatch")
+            raise schism.Fail("unavailable: a concurrent write changed the version")
         return op.value
 
     def status(self, op):

@@ -31,7 +31,7 @@ class Client:
         if (method, response.status, errors) == ("GET", 404, []):  # with errors, the engine is not mounted
             return None
         if response.status == 400 and "check-and-set parameter did not match" in str(errors):
-            raise schism.Fail("mismatch")
+            raise schism.Fail("unavailable: a concurrent write changed the version")
         # Even a redirect is indefinite: a standby also sends one when forwarding breaks off.
         raise HTTPException(response.status, errors)
 

@@ -122,7 +122,12 @@ class Client(Watches):
         if self.read(op) != old:
             raise schism.Fail("mismatch")
         op.value = new
-        return [old, self.write(op, f"Nats-Expected-Last-Subject-Sequence: {op.revision}\r\n")]
+        try:
+            return [old, self.write(op, f"Nats-Expected-Last-Subject-Sequence: {op.revision}\r\n")]
+        except schism.Fail as error:
+            if str(error) == "mismatch" and op.f == "cas":  # the value may still be the expected one
+                raise schism.Fail("unavailable: a concurrent write changed the version")
+            raise
 
     def replica_state(self, op: schism.Op) -> dict[str, object] | None:
         """No request reads the messages of a given replica, but the monitoring port counts them. The bucket of locks

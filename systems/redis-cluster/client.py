@@ -1,5 +1,6 @@
 """Registers, a set, a counter and ids on Redis Cluster. Each reply names its shard and the server that was asked."""
 
+import os
 import sys
 from dataclasses import dataclass
 from typing import Any
@@ -11,6 +12,7 @@ from redis.crc import key_slot
 from redis.retry import Retry
 
 WAIT = int(sys.argv[1])
+PASSWORD = os.environ.get("REDIS_PASSWORD")
 SLOTS, SHARDS = 16384, 3
 SET_PARTS = ("b", "c", "a")  # their slots are in the first, second and third shard
 SWAP = "return redis.call('get', KEYS[1]) == ARGV[1] and redis.call('set', KEYS[1], ARGV[2]) and 1 or 0"
@@ -45,7 +47,9 @@ class Client:
         if connection is None:
             host, port = self._addresses[node].split(":")
             once = Retry(NoBackoff(), 0)
-            connection = redis.Connection(host, int(port), socket_timeout=op.timeout, decode_responses=True, retry=once)
+            connection = redis.Connection(
+                host, int(port), socket_timeout=op.timeout, decode_responses=True, retry=once, password=PASSWORD
+            )
             try:
                 connection.connect()
             except redis.RedisError as error:
@@ -74,7 +78,10 @@ class Client:
         if isinstance(reply, redis.ResponseError):
             raise schism.Fail(f"{'not-leader' if master else 'unavailable'}: {reply}")
         if writes and WAIT:
-            acknowledged = self._send(op, node, "WAIT", WAIT, max(int(op.timeout * 500), 1))
+            try:
+                acknowledged = self._send(op, node, "WAIT", WAIT, max(int(op.timeout * 500), 1))
+            except schism.Fail as error:  # the write has been executed
+                raise TimeoutError(f"WAIT was refused: {error}") from error
             if not isinstance(acknowledged, int) or acknowledged < WAIT:
                 raise TimeoutError("too few replicas have the write")
         self._masters[shard] = node

@@ -85,6 +85,13 @@ class Client:
         primary = connect(op, "redis", address["ip"], address["port"])
         return sum(primary.delete(key) for key in primary.scan_iter(starting_with(op.value), 1000))
 
+    def check_access(self, op: schism.Op) -> None:
+        for kind, port, command in (("sentinel", 26379, ["PING"]), ("redis", self._port, ["EXISTS", prefixed("key")])):
+            try:
+                connect(op, kind, self._hosts[op.node], port).execute_command(*command)
+            except (redis.AuthenticationError, redis.ResponseError) as error:
+                raise schism.Fail(f"unauthorized: check `{kind}-password`: {error}")
+
     def replica_state(self, op: schism.Op) -> dict[str, object]:
         """Locks are left out, because each server expires them by its own clock."""
         server = connect(op, "redis", self._hosts[op.node], self._port)

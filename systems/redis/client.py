@@ -1,4 +1,5 @@
 import json
+import os
 import uuid
 
 import redis
@@ -20,7 +21,7 @@ class Client(Recipes):
     def _open(self, op):
         """An open connection, on which each command is sent once. What fails before has sent nothing."""
         timeout = max(round(op.timeout, 1), 0.1)
-        pool = redis.Redis(self._host, self._port, socket_timeout=timeout, retry=ONCE)
+        pool = redis.Redis(self._host, self._port, socket_timeout=timeout, retry=ONCE, password=os.environ.get("REDIS_PASSWORD"))
         try:
             return self._pools.setdefault(timeout, pool).client()
         except redis.RedisError as error:

@@ -1,4 +1,5 @@
 import json
+import os
 import re
 import socket
 import sys
@@ -10,11 +11,21 @@ from typing import Any
 
 import schism
 from kazoo.client import KazooClient
-from kazoo.exceptions import BadVersionError, NodeExistsError, NoNodeError, SessionExpiredError
+from kazoo.exceptions import BadVersionError, NoAuthError, NodeExistsError, NoNodeError, SessionExpiredError
 from recipes import Recipes, catch_up, commit, definite, reply
 
 QUORUM_READS = "--quorum-reads" in sys.argv
 HAS_CHROOT = threading.Event()
+
+
+def credentials() -> dict[str, Any]:
+    """kazoo's options for SASL, as with a JAAS file, and for the scheme `digest`."""
+    user, options = os.environ.get("ZOOKEEPER_USER", ""), dict[str, Any]()
+    if password := os.environ.get("ZOOKEEPER_PASSWORD"):
+        options["sasl_options"] = {"mechanism": "DIGEST-MD5", "username": user, "password": password}
+    if password := os.environ.get("ZOOKEEPER_DIGEST_PASSWORD"):
+        options["auth_data"] = [("digest", f"{user}:{password}")]
+    return options
 
 
 def chroot() -> str:
@@ -28,7 +39,7 @@ class Session(KazooClient):
 
     def __init__(self, hosts, ttl=4, gate=nullcontext(), root=None):
         self._plain_hosts = hosts
-        super().__init__(hosts + (chroot() if root is None else root), ttl, connection_retry={"max_tries": -1, "max_delay": 0.5})
+        super().__init__(hosts + (chroot() if root is None else root), ttl, connection_retry={"max_tries": -1, "max_delay": 0.5}, **credentials())
         connect = self._connection._connect
 
         def note_ttl(*args):
@@ -53,8 +64,8 @@ class Session(KazooClient):
         self.await_connection(op)
         try:
             return reply(op, getattr(self, f + "_async")("/" + op.key, *args))
-        except BadVersionError:
-            raise schism.Fail("mismatch")
+        except BadVersionError:  # the value may still be the expected one
+            raise schism.Fail("unavailable: a concurrent write changed the version")
 
     def discard(self):
         """Ends the session in the background. Without a connection it is left to expire."""
@@ -304,6 +315,21 @@ class Client(Recipes):
                 with suppress(NoNodeError):
                     reply(op, deletion)
             return len(found)
+
+    def check_access(self, op: schism.Op) -> None:
+        """Lists the deepest znode above the prefix that exists."""
+        session, path = Session(self._nodes[op.node], root=""), chroot() or "/"
+        try:
+            session.await_connection(op)
+            while not reply(op, session.exists_async(path)):
+                path = os.path.dirname(path)
+            reply(op, session.get_children_async(path))
+        except Exception as error:
+            if isinstance(error, NoAuthError) or session.client_state == "AUTH_FAILED" or "RequireAuth" in repr(error):
+                raise schism.Fail("unauthorized: `zookeeper-user` and its password must name a user who may use the key prefix")
+            raise
+        finally:
+            session.discard()
 
     def status(self, op):
         with socket.create_connection(self._nodes[op.node].split(":"), op.timeout) as server:

@@ -195,3 +195,53 @@ fn bad_requests_name_their_remedy() {
         &["version 1.0 is selected, but the system reports 3.1"],
     );
 }
+
+#[test]
+fn a_build_needs_no_packages_and_leaves_hidden_files_alone() {
+    let dir = project();
+    let system = "client = 'true'\nstart = 'true'\n[software]\nversion = '1'\n";
+    let build = "build = 'cp .npmrc used; echo built >.env'";
+    write(&dir, "db/system.toml", format!("{system}{build}"));
+    write(&dir, "db/.env", "mine");
+    write(&dir, "db/.npmrc", "token");
+    let built = Path::new(exits(0, &dir, "install ./db").stdout.trim()).join("build");
+    assert_eq!(read(dir.path().join("db/.env")), "mine");
+    assert_eq!(read(built.join("used")), "token");
+    assert!(!built.join(".npmrc").exists());
+}
+
+#[test]
+fn a_host_without_debian_sources_is_not_told_to_update() {
+    let dir = project();
+    let system = "client = 'true'\nstart = 'true'\n[software]\ndebian = ['db={{version}}']";
+    write(&dir, "db/system.toml", system);
+    write_executable(dir.path(), "tools/apt-get", "#!/bin/sh\n");
+    for (listed, advice) in [
+        ("db | 1.0-1 | noble", "install on Debian"),
+        ("", "run `apt-get update`"),
+    ] {
+        let script = format!("#!/bin/sh\necho '{listed}'");
+        write_executable(dir.path(), "tools/apt-cache", script);
+        let out = run_to_exit(&mut schism_in(&dir, "install ./db@2.0"));
+        assert_contains(&out.stderr, &[advice]);
+    }
+}
+
+#[test]
+fn a_cell_with_if_installed_is_skipped_unless_it_is_the_only_one() {
+    let dir = project();
+    let cell = |id: &str, keys: &str| {
+        format!(
+            "[[cell]]\nid = '{id}'\nworkload = 'register'\nnodes = 1\ntime-limit = '2s'\n{keys}\n"
+        )
+    };
+    let optional = cell("missing", "system = './db'\nif-installed = true");
+    let suite = format!(
+        "name = 't'\n{}{optional}",
+        cell("there", "system = 'conclave'")
+    );
+    write(&dir, "s.toml", suite);
+    assert_contains(&exits(0, &dir, "run s.toml").stderr, &["skipping db@1.0"]);
+    let refused = exits(2, &dir, "run s.toml --cell missing");
+    assert_contains(&refused.stderr, &["schism install"]);
+}

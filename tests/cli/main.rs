@@ -5,10 +5,12 @@ mod assertions;
 #[cfg(feature = "ssh")]
 mod attach;
 mod bad_input;
+mod built_in_clients;
 mod check;
 mod combinations;
 mod containers;
 mod custom_checkers;
+mod deploy;
 mod disks;
 mod docs;
 mod event_files;

@@ -32,7 +32,8 @@ ip addr add 10.200.0.1/24 dev switch
 ip link set switch up
 
 start etcd etcd --data-dir store --unsafe-no-fsync --heartbeat-interval 500 --election-timeout 2500
-start apiserver kube-apiserver --etcd-servers http://127.0.0.1:2379 --advertise-address 10.200.0.1 --cert-dir certs \
+# Tests kill the API server.
+start apiserver bash -c 'while sleep 1; do "$@"; done' restart kube-apiserver --etcd-servers http://127.0.0.1:2379 --advertise-address 10.200.0.1 --cert-dir certs \
     --tls-cert-file admin.crt --tls-private-key-file admin.key --client-ca-file ca.crt \
     --kubelet-client-certificate admin.crt --kubelet-client-key admin.key --kubelet-preferred-address-types InternalIP \
     --service-account-issuer https://kubernetes.default.svc --service-account-key-file admin.crt \
@@ -40,10 +41,7 @@ start apiserver kube-apiserver --etcd-servers http://127.0.0.1:2379 --advertise-
     --authorization-mode RBAC --allow-privileged
 
 for node in 1 2 3; do
-    (
-        while read -r dir; do echo 0 >"$dir/cgroup.procs"; done <"$STATE/cgroups$node"
-        exec unshare --net --mount --uts --ipc --cgroup --pid --fork --kill-child "$here/node.sh" "$node"
-    ) >"$STATE/node$node.log" 2>&1 </dev/null &
+    unshare --net --mount --uts --ipc --pid --fork --kill-child "$here/node.sh" "$node" >"$STATE/node$node.log" 2>&1 </dev/null &
     wait_for test -s "$STATE/node$node.pid"
     ip link add "node$node" type veth peer name eth0 netns "$(cat "$STATE/node$node.pid")"
     ip link set "node$node" master switch up

@@ -4,6 +4,12 @@ set -euo pipefail
 [ $$ = 1 ]
 node=$1 dir=$STATE/node$1
 
+# Only this process joins the node's cgroups, and makes them the root of a new namespace.
+if [ $# = 1 ]; then
+    while read -r cgroup; do echo 0 >"$cgroup/cgroup.procs"; done <"$STATE/cgroups$node"
+    exec unshare --cgroup "$0" "$node" joined
+fi
+
 # /proc is still that of the control plane.
 read -r pid _ </proc/self/stat
 echo "$pid" >"$dir.pid"
@@ -17,7 +23,15 @@ mount --bind lib /var/lib
 mount --bind log /var/log
 umount -Rl /sys
 mount -t sysfs sysfs /sys
-mount -t tmpfs tmpfs /sys/fs/cgroup
+if [ -n "$CONTROLLERS" ]; then
+    mount -t tmpfs tmpfs /sys/fs/cgroup
+else
+    # In cgroup v2, the node's root must be empty before it passes its controllers on.
+    mount -t cgroup2 cgroup2 /sys/fs/cgroup
+    mkdir /sys/fs/cgroup/init
+    echo 0 >/sys/fs/cgroup/init/cgroup.procs
+    sed -E 's/[a-z_]+/+&/g' /sys/fs/cgroup/cgroup.controllers >/sys/fs/cgroup/cgroup.subtree_control
+fi
 for controller in $CONTROLLERS; do
     mkdir "/sys/fs/cgroup/$controller"
     mount -t cgroup -o "$controller" cgroup "/sys/fs/cgroup/$controller"

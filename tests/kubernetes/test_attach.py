@@ -25,7 +25,8 @@ def test_the_other_faults_are_verified(etcd):
 
 
 def test_latency_works_where_doctor_says_so(etcd):
-    report = json.loads(etcd.run(0, "doctor", "--json"))
+    output = etcd.run(0, "doctor", "--json")
+    report = json.loads(output[output.index("{") :])
     assert report["pods"] == ["etcd-0", "etcd-1", "etcd-2"]
     if all(fault["works"] for fault in report["faults"]):
         assert "1/1 fault" in etcd.run(0, *REGISTER, "--fault=slow")
@@ -71,13 +72,41 @@ def test_a_search_needs_a_deployment_of_its_own(etcd):
     assert "add `deploy`" in etcd.run(2, "explore", "etcd")
 
 
+def test_all_faults_are_narrowed_to_those_that_may_run(etcd):
+    cell = "id = 'all'\nsystem = 'etcd'\nworkload = 'register'\nrandom-faults = { faults = 'all' }"
+    (etcd.directory / "all.toml").write_text(f"name = 'all'\n[[cell]]\n{cell}")
+    etcd.describe(allowed=["evict"])
+    try:
+        output = etcd.run(0, "run", "all.toml", "--dry-run")
+    finally:
+        etcd.describe()
+    names = output.split('`faults = "all"` means ')[1].split(" required objects")[0]
+    assert set(names.split(", ")) == {"cut", "evict", "freeze", "kill", "lossy"}
+
+
+def test_a_second_controller_is_refused(etcd):
+    first = etcd.start(*REGISTER, "--fault=cut:n1-c1:at=1s:for=35s")
+    wait_until(lambda: "drop" in etcd.rules())
+    assert "the pod is in use by" in etcd.run(4, *REGISTER, "--fault=pause:n2", "--results=second")
+    assert "1/1 fault" in etcd.finish(0, first)
+
+
+@pytest.mark.parametrize("program", ["kubectl", "kube-apiserver"])
+def test_a_run_outlasts_its_connections(etcd, program):
+    etcd.wait_until_ready()
+    run = etcd.start(*REGISTER, "--fault=cut:n1-c1:at=1s:for=5s", "--fault=pause:n2:at=30s:for=2s")
+    wait_until(lambda: "drop" in etcd.rules())
+    # Only the processes of the private cluster are visible here.
+    for pid in output_of("pgrep", "-x", program).split():
+        os.kill(int(pid), signal.SIGKILL)
+    assert "2/2 faults" in etcd.finish(0, run)
+    if program == "kube-apiserver":
+        assert any("was interrupted" in it["value"].get("cause", "") for it in etcd.events() if it.get("f") == "host")
+    wait_until(has_no_agents)
+
+
 def kill_controller(run):
     run.kill()
-
-
-def kill_kubectl(run):
-    for pid in output_of("pgrep", "-P", str(run.pid), "kubectl").split():
-        os.kill(int(pid), signal.SIGKILL)
 
 
 def kill_agent_pod(_run):
@@ -94,7 +123,7 @@ def delete_agent_pod(_run):
 
 
 @pytest.mark.parametrize("attempt", range(int(os.environ.get("KILL_REPEATS", "1"))))
-@pytest.mark.parametrize("kill", [kill_controller, kill_kubectl, kill_agent_pod, delete_agent_pod])
+@pytest.mark.parametrize("kill", [kill_controller, kill_agent_pod, delete_agent_pod])
 def test_faults_end_by_themselves(etcd, kill, attempt):
     etcd.wait_until_ready()
     run = etcd.start(*REGISTER, "--fault=pause:n1:at=1s:for=60s", "--fault=cut:n1:at=1s:for=60s")
@@ -104,4 +133,17 @@ def test_faults_end_by_themselves(etcd, kill, attempt):
     wait_until(lambda: not etcd.is_paused() and not any("drop" in etcd.rules(f"etcd-{index}") for index in range(3)), 30)
     print(f"{kill.__name__} {attempt}: the faults were gone after {time.monotonic() - started:.1f} s")
     etcd.finish(-signal.SIGKILL if kill is kill_controller else 4, run)
+    wait_until(has_no_agents, 120)
+
+
+def test_faults_end_if_the_controller_stays_silent(etcd):
+    etcd.wait_until_ready()
+    run = etcd.start(*REGISTER, "--fault=cut:n1-c1:at=1s:for=90s")
+    wait_until(lambda: "drop" in etcd.rules())
+    run.send_signal(signal.SIGSTOP)
+    try:
+        wait_until(lambda: "drop" not in etcd.rules(), 80)
+    finally:
+        run.send_signal(signal.SIGCONT)
+    etcd.finish(4, run)
     wait_until(has_no_agents, 120)

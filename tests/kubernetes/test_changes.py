@@ -31,6 +31,7 @@ def test_a_go_server_that_is_deleted_before_it_handles_signals_has_not_crashed(i
     etcd.start(*REGISTER, *(f"--fault={fault}" for fault in faults)).communicate()
     assert [it["value"]["how"] for it in etcd.events() if it.get("f") == "exit"] == ["signal 9", "exit status 2"]
     assert etcd.outcomes()["crash"] == "valid"
+    assert "exit status 2, excused by `delete-pod`" in (etcd.run_directory() / "result.json").read_text()
 
 
 def test_a_crash_is_a_violation(install):

@@ -1,6 +1,7 @@
 """Runs that deploy into a fresh namespace: a Lease application, and a search."""
 
 import shutil
+import subprocess
 
 import pytest
 from harness import HERE, IMAGE, REGISTER, Runner, has_no_agents, kubectl, wait_until
@@ -23,6 +24,7 @@ def runner_for(directory, text):
 def revoke_permissions():
     yield
     kubectl("delete clusterrolebinding deploy schism")
+    kubectl("delete validatingadmissionpolicybinding schism")
     assert fresh_namespaces() == []
 
 
@@ -82,6 +84,35 @@ def test_a_search_deploys_each_trial(tmp_path):
     assert "passed" in output
     namespaces = (tmp_path / "destroyed").read_text().split()
     assert len(set(namespaces)) == len(namespaces) > 2
+
+
+def test_the_printed_rights_remove_only_what_runs_have_deployed(tmp_path):
+    etcd_runner(tmp_path)
+    kubectl("delete clusterrolebinding deploy")
+    own = "fresh-0123456789abcdef"
+    for namespace in ("fresh", own):
+        kubectl(f"create namespace {namespace}")
+        wait_until(lambda namespace=namespace: kubectl(f"-n {namespace} get serviceaccounts -o name"))
+        kubectl(f"-n {namespace} run pod --image=none --image-pull-policy=Never")
+
+    def is_refused(line):
+        done = subprocess.run(["kubectl", "--context=tester", *line.split()], capture_output=True, text=True, check=False)
+        assert done.returncode == 0 or "may only remove what its runs have deployed" in done.stderr, done.stderr
+        return done.returncode != 0
+
+    wait_until(lambda: is_refused("delete namespace fresh --dry-run=server"))
+    assert is_refused("-n fresh delete pod pod --wait=false")
+    assert not is_refused(f"-n {own} delete pod pod --wait=false")
+    assert not is_refused(f"delete namespace {own}")
+    kubectl("create clusterrolebinding deploy --clusterrole=cluster-admin --group=schism")
+    wait_until(lambda: not is_refused("delete namespace fresh --wait=false"))
+
+
+def test_a_deployment_generates_its_own_password(tmp_path):
+    etcd = etcd_runner(tmp_path, f"helm install etcd {HERE}/charts/etcd --set image={IMAGE},hardened=true")
+    with (tmp_path / "k8s.toml").open("a") as file:
+        file.write("\nsecrets.etcd-password = 'etcd/root-password'")
+    assert "1/1 fault" in etcd.run(0, *REGISTER, "--fault=kill:leader")
 
 
 def test_a_failed_deployment_is_quoted_and_removed(tmp_path):

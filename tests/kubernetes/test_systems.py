@@ -24,9 +24,21 @@ def test_zookeeper(install):
     assert sorted(path for path in paths if "zookeeper" not in path) == ["/", "/schism", "/set"]
 
 
+def test_zookeeper_with_sasl(install):
+    zookeeper = install("zookeeper", "password=test-password")
+    run = ["run", "--system=zookeeper", "--workload=set", "--fault=cut:leader"]
+    assert "`zookeeper-user` and its password" in zookeeper.run(2, *run, "--dry-run")
+    zookeeper.describe("[environment]\nzookeeper-user = 'echo app'\n[secrets]\nzookeeper-password = 'echo test-password'")
+    assert "1/1 fault" in zookeeper.run(0, *run)
+
+
 def test_redis_with_sentinel_loses_writes_of_an_isolated_primary(install):
     redis = install("redis-sentinel")
-    redis.describe("containers.redis = 'server'\n[secrets]\nredis-password = 'echo test-password'")
+    redis.describe("containers.redis = 'server'")
+    assert "check `redis-password`" in redis.run(2, "run", "--system=redis-sentinel", "--workload=set", "--dry-run")
+    redis.kubectl("create secret generic redis --from-literal=password=test-password")
+    redis.describe("containers.redis = 'server'\nsecrets.redis-password = 'redis/password'")
+    redis.grant_permissions()
     client = "redis-cli --no-auth-warning -a test-password"
     redis.execute(f"{client} set 0 mine")
     redis.run(1, "run", "--system=redis-sentinel", "--workload=set", "--fault=cut:leader:for=8s")

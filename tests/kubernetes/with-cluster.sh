@@ -3,7 +3,7 @@
 #
 # The cluster has its own namespaces and no link to the host's network, and ends with the command. The command gets a
 # KUBECONFIG with the contexts `admin` and `tester` (in the group `schism`). Every node has the image, which also holds each pod's namespaces.
-# Needs root, cgroup v1, Debian's containerd, runc, containernetworking-plugins, iptables and etcd-server, and
+# Needs root, cgroup v1 or v2, Debian's containerd, runc, containernetworking-plugins, iptables and etcd-server, and
 # conda-forge's kubernetes-server, kubernetes-node, kubernetes-client and coredns on the PATH.
 set -euo pipefail
 
@@ -18,6 +18,7 @@ cgroups=()
 clean_up() {
     # A cgroup is busy until the last process of the cluster has exited.
     for _ in $(seq 50); do
+        [ "${#cgroups[@]}" -gt 0 ] || break
         find "${cgroups[@]}" -depth -type d -exec rmdir {} + 2>/dev/null && break
         sleep 0.2
     done
@@ -25,15 +26,34 @@ clean_up() {
 }
 trap clean_up EXIT
 
+# In cgroup v2, a group with processes cannot pass controllers on. Prints the caller's nearest ancestor that does.
+delegating_ancestor() {
+    local dir
+    dir=/sys/fs/cgroup$(sed -n 's/^0:://p' /proc/self/cgroup)
+    while [[ $dir == /sys/fs/cgroup* ]]; do
+        if echo "+cpu +cpuset +memory +pids" 2>/dev/null >"$dir/cgroup.subtree_control"; then echo "$dir" && return; fi
+        dir=${dir%/*}
+    done
+    echo "no cgroup passes on cpu, cpuset, memory and pids; in a container, use the host's cgroup namespace" >&2
+    return 1
+}
+
 # The nodes go below the caller's cgroups, so that they stay within its limits.
+parents=()
+if [ -e /sys/fs/cgroup/cgroup.controllers ]; then
+    CONTROLLERS=
+    parents=("$(delegating_ancestor)")
+fi
 for controller in $CONTROLLERS; do
-    parent=/sys/fs/cgroup/$controller$(awk -F: -v name="$controller" '$2 == name { print $3 }' /proc/self/cgroup)
+    parents+=("/sys/fs/cgroup/$controller$(awk -F: -v name="$controller" '$2 == name { print $3 }' /proc/self/cgroup)")
+done
+for parent in "${parents[@]}"; do
     for node in 1 2 3; do
         dir=$parent/schism-kubernetes-$$-$node
         mkdir "$dir"
         cgroups+=("$dir")
         echo "$dir" >>"$STATE/cgroups$node"
-        if [ "$controller" = cpuset ]; then cp "$parent"/cpuset.{cpus,mems} "$dir"; fi
+        if [[ -n $CONTROLLERS && -e $parent/cpuset.cpus ]]; then cp "$parent"/cpuset.{cpus,mems} "$dir"; fi
     done
 done
 

@@ -51,6 +51,7 @@ use self::session::{Channel, SshSession};
 use super::files::{archive_shared_dirs, log_tail, own_program};
 use super::local::into_async_socket;
 use super::local::probes::{Capability, PROBE};
+use crate::Interruptions;
 use crate::agent::boot_id;
 use crate::agent::tree::start_time;
 use crate::backend::{Fabric, Nodes};
@@ -110,6 +111,7 @@ pub(crate) async fn create(
         overlay: overlay.clone(),
         mirrors: OnceLock::new(),
         channels: Channels::default(),
+        interruptions: Interruptions::default(),
     };
     let agents = start_agents(
         spec,
@@ -207,6 +209,7 @@ async fn start_agents(
             controllers_boot: boot_id(),
             archive_bytes: archive.len(),
             attached: attached.to_vec(),
+            is_in_pod: false,
         };
         let command = ready.agent_command_line(program);
         let archive = Arc::clone(&archive);
@@ -301,6 +304,7 @@ struct Machines {
     /// The task that copies each node's logs.
     mirrors: OnceLock<Vec<(Node, JoinHandle<()>)>>,
     channels: Channels,
+    interruptions: Interruptions,
 }
 
 /// For each agent, a duplicate of the controller's end of its channel, which stops the agent when it
@@ -383,6 +387,10 @@ impl Nodes for Machines {
             true => self.remote_exe.clone(),
             false => Path::new(SHARED).join(path.strip_prefix("/").unwrap_or(path)),
         }
+    }
+
+    fn interruptions(&self) -> Interruptions {
+        self.interruptions.clone()
     }
 
     async fn destroy(&mut self) -> Result<(), Error> {

@@ -1,5 +1,5 @@
 //! Nodes in Kubernetes pods. Each runs `schism machine`, as an SSH host does, with `kubectl exec`
-//! as its channel.
+//! as its channel, and a relay that outlasts the loss of that.
 //!
 //! A node lives in a pod of schism's own, so it outlasts the tested pods. A server has a second
 //! agent, on the host of its tested pod and in that pod's network, which injects the faults and is
@@ -7,6 +7,7 @@
 
 mod agents;
 mod jobs;
+pub(crate) mod relay;
 mod session;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,6 +18,7 @@ use futures_util::future::{join, try_join, try_join_all};
 
 pub use self::agents::PodAgents;
 use self::jobs::Jobs;
+pub use self::jobs::PodOptions;
 use self::session::{Sessions, pods_error};
 use super::host::SchismExecutable;
 use super::overlay::{Endpoint, Overlay};
@@ -73,9 +75,22 @@ pub async fn create_in_pods(
     spec: &ClusterSpec,
     pods: &AgentPods,
 ) -> Result<(Cluster, PodAgents), Error> {
+    create_in_pods_with(spec, pods, &PodOptions::default()).await
+}
+
+/// Like [`create_in_pods`], with options for the pods.
+///
+/// # Errors
+/// As [`create`](crate::create).
+pub async fn create_in_pods_with(
+    spec: &ClusterSpec,
+    pods: &AgentPods,
+    options: &PodOptions,
+) -> Result<(Cluster, PodAgents), Error> {
     spec.validate()?;
     std::fs::create_dir_all(&spec.dir).map_err(Error::io("create the directory"))?;
-    let jobs = Jobs::new(&pods.kubectl, &pods.namespace, &pods.image);
+    let jobs = Jobs::new(&pods.kubectl, &pods.namespace, &pods.image, options)
+        .map_err(Error::io("run /bin/sh"))?;
     let created = start_agents(spec, pods, &jobs).await;
     if created.is_err() {
         jobs.delete().await;
@@ -114,6 +129,7 @@ async fn start_agents(
         overlay: Overlay::new(endpoints.collect(), &controller),
         mirrors: OnceLock::new(),
         channels: Channels::default(),
+        interruptions: crate::Interruptions::default(),
     };
     let sessions = Sessions {
         jobs: jobs.clone(),
@@ -122,6 +138,7 @@ async fn start_agents(
         dir: spec.dir.clone(),
         hosts,
         channels: all.channels.clone(),
+        interruptions: all.interruptions.clone(),
     };
     let placed = || sessions.hosts.iter().zip(&running);
     let own = placed().map(async |((node, addr), (pod, own_addr))| {

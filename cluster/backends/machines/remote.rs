@@ -9,6 +9,8 @@ use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Write};
 use std::net::{IpAddr, UdpSocket};
 use std::os::fd::FromRawFd;
+use std::os::linux::net::SocketAddrExt;
+use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
@@ -61,6 +63,9 @@ pub(super) struct NodeConfig {
     pub archive_bytes: usize,
     /// The nodes that attach to running services, and so stay in their host's pid namespace.
     pub attached: Vec<String>,
+    /// Whether the node is in a tested pod. Agents of two controllers share only its network.
+    #[serde(default)]
+    pub is_in_pod: bool,
 }
 
 impl NodeConfig {
@@ -115,6 +120,8 @@ fn lock_host_and_run_node() -> StepResult<()> {
     if !config.attached.is_empty() {
         require_opt_in_marker()?;
     }
+    let lock_pod = || wait_for_lock(|| try_lock_network(&config.controller));
+    let _pod_lock = config.is_in_pod.then(lock_pod).transpose()?;
     let _lock = lock_host(&config.controller)?;
     let host = config.overlay.endpoint(config.index).host;
     step(
@@ -145,10 +152,36 @@ fn restore_network() -> StepResult<()> {
     step("clear network faults", links::remove_all_link_faults()).and(overlay::remove_devices())
 }
 
-/// Locks this host for `controller` until the file is closed, or fails with the holder's id. Waits
-/// long enough for the agents of a lost controller to release the lock.
+/// Locks this host for `controller` until the file is closed, or fails with the holder's id.
 fn lock_host(controller: &str) -> StepResult<File> {
-    let mut taken = try_lock_host(controller);
+    wait_for_lock(|| try_lock_host(controller))
+}
+
+/// Locks this network namespace until the sockets are closed, or fails with the holder's id.
+/// Abstract socket names belong to the namespace, and leave nothing behind.
+fn try_lock_network(controller: &str) -> StepResult<[UnixDatagram; 2]> {
+    const LOCK: &str = "schism-lock";
+    let bind = |name: &str| UnixDatagram::bind_addr(&SocketAddr::from_abstract_name(name)?);
+    match bind(LOCK) {
+        Err(error) if error.kind() == io::ErrorKind::AddrInUse => {
+            let sockets = fs::read_to_string("/proc/self/net/unix").unwrap_or_default();
+            let prefix = format!("@{LOCK}-of ");
+            let mut holders = sockets.lines().filter_map(|it| it.split_once(&prefix));
+            Err(StepError::Check(format!(
+                "the pod is in use by {}: wait until that run has ended",
+                holders.next().map_or("another controller", |it| it.1)
+            )))
+        }
+        lock => {
+            let holder = bind(&format!("{LOCK}-of {controller:.80}"));
+            Ok([step("lock the pod", lock)?, step("lock the pod", holder)?])
+        }
+    }
+}
+
+/// Waits long enough for the agents of a lost controller to release a lock.
+fn wait_for_lock<T>(try_lock: impl Fn() -> StepResult<T>) -> StepResult<T> {
+    let mut taken = try_lock();
     for _ in 0..WAITS {
         if !matches!(taken, Err(StepError::Check(_))) {
             break;
@@ -160,7 +193,7 @@ fn lock_host(controller: &str) -> StepResult<File> {
         std::thread::sleep(WAIT);
         // The controller gives up on a silent host sooner than this wait ends.
         let _ = std::io::stderr().write_all(b" ");
-        taken = try_lock_host(controller);
+        taken = try_lock();
     }
     taken
 }
@@ -289,6 +322,7 @@ mod tests {
             controllers_boot: "some-boot".to_owned(),
             archive_bytes: 4,
             attached: Vec::new(),
+            is_in_pod: false,
         };
         let sent = [config.to_bytes(), b"rest".to_vec()].concat();
         let mut input = &sent[..];

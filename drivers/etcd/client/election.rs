@@ -169,7 +169,9 @@ impl Leases for Elections {
         let start = (found.header.revision + 1).to_string();
         let create = json!({"create_request": {"key": ahead.key, "start_revision": start}});
         let (body, requests) = RequestLines::new([create]);
-        let endpoint = &members.endpoints[members.route.choose(op.node)];
+        let member = members.route.choose(op.node);
+        members.prepare_stream(member, timeout).await?;
+        let endpoint = &members.endpoints[member];
         let candidate = Candidate {
             entry,
             watched: ahead.create_revision,

@@ -133,9 +133,14 @@ impl WatchClient {
         let watches = (0..=op.int("extra").unwrap_or(0)).map(|_| create.clone());
         let (body, requests) = RequestLines::new(watches);
         self.requests = Some(requests);
-        let endpoint = &self.members.endpoints[self.members.route.choose(op.node)];
-        self.subscription
-            .replace_stream(endpoint.post_streaming("/v3/watch", body, timeout).await)
+        let member = self.members.route.choose(op.node);
+        let stream = async {
+            self.members.prepare_stream(member, timeout).await?;
+            let endpoint = &self.members.endpoints[member];
+            endpoint.post_streaming("/v3/watch", body, timeout).await
+        };
+        let stream = stream.await;
+        self.subscription.replace_stream(stream)
     }
 
     async fn compact(&mut self, op: &Op, timeout: &mut OpTimeout) -> Result<Value, Failure> {

@@ -29,6 +29,8 @@ pub struct LivePods {
     pub(super) agents: OnceLock<PodAgents>,
     /// The Lease through which the pods elect a leader.
     pub lease: Option<String>,
+    /// What the network let through before the faults.
+    pub routes: OnceLock<nemeses::Routes>,
     started: DateTime<Utc>,
     tasks: Mutex<JoinSet<()>>,
     fresh: Mutex<Option<FreshNamespace>>,
@@ -70,6 +72,7 @@ impl LivePods {
             state,
             agents: OnceLock::new(),
             lease,
+            routes: OnceLock::new(),
             started: report::results::wall_clock().to_utc().trunc_subsecs(0),
             tasks: Mutex::new(tasks),
             fresh: Mutex::new(fresh),
@@ -94,7 +97,7 @@ impl LivePods {
         targets.collect()
     }
 
-    fn index_of(&self, node: &str) -> Option<usize> {
+    pub(super) fn index_of(&self, node: &str) -> Option<usize> {
         (0..self.members.all.len()).find(|&index| node_name(index) == node)
     }
 

@@ -8,16 +8,25 @@ use std::process::Stdio;
 use cluster::kubectl::Kubectl;
 use report::results::short_id;
 use serde_json::{Value, json};
+use systems::secrets::excerpt;
+use tokio::io::AsyncWriteExt;
 use tokio::process::{Child, Command};
 
 use super::selection::PodSelection;
 
 const QUOTED_LINES: usize = 8;
 
-/// Cleans up when its input closes, and so also after the controller was killed.
-const CLEANUP_SCRIPT: &str = r#"cat >/dev/null
-    /bin/sh -ec "$DESTROY" </dev/null; failed=$?
-    kubectl delete namespace "$NAMESPACE" --ignore-not-found --timeout=3m || failed=$?
+/// Cleans up when its input closes, and so also after the controller was killed. The last line of
+/// the input says how far the deployment got: `namespace`, `deploying GROUP`, `deployed` or `nothing`.
+const CLEANUP_SCRIPT: &str = r#"failed=0 stage=nothing
+    while read -r word number; do stage=$word group=$number; done
+    if [ $stage = deploying ]; then
+        kill -TERM -$group 2>/dev/null
+        for _ in $(seq 50); do kill -0 -$group 2>/dev/null && sleep 0.2; done
+        kill -KILL -$group 2>/dev/null
+    fi
+    case $stage in deploy*) /bin/sh -ec "$DESTROY" </dev/null; failed=$? ;; esac
+    [ $stage = nothing ] || kubectl delete namespace "$NAMESPACE" --ignore-not-found --timeout=3m || failed=$?
     rm -f "$OVERLAY"
     exit $failed"#;
 
@@ -62,27 +71,42 @@ impl FreshNamespace {
             .env("OVERLAY", &overlay)
             .stdin(Stdio::piped())
             .spawn();
-        let namespace = FreshNamespace {
+        let mut namespace = FreshNamespace {
             name: name.clone(),
             cleanup: cleanup.map_err(failed)?,
             log,
         };
         let deployed = async {
-            kubectl
+            namespace.reach_stage("namespace").await.map_err(failed)?;
+            if let Err(why) = kubectl
                 .run(&name, &["create", "namespace", &name], "")
-                .await?;
+                .await
+            {
+                if why.contains("AlreadyExists") {
+                    namespace.reach_stage("nothing").await.map_err(failed)?;
+                }
+                return Err(why);
+            }
+            // It starts only once the cleanup knows its process group.
             let script = format!(
-                "set -e\n{}",
+                "set -e; read -r _; exec </dev/null\n{}",
                 selection.deploy.as_deref().unwrap_or_default()
             );
             let log = tempfile::tempfile().map_err(failed)?;
-            let mut deploy = shell(&script, &log).map_err(failed)?;
-            let status = deploy
-                .stdin(Stdio::null())
-                .kill_on_drop(true)
-                .status()
-                .await;
-            match status.map_err(failed)? {
+            let status = async {
+                let mut deploy = shell(&script, &log)?.stdin(Stdio::piped()).spawn()?;
+                let group = deploy.id().expect("it has not been waited for");
+                namespace.reach_stage(&format!("deploying {group}")).await?;
+                let input = deploy.stdin.as_mut().expect("it is piped");
+                // Ignore failure: a script with a syntax error has exited, and says so.
+                let _ = input.write_all(b"\n").await;
+                let status = deploy.wait().await?;
+                if status.success() {
+                    namespace.reach_stage("deployed").await?;
+                }
+                Ok(status)
+            };
+            match status.await.map_err(failed)? {
                 status if status.success() => Ok(()),
                 status => Err(format!("`deploy` failed ({status}){}", last_lines(&log))),
             }
@@ -95,6 +119,12 @@ impl FreshNamespace {
                 Err(why)
             }
         }
+    }
+
+    /// Tells the cleanup script how far the deployment has got.
+    async fn reach_stage(&mut self, stage: &str) -> io::Result<()> {
+        let input = self.cleanup.stdin.as_mut().expect("it is piped");
+        input.write_all(format!("{stage}\n").as_bytes()).await
     }
 
     /// Runs `destroy`, and deletes the namespace.
@@ -143,5 +173,5 @@ fn last_lines(mut log: &File) -> String {
     let text = read.unwrap_or_default();
     let lines = Vec::from_iter(text.trim().lines());
     let last = lines[lines.len().saturating_sub(QUOTED_LINES)..].iter();
-    String::from_iter(last.map(|line| format!("\n  {line:.400}")))
+    String::from_iter(last.map(|line| format!("\n  {}", excerpt(line, 400))))
 }

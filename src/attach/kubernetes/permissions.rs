@@ -3,7 +3,7 @@
 use cluster::kubectl::Kubectl;
 use serde_json::{Value, json};
 
-use super::selection::PodSelection;
+use super::selection::{ID_CHARS, OPT_IN_LABEL, PodSelection};
 
 /// The group to which the printed objects grant the permissions.
 const GROUP: &str = "schism";
@@ -14,6 +14,10 @@ struct Rule<'a> {
     api_group: &'static str,
     resource: &'static str,
     verbs: &'static [&'static str],
+    /// The only object that it applies to; empty for all.
+    name: &'a str,
+    /// False if it only improves error messages.
+    is_required: bool,
 }
 
 /// The namespace of the tested pods; empty if each run creates one.
@@ -31,6 +35,8 @@ fn rules(selection: &PodSelection, may_remove: bool) -> Vec<Rule<'_>> {
         api_group,
         resource,
         verbs,
+        name: "",
+        is_required: true,
     };
     let mut rules = vec![
         rule(own, "", "namespaces", &["get"]),
@@ -45,7 +51,21 @@ fn rules(selection: &PodSelection, may_remove: bool) -> Vec<Rule<'_>> {
         ),
         rule(agents, "", "pods", &["get", "list"]),
         rule(agents, "", "pods/exec", &["create", "get"]),
+        Rule {
+            is_required: false,
+            ..rule(agents, "", "events", &["list"])
+        },
     ];
+    // A rule for all namespaces would expose their Secrets. Whoever may `deploy` can read its own.
+    for (_, name, _) in selection
+        .secret_keys()
+        .filter(|_| selection.deploy.is_none())
+    {
+        rules.push(Rule {
+            name,
+            ..rule(own, "", "secrets", &["get"])
+        });
+    }
     rules.extend((selection.workload()).map(|(resource, _)| rule(own, "apps", resource, &["get"])));
     if may_remove {
         rules.push(rule(own, "", "pods", &["delete"]));
@@ -79,6 +99,7 @@ pub(super) async fn require(
     let (rules, mut reviews, mut names) = (rules(selection, may_remove), Vec::new(), Vec::new());
     for (rule, verb) in rules
         .iter()
+        .filter(|it| it.is_required)
         .flat_map(|it| it.verbs.iter().map(move |verb| (it, verb)))
     {
         let (resource, subresource) = rule.resource.split_once('/').unwrap_or((rule.resource, ""));
@@ -88,7 +109,7 @@ pub(super) async fn require(
             "spec": { "resourceAttributes": {
                 "namespace": rule.namespace, "group": rule.api_group, "resource": resource,
                 "subresource": subresource, "verb": verb,
-                "name": if resource == "namespaces" { rule.namespace } else { "" },
+                "name": if resource == "namespaces" { rule.namespace } else { rule.name },
             }},
         }));
         names.push(match rule.namespace {
@@ -118,6 +139,42 @@ pub(super) async fn require(
     }
 }
 
+/// RBAC cannot select namespaces by a pattern. This policy keeps the group from deleting any but
+/// those of its runs, and the pods in others. It leaves alone what a user may change anyway.
+fn admission_policy(prefix: &str) -> String {
+    let prefix = prefix.replace('.', "[.]");
+    format!(
+        r#"---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata: {{name: schism}}
+spec:
+  failurePolicy: Fail
+  matchConstraints:
+    resourceRules:
+      - {{apiGroups: [""], apiVersions: [v1], operations: [DELETE], resources: [namespaces, pods]}}
+      - {{apiGroups: [""], apiVersions: [v1], operations: [CREATE], resources: [pods/eviction]}}
+  matchConditions:
+    - {{name: group, expression: "has(request.userInfo.groups) && '{GROUP}' in request.userInfo.groups"}}
+  variables:
+    - {{name: isPod, expression: "request.resource.resource == 'pods'"}}
+    - {{name: space, expression: "variables.isPod ? request.namespace : oldObject.metadata.name"}}
+  validations:
+    - message: the group {GROUP} may only remove what its runs have deployed
+      expression: >-
+        variables.space.matches('^{prefix}-[0-9a-z]{{{ID_CHARS}}}$')
+        || variables.isPod && has(namespaceObject.metadata.labels) && '{OPT_IN_LABEL}' in namespaceObject.metadata.labels
+        && namespaceObject.metadata.labels['{OPT_IN_LABEL}'] == 'true'
+        || authorizer.group('').resource(request.resource.resource).namespace(variables.space).check('update').allowed()
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata: {{name: schism}}
+spec: {{policyName: schism, validationActions: [Deny]}}
+"#
+    )
+}
+
 /// The agents' namespace, and a role with its binding for each namespace, as YAML.
 pub(super) fn manifest(selection: &PodSelection, may_remove: bool) -> String {
     let mut yaml = format!(
@@ -125,6 +182,10 @@ pub(super) fn manifest(selection: &PodSelection, may_remove: bool) -> String {
          labels: {{pod-security.kubernetes.io/enforce: privileged}}\n",
         selection.agent_namespace
     );
+    // It comes before the rights that it limits.
+    if selection.deploy.is_some() {
+        yaml += &admission_policy(&selection.namespace);
+    }
     for namespace in [tested_namespace(selection), &selection.agent_namespace] {
         let (role, scope) = match namespace {
             "" => ("ClusterRole", String::new()),
@@ -141,8 +202,12 @@ pub(super) fn manifest(selection: &PodSelection, may_remove: bool) -> String {
             .iter()
             .filter(|it| it.namespace == namespace)
         {
+            let names = match rule.name {
+                "" => String::new(),
+                name => format!(", resourceNames: [{name:?}]"),
+            };
             yaml += &format!(
-                "  - {{apiGroups: [{:?}], resources: [{:?}], verbs: {:?}}}\n",
+                "  - {{apiGroups: [{:?}], resources: [{:?}]{names}, verbs: {:?}}}\n",
                 rule.api_group, rule.resource, rule.verbs
             );
         }

@@ -23,10 +23,19 @@ pub struct PodSelection {
     pub(super) agent_image: String,
     #[serde(default = "default_agent_namespace")]
     pub(super) agent_namespace: String,
+    #[serde(default)]
+    pub(super) agents: cluster::PodOptions,
+    /// The `NAME/KEY` in a Secret of each variable for the clients.
+    #[serde(default)]
+    pub(super) secrets: BTreeMap<String, String>,
 }
 
+/// The label by which a namespace opts in.
+pub(super) const OPT_IN_LABEL: &str = "schism-allow-attach";
+/// The length of the random end of a namespace's name.
+pub(super) const ID_CHARS: usize = 16;
 /// The length of a namespace's name that leaves room for a run's suffix.
-const PREFIX_CHARS_MAX: usize = 50;
+const PREFIX_CHARS_MAX: usize = 63 - 1 - ID_CHARS;
 
 fn default_agent_namespace() -> String {
     "schism".to_owned()
@@ -52,7 +61,19 @@ impl PodSelection {
         if let Some(name) = names.find(|name| !is_name(name)) {
             return Err(format!("`{name}` is not a Kubernetes name"));
         }
-        let problem = if !matches!(chosen[..], [one] if !one.trim().is_empty()) {
+        let is_key = |text: &str| {
+            text.split_once('/')
+                .is_some_and(|(name, key)| is_name(name) && !key.is_empty())
+        };
+        if let Some((variable, _)) = self.secrets.iter().find(|(_, text)| !is_key(text)) {
+            return Err(format!(
+                "`secrets.{variable}` must name a Secret and one of its keys, such as \"etcd/etcd-root-password\""
+            ));
+        }
+        let mut kinds = self.agents.resources.keys();
+        let problem = if kinds.any(|kind| kind != "requests" && kind != "limits") {
+            "`agents.resources` has only the tables `requests` and `limits`"
+        } else if !matches!(chosen[..], [one] if !one.trim().is_empty()) {
             "set one of `stateful-set`, `deployment` and `selector`"
         } else if self.namespace == self.agent_namespace && self.deploy.is_none() {
             "the agents need a namespace of their own: set `agent-namespace`"
@@ -61,13 +82,21 @@ impl PodSelection {
         } else if self.destroy.is_some() && self.deploy.is_none() {
             "`destroy` needs `deploy`: schism removes only what it has deployed"
         } else if self.deploy.is_some() && self.namespace.len() > PREFIX_CHARS_MAX {
-            "with `deploy`, each run appends an id to `namespace`: use at most 50 characters"
+            "with `deploy`, each run appends an id to `namespace`: use at most 46 characters"
         } else {
             return Kubectl::for_context(&self.context).ok_or_else(|| {
                 "`context` must name a context; the current one is never used".into()
             });
         };
         Err(problem.to_owned())
+    }
+
+    /// Each variable of `secrets`, with its Secret and key.
+    pub(super) fn secret_keys(&self) -> impl Iterator<Item = (&str, &str, &str)> {
+        self.secrets.iter().filter_map(|(variable, text)| {
+            let (name, key) = text.split_once('/')?;
+            Some((variable.as_str(), name, key))
+        })
     }
 
     /// The resource and name of the selected workload.

@@ -1,22 +1,41 @@
-//! `schism doctor --attach`: checks the permissions, the pods and the agents' image on Kubernetes.
+//! `schism doctor --attach`: checks the permissions, the pods, the agents' image and the client's
+//! access on Kubernetes.
 
 use std::path::Path;
 
 use cluster::{Backend, ClusterSpec};
+use params::Params;
 use report::result::Exit;
 use serde_json::json;
 
-use crate::attach::inspect::{check_netem, run_script};
-use crate::attach::{self, ON_PODS};
-use crate::commands::{CommandResult, harness_error};
+use crate::attach::inspect::check_netem;
+use crate::attach::kubernetes::PodTraits;
+use crate::attach::{self, FoundPods, ON_PODS, run_script};
+use crate::commands::adhoc::suite_for_cluster;
+use crate::commands::{CommandResult, harness_error, spec_error};
 use crate::output;
 
 /// A table that belongs to a process, as the link faults need one.
 const NFT_CHECK: &str = "nft 'add table inet schism_doctor { flags owner; }'";
 
-/// Starts one agent that touches no pod, and prints which faults work.
+/// Inspects the pods as a run of the attach file's system would; `None` if each run deploys its
+/// own, or the system's definition is not at hand.
+async fn inspect_pods(file: &Path, found: &FoundPods) -> Result<Option<PodTraits>, Exit> {
+    let Some(system) = found.system.as_ref().filter(|_| !found.pods.are_deployed()) else {
+        return Ok(None);
+    };
+    let nodes = Some(found.pods.names().len() as u32);
+    let suite = suite_for_cluster("doctor", system, nodes, &found.system_params);
+    let mut suite = suite.map_err(spec_error)?;
+    attach::retarget_suite(&mut suite, file, None).await?;
+    let pods = suite.cells.first().and_then(|cell| cell.attached_pods());
+    Ok(pods.and_then(|pods| pods.traits.get().cloned()))
+}
+
+/// Changes nothing in the pods, and prints which faults work.
 pub(super) async fn report(file: &Path, as_json: bool) -> CommandResult {
-    let pods = attach::find_pods(file).await?;
+    let found = attach::find_pods(file).await?;
+    let (pods, inspected) = (&found.pods, inspect_pods(file, &found).await?);
     let dir = tempfile::tempdir().map_err(harness_error)?;
     let spec = ClusterSpec {
         nodes: vec!["c1".to_owned()],
@@ -26,7 +45,7 @@ pub(super) async fn report(file: &Path, as_json: bool) -> CommandResult {
         backend: Backend::Local,
         shared: Vec::new(),
     };
-    let created = cluster::create_in_pods(&spec, &pods.agent_pods()).await;
+    let created = pods.start_agents(&spec, Default::default()).await;
     let (cluster, _) = created.map_err(harness_error)?;
     let node = &cluster.nodes()[0];
     let (nft, netem) = (
@@ -34,17 +53,34 @@ pub(super) async fn report(file: &Path, as_json: bool) -> CommandResult {
         check_netem(node).await.err(),
     );
     cluster.destroy().await.map_err(harness_error)?;
-    let lack = |fault: &str| match fault {
-        "cut" | "lossy" => nft
-            .as_ref()
-            .map(|why| format!("it needs nftables and Linux 5.12: {why}")),
-        "slow" => netem.as_ref().map(|why| format!("it needs netem: {why}")),
-        _ => None,
+    let is_inspected = inspected.is_some();
+    let mut traits = inspected.unwrap_or_default();
+    traits.latency_lack = traits.latency_lack.or(netem);
+    let nft = nft.map(|why| format!("it needs nftables and Linux 5.12: {why}"));
+    traits.link_lack = nft.or(traits.link_lack);
+    let effect = |name: &str| {
+        let fault = nemeses::find(name)?;
+        Some(fault.effect(&Params::resolve(&nemeses::declared(fault), []).ok()?))
+    };
+    let lack = |name: &str| {
+        Some(format!(
+            "it {}",
+            attach::network_lack(effect(name)?, &traits)?
+        ))
+    };
+    let note = |name: &str| {
+        let risk = attach::restart_risk(nemeses::find(name)?, &traits.restart_losses);
+        match risk.filter(|_| found.allowed_faults.iter().all(|it| it != name)) {
+            Some(risk) => Some(format!("only with `allow-faults`: it {risk}")),
+            None => (traits.blocks_datagrams && !effect(name)?.hits_programs()).then(|| {
+                "UDP port 7 is blocked, so it is verified only on the system's TCP ports".to_owned()
+            }),
+        }
     };
     if as_json {
         let faults = ON_PODS
             .iter()
-            .map(|name| json!({ "name": name, "works": lack(name).is_none(), "why": lack(name) }));
+            .map(|name| json!({ "name": name, "works": lack(name).is_none(), "why": lack(name), "note": note(name) }));
         let all = json!({ "backend": "kubernetes", "usable": true, "pods": pods.names(), "faults": Vec::from_iter(faults) });
         output::line(format_args!("{all:#}"));
         return Ok(Exit::Passed);
@@ -54,8 +90,17 @@ pub(super) async fn report(file: &Path, as_json: bool) -> CommandResult {
         true => "Each run deploys its own pods; `run --dry-run` tries that.".to_owned(),
         false => format!("Ready pods: {}", pods.names().join(", ")),
     });
+    if !is_inspected && !pods.are_deployed() {
+        output::line(
+            "The system is not beside the attach file; `run --dry-run` checks its containers and client.",
+        );
+    }
     let rows = ON_PODS.iter().map(|&name| match lack(name) {
-        None => vec![name.to_owned(), "yes".to_owned(), String::new()],
+        None => vec![
+            name.to_owned(),
+            "yes".to_owned(),
+            note(name).unwrap_or_default(),
+        ],
         Some(why) => vec![name.to_owned(), "no".to_owned(), why],
     });
     crate::commands::print_table(&["fault", "works", "details"], rows);

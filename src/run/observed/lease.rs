@@ -52,6 +52,8 @@ struct Lease {
     /// The holder's node and identity, and the start of its latest renewal.
     holder: Option<(String, Value, i64)>,
     was_held: bool,
+    /// The number of times that it has changed hands.
+    transitions: Option<u64>,
 }
 
 impl Lease {
@@ -63,6 +65,12 @@ impl Lease {
         node: Option<String>,
         now_ns: i64,
     ) -> Result<Vec<Operation>, String> {
+        let now = spec["leaseTransitions"].as_u64();
+        if let (Some(before), Some(now)) = (std::mem::replace(&mut self.transitions, now), now)
+            && now > before + 1
+        {
+            return Err("it changed hands twice while it could not be watched".to_owned());
+        }
         let operation = |f, by: &str, begin_ns: i64, ttl_ms| Operation {
             f,
             by: by.to_owned(),

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use futures_util::future::try_join_all;
 
-use super::session::{Sessions, pods_error};
+use super::session::{Sessions, inner_name, pods_error};
 use crate::agent::links::nft_family;
 use crate::cluster::{Cluster, Subscribers};
 use crate::error::Error;
@@ -69,7 +69,11 @@ impl PodAgents {
         let (agent, ready) = self
             .subscribers
             .connect(made, node.index(), is_muted.clone());
-        ready.await?;
+        let name = inner_name(node.name(), node.pod().map_or(0, |pod| pod.generation));
+        ready.await.map_err(|error| match error {
+            Error::Closed(_) => self.sessions.explain(Error::Closed(name)),
+            error => error,
+        })?;
         if let Some(earlier) = lock(&self.mutes).insert(node.name().to_owned(), is_muted) {
             earlier.store(true, Ordering::Relaxed);
         }

@@ -1,7 +1,11 @@
 //! The Job of each node. Kubernetes deletes it with its pod once the agent has exited, also if the
 //! controller is gone.
 
+use std::collections::BTreeMap;
+use std::io;
 use std::net::IpAddr;
+use std::process::Stdio;
+use std::sync::Arc;
 use std::time::Duration;
 
 use serde_json::{Value, json};
@@ -30,20 +34,53 @@ const FATAL_REASONS: &[&str] = &[
     "CreateContainerError",
     "CreateContainerConfigError",
 ];
+/// A service mesh's proxy would relay the agent's probes, and keep its Job running.
+const DEFAULT_ANNOTATIONS: [(&str, &str); 2] = [
+    ("sidecar.istio.io/inject", "false"),
+    ("linkerd.io/inject", "disabled"),
+];
+/// Kubernetes' name for the architecture of this executable, which the pods run.
+const ARCHITECTURE: &str = match cfg!(target_arch = "x86_64") {
+    true => "amd64",
+    false => "arm64",
+};
+
+/// What a cluster's policies may require of the agents' pods. Values are as in a pod's manifest.
+#[derive(Debug, Clone, Default, serde::Deserialize)]
+#[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
+#[non_exhaustive]
+pub struct PodOptions {
+    /// The `requests` and `limits` of each pod's container.
+    pub resources: BTreeMap<String, BTreeMap<String, Value>>,
+    /// The tolerations of the clients' pods. Those of servers tolerate every taint.
+    pub tolerations: Vec<BTreeMap<String, Value>>,
+    /// The labels of the Kubernetes nodes on which the clients' pods may run.
+    pub node_selector: BTreeMap<String, String>,
+    /// The names of the Secrets with which the image is pulled.
+    pub pull_secrets: Vec<String>,
+    /// The annotations of all pods.
+    pub annotations: BTreeMap<String, String>,
+    /// Further labels of all pods.
+    pub labels: BTreeMap<String, String>,
+}
 
 #[derive(Debug, Clone)]
 pub(super) struct Jobs {
     kubectl: Kubectl,
     namespace: String,
     image: String,
+    options: PodOptions,
     id: String,
+    /// Deletes the Jobs when its input closes, and so at once if the controller is killed. Their
+    /// agents would otherwise take that for a lost connection, and keep the faults for a while.
+    _deleter: Arc<tokio::process::Child>,
 }
 
 /// The name of a Job's node and, if it must see the processes of a Kubernetes node, that one's name.
 pub(super) type Placement<'a> = (&'a str, Option<&'a str>);
 
-/// The pod's main process. It lives as long as any session, and passes SIGTERM on to the agents,
-/// whose parents then restore the targets.
+/// The pod's main process. It lives as long as any session, and passes SIGTERM on to their
+/// relays. The agents then exit, and their parents restore the targets.
 fn main_script() -> String {
     format!(
         r#"mkdir -p {HOME} {SESSIONS} $(dirname {MARKER}); : >{MARKER}; cd {SESSIONS}
@@ -53,7 +90,7 @@ fn main_script() -> String {
             must_tell=$is_ending is_ending=
             for pid; do
                 [ -e /proc/$pid/exe ] || {{ rm $pid; continue; }}
-                [ -z "$must_tell" ] || kill $(grep -ls "^PPid:.$pid$" /proc/[0-9]*/status | cut -d / -f 3)
+                [ -z "$must_tell" ] || kill $pid
             done
             sleep 0.2
         done"#
@@ -61,13 +98,41 @@ fn main_script() -> String {
 }
 
 impl Jobs {
-    pub fn new(kubectl: &Kubectl, namespace: &str, image: &str) -> Jobs {
-        Jobs {
+    pub fn new(
+        kubectl: &Kubectl,
+        namespace: &str,
+        image: &str,
+        options: &PodOptions,
+    ) -> io::Result<Jobs> {
+        let id = format!("{:.10x}", Sha256::digest(new_controller_id()));
+        #[expect(clippy::disallowed_methods, reason = "it runs on the controller")]
+        let deleter = tokio::process::Command::new("/bin/sh")
+            .args(["-c", r#"cat; exec kubectl "$@""#, "sh"])
+            .args(kubectl.command(namespace).as_std().get_args())
+            .args(["--request-timeout=20s", "delete", "jobs", "--wait=false"])
+            .arg(format!("--selector={CLUSTER_LABEL}={id}"))
+            .stdin(Stdio::piped())
+            .stdout(Stdio::null())
+            .stderr(Stdio::null())
+            .process_group(0)
+            .spawn()?;
+        Ok(Jobs {
             kubectl: kubectl.clone(),
             namespace: namespace.to_owned(),
             image: image.to_owned(),
-            id: format!("{:.10x}", Sha256::digest(new_controller_id())),
-        }
+            options: options.clone(),
+            id,
+            _deleter: Arc::new(deleter),
+        })
+    }
+
+    /// Whether the API server says that a pod no longer runs.
+    pub async fn has_ended(&self, pod: &str) -> bool {
+        let state =
+            "--output=jsonpath={.status.containerStatuses[?(@.name==\"agent\")].state.running}";
+        let args = ["get", "pod", pod, "--ignore-not-found", state];
+        let running = self.kubectl.run_once(&self.namespace, &args, "").await;
+        running.is_ok_and(|state| state.trim().is_empty())
     }
 
     pub fn kubectl_command(&self) -> tokio::process::Command {
@@ -83,18 +148,31 @@ impl Jobs {
     }
 
     fn manifest(&self, &(node, host): &Placement<'_>) -> Value {
-        let labels = json!({ CLUSTER_LABEL: self.id, NODE_LABEL: node });
+        let options = &self.options;
+        let mut labels = json!(options.labels);
+        (labels[CLUSTER_LABEL], labels[NODE_LABEL]) = (json!(self.id), json!(node));
+        let mut annotations = json!(options.annotations);
+        for (name, value) in DEFAULT_ANNOTATIONS {
+            if annotations[name].is_null() {
+                annotations[name] = value.into();
+            }
+        }
+        let pull_secrets = options.pull_secrets.iter().map(|it| json!({ "name": it }));
         let capabilities = "SYS_ADMIN SYS_CHROOT SYS_PTRACE NET_ADMIN NET_BIND_SERVICE KILL DAC_OVERRIDE CHOWN FOWNER";
         let mut pod = json!({
             "restartPolicy": "Never",
             "automountServiceAccountToken": false,
             "enableServiceLinks": false,
+            "imagePullSecrets": Vec::from_iter(pull_secrets),
+            "tolerations": options.tolerations,
+            "nodeSelector": options.node_selector,
             // The agent's parent needs this long to remove the run's keys.
             "terminationGracePeriodSeconds": 90,
             "containers": [{
                 "name": "agent",
                 "image": self.image,
                 "imagePullPolicy": "IfNotPresent",
+                "resources": options.resources,
                 "command": ["/bin/sh", "-c", main_script().replace('$', "$$")],
                 "env": [{ "name": OWNED_TABLE, "value": "1" }],
                 "securityContext": {
@@ -107,8 +185,10 @@ impl Jobs {
         });
         if let Some(host) = host {
             (pod["nodeName"], pod["hostPID"]) = (json!(host), json!(true));
-            pod["tolerations"] = json!([{ "operator": "Exists" }]);
+            (pod["tolerations"], pod["nodeSelector"]) =
+                (json!([{ "operator": "Exists" }]), json!({}));
         }
+        pod["nodeSelector"]["kubernetes.io/arch"] = ARCHITECTURE.into();
         json!({
             "apiVersion": "batch/v1",
             "kind": "Job",
@@ -117,7 +197,7 @@ impl Jobs {
                 "backoffLimit": 0,
                 "ttlSecondsAfterFinished": 0,
                 "activeDeadlineSeconds": STARTUP_DEADLINE_S,
-                "template": { "metadata": { "labels": labels }, "spec": pod },
+                "template": { "metadata": { "labels": labels, "annotations": annotations }, "spec": pod },
             },
         })
     }
@@ -141,13 +221,11 @@ impl Jobs {
             if let Some(all) = running.collect::<Result<Option<Vec<_>>, _>>()? {
                 return Ok(all);
             }
-            let (waited_s, has_pods) =
-                (started.elapsed().as_secs(), listed["items"][0].is_object());
-            if waited_s > STARTUP_DEADLINE_S / 2 || waited_s > 15 && !has_pods {
-                return Err(format!(
-                    "not running after {waited_s} s; `kubectl --namespace {namespace} get events` \
-                     shows why. The namespace must allow privileged pods"
-                ));
+            let has_pod = |(node, _): &Placement<'_>| pod_of(&listed, node).is_some();
+            let waited_s = started.elapsed().as_secs();
+            if waited_s > STARTUP_DEADLINE_S / 2 || waited_s > 15 && !nodes.iter().all(has_pod) {
+                let why = self.explain_delay(&listed).await;
+                return Err(format!("not running after {waited_s} s: {why}"));
             }
         }
     }
@@ -160,6 +238,38 @@ impl Jobs {
         self.kubectl(&args, "").await.map(drop)
     }
 
+    /// Why the pods do not run, as far as Kubernetes says.
+    async fn explain_delay(&self, pods: &Value) -> String {
+        let conditions = items(&pods["items"]).flat_map(|pod| items(&pod["status"]["conditions"]));
+        let mut unscheduled = conditions.filter(|it| it["reason"] == "Unschedulable");
+        if let Some(condition) = unscheduled.next() {
+            return format!(
+                "{}\nhint: set `tolerations`, `node-selector` or `resources` in `[kubernetes.agents]`",
+                text(&condition["message"])
+            );
+        }
+        self.refusal().await.unwrap_or_else(|| {
+            format!(
+                "`kubectl --namespace {} get events` shows why. The namespace must allow privileged \
+                 pods, and a quota may need `resources` in `[kubernetes.agents]`",
+                self.namespace
+            )
+        })
+    }
+
+    /// Why a Job's pod was not admitted; `None` if none was refused, or events may not be read.
+    async fn refusal(&self) -> Option<String> {
+        let args = ["events", "--field-selector=reason=FailedCreate"];
+        let events = self.kubectl.get(&self.namespace, &args).await.ok()?;
+        let is_ours = |event: &&Value| text(&event["involvedObject"]["name"]).contains(&self.id);
+        let message = text(&items(&events["items"]).find(is_ours)?["message"]);
+        let remedy = match message.contains("quota") {
+            true => "set `resources` in `[kubernetes.agents]`, or raise the quota",
+            false => "the namespace must allow privileged pods",
+        };
+        Some(format!("{message}\nhint: {remedy}"))
+    }
+
     pub async fn delete(&self) {
         let args = ["delete", "jobs", "--wait=false", &self.selector()];
         // Ignore failure: the Jobs also end by themselves.
@@ -167,18 +277,27 @@ impl Jobs {
     }
 }
 
+fn pod_of<'a>(listed: &'a Value, node: &str) -> Option<&'a Value> {
+    items(&listed["items"]).find(|pod| pod["metadata"]["labels"][NODE_LABEL] == node)
+}
+
 /// The name and address of a node's pod; `None` while it is starting.
 fn running_pod(listed: &Value, node: &str) -> Result<Option<(String, IpAddr)>, String> {
-    let mut pods = items(&listed["items"]);
-    let Some(pod) = pods.find(|pod| pod["metadata"]["labels"][NODE_LABEL] == node) else {
+    let Some(pod) = pod_of(listed, node) else {
         return Ok(None);
     };
     let (name, status) = (text(&pod["metadata"]["name"]), &pod["status"]);
     let waiting = &status["containerStatuses"][0]["state"]["waiting"];
     if FATAL_REASONS.contains(&text(&waiting["reason"])) {
         return Err(format!(
-            "{name}: {}\nhint: check `agent-image`; `schism image build SYSTEM --backend kubernetes` builds it",
+            "{name}: {}\nhint: check `agent-image`; `schism image build SYSTEM --backend kubernetes` builds it. \
+             A private registry needs `pull-secrets` in `[kubernetes.agents]`",
             text(&waiting["message"])
+        ));
+    }
+    if status["reason"] == "NodeAffinity" {
+        return Err(format!(
+            "the pod of {node} is not on an {ARCHITECTURE} node: run a schism and an image that are built for that node"
         ));
     }
     if status["phase"] == "Failed" {

@@ -1,7 +1,8 @@
-//! Starts an agent in one of schism's pods with `kubectl exec`. A pod may run several.
+//! Starts an agent in one of schism's pods with `kubectl exec`. A pod may run several. If the
+//! connection is lost, the session goes on over a new one (`relay.rs`).
 
 use std::fs::File;
-use std::io;
+use std::io::{self, Write};
 use std::net::IpAddr;
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream as StdUnixStream;
@@ -11,9 +12,13 @@ use std::time::Duration;
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixStream;
+use tokio::process::Child;
 use tokio::sync::oneshot;
+use tokio::time::{Instant, sleep, timeout};
 
-use super::jobs::{Jobs, SESSIONS};
+use super::jobs::Jobs;
+use super::relay::{Message, Relay, in_pod, send_all};
+use crate::Interruptions;
 use crate::backends::files::log_tail;
 use crate::backends::local::into_async_socket;
 use crate::backends::machines::host::SchismExecutable;
@@ -21,6 +26,7 @@ use crate::backends::machines::overlay::{Endpoint, Overlay};
 use crate::backends::machines::remote::{NODE, NodeConfig, SUBCOMMAND};
 use crate::backends::machines::{Channels, agent_log_path};
 use crate::error::Error;
+use crate::kubectl::{RECONNECT_PAUSE, RECONNECT_WITHIN};
 use crate::lock::lock;
 use crate::node::CreatedNode;
 
@@ -36,6 +42,12 @@ pub(super) struct Sessions {
     /// The name and address of each node.
     pub hosts: Vec<(String, IpAddr)>,
     pub channels: Channels,
+    pub interruptions: Interruptions,
+}
+
+/// The name of the session in a node's tested pod. `generation` tells the node's pods apart.
+pub(super) fn inner_name(node: &str, generation: u64) -> String {
+    format!("{node}-pod{generation}")
 }
 
 pub(super) fn pods_error(why: String) -> Error {
@@ -85,7 +97,7 @@ impl Sessions {
     }
 
     /// Starts an agent in the network of a node's tested pod, as soon as that has an address of the
-    /// same family as `like`. `generation` tells the node's pods apart.
+    /// same family as `like`.
     pub async fn open_inside(
         &self,
         pod: &str,
@@ -93,9 +105,9 @@ impl Sessions {
         uid: &str,
         like: IpAddr,
     ) -> Result<CreatedNode, Error> {
-        let name = format!("{node}-pod{generation}");
+        let name = inner_name(node, generation);
         let script = script_entering_pod(uid);
-        let entered = tokio::time::timeout(NETWORK_WITHIN, self.exec(pod, &name, &script)).await;
+        let entered = timeout(NETWORK_WITHIN, self.exec(pod, &name, &script)).await;
         let late = |_| {
             pods_error(format!(
                 "the pod of {node} has no network after {NETWORK_WITHIN:?}"
@@ -106,9 +118,11 @@ impl Sessions {
         let addr = (parsed.clone().find(|addr| *addr == like))
             .or_else(|| parsed.find(|addr| addr.is_ipv4() == like.is_ipv4()))
             .ok_or_else(|| pods_error(format!("the pod of {node} has no address like {like}")))?;
-        let sent = channel
-            .write_all(&self.config(&name, addr, true, &[]).to_bytes())
-            .await;
+        let config = NodeConfig {
+            is_in_pod: true,
+            ..self.config(&name, addr, true, &[])
+        };
+        let sent = channel.write_all(&config.to_bytes()).await;
         sent.map_err(|_| self.explain(Error::Closed(name)))?;
         Ok(self.created_node(node, addr, channel))
     }
@@ -148,13 +162,14 @@ impl Sessions {
             controllers_boot: String::new(),
             archive_bytes: archive.len(),
             attached: Vec::from_iter(is_attached.then(|| name.to_owned())),
+            is_in_pod: false,
         }
     }
 
     /// The script that asks for the executable if the pod lacks it, runs `enter`, prints a line with
-    /// its `addresses`, and becomes `schism machine`.
-    fn script(&self, bytes: u64, enter: &str) -> String {
-        let path = &self.program.path;
+    /// its `addresses`, and starts `schism machine` behind a relay.
+    fn script(&self, name: &str, bytes: u64, enter: &str) -> String {
+        let (path, relay) = (&self.program.path, in_pod::SUBCOMMAND);
         format!(
             r#"if [ ! -x {path} ] && mkdir /run/schism-copy 2>/dev/null; then
                 printf n; mkdir -p $(dirname {path})
@@ -163,9 +178,8 @@ impl Sessions {
             until [ -x {path} ]; do sleep 0.1; done
             host=$(readlink /proc/1/ns/net)
             {enter}
-            mkdir -p {SESSIONS}; : >{SESSIONS}/$$
             echo "$addresses"
-            exec "$@" {path} {SUBCOMMAND}"#
+            exec {path} {relay} {name} "$@" {path} {SUBCOMMAND}"#
         )
     }
 
@@ -178,26 +192,116 @@ impl Sessions {
         enter: &str,
     ) -> Result<(UnixStream, String), Error> {
         let spawn = || -> io::Result<_> {
-            let (ours, theirs) = StdUnixStream::pair()?;
-            let script = self.script(self.program.source.metadata()?.len(), enter);
-            let mut command = self.jobs.kubectl_command();
-            command.args(["exec", "--stdin", pod, "--", "/bin/sh", "-ec", &script]);
-            command.stdin(OwnedFd::from(theirs.try_clone()?));
-            command.stdout(OwnedFd::from(theirs)).kill_on_drop(true);
+            let script = self.script(name, self.program.source.metadata()?.len(), enter);
             let log = File::create(agent_log_path(&self.dir, name))?;
-            Ok((ours.try_clone()?, ours, command.stderr(log).spawn()?))
+            let exec = self.spawn_kubectl(pod, &["/bin/sh", "-ec", &script], &log)?;
+            let (ours, theirs) = StdUnixStream::pair()?;
+            Ok((exec, log, ours.try_clone()?, ours, theirs))
         };
-        let (ours, duplicate, mut child) = spawn().map_err(Error::io("run kubectl exec"))?;
-        let mut channel = into_async_socket(ours)?;
-        let line = self.await_script(&mut channel).await;
+        let ((mut connection, child), log, duplicate, ours, theirs) =
+            spawn().map_err(Error::io("run kubectl exec"))?;
+        let line = self.await_script(&mut connection).await;
         let line = line.map_err(|_| Error::Closed(name.to_owned()))?;
         let (end, ended) = oneshot::channel();
+        let (sessions, pod, name) = (self.clone(), pod.to_owned(), name.to_owned());
+        let local = into_async_socket(theirs)?;
         tokio::spawn(async move {
-            let _ = child.wait().await;
+            let session = (pod.as_str(), name.as_str());
+            (sessions.relay_until_end(session, local, (connection, child), &log)).await;
             let _ = end.send(());
         });
         lock(&self.channels).push((duplicate, ended));
-        Ok((channel, line))
+        Ok((into_async_socket(ours)?, line))
+    }
+
+    /// Runs a command in a pod, and returns the socket that is its standard input and output.
+    fn spawn_kubectl(
+        &self,
+        pod: &str,
+        argv: &[&str],
+        log: &File,
+    ) -> io::Result<(UnixStream, Child)> {
+        let (ours, theirs) = StdUnixStream::pair()?;
+        let mut command = self.jobs.kubectl_command();
+        command.args(["exec", "--stdin", "--container=agent", pod, "--"]);
+        command.args(argv).stdin(OwnedFd::from(theirs.try_clone()?));
+        command.stdout(OwnedFd::from(theirs)).kill_on_drop(true);
+        let child = command.stderr(log.try_clone()?).spawn()?;
+        ours.set_nonblocking(true)?;
+        Ok((UnixStream::from_std(ours)?, child))
+    }
+
+    /// Connects `local` to a session until that ends, or cannot be reached any more.
+    async fn relay_until_end(
+        &self,
+        session: (&str, &str),
+        local: UnixStream,
+        first: (UnixStream, Child),
+        mut log: &File,
+    ) {
+        let (relay, sender, mut receiver) = Relay::new();
+        let (read, mut write) = local.into_split();
+        let send = async {
+            send_all(read, Message::Data, &sender).await;
+            let _ = sender.send(Message::End);
+            std::future::pending().await
+        };
+        let connections = self.keep_connected(session, relay, first, log);
+        // This ends when the relay is dropped, after the messages that it has received.
+        let receive = async {
+            loop {
+                // Ignore failures: the controller may have closed the channel first.
+                let _ = match receiver.recv().await {
+                    Some(Message::Data(bytes)) => write.write_all(&bytes).await,
+                    Some(Message::Log(bytes)) => log.write_all(&bytes),
+                    Some(Message::End) | None => return,
+                };
+            }
+        };
+        let connected = async {
+            connections.await;
+            std::future::pending().await
+        };
+        tokio::select! {
+            () = receive => {}
+            () = send => {}
+            () = connected => {}
+        }
+    }
+
+    /// Replaces lost connections. Returns when the session is gone, or has been away for too long.
+    async fn keep_connected(
+        &self,
+        (pod, name): (&str, &str),
+        mut relay: Relay,
+        (mut connection, mut child): (UnixStream, Child),
+        log: &File,
+    ) {
+        let contact = self.interruptions.add_channel();
+        let mut heard = Instant::now();
+        loop {
+            let on_input = || {
+                contact.record_input();
+                heard = Instant::now();
+            };
+            relay.exchange(connection, on_input).await;
+            let status = timeout(RECONNECT_PAUSE, child.wait()).await;
+            let code = status.ok().and_then(|status| status.ok()?.code());
+            let _ = child.start_kill();
+            if code == Some(in_pod::NO_SESSION.into())
+                || heard.elapsed() > RECONNECT_WITHIN
+                || heard.elapsed() > RECONNECT_PAUSE && self.jobs.has_ended(pod).await
+            {
+                return;
+            }
+            // Many sessions would otherwise keep the controller's processors busy.
+            sleep(heard.elapsed().min(2 * RECONNECT_PAUSE)).await;
+            let argv = [self.program.path.as_str(), in_pod::SUBCOMMAND, name];
+            let Ok(next) = self.spawn_kubectl(pod, &argv, log) else {
+                return;
+            };
+            (connection, child) = next;
+        }
     }
 
     async fn await_script(&self, channel: &mut UnixStream) -> io::Result<String> {

@@ -8,3 +8,7 @@ tls: false
 persistent: true
 # How long an init container delays a new pod.
 initSeconds: 0
+# Whether the release has a root password in a Secret, admits only etcd's TCP ports, and has a resource quota.
+hardened: false
+# Where a member keeps its data. Only /data is a volume.
+dataDir: /data

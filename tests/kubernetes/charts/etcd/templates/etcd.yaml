@@ -70,12 +70,15 @@ spec:
         - name: etcd
           image: {{ .Values.image }}
           imagePullPolicy: Never
-          securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
+          securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: {{ eq .Values.dataDir "/data" }}, capabilities: {drop: [ALL]}}
           env: [{name: POD, valueFrom: {fieldRef: {fieldPath: metadata.name}}}]
+          {{- if .Values.hardened }}
+          resources: {requests: {cpu: 50m, memory: 64Mi}, limits: {memory: 256Mi}}
+          {{- end }}
           command:
             - etcd
             - --name=$(POD)
-            - --data-dir=/data/{{ .Release.Namespace }}
+            - --data-dir={{ .Values.dataDir }}/{{ .Release.Namespace }}
             - --listen-client-urls={{ $scheme }}://0.0.0.0:2379
             - --listen-metrics-urls=http://0.0.0.0:2381
             {{- if .Values.tls }}

@@ -37,5 +37,10 @@ spec:
                   until getent hosts $host; do sleep 0.3; done
                   echo "server.$id=$host:2888:3888" >>zoo.cfg
               done
+              {{- if .Values.password }}
+              printf '%s\n' authProvider.1=org.apache.zookeeper.server.auth.SASLAuthenticationProvider sessionRequireClientSASLAuth=true >>zoo.cfg
+              echo 'Server { org.apache.zookeeper.server.auth.DigestLoginModule required user_app="{{ .Values.password }}"; };' >jaas.conf
+              export JDK_JAVA_OPTIONS=-Djava.security.auth.login.config=/data/jaas.conf
+              {{- end }}
               exec java -Xmx128m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -cp /usr/share/java/zookeeper.jar:/usr/share/java/slf4j-simple.jar \
                   org.apache.zookeeper.server.quorum.QuorumPeerMain ./zoo.cfg
