@@ -7,16 +7,43 @@ on:
     - cron: "17 2 * * *"
 permissions:
   contents: read
+env:
+  # A new release of Rust may add lints, which are errors here.
+  RUSTUP_TOOLCHAIN: 1.95.0
+  MICROMAMBA: https://conda.anaconda.org/conda-forge/linux-64/micromamba-2.9.0-0.tar.bz2
 jobs:
   test:
-    runs-on: ubuntu-latest
+    runs-on: ubuntu-24.04
     timeout-minutes: 300
-    # `./test all` installs Debian 12 packages, and its nodes need namespaces.
-    container:
-      image: rust:bookworm
-      options: --privileged --init
+    strategy:
+      fail-fast: false
+      matrix:
+        # Together, the nightly steps would exceed the time limit of a job.
+        arguments: >-
+          ${{ fromJSON(github.event_name != 'schedule' && '["all"]' || '[
+            "nightly first mutants etcd systems watch transactions messaging recipes job examples phases zones tls search",
+            "nightly matrix transformed",
+            "nightly truth noise",
+            "nightly power-loss kafka track-record kubernetes-lease kubernetes soak fuzz"
+          ]') }}
     steps:
       - uses: actions/checkout@v4
-      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      - run: rustup component add clippy rustfmt
-      - run: ./test ${{ github.event_name == 'schedule' && 'nightly' || 'all' }}
+        with:
+          persist-credentials: false
+      - name: Allow unprivileged user namespaces, and load the modules that the tests use
+        run: |
+          sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
+          sudo modprobe --all br_netfilter fuse
+      # `./test` installs Debian 12 packages, and its nodes need namespaces and control groups.
+      - name: Test in Debian 12
+        env:
+          ARGUMENTS: ${{ matrix.arguments }}
+        run: |
+          docker run --rm --interactive --privileged --init --cgroupns host --volume "$PWD:/schism" --workdir /schism \
+            --volume /tmp --volume /var/lib/docker --env RUSTUP_TOOLCHAIN --env MICROMAMBA --env ARGUMENTS \
+            "rust:$RUSTUP_TOOLCHAIN-bookworm" bash -eo pipefail <<'END'
+          git config --global --add safe.directory /schism
+          rustup component add clippy rustfmt
+          curl -fsSL "$MICROMAMBA" | tar -xj -C /usr/local bin/micromamba
+          ./test $ARGUMENTS </dev/null
+          END
