@@ -1,17 +1,17 @@
 //! Read-only checks of the running cluster, before any cell runs.
 
+mod client;
+
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
-use std::path::Path;
 
 use cluster::attachment::Inspection;
 use cluster::{Cluster, ClusterSpec, Node};
 use futures_util::future::join_all;
 use nemeses::{Effect, Routes};
 use report::result::Exit;
-use serde_json::Value;
-use systems::protocol::{CHECK_ACCESS, DELETE_PREFIX, KEY_PREFIX};
 
+use self::client::{check_access, check_client};
 use super::kubernetes::{LivePods, PodTraits};
 use super::safety::removes_pods;
 use super::script::{COMMAND_WITHIN, run_script};
@@ -19,8 +19,6 @@ use super::service::Service;
 use super::target::AttachedCluster;
 use crate::machines::hosts_of;
 use crate::output;
-use crate::run::client_session::{ClientSession, Request, Response};
-use crate::run::clients::{HELLO_WITHIN, start_and_handshake};
 use crate::run::deploy::{self, Layout};
 use crate::suite::{Cell, Suite};
 
@@ -64,10 +62,13 @@ pub(super) async fn check_cluster_is_attachable(
             .map_err(harness_error)?;
         deploy::bind_systems_to_cluster(cell, dir.path(), &cluster);
         let checked = async {
+            let has_access_check = check_client(cell, attach, &cluster, &system_dir).await?;
             let inspected =
                 check_services_are_targetable(suite, cell, attach, &cluster, pods.as_deref())
                     .await?;
-            check_client(cell, attach, &cluster, &system_dir).await?;
+            if has_access_check {
+                check_access(cell, attach, &cluster, &system_dir).await?;
+            }
             let network = check_network_faults_reach_services(&inspected)
                 .and_then(|()| check_no_shared_service_is_used(pods.as_deref(), &inspected));
             let mut faults = suite.cells.iter().flat_map(Cell::possible_faults);
@@ -152,71 +153,6 @@ pub async fn check_netem(node: &Node) -> Result<(), String> {
     let script =
         "for kind in htb netem; do tc qdisc add dev lo root $kind; tc qdisc del dev lo root; done";
     run_script(node, script).await.map(drop)
-}
-
-/// Checks that the client starts, supports key prefixes if necessary, and has access. At first it
-/// gets no real server addresses, because it might write during its handshake.
-async fn check_client(
-    cell: &Cell,
-    attach: &AttachedCluster,
-    cluster: &Cluster,
-    system_dir: &Path,
-) -> Result<(), InspectError> {
-    let mut hello = Layout::new(cell).client_hello(cell, cluster);
-    let prefix = cell.needs_key_prefix().then(|| attach.fresh_key_prefix());
-    (hello.params).insert(KEY_PREFIX.to_owned(), prefix.unwrap_or_default().into());
-    let mut offline = hello.clone();
-    for node in &mut offline.nodes {
-        node.addr = "127.0.0.1:0".to_owned();
-    }
-    let script = deploy::client_script(&cell.system, &cell.system_params, system_dir, cluster)
-        .map_err(harness_error)?;
-    let node = &cluster.nodes()[0];
-    let start = async |name: &str, hello| {
-        let spec = deploy::shell_service(name, &script, cell.system.secrets());
-        match start_and_handshake(node, &spec, hello, HELLO_WITHIN).await {
-            Ok(client) => Ok(ClientSession::new(client)),
-            Err(error) => Err(harness_error(deploy::client_error(node, name, error).await)),
-        }
-    };
-    let (client, system) = (start("client", &offline).await?, cell.system.name());
-    if cell.needs_key_prefix() && !client.supports(DELETE_PREFIX) {
-        return Err((
-            Exit::Usage,
-            format!(
-                "the client of {system} does not support `{DELETE_PREFIX}`, so it may overwrite existing keys; see `schism docs attach`"
-            ),
-        ));
-    }
-    if !client.supports(CHECK_ACCESS) {
-        return Ok(());
-    }
-    let request = Request {
-        thread: 0,
-        node: Some(node.name()),
-        f: CHECK_ACCESS,
-        key: Value::Null,
-        value: Value::Null,
-        timeout: COMMAND_WITHIN / 2,
-    };
-    let mut client = start(CHECK_ACCESS, &hello).await?;
-    let why = match client.call(&request, COMMAND_WITHIN).await {
-        Ok(Response::Ok(_)) => return Ok(()),
-        Ok(Response::Fail(why) | Response::Info(why)) => why,
-        Err(error) => error.to_string(),
-    };
-    Err((
-        if why.starts_with("unauthorized") {
-            Exit::Usage
-        } else {
-            Exit::Harness
-        },
-        format!(
-            "the client of {system} cannot use {}: {why}\nhint: `[secrets]` or `[kubernetes.secrets]` \
-             in the attach file gives it credentials; see `schism docs attach`",
-            node.name()
-        ),
-    ))
 }
 
 /// Each service with its place, for messages, and its node.

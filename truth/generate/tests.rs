@@ -118,6 +118,7 @@ mod transformed;
 /// The suite keys that cannot change a verdict, with the reason.
 const NEUTRAL: &[(&str, &str)] = &[
     ("suite.follow-up", "it acts after the verdict"),
+    ("cell.if-installed", "it only decides whether a cell runs"),
     ("cell.image", "it selects where the same run takes place"),
     ("cell.claims", "it is read as `asserts`, which is generated"),
 ];

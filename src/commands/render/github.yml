@@ -30,7 +30,7 @@ jobs:
           SUITE: @SUITE_YAML@
           SHARD: ${{ matrix.shard }}/@SHARDS@
         run: |
-          for try in 1 2 3; do
+          for _ in 1 2 3; do
             code=0
             schism @COMMAND@ "$SUITE"@OPTIONS@ --shard "$SHARD" --run-id "$GITHUB_RUN_ID" --results shards || code=$?
             [ "$code" = 4 ] || break

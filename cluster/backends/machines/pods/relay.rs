@@ -5,7 +5,7 @@
 //! begins with an acknowledgement in each direction, after which the rest is sent again.
 //!
 //! ```text
-//! controller: Relay <-> kubectl exec <-> `schism relay NAME` <-> socket <-> Relay <-> `schism machine`
+//! controller: Relay <-> kubectl exec <-> `schism pod-session NAME` <-> socket <-> Relay <-> `schism machine`
 //! ```
 //!
 //! `relay/in_pod.rs` is the pod's end, and `session.rs` the controller's.

@@ -1,4 +1,4 @@
-//! `schism relay NAME [COMMAND...]`: connects standard input and output to the session of that name.
+//! `schism pod-session NAME [COMMAND...]`: connects standard input and output to the session of that name.
 //! With a command, it first starts the session: a daemon that runs the command behind a [`Relay`].
 
 use std::ffi::OsString;
@@ -22,7 +22,7 @@ use crate::agent::RELAYED;
 use crate::backends::machines::pods::jobs::SESSIONS;
 use crate::kubectl::RECONNECT_WITHIN;
 
-pub(crate) const SUBCOMMAND: &str = "relay";
+pub(crate) const SUBCOMMAND: &str = "pod-session";
 /// The exit code if there is no session of that name.
 pub(in crate::backends::machines::pods) const NO_SESSION: u8 = 44;
 
