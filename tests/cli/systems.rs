@@ -237,6 +237,12 @@ fn clients_in_go_and_java_work() {
     for language in ["go", "java"] {
         let dir = tempfile::tempdir().unwrap();
         assert_exits(0, &dir, &["init", "db", "--client", language]);
+        if language == "go" {
+            // On a busy host, compiling the standard library would outlast the handshake.
+            let build = split_args("build -o /dev/null client.go schism.go");
+            let built = run_to_exit(&mut program_command(dir.path().join("db"), "go", &build));
+            assert_eq!(built.code, 0, "{}", built.stderr);
+        }
         assert_exits(0, &dir, &["client-test", "db"]);
         let suite = dir.path().join("db/suite.toml");
         replace_in_file(&suite, "time-limit = \"15s\"", "time-limit = \"10s\"");

@@ -69,6 +69,23 @@ fn functions_servers_and_keys_must_recover_after_faults() {
 }
 
 #[test]
+fn a_refusal_after_the_window_is_no_stall() {
+    let header = HEADER.replacen(r#""steady":true"#, r#""steady":false"#, 1);
+    let stall_count = |ending: &str| {
+        let text = format!(
+            "{header}{PAUSE}
+            100-105 0 write k 1 -> 1 @n1
+            5000-5005 0 write k 1 -> 1 @n1
+            5100-{ending} @n1"
+        );
+        let window = Window::new(6_500_000_000, 10_000_000_000);
+        stalls(&script::history("", &text), window).len()
+    };
+    assert_eq!(stall_count("6400 1 write k 1 -> fail unavailable"), 1);
+    assert_eq!(stall_count("6600 1 write k 1 -> fail held"), 0);
+}
+
+#[test]
 fn an_unproven_stall_is_not_a_violation() {
     let unproven = |error: &'static str, is_hit: fn(u64) -> bool| {
         let stalls = stalls_with_requests(PAUSE, |i, healed| {

@@ -122,7 +122,8 @@ impl<'a, 'h> ProgressUnits<'a, 'h> {
             redirects: vec![REDIRECT],
             serving_since: None,
         };
-        let usual = median_latencies(history);
+        let follows_experiments = history.header.follows(Rule::EXPERIMENTS);
+        let usual = median_latencies(history, if follows_experiments { now } else { u64::MAX });
         let hangs_after =
             |op: Op<'_>| HANGS_AFTER.max(usual[op.invoke.f_id() as usize].saturating_mul(2));
         let mut ends: Vec<(u64, Op<'h>)> = history
@@ -131,11 +132,10 @@ impl<'a, 'h> ProgressUnits<'a, 'h> {
             .filter(|&(end, op)| end <= now || op.start().saturating_add(hangs_after(op)) <= now)
             .collect();
         ends.sort_by_key(|&(end, _)| end);
-        let counts_blocked = history.header.follows(Rule::EXPERIMENTS);
         for (end, op) in ends {
             if let Some(&operation) = declared[op.invoke.f_id() as usize]
                 && (!is_client_side_error(&op)
-                    || counts_blocked && error_code(&op) == Some(CLIENT_BLOCKED))
+                    || follows_experiments && error_code(&op) == Some(CLIENT_BLOCKED))
             {
                 let reply = op.completion.filter(|_| end <= now);
                 units.record_op(op, reply, operation, end.min(now));
@@ -185,7 +185,10 @@ impl<'a, 'h> ProgressUnits<'a, 'h> {
         let counts = ending != RequestOutcome::Redirected && !(has_failed && is_excused);
         let scopes = scopes.into_iter().flatten().filter(|_| counts);
         let healed = self.state.healed_ns;
-        let is_refused_selectively = op.outcome() == Outcome::Fail
+        // The run cannot know of a reply after its window, and so does not wait because of one.
+        let is_known = reply.is_some() || !op.invoke.history().header.follows(Rule::EXPERIMENTS);
+        let is_refused_selectively = is_known
+            && op.outcome() == Outcome::Fail
             && error_code(&op) != Some("unreachable")
             && self.serving_since.is_some_and(|since| since < op.start());
         // The reads of a departing member do not show that the workload calls a function regularly.
@@ -282,12 +285,15 @@ impl<'a, 'h> ProgressUnits<'a, 'h> {
     }
 }
 
-/// The median latency of the successful operations of each function, by function id; 0 if it has
-/// none.
-fn median_latencies(history: &History) -> Vec<u64> {
+/// The median latency of the operations of each function that have succeeded by `now`, by function
+/// id; 0 if it has none.
+fn median_latencies(history: &History, now: u64) -> Vec<u64> {
     let mut latencies = vec![Vec::new(); history.functions().count()];
     for op in history.ops().filter(|op| op.is_ok()) {
-        let latency = op.end().map(|end| end.saturating_sub(op.start()));
+        let latency = op
+            .end()
+            .filter(|&end| end <= now)
+            .map(|end| end.saturating_sub(op.start()));
         latencies[op.invoke.f_id() as usize].extend(latency);
     }
     let median = |mut all: Vec<u64>| match all.len() {

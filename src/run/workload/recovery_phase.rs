@@ -19,6 +19,9 @@ const FLUSH_WITHIN: Duration = Duration::from_millis(30);
 /// After this many nanoseconds without events, a history counts as idle, not as waiting for a
 /// flush.
 const QUIET_AFTER: u64 = 200_000_000;
+/// If the history does not show the healing after this many analyses, it cannot be written, as on a
+/// full disk.
+const UNWRITTEN_ROUNDS_MAX: u32 = 40;
 
 /// Owns the nemesis of a run, and heals its faults at the end of the workload.
 #[derive(Default)]
@@ -47,6 +50,7 @@ impl RecoveryPhase {
         let members = shared.system.member_observers().into_iter();
         let observers: Observers = members.map(|(_, observer)| observer).collect();
         let experiment = Experiment::start(run);
+        let mut unwritten_rounds = 0;
         loop {
             tokio::time::sleep(FLUSH_WITHIN).await;
             let now_ns = clock.now();
@@ -60,7 +64,13 @@ impl RecoveryPhase {
                         .any(|stall| experiment.is_new_violation(stall));
                     (window, experiment.is_undecided(&stalls))
                 }
-                None => (Window::new(now_ns, within_ns), true),
+                None => {
+                    unwritten_rounds += 1;
+                    (
+                        Window::new(now_ns, within_ns),
+                        unwritten_rounds < UNWRITTEN_ROUNDS_MAX,
+                    )
+                }
             };
             if !is_open || !experiment.pause(took).await {
                 self.window = Some(window);
