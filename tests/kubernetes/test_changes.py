@@ -10,7 +10,7 @@ from harness import HERE, REGISTER, has_no_agents, unwrapped, wait_until
 def test_deleted_and_evicted_pods_are_followed(install):
     etcd = install("etcd")
     assert "3/3 faults" in etcd.run(0, "run", HERE / "replacement.toml")
-    assert all("down for" in evidence for evidence in etcd.evidence()[:2])
+    assert sum("down for" in evidence for evidence in etcd.evidence()) == 2
     logs = [path.read_text() for path in etcd.run_directory().glob("nodes/n?/*.log")]
     assert sum("received terminated signal" in log and "restarting member" in log for log in logs) >= 1
     assert any("Killing: Stopping container etcd" in log for log in logs)
