@@ -11,7 +11,7 @@ from typing import Any
 
 import schism
 from kazoo.client import KazooClient
-from kazoo.exceptions import BadVersionError, NoAuthError, NodeExistsError, NoNodeError, SessionExpiredError
+from kazoo.exceptions import BadVersionError, NodeExistsError, NoNodeError, SessionExpiredError
 from recipes import Recipes, catch_up, commit, definite, reply
 
 QUORUM_READS = "--quorum-reads" in sys.argv
@@ -318,6 +318,7 @@ class Client(Recipes):
 
     def check_access(self, op: schism.Op) -> None:
         """Lists the deepest znode above the prefix that exists."""
+        self.status(op)
         session, path = Session(self._nodes[op.node], root=""), chroot() or "/"
         try:
             session.await_connection(op)
@@ -325,9 +326,9 @@ class Client(Recipes):
                 path = os.path.dirname(path)
             reply(op, session.get_children_async(path))
         except Exception as error:
-            if isinstance(error, NoAuthError) or session.client_state == "AUTH_FAILED" or "RequireAuth" in repr(error):
-                raise schism.Fail("unauthorized: `zookeeper-user` and its password must name a user who may use the key prefix")
-            raise
+            # A server that requires SASL closes the session with a code that kazoo does not know.
+            remedy = "`zookeeper-user` and its password must name a user who may use the key prefix"
+            raise schism.Fail(f"unauthorized: the server is up, but a read ended in {error!r}; {remedy}")
         finally:
             session.discard()
 

@@ -45,6 +45,16 @@ impl MemberConnections {
         let Some(user) = &*USER else {
             return self.endpoints[member].post(path, body, timeout).await;
         };
+        if tokens().is_empty() {
+            // All workers start at once, and their logins would keep the servers busy for seconds.
+            static FIRST_LOGIN: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
+            let turn = timeout.wait(FIRST_LOGIN.lock()).await;
+            let _turn = turn.map_err(|_| Failure::definite("unavailable: the login timed out"))?;
+            if tokens().is_empty() {
+                let logged_in = self.log_in(member, user, timeout).await;
+                logged_in.map_err(Failure::harmless)?;
+            }
+        }
         let known = tokens().get(&member).cloned();
         if let Some(token) = known {
             self.endpoints[member].set_authorization(&token);
