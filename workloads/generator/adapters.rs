@@ -6,6 +6,7 @@ use std::fmt::Debug;
 
 use super::interface::{Context, Generator, Invocation, Next, Threads, Update};
 use super::parts::ConcurrentGenerators;
+use super::subset::ThreadSubset;
 use crate::random::{Random, Seed};
 
 /// A generator with a maximum number of operations; see [`Generator::limit`].
@@ -289,7 +290,7 @@ where
 #[derive(Debug, Clone)]
 pub struct OnThreads<G> {
     inner: G,
-    threads: Threads,
+    threads: ThreadSubset,
     scratch: Context,
 }
 
@@ -297,7 +298,7 @@ impl<G> OnThreads<G> {
     pub(super) fn new(inner: G, threads: Threads) -> OnThreads<G> {
         OnThreads {
             inner,
-            threads,
+            threads: ThreadSubset::new(threads),
             scratch: Context::new(0),
         }
     }
@@ -305,8 +306,7 @@ impl<G> OnThreads<G> {
 
 impl<G: Generator + Clone + 'static> Generator for OnThreads<G> {
     fn next(&mut self, context: &Context) -> Next {
-        self.scratch
-            .copy_restricted_to_threads(context, &self.threads);
+        self.threads.restrict(context, &mut self.scratch);
         if self.scratch.all.is_clear() {
             return Next::Done;
         }
@@ -321,7 +321,7 @@ impl<G: Generator + Clone + 'static> Generator for OnThreads<G> {
     }
 
     fn update(&mut self, update: &Update<'_>) {
-        if self.threads.contains(update.thread) {
+        if self.threads.observe(update) {
             self.inner.update(update);
         }
     }

@@ -144,16 +144,6 @@ impl Context {
         free.find(|&thread| thread > self.last)
             .or_else(|| self.free.minimum())
     }
-
-    /// Sets this context to a copy of `outer` that is restricted to `threads`.
-    pub(super) fn copy_restricted_to_threads(&mut self, outer: &Context, threads: &Threads) {
-        self.time = outer.time;
-        self.last = outer.last;
-        self.free.clone_from(&outer.free);
-        self.free.intersect_with(threads);
-        self.all.clone_from(&outer.all);
-        self.all.intersect_with(threads);
-    }
 }
 
 /// A source of operations for client threads.

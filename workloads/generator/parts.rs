@@ -2,6 +2,7 @@
 //! `each_thread`.
 
 use super::interface::{Context, Generator, Invocation, Next, Threads, Update};
+use super::subset::ThreadSubset;
 
 /// Concurrent generators that share all threads or each have their own.
 #[derive(Debug, Clone)]
@@ -16,7 +17,7 @@ pub(super) struct ConcurrentGenerators {
 #[derive(Debug, Clone)]
 struct ChildGenerator {
     generator: Box<dyn Generator>,
-    threads: Option<Threads>,
+    threads: Option<ThreadSubset>,
     done: bool,
 }
 
@@ -40,7 +41,7 @@ impl ConcurrentGenerators {
     ) -> ConcurrentGenerators {
         let parts = parts.map(|(threads, generator)| ChildGenerator {
             generator,
-            threads,
+            threads: threads.map(ThreadSubset::new),
             done: false,
         });
         ConcurrentGenerators {
@@ -95,8 +96,8 @@ impl ConcurrentGenerators {
         for part in &mut self.parts {
             let concerned = part
                 .threads
-                .as_ref()
-                .is_none_or(|threads| threads.contains(update.thread));
+                .as_mut()
+                .is_none_or(|threads| threads.observe(update));
             if concerned && !part.done {
                 part.generator.update(update);
             }
@@ -109,7 +110,7 @@ impl ChildGenerator {
         let Some(threads) = &self.threads else {
             return self.generator.next(context);
         };
-        scratch.copy_restricted_to_threads(context, threads);
+        threads.restrict(context, scratch);
         if scratch.free.is_clear() {
             // No operation can be invoked until one of the part's threads is free.
             return Next::PENDING;
