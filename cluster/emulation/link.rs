@@ -3,6 +3,9 @@
 //! Frames that match the same policies share a lane and keep their order within it, so a delay on
 //! one port does not hold back the others. Random numbers are drawn only for impairments that are
 //! in effect, so adding a kind of impairment does not change which frames a seed drops.
+//!
+//! Probes pass the same policies as the system's frames, but in queues of their own. A system that
+//! saturates a bandwidth limit would otherwise crowd out the probes that verify it.
 
 use std::collections::BTreeMap;
 
@@ -33,8 +36,21 @@ pub(super) struct Delivery {
 
 struct Rule {
     policy: LinkPolicy,
-    /// The time at which the frames queued by the bandwidth limit finish transmitting.
-    idle_at_ns: u64,
+    /// The time at which the frames queued by the bandwidth limit finish transmitting, by [`Sender`].
+    idle_at_ns: [u64; 2],
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Sender {
+    System,
+    Prober,
+}
+
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct LaneKey {
+    sender: Sender,
+    /// The indices of the rules that match the lane's frames.
+    rules: Vec<usize>,
 }
 
 #[derive(Default)]
@@ -47,8 +63,8 @@ struct Lane {
 #[derive(Default)]
 pub(super) struct Link {
     rules: Vec<Rule>,
-    /// The queues of delayed frames, keyed by the indices of the rules that match them.
-    lanes: BTreeMap<Vec<usize>, Lane>,
+    /// The queues of delayed frames.
+    lanes: BTreeMap<LaneKey, Lane>,
     generator: Option<Box<Random>>,
     pub traffic: LinkTraffic,
 }
@@ -69,7 +85,7 @@ impl Link {
                 .find(|rule| limit(&rule.policy) == limit(&policy));
             Rule {
                 policy,
-                idle_at_ns: unchanged.map_or(0, |rule| rule.idle_at_ns),
+                idle_at_ns: unchanged.map_or([0; 2], |rule| rule.idle_at_ns),
             }
         });
         self.rules = rules.collect();
@@ -81,7 +97,10 @@ impl Link {
     pub(super) fn reschedule_frame(&mut self, frame: &[u8], schedule: &mut Schedule, now_ns: u64) {
         let (lane, policy) = self.match_rules(frame);
         if !policy.drop {
-            let idle = lane.iter().map(|&at| self.rules[at].idle_at_ns);
+            let idle = lane
+                .rules
+                .iter()
+                .map(|&at| self.rules[at].idle_at_ns[lane.sender as usize]);
             let longest =
                 policy.delay + policy.jitter + policy.reorder_delay * u32::from(schedule.reordered);
             let latest_ns = idle.fold(now_ns, u64::max) + longest.as_nanos() as u64;
@@ -101,11 +120,11 @@ impl Link {
         let generator = self.generator.get_or_insert_with(|| Box::new(stream()));
         let mut happens = |probability: f64| probability > 0.0 && generator.chance(probability);
         if policy.drop {
-            self.count_frame(frame, &lane, |counts| counts.cut += 1);
+            self.count_frame(&lane, |counts| counts.cut += 1);
             return None;
         }
         if happens(policy.loss) {
-            self.count_frame(frame, &lane, |counts| {
+            self.count_frame(&lane, |counts| {
                 counts.exposed += 1;
                 counts.lost += 1;
             });
@@ -114,7 +133,7 @@ impl Link {
         let copies = 1 + usize::from(happens(policy.duplicate));
         let reordered = happens(policy.reorder);
         let delay_ns = delay_ns(&policy, generator);
-        self.count_frame(frame, &lane, |counts| {
+        self.count_frame(&lane, |counts| {
             counts.exposed += 1;
             counts.duplicated += u64::from(copies > 1);
             counts.reordered += u64::from(reordered);
@@ -155,19 +174,23 @@ impl Link {
     }
 
     /// Updates the traffic counts once per distinct port set that matches a frame. Ignores probes.
-    fn count_frame(&mut self, frame: &[u8], lane: &[usize], add: impl Fn(&mut PolicyCounts)) {
-        if is_probe(frame) {
+    fn count_frame(&mut self, lane: &LaneKey, add: impl Fn(&mut PolicyCounts)) {
+        if lane.sender == Sender::Prober {
             return;
         }
         let ports = |&rule: &usize| self.rules[rule].policy.ports;
-        for (at, selected) in lane.iter().map(ports).enumerate() {
-            if !lane[..at].iter().map(ports).any(|other| other == selected) {
+        for (at, selected) in lane.rules.iter().map(ports).enumerate() {
+            if !lane.rules[..at]
+                .iter()
+                .map(ports)
+                .any(|other| other == selected)
+            {
                 add(self.traffic.counts_for_mut(selected));
             }
         }
     }
 
-    fn record_queued_frame(&mut self, lane: Vec<usize>, schedule: Schedule) {
+    fn record_queued_frame(&mut self, lane: LaneKey, schedule: Schedule) {
         if !schedule.reordered {
             let lane = self.lanes.entry(lane).or_default();
             lane.held += 1;
@@ -176,34 +199,41 @@ impl Link {
     }
 
     /// The time at which a frame clears all matching bandwidth limits; `None` if a queue is full.
-    fn apply_bandwidth_limits(&mut self, lane: &[usize], bytes: usize, now_ns: u64) -> Option<u64> {
+    fn apply_bandwidth_limits(&mut self, lane: &LaneKey, bytes: usize, now_ns: u64) -> Option<u64> {
+        let queue = lane.sender as usize;
         if lane
+            .rules
             .iter()
-            .any(|&at| self.rules[at].idle_at_ns > now_ns + BACKLOG_NS_MAX)
+            .any(|&at| self.rules[at].idle_at_ns[queue] > now_ns + BACKLOG_NS_MAX)
         {
             return None;
         }
         let mut sent_ns = now_ns;
-        for &at in lane {
+        for &at in &lane.rules {
             let rule = &mut self.rules[at];
             if let Some(rate) = rule.policy.bits_per_second {
-                rule.idle_at_ns = rule.idle_at_ns.max(now_ns) + bytes as u64 * 8_000_000_000 / rate;
-                sent_ns = sent_ns.max(rule.idle_at_ns);
+                let idle_at_ns = &mut rule.idle_at_ns[queue];
+                *idle_at_ns = now_ns.max(*idle_at_ns) + bytes as u64 * 8_000_000_000 / rate;
+                sent_ns = sent_ns.max(*idle_at_ns);
             }
         }
         Some(sent_ns)
     }
 
-    /// The rules that match a frame, and their combined policy.
-    fn match_rules(&self, frame: &[u8]) -> (Vec<usize>, LinkPolicy) {
+    /// The lane of a frame, and the combined policy of its rules.
+    fn match_rules(&self, frame: &[u8]) -> (LaneKey, LinkPolicy) {
         let ports = transport_ports(frame);
         let ends = ports.as_slice().as_flattened();
-        let lane: Vec<usize> = (0..self.rules.len())
+        let rules: Vec<usize> = (0..self.rules.len())
             .filter(|&at| self.rules[at].policy.ports.selects(ends))
             .collect();
-        let policies = lane.iter().map(|&at| self.rules[at].policy);
+        let policies = rules.iter().map(|&at| self.rules[at].policy);
         let policy = policies.reduce(|a, b| a.combined(&b)).unwrap_or_default();
-        (lane, policy)
+        let sender = match is_probe(frame) {
+            true => Sender::Prober,
+            false => Sender::System,
+        };
+        (LaneKey { sender, rules }, policy)
     }
 }
 
@@ -309,6 +339,22 @@ mod tests {
         link.reschedule_frame(&tcp_frame(81), &mut queued, MS);
         assert_eq!(queued.due_ns, MS);
         assert!(link.release_due_frame(&tcp_frame(81), queued) && link.is_passthrough());
+    }
+
+    #[test]
+    fn probes_are_paced_on_a_saturated_link() {
+        let mut link = Link::default();
+        link.set_policies(vec![LinkPolicy {
+            bits_per_second: NonZeroU64::new(2500),
+            ..LinkPolicy::CLEAR
+        }]);
+        while admit_and_get_due_ms(&mut link, 80).is_some() {}
+        let mut probe = tcp_frame(PROBE_PORT);
+        probe[23] = 17;
+        for expected_ms in [400, 800] {
+            let delivery = link.admit_frame(&probe, 0, || Seed::new(1).stream());
+            assert_eq!(delivery.unwrap().schedule.unwrap().due_ns, expected_ms * MS);
+        }
     }
 
     #[test]

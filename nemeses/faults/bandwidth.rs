@@ -23,7 +23,7 @@ const KBPS: Param = Param {
 pub(super) static FAULT: FaultSpec = FaultSpec {
     name: "bandwidth",
     about: "limits the bandwidth of links; packets that would queue for over a second are dropped",
-    evidence: "A burst of probes, which occupies the link for 200 ms, must arrive at no more than 1.5 \
+    evidence: "A burst of probes, which has a queue of its own, must arrive at no more than 1.5 \
         times the limit on every affected link. It is healed when a burst arrives faster. \
         Limited links do not count toward a majority. SSH hosts do not support it.",
     params: &[KBPS, NODE, DIRECTION, CLIENTS, PORT],
