@@ -21,8 +21,8 @@ use history::{EventRef, History, Outcome, Rule};
 use verdict::params::{Param, Takes};
 
 use self::analysis::{AvailabilityAnalysis, GapMeasurements, GroupGap};
-use self::demand::OP_TIMEOUT;
 use self::gaps::{Gap, MAJORITY_CONNECTED};
+use self::writes::OP_TIMEOUT;
 use self::writes::{WriteClassifier, Writes};
 use crate::shared::faults::ELECTION_TIMEOUT;
 use crate::shared::host::runnable::RunnableTime;

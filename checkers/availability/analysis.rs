@@ -137,7 +137,7 @@ impl<'h> AvailabilityAnalysis<'h> {
         });
         let names = GroupNames::of(history);
         let ops_of = |name: Option<&str>| -> Vec<Op<'h>> {
-            let ops = writes.invoked.iter().map(|event| event.op());
+            let ops = writes.attempts.iter().map(|event| event.op());
             ops.filter(|&op| names.group_of(op) == name).collect()
         };
         let group = |&name: &&'h str| {

@@ -5,17 +5,15 @@
 //! one thread failed too often in a row for stale connections and redirects to explain it. A read
 //! that times out counts like a write, because it keeps its thread from sending one.
 
-use history::{EventRef, History, Op, Outcome, Rule};
+use history::{EventRef, History, Op};
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::phases::{Leader, Phase};
-use super::writes::{WriteClassifier, Writes};
+use super::writes::{OP_TIMEOUT, Writes, has_timed_out};
 use crate::actors::{self, Actors};
-use crate::shared::error_codes::{error_code, has_definite_result, is_client_side_error};
+use crate::shared::error_codes::{has_definite_result, is_client_side_error};
 use crate::shared::faults::ELECTION_TIMEOUT;
 use crate::shared::spans::{Spans, join};
-
-pub(super) const OP_TIMEOUT: &str = "op_timeout_ms";
 
 /// How many consecutive failures at one server prove that it was unavailable between them.
 const STREAK_MIN: usize = 3;
@@ -43,24 +41,9 @@ pub(super) fn write_demand_periods(
 ) -> Spans {
     let actors = Actors::of(history);
     let timeout = history.header.param_ms(OP_TIMEOUT);
-    let ops = writes.invoked.iter().map(|event| event.op());
+    let ops = writes.attempts.iter().map(|event| event.op());
     let sent = ops.filter(|op| !is_client_side_error(op));
-    let mut attempts = Vec::from_iter(sent.map(|op| Attempt::of(op, &actors, timeout)));
-    if history.header.follows(Rule::BLOCKED_CLIENTS) {
-        let writers = FxHashSet::from_iter(attempts.iter().map(|it| it.thread));
-        let functions = WriteClassifier::of(history);
-        let reads = (history.ops())
-            .filter(|op| functions.is_steady_read(op) && !is_client_side_error(op))
-            .filter(|op| op.outcome() != Outcome::Ok)
-            .map(|op| Attempt::of(op, &actors, timeout));
-        attempts.extend(
-            reads.filter(|it| {
-                it.outcome == AttemptOutcome::TimedOut && writers.contains(&it.thread)
-            }),
-        );
-        attempts.sort_by_key(|attempt| attempt.start);
-    }
-    let mut attempts = attempts.into_iter().peekable();
+    let mut attempts = sent.map(|op| Attempt::of(op, &actors, timeout)).peekable();
     let mut sweep = DemandSweep {
         servers,
         slow_timeouts,
@@ -130,10 +113,9 @@ impl<'h> Attempt<'h> {
             .map_or(history.end(), EventRef::time)
             .max(start);
         let deadline = timeout.map_or(u64::MAX, |timeout| start.saturating_add(timeout));
-        let reports_timeout = op.outcome() == Outcome::Info && error_code(&op) == Some("timeout");
         let (end, outcome) = if has_definite_result(&op) {
             (answered, AttemptOutcome::Served)
-        } else if answered >= deadline || reports_timeout {
+        } else if has_timed_out(&op, timeout) {
             (answered.min(deadline), AttemptOutcome::TimedOut)
         } else {
             (answered, AttemptOutcome::Failed)

@@ -21,9 +21,11 @@ pub(super) fn violation(history: &History, writes: &Writes<'_>, host: &Host) -> 
     let gaps = starts.zip(served().chain([writes.last]));
     let gaps = gaps.filter(|&(after, to)| to.saturating_sub(after) > bound);
     let gaps = gaps.flat_map(|(after, to)| {
-        let next = writes.invoked.partition_point(|event| event.time() < after);
+        let next = writes
+            .attempts
+            .partition_point(|event| event.time() < after);
         match (
-            &writes.invoked[next..],
+            &writes.attempts[next..],
             history.header.follows(Rule::IDLE_CLIENTS),
         ) {
             ([first, ..], false) => vec![(first.time().min(to), to)],
@@ -34,8 +36,15 @@ pub(super) fn violation(history: &History, writes: &Writes<'_>, host: &Host) -> 
     let (length, from, to) = gaps.max().filter(|gap| gap.0 > bound)?;
     let gap = Gap { from, to, length };
     let (mut story, range) = super::start_gap_counterexample(history, &writes.served, gap);
-    let first = writes.invoked.iter().find(|event| event.time() >= from)?;
-    story.add(*first, "the first write of the outage is invoked");
+    let first = writes.attempts.iter().find(|event| event.time() >= from)?;
+    let what = match writes
+        .invoked
+        .binary_search_by_key(&first.index(), |it| it.index())
+    {
+        Ok(_) => "the first write of the outage is invoked",
+        Err(_) => "a writer invokes a read that times out",
+    };
+    story.add(*first, what);
     story.add_faults(history, range);
     Some(story.violation(
         OUTAGE,
@@ -81,6 +90,31 @@ fn unserved_periods(invoked: &[EventRef<'_>], to: u64, bound: u64) -> Vec<(u64, 
 mod tests {
     use super::super::AVAILABILITY;
     use crate::{Budget, Checker, Verdict, script};
+
+    #[test]
+    fn a_writer_whose_read_hangs_is_not_idle() {
+        let verdict = |read: &str| {
+            let operations = serde_json::json!({"keys": "key", "functions": {
+                "read": {"access": "read", "steady": true},
+                "write": {"access": "write", "steady": true},
+            }});
+            let text = format!(
+                r#"param operations {operations}
+                param outage_bound_ms 2000
+                param bound_ms 500
+                0-10 A write x 1 -> 1
+                20 nemesis kill - {{"id":1,"phase":"begin","target":"n1,n2","majority":false}}
+                30-3001 {read}
+                3002 nemesis kill - {{"id":1,"phase":"end","target":"n1,n2"}}
+                3010-3020 B write x 3 -> 3"#
+            );
+            let history = script::history("register", &text);
+            AVAILABILITY.check(&history, &Budget::unlimited()).verdict
+        };
+        assert_eq!(verdict("A read x null -> info timeout"), Verdict::Invalid);
+        assert_eq!(verdict("C read x null -> info timeout"), Verdict::Valid);
+        assert_eq!(verdict("A read x null -> 1"), Verdict::Valid);
+    }
 
     #[test]
     fn a_lost_majority_excuses_no_outage_but_idle_clients_do() {

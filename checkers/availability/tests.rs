@@ -363,6 +363,10 @@ fn an_instant_fault_excuses_one_election_timeout() {
 
 /// Group `a` on n1 and n3 always serves. Group `b` on n2 and n4 refuses from 2 s to 12 s.
 fn check_two_groups(killed: &str, voters: Option<[&str; 3]>, names_groups: bool) -> Checked {
+    check_script(&two_groups(killed, voters, names_groups))
+}
+
+fn two_groups(killed: &str, voters: Option<[&str; 3]>, names_groups: bool) -> String {
     let mut text = RUN.replace("nodes n1 n2 n3", "nodes n1 n2 n3 n4 n5");
     for at in (100..20_000).step_by(200) {
         let is_down = (2000..12_000).contains(&at);
@@ -387,10 +391,21 @@ fn check_two_groups(killed: &str, voters: Option<[&str; 3]>, names_groups: bool)
             }
         }
     }
-    check_script(&format!(
-        "{text}\n{}",
-        fault_events(2000..11_900, "kill", killed)
-    ))
+    format!("{text}\n{}", fault_events(2000..11_900, "kill", killed))
+}
+
+#[test]
+fn reads_that_time_out_count_toward_the_gap_of_their_group() {
+    let functions = serde_json::json!({"keys": "none", "functions": {
+        "read": {"access": "read", "steady": true},
+        "write": {"access": "write", "steady": true},
+    }});
+    let text = two_groups("n2", Some(["n1", "n2", "n5"]), true).replace(
+        "write - 1 -> fail unavailable",
+        "read - null -> info timeout",
+    );
+    let checked = check_script(&format!("param operations {functions}\n{text}"));
+    assert!(violation_summary(&checked).starts_with("One group completed no write: b"));
 }
 
 #[test]

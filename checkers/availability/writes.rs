@@ -1,11 +1,14 @@
 //! Identifies the writes to the system under test, and which of them completed.
 
-use history::{Access, EventRef, History, Kind, Meaning, Op, Operation, Operations};
-use rustc_hash::FxHashMap;
+use history::{Access, EventRef, History, Kind, Meaning, Op, Operation, Operations, Outcome, Rule};
+use rustc_hash::{FxHashMap, FxHashSet};
 use serde_json::Value;
 
-use crate::shared::error_codes::has_definite_result;
+use crate::actors::Actors;
+use crate::shared::error_codes::{error_code, has_definite_result, is_client_side_error};
 use crate::{Count, Findings};
+
+pub(super) const OP_TIMEOUT: &str = "op_timeout_ms";
 
 /// Functions that count as writes regardless of their [`Meaning`], in a history that does not
 /// declare its operations.
@@ -16,7 +19,8 @@ pub(super) struct Writes<'h> {
     pub(super) served: Vec<EventRef<'h>>,
     /// The invocations of all writes, in order.
     pub(super) invoked: Vec<EventRef<'h>>,
-
+    /// Those, and the reads that kept a writer from writing until they timed out, in order.
+    pub(super) attempts: Vec<EventRef<'h>>,
     pub(super) last: u64,
     /// The numbers of completed and invoked writes per node, in order of first use.
     by_node: Vec<(&'h str, u64, u64)>,
@@ -29,7 +33,7 @@ impl<'h> Writes<'h> {
         let mut writes = Writes {
             served: Vec::new(),
             invoked: Vec::new(),
-
+            attempts: Vec::new(),
             last: 0,
             by_node: Vec::new(),
             ok: 0,
@@ -63,6 +67,13 @@ impl<'h> Writes<'h> {
                 writes.by_node[at].2 += 1;
             }
         }
+        writes.attempts.clone_from(&writes.invoked);
+        if history.header.follows(Rule::BLOCKED_CLIENTS) {
+            writes
+                .attempts
+                .extend(blocking_reads(history, &test, &writes.invoked));
+            writes.attempts.sort_by_key(|event| event.index());
+        }
         writes
     }
 
@@ -86,6 +97,33 @@ impl<'h> Writes<'h> {
             result.with(Count::percent("write_success", ok, tried).of(node))
         })
     }
+}
+
+/// Whether the client or the harness stopped waiting for an operation's result.
+pub(super) fn has_timed_out(op: &Op<'_>, timeout: Option<u64>) -> bool {
+    let answered = op
+        .completion
+        .map_or(op.invoke.history().end(), EventRef::time);
+    let is_late = timeout.is_some_and(|it| answered.saturating_sub(op.start()) >= it);
+    is_late || op.outcome() == Outcome::Info && error_code(op) == Some("timeout")
+}
+
+/// The invocations of the reads that timed out on a thread that sent one of these writes.
+fn blocking_reads<'h>(
+    history: &'h History,
+    functions: &WriteClassifier,
+    writes: &[EventRef<'h>],
+) -> Vec<EventRef<'h>> {
+    let (actors, timeout) = (Actors::of(history), history.header.param_ms(OP_TIMEOUT));
+    let thread = |event: &EventRef<'_>| actors.of_process(event.process_id());
+    let sent = writes.iter().filter(|it| !is_client_side_error(&it.op()));
+    let writers = FxHashSet::from_iter(sent.map(thread));
+    (history.ops())
+        .filter(|op| functions.is_steady_read(op) && !is_client_side_error(op))
+        .filter(|op| !has_definite_result(op) && has_timed_out(op, timeout))
+        .map(|op| op.invoke)
+        .filter(|event| writers.contains(&thread(event)))
+        .collect()
 }
 
 /// The client operation that this event invokes or completes.
@@ -134,7 +172,7 @@ impl WriteClassifier {
     }
 
     /// Whether the workload declares that a healthy system always serves this read.
-    pub(super) fn is_steady_read(&self, op: &Op<'_>) -> bool {
+    fn is_steady_read(&self, op: &Op<'_>) -> bool {
         self.declared[op.invoke.f_id() as usize].is_some_and(|operation| {
             operation.steady && operation.access != Access::Resource && !self.is_write(op)
         })
