@@ -21,7 +21,7 @@ use crate::{Result, timeline};
 const TIMEOUT: Duration = Duration::from_secs(300);
 /// The lowest seed that schism chooses itself. Seeds from here on select the same random plan
 /// generator version as a user's unseeded run.
-const FIRST_RUN_SEED: u64 = 9_000_000_000_000_000;
+const FIRST_RUN_SEED: u64 = 9_000_010_000_000_000;
 const JOURNAL: &str = "journal.jsonl";
 /// The run directory of the only cell, relative to the directory of the case.
 const RUN: &str = "results/truth/latest/generated/cell";

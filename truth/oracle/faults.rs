@@ -92,7 +92,13 @@ pub fn find_fault_deviations(
                 .iter()
                 .filter(|(_, other)| other.subjects.contains(subject));
             let ends = sharing.map(|(_, other)| if other.timed { other.end_ms } else { NEVER });
-            let kind = fault.find_deviation(periods, ends.max()?)?;
+            let clear_ms = ends.max()?;
+            // A fault of another kind may cause the same condition, as a rolling restart kills.
+            let own = periods.iter().copied().filter(|&period| {
+                period.0 <= clear_ms
+                    || !is_within_later_fault(reported, &subject.0, clear_ms, period)
+            });
+            let kind = fault.find_deviation(&Vec::from_iter(own), clear_ms)?;
             let ExpectedFault {
                 begin_ms, end_ms, ..
             } = fault;
@@ -107,6 +113,29 @@ pub fn find_fault_deviations(
         findings.extend(deviations.max_by_key(|(kind, _)| kind.is_definite_bug()));
     }
     findings
+}
+
+/// Whether a period lies within a fault on this node or link that began after `after_ms`.
+fn is_within_later_fault(
+    reported: &ReportedResults,
+    victim: &str,
+    after_ms: u64,
+    (from_ms, to_ms): (u64, u64),
+) -> bool {
+    let later = reported
+        .faults
+        .iter()
+        .filter(|it| it.begin_ms > Some(after_ms));
+    let mut hitting =
+        later.filter(|it| target_nodes_and_links(&it.resolved).any(|it| it == victim));
+    hitting.any(|outcome| {
+        // A gradual fault begins when its last step is done.
+        let at_ms = parse_duration_ms(&reported.plan["faults"][outcome.id as usize - 1]["at"]);
+        at_ms <= Some(from_ms + TOLERANCE_MS)
+            && outcome
+                .end_ms
+                .is_some_and(|end_ms| to_ms <= end_ms + TOLERANCE_MS)
+    })
 }
 
 fn was_restarted(node: &str, timeline: &Timeline) -> bool {

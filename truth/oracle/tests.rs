@@ -270,3 +270,32 @@ fn a_fault_shortened_by_the_time_limit_must_be_reported() {
     run.case.cell.as_object_mut().unwrap().remove("time-limit");
     run.assert_findings(&[FindingKind::FaultNotAsPlanned]);
 }
+
+#[test]
+fn a_later_fault_of_another_kind_is_no_overrun() {
+    let mut run = RunFixture::passing();
+    let faults = json!([
+        {"at": "2s", "fault": "kill", "target": "holder", "for": "4s"},
+        {"at": "12s", "fault": "rolling-restart", "target": "all", "for": "1s"},
+    ]);
+    let mut later = run.reported.faults[0].clone();
+    (later.id, later.begin_ms, later.end_ms) = (2, Some(14_000), Some(15_000));
+    run.set_cell_key("faults", faults)
+        .reported
+        .faults
+        .push(later);
+    for (periods, findings) in [
+        ([(2005, 6020), (12_100, 12_400)], &[][..]),
+        (
+            [(2005, 11_000), (12_100, 12_400)],
+            &[FindingKind::FaultTiming],
+        ),
+        (
+            [(2005, 6020), (16_000, 16_400)],
+            &[FindingKind::FaultTiming],
+        ),
+    ] {
+        run.set_fault_periods("c1", Condition::Service(ServiceState::Killed), &periods)
+            .assert_findings(findings);
+    }
+}
