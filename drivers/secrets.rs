@@ -30,12 +30,17 @@ pub fn excerpt(text: &str, chars_max: usize) -> String {
     let Some((end, _)) = text.char_indices().nth(chars_max) else {
         return text.to_owned();
     };
-    let masks = MASKS.lock().unwrap_or_else(PoisonError::into_inner).clone();
     let mut text = text.as_bytes().to_vec();
-    for mask in masks.iter().filter_map(Weak::upgrade) {
-        mask.mask_beginning(&mut text, end);
-    }
+    mask_before_cut(&mut text, end);
     String::from_utf8_lossy(&text[..end]).into_owned()
+}
+
+/// Masks the secrets of this process that begin before `cut`, so that either side can be dropped.
+pub fn mask_before_cut(text: &mut [u8], cut: usize) {
+    let masks = MASKS.lock().unwrap_or_else(PoisonError::into_inner).clone();
+    for mask in masks.iter().filter_map(Weak::upgrade) {
+        mask.mask_beginning(text, cut);
+    }
 }
 
 /// An error in fetching a secret.

@@ -2,9 +2,11 @@
 
 use std::fs::{self, File};
 use std::io::{self, Write};
+use std::ops::Range;
 use std::path::Path;
 
 use cluster::Node;
+use systems::secrets::mask_before_cut;
 
 use super::junit::TestResults;
 use super::script::{OUTPUT, OUTPUT_DIR};
@@ -12,6 +14,8 @@ use super::script::{OUTPUT, OUTPUT_DIR};
 /// Only the end of a longer file is kept, which is where an error is.
 const FILE_BYTES_MAX: u64 = 64 << 20;
 const TAIL_BYTES: u64 = 1 << 20;
+/// How far a secret may reach on either side of a cut.
+const CUT_MARGIN_BYTES: u64 = 256 << 10;
 
 pub(super) struct ExecutionFiles<'n> {
     node: &'n Node,
@@ -52,7 +56,7 @@ impl ExecutionFiles<'_> {
     /// The end of what the command printed.
     pub async fn output(&self) -> Option<String> {
         let ((_, len), mut text) = (self.files.iter().find(|it| it.0 == OUTPUT)?, Vec::new());
-        self.copy(OUTPUT, len.saturating_sub(TAIL_BYTES)..*len, &mut text)
+        self.copy_end(OUTPUT, len.saturating_sub(TAIL_BYTES)..*len, &mut text)
             .await
             .ok()?;
         Some(String::from_utf8_lossy(&text).into_owned())
@@ -62,7 +66,7 @@ impl ExecutionFiles<'_> {
         for (name, len) in &self.files {
             let path = dir.join(name);
             fs::create_dir_all(path.parent().unwrap_or(dir))?;
-            self.copy(
+            self.copy_end(
                 name,
                 len.saturating_sub(FILE_BYTES_MAX)..*len,
                 &mut File::create(path)?,
@@ -72,12 +76,19 @@ impl ExecutionFiles<'_> {
         Ok(())
     }
 
-    async fn copy(
-        &self,
-        name: &str,
-        mut bytes: std::ops::Range<u64>,
-        to: &mut impl Write,
-    ) -> io::Result<()> {
+    /// Copies the last bytes of a file, and masks a secret inside which they begin.
+    async fn copy_end(&self, name: &str, bytes: Range<u64>, to: &mut impl Write) -> io::Result<()> {
+        let (from, mut around) = (bytes.start.saturating_sub(CUT_MARGIN_BYTES), Vec::new());
+        let until = bytes.end.min(bytes.start + CUT_MARGIN_BYTES);
+        self.copy(name, from..until, &mut around).await?;
+        let cut = around.len().min((bytes.start - from) as usize);
+        mask_before_cut(&mut around, cut);
+        to.write_all(&around[cut..])?;
+        self.copy(name, from + around.len() as u64..bytes.end, to)
+            .await
+    }
+
+    async fn copy(&self, name: &str, mut bytes: Range<u64>, to: &mut impl Write) -> io::Result<()> {
         let path = format!("{OUTPUT_DIR}/{name}");
         while !bytes.is_empty() {
             let chunk = self
