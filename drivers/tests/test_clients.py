@@ -3,6 +3,7 @@
 import base64
 import importlib.util
 import json
+import os
 import shutil
 import signal
 import socket
@@ -15,6 +16,7 @@ import time
 import unittest
 from pathlib import Path
 from typing import Any
+from unittest import mock
 
 from support import HANG_S, ROOT, SCHISM, TTL, Case, Program, Reply, Routes
 
@@ -65,6 +67,14 @@ class Redis(Case):
     def test_a_command_is_sent_once_over_tls(self) -> None:
         directory, tls = certificates(self)
         self.assert_sent_once(self.shipped("examples/redis-tls", self.serve(self.handler, tls), directory))
+
+    def test_the_password_is_sent_first(self) -> None:
+        for folder, arguments in [("systems/redis", []), ("systems/redis-cluster", ["0"])]:
+            self.commands.clear()
+            with mock.patch.dict(os.environ, REDIS_PASSWORD="password"):
+                command = [sys.executable, str(ROOT / folder / "client.py"), *arguments]
+                self.start(command, self.serve(self.handler), "register").ask("write", 1)
+            self.assertEqual(self.commands[0], b"AUTH")
 
     def test_an_unused_server_does_not_claim_to_lead(self) -> None:
         client = self.shipped("systems/redis", self.serve(self.handler))
@@ -320,24 +330,66 @@ class NatsStreams(Case):
 
 @unittest.skipUnless(importlib.util.find_spec("kazoo") and Path(ZOOKEEPER).exists(), "needs ZooKeeper and kazoo")
 class ZooKeeper(Case):
-    def setUp(self) -> None:
+    def start_server(self, settings: str = "") -> None:
         with socket.create_server(("127.0.0.1", 0)) as free:
             port = free.getsockname()[1]
         directory = self.directory()
         (directory / "zoo.cfg").write_text(
             f"tickTime=500\nmaxSessionTimeout=5000\ndataDir={directory}\nadmin.enableServer=false\n"
-            f"clientPort={port}\nclientPortAddress=127.0.0.1\n"
+            f"clientPort={port}\nclientPortAddress=127.0.0.1\n{settings}"
         )
+        module = "org.apache.zookeeper.server.auth.DigestLoginModule"
+        (directory / "jaas.conf").write_text(f'Server {{ {module} required user_app="right"; }};')
         main = "org.apache.zookeeper.server.ZooKeeperServerMain"
         command = ["java", "-Xmx64m", "-XX:TieredStopAtLevel=1", "-cp", ZOOKEEPER, main, "./zoo.cfg"]
+        command.insert(1, "-Djava.security.auth.login.config=jaas.conf")
         self.zookeeper = subprocess.Popen(command, cwd=directory, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
         self.addCleanup(self.zookeeper.wait)
         self.addCleanup(self.zookeeper.kill)
         self.addr = f"127.0.0.1:{port}"
 
+    def access(self, timeout_ms: int = 5000, **variables: str) -> Reply:
+        with mock.patch.dict(os.environ, ZOOKEEPER_USER="app", **variables):
+            client = self.shipped("systems/zookeeper", self.addr)
+        deadline = time.monotonic() + HANG_S
+        while client.ask("status", timeout_ms=2000)[0] != "ok":
+            self.assertLess(time.monotonic(), deadline)
+            time.sleep(0.2)
+        return client.ask("check-access", timeout_ms=timeout_ms)
+
+    @unittest.skipUnless(importlib.util.find_spec("puresasl"), "needs pure-sasl")
+    def test_sasl_needs_the_right_password(self) -> None:
+        provider = "org.apache.zookeeper.server.auth.SASLAuthenticationProvider"
+        self.start_server(f"authProvider.1={provider}\nsessionRequireClientSASLAuth=true\n")
+        self.assertEqual(self.access(30_000, ZOOKEEPER_PASSWORD="right"), ("ok", None))
+        self.assertEqual(self.access(ZOOKEEPER_PASSWORD="wrong"), ("fail", "unauthorized"))
+        self.assertEqual(self.access(), ("fail", "unauthorized"))
+
+    def test_a_digest_acl_needs_the_right_password(self) -> None:
+        from kazoo.client import KazooClient
+        from kazoo.security import make_digest_acl
+
+        self.start_server()
+        owner = KazooClient(self.addr)
+        owner.start(HANG_S)
+        self.addCleanup(owner.stop)
+        owner.set_acls("/", [make_digest_acl("app", "right", all=True)])
+        self.assertEqual(self.access(ZOOKEEPER_DIGEST_PASSWORD="right"), ("ok", None))
+        self.assertEqual(self.access(ZOOKEEPER_DIGEST_PASSWORD="wrong"), ("fail", "unauthorized"))
+
+    def test_a_server_that_opens_no_session_is_not_blamed_on_the_password(self) -> None:
+        class OnlyReportsStatus(socketserver.StreamRequestHandler):
+            def handle(self) -> None:
+                if self.rfile.read(4) == b"srvr":
+                    self.wfile.write(b"Zxid: 0x1\nMode: leader\n")
+
+        self.addr = self.serve(OnlyReportsStatus)
+        self.assertEqual(self.access(2000), ("fail", "unavailable"))
+
     def test_a_candidate_whose_entry_is_gone_reports_no_wake_up(self) -> None:
         from kazoo.client import KazooClient
 
+        self.start_server()
         other = KazooClient(self.addr)
         other.start(HANG_S)
         self.addCleanup(other.stop)
@@ -352,6 +404,7 @@ class ZooKeeper(Case):
             self.assertEqual(candidate.ask("wait", {"wait_ms": 10_000}, key=key), expected)
 
     def test_leases_and_releases_are_those_of_the_server(self) -> None:
+        self.start_server()
         first, second = (self.shipped("systems/zookeeper", self.addr) for _ in range(2))
 
         def acquire(client: Program) -> Any:

@@ -11,11 +11,12 @@ from typing import Any
 
 import schism
 from kazoo.client import KazooClient
-from kazoo.exceptions import BadVersionError, NodeExistsError, NoNodeError, SessionExpiredError
+from kazoo.exceptions import EXCEPTIONS, AuthFailedError, BadVersionError, NoAuthError, NodeExistsError, NoNodeError, SessionExpiredError
 from recipes import Recipes, catch_up, commit, definite, reply
 
 QUORUM_READS = "--quorum-reads" in sys.argv
 HAS_CHROOT = threading.Event()
+EXCEPTIONS.setdefault(-124, AuthFailedError)  # the server requires SASL; kazoo 2.8 does not know this code
 
 
 def credentials() -> dict[str, Any]:
@@ -38,7 +39,7 @@ class Session(KazooClient):
     """kazoo connects again by itself, but sends a request once: what was open then fails with ConnectionLoss."""
 
     def __init__(self, hosts, ttl=4, gate=nullcontext(), root=None):
-        self._plain_hosts = hosts
+        self._plain_hosts, self.was_refused = hosts, False
         super().__init__(hosts + (chroot() if root is None else root), ttl, connection_retry={"max_tries": -1, "max_delay": 0.5}, **credentials())
         connect = self._connection._connect
 
@@ -51,6 +52,10 @@ class Session(KazooClient):
 
         self._connection._connect = note_ttl
         self._connected = self.start_async()
+
+    def _session_callback(self, state: str) -> None:
+        self.was_refused |= state == "AUTH_FAILED"
+        super()._session_callback(state)
 
     def await_connection(self, op):
         if not op.wait(self._connected.wait):
@@ -326,9 +331,10 @@ class Client(Recipes):
                 path = os.path.dirname(path)
             reply(op, session.get_children_async(path))
         except Exception as error:
-            # A server that requires SASL closes the session with a code that kazoo does not know.
+            if not isinstance(error, (NoAuthError, AuthFailedError, EXCEPTIONS[-124])) and not session.was_refused:
+                raise schism.Fail(f"unavailable: the server is up, but a read ended in {error!r}")
             remedy = "`zookeeper-user` and its password must name a user who may use the key prefix"
-            raise schism.Fail(f"unauthorized: the server is up, but a read ended in {error!r}; {remedy}")
+            raise schism.Fail(f"unauthorized: {remedy}")
         finally:
             session.discard()
 
