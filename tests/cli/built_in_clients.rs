@@ -64,3 +64,24 @@ fn etcd_gets_the_flags_that_its_version_has() {
         assert_contains(&(out.stdout + &out.stderr), &[&format!("got --{name} 7")]);
     }
 }
+
+#[test]
+#[ignore = "needs Maven and kazoo: ./test all"]
+fn the_oldest_supported_zookeeper_installs_and_runs() {
+    let dir = tempfile::tempdir().unwrap();
+    assert_exits(0, &dir, &["install", "zookeeper@3.5.10"]);
+    let line = "run --system zookeeper@3.5.10 --nodes 1 --workload register --time-limit 3s";
+    assert_exits(0, &dir, &split_args(line));
+}
+
+/// A power loss would damage files that `initdb` has not synced, and the server would be blamed.
+#[test]
+fn no_definition_skips_the_sync_of_initdb() {
+    let line = "-r --include=*.toml initdb systems examples suites";
+    let mut grep = program_command(env!("CARGO_MANIFEST_DIR"), "grep", &split_args(line));
+    let uses = run_to_exit(&mut grep).stdout;
+    assert_contains(&uses, &["examples/postgres-schema/"]);
+    for option in ["no-sync", "nosync", " -N"] {
+        assert!(!uses.contains(option), "{uses}");
+    }
+}

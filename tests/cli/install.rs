@@ -12,7 +12,7 @@ use tempfile::TempDir;
 
 use crate::assertions::assert_contains;
 use crate::files::{read, write, write_executable};
-use crate::support::{ProcessOutput, command, run_to_exit, suite_run_dir};
+use crate::support::{ProcessOutput, command, program_command, run_to_exit, suite_run_dir};
 
 /// It counts its calls, and waits while the file `hold` exists.
 const MAVEN: &str = r#"#!/bin/sh
@@ -244,4 +244,31 @@ fn a_cell_with_if_installed_is_skipped_unless_it_is_the_only_one() {
     assert_contains(&exits(0, &dir, "run s.toml").stderr, &["skipping db@1.0"]);
     let refused = exits(2, &dir, "run s.toml --cell missing");
     assert_contains(&refused.stderr, &["schism install"]);
+}
+
+#[test]
+#[ignore = "needs pip and Debian's Python: ./test all"]
+fn pip_installs_for_the_clients_python_whatever_the_user_has_set() {
+    let dir = project();
+    let script = r"
+        /usr/bin/python3 -m venv venv && ln -s ../venv/bin/pip tools/pip3
+        printf '#!/bin/sh\ntouch %s/used\nexec /usr/bin/python3 \042$@\042' $PWD >tools/python-own
+        chmod +x tools/python-own
+        mkdir wheel && cd wheel && mkdir db-1.dist-info && touch db.py db-1.dist-info/RECORD
+        printf 'Metadata-Version: 2.1\nName: db\nVersion: 1\n' >db-1.dist-info/METADATA
+        printf 'Wheel-Version: 1.0\nRoot-Is-Purelib: true\n' >db-1.dist-info/WHEEL
+        /usr/bin/python3 -m zipfile -c db-1-py3-none-any.whl db.py db-1.dist-info";
+    let prepared = run_to_exit(&mut program_command(&dir, "sh", &["-ec", script]));
+    assert_eq!(prepared.code, 0, "{}", prepared.stderr);
+    let system = format!(
+        "client = '{}/tools/python-own client.py'\nstart = 'true'\n[software]\nversion = '1'\npypi = ['db==1']",
+        dir.path().display()
+    );
+    write(&dir, "db/system.toml", system);
+    let mut install = schism_in(&dir, "install ./db");
+    install.envs(["PIP_USER", "PIP_REQUIRE_VIRTUALENV", "PIP_NO_INDEX"].map(|it| (it, "1")));
+    let out = run_to_exit(install.env("PIP_FIND_LINKS", dir.path().join("wheel")));
+    assert_eq!(out.code, 0, "{}", out.stderr);
+    assert!(Path::new(out.stdout.trim()).join("python/db.py").exists());
+    assert!(dir.path().join("used").exists());
 }
