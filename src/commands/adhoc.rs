@@ -6,7 +6,7 @@
 use std::ops::Range;
 use std::path::Path;
 
-use params::SpecError;
+use params::{ParamKind, SpecError};
 use toml::{Table, Value};
 
 use crate::cli::CellArgs;
@@ -232,12 +232,22 @@ pub(super) fn parse_setting(text: &str) -> Result<(&str, Value), String> {
 fn parse_fault(text: &str) -> Result<Value, String> {
     let mut parts = text.split(':').peekable();
     let (mut entry, mut params) = (Table::new(), Table::new());
-    entry.insert("fault".to_owned(), parts.next().unwrap_or_default().into());
+    let fault = parts.next().unwrap_or_default();
+    let declared = nemeses::find(fault)
+        .map(nemeses::declared)
+        .unwrap_or_default();
+    entry.insert("fault".to_owned(), fault.into());
     if let Some(target) = parts.next_if(|part| !part.contains('=')) {
         entry.insert("target".to_owned(), target.into());
     }
     for part in parts {
-        let (name, value) = parse_setting(part)?;
+        let (name, mut value) = parse_setting(part)?;
+        let takes_text =
+            (declared.iter()).any(|it| it.name == name && matches!(it.kind, ParamKind::Text(_)));
+        // A shell removes the quotes of `port="2380"`.
+        if takes_text && (value.is_integer() || value.is_float()) {
+            value = part[name.len() + 1..].into();
+        }
         let table = if matches!(name, "at" | "for" | "on" | "repeat") {
             &mut entry
         } else {
@@ -265,5 +275,20 @@ fn cell_id(system: &str, args: &CellArgs) -> String {
     match words.join("-") {
         id if id.is_empty() => "system".to_owned(),
         id => format!("{id:.ID_CHARS_MAX$}"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_number_is_kept_as_written_where_a_fault_takes_text() {
+        let param = |text, name: &str| super::parse_fault(text).unwrap()["params"][name].clone();
+        assert_eq!(param("partition:n2:port=2380", "port"), "2380".into());
+        assert_eq!(param("cut:n2:port='2380'", "port"), "2380".into());
+        assert_eq!(param("upgrade:all:to=3.10", "to"), "3.10".into());
+        assert_eq!(
+            param("duplicate:probability=0.5", "probability"),
+            0.5.into()
+        );
     }
 }
