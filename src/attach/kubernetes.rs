@@ -32,6 +32,7 @@ use self::selection::OPT_IN_LABEL;
 pub use self::selection::PodSelection;
 pub use self::storage::RestartLoss;
 use super::service::server_services;
+use crate::output;
 
 /// How long a run waits for pods that were just deployed, or that an earlier run has replaced.
 const READY_WITHIN: Duration = Duration::from_secs(180);
@@ -63,6 +64,33 @@ pub struct PodTraits {
     pub restart_losses: Vec<RestartLoss>,
 }
 
+/// Finds the pods of a release. One that the previous command has restarted may serve long before
+/// its readiness probe says so, and is waited for.
+async fn find_running_members(
+    kubectl: &Kubectl,
+    selection: &PodSelection,
+    services: &[String],
+) -> Result<Members, String> {
+    let (deadline, mut is_waiting) = (Instant::now() + READY_WITHIN, false);
+    loop {
+        let why = match Members::find(kubectl, selection, &selection.namespace, services).await {
+            Err(Unusable::Unready(why)) => why,
+            Err(Unusable::Missing(why)) if is_waiting => why,
+            found => return Ok(found?),
+        };
+        if Instant::now() >= deadline {
+            let namespace = &selection.namespace;
+            return Err(format!(
+                "after {READY_WITHIN:?}: {why}; see `kubectl describe pods --namespace {namespace}`"
+            ));
+        }
+        if !std::mem::replace(&mut is_waiting, true) {
+            output::eprintln(format_args!("{why}; waiting up to {READY_WITHIN:?}"));
+        }
+        sleep(READY_POLL).await;
+    }
+}
+
 impl AttachedPods {
     /// Checks the permissions and, unless runs deploy their own, that the namespace has opted in and
     /// its pods are ready to run these services.
@@ -78,7 +106,7 @@ impl AttachedPods {
             let namespace_args = ["namespace", namespace];
             let (own, members) = tokio::join!(
                 kubectl.get(namespace, &namespace_args),
-                Members::find(&kubectl, &selection, namespace, services),
+                find_running_members(&kubectl, &selection, services),
             );
             names.extend(members?.all.iter().map(|it| name_of(&it.pod).to_owned()));
             if own?["metadata"]["labels"][OPT_IN_LABEL] != "true" {
@@ -223,7 +251,7 @@ impl AttachedPods {
                     why
                 }
                 Err(Unusable::Refused(why)) => return Err(why),
-                Err(Unusable::NotReady(why)) => why,
+                Err(Unusable::Missing(why) | Unusable::Unready(why)) => why,
             };
             if Instant::now() >= deadline {
                 return Err(format!("after {READY_WITHIN:?}: {why}"));

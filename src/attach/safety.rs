@@ -68,7 +68,7 @@ fn declared_permission(fault: &dyn Fault) -> Permission {
 }
 
 /// How a fault may make the kubelet restart a container that then loses data.
-pub fn restart_risk(fault: &dyn Fault, losses: &[RestartLoss]) -> Option<String> {
+fn restart_risk(fault: &dyn Fault, losses: &[RestartLoss]) -> Option<String> {
     let ends_process = matches!(fault.effect(&default_params(fault)), Effect::Ended { .. });
     let loss = (losses.iter()).find(|loss| ends_process || loss.has_liveness_probe)?;
     let how = match ends_process {
@@ -79,6 +79,18 @@ pub fn restart_risk(fault: &dyn Fault, losses: &[RestartLoss]) -> Option<String>
         "{how} a container, which may erase data: {}",
         loss.why
     ))
+}
+
+/// Why a fault needs `allow-faults` on pods that schism has not deployed.
+pub fn risk_on_pods(fault: &dyn Fault, losses: &[RestartLoss]) -> Option<String> {
+    if let Permission::OptIn(risk) = declared_permission(fault) {
+        return Some(risk);
+    }
+    let needs = Capability::needed_for(fault.effect(&default_params(fault)));
+    restart_risk(fault, losses).or_else(|| {
+        (needs.contains(&Capability::Delay))
+            .then(|| "remains if its agent's pod is killed".to_owned())
+    })
 }
 
 fn fault_permission(
@@ -100,17 +112,12 @@ fn fault_permission(
             false => declared_permission(fault),
         };
     };
-    let needs = Capability::needed_for(fault.effect(&default_params(fault)));
     let losses = pods.traits.get().map_or(&[][..], |it| &it.restart_losses);
     match declared_permission(fault) {
         Permission::OptIn(_) | Permission::Always if file.deploys() => Permission::Always,
-        Permission::Always => match restart_risk(fault, losses) {
-            Some(risk) => Permission::OptIn(risk),
-            None if needs.contains(&Capability::Delay) => {
-                Permission::OptIn("remains if its agent's pod is killed".to_owned())
-            }
-            None => Permission::Always,
-        },
+        Permission::Always => {
+            risk_on_pods(fault, losses).map_or(Permission::Always, Permission::OptIn)
+        }
         other => other,
     }
 }
@@ -317,6 +324,9 @@ fn fault_rejections(
         refusals.insert(
             "a fault cannot reconfigure an attached service: remove its `system-params`".to_owned(),
         );
+    }
+    if cell.initial_workloads().is_empty() {
+        refusals.insert("faults wait until a workload has succeeded: put a `wait` before `workload = []` in `phases`".to_owned());
     }
     if cell.has_file_trigger() {
         refusals.insert(

@@ -8,7 +8,6 @@ use std::time::Duration;
 use cluster::attachment::Attachment;
 use cluster::{Cluster, Node, ServiceSpec, ShellCommand};
 use futures_util::future::join_all;
-use history::Access;
 use history::clock::Clock;
 use serde_json::Value;
 use systems::protocol::{DELETE_PREFIX, Hello, Invoke, KEY_PREFIX};
@@ -302,29 +301,30 @@ async fn skip_cleanup_through_stopped_pods(cell: &Cell, servers: &[&Node]) {
     }
 }
 
-/// Waits until the workload has succeeded on an attached cluster. Faults would otherwise harm its
-/// other users without testing anything.
+/// Waits until each workload that runs from the start has succeeded on an attached cluster.
 pub(super) async fn wait_for_first_success(
     cell: &Cell,
     (state, ok): (&RunState, &AtomicU64),
     clock: Clock,
 ) -> Result<(), StageError> {
     // A command has passed once already.
-    if cell.attach.is_none() || cell.faults.is_empty() || cell.command.is_some() {
+    let has_to_wait = !cell.faults.is_empty() && cell.command.is_none();
+    let Some(successes) = state.successes.as_ref().filter(|_| has_to_wait) else {
         return Ok(());
-    }
-    let mut functions = state.operations.functions.values();
-    let needs_write = !cell.is_observed() && functions.any(|it| it.access == Access::Write);
-    let has_succeeded = || match needs_write {
-        true => state.has_written.load(Ordering::Relaxed),
-        false => ok.load(Ordering::Relaxed) > 0,
     };
-    while !has_succeeded() {
+    let missing = |workload: &str| match cell.is_observed() {
+        true => (ok.load(Ordering::Relaxed) == 0).then_some("operation"),
+        false => {
+            let qualifier = (workload != cell.workload.name()).then_some(workload);
+            successes.missing(qualifier, &state.operations)
+        }
+    };
+    let workloads = cell.initial_workloads();
+    while let Some((name, what)) = workloads.iter().find_map(|it| Some((it, missing(it)?))) {
         if clock.now() >= cell.time_limit {
             return Err(StageError::Attached(format!(
-                "no fault was injected, because no {} succeeded in {}: see the errors in the \
-                 history, and check the client's credentials and permissions",
-                if needs_write { "write" } else { "operation" },
+                "no fault was injected, because no {what} succeeded in {} of the workload `{name}`: \
+                 see the errors in the history, and check the client's credentials and permissions",
                 params::format_ns(cell.time_limit)
             )));
         }

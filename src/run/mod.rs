@@ -23,6 +23,7 @@ pub mod exits;
 mod experiment;
 mod fail_fast;
 mod fault_events;
+mod first_success;
 pub mod generator_program;
 mod generators;
 mod header;

@@ -15,6 +15,7 @@ use super::context::RunContext;
 use super::deploy::{self, Observers};
 use super::drive::{self, Driver};
 use super::exits::Exits;
+use super::first_success::Successes;
 use super::generators::Generators;
 use super::header::{history_header, omit_replica_checkers};
 use super::host::HostMonitor;
@@ -119,6 +120,7 @@ impl<'a> Recording<'a> {
                 .map_err(|error| Abort::Failed("drive", format!("{}: {error}", full.display())))?;
         }
         recorder.state.operations = run.cell.workload_declaration().operations.into();
+        recorder.state.successes = run.cell.attach.is_some().then(Successes::default);
         if run.cell.has_resource() {
             recorder.state.track_locks(&header);
         }

@@ -1,11 +1,11 @@
 //! The live state of a run. The recorder feeds it every event, and targets and triggers read it.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use history::{Access, Event, Header, Kind, Operations, Process};
 use nemeses::{Occurrences, OpType, TriggerEvent};
 
+use super::first_success::Successes;
 use super::holders::HolderTracker;
 use super::logs::follow::LOG_MATCH;
 use super::observe::LeaderTracker;
@@ -21,8 +21,8 @@ pub struct RunState {
     pub named_invocation: Arc<tokio::sync::Notify>,
     /// The workload's functions, to recognize writes.
     pub operations: Arc<Operations>,
-    /// Whether a write has succeeded.
-    pub has_written: Arc<AtomicBool>,
+    /// What the workloads have achieved; `None` unless the cluster is attached.
+    pub successes: Option<Successes>,
     /// The context for tracking lock holders; `None` in workloads without locks.
     locks: Option<Arc<LockWorkload>>,
 }
@@ -75,7 +75,11 @@ impl RunState {
             .record_operation(&event.f, kind, event.time, event.node.as_deref());
         if kind == OpType::Ok && self.is_write(event) {
             self.occurrences.record_write(event.time);
-            self.has_written.store(true, Ordering::Relaxed);
+        }
+        if let Some(successes) = &self.successes
+            && kind == OpType::Ok
+        {
+            successes.record(&event.f, self.is_write(event));
         }
         if let Some(locks) = &self.locks
             && locks.is_for_tracked_lock(event)

@@ -72,6 +72,13 @@ def test_a_replacement_that_starts_after_its_agent_stays_inside_its_partition(in
     assert deletion["end_ms"] + 5000 < cut["end_ms"] < rejoined_ms
 
 
+def test_a_command_waits_for_a_pod_that_is_not_ready_yet(install):
+    etcd = install("etcd", "initSeconds=5")
+    etcd.kubectl("delete pod etcd-0")
+    wait_until(lambda: "etcd-0" in etcd.kubectl("get pods -o name"))
+    assert "the pod etcd-0 is not ready; waiting" in etcd.run(0, *REGISTER, "--dry-run")
+
+
 def test_a_replaced_pod_stays_inside_its_partition_or_the_fault_is_cut_short(install):
     etcd = install("etcd")
     run = etcd.start(*REGISTER, "--fault=cut:n1:at=1s:for=25s")

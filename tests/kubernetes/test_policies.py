@@ -48,10 +48,11 @@ def test_a_quota_and_a_missing_password_are_noticed_before_a_run(hardened):
     assert "`etcd-password`" in hardened.run(2, *REGISTER, "--fault=pause:n1", "--dry-run")
     hardened.describe(f"{RESOURCES}\nsecrets.etcd-password = 'etcd/password'")
     assert "root-password" in hardened.run(4, *REGISTER, "--dry-run")
-    hardened.describe(f"{RESOURCES}\n{PASSWORD}")
+    hardened.describe(f"{RESOURCES}\n{PASSWORD}", allowed=["evict"])
     output = hardened.run(0, "doctor", "--json")
     notes = {it["name"]: it["note"] for it in json.loads(output[output.index("{") :])["faults"]}
     assert "only on the system's TCP ports" in notes["cut"]
+    assert "only with `allow-faults`" in notes["delete-pod"] and notes["evict"] is None
 
 
 @pytest.mark.parametrize("cell", ["isolated-leader", "frozen-holder"])
@@ -63,9 +64,16 @@ def test_the_cells_of_etcd_give_their_local_verdicts(hardened, cell):
     wait_until(has_no_agents)
 
 
+def test_the_rights_for_another_release_revoke_nothing(hardened):
+    hardened.describe("secrets.etcd-password = 'other/password'", **{"stateful-set": "other"})
+    hardened.grant_permissions()
+    for secret in ("etcd", "other"):
+        assert hardened.kubectl(f"auth can-i get secret/{secret} --as=tester --as-group=schism").strip() == "yes"
+
+
 def test_network_faults_are_verified_on_the_ports_of_etcd(hardened):
     hardened.describe(f"{RESOURCES}\n{PASSWORD}")
-    faults = [f"--fault={fault}:for=2s" for fault in ("cut:n1>n2", "cut:n1>c1", "lossy:leader", 'cut:n2:port="2380"')]
+    faults = [f"--fault={fault}:for=2s" for fault in ("cut:n1>n2", "cut:n1>c1", "lossy:leader", "cut:n2:port=2380")]
     assert "4/4 faults" in hardened.run(0, *REGISTER, *faults)
     assert all("to port 23" in evidence for evidence in hardened.evidence())
 
@@ -74,7 +82,9 @@ def test_no_fault_is_injected_for_a_user_who_cannot_write(hardened):
     for line in ("user add reader:only-reads", "role add reader", "role grant-permission reader read schism/ --prefix", "user grant-role reader reader"):
         hardened.execute(f"etcdctl --user root:{hardened.password} {line}")
     hardened.describe(f"{RESOURCES}\n[environment]\netcd-user = 'echo reader'\n[secrets]\netcd-password = 'echo only-reads'")
-    assert "no fault was injected, because no write succeeded" in hardened.run(4, *REGISTER, "--fault=pause:n1")
+    # Transactions that only read succeed.
+    output = hardened.run(4, "run", "--system=etcd", "--workload=wr", "--fault=pause:n1")
+    assert "no fault was injected, because no write succeeded" in output
     assert not any(it.get("p") == "nemesis" for it in hardened.events())
 
 

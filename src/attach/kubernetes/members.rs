@@ -34,13 +34,17 @@ pub(super) struct Members {
 
 /// Why the members cannot be attached.
 pub(super) enum Unusable {
-    /// They may be later.
-    NotReady(String),
+    /// They do not all exist, but may later.
+    Missing(String),
+    /// One exists, and is not ready.
+    Unready(String),
     Refused(String),
 }
 
 impl From<Unusable> for String {
-    fn from((Unusable::NotReady(why) | Unusable::Refused(why)): Unusable) -> String {
+    fn from(
+        (Unusable::Missing(why) | Unusable::Unready(why) | Unusable::Refused(why)): Unusable,
+    ) -> String {
         why
     }
 }
@@ -75,15 +79,15 @@ impl Members {
             let (selector, replicas) = label_selector(kubectl, selection, namespace).await?;
             let args = ["pods", &format!("--selector={selector}")];
             let pods = kubectl.get(namespace, &args).await;
-            Ok((pods.map_err(Unusable::NotReady)?, selector, replicas))
+            Ok((pods.map_err(Unusable::Missing)?, selector, replicas))
         };
         let (listed, routes) = tokio::join!(listed, kubectl.get(namespace, &["services"]));
-        let ((pods, selector, replicas), routes) = (listed?, routes.map_err(Unusable::NotReady)?);
+        let ((pods, selector, replicas), routes) = (listed?, routes.map_err(Unusable::Missing)?);
         let pods = items(&pods["items"]).filter(|pod| !has_ended(pod));
         let all = pods.map(|pod| Member::of(pod, selection, services));
         let mut all = all.collect::<Result<Vec<_>, _>>()?;
         if all.is_empty() || replicas.is_some_and(|count| count != all.len() as u64) {
-            return Err(Unusable::NotReady(match replicas {
+            return Err(Unusable::Missing(match replicas {
                 Some(count @ 1..) => {
                     format!("{} of {count} pods exist: wait for the rollout", all.len())
                 }
@@ -134,8 +138,7 @@ impl Member {
             .any(|condition| condition["type"] == "Ready" && condition["status"] == "True");
         let addr = text(&status["podIP"]).parse().ok();
         let addr = addr.filter(|_| is_ready && pod["metadata"]["deletionTimestamp"].is_null());
-        let not_ready =
-            || Unusable::NotReady(format!("the pod {name} is not ready: wait until it is"));
+        let not_ready = || Unusable::Unready(format!("the pod {name} is not ready"));
         let container = |service: &String| {
             Ok((
                 service.clone(),
@@ -201,7 +204,7 @@ async fn label_selector(
         return Ok((selection.selector.clone().unwrap_or_default(), None));
     };
     let workload = kubectl.get(namespace, &[resource, name]).await;
-    let spec = &workload.map_err(Unusable::NotReady)?["spec"];
+    let spec = &workload.map_err(Unusable::Missing)?["spec"];
     match spec["selector"]["matchLabels"].as_object() {
         Some(labels) if spec["selector"]["matchExpressions"].is_null() && !labels.is_empty() => {
             let labels = labels.iter().map(|(k, v)| format!("{k}={}", text(v)));

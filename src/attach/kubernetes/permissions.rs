@@ -175,6 +175,22 @@ spec: {{policyName: schism, validationActions: [Deny]}}
     )
 }
 
+/// Each release in a namespace has its own role, so that applying one revokes nothing of another.
+fn tested_role_name(selection: &PodSelection) -> String {
+    if selection.deploy.is_some() {
+        return GROUP.to_owned();
+    }
+    let workload = selection.workload().map(|(_, name)| name.as_str());
+    let pods = workload
+        .or(selection.selector.as_deref())
+        .unwrap_or_default();
+    let words = pods.split(|c: char| !c.is_ascii_alphanumeric());
+    format!(
+        "{GROUP}-{}",
+        Vec::from_iter(words.filter(|it| !it.is_empty())).join("-")
+    )
+}
+
 /// The agents' namespace, and a role with its binding for each namespace, as YAML.
 pub(super) fn manifest(selection: &PodSelection, may_remove: bool) -> String {
     let mut yaml = format!(
@@ -186,7 +202,10 @@ pub(super) fn manifest(selection: &PodSelection, may_remove: bool) -> String {
     if selection.deploy.is_some() {
         yaml += &admission_policy(&selection.namespace);
     }
-    for namespace in [tested_namespace(selection), &selection.agent_namespace] {
+    for (namespace, role_name) in [
+        (tested_namespace(selection), tested_role_name(selection)),
+        (&selection.agent_namespace, GROUP.to_owned()),
+    ] {
         let (role, scope) = match namespace {
             "" => ("ClusterRole", String::new()),
             _ => ("Role", format!(", namespace: {namespace:?}")),
@@ -194,7 +213,7 @@ pub(super) fn manifest(selection: &PodSelection, may_remove: bool) -> String {
         let head = |kind: &str| {
             format!(
                 "---\napiVersion: rbac.authorization.k8s.io/v1\nkind: {kind}\n\
-                 metadata: {{name: schism{scope}}}\n"
+                 metadata: {{name: {role_name}{scope}}}\n"
             )
         };
         yaml += &(head(role) + "rules:\n");
@@ -213,7 +232,7 @@ pub(super) fn manifest(selection: &PodSelection, may_remove: bool) -> String {
         }
         yaml += &head(&format!("{role}Binding"));
         yaml += &format!(
-            "roleRef: {{apiGroup: rbac.authorization.k8s.io, kind: {role}, name: schism}}\n"
+            "roleRef: {{apiGroup: rbac.authorization.k8s.io, kind: {role}, name: {role_name}}}\n"
         );
         yaml += &format!(
             "subjects: [{{apiGroup: rbac.authorization.k8s.io, kind: Group, name: {GROUP}}}]\n"

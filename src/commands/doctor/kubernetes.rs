@@ -69,8 +69,9 @@ pub(super) async fn report(file: &Path, as_json: bool) -> CommandResult {
         ))
     };
     let note = |name: &str| {
-        let risk = attach::restart_risk(nemeses::find(name)?, &traits.restart_losses);
-        match risk.filter(|_| found.allowed_faults.iter().all(|it| it != name)) {
+        let risk = attach::risk_on_pods(nemeses::find(name)?, &traits.restart_losses);
+        let is_allowed = pods.are_deployed() || found.allowed_faults.iter().any(|it| it == name);
+        match risk.filter(|_| !is_allowed) {
             Some(risk) => Some(format!("only with `allow-faults`: it {risk}")),
             None => (traits.blocks_datagrams && !effect(name)?.hits_programs()).then(|| {
                 "UDP port 7 is blocked, so it is verified only on the system's TCP ports".to_owned()

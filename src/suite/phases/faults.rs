@@ -21,6 +21,23 @@ impl Step {
 }
 
 impl Cell {
+    /// The workloads that run before the first step that takes time.
+    pub fn initial_workloads(&self) -> Vec<&'static str> {
+        let leading = self
+            .remaining_steps()
+            .into_iter()
+            .take_while(Step::changes_workloads);
+        let selections = leading.filter_map(|step| match step.action {
+            Action::RunOnly(names) => Some(names),
+            _ => None,
+        });
+        let mut all = self.workload_names();
+        if let Some(names) = selections.last() {
+            all.retain(|name| names.iter().any(|it| it == name));
+        }
+        all
+    }
+
     /// The steps without the faults that the cell no longer has, as after shrinking.
     pub fn remaining_steps(&self) -> Vec<Step> {
         let exists = |name: &String| self.faults.iter().any(|it| it.name.as_ref() == Some(name));

@@ -1,0 +1,82 @@
+//! Tracks which workloads have succeeded. Faults on an attached cluster wait for that, because they
+//! would otherwise harm its other users without testing anything.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use history::{Access, Operations, split_function};
+
+#[derive(Debug, Clone, Copy, Default)]
+struct Tally {
+    has_written: bool,
+    has_succeeded: bool,
+}
+
+/// What each workload has achieved, by the qualifier of its functions. Clones share it.
+#[derive(Debug, Clone, Default)]
+pub struct Successes(Arc<Mutex<BTreeMap<Option<String>, Tally>>>);
+
+impl Successes {
+    fn tallies(&self) -> MutexGuard<'_, BTreeMap<Option<String>, Tally>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Notes that an operation has succeeded.
+    pub fn record(&self, function: &str, is_write: bool) {
+        let qualifier = split_function(function).0.map(str::to_owned);
+        let mut tallies = self.tallies();
+        let tally = tallies.entry(qualifier).or_default();
+        tally.has_written |= is_write;
+        tally.has_succeeded = true;
+    }
+
+    /// What has yet to succeed for the workload whose functions have this qualifier.
+    pub fn missing(
+        &self,
+        qualifier: Option<&str>,
+        operations: &Operations,
+    ) -> Option<&'static str> {
+        let may_write = operations.functions.iter().any(|(name, function)| {
+            split_function(name).0 == qualifier
+                && matches!(function.access, Access::Write | Access::Transaction)
+        });
+        let tally = self.tallies().get(&qualifier.map(str::to_owned)).copied();
+        let tally = tally.unwrap_or_default();
+        match may_write {
+            true => (!tally.has_written).then_some("write"),
+            false => (!tally.has_succeeded).then_some("operation"),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use history::Operation;
+
+    use super::*;
+
+    fn operations() -> Operations {
+        let mut operations = Operations::default();
+        let functions = [
+            ("write", Access::Write),
+            ("append/txn", Access::Transaction),
+            ("scan/list", Access::Read),
+        ];
+        let functions = functions.map(|(name, it)| (name.to_owned(), Operation::steady(it)));
+        operations.functions.extend(functions);
+        operations
+    }
+
+    #[test]
+    fn each_workload_needs_a_success_of_its_own() {
+        let successes = Successes::default();
+        let missing =
+            || [None, Some("append"), Some("scan")].map(|it| successes.missing(it, &operations()));
+        successes.record("write", true);
+        successes.record("append/txn", false);
+        assert_eq!(missing(), [None, Some("write"), Some("operation")]);
+        successes.record("append/txn", true);
+        successes.record("scan/list", false);
+        assert_eq!(missing(), [None; 3]);
+    }
+}
