@@ -31,6 +31,9 @@ pub(crate) struct Injection<'h> {
     /// Whether its `until` condition or a kill ended the fault, or Kubernetes did before it could have
     /// its planned effect, so that it has no planned duration.
     pub(crate) is_ended_by_event: bool,
+    /// How long its targets were down, if Kubernetes restarted them. A deleted pod goes on working
+    /// during its grace period.
+    pub(crate) downtime_ns: Option<u64>,
     /// Whether a majority of the servers stayed connected.
     pub(crate) has_majority: bool,
     /// For the pause of a holder that needs it, whether it fell between a lease check and a write.
@@ -96,14 +99,14 @@ impl<'h> Evidence<'h> {
     ) -> impl Iterator<Item = Injection<'h>> {
         self.occurrences(fault).filter_map(move |recorded| {
             let is_killed = end_field(recorded, "ended_by").is_some();
-            let is_undone = self
-                .downtime_ns(recorded)
-                .is_some_and(|ns| ns < fault.effective_ns);
+            let downtime_ns = self.downtime_ns(recorded);
+            let is_undone = downtime_ns.is_some_and(|ns| ns < fault.effective_ns);
             Some(Injection {
                 target: recorded.text("target")?,
                 begin_ns: recorded.begin_time(),
                 end_ns: recorded.end_time().min(self.history.end()),
                 verified: recorded.held(),
+                downtime_ns,
                 has_majority: end_field(recorded, "majority").and_then(ValueRef::as_bool)
                     != Some(false),
                 is_at_barrier: recorded

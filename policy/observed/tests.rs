@@ -33,6 +33,10 @@ fn unmet_obligations_for(source: &str, ops: &[(u64, &str, Kind)]) -> String {
         ..Obligations::default()
     };
     events.push(obligations.to_event());
+    unmet_obligations_of(source, events)
+}
+
+fn unmet_obligations_of(source: &str, mut events: Vec<Event>) -> String {
     events.sort_by_key(|event| event.time);
     let mut header = Header::new("observed", &[]);
     header.extra.insert("rules".to_owned(), 2.into());
@@ -83,4 +87,38 @@ fn a_pause_must_follow_the_renewal_that_precedes_a_write() {
         let is_missed = unmet.starts_with("no pause fell");
         assert_eq!(!is_missed, is_met, "{rest:?}: {unmet}");
     }
+}
+
+#[test]
+fn the_grace_period_of_a_deleted_pod_does_not_count_toward_its_lease() {
+    let unmet = |downtime_ms: u64| {
+        let fault = FaultObligation {
+            id: 1,
+            scenario: Some(Scenario::Takeover),
+            effective_ns: 4000 * MS,
+            ..FaultObligation::default()
+        };
+        let obligations = Obligations {
+            faults: vec![fault],
+            ..Obligations::default()
+        };
+        let observed =
+            |f, value| Event::new(20_000 * MS, Process::observer(), Kind::Info, f, value);
+        let mut events = vec![
+            obligations.to_event(),
+            observed("asked", json!({"until_ns": 20_000 * MS})),
+            observed(
+                "exposure",
+                json!({"lease_ns": 4000 * MS, "reading": [], "silencing": [1]}),
+            ),
+        ];
+        for (ms, phase) in [(2000, "begin"), (9000, "end")] {
+            let mut value = json!({"id": 1, "phase": phase, "target": "n1", "verified": true});
+            value["downtime_ns"] = json!(downtime_ms * MS);
+            events.push(fault_event(ms, "delete-pod", value));
+        }
+        unmet_obligations_of("db", events)
+    };
+    assert_eq!(unmet(3000), "");
+    assert!(unmet(6000).starts_with("no other node took over"));
 }

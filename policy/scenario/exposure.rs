@@ -26,7 +26,10 @@ pub(crate) fn owing<'h>(evidence: &Evidence<'h>, scenario: Scenario) -> Vec<Inje
                     .end_ns
                     .min(evidence.stopped_ns)
                     .saturating_sub(it.begin_ns);
-                let lasted_ns = lasted_ns.min(fault.for_ns.unwrap_or(u64::MAX));
+                let lasted_ns = [fault.for_ns, it.downtime_ns]
+                    .into_iter()
+                    .flatten()
+                    .fold(lasted_ns, u64::min);
                 let outlasts = |ns: u64| is_planned && !it.is_ended_by_event || lasted_ns > ns;
                 let may_owe = exposure.silencing.contains(&fault.id) && it.has_majority;
                 match scenario {
