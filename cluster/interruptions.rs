@@ -22,16 +22,14 @@ struct Record {
 }
 
 impl Interruptions {
-    /// The periods after `since_ns`, including one that still lasts, by `CLOCK_MONOTONIC`. They are
+    /// The whole periods that end after `since_ns` or still last, by `CLOCK_MONOTONIC`. They are
     /// sorted and disjoint.
     #[must_use]
     pub fn since(&self, since_ns: u64) -> Vec<Range<u64>> {
         let (record, now_ns) = (lock(&self.0), monotonic_ns());
         let silent = record.heard_ns.iter().flatten().map(|&from| from..now_ns);
         let lasting = silent.filter(|it| it.end.saturating_sub(it.start) >= SILENCE_MIN_NS);
-        let all = record.ended.iter().cloned().chain(lasting);
-        let mut all = Vec::from_iter(all.map(|it| it.start.max(since_ns)..it.end));
-        all.retain(|it| !it.is_empty());
+        let mut all = Vec::from_iter(record.ended.iter().cloned().chain(lasting));
         all.sort_by_key(|it| it.start);
         all.dedup_by(|later, earlier| {
             let overlaps = later.start <= earlier.end;
@@ -40,6 +38,7 @@ impl Interruptions {
             }
             overlaps
         });
+        all.retain(|it| it.end > since_ns);
         all
     }
 
@@ -85,7 +84,7 @@ mod tests {
         let all = Interruptions::default();
         let contact = all.add_channel();
         lock(&all.0).ended = vec![5..9, 1..2, 3..6, 20..30];
-        assert_eq!(all.since(4), [4..9, 20..30]);
+        assert_eq!(all.since(4), [3..9, 20..30]);
         lock(&all.0).heard_ns[0] = Some(40);
         assert_eq!(all.since(30)[0].start, 40);
         drop(contact);

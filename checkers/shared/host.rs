@@ -481,6 +481,12 @@ mod tests {
     }
 
     #[test]
+    fn a_stall_that_is_recorded_again_as_it_grows_is_a_full_stall() {
+        let records = [2500, 3800, 5000].map(|until| host_event("stopped", 1200, until));
+        assert_valid(&check_gap_with(&records.join("\n")));
+    }
+
+    #[test]
     fn cpu_starvation_during_a_gap_makes_it_unknown() {
         let found = check_gap_with(&host_event("starved", 1200, 5000));
         assert!(is_blamed_on_host(&found));

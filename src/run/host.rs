@@ -390,10 +390,10 @@ impl HarnessMonitor {
     /// request there, and recorded the replies late.
     fn check_interruptions(&mut self) {
         for period in self.interruptions.since(self.interrupted_until_ns) {
-            // Each record of a lasting interruption must be long enough to count as a full stall.
-            let from_ns = period.start.min(period.end.saturating_sub(1_000_000_000));
+            // Every record of a lasting interruption begins at its start. Consecutive pieces would
+            // look like the short pauses of a starved host, which make a gap inconclusive.
             let details = json!({ "cause": "the connection to Kubernetes was interrupted" });
-            (self.problems).record_problem(None, "stopped", (from_ns, period.end), details);
+            (self.problems).record_problem(None, "stopped", (period.start, period.end), details);
             self.interrupted_until_ns = period.end;
         }
     }
