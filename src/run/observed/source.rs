@@ -6,7 +6,7 @@ use cluster::{Node, Pipe, ServiceSpec};
 use regex::bytes::RegexSet;
 use systems::hooks::EventSource;
 use systems::lines::Lines;
-use systems::secrets::excerpt;
+use systems::secrets::Secrets;
 use tokio::sync::watch;
 use tokio::time::sleep;
 
@@ -63,6 +63,7 @@ impl EventReader {
         let parser = EventParser {
             origin,
             log: log.clone(),
+            secrets,
             lines: Lines::default(),
             ignore: events.ignore.clone(),
             ends_with_return: false,
@@ -173,6 +174,7 @@ pub(super) async fn wall_clock_offset_ns(
 struct EventParser {
     origin: SourceContext,
     log: ObservedLog,
+    secrets: Secrets,
     lines: Lines,
     ignore: RegexSet,
     /// Whether the last byte was a carriage return, which a line feed may follow.
@@ -199,8 +201,10 @@ impl EventParser {
                 parsed
                     .and_then(|op| op.map_or(Ok(()), |op| self.log.add_operation(op)))
                     .map_err(|error| {
-                        let text = excerpt(&String::from_utf8_lossy(text), QUOTED_CHARS);
-                        format!("{error}\n  {text}")
+                        let text = self
+                            .secrets
+                            .hide(String::from_utf8_lossy(text).into_owned());
+                        format!("{error}\n  {text:.QUOTED_CHARS$}")
                     })
             });
         });
