@@ -36,10 +36,14 @@ impl Successes {
         qualifier: Option<&str>,
         operations: &Operations,
     ) -> Option<&'static str> {
-        let may_write = operations.functions.iter().any(|(name, function)| {
-            split_function(name).0 == qualifier
-                && matches!(function.access, Access::Write | Access::Transaction)
-        });
+        let own = operations
+            .functions
+            .iter()
+            .filter(|(name, _)| split_function(name).0 == qualifier);
+        // A workload without functions has only `status`, which has answered already.
+        let may_write = own
+            .map(|(_, it)| matches!(it.access, Access::Write | Access::Transaction))
+            .max()?;
         let tally = self.tallies().get(&qualifier.map(str::to_owned)).copied();
         let tally = tally.unwrap_or_default();
         match may_write {
@@ -65,6 +69,14 @@ mod tests {
         let functions = functions.map(|(name, it)| (name.to_owned(), Operation::steady(it)));
         operations.functions.extend(functions);
         operations
+    }
+
+    #[test]
+    fn a_workload_without_functions_is_not_waited_for() {
+        assert_eq!(
+            Successes::default().missing(None, &Operations::default()),
+            None
+        );
     }
 
     #[test]

@@ -313,3 +313,11 @@ fn the_cleanup_of_a_lost_host_is_not_reported_as_data_loss() {
     assert!(run.join("history.unchecked.jsonl").exists());
     etcd.assert_cluster_restored();
 }
+
+#[test]
+#[ignore = "needs root, sshd, nftables and etcd: ./test all"]
+fn a_workload_without_clients_gets_its_faults() {
+    let cell = "workload = 'status'\nfaults = [{ at = '1s', fault = 'freeze', target = 'follower', for = '500ms' }]\ntime-limit = '6s'";
+    let etcd = AttachedEtcd::new();
+    assert_controller_exit(etcd.spawn_controller(ATTACH, cell, &[]), 0, "1/1 fault");
+}

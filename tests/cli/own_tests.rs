@@ -150,7 +150,7 @@ fn the_pytest_fixture_partitions_a_leader() {
 fn a_secret_is_masked_where_long_output_is_cut() {
     // The last MiB of the output begins inside the password.
     let script = r#"printf %s "$PASSWORD"; head -c 1048566 /dev/zero | tr '\0' x; exit 3"#;
-    let dir = dir_with_suite(&suite_with_command(script).replace("'conclave'", "'./db'"));
+    let dir = dir_with_suite(suite_with_command(script).replace("'conclave'", "'./db'"));
     assert_exits(0, &dir, &split_args("init db --from conclave"));
     let system = read(dir.path().join("db/system.toml"));
     let secrets = "[secrets]\npassword = 'cat .password'";
