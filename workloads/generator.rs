@@ -24,7 +24,6 @@ mod op;
 mod parts;
 mod reserve;
 mod sleep;
-mod subset;
 
 pub use adapters::{
     Cycle, EachThread, Limit, Map, OnThreads, Paced, Repeat, Sequence, Synchronized, TimeLimit,

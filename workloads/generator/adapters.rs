@@ -5,8 +5,7 @@ use std::collections::VecDeque;
 use std::fmt::Debug;
 
 use super::interface::{Context, Generator, Invocation, Next, Threads, Update};
-use super::parts::ConcurrentGenerators;
-use super::subset::ThreadSubset;
+use super::parts::{ConcurrentGenerators, ThreadSubset};
 use crate::random::{Random, Seed};
 
 /// A generator with a maximum number of operations; see [`Generator::limit`].
