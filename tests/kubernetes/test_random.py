@@ -14,7 +14,19 @@ random-faults = { faults = ["cut", "freeze", "lossy", "clock", "kill", "delete-p
 """
 
 
-def test_random_faults_are_verified_and_healed_or_cut_short(install):
+def classify(fault, faults):
+    """Random faults overlap, and packet loss cannot be measured on links that a partition cuts."""
+    if fault["landed"]:
+        return "verified"
+    if fault["evidence"].startswith("cut short"):
+        return "cut short"
+    assert "other faults cut all its links" in fault["evidence"], fault
+    partitions = [other for other in faults if other["fault"] == "cut"]
+    assert any(cut["begin_ms"] <= fault["end_ms"] and fault["begin_ms"] <= cut["end_ms"] for cut in partitions), faults
+    return "masked"
+
+
+def test_random_faults_are_healed_and_verified_unless_cut_short_or_masked(install):
     etcd, counts = install("etcd"), Counter()
     (etcd.directory / "suite.toml").write_text(SUITE)
     while counts.total() < int(os.environ.get("RANDOM_FAULTS", "20")):
@@ -22,8 +34,8 @@ def test_random_faults_are_verified_and_healed_or_cut_short(install):
         run = etcd.start("run", "suite.toml")
         output = run.communicate()[0]
         assert run.returncode in (0, 3), output
-        for fault in etcd.result()["faults"]:
-            if fault.get("begin_ms") is not None:
-                assert fault["healed"] and (fault["landed"] or fault["evidence"].startswith("cut short")), fault
-                counts[fault["fault"], "verified" if fault["landed"] else "cut short"] += 1
+        faults = [fault for fault in etcd.result()["faults"] if fault.get("begin_ms") is not None]
+        for fault in faults:
+            assert fault["healed"], fault
+            counts[fault["fault"], classify(fault, faults)] += 1
     print(sorted(counts.items()))
