@@ -74,7 +74,7 @@ impl Contact {
         }
     }
 
-    /// Describes the counting method in one sentence, for `docs/faults.md`.
+    /// Describes the counting method in one sentence, for `docs/reference/faults.md`.
     pub(crate) fn describe(self) -> String {
         match self {
             Contact::Packets => "Counts the system's packets.".to_owned(),

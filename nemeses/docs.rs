@@ -1,4 +1,4 @@
-//! Generates `docs/faults.md` from the fault registry.
+//! Generates `docs/reference/faults.md` from the fault registry.
 
 use std::fmt::Write;
 

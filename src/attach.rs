@@ -1,4 +1,4 @@
-//! `--attach`: runs a suite against services that are already running (`docs/attach.md`).
+//! `--attach`: runs a suite against services that are already running (`docs/deploy/attach.md`).
 //!
 //! This module reads the attach file and decides what may run. `run/attached.rs` has the stages of
 //! a run that differ.

@@ -104,6 +104,11 @@ pub enum Command {
     List(ListArgs),
     /// Print the documentation.
     Docs(DocsArgs),
+    /// Print the JSON Schema of suites or of system.toml, for an editor.
+    Schema {
+        /// The kind of file.
+        file: SchemaOf,
+    },
     /// Benchmark the harness.
     Bench(BenchArgs),
     /// Create a system definition and suite: a scaffold, a copy of a built-in system, or a
@@ -144,6 +149,11 @@ pub enum Command {
     },
 }
 
+/// Parses a path, which may lead into the archive of a published report.
+fn evidence_path_parser() -> impl TypedValueParser<Value = PathBuf> {
+    clap::builder::PathBufValueParser::new().try_map(crate::evidence::resolve)
+}
+
 /// Parses a repeat count of at least 1.
 fn repeat_count_parser() -> impl TypedValueParser<Value = usize> {
     clap::value_parser!(u16).range(1..).map(usize::from)
@@ -155,10 +165,14 @@ pub struct RunArgs {
     /// A suite file, the name of a built-in suite, or the plan.toml of an earlier run.
     #[arg(add = ArgValueCompleter::new(completion::suites))]
     #[arg(required_unless_present = "CellArgs", conflicts_with = "CellArgs")]
+    #[arg(value_parser = evidence_path_parser())]
     pub spec: Option<PathBuf>,
     /// Only the cells (test cases) whose id contains this text; may be repeated.
     #[arg(long, value_name = "TEXT", add = ArgValueCandidates::new(completion::cells))]
     pub cell: Vec<String>,
+    /// Set a system parameter, in every cell whose system has it; may be repeated.
+    #[arg(long, value_name = "NAME=VALUE")]
+    pub system_param: Vec<String>,
     /// Run one shard of the cells, `2/3` for the second of three; `schism merge` combines shards.
     #[arg(long, value_name = "I/N")]
     pub shard: Option<Shard>,
@@ -230,6 +244,7 @@ impl CustomCheckerArgs {
 pub struct PlanArgs {
     /// A suite file, the name of a built-in suite, or the plan.toml of an earlier run.
     #[arg(add = ArgValueCompleter::new(completion::suites))]
+    #[arg(value_parser = evidence_path_parser())]
     pub spec: PathBuf,
     /// Print JSON instead of a table.
     #[arg(long)]
@@ -237,6 +252,12 @@ pub struct PlanArgs {
     /// Do not start the client programs of custom systems to ask for their functions.
     #[arg(long)]
     pub no_client: bool,
+    /// The random seed for cells that do not set one.
+    #[arg(long)]
+    pub seed: Option<u64>,
+    /// Set a system parameter, in every cell whose system has it; may be repeated.
+    #[arg(long, value_name = "NAME=VALUE")]
+    pub system_param: Vec<String>,
 }
 
 /// Arguments of `schism merge`.
@@ -293,8 +314,10 @@ pub struct TrendsArgs {
 #[derive(Debug, Args)]
 pub struct CompareArgs {
     /// The directory of a suite run or a single run.
+    #[arg(value_parser = evidence_path_parser())]
     pub a: PathBuf,
     /// The directory to compare it with.
+    #[arg(value_parser = evidence_path_parser())]
     pub b: PathBuf,
 }
 
@@ -325,8 +348,9 @@ pub struct PruneArgs {
 /// Arguments of `schism publish`.
 #[derive(Debug, Args)]
 pub struct PublishArgs {
-    /// The directories of suite runs or single runs.
+    /// The directories of suite runs, single runs or published reports.
     #[arg(required = true, value_name = "DIR")]
+    #[arg(value_parser = evidence_path_parser())]
     pub dirs: Vec<PathBuf>,
     /// The report's directory; by default results/published/SUITE.
     #[arg(long, value_name = "DIR")]
@@ -356,6 +380,7 @@ pub struct VerifyArgs {
 pub struct PowerArgs {
     /// A suite file, the name of a built-in suite, or the plan.toml of an earlier run.
     #[arg(add = ArgValueCompleter::new(completion::suites))]
+    #[arg(value_parser = evidence_path_parser())]
     pub spec: PathBuf,
     /// Only the cells (test cases) whose id contains this text; may be repeated.
     #[arg(long, value_name = "TEXT", add = ArgValueCandidates::new(completion::cells))]
@@ -381,6 +406,7 @@ pub struct PowerArgs {
 #[derive(Debug, Args)]
 pub struct ShrinkArgs {
     /// The directory of a run with a violation.
+    #[arg(value_parser = evidence_path_parser())]
     pub run: PathBuf,
     /// The time limit for the search.
     #[arg(long, default_value = "10m", value_name = "DURATION")]
@@ -405,6 +431,7 @@ pub struct ShrinkArgs {
 #[derive(Debug, Clone, Args)]
 pub struct CheckArgs {
     /// A history file, or the directory of a run, a suite run or a Jepsen test.
+    #[arg(value_parser = evidence_path_parser())]
     pub path: PathBuf,
     /// The history format; detected by default.
     #[arg(long, value_name = "NAME")]
@@ -490,6 +517,15 @@ pub struct DocsArgs {
     pub write: Option<PathBuf>,
 }
 
+/// The files that have a schema.
+#[derive(Debug, Clone, Copy, clap::ValueEnum)]
+pub enum SchemaOf {
+    /// A suite, or the plan of a run.
+    Suite,
+    /// The system.toml of a system.
+    System,
+}
+
 /// The kinds of items that `schism list` prints.
 #[derive(Debug, Clone, Copy, clap::ValueEnum)]
 pub enum ListWhat {
@@ -542,8 +578,8 @@ pub struct InitArgs {
     /// The Compose services that become the nodes n1, n2, ...; detected by default.
     #[arg(long, value_name = "NAME", value_delimiter = ',', requires = "from")]
     pub service: Vec<String>,
-    /// The language of the client scaffold: python (the default), go or java. Other languages can
-    /// implement the protocol directly.
+    /// The language of the client scaffold: python (the default), go, java, node or rust. Other
+    /// languages can implement the protocol directly.
     #[arg(long, value_name = "LANGUAGE")]
     pub client: Option<String>,
 }
@@ -627,7 +663,7 @@ pub struct ClientTestArgs {
     #[arg(long, value_delimiter = ',', add = ArgValueCandidates::new(completion::workloads))]
     pub workload: Vec<String>,
     /// Set a system parameter; may be repeated. The value is JSON or a plain string.
-    #[arg(long, value_name = "NAME=VALUE")]
+    #[arg(long = "system-param", alias = "param", value_name = "NAME=VALUE")]
     pub param: Vec<String>,
 }
 

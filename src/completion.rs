@@ -83,7 +83,7 @@ pub fn faults() -> Vec<CompletionCandidate> {
 
 /// The systems that come with schism.
 pub fn systems() -> Vec<CompletionCandidate> {
-    to_candidates(systems::SYSTEMS.iter().map(|item| (item.name(), "")))
+    to_candidates(systems::names().map(|name| (name, "")))
 }
 
 /// Built-in systems and files, for `init --from`.

@@ -5,9 +5,14 @@ use std::collections::BTreeMap;
 
 use crate::suite;
 
+/// The group of the generated pages.
+const REFERENCE: &str = "reference";
+
 /// A page of the documentation.
 pub struct Page {
-    /// The page's name, and the stem of its file in `docs/`.
+    /// The page's directory in `docs/`.
+    pub group: &'static str,
+    /// The page's name, and the stem of its file.
     pub topic: &'static str,
     pub about: &'static str,
     text: Text,
@@ -22,68 +27,127 @@ enum Text {
 
 /// A page that is included from its file in `docs/`.
 macro_rules! written {
-    ($topic:literal, $about:literal) => {
+    ($group:literal, $topic:literal, $about:literal) => {
         Page {
+            group: $group,
             topic: $topic,
             about: $about,
-            text: Text::Written(include_str!(concat!("../docs/", $topic, ".md"))),
+            text: Text::Written(include_str!(concat!(
+                "../docs/", $group, "/", $topic, ".md"
+            ))),
         }
     };
 }
 
 const fn generated_page(topic: &'static str, about: &'static str, render: fn() -> String) -> Page {
     let text = Text::Generated(render);
-    Page { topic, about, text }
+    Page {
+        group: REFERENCE,
+        topic,
+        about,
+        text,
+    }
 }
+
 pub static PAGES: &[Page] = &[
-    written!("tutorial", "find and fix a stale write with etcd"),
-    written!("explore", "search a system for bugs, without a suite"),
-    written!("verdicts", "what a verdict means, and what to do"),
-    written!("hangs", "find where a server or client is blocked"),
-    generated_page("suites", "the keys of a suite file", suite::docs::markdown),
+    written!("start", "tutorial", "find and fix a stale write with etcd"),
     written!(
+        "start",
+        "commands",
+        "run without a suite, keep a cluster up, copy a system"
+    ),
+    written!("start", "jepsen", "a comparison with Jepsen"),
+    written!("start", "glossary", "the terms that schism uses"),
+    written!("start", "limits", "limits and platform requirements"),
+    written!(
+        "start",
+        "troubleshooting",
+        "common errors and their remedies"
+    ),
+    written!("guides", "raft-service", "test your own Raft service"),
+    written!("guides", "lock-library", "test a lock library"),
+    written!("guides", "diagnose", "from a failed run to its cause"),
+    written!(
+        "guides",
+        "explore",
+        "search a system for bugs, without a suite"
+    ),
+    written!(
+        "guides",
         "applications",
         "test an unmodified application that elects a leader"
     ),
     written!(
+        "guides",
+        "own-workloads",
+        "define operations, generators and models"
+    ),
+    written!(
+        "guides",
+        "own-tests",
+        "run your tests under faults, inject faults from them, or script a cell"
+    ),
+    written!("guides", "custom-checkers", "check a property of your own"),
+    written!("guides", "transactions", "test isolation levels"),
+    written!(
+        "guides",
+        "messaging",
+        "test queues and logs for lost and duplicated messages"
+    ),
+    written!(
+        "guides",
+        "kafka",
+        "test Kafka, its consumer groups and its transactions"
+    ),
+    written!(
+        "guides",
+        "zones",
+        "groups of nodes, and the latency between them"
+    ),
+    written!(
+        "guides",
+        "hangs",
+        "find where a server or client is blocked"
+    ),
+    written!(
+        "guides",
+        "long-runs",
+        "budgets, compression and checking during a run"
+    ),
+    written!(
+        "guides",
+        "nights",
+        "nightly runs, shards, shrinking, known violations and trends"
+    ),
+    written!("guides", "publishing", "reports that others can verify"),
+    written!(
+        "deploy",
         "install",
         "install a system or a client's libraries by version"
     ),
     written!(
-        "kafka",
-        "test Kafka, its consumer groups and its transactions"
+        "deploy",
+        "backends",
+        "namespaces, containers, VMs and SSH hosts"
     ),
-    written!("backends", "namespaces, containers, VMs and SSH hosts"),
-    written!("containers", "test the image that you deploy"),
-    written!("ssh", "run on existing hosts"),
-    written!("attach", "test a cluster that is already running"),
-    written!("kubernetes", "test the pods of a Kubernetes workload"),
+    written!("deploy", "containers", "test the image that you deploy"),
+    written!("deploy", "ssh", "run on existing hosts"),
+    written!("deploy", "attach", "test a cluster that is already running"),
     written!(
-        "commands",
-        "run without a suite, keep a cluster up, copy a system"
+        "deploy",
+        "kubernetes",
+        "test the pods of a Kubernetes workload"
     ),
-    written!("own-workloads", "define operations, generators and models"),
     written!(
-        "own-tests",
-        "run your tests under faults, inject faults from them, or script a cell"
+        "reference",
+        "verdicts",
+        "what a verdict means, and what to do"
     ),
-    written!("custom-checkers", "check a property of your own"),
-    written!("zones", "groups of nodes, and the latency between them"),
-    written!(
-        "long-runs",
-        "budgets, compression and checking during a run"
-    ),
-    written!("nights", "nightly runs, shards and trends"),
-    written!("publishing", "reports that others can verify"),
+    generated_page("suites", "the keys of a suite file", suite::docs::markdown),
     generated_page(
         "workloads",
         "client workloads and their parameters",
         workloads::docs::markdown,
-    ),
-    written!("transactions", "test isolation levels"),
-    written!(
-        "messaging",
-        "test queues and logs for lost and duplicated messages"
     ),
     generated_page(
         "faults",
@@ -96,37 +160,98 @@ pub static PAGES: &[Page] = &[
         checkers::docs::overview,
     ),
     generated_page(
-        "histories",
-        "which files `schism check` reads",
-        history::docs::markdown,
-    ),
-    generated_page(
         "systems",
         "built-in systems, and how to define your own",
         systems::docs::markdown,
     ),
-    written!("client-protocol", "how to write a client in any language"),
-    written!("formats", "file formats and their versions"),
-    written!("limits", "limits and platform requirements"),
-    written!("performance", "throughput, checker speed and build time"),
-    written!("jepsen", "a comparison with Jepsen"),
-    written!("glossary", "the terms that schism uses"),
-    written!("track-record", "public bugs that schism reproduces"),
-    written!("troubleshooting", "common errors and their remedies"),
-    written!("add-a-checker", "how to add a checker to schism"),
-    written!("add-a-fault", "how to add a fault to schism"),
-    written!("add-a-workload", "how to add a workload to schism"),
-    written!("add-a-backend", "how to add a backend to schism"),
+    written!(
+        "reference",
+        "client-protocol",
+        "how to write a client in any language"
+    ),
+    generated_page(
+        "histories",
+        "which files `schism check` reads",
+        history::docs::markdown,
+    ),
+    written!("reference", "formats", "file formats and their versions"),
+    written!(
+        "evidence",
+        "track-record",
+        "public bugs that schism reproduces"
+    ),
+    written!(
+        "evidence",
+        "performance",
+        "throughput, checker speed and build time"
+    ),
+    written!(
+        "internals",
+        "add-a-checker",
+        "how to add a checker to schism"
+    ),
+    written!("internals", "add-a-fault", "how to add a fault to schism"),
+    written!(
+        "internals",
+        "add-a-workload",
+        "how to add a workload to schism"
+    ),
+    written!(
+        "internals",
+        "add-a-backend",
+        "how to add a backend to schism"
+    ),
 ];
 
 /// The topic and text of every generated page.
-pub fn generated_pages() -> impl Iterator<Item = (String, String)> {
+fn generated_pages() -> impl Iterator<Item = (String, String)> {
     let pages = PAGES.iter().filter_map(|page| match page.text {
         Text::Generated(generate) => Some((page.topic.to_owned(), generate())),
         Text::Written(_) => None,
     });
     let checkers = checkers::docs::reference();
     pages.chain(checkers.map(|(name, text)| (format!("checkers/{name}"), text)))
+}
+
+/// The path below `docs/` and the text of every generated file.
+pub fn generated_files() -> impl Iterator<Item = (String, String)> {
+    generated_pages()
+        .map(|(topic, mut text)| {
+            // The registries link to a topic without knowing its group.
+            for page in PAGES.iter().filter(|page| page.group != REFERENCE) {
+                let (group, name) = (page.group, page.topic);
+                for up in ["", "../"] {
+                    text = text.replace(
+                        &format!("]({up}{name}.md"),
+                        &format!("]({up}../{group}/{name}.md"),
+                    );
+                }
+            }
+            (format!("{REFERENCE}/{topic}.md"), text)
+        })
+        .chain([("README.md".to_owned(), index())])
+}
+
+/// The list of all pages, by group.
+fn index() -> String {
+    let mut text = "# The schism manual\n\n`schism docs TOPIC` prints a page offline. This index is generated.\n".to_owned();
+    for group in PAGES.chunk_by(|a, b| a.group == b.group) {
+        let (initial, rest) = group[0].group.split_at(1);
+        text += &format!(
+            "\n## {}{rest}\n\n| topic | content |\n|---|---|\n",
+            initial.to_uppercase()
+        );
+        for Page {
+            group,
+            topic,
+            about,
+            ..
+        } in group
+        {
+            text += &format!("| [{topic}]({group}/{topic}.md) | {about} |\n");
+        }
+    }
+    text
 }
 
 /// The text of every page, by topic.
@@ -152,7 +277,7 @@ mod tests {
                 pending.extend(entries.map(|entry| entry.unwrap().path()));
             }
             let name = path.strip_prefix(&docs).unwrap().to_str().unwrap();
-            if let Some(topic) = name.strip_suffix(".md") {
+            if let Some((_, topic)) = name.strip_suffix(".md").and_then(|it| it.split_once('/')) {
                 assert!(pages.contains_key(topic), "add `{topic}` to PAGES");
             }
         }

@@ -107,10 +107,11 @@ fn install_from(
         ));
     }
     type Registry = fn(&Workspace, &[String]) -> Result<Digests, InstallError>;
-    let registries: [(&[String], Registry); 5] = [
+    let registries: [(&[String], Registry); 6] = [
         (&source.maven, registries::maven),
         (&source.conda, registries::conda),
         (&source.pypi, registries::pypi),
+        (&source.npm, registries::npm),
         (&source.debian, debian::unpack),
         (&source.go, registries::go),
     ];
@@ -127,7 +128,12 @@ fn install_from(
     if let Some(script) = &source.build {
         let mut shell = tools::find(&["sh"], "install a POSIX shell")?;
         shell.args(["-ec", &format!("{ENVIRONMENT}; {script}")]);
-        workspace.run("`build`", shell.current_dir(&build).env("SOFTWARE", dir))?;
+        workspace
+            .run("`build`", shell.current_dir(&build).env("SOFTWARE", dir))
+            .map_err(|error| match error {
+                InstallError::Step { .. } => InstallError::Build(error.into()),
+                other => other,
+            })?;
     }
     if let Some(hidden) = hidden {
         hidden.remove_unchanged().map_err(io_error_at(&build))?;

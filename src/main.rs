@@ -18,6 +18,7 @@ mod compose;
 mod docs;
 mod environment;
 mod events;
+mod evidence;
 mod explore;
 mod install;
 mod interrupt;
@@ -27,6 +28,7 @@ mod power;
 mod preflight;
 mod progress;
 mod run;
+mod schema;
 mod shrink;
 mod suite;
 mod summary;
@@ -92,6 +94,7 @@ fn main() -> ExitCode {
         Command::Doctor(args) => with_runtime_fallible(commands::doctor::doctor(args)),
         Command::List(args) => commands::list::list(&args),
         Command::Docs(args) => commands::docs::docs(&args),
+        Command::Schema { file } => commands::docs::schema(file),
         Command::Bench(args) => with_runtime(bench::bench(args)),
         Command::Init(args) => commands::init::init(&args),
         Command::EnvFile { name, files } => commands::init::print_env_file_variable(&name, &files),

@@ -126,11 +126,16 @@ def reachable(start: Module, imports: dict[Module, dict[Module, set[str]]]) -> s
     return seen
 
 
+def is_test(file: Path) -> bool:
+    """The ground-truth tools are in `tests/`, but are programs."""
+    return "tests" in file.parts and "truth" not in file.parts
+
+
 def main() -> int:
     """Prints each cycle that is too large, with the imports that form it."""
     listed = subprocess.check_output(["git", "ls-files", "--", *sys.argv[1:]], text=True)
     files = map(Path, listed.splitlines())
-    roots = [f for f in files if f.name in ("lib.rs", "main.rs") and "tests" not in f.parts]
+    roots = [f for f in files if f.name in ("lib.rs", "main.rs") and not is_test(f)]
     modules = [module for root in roots for module in load(root, None)]
     imports: dict[Module, dict[Module, set[str]]] = {module: {} for module in modules}
     for module in modules:

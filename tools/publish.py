@@ -4,7 +4,7 @@
 Every cell runs once. A cell without a violation is repeated until it has 5 passes and, if it tests
 a lock, 20 handovers. All runs are published, inconclusive ones included.
 
-Needs the packages that `./test all` installs, and zstd. The report `fenced` also needs Maven,
+Needs the packages that `./test all` installs. The report `fenced` also needs Maven,
 Go, pip and micromamba, for `schism install`.
 """
 
@@ -72,14 +72,7 @@ def run_suite(schism: Path, suite: str, results: Path, jobs: int) -> list[Path]:
 
 
 def publish(schism: Path, dirs: list[Path], out: Path) -> None:
-    """Publishes, recompresses the new histories, and publishes again for their digests."""
-    command: list[str | Path] = [schism, "publish", *dirs, "--out", out]
-    compressed = set(out.glob("runs/*/*.zst"))
-    subprocess.check_call(command)
-    for history in set(out.glob("runs/*/*.zst")) - compressed:
-        text = subprocess.check_output(["zstd", "-dc", history])
-        history.write_bytes(subprocess.check_output(["zstd", "-16", f"--stream-size={len(text)}"], input=text))
-    subprocess.check_call(command)
+    subprocess.check_call([schism, "publish", *dirs, "--out", out])
     subprocess.check_call([schism, "verify", out])
 
 

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Runs suites/soak.toml again and again on a machine that treats it badly, and counts what came out.
 
-    suites/soak.py [--rounds N] [--under CONDITION,...] [--suite FILE] [--schism PROGRAM]
+    tools/soak.py [--rounds N] [--under CONDITION,...] [--suite FILE] [--schism PROGRAM]
 
 Conditions, one after the other, N rounds under each:
 
@@ -131,7 +131,7 @@ def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
     parser.add_argument("--rounds", type=int, default=1)
     parser.add_argument("--under", default=",".join(CONDITIONS))
-    parser.add_argument("--suite", default=pathlib.Path(__file__).with_suffix(".toml"))
+    parser.add_argument("--suite", default=pathlib.Path(__file__).parent / "../suites/soak.toml")
     parser.add_argument("--schism", default="target/release/schism")
     parser.add_argument("--seed", type=int, default=1)
     arguments = parser.parse_args()

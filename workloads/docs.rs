@@ -1,4 +1,4 @@
-//! Generates `docs/workloads.md` from the workload registry.
+//! Generates `docs/reference/workloads.md` from the workload registry.
 
 use std::fmt::Write as _;
 
@@ -42,7 +42,11 @@ fn push_workload_section(page: &mut String, workload: &dyn Workload, earlier: &[
     ));
     line(format!(
         "Functions: {}. Checked for: {}.\n",
-        code_list(&functions),
+        if functions.is_empty() {
+            "none".to_owned()
+        } else {
+            code_list(&functions)
+        },
         code_list(&workload.checkers(&params))
     ));
     let details = format_details_and_params(workload);
@@ -59,6 +63,9 @@ fn push_workload_section(page: &mut String, workload: &dyn Workload, earlier: &[
 }
 
 fn format_details_and_params(workload: &dyn Workload) -> String {
+    if workload.params().is_empty() {
+        return workload.details().trim_end().to_owned();
+    }
     let mut text = format!(
         "{}\n| parameter | default | type | description |\n|---|---|---|---|",
         workload.details()

@@ -1,4 +1,4 @@
-//! Workloads that a system's definition declares as a table of functions. `docs/own-workloads.md`
+//! Workloads that a system's definition declares as a table of functions. `docs/guides/own-workloads.md`
 //! describes them; the controller parses the table and runs generator programs.
 
 mod table;

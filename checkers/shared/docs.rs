@@ -1,9 +1,10 @@
-//! Generates `docs/checkers.md` and the reference pages in `docs/checkers/` from the registry.
+//! Generates `docs/reference/checkers.md` and the reference pages in `docs/reference/checkers/` from the registry.
 
 use std::fmt::Write as _;
 
 use crate::linearizable::models::MODELS;
 use crate::shared::registry::CHECKERS;
+use crate::shared::spelling::{duration_stem, setting_name};
 use crate::{Checker, Example, Metric, Unit};
 
 /// The overview and every reference page as one document.
@@ -41,7 +42,10 @@ fn render_overview(link: fn(&str) -> String) -> String {
         "# Checkers\n\n\
          Each checker tests a history for one property and returns `valid`, `invalid` with a \
          counterexample, or `unknown` with a reason, such as an exhausted budget or a history that \
-         does not exercise the property. Parameters are set in the history header, where \
+         does not exercise the property.\n\n\
+         Set a parameter with `checker-params = { availability-bound = \"6s\" }` in a suite, or with \
+         `schism check --param availability-bound=6s`. Histories and verdicts spell it with underscores, \
+         and a duration in milliseconds: `availability_bound_ms = 6000`. That works in suites too. In a header, \
          `threads` and `clients` map processes to threads and threads to nodes. A header key that \
          looks like a misspelled parameter is rejected.\n\n\
          Examples have one event per line: invocation and completion times in ms, process, \
@@ -76,7 +80,18 @@ fn write_section(page: &mut String, checker: &dyn Checker) {
             checker.aliases().join("`, `")
         );
     }
-    let _ = writeln!(page, "{}", checker.method());
+    let respell = |text: &str| {
+        checker
+            .params()
+            .iter()
+            .fold(text.to_owned(), |text, param| {
+                text.replace(
+                    &format!("`{}`", param.name),
+                    &format!("`{}`", setting_name(param)),
+                )
+            })
+    };
+    let _ = writeln!(page, "{}", respell(checker.method()));
     let params = checker.params();
     if !params.is_empty() {
         let _ = writeln!(
@@ -88,10 +103,16 @@ fn write_section(page: &mut String, checker: &dyn Checker) {
         let _ = writeln!(
             page,
             "| `{}` | {} | {} | {} |",
-            param.name,
-            escape_cell(&param.takes.describe()),
-            escape_cell(param.default),
-            escape_cell(param.about)
+            setting_name(param),
+            duration_stem(param).map_or_else(
+                || escape_cell(&param.takes.describe()),
+                |_| "a duration".to_owned()
+            ),
+            match duration_stem(param).and(param.default.parse::<u64>().ok()) {
+                Some(ms) => params::exact_ns(ms * 1_000_000),
+                None => escape_cell(&respell(param.default)),
+            },
+            escape_cell(&respell(param.about))
         );
     }
     write_counts(page, checker.counts());

@@ -48,6 +48,7 @@ pub(crate) mod registry;
 pub(crate) mod sessions;
 pub(crate) mod sets;
 pub(crate) mod spans;
+pub(crate) mod spelling;
 pub mod suspicions;
 pub(crate) mod topology;
 pub(crate) mod unknown;

@@ -8,6 +8,7 @@ use serde_json::Value;
 use crate::Checker;
 use crate::shared::registry::CHECKERS;
 
+pub use crate::shared::spelling::{setting_name, to_header};
 pub use verdict::params::Refused;
 pub use verdict::params::{
     CAS_FAIL, FAILS, INITIAL, NIL_READS, Param, ParamError, READS, STARTS_EMPTY, Takes, check,

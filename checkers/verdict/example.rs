@@ -3,7 +3,7 @@
 /// A small history that satisfies a property, and a change that violates it.
 #[derive(Debug, Clone, Copy)]
 pub struct Example {
-    /// The history as a script, one operation or event per line; see `docs/checkers.md`.
+    /// The history as a script, one operation or event per line; see `docs/reference/checkers.md`.
     pub history: &'static str,
     /// A substring of the history, and the replacement that causes a violation.
     pub change: (&'static str, &'static str),

@@ -1,4 +1,11 @@
-"""A pytest fixture that starts a cluster with `schism up`, and lets a test inject faults."""
+"""A pytest plugin whose fixture starts a cluster with `schism up`, and lets a test inject faults.
+
+    @pytest.mark.schism("etcd", "--nodes", "5")     # the arguments of `schism up`
+    def test_failover(schism_cluster):
+        schism_cluster.fault("cut:leader")
+"""
+
+from __future__ import annotations
 
 import json
 import os
@@ -39,13 +46,23 @@ class Cluster:
         return {node["name"]: node["endpoint"] for node in self._run("status")["nodes"] if node["endpoint"]}
 
 
+def pytest_configure(config: pytest.Config) -> None:
+    config.addinivalue_line("markers", "schism(system, *arguments): the cluster that `schism_cluster` starts")
+
+
 @pytest.fixture
-def cluster(tmp_path: Path) -> Iterator[Cluster]:
-    command = [SCHISM, "up", "etcd", "--publish", "--dir", str(tmp_path)]
+def schism_cluster(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
+    """A running cluster of the system that the test's `schism` marker names."""
+    marker = request.node.get_closest_marker("schism")
+    arguments = marker.args if marker else ()
+    if not arguments:
+        pytest.fail('name the system to start, as in @pytest.mark.schism("etcd")')
+    directory = tmp_path_factory.mktemp("schism")
+    command = [SCHISM, "up", *map(str, arguments), "--publish", "--dir", str(directory)]
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as up:
         try:
             assert any("is ready" in line for line in up.stdout or ()), "the cluster did not start"
-            yield Cluster(tmp_path)
+            yield Cluster(directory)
         finally:
             up.terminate()
     assert up.returncode != 1, "a server crashed, logged a fatal error or did not recover: see the captured stderr"

@@ -33,7 +33,7 @@ class Program:
     """A client program that has answered the hello."""
 
     def __init__(self, argv: list[str], addr: str, directory: Path, workload: str) -> None:
-        env = {**os.environ, "PYTHONPATH": str(ROOT / "systems/init"), "PYTHONDONTWRITEBYTECODE": "1"}
+        env = {**os.environ, "PYTHONPATH": str(ROOT / "clients/python"), "PYTHONDONTWRITEBYTECODE": "1"}
         env.update(PASSWORD="password", TOKEN="token", no_proxy="*")
         self.log = directory / "client.log"
         with self.log.open("w") as log:

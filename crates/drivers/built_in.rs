@@ -1,6 +1,7 @@
-//! The built-in systems, [`SYSTEMS`]. Each is a directory in `systems/` with an entry in `DEFINITIONS`.
+//! The built-in systems, [`SYSTEMS`]. Each is a directory in `systems/` with an entry in `DEFINITIONS`, or in
+//! `systems/libraries/` with one in `LIBRARIES`.
 
-use std::sync::{Arc, LazyLock};
+use std::sync::{Arc, LazyLock, OnceLock};
 
 use crate::client::Program;
 use crate::system::System;
@@ -8,9 +9,12 @@ use crate::system::System;
 /// Embeds the files of a directory in `systems/`.
 macro_rules! definition {
     ($name:literal: $($file:literal),+) => {
+        definition!("", $name: $($file),+)
+    };
+    ($group:literal, $name:literal: $($file:literal),+) => {
         (
             $name,
-            &[$(($file, include_str!(concat!("../systems/", $name, "/", $file)))),+],
+            &[$(($file, include_str!(concat!("../../systems/", $group, $name, "/", $file)))),+],
         )
     };
 }
@@ -18,7 +22,7 @@ macro_rules! definition {
 /// A system's name, and the name and text of each of its files.
 type BuiltIn = (&'static str, &'static [(&'static str, &'static str)]);
 
-static DEFINITIONS: &[BuiltIn] = &[
+const DEFINITIONS: &[BuiltIn] = &[
     definition!("conclave": "system.toml", "claims.toml"),
     definition!("etcd": "system.toml", "claims.toml"),
     definition!("redis": "system.toml", "claims.toml", "client.py", "recipes.py", "streams.py"),
@@ -40,11 +44,31 @@ static DEFINITIONS: &[BuiltIn] = &[
     definition!("kafka": "system.toml", "claims.toml", "Client.java", "Logs.java", "Member.java", "Server.java", "broker.py", "java.sh", "status.py"),
 ];
 
-/// The built-in systems, in listing order.
+/// Lock libraries, most of which extend a server.
+const LIBRARIES: &[BuiltIn] = &[
+    definition!("libraries/", "curator": "system.toml", "claims.toml", "Client.java"),
+    definition!("libraries/", "curator-latch": "system.toml", "claims.toml", "Client.java"),
+    definition!("libraries/", "etcd-concurrency": "system.toml", "client.go", "claims.toml", "build.sh"),
+    definition!("libraries/", "hazelcast-fenced": "system.toml", "claims.toml", "Client.java"),
+    definition!("libraries/", "hazelcast-map": "system.toml", "claims.toml", "Client.java"),
+    definition!("libraries/", "kazoo": "system.toml", "client.py", "claims.toml"),
+    definition!("libraries/", "portalocker": "system.toml", "client.py", "claims.toml"),
+    definition!("libraries/", "postgres-advisory": "system.toml", "client.py", "claims.toml"),
+    definition!("libraries/", "redis-py": "system.toml", "client.py", "claims.toml"),
+    definition!("libraries/", "redisson": "system.toml", "claims.toml", "Client.java"),
+    definition!("libraries/", "redisson-single": "system.toml", "claims.toml", "Client.java"),
+    definition!("libraries/", "redsync": "system.toml", "client.go", "claims.toml"),
+    definition!("libraries/", "shedlock-jdbc": "system.toml", "claims.toml", "Client.java"),
+    definition!("libraries/", "shedlock-redis": "system.toml", "claims.toml", "Client.java"),
+    definition!("libraries/", "spring-jdbc": "system.toml", "claims.toml", "Client.java"),
+    definition!("libraries/", "spring-redis": "system.toml", "claims.toml", "Client.java"),
+];
+
+/// The built-in servers and applications, in listing order. [`names`] has the libraries too.
 pub static SYSTEMS: LazyLock<Vec<Arc<System>>> = LazyLock::new(|| {
-    let definitions = DEFINITIONS.iter();
-    definitions
-        .map(|(name, files)| Arc::new(System::built_in(name, files)))
+    DEFINITIONS
+        .iter()
+        .filter_map(|(name, _)| find(name))
         .collect()
 });
 
@@ -69,7 +93,20 @@ pub fn is_untested(_name: &str) -> bool {
 
 /// The system with this name.
 pub fn find(name: &str) -> Option<Arc<System>> {
-    SYSTEMS.iter().find(|system| system.name() == name).cloned()
+    static LOADED: [OnceLock<Arc<System>>; DEFINITIONS.len() + LIBRARIES.len()] =
+        [const { OnceLock::new() }; _];
+    let mut all = DEFINITIONS.iter().chain(LIBRARIES).zip(&LOADED);
+    let ((_, files), loaded) = all.find(|((other, _), _)| *other == name)?;
+    Some(
+        loaded
+            .get_or_init(|| Arc::new(System::built_in(name, files)))
+            .clone(),
+    )
+}
+
+/// The names of all built-in systems, libraries last.
+pub fn names<'a>() -> impl Iterator<Item = &'a str> + Clone {
+    DEFINITIONS.iter().chain(LIBRARIES).map(|(name, _)| *name)
 }
 
 #[cfg(test)]
@@ -82,7 +119,7 @@ mod tests {
     /// Also fails if `systems/` contains an unregistered entry or a Rust file.
     #[test]
     fn the_registry_matches_the_systems_directory() {
-        let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../systems");
+        let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../systems");
         let entries = |dir: &Path| -> BTreeSet<String> {
             let entries = std::fs::read_dir(dir).unwrap();
             entries
@@ -90,17 +127,19 @@ mod tests {
                 .filter(|name| name != "suite.toml" && name != "__pycache__")
                 .collect()
         };
-        // `init` holds the templates of `schism init`.
         let listed = SYSTEMS.iter().map(|system| system.name());
-        let listed = listed.chain(["vault", "init"]).map(str::to_owned);
+        let listed = listed.chain(["vault", "libraries"]).map(str::to_owned);
         assert_eq!(entries(&root), listed.collect());
         for name in entries(&root) {
             let mut files = entries(&root.join(&name)).into_iter();
             assert_eq!(files.find(|file| file.ends_with(".rs")), None, "{name}");
         }
-        for (name, files) in DEFINITIONS {
-            let listed = files.iter().map(|(file, _)| (*file).to_owned()).collect();
-            assert_eq!(entries(&root.join(name)), listed, "{name}");
+        assert_eq!(entries(&root.join("libraries")).len(), LIBRARIES.len());
+        for (group, definitions) in [("", DEFINITIONS), ("libraries", LIBRARIES)] {
+            for (name, files) in definitions {
+                let listed = files.iter().map(|(file, _)| (*file).to_owned()).collect();
+                assert_eq!(entries(&root.join(group).join(name)), listed, "{name}");
+            }
         }
     }
 

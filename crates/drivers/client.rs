@@ -66,7 +66,7 @@ pub trait Client {
     }
 }
 
-/// The failure of an operation. The text is an error code from `docs/client-protocol.md`,
+/// The failure of an operation. The text is an error code from `docs/reference/client-protocol.md`,
 /// optionally followed by a colon and details.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Failure {

@@ -1,10 +1,10 @@
-//! Generates `docs/systems.md`: how to define a system, and the built-in systems.
+//! Generates `docs/reference/systems.md`: how to define a system, and the built-in systems.
 
 use std::fmt::Write as _;
 
+use crate::System;
 use crate::etcd::ERRORS;
 use crate::folder::DEFINITION_FILE;
-use crate::{SYSTEMS, System};
 
 /// The page as Markdown.
 pub fn markdown() -> String {
@@ -13,8 +13,8 @@ pub fn markdown() -> String {
         "\n# The systems that come with schism\n\nEach is a directory in `systems/` that you can \
          copy and adapt. This page is written by `schism docs --write docs`.\n",
     );
-    for system in SYSTEMS.iter() {
-        write_system_section(&mut page, system);
+    for system in crate::names().filter_map(crate::find) {
+        write_system_section(&mut page, &system);
         if system.name() == "etcd" {
             write_etcd_notes(&mut page);
         }
@@ -62,11 +62,26 @@ fn write_system_section(page: &mut String, system: &System) {
             system.name()
         );
     }
-    if system.defaults().iter().next().is_some() {
-        let _ = writeln!(page, "| parameter | default |\n|---|---|");
+    let base = system.base().and_then(crate::find);
+    if let Some(name) = system.base() {
+        let _ = writeln!(page, "It extends `{name}`, and has its parameters too.\n");
     }
-    for (name, value) in system.defaults().iter() {
-        let _ = writeln!(page, "| `{name}` | `{value}` |");
+    let is_own = |param: &_| {
+        base.as_ref()
+            .is_none_or(|base| base.defaults().iter().all(|other| other != *param))
+    };
+    for (index, (name, value)) in system.defaults().iter().filter(is_own).enumerate() {
+        if index == 0 {
+            page.push_str("| parameter | default | meaning |\n|---|---|---|\n");
+        }
+        let about = system
+            .describe_param(name)
+            .unwrap_or_default()
+            .replace('|', "\\|");
+        let _ = writeln!(page, "| `{name}` | `{value}` | {about} |");
+    }
+    if base.is_some() {
+        return;
     }
     if system.faults().next().is_some() {
         page.push_str("\n| fault | what it does |\n|---|---|\n");
@@ -86,4 +101,33 @@ fn fault_doc_comment(system: &System, fault: &str) -> String {
     let table = source.lines().skip_while(|line| *line != header).skip(1);
     let comment: Vec<&str> = table.map_while(|line| line.strip_prefix("# ")).collect();
     comment.join(" ")
+}
+
+impl System {
+    /// The comment that follows a parameter's default in `system.toml`.
+    pub fn describe_param(&self, name: &str) -> Option<String> {
+        if name == crate::software::VERSION && self.is_installable() {
+            return Some("the installed version to use; empty for the host's programs".to_owned());
+        }
+        let definition: toml_edit::DocumentMut = self.definition_text().1.parse().ok()?;
+        let default = definition.get("params")?.get(name)?.as_value()?;
+        let (_, comment) = default.decor().suffix()?.as_str()?.split_once('#')?;
+        Some(comment.trim().to_owned())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn every_parameter_of_a_built_in_system_is_described() {
+        for system in crate::names().filter_map(crate::find) {
+            for (name, _) in system.defaults().iter() {
+                assert!(
+                    system.describe_param(name).is_some(),
+                    "{}: {name}",
+                    system.name()
+                );
+            }
+        }
+    }
 }

@@ -22,37 +22,17 @@ pub use self::hidden::HiddenCopies;
 pub(crate) const DEFINITION_FILE: &str = "system.toml";
 
 /// The file name and source of the Python module that implements the protocol.
-pub const PYTHON_MODULE: (&str, &str) = ("schism.py", include_str!("../systems/init/schism.py"));
-
-/// The protocol module of a compiled language.
-struct Module {
-    file: &'static str,
-    text: &'static str,
-    /// Text by which a source file of that language uses the module, and by which it replaces it.
-    usage: &'static str,
-    definition: &'static str,
-}
-
-const COMPILED_MODULES: &[Module] = &[
-    Module {
-        file: "Schism.java",
-        text: include_str!("../systems/init/Schism.java"),
-        usage: "Schism.serve(",
-        definition: "class Schism ",
-    },
-    Module {
-        file: "schism.go",
-        text: include_str!("../systems/init/schism.go"),
-        usage: "\tServe(",
-        definition: "func Serve",
-    },
-];
+pub const PYTHON_MODULE: (&str, &str) =
+    ("schism.py", include_str!("../../clients/python/schism.py"));
 
 /// The size limit of a system's directory, which every run copies.
 const BYTES_MAX: u64 = 64 << 20;
 
 /// Generated entries that are not copied; `results` may contain the copy itself.
 const EXCLUDED: &[&str] = &["__pycache__", "results"];
+
+/// The files of a base system that say nothing about a system that extends it.
+const NOT_INHERITED: &[&str] = &[DEFINITION_FILE, "claims.toml", "suite.toml"];
 
 /// The PEM marker of private keys, which must not be copied into results.
 const PRIVATE_KEY_MARKER: &[u8] = b"PRIVATE KEY-----";
@@ -89,7 +69,7 @@ pub struct Folder {
     files: BTreeMap<PathBuf, Entry>,
     /// Hidden entries, with their absolute paths.
     links: BTreeMap<PathBuf, PathBuf>,
-    /// Whether the directory is a stored copy, which only lists its hidden entries.
+    /// Whether the directory lacks some hidden entries: it is a stored copy, or inherits them.
     is_stored: bool,
 }
 
@@ -196,6 +176,31 @@ impl Folder {
         Ok(())
     }
 
+    /// Adds the files of a base system to a subdirectory. Returns whether one of them is replaced
+    /// by a file of this system.
+    pub(crate) fn inherit(&mut self, base: &Folder, subdirectory: &str) -> bool {
+        let mut is_replaced = false;
+        for (name, entry) in &base.files {
+            if !NOT_INHERITED.iter().any(|other| name == Path::new(other)) {
+                let own = self.files.entry(Path::new(subdirectory).join(name));
+                is_replaced |= own.or_insert_with(|| entry.clone()).bytes != entry.bytes;
+            }
+        }
+        for (name, original) in &base.links {
+            let own = self.links.entry(Path::new(subdirectory).join(name));
+            own.or_insert_with(|| original.clone());
+        }
+        self.is_stored |= !base.links.is_empty();
+        is_replaced
+    }
+
+    /// Replaces the content of an existing file.
+    pub(crate) fn set_text(&mut self, name: &str, text: String) {
+        if let Some(entry) = self.files.get_mut(Path::new(name)) {
+            entry.bytes = text.into_bytes();
+        }
+    }
+
     /// The text of a file.
     pub fn text(&self, name: &str) -> Option<String> {
         let entry = self.files.get(Path::new(name))?;
@@ -207,20 +212,9 @@ impl Folder {
         files.map(|(name, entry)| (name.as_path(), entry.bytes.as_slice()))
     }
 
-    /// The modules that the Java or Go files use and lack.
+    /// The modules that the files use and lack.
     pub(crate) fn missing_modules(&self) -> impl Iterator<Item = (&'static str, &'static str)> {
-        let is_missing = |module: &&Module| {
-            let file = Path::new(module.file);
-            let contains = |text: &str| {
-                let mut sources = self
-                    .files()
-                    .filter(|(name, _)| name.extension() == file.extension());
-                sources.any(|(_, bytes)| memchr::memmem::find(bytes, text.as_bytes()).is_some())
-            };
-            contains(module.usage) && !contains(module.definition) && !self.files.contains_key(file)
-        };
-        let missing = COMPILED_MODULES.iter().filter(is_missing);
-        missing.map(|module| (module.file, module.text))
+        crate::modules::missing(&Vec::from_iter(self.files())).into_iter()
     }
 
     /// A digest of the files that a build may read. It is the same for a copy.
@@ -228,7 +222,7 @@ impl Folder {
         let mut sources = Folder::built_in(&Vec::from_iter(self.missing_modules()));
         let is_source = |name: &Path| {
             let extension = name.extension().and_then(|it| it.to_str());
-            !matches!(extension, Some("toml" | "md" | "py"))
+            !matches!(extension, Some("toml" | "md" | "py")) || name.ends_with("Cargo.toml")
         };
         let own = self.files.iter().filter(|(name, _)| is_source(name));
         sources
@@ -267,7 +261,9 @@ impl Folder {
         for (name, text) in self.missing_modules().chain([PYTHON_MODULE]) {
             let module = dir.join(name);
             if !module.exists() {
-                fs::write(&module, text).map_err(io_error_at(&module))?;
+                fs::create_dir_all(module.parent().unwrap_or(dir))
+                    .and_then(|()| fs::write(&module, text))
+                    .map_err(io_error_at(&module))?;
             }
         }
         Ok(())

@@ -5,6 +5,7 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
 use crate::folder::{DEFINITION_FILE, PYTHON_MODULE};
+use crate::modules;
 use crate::system::System;
 
 /// A language for which `schism init` can generate a client.
@@ -16,7 +17,20 @@ pub struct Language {
     client: &'static str,
     /// The Debian package that provides the language.
     package: &'static str,
-    files: &'static [(&'static str, &'static str)],
+    files: modules::Files,
+    /// The copy of the client package.
+    module: modules::Files,
+    /// The script with which `schism install` builds a client that needs a registry.
+    build: Option<&'static str>,
+}
+
+macro_rules! scaffold {
+    ($file:literal) => {
+        (
+            $file,
+            include_str!(concat!("../../clients/scaffold/", $file)),
+        )
+    };
 }
 
 /// The languages with a client template. Clients may be written in any other language too.
@@ -25,31 +39,51 @@ pub static LANGUAGES: &[Language] = &[
         name: "python",
         client: "python3 client.py",
         package: "python3",
-        files: &[
-            ("client.py", include_str!("../systems/init/client.py")),
-            PYTHON_MODULE,
-        ],
+        files: &[scaffold!("client.py")],
+        module: &[PYTHON_MODULE],
+        build: None,
     },
     Language {
         name: "go",
         // The first process to start builds the client, and rebuilds it after a source change.
         client: r#"flock . sh -c '[ -z "$(find *.go -newer client 2>&1)" ] || go build -o client *.go' && exec ./client"#,
         package: "golang-go",
-        files: &[
-            ("client.go", include_str!("../systems/init/client.go")),
-            ("schism.go", include_str!("../systems/init/schism.go")),
-        ],
+        files: &[scaffold!("client.go"), scaffold!("go.mod")],
+        module: modules::GO,
+        build: None,
     },
     Language {
         name: "java",
         client: r#"flock . sh -c '[ -z "$(find *.java -newer Client.class 2>&1)" ] || javac -J-XX:TieredStopAtLevel=1 *.java >&2' && exec java -Xlog:disable -XX:+UseSerialGC -XX:TieredStopAtLevel=1 Client"#,
         package: "default-jdk-headless",
+        files: &[scaffold!("Client.java")],
+        module: modules::JAVA,
+        build: None,
+    },
+    Language {
+        name: "node",
+        client: "exec node client.js",
+        package: "nodejs",
+        files: &[scaffold!("client.js")],
+        module: modules::NODE,
+        build: None,
+    },
+    Language {
+        name: "rust",
+        client: "exec client",
+        package: "libgcc-s1",
         files: &[
-            ("Client.java", include_str!("../systems/init/Client.java")),
-            ("Schism.java", include_str!("../systems/init/Schism.java")),
+            scaffold!("client.rs"),
+            ("Cargo.toml", scaffold!("Cargo.template.toml").1),
+            (".cargo/config.toml", HIDDEN_TARGET),
         ],
+        module: modules::RUST,
+        build: Some("cargo build --target-dir built && cp built/debug/client . && rm -r built"),
     },
 ];
+
+const HIDDEN_TARGET: &str =
+    "# Every run copies the visible files of a system.\nbuild.target-dir = \".target\"\n";
 
 /// The texts of files, with their paths relative to a system's directory.
 pub type Files = Vec<(String, String)>;
@@ -60,10 +94,23 @@ impl Language {
         self.client
     }
 
+    /// The table `[software]`; empty unless `schism install` has to build the client.
+    pub fn software(&self) -> toml::Table {
+        let entries = self
+            .build
+            .map(|script| [("version", "dev"), ("build", script)]);
+        entries
+            .into_iter()
+            .flatten()
+            .map(|(key, text)| (key.to_owned(), text.into()))
+            .collect()
+    }
+
     /// The client's source files.
     pub fn files(&self) -> Files {
         self.files
             .iter()
+            .chain(self.module)
             .map(|&(name, text)| (name.to_owned(), text.to_owned()))
             .collect()
     }
@@ -102,8 +149,17 @@ pub fn write(dir: &Path, language: &Language) -> Result<Vec<PathBuf>, (PathBuf, 
             .replace("\"CLIENT\"", &toml_string(language.client))
             .replace("PACKAGE", language.package)
     };
-    let definition = substitute(include_str!("../systems/init/system.toml"));
-    let suite = substitute(include_str!("../systems/init/suite.toml"));
+    let mut definition = substitute(include_str!("../../clients/scaffold/system.toml"));
+    if language.build.is_some() {
+        let table = format!(
+            "# `schism install` builds the client, also after each change.\n[software]\n{}\n[params]",
+            language.software()
+        );
+        // The version is now that of the build.
+        definition = (definition.replacen("version = \"{{schism}} --version\"\n", "", 1))
+            .replacen("[params]", &table, 1);
+    }
+    let suite = substitute(include_str!("../../clients/scaffold/suite.toml"));
     let own = [(DEFINITION_FILE, definition), ("suite.toml", suite)];
     let own = own.into_iter().map(|(file, text)| (file.to_owned(), text));
     write_files(dir, &own.chain(language.files()).collect())
@@ -128,7 +184,8 @@ pub fn write_files(dir: &Path, files: &Files) -> Result<Vec<PathBuf>, (PathBuf, 
     fs::create_dir_all(dir).map_err(|error| (dir.to_owned(), error))?;
     let mut written = Vec::new();
     for (path, text) in files {
-        fs::File::create_new(&path)
+        fs::create_dir_all(path.parent().unwrap_or(dir))
+            .and_then(|()| fs::File::create_new(&path))
             .and_then(|mut file| file.write_all(text.as_bytes()))
             .map_err(|error| (path.clone(), error))?;
         written.push(path);
@@ -158,7 +215,7 @@ mod tests {
             assert_eq!(system.name(), "my-own");
             assert!(system.about().starts_with("my-own: a cluster"));
             let line = system.client_line(system.defaults(), "s").unwrap();
-            assert_eq!(line, language.client);
+            assert_eq!(crate::software::without_preamble(&line), language.client);
             assert!(
                 write(&dir, language).is_err(),
                 "existing files were overwritten"

@@ -26,6 +26,7 @@ pub mod init;
 mod leases;
 pub mod lines;
 pub mod look;
+mod modules;
 mod outbox;
 pub mod protocol;
 mod replica_state;
@@ -38,7 +39,7 @@ pub mod transport;
 mod vault;
 mod watch;
 
-pub use crate::built_in::{PROGRAMS, SYSTEMS, VAULT, find, is_untested};
+pub use crate::built_in::{PROGRAMS, SYSTEMS, VAULT, find, is_untested, names};
 pub use crate::error::Error;
 pub use crate::folder::{Folder, FolderError, HiddenCopies, PYTHON_MODULE};
 pub use crate::server::{Server, Service};

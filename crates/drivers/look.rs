@@ -273,10 +273,11 @@ impl System {
     }
 }
 
-/// Adds the functions of a system's status program to those of its client.
+/// Adds to a client's functions those that its system's status program serves in its place.
 pub fn add_functions(client: &mut ClientHello, status: ClientHello) {
     for function in status.can {
-        if !client.can.contains(&function) {
+        let runs_on_servers = ["status", crate::protocol::REPLICA_STATE].contains(&&*function);
+        if runs_on_servers && !client.can.contains(&function) {
             client.can.push(function);
         }
     }

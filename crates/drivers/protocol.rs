@@ -1,7 +1,7 @@
 //! The client protocol: JSON lines between the harness and a client program, as types.
 //!
 //! The harness sends one [`Hello`] and then [`Invoke`] lines. The client responds once to the hello
-//! and once to each id, and may send unsolicited events. `docs/client-protocol.md` is the
+//! and once to each id, and may send unsolicited events. `docs/reference/client-protocol.md` is the
 //! specification, and `schism client-test` checks conformance. This module does no I/O; the
 //! client's I/O is in [`crate::driver`].
 //!
@@ -606,7 +606,7 @@ mod tests {
 
     #[test]
     fn the_examples_in_the_specification_parse() {
-        let document = include_str!("../docs/client-protocol.md");
+        let document = include_str!("../../docs/reference/client-protocol.md");
         let mut lines = 0;
         for line in document.lines() {
             let read = match line.split_at_checked(3) {

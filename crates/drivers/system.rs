@@ -1,6 +1,7 @@
 //! A system definition: a directory with `system.toml`, and usually a client
 //! in any language. `guide.md` documents the keys.
 
+mod extension;
 mod functions;
 pub mod hooks;
 mod instance;
@@ -59,6 +60,8 @@ pub struct System {
     /// The path of `system.toml` as given, and its text.
     path: String,
     source: String,
+    /// The written text, if `source` was merged from it and its base.
+    extension: Option<extension::Extension>,
     client: Spanned<String>,
     /// The program that runs on each server instead of the client.
     status: Option<Spanned<String>>,
@@ -371,7 +374,21 @@ impl System {
 
     /// Creates an error for a byte range of `system.toml`.
     fn error_at(&self, span: Range<usize>, message: impl Into<String>) -> SpecError {
-        SpecError::at(&self.path, &self.source, span, message)
+        self.locate_error(SpecError::at(&self.path, &self.source, span, message))
+    }
+
+    /// Moves an error in [`System::definition_text`] to its place in the file. The two differ for a
+    /// system that extends another.
+    pub fn locate_error(&self, error: SpecError) -> SpecError {
+        match &self.extension {
+            Some(extension) => extension.locate(error),
+            None => error,
+        }
+    }
+
+    /// The system that this one extends, as it is written.
+    pub fn base(&self) -> Option<&str> {
+        Some(self.extension.as_ref()?.base.get_ref())
     }
 }
 
@@ -407,6 +424,7 @@ mod tests {
             "db/system.toml",
             Folder::built_in(&[(DEFINITION_FILE, text)]),
             false,
+            &[],
         )
     }
 

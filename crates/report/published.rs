@@ -2,12 +2,14 @@
 //!
 //! ```text
 //! <report>/about.toml                        the author's text; never written by schism
-//! <report>/index.html, report.md             the report
+//! <report>/index.html, report.md             the front page
+//! <report>/details/<system>.html, .md        the details
 //! <report>/report.json                       the other inputs of the pages, for `schism verify`
-//! <report>/systems/<digest>/<name>/          the custom systems that the plans need
-//! <report>/runs/<id>/plan.toml               the plan of each run
-//! <report>/runs/<id>/result.json             the result of each run
-//! <report>/runs/<id>/history.jsonl.zst       its history; for a large one, only the digest is kept
+//! <report>/evidence.tar.zst                  an archive; earlier releases have its files in <report>
+//!     systems/<digest>/<name>/               the custom systems that the plans need
+//!     runs/<id>/plan.toml                    the plan of each run
+//!     runs/<id>/result.json                  the result of each run
+//!     runs/<id>/history.jsonl.zst            its history; for a large one, only the digest is kept
 //! <report>/SHA256SUMS                        for `sha256sum -c`, and for `schism verify`
 //! ```
 //!
@@ -15,6 +17,7 @@
 //! (claims, causes, what was not tested) is stored separately, in `claims.toml` of a system and
 //! `about.toml`.
 
+mod by_system;
 mod claims;
 mod conclusions;
 mod document;
@@ -39,8 +42,8 @@ use checkers::Verdict;
 
 pub use facts::{About, Claim, Facts, Finding, Setting};
 pub use files::{FileStatus, compare_sums, foreign_file, forget_others, keep, kept, write_sums};
-pub use layout::{ABOUT, CLAIMS, HISTORY, RUNS, SUMS, SYSTEM_SOURCE, history_of};
-pub use manifest::{MANIFEST, Manifest, PAGES, cited_runs};
+pub use layout::{ABOUT, CLAIMS, EVIDENCE, HISTORY, PAGES, RUNS, SUMS, SYSTEM_SOURCE, history_of};
+pub use manifest::{MANIFEST, Manifest, cited_runs};
 pub use replay::Definitions;
 pub use report::{NO_RESULT, OTHER_SHARD, PublishedRun, Report};
 

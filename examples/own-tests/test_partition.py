@@ -1,4 +1,4 @@
-"""A test that controls the faults itself. Run it with `pytest test_partition.py`."""
+"""A test that controls the faults itself. After `pip install clients/python`, run it with `pytest test_partition.py`."""
 
 import contextlib
 import time
@@ -17,15 +17,16 @@ def eventually(action):
     pytest.fail("no success within 30 s")
 
 
-def test_an_isolated_leader_serves_only_stale_reads(cluster):
-    endpoints, leader = cluster.endpoints(), eventually(cluster.leader)
+@pytest.mark.schism("etcd")
+def test_an_isolated_leader_serves_only_stale_reads(schism_cluster):
+    endpoints, leader = schism_cluster.endpoints(), eventually(schism_cluster.leader)
     isolated = endpoints.pop(leader)
 
-    cluster.fault(f"cut:{leader}")
+    schism_cluster.fault(f"cut:{leader}")
     revision = eventually(lambda: etcd.write(next(iter(endpoints.values()))))
     assert eventually(lambda: etcd.read(isolated, serializable=True) < revision)
     with pytest.raises(OSError):
         etcd.read(isolated)
 
-    cluster.heal()
+    schism_cluster.heal()
     assert eventually(lambda: etcd.read(isolated)) >= revision

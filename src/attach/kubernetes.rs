@@ -1,4 +1,4 @@
-//! Attaches to the pods of a Kubernetes workload (`docs/kubernetes.md`). This module finds or
+//! Attaches to the pods of a Kubernetes workload (`docs/deploy/kubernetes.md`). This module finds or
 //! deploys them for each run; the `cluster` crate starts the agents.
 
 mod exits;

@@ -1,4 +1,4 @@
-//! Custom checkers: commands that read a history and print a verdict (`docs/custom-checkers.md`).
+//! Custom checkers: commands that read a history and print a verdict (`docs/guides/custom-checkers.md`).
 //!
 //! A definition includes its script files, so a plan or a history header is enough to run it
 //! again. Stored definitions may come from anyone, and run only with [`Permission::Run`].

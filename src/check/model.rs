@@ -1,5 +1,5 @@
 //! Model programs: commands that answer the steps of a sequential model, while schism searches for
-//! a linearization (`docs/own-workloads.md`).
+//! a linearization (`docs/guides/own-workloads.md`).
 
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read, Write};
@@ -16,9 +16,6 @@ use serde_json::{Value, json};
 
 use super::process::{LINE_BYTES_MAX, Program, quote};
 use super::{Limits, parts};
-
-/// Why a conversation with a program ended, if the program did not say anything wrong.
-const CLOSED: &str = "the model exited";
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -62,7 +59,7 @@ impl ModelProgram {
             sent.and_then(|()| output.read_until(b'\n', &mut reply)),
             Ok(1..)
         ) {
-            return Err(format!("{CLOSED} at {}", quote(&request)));
+            return Err(format!("the model exited at {}", quote(&request)));
         }
         set("");
         serde_json::from_slice(&reply).map_err(|why| {
@@ -166,8 +163,13 @@ pub(super) async fn check(
                 .collect());
         }
     };
+    // A request stays unanswered only if the program closed its output.
+    let has_exited = !request
+        .lock()
+        .unwrap_or_else(PoisonError::into_inner)
+        .is_empty();
     if let Some(Verdict::Unknown(Reason::Bug(why))) = all.last_mut().map(|it| &mut it.verdict)
-        && why.starts_with(CLOSED)
+        && has_exited
     {
         *why += &format!(": {}", program.describe_exit().await);
     }

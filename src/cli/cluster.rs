@@ -40,8 +40,8 @@ pub struct CellArgs {
     /// The number of servers; 3 by default.
     #[arg(long, value_name = "N")]
     pub nodes: Option<u32>,
-    /// Set a system parameter; may be repeated.
-    #[arg(long, value_name = "NAME=VALUE")]
+    /// The values of `--system-param`, which `run` also takes with a suite.
+    #[arg(skip)]
     pub system_param: Vec<String>,
     /// Set a workload parameter, such as `holder=fenced`; may be repeated.
     #[arg(long, value_name = "NAME=VALUE")]

@@ -38,7 +38,7 @@ const GROUPS: &[(&str, &[&str])] = &[
             "completions",
         ],
     ),
-    ("Reference", &["list", "docs"]),
+    ("Reference", &["list", "docs", "schema"]),
 ];
 
 /// The help template for a command with these subcommands. clap has a single heading for all

@@ -373,7 +373,7 @@ fn select_checkers(
         .iter()
         .filter_map(|param| param.split_once('='))
     {
-        set_header_param(history, name, value);
+        let _ = set_header_param(history, name, value);
     }
     let suited = checkers::suited(history);
     history.header.params = recorded;
@@ -387,10 +387,12 @@ fn select_checkers(
     Ok(suited)
 }
 
-/// Sets a header parameter to a JSON value, or else to the text as a string.
-fn set_header_param(history: &mut History, name: &str, text: &str) {
+/// Sets a header parameter to a JSON value, or else to the text as a string. Returns its stored name.
+fn set_header_param(history: &mut History, name: &str, text: &str) -> Result<String, CheckError> {
     let value = serde_json::from_str(text).unwrap_or_else(|_| json!(text));
-    history.header.params.insert(name.to_owned(), value);
+    let (name, value) = checkers::params::to_header(name, value)?;
+    history.header.params.insert(name.clone(), value);
+    Ok(name)
 }
 
 /// The parameters on the command line, as `NAME=VALUE`.
@@ -439,15 +441,17 @@ fn set_header_params(
     given: &[String],
     selected: &[&'static dyn Checker],
 ) -> Result<(), CheckError> {
+    let mut names = Vec::new();
     for param in given {
         let (name, value) = param
             .split_once('=')
             .ok_or_else(|| CheckError::Form(param.clone()))?;
-        checkers::params::find(selected, name)?;
-        set_header_param(history, name, value);
+        let name = set_header_param(history, name, value)?;
+        checkers::params::find(selected, &name)?;
+        names.push(name);
     }
     // Whether a parameter is used may depend on others, especially on `model`.
-    for (name, _) in given.iter().filter_map(|param| param.split_once('=')) {
+    for name in &names {
         checkers::params::find_used(selected, name, &history.header)?;
     }
     for checker in selected {

@@ -4,6 +4,7 @@
 //! This tests only the client. It gives no verdict about the system.
 
 mod command;
+mod membership;
 mod mock_server;
 mod replica_state;
 mod session;
@@ -50,6 +51,12 @@ pub async fn client_test(mut args: ClientTestArgs) -> CommandResult {
         command::REAL_SYSTEM.clone_into(&mut args.system);
     }
     let cell = build_cell(&args)?;
+    let tests_membership = cell.system.membership().is_some() && requested.is_empty();
+    args.nodes = u8::try_from(cell.nodes)
+        .ok()
+        .max(Some(membership::NODES_MIN));
+    let with_members = tests_membership.then(|| build_cell(&args)).transpose()?;
+    let with_members = with_members.as_ref().map(Cell::with_fresh_definitions);
     let mut interrupt = interrupt::listen();
     let tested = async {
         if let Some(command) = &command {
@@ -62,9 +69,13 @@ pub async fn client_test(mut args: ClientTestArgs) -> CommandResult {
             backend::probe_system(&cell.backend, &cell.system, params, &exe, RECONNECT_WITHIN)
                 .await?;
         }
-        test_on_cluster(&cell, &requested, None)
-            .await
-            .map_err(Box::from)
+        let mut checks = test_on_cluster(&cell, &requested, None).await?;
+        if let Some(cell) = &with_members {
+            let cluster = TestCluster::start(cell).await?;
+            let result = cluster.check_membership().await;
+            checks.extend(cluster.destroy(result).await?);
+        }
+        Ok(checks)
     };
     let tested: Result<Vec<CheckResult>, Box<dyn Error>> = tokio::select! {
         tested = tested => tested,
@@ -183,7 +194,7 @@ struct TestCluster<'a> {
     layout: Layout,
     cluster: Cluster,
     observers: Observers,
-    supervisor: crate::run::supervisor::Supervisor,
+    exits: crate::run::exits::Exits,
     client: String,
     dir: TempDir,
 }
@@ -199,15 +210,19 @@ async fn test_on_cluster(
         test_cluster.client = client;
     }
     let result = test_cluster.check_workloads(requested).await;
-    let TestCluster { cluster, dir, .. } = test_cluster;
-    let destroyed = cluster.destroy().await;
-    drop(dir);
-    let checks = result?;
-    destroyed.map_err(StageError::for_component("cluster"))?;
-    Ok(checks)
+    test_cluster.destroy(result).await
 }
 
 impl TestCluster<'_> {
+    async fn destroy<T>(self, result: Result<T, StageError>) -> Result<T, StageError> {
+        let TestCluster { cluster, dir, .. } = self;
+        let destroyed = cluster.destroy().await;
+        drop(dir);
+        let checks = result?;
+        destroyed.map_err(StageError::for_component("cluster"))?;
+        Ok(checks)
+    }
+
     async fn start(cell: &Cell) -> Result<TestCluster<'_>, StageError> {
         cell.system.ask_secrets().await?;
         let dir = tempfile::tempdir().map_err(StageError::for_file(&std::env::temp_dir()))?;
@@ -244,7 +259,7 @@ impl TestCluster<'_> {
             layout,
             cluster,
             observers,
-            supervisor: exits.supervisor().clone(),
+            exits,
             client,
             dir,
         })
@@ -278,6 +293,7 @@ impl TestCluster<'_> {
                 client,
                 server: self.pick_leader_or_first_server().await,
                 results: Results::new(workload.name()),
+                follow_ups: Vec::new(),
                 checks: &mut checks,
             };
             let slack = self.cell.system.lease_slack(&self.cell.system_params);
@@ -341,6 +357,7 @@ impl TestCluster<'_> {
             client,
             server: None,
             results: Results::new(RESOURCE),
+            follow_ups: Vec::new(),
             checks,
         };
         session.check_unknown_function().await;
@@ -434,7 +451,8 @@ impl TestCluster<'_> {
         killed?;
         for (node, service) in &services {
             let failed = StageError::for_service(node, service);
-            self.supervisor
+            self.exits
+                .supervisor()
                 .restart(node.name(), service)
                 .await
                 .map_err(failed)?;

@@ -1,19 +1,19 @@
-//! `schism docs`.
+//! `schism docs` and `schism schema`.
 
 use std::fs;
 
 use report::result::Exit;
 
 use super::usage_error;
-use crate::cli::DocsArgs;
-use crate::docs::{PAGES, all_pages, generated_pages};
+use crate::cli::{DocsArgs, SchemaOf};
+use crate::docs::{PAGES, all_pages, generated_files};
 use crate::output;
 
 /// Prints a page, lists all of them, or writes the generated ones.
 pub fn docs(args: &DocsArgs) -> Exit {
     if let Some(dir) = &args.write {
-        for (topic, text) in generated_pages() {
-            let path = dir.join(topic).with_extension("md");
+        for (name, text) in generated_files() {
+            let path = dir.join(name);
             let parent = fs::create_dir_all(path.parent().unwrap_or(dir));
             if let Err(error) = parent.and_then(|()| fs::write(&path, text)) {
                 return usage_error(format_args!("{}: {error}", path.display()));
@@ -33,5 +33,15 @@ pub fn docs(args: &DocsArgs) -> Exit {
         return usage_error(params::Error::unknown("topic", topic, known));
     };
     output::print(page);
+    Exit::Passed
+}
+
+/// Prints a JSON Schema.
+pub fn schema(file: SchemaOf) -> Exit {
+    let schema = match file {
+        SchemaOf::Suite => crate::schema::suite(),
+        SchemaOf::System => crate::schema::system(),
+    };
+    output::line(format_args!("{schema:#}"));
     Exit::Passed
 }

@@ -74,9 +74,10 @@ type SystemVersion = (&'static str, Result<String, LookError>);
 
 async fn probe_installed_systems() -> Vec<SystemVersion> {
     let exe = own_executable().unwrap_or_default();
-    let systems = systems::SYSTEMS.iter().map(async |system| {
+    let systems = systems::names().filter_map(|name| Some((name, systems::find(name)?)));
+    let systems = systems.map(async |(name, system)| {
         let info = system.look(system.defaults(), &exe, WITHIN, &here).await;
-        (system.name(), info.map(|info| info.version))
+        (name, info.map(|info| info.version))
     });
     join_all(systems).await
 }

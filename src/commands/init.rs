@@ -15,6 +15,7 @@ use crate::{compose, output};
 const SUITE: &str = "suite.toml";
 /// The suites of built-in systems that have no built-in suite of the same name.
 const OTHER_SUITES: &[(&str, &str)] = &[("id-service", include_str!("../../suites/lessons.toml"))];
+const LIBRARY_SUITE: (&str, &str) = (".", include_str!("../../systems/libraries/suite.toml"));
 
 /// Writes the directory of a new system, and prints the next steps.
 pub fn init(args: &InitArgs) -> Exit {
@@ -59,7 +60,7 @@ fn create_system_dir(args: &InitArgs) -> Result<(), Exit> {
         return validate_and_write_files(&dir_for(name), files, "");
     }
     if !source.contains(['.', '/']) && !Path::new(source).exists() {
-        let known = systems::SYSTEMS.iter().map(|system| system.name());
+        let known = systems::names();
         return Err(usage_error(format_args!(
             "--from: {}",
             params::Error::unknown("system", source, known)
@@ -97,9 +98,13 @@ fn write_scaffold(dir: &Path, language: &Language) -> Result<(), Exit> {
         output::line(file.display());
     }
     let dir = dir.display();
+    let install = match language.software().is_empty() {
+        true => String::new(),
+        false => format!("schism install {dir}\n  "),
+    };
     output::eprintln(format_args!(
         "the scaffold tests conclave and runs unchanged:\n  \
-         schism client-test {dir}\n  \
+         {install}schism client-test {dir}\n  \
          schism run {dir}/suite.toml\n\
          to adapt it to your own system, see `schism docs systems`"
     ));
@@ -111,7 +116,8 @@ fn built_in_files(system: &System, copy: &str) -> Files {
     let suite = built_in::SUITES
         .iter()
         .chain(OTHER_SUITES)
-        .find(|(name, _)| *name == system.name());
+        .find(|(name, _)| *name == system.name())
+        .or(Some(&LIBRARY_SUITE));
     let mut files = init::files_of(system);
     files.extend(suite.map(|(name, text)| {
         (

@@ -71,7 +71,7 @@ fn configurations_of_suite(
     path: &Path,
     cells: &[String],
 ) -> Result<Vec<(Arc<System>, Params)>, Exit> {
-    let mut suite = read_suite(path)?;
+    let mut suite = read_suite(&crate::evidence::resolve(path.to_owned()).map_err(usage_error)?)?;
     super::prepare::select_cells(&mut suite, cells)?;
     let all = suite
         .cells
@@ -90,7 +90,7 @@ pub(super) fn install_or_report(system: &System, installation: &Installation) ->
     for error in &errors {
         output::error(format_args!("{}: {error}", installation.label));
     }
-    let is_download = |error: &InstallError| matches!(error, InstallError::Step { step, .. } if !step.starts_with("`build`"));
+    let is_download = |error: &InstallError| matches!(error, InstallError::Step { .. });
     if errors.iter().any(is_download) {
         output::eprintln(
             "hint: check that the version exists, and that the package manager reaches its registry",

@@ -110,8 +110,8 @@ fn registry_table(what: ListWhat) -> (&'static [&'static str], Vec<Vec<String>>)
         ),
         ListWhat::Systems => (
             &["system", "description"],
-            systems::SYSTEMS
-                .iter()
+            systems::names()
+                .filter_map(systems::find)
                 .map(|system| text(&[system.name(), &system.about()]))
                 .collect(),
         ),

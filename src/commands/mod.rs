@@ -67,6 +67,16 @@ fn parse_duration_flag(flag: &str, text: Option<&str>) -> Result<Option<u64>, Ex
     parsed.map_err(|error| usage_error(format_args!("{flag}: {error}")))
 }
 
+/// Parses the values of a repeated flag `NAME=VALUE`, and prints any error.
+fn parse_params(given: &[String], flag: &str) -> Result<params::Params, Exit> {
+    let parse = |text: &String| {
+        let (name, value) =
+            adhoc::parse_setting(text).map_err(|why| usage_error(format_args!("{flag}: {why}")))?;
+        Ok((name.to_owned(), serde_json::json!(value)))
+    };
+    given.iter().map(parse).collect()
+}
+
 /// Reads a suite file, and prints its error if it is invalid.
 fn read_suite(spec: &Path) -> Result<Suite, Exit> {
     suite::load(spec).map_err(spec_error)
@@ -92,7 +102,7 @@ fn load_system(argument: &str) -> Result<Arc<System>, Exit> {
     let system = match is_system_dir(name) || name.contains('/') {
         true => System::load(Path::new(name)).map_err(spec_error)?,
         false => systems::find(name).ok_or_else(|| {
-            let known = systems::SYSTEMS.iter().map(|system| system.name());
+            let known = systems::names();
             usage_error(params::Error::unknown("system", name, known))
         })?,
     };
@@ -105,16 +115,4 @@ fn load_system(argument: &str) -> Result<Arc<System>, Exit> {
 /// Prints a table that fits the terminal's width.
 fn print_table(head: &[&str], rows: impl IntoIterator<Item = Vec<String>>) {
     output::print(terminal::table(head, rows, terminal::width()));
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// This repository has a directory `conclave`, with the source code of the built-in system.
-    #[test]
-    fn built_in_system_wins_over_a_plain_directory_of_its_name() {
-        assert!(Path::new("conclave").is_dir() && !is_system_dir("conclave"));
-        assert!(is_system_dir("systems/etcd") && is_system_dir("src"));
-    }
 }

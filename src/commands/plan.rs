@@ -10,7 +10,14 @@ use crate::{backend, interrupt, output, preflight};
 
 /// Lists the cells with their ids, which depend only on the suite.
 pub async fn plan(args: &PlanArgs) -> CommandResult {
-    let suite = super::read_suite(&args.spec)?;
+    let overrides = super::parse_params(&args.system_param, "--system-param")?;
+    let mut suite =
+        crate::suite::load_with_overrides(&args.spec, &overrides).map_err(super::spec_error)?;
+    let old_generators = suite
+        .cells
+        .iter()
+        .filter_map(|cell| cell.old_generator_warning(args.seed));
+    suite.warnings.extend(old_generators);
     let mut interrupt = interrupt::listen();
     let review = tokio::select! {
         review = preflight::clients::check_clients(&suite, !args.no_client) => review,

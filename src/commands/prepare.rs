@@ -32,6 +32,8 @@ pub(super) struct SuiteSelection<'a> {
     pub machines: Option<&'a Path>,
     /// The file that describes running services on those hosts.
     pub attach: Option<&'a Path>,
+    /// Overrides the suite's system parameters, each as `NAME=VALUE`.
+    pub system_params: &'a [String],
     /// Overrides the suite's image.
     pub image: Option<&'a str>,
     /// Whether to skip cells whose system is not installed.
@@ -56,11 +58,16 @@ pub(super) async fn load_runnable_suite(
     selection: &SuiteSelection<'_>,
     interrupt: &watch::Receiver<Option<Exit>>,
 ) -> Result<Suite, Exit> {
-    let suite = super::read_suite(spec)?;
+    let overrides = super::parse_params(selection.system_params, "--system-param")?;
+    let suite = suite::load_with_overrides(spec, &overrides).map_err(super::spec_error)?;
     if selection.backend.is_none() {
         refuse_unused_image(spec, &suite)?;
     }
-    select_runnable_cells(suite, selection, interrupt).await
+    let suite = select_runnable_cells(suite, selection, interrupt).await?;
+    suite
+        .check_overrides(&overrides)
+        .map_err(super::spec_error)?;
+    Ok(suite)
 }
 
 /// Assigns the cells to their backend, whose images must exist.

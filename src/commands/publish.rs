@@ -5,18 +5,19 @@ use std::path::{Path, PathBuf};
 
 use report::night::Night;
 use report::published::{
-    self, ABOUT, CLAIMS, Definitions, Facts, NO_RESULT, OTHER_SHARD, PublishedRun, Report,
-    SYSTEM_SOURCE,
+    self, ABOUT, CLAIMS, Definitions, EVIDENCE, Facts, Manifest, NO_RESULT, OTHER_SHARD,
+    PublishedRun, RUNS, Report, SYSTEM_SOURCE,
 };
 use report::result::{Exit, RunResult};
 use report::results::{Error, PUBLISHED};
 use report::{plural, printable};
 use serde::de::DeserializeOwned;
+use tempfile::TempDir;
 
 use super::recheck::{Rechecked, recheck};
 use crate::check::custom::Permission;
 use crate::cli::PublishArgs;
-use crate::output;
+use crate::{evidence, output};
 
 /// An error that prevents publishing a report.
 #[derive(Debug, thiserror::Error)]
@@ -59,15 +60,56 @@ pub async fn publish(args: PublishArgs) -> Exit {
     }
 }
 
+fn io_error_at(path: &Path) -> impl FnOnce(std::io::Error) -> Error {
+    let path = path.to_owned();
+    |error| Error::Io { path, error }
+}
+
+/// Finds the runs of a published report, and takes over what it says about cells without runs.
+fn runs_of_report(
+    dir: &Path,
+    manifest: Manifest,
+    report: &mut Report,
+    scratch: &Path,
+) -> Result<Vec<(PathBuf, RunResult)>, PublishError> {
+    let root = match manifest.is_archived() {
+        true => evidence::unpack(dir, scratch)
+            .map_err(io_error_at(&dir.join(EVIDENCE)))?
+            .keep(),
+        false => dir.to_owned(),
+    };
+    let runs = manifest.runs.iter().map(|id| {
+        let run = root.join(RUNS).join(id);
+        let missing =
+            || PublishError::Damaged(format!("{}: the run {id} is missing", dir.display()));
+        let result = report::results::read_result(&run)?
+            .filter(|it| it.id == *id && !id.contains(['/', '.']));
+        Ok((run, result.ok_or_else(missing)?))
+    });
+    let runs = runs.collect();
+    let mut earlier = manifest.into_report();
+    earlier
+        .facts
+        .retain(|name, _| systems::find(name).is_none());
+    report.facts.extend(earlier.facts);
+    report.absent.extend(earlier.absent);
+    report.withheld.extend(earlier.withheld);
+    runs
+}
+
 /// Finds the runs with their directories, and notes the cells that have none.
 fn collect_runs(
     args: &PublishArgs,
     report: &mut Report,
+    scratch: &Path,
 ) -> Result<Vec<(PathBuf, RunResult)>, PublishError> {
     let mut found: Vec<(PathBuf, RunResult)> = Vec::new();
     for dir in &args.dirs {
         let Some(night) = Night::read_or_run(dir) else {
-            return Err(PublishError::Nothing(dir.clone()));
+            let manifest =
+                Manifest::read(dir)?.ok_or_else(|| PublishError::Nothing(dir.clone()))?;
+            found.extend(runs_of_report(dir, manifest, report, scratch)?);
+            continue;
         };
         if !night.skipped.is_empty() {
             return Err(PublishError::Damaged(night.skipped.join("\n")));
@@ -88,21 +130,33 @@ fn collect_runs(
     // A cell that is absent from one suite run may be in another.
     let has_run = |cell: &str| found.iter().any(|(_, run)| run.cell == cell);
     report.absent.retain(|cell, _| !has_run(cell));
+    // Passing runs alone do not settle a cell whose violation was withheld.
+    let is_shown = |cell: &str| {
+        found
+            .iter()
+            .any(|(_, run)| run.cell == cell && run.violated().next().is_some())
+    };
+    report.withheld.retain(|cell| !is_shown(cell));
+    found.retain(|(_, run)| !report.withheld.contains(&run.cell));
     Ok(found)
 }
 
 async fn write_report(args: &PublishArgs) -> Result<PathBuf, PublishError> {
     let mut report = Report::default();
-    let found = collect_runs(args, &mut report)?;
+    let scratch = TempDir::new().map_err(io_error_at(&std::env::temp_dir()))?;
+    let found = collect_runs(args, &mut report, scratch.path())?;
     let Some((_, first)) = found.first() else {
         return Err(PublishError::Nothing(args.dirs[0].clone()));
     };
     let own = || Path::new("results").join(PUBLISHED).join(&first.suite);
     let out = args.out.clone().unwrap_or_else(own);
     report.about = read_toml(&out.join(ABOUT))?.unwrap_or_default();
+    let mut from_sources = BTreeSet::new();
     for (dir, run) in &found {
         let name = &run.system.name;
-        if !report.facts.contains_key(name) {
+        // A system's own file is newer than what an earlier report kept of it.
+        let has_source = dir.join(SYSTEM_SOURCE).exists() && from_sources.insert(name);
+        if has_source || !report.facts.contains_key(name) {
             report
                 .facts
                 .insert(name.clone(), read_claims_file(dir, name)?);
@@ -119,9 +173,28 @@ async fn write_report(args: &PublishArgs) -> Result<PathBuf, PublishError> {
             )));
         }
     }
-    if let Some(file) = published::foreign_file(&out, &report.runs) {
+    let staged = scratch.path().join("evidence");
+    stage_evidence(
+        &mut report,
+        &found,
+        &staged,
+        args.history_max.saturating_mul(1024),
+    )?;
+    let archive = evidence::pack(&staged).map_err(io_error_at(&staged))?;
+    if let Some(file) = report.write_with_archive(&out, &staged, &archive)? {
         return Err(PublishError::Foreign(file));
     }
+    output::eprintln(plural(report.runs.len() as u64, "run"));
+    Ok(out)
+}
+
+/// Copies the report's runs, and the systems that their plans need, into the directory `staged`.
+fn stage_evidence(
+    report: &mut Report,
+    found: &[(PathBuf, RunResult)],
+    staged: &Path,
+    history_bytes_max: u64,
+) -> Result<(), Error> {
     let dirs: BTreeMap<&String, &PathBuf> = found.iter().map(|(dir, run)| (&run.id, dir)).collect();
     let mut definitions = Definitions::default();
     for PublishedRun { run, doubt, .. } in &mut report.runs {
@@ -135,19 +208,16 @@ async fn write_report(args: &PublishArgs) -> Result<PathBuf, PublishError> {
             ))),
         }
     }
-    std::fs::create_dir_all(&out).map_err(|error| Error::Io {
-        path: out.clone(),
-        error,
-    })?;
-    for kept in &report.runs {
-        published::keep(
-            dirs[&kept.run.id],
-            &kept.run,
-            &out,
-            args.history_max.saturating_mul(1024),
-        )?;
+    std::fs::create_dir_all(staged).map_err(io_error_at(staged))?;
+    for PublishedRun { run, .. } in &report.runs {
+        let dir = dirs[&run.id];
+        if let Some(history) = published::history_of(dir) {
+            evidence::compress_history(&history, &staged.join(RUNS).join(&run.id))
+                .map_err(io_error_at(&history))?;
+        }
+        published::keep(dir, run, staged, history_bytes_max)?;
     }
-    definitions.write(&out)?;
+    definitions.write(staged)?;
     let files = definitions.files()?;
     if !files.is_empty() {
         output::eprintln(printable(&format!(
@@ -155,11 +225,7 @@ async fn write_report(args: &PublishArgs) -> Result<PathBuf, PublishError> {
             files.join("\n  ")
         )));
     }
-    published::forget_others(&out, &report.runs)?;
-    report.write(&out)?;
-    published::write_sums(&out)?;
-    output::eprintln(plural(report.runs.len() as u64, "run"));
-    Ok(out)
+    Ok(())
 }
 
 /// Rechecks a run with the current checkers. If that fails, or no longer finds the recorded

@@ -1,6 +1,6 @@
 //! `schism render`: generates a scheduler job for a sharded suite run or search. The job relies
 //! only on the exit codes of its shards and of `schism merge`, so any other scheduler can do the
-//! same (`docs/nights.md`).
+//! same (`docs/guides/nights.md`).
 
 use std::path::Path;
 use std::time::Duration;

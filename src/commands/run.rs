@@ -21,13 +21,19 @@ use crate::{interrupt, output};
 const REPEAT_SMALLEST: usize = 5;
 
 /// Runs a suite and prints the results.
-pub async fn run(args: RunArgs) -> CommandResult {
+pub async fn run(mut args: RunArgs) -> CommandResult {
+    args.adhoc.system_param.clone_from(&args.system_param);
     // Report the errors of both flags.
     let deadline = parse_duration_flag("--deadline", args.deadline.as_deref());
     let follow_up = parse_duration_flag("--follow-up", args.follow_up.as_deref());
     let (deadline, follow_up) = (deadline?, follow_up?);
     let interrupt = interrupt::listen();
     let mut suite = load_selected_suite(&args, &interrupt).await?;
+    let old_generators = suite
+        .cells
+        .iter()
+        .filter_map(|cell| cell.old_generator_warning(args.seed));
+    suite.warnings.extend(old_generators);
     if args.dry_run {
         return Ok(crate::attach::print_dry_run(&suite, args.seed));
     }
@@ -77,6 +83,7 @@ async fn load_selected_suite(
 ) -> Result<Suite, Exit> {
     let wanted = SuiteSelection {
         cells: &args.cell,
+        system_params: &args.system_param,
         attach: args.attach.as_deref(),
         if_installed: args.if_installed,
         ..SuiteSelection::from_backend_args(&args.backend)

@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use report::published::{
-    self, ABOUT, About, FileStatus, HISTORY, MANIFEST, Manifest, PAGES, PublishedRun, RUNS,
+    self, ABOUT, About, EVIDENCE, FileStatus, HISTORY, MANIFEST, Manifest, PAGES, PublishedRun,
+    RUNS,
 };
 use report::result::{Exit, RunResult};
 use report::{plural, printable, results};
@@ -14,10 +15,12 @@ use super::recheck::{RecheckError, Rechecked, recheck};
 use super::usage_error;
 use crate::check::custom::Permission;
 use crate::cli::VerifyArgs;
-use crate::output;
+use crate::{evidence, output};
 
 struct Verification<'a> {
     dir: &'a Path,
+    /// The content of the report's archive, if it has one.
+    unpacked: Option<tempfile::TempDir>,
     about: About,
     manifest: Option<Manifest>,
     exit: Exit,
@@ -46,6 +49,16 @@ pub async fn verify(args: VerifyArgs) -> Exit {
             FileStatus::Gone => report.report_mismatch(name, "it is missing"),
         }
     }
+    if report.manifest.as_ref().is_some_and(Manifest::is_archived) {
+        match evidence::unpack(dir, &std::env::temp_dir()) {
+            Ok(unpacked) => report.unpacked = Some(unpacked),
+            Err(error) => {
+                let why = format!("it cannot be unpacked into the temporary directory: {error}");
+                report.report_problem(Exit::Inconclusive, EVIDENCE, &why);
+                return report.exit;
+            }
+        }
+    }
     let ids = report.run_ids();
     let mut runs = Vec::new();
     for id in &ids {
@@ -72,6 +85,7 @@ impl Verification<'_> {
     fn open(dir: &Path) -> Verification<'_> {
         let mut report = Verification {
             dir,
+            unpacked: None,
             about: About::default(),
             manifest: None,
             exit: Exit::Passed,
@@ -97,6 +111,10 @@ impl Verification<'_> {
         self.report_problem(Exit::Violation, what, why);
     }
 
+    fn evidence_dir(&self) -> &Path {
+        self.unpacked.as_ref().map_or(self.dir, |dir| dir.path())
+    }
+
     fn read_page(&self, name: &str) -> String {
         std::fs::read_to_string(self.dir.join(name)).unwrap_or_default()
     }
@@ -110,7 +128,7 @@ impl Verification<'_> {
         let cited = PAGES
             .iter()
             .flat_map(|name| published::cited_runs(&self.read_page(name)));
-        let stored = published::kept(self.dir)
+        let stored = published::kept(self.evidence_dir())
             .into_iter()
             .filter_map(|dir| Some(dir.file_name()?.to_str()?.to_owned()));
         let mut seen = BTreeSet::new();
@@ -124,7 +142,7 @@ impl Verification<'_> {
     /// Compares a stored result with its history, and returns the run from which to render the
     /// pages.
     async fn check_run(&mut self, id: &str, permission: Permission) -> Option<PublishedRun> {
-        let dir = self.dir.join(RUNS).join(id);
+        let dir = self.evidence_dir().join(RUNS).join(id);
         let Ok(Some(stored)) = results::read_result(&dir) else {
             self.report_mismatch(
                 &format!("{RUNS}/{id}"),
@@ -193,7 +211,7 @@ impl Verification<'_> {
         for name in PAGES {
             let page = self.read_page(name);
             // Only releases that write a manifest link to plan files.
-            if page.contains("/plan.toml") {
+            if page.contains("/plan.toml") || self.dir.join(EVIDENCE).exists() {
                 return self.report_mismatch(MANIFEST, "it is missing");
             }
             if has_violation && !page.contains("✗ violated") {

@@ -242,9 +242,13 @@ fn choose_client(
             "it is a scaffold: adapt it to your system's API (see `schism docs systems`), or observe an application with `[events]`",
         );
         let language = language.unwrap_or(&LANGUAGES[0]);
+        let mut software = language.software();
+        if !software.is_empty() {
+            software.insert("client-only".to_owned(), true.into());
+        }
         return ClientDefinition {
             keys: Table::from_iter([("client".to_owned(), language.command().into())]),
-            software: Table::new(),
+            software,
             params: Table::new(),
             files: language.files(),
             workload: None,

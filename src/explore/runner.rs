@@ -18,6 +18,7 @@ use tokio::sync::watch;
 use super::record::{Anomaly, Trial, Violation};
 use crate::events::Events;
 use crate::power::violation_time_ms;
+use crate::run::recorded::{Contact, HostCause, HostProblem};
 use crate::run::{self, RunSpec};
 use crate::suite::Cell;
 
@@ -200,10 +201,11 @@ fn effective_faults(history: &History) -> (BTreeSet<String>, BTreeSet<String>) {
     for fault in history.faults().iter().filter(|fault| fault.held()) {
         let touched = fault.end.and_then(|end| end.value().get("touched"));
         let touched = touched.map(ValueRef::to_json).unwrap_or_default();
-        match touched["gap"].as_str() {
-            Some(_) if touched["count"].is_number() => continue,
-            gap => blind_spots.extend(gap.map(str::to_owned)),
+        let contact: Contact = serde_json::from_value(touched).unwrap_or_default();
+        if contact.gap.is_some() && contact.count.is_some() {
+            continue;
         }
+        blind_spots.extend(contact.gap);
         names.insert(fault.begin.f().to_owned());
     }
     (names, blind_spots)
@@ -223,9 +225,9 @@ fn starved_ns(history: &History) -> u64 {
     let problems = history.events();
     let problems = problems.filter(|event| event.is_observer() && event.f() == "host");
     let spans = problems.filter_map(|event| {
-        let value = event.value().to_json();
-        let is_severe = value["why"] == "starved" || value["why"] == "stopped";
-        is_severe.then_some((value["from_ns"].as_u64()?, value["until_ns"].as_u64()?))
+        let problem: HostProblem = serde_json::from_value(event.value().to_json()).ok()?;
+        matches!(problem.why, HostCause::Starved | HostCause::Stopped)
+            .then_some((problem.from_ns, problem.until_ns))
     });
     covered_ns(spans.collect())
 }

@@ -10,6 +10,9 @@ pub enum InstallError {
     MissingTool { tool: String, remedy: &'static str },
     #[error("{step} failed:\n{output}")]
     Step { step: String, output: String },
+    /// The failure of the system's own `build` script.
+    #[error(transparent)]
+    Build(Box<InstallError>),
     #[error("Debian has no {package}; it has: {known}")]
     NotInDebian { package: String, known: String },
     #[error("no downloaded package has the digest {0}, which `sha256` requires")]

@@ -1,4 +1,4 @@
-//! Fetches packages with the user's Maven, conda, pip and Go, and so with their mirrors and
+//! Fetches packages with the user's Maven, conda, pip, npm and Go, and so with their mirrors and
 //! credentials.
 
 use std::fmt::Write as _;
@@ -122,6 +122,47 @@ pub(super) fn pypi(
     fs::remove_dir_all(&wheels).map_err(io_error_at(&wheels))?;
     workspace.link_programs("python/bin")?;
     Ok(digests)
+}
+
+/// Installs packages and their dependencies into `node_modules`. Their digests are those of npm's
+/// lock file, which is then removed, because it has the address of the user's registry.
+pub(super) fn npm(workspace: &Workspace, packages: &[String]) -> Result<Digests, InstallError> {
+    #[derive(Deserialize)]
+    struct LockFile {
+        packages: std::collections::BTreeMap<String, Package>,
+    }
+    #[derive(Deserialize)]
+    struct Package {
+        version: Option<String>,
+        integrity: Option<String>,
+    }
+    let mut npm = tools::find(&["npm"], "install npm (`apt install npm`)")?;
+    npm.current_dir(&workspace.dir).args([
+        "install",
+        "--prefix=.",
+        "--global=false",
+        "--save",
+        "--package-lock",
+        "--lockfile-version=3",
+        "--install-links",
+        "--no-audit",
+        "--no-fund",
+    ]);
+    workspace.run(&format!("npm: {}", packages.join(" ")), npm.args(packages))?;
+    workspace.link_programs("node_modules/.bin")?;
+    let path = workspace.dir.join("package-lock.json");
+    let lock = fs::read(&path).and_then(|json| Ok(serde_json::from_slice(&json)?));
+    let lock: LockFile = lock.map_err(io_error_at(&path))?;
+    for path in [path, workspace.dir.join("node_modules/.package-lock.json")] {
+        if path.exists() {
+            fs::remove_file(&path).map_err(io_error_at(&path))?;
+        }
+    }
+    let digests = lock.packages.into_iter().filter_map(|(dir, package)| {
+        let name = dir.rsplit_once("node_modules/")?.1.replace('/', "_");
+        Some((format!("{name}@{}", package.version?), package.integrity?))
+    });
+    Ok(digests.collect())
 }
 
 /// Adds modules, and whatever else the client imports, to the module in `build`. Their digests are

@@ -21,6 +21,27 @@ pub enum Response {
     Info(String),
 }
 
+/// The error codes of the client protocol that the controller acts on.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ErrorCode {
+    Held,
+    NotLeader,
+    Unauthorized,
+    Other,
+}
+
+impl ErrorCode {
+    /// The code of an error, which details may follow.
+    pub fn of(error: &str) -> ErrorCode {
+        match error.split([':', ' ']).next() {
+            Some("held") => ErrorCode::Held,
+            Some("not-leader") => ErrorCode::NotLeader,
+            Some("unauthorized") => ErrorCode::Unauthorized,
+            _ => ErrorCode::Other,
+        }
+    }
+}
+
 /// Why a request got no response.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum CallError {

@@ -1,5 +1,5 @@
 //! Runs a cell's `command` on its client node: once without faults, repeatedly under them, and
-//! once after recovery (`docs/own-tests.md`). All but the first execution are operations.
+//! once after recovery (`docs/guides/own-tests.md`). All but the first execution are operations.
 
 mod files;
 mod junit;

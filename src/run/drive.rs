@@ -29,6 +29,7 @@ use workloads::generator::{Generator, Invocation, Outcome, Update};
 use workloads::{Driver as GeneratorDriver, Step};
 
 use super::clients::{ClientLink, FromClient, OpenConnections};
+use super::recorded::{FaultPhase, FaultRecord};
 use super::recorder::Recorder;
 use barrier::Release;
 pub use barrier::{Barrier, BarrierSteps};
@@ -461,9 +462,10 @@ impl Driver {
         if event.f == workloads::PHASE && event.process == Process::observer() {
             generator_driver.report(&Update::unasked(self.clock.now(), &event.f, &event.value));
         }
-        if event.process == Process::nemesis() && event.value["phase"] == "end" {
-            let now = self.clock.now();
-            let ended = Update::unasked(now, workloads::FAULT_ENDED, &event.value["id"]);
+        if let Some(fault) = FaultRecord::of(&event).filter(|it| it.phase == Some(FaultPhase::End))
+        {
+            let (now, id) = (self.clock.now(), fault.id.into());
+            let ended = Update::unasked(now, workloads::FAULT_ENDED, &id);
             // Combinators pass an update only to the generator that has its thread.
             for thread in 0..self.threads.len() {
                 generator_driver.report(&Update { thread, ..ended });
@@ -474,7 +476,7 @@ impl Driver {
 
     /// Records an event of the nemesis or an observer.
     pub fn record_external_event(&mut self, mut event: Event) {
-        match PauseEvent::parse(&event.value) {
+        match PauseEvent::of(&event) {
             Some(PauseEvent::Begin(pause)) => {
                 if let Some(is_at_barrier) = self.handle_pause_begin(&pause) {
                     pause::mark_pause_at_barrier(&mut event.value, is_at_barrier);

@@ -1,5 +1,5 @@
 //! Generator programs: commands on the controller that choose each thread's next operation
-//! (`docs/own-workloads.md`).
+//! (`docs/guides/own-workloads.md`).
 //!
 //! A thread's next operation is asked for as soon as its previous one completes, and answers come
 //! in the order of the requests. So the driver never waits for the program, and a missing answer

@@ -15,13 +15,13 @@ fn every_checker_is_asserted_in_a_shipped_suite_or_documented_as_offline_only() 
         .chain(["examples/own-tests/suite.toml"])
         .flat_map(|name| load(Path::new(name)).unwrap().cells);
     let asserted: BTreeSet<String> = cells.flat_map(|cell| cell.asserts).collect();
-    let limits = include_str!("../../docs/limits.md");
+    let limits = include_str!("../../docs/start/limits.md");
     for name in checkers::CHECKERS.iter().map(|checker| checker.name()) {
         let sentence = format!("`{name}` is offline only, because ");
         assert_ne!(
             asserted.contains(name),
             limits.contains(&sentence),
-            "either a suite must assert `{name}`, or docs/limits.md must say: {sentence}..."
+            "either a suite must assert `{name}`, or docs/start/limits.md must say: {sentence}..."
         );
     }
 }

@@ -1,4 +1,4 @@
-//! Resolves the `command` of a cell (`docs/own-tests.md`).
+//! Resolves the `command` of a cell (`docs/guides/own-tests.md`).
 
 mod table;
 

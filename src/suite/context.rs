@@ -19,6 +19,8 @@ use super::raw::RawParams;
 pub(super) struct SuiteResolver<'a> {
     pub(super) path: &'a str,
     pub(super) source: &'a str,
+    /// The system parameters from the command line.
+    pub(super) overrides: Params,
     /// The ids of the cells so far.
     pub(super) ids: RefCell<CellIds>,
     /// The custom systems loaded so far, by directory.
@@ -35,6 +37,7 @@ impl<'a> SuiteResolver<'a> {
         SuiteResolver {
             path,
             source,
+            overrides: Params::default(),
             ids: RefCell::default(),
             systems: RefCell::default(),
             reviews: RefCell::default(),
@@ -167,6 +170,28 @@ impl SuiteResolver<'_> {
             None => error.help(format!("{} declares no parameters", system.name())),
             Some(_) => error,
         })
+    }
+
+    /// Gives checker parameters their stored spelling, so that either overrides the other.
+    pub(super) fn respell_checker_params(&self, given: &mut RawParams) -> Result<(), SpecError> {
+        for (name, value) in std::mem::take(given) {
+            let at = |why: &dyn ToString| self.error_at(name.span(), why.to_string());
+            let stored = checkers::params::to_header(name.get_ref(), toml_to_json(value.get_ref()));
+            let (key, plain) = stored.map_err(|why| at(&why))?;
+            let plain = toml::Value::try_from(plain).unwrap_or_else(|_| value.get_ref().clone());
+            if given
+                .insert(
+                    Spanned::new(name.span(), key),
+                    Spanned::new(value.span(), plain),
+                )
+                .is_some()
+            {
+                return Err(at(
+                    &"this parameter is also set in another spelling: remove one",
+                ));
+            }
+        }
+        Ok(())
     }
 
     /// Validates parameters against all checkers, because a suite's defaults apply to cells with

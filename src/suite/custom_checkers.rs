@@ -49,9 +49,21 @@ pub fn model_checker(
         ..RawChecker::default()
     };
     let (path, source) = system.definition_text();
-    let dir = Path::new(path).parent().unwrap_or(Path::new(""));
-    let resolved = raw.resolve(dir, limits).map(Some);
-    resolved.map_err(|why| SpecError::at(path, source, command.span(), why))
+    let resolve = || {
+        if system.base().is_none() {
+            return raw.resolve(Path::new(path).parent().unwrap_or(Path::new("")), limits);
+        }
+        // The model's files may be inherited.
+        let copy = tempfile::tempdir().map_err(|why| why.to_string())?;
+        system
+            .folder()
+            .write_to(copy.path())
+            .map_err(|why| why.to_string())?;
+        raw.resolve(copy.path(), limits)
+    };
+    resolve()
+        .map(Some)
+        .map_err(|why| system.locate_error(SpecError::at(path, source, command.span(), why)))
 }
 
 impl Cell {

@@ -1,4 +1,4 @@
-//! Generates `docs/suites.md`, the reference for suite keys. Numbers and durations are declared
+//! Generates `docs/reference/suites.md`, the reference for suite keys. Numbers and durations are declared
 //! with their bounds in `fields.rs`; a test checks the keys against the grammar in `raw.rs`.
 
 use std::fmt::Write;
@@ -225,7 +225,7 @@ const CELL: &[DocumentedKey] = &[
     ),
     Plain(
         "checker-params",
-        "{ max_terms = 3 }",
+        "{ max-terms = 3 }",
         "checker defaults",
         "`schism list checkers election-churn` lists them",
     ),

@@ -27,6 +27,7 @@ mod lifetime;
 mod names;
 mod obligations;
 mod origin;
+mod overrides;
 mod phases;
 mod plan_file;
 mod raw;
@@ -44,7 +45,7 @@ use std::io::ErrorKind;
 use std::path::Path;
 use std::sync::Arc;
 
-use params::SpecError;
+use params::{Params, SpecError};
 use report::night::identity::Identity;
 
 pub use self::workloads::{CellWorkload, KeySpace};
@@ -64,7 +65,9 @@ pub use policy::Expect;
 use raw::RawSuite;
 pub use schedule::{WARM_UP_NS, fresh_seed};
 use usage::SettingUsage;
-pub use user_workloads::{check_model_functions, driven_workloads_of, workloads_of};
+pub use user_workloads::{
+    check_model_functions, driven_workloads_of, find_user_workload, workloads_of,
+};
 
 #[derive(Debug, Default)]
 pub struct Suite {
@@ -106,7 +109,13 @@ impl Suite {
 /// # Errors
 /// The error in the file, with its location. An unreadable file is reported the same way.
 pub fn load(path: &Path) -> Result<Suite, SpecError> {
-    read_suite_file(path, false)
+    load_with_overrides(path, &Params::default())
+}
+
+/// Reads a spec file, and sets these parameters in every system that declares them.
+pub fn load_with_overrides(path: &Path, overrides: &Params) -> Result<Suite, SpecError> {
+    let suite = read_suite_file(path, false, overrides)?;
+    suite.check_overrides(overrides).map(|()| suite)
 }
 
 /// Splits `NAME@VERSION`, unless a directory relative to `base` has that whole name.
@@ -117,19 +126,19 @@ pub fn split_version_unless_dir<'a>(base: &Path, system: &'a str) -> (&'a str, O
     }
 }
 
-fn read_suite_file(path: &Path, is_included: bool) -> Result<Suite, SpecError> {
+fn read_suite_file(path: &Path, is_included: bool, overrides: &Params) -> Result<Suite, SpecError> {
     let shown = path.display().to_string();
     let built_in = built_in::find(path).map(str::to_owned);
     match (
         std::fs::read_to_string(path),
         built_in.or_else(|| built_in::at_version(&shown)),
     ) {
-        (Ok(source), _) => resolve_suite(&shown, &source, is_included),
+        (Ok(source), _) => resolve_suite(&shown, &source, is_included, overrides),
         // A directory may have the name of a built-in suite.
         (Err(error), Some(source))
             if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::IsADirectory) =>
         {
-            resolve_suite(&shown, &source, is_included)
+            resolve_suite(&shown, &source, is_included, overrides)
         }
         (Err(error), _) => {
             let names = built_in::SUITES.iter().map(|(name, _)| *name);
@@ -143,13 +152,21 @@ fn read_suite_file(path: &Path, is_included: bool) -> Result<Suite, SpecError> {
 /// Parses a spec from memory. `path` appears in messages, and directories are resolved relative to
 /// it.
 pub fn parse(path: &str, source: &str) -> Result<Suite, SpecError> {
-    resolve_suite(path, source, false)
+    resolve_suite(path, source, false, &Params::default())
 }
 
-fn resolve_suite(path: &str, source: &str, is_included: bool) -> Result<Suite, SpecError> {
-    let context = SuiteResolver::new(path, source);
+fn resolve_suite(
+    path: &str,
+    source: &str,
+    is_included: bool,
+    overrides: &Params,
+) -> Result<Suite, SpecError> {
+    let mut context = SuiteResolver::new(path, source);
+    context.overrides = overrides.clone();
     let mut raw: RawSuite = toml::from_str(source)
         .map_err(|error| SpecError::grammar(path, source, error.span(), error.message()))?;
+    raw.cell_tables()
+        .try_for_each(|cell| context.respell_checker_params(&mut cell.checker_params))?;
     let name = raw.name.get_ref().clone();
     names::check_suite_name(&name)
         .map_err(|why| context.error_at(raw.name.span(), why.to_string()))?;
@@ -170,7 +187,7 @@ fn resolve_suite(path: &str, source: &str, is_included: bool) -> Result<Suite, S
             let message = "includes cannot be nested: list them all in the top-level suite";
             return Err(context.error_at(include.span(), message));
         }
-        let included = read_suite_file(&here.join(include.get_ref()), true)?;
+        let included = read_suite_file(&here.join(include.get_ref()), true, overrides)?;
         for mut cell in included.cells {
             context.ids.borrow_mut().add(&cell.id).map_err(|why| {
                 context.error_at(include.span(), format!("cell `{}`: {why}", cell.id))

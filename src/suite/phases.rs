@@ -1,5 +1,5 @@
 //! Resolves the `phases` of a cell: steps that start and heal its faults, change its workloads and
-//! wait for conditions (`docs/own-tests.md`). A fault that a step starts is an ordinary planned
+//! wait for conditions (`docs/guides/own-tests.md`). A fault that a step starts is an ordinary planned
 //! fault with a trigger, so it has every obligation.
 
 mod faults;

@@ -53,6 +53,15 @@ pub struct RawSuite {
 }
 
 impl RawSuite {
+    /// Every table that has the keys of a cell.
+    pub fn cell_tables(&mut self) -> impl Iterator<Item = &mut RawCell> {
+        let parts = self.matrix.iter_mut().flat_map(BTreeMap::values_mut);
+        parts
+            .chain(&mut self.cells)
+            .map(Spanned::get_mut)
+            .chain([&mut self.defaults])
+    }
+
     /// All cells with their spans, those of the matrix first.
     ///
     /// # Errors

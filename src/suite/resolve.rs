@@ -53,7 +53,7 @@ impl SuiteResolver<'_> {
                 }
             };
         }
-        let known = systems::SYSTEMS.iter().map(|system| system.name());
+        let known = systems::names();
         self.ok_or_unknown_name_error("system", name, systems::find(text), known)
     }
 
@@ -140,6 +140,7 @@ impl SuiteResolver<'_> {
             (given, _) => self.parse_count(given.as_ref(), &fields::NODES)?,
         };
         let system_params = self.system_params(&system, &raw.system_params)?;
+        let system_params = super::overrides::apply(&system, system_params, &self.overrides)?;
         let misconfigured = |error: SpecError| {
             self.error_at(span.clone(), error.message)
                 .help(format!("see {}", error.path))

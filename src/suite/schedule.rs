@@ -29,6 +29,15 @@ pub fn fresh_seed() -> u64 {
     FRESH_SEEDS.start + Seed::fresh().number() % (FRESH_SEEDS.end - FRESH_SEEDS.start)
 }
 
+/// The version of the plan generator that a seed selects.
+fn generator_of(seed: u64) -> usize {
+    match seed {
+        _ if FRESH_SEEDS.contains(&seed) => 3,
+        _ if V2_SEEDS.contains(&seed) => 2,
+        _ => 1,
+    }
+}
+
 /// Which times of a cell are derived, and the settings that they are derived from.
 #[derive(Debug, Clone, Default)]
 pub struct Schedule {
@@ -264,6 +273,20 @@ impl Cell {
         })
     }
 
+    /// A warning if the cell's seed, or else the given one, selects an old plan generator.
+    pub fn old_generator_warning(&self, given: Option<u64>) -> Option<String> {
+        let seed = self.seed.or(given)?;
+        let is_implicit = self.schedule.generator.is_none() && self.schedule.dense.is_none();
+        (is_implicit && !self.random_faults.is_empty() && !FRESH_SEEDS.contains(&seed)).then(|| {
+            format!(
+                "{}: the seed {seed} selects version {} of the plan generator, which varies no fault \
+                 parameters; set `version = 4` in `random-faults`, unless you are replaying an earlier run",
+                self.id,
+                generator_of(seed)
+            )
+        })
+    }
+
     fn random_plan(&self, seed: u64) -> Result<Vec<PlannedFault>, nemeses::Error> {
         if self.random_faults.is_empty() {
             return Ok(Vec::new());
@@ -297,11 +320,7 @@ impl Cell {
             };
             return nemeses::random_v4(stream, &choices, options, &roster, &timing);
         }
-        let version = self.schedule.generator.unwrap_or(match seed {
-            _ if FRESH_SEEDS.contains(&seed) => 3,
-            _ if V2_SEEDS.contains(&seed) => 2,
-            _ => 1,
-        });
+        let version = self.schedule.generator.unwrap_or(generator_of(seed));
         if version == 3 {
             let every_ns = self.schedule.rate.map(|rate| 60 * SECOND / rate);
             // A derived limit has time for each kind of fault.

@@ -1,4 +1,4 @@
-//! Reads the `[workloads]` of a system's definition (`docs/own-workloads.md`).
+//! Reads the `[workloads]` of a system's definition (`docs/guides/own-workloads.md`).
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -29,6 +29,8 @@ pub struct UserWorkload {
     pub generator: Option<String>,
     /// The command of its model program, and the further files that it needs.
     pub model: Option<(Spanned<String>, Vec<String>)>,
+    /// The function that follows each function that has `then`.
+    pub then: BTreeMap<&'static str, &'static str>,
     /// Whether its clients must receive its keys unchanged.
     pub has_fixed_keys: bool,
     /// The reads that its built-in model does not know, and checks like `read`.
@@ -90,12 +92,21 @@ pub fn user_workloads(system: &System) -> Result<&'static [UserWorkload], SpecEr
     if let Some(known) = cache.get(source) {
         return Ok(known);
     }
-    let raw: RawTables = toml::from_str(source)
-        .map_err(|error| SpecError::grammar(path, source, error.span(), error.message()))?;
+    let raw: RawTables = toml::from_str(source).map_err(|error| {
+        system.locate_error(SpecError::grammar(
+            path,
+            source,
+            error.span(),
+            error.message(),
+        ))
+    })?;
     let resolver = SuiteResolver::new(path, source);
     let all = raw.workloads.into_iter();
     let all = all.map(|(name, raw)| resolver.resolve_user_workload(&name, raw));
-    let all: &[UserWorkload] = all.collect::<Result<Vec<_>, _>>()?.leak();
+    let all: &[UserWorkload] = all
+        .collect::<Result<Vec<_>, _>>()
+        .map_err(|error| system.locate_error(error))?
+        .leak();
     cache.insert(source.to_owned(), all);
     Ok(all)
 }
@@ -109,7 +120,7 @@ pub fn find_user_workload(system: &System, name: &str) -> Option<&'static UserWo
 /// Refuses a user's workload whose built-in model would skip one of its functions.
 pub fn check_model_functions(system: &System, workload: &str) -> Result<(), SpecError> {
     let skipped = find_user_workload(system, workload).and_then(|own| own.skipped.clone());
-    skipped.map_or(Ok(()), Err)
+    skipped.map_or(Ok(()), |error| Err(system.locate_error(error)))
 }
 
 /// The functions that a workload's built-in model skips. Only the register does not reject them itself.
@@ -209,6 +220,11 @@ impl SuiteResolver<'_> {
         }
         let files = raw.files.map(Spanned::into_inner).unwrap_or_default();
         Ok(UserWorkload {
+            then: definition
+                .functions
+                .iter()
+                .filter_map(|it| Some((it.name, it.then?)))
+                .collect(),
             workload: definition.into_workload(),
             generator: raw.generator.map(Spanned::into_inner),
             model: model.map(|command| (command, files)),

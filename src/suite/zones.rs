@@ -48,7 +48,12 @@ impl SuiteResolver<'_> {
             Some(own) => (self.error_at(own.span(), ""), own.get_ref().clone()),
             None => {
                 let grammar = |error: toml::de::Error| {
-                    SpecError::grammar(path, source, error.span(), error.message())
+                    system.locate_error(SpecError::grammar(
+                        path,
+                        source,
+                        error.span(),
+                        error.message(),
+                    ))
                 };
                 let has_zones = source.contains("zones");
                 let tables = has_zones.then(|| toml::from_str::<RawTables>(source));
@@ -59,7 +64,7 @@ impl SuiteResolver<'_> {
                         place: None,
                     });
                 };
-                let place = SpecError::at(path, source, table.span(), "");
+                let place = system.locate_error(SpecError::at(path, source, table.span(), ""));
                 (place, table.into_inner())
             }
         };

@@ -11,7 +11,11 @@ fn generated_pages_are_up_to_date() {
     let generated = tempfile::tempdir().unwrap();
     assert_exits(0, generated.path(), &["docs", "--write", "."]);
     let docs = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs");
-    for (dir, count) in [("", 6), ("checkers", checkers::CHECKERS.len() + 1)] {
+    for (dir, count) in [
+        ("", 1),
+        ("reference", 6),
+        ("reference/checkers", checkers::CHECKERS.len() + 1),
+    ] {
         let pages = fs::read_dir(generated.path().join(dir))
             .unwrap()
             .map(Result::unwrap);

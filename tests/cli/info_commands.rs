@@ -131,8 +131,8 @@ fn every_registry_entry_has_a_section_in_the_docs() {
     for what in ["checkers", "faults", "workloads", "systems"] {
         for name in listed_registry_names(what) {
             let path = match what {
-                "checkers" => format!("docs/checkers/{name}.md"),
-                _ => format!("docs/{what}.md"),
+                "checkers" => format!("docs/reference/checkers/{name}.md"),
+                _ => format!("docs/reference/{what}.md"),
             };
             let page = read(repository_root().join(&path));
             let headed = page
@@ -144,12 +144,12 @@ fn every_registry_entry_has_a_section_in_the_docs() {
 }
 
 #[test]
-fn the_readme_lists_the_current_exit_codes() {
-    let readme = read(repository_root().join("README.md"));
+fn the_manual_lists_the_current_exit_codes() {
+    let manual = read(repository_root().join("docs/reference/verdicts.md"));
     let table = schism(repository_root(), &["list", "exit-codes", "--markdown"]).stdout;
     assert!(
-        readme.contains(&table),
-        "write this into README.md:\n{table}"
+        manual.contains(&table),
+        "write this into docs/reference/verdicts.md:\n{table}"
     );
 }
 

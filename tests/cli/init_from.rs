@@ -48,7 +48,10 @@ fn run_start_script(dir: &Path, number: usize) -> String {
 #[test]
 fn every_built_in_system_is_copied_with_a_suite_that_uses_the_copy() {
     let dir = tempfile::tempdir().unwrap();
-    for system in ::systems::SYSTEMS.iter() {
+    for system in ::systems::SYSTEMS
+        .iter()
+        .chain(&::systems::find("redis-py"))
+    {
         let (dir, args) = (dir.path(), ["init", "--from", system.name()]);
         assert_exits(0, dir, &args);
         let copy = dir.join(format!("my-{}", system.name()));

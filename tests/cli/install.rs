@@ -272,3 +272,15 @@ fn pip_installs_for_the_clients_python_whatever_the_user_has_set() {
     assert!(Path::new(out.stdout.trim()).join("python/db.py").exists());
     assert!(dir.path().join("used").exists());
 }
+
+#[test]
+fn a_built_in_system_wins_over_a_plain_directory_of_its_name() {
+    let dir = tempfile::tempdir().unwrap();
+    crate::files::write(&dir, "conclave/notes", "");
+    crate::assertions::assert_exit_and_output(
+        &dir,
+        "install conclave",
+        2,
+        "has nothing to install",
+    );
+}

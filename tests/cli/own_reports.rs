@@ -89,9 +89,10 @@ fn a_report_states_withheld_results_and_verify_detects_forgery() {
     fs::rename(dir.join("out/index.html"), dir.join("out/notes.html")).unwrap();
 
     assert_exit_and_output(dir, &format!("{publish} --disclose"), 0, "2 runs");
-    assert!(read(dir.join("out/report.md")).contains("✗ contradicted"));
+    assert!(read(dir.join("out/details/acme.md")).contains("✗ contradicted"));
     assert_exit_and_output(dir, publish, 0, "withheld: c1");
-    let page = read(dir.join("out/report.md"));
+    assert_exit_and_output(dir, "publish out --out out", 0, "1 run");
+    let page = read(dir.join("out/report.md")) + &read(dir.join("out/details/acme.md"));
     assert!(
         page.lines()
             .take(5)
@@ -106,7 +107,7 @@ fn a_report_states_withheld_results_and_verify_detects_forgery() {
 
     write(dir, "acme/claims.toml", format!("{CLAIM}{FINDING}"));
     assert_exit_and_output(dir, publish, 0, "2 runs");
-    assert!(read(dir.join("out/report.md")).contains("a public panic"));
+    assert!(read(dir.join("out/details/acme.md")).contains("a public panic"));
     assert_eq!(read(dir.join("out/notes.html")), "mine");
 
     let id = report::results::read_result(&dir.join("results/t/latest/c1"))
@@ -126,7 +127,8 @@ fn a_report_states_withheld_results_and_verify_detects_forgery() {
         ("true", 0),
         ("sed -i s/✗/✓/g index.html report.md", 1),
         ("sed -i 's/ successful operations/0&/' report.md", 1),
-        (&format!("rm -r runs/{id}"), 1),
+        ("sed -i s/✗/✓/g details/acme.html", 1),
+        ("rm evidence.tar.zst", 3),
         ("rm report.json", 1),
         (r#"sed -i 's/"schism": "/&0./' report.json"#, 0),
         (
@@ -141,10 +143,11 @@ fn a_report_states_withheld_results_and_verify_detects_forgery() {
         assert_eq!(forged.code, 0, "{}", forged.stderr);
         assert_exit_and_output(dir, "verify forged", code, "");
     }
+    crate::published::forge_evidence(&dir.join("out"), |evidence| {
+        fs::remove_dir_all(evidence.join("runs").join(&id)).unwrap();
+    });
+    assert_exit_and_output(dir, "verify out", 1, "cites this run");
 }
-
-/// The reports and cells whose findings stay withheld until their vendors have been told.
-const UNDISCLOSED: &[(&str, &str)] = &[("fenced", "hazelcast-map/naive/late-unlock")];
 
 #[test]
 fn published_reports_verify_and_have_enough_runs() {
@@ -155,19 +158,19 @@ fn published_reports_verify_and_have_enough_runs() {
         let warnings = assert_exit_and_output(published, &format!("verify {name}"), 0, "").stderr;
         let is_about_version = |line: &str| line.contains("another version of schism");
         assert!(warnings.lines().all(is_about_version), "{name}: {warnings}");
-        let page = read(published.join(format!("{name}/report.md")));
+        let pages = fs::read_dir(published.join(&name).join("details")).unwrap();
+        let page: String = pages.map(|page| read(page.unwrap().path())).collect();
         for flaw in ["weak evidence", "another plan", "not run"] {
             assert!(!page.contains(flaw), "{name}: {flaw}");
         }
         let manifest = read(published.join(format!("{name}/report.json")));
         let manifest: serde_json::Value = serde_json::from_str(&manifest).unwrap();
-        let undisclosed = UNDISCLOSED.iter().filter(|(report, _)| *report == name);
-        let cells = serde_json::Value::from_iter(undisclosed.map(|(_, cell)| *cell));
-        assert_eq!(manifest["withheld"], cells, "{name}");
+        assert_eq!(manifest["withheld"], serde_json::json!([]), "{name}");
     }
     // The size of a directory depends on the file system, so only files count.
     let files = [".", "-type", "f", "-printf", "%s\n"];
     let sizes = run_to_exit(&mut program_command(published, "find", &files)).stdout;
+    assert!(sizes.lines().count() < 200);
     let bytes: u64 = sizes.lines().map(|size| size.parse::<u64>().unwrap()).sum();
     assert!((1..25_000_000).contains(&bytes), "{bytes}");
 }

@@ -139,8 +139,9 @@ fn a_bad_restart_fails_heal_status_and_up() {
 #[ignore = "needs etcd and pytest: ./test all"]
 fn the_pytest_fixture_partitions_a_leader() {
     let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("examples/own-tests");
-    let args = split_args("-B -m pytest -p no:cacheprovider test_partition.py");
+    let args = split_args("-B -m pytest -p no:cacheprovider -p pytest_schism test_partition.py");
     let mut command = program_command(dir, "/usr/bin/python3", &args);
+    command.env("PYTHONPATH", "../../clients/python");
     let out = run_to_exit(command.env("SCHISM", env!("CARGO_BIN_EXE_schism")));
     assert_contains(&out.stdout, &["1 passed"]);
     assert_eq!(out.code, 0);

@@ -23,13 +23,13 @@ fn a_custom_client_is_queried_for_its_functions() {
     let plan = |code, flags: &[&str]| {
         assert_exits(code, dir, &[&["plan", "s.toml"], flags].concat()).stderr
     };
-    let refusal = ["does not support enqueue", "s.toml:5", "register (with"];
+    let refusal = ["does not support enqueue", "s.toml:5", "register"];
     assert_contains(&plan(2, &[]), &refusal);
     assert_contains(&plan(0, &["--no-client"]), &["cannot tell"]);
 
     let path = dir.join("db/system.toml");
     let definition = read(&path);
-    let keys = "functions = ['read', 'write']\nsecrets.password = 'touch asked'";
+    let keys = "functions = ['read', 'write', 'cas', 'acquire', 'renew', 'release', 'replica-state']\nsecrets.password = 'touch asked'";
     fs::write(&path, format!("{keys}\n{definition}")).unwrap();
     assert_contains(&plan(2, &["--no-client"]), &refusal);
     assert_contains(&plan(2, &[]), &["disagree about status", "system.toml:1"]);
@@ -69,4 +69,51 @@ fn a_matrix_beyond_the_limit_is_refused_before_it_is_expanded() {
     write(&dir, "big.toml", format!("name = 'big'\n{matrix}"));
     let out = assert_exits(2, &dir, &["plan", "big.toml"]);
     assert_contains(&out.stderr, &["1000000 cells", "limit is 100000"]);
+}
+
+#[test]
+fn flags_and_either_spelling_override_the_settings_of_a_suite() {
+    let dir = crate::files::dir_with_suite(
+        "name = 't'\ndefaults.checker-params.availability_bound_ms = 9000\n[[cell]]\nid = 'a'\n\
+         system = 'conclave'\nnodes = 1\nworkload = 'ids'\ntime-limit = '2s'\n\
+         system-params.snapshot-every = 50\nchecker-params.availability-bound = '7s'",
+    );
+    for (setting, text) in [
+        ("snapshot-evry=1", "did you mean"),
+        ("snapshot-every=x", "integer"),
+        ("heartbeat=1h", "at most half"),
+    ] {
+        let out = assert_exits(2, &dir, &["plan", "s.toml", "--system-param", setting]);
+        assert_contains(&out.stderr, &[text]);
+    }
+    assert_exits(
+        0,
+        &dir,
+        &["run", "s.toml", "--system-param", "snapshot-every=77"],
+    );
+    let plan = read(dir.path().join("results/t/latest/a/plan.toml"));
+    assert_contains(
+        &plan,
+        &["snapshot-every = 77", "availability_bound_ms = 7000"],
+    );
+}
+
+#[test]
+fn a_seed_that_selects_an_old_plan_generator_gets_a_warning() {
+    for (version, seed, warns) in [
+        ("", "7", true),
+        (", version = 1", "7", false),
+        ("", "9000010000000000", false),
+    ] {
+        let dir = crate::files::dir_with_suite(format!(
+            "name = 't'\n[[cell]]\nid = 'a'\nsystem = 'conclave'\nrandom-faults = {{ faults = ['cut']{version} }}"
+        ));
+        let out = assert_exits(0, &dir, &["plan", "s.toml", "--seed", seed]);
+        assert_eq!(
+            out.stderr.contains("selects version 1"),
+            warns,
+            "{}",
+            out.stderr
+        );
+    }
 }

@@ -3,6 +3,8 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use report::published::EVIDENCE;
+
 use crate::assertions::{assert_contains, assert_exits};
 use crate::files::{dir_with_suite, read};
 use crate::support::{ProcessOutput, program_command};
@@ -41,6 +43,28 @@ fn assert_tampering_detected(report: &Path, file: &Path, change: impl Fn(Vec<u8>
     fs::write(file, before).unwrap();
 }
 
+/// Changes the content of a report's archive, and recomputes the digests.
+pub(crate) fn forge_evidence(report: &Path, change: impl Fn(&Path)) {
+    let (path, dir) = (report.join(EVIDENCE), tempfile::tempdir().unwrap());
+    let packed = zstd::decode_all(fs::File::open(&path).unwrap()).unwrap();
+    tar::Archive::new(&*packed).unpack(&dir).unwrap();
+    change(dir.path());
+    let mut archive = tar::Builder::new(Vec::new());
+    archive.append_dir_all(".", &dir).unwrap();
+    fs::write(
+        path,
+        zstd::encode_all(&*archive.into_inner().unwrap(), 1).unwrap(),
+    )
+    .unwrap();
+    let forge = "find . -type f ! -name SHA256SUMS -printf '%P\\n' | xargs sha256sum >SHA256SUMS";
+    assert!(
+        program_command(report, "sh", &["-c", forge])
+            .status()
+            .unwrap()
+            .success()
+    );
+}
+
 #[test]
 fn a_report_verifies_until_it_is_modified() {
     let dir = dir_with_suite(SUITE);
@@ -48,7 +72,12 @@ fn a_report_verifies_until_it_is_modified() {
     let out = assert_exits(0, &dir, &["publish", "results/t/latest"]);
     assert_eq!(out.stdout.trim(), "results/published/t");
     let report = dir.path().join("results/published/t");
-    let page = read(report.join("report.md"));
+    let front = read(report.join("report.md"));
+    assert_contains(
+        &front,
+        &["| [conclave](<details/conclave.md>) |", "| 2 of 3 | 3 |"],
+    );
+    let page = read(report.join("details/conclave.md"));
     for part in [
         "3 runs of 1 system",
         "it has no voice",
@@ -62,31 +91,30 @@ fn a_report_verifies_until_it_is_modified() {
         program_command(&report, "sha256sum", &["--check", "--quiet", "SHA256SUMS"]).output();
     assert_eq!(ProcessOutput::from_output(&sums.unwrap()).code, 0);
 
-    // Flip a bit of a history.
-    let history = find_run_file(&report, "new/calm", "history.jsonl.zst");
-    assert_tampering_detected(&report, &history, |mut bytes| {
+    // Publishing a report again changes nothing.
+    let sums = read(report.join("SHA256SUMS"));
+    assert_exits(0, &report, &["publish", ".", "--out", "."]);
+    assert_eq!(read(report.join("SHA256SUMS")), sums);
+
+    // Flip a bit of the archive.
+    assert_tampering_detected(&report, &report.join(EVIDENCE), |mut bytes| {
         let middle = bytes.len() / 2;
         bytes[middle] ^= 1;
         bytes
     });
 
     // Forge a verdict, and recompute the digests.
-    let result = find_run_file(&report, "new/loud", "result.json");
-    let sums = report.join("SHA256SUMS");
-    let (old_result, old_sums) = (fs::read(&result).unwrap(), fs::read(&sums).unwrap());
-    let text = String::from_utf8(old_result.clone()).unwrap();
-    assert!(text.contains(r#""verdict":"invalid""#), "{text}");
-    let forged = text.replace(r#""verdict":"invalid""#, r#""verdict":"valid""#);
-    fs::write(&result, forged).unwrap();
-    let forge = "find . -type f ! -name SHA256SUMS -printf '%P\\n' | xargs sha256sum >SHA256SUMS";
-    program_command(&report, "sh", &["-c", forge])
-        .output()
-        .unwrap();
+    let archive = fs::read(report.join(EVIDENCE)).unwrap();
+    forge_evidence(&report, |dir| {
+        let result = find_run_file(dir, "new/loud", "result.json");
+        let forged = read(&result).replace(r#""verdict":"invalid""#, r#""verdict":"valid""#);
+        fs::write(&result, forged).unwrap();
+    });
     let out = assert_exits(1, &report, &["verify", "."]);
     let mismatch = "log-pattern is reported as valid, but is violated";
     assert_contains(&out.stdout, &["new/loud", mismatch]);
-    fs::write(&result, old_result).unwrap();
-    fs::write(&sums, old_sums).unwrap();
+    fs::write(report.join(EVIDENCE), archive).unwrap();
+    fs::write(report.join("SHA256SUMS"), sums).unwrap();
 
     // Edit the page.
     assert_tampering_detected(&report, &report.join("index.html"), |bytes| {
@@ -97,7 +125,9 @@ fn a_report_verifies_until_it_is_modified() {
     });
 
     // Without its history, a run cannot be verified.
-    fs::remove_file(&history).unwrap();
+    forge_evidence(&report, |dir| {
+        fs::remove_file(find_run_file(dir, "new/calm", "history.jsonl.zst")).unwrap();
+    });
     let out = assert_exits(3, &report, &["verify", "."]);
     assert_contains(&out.stdout, &["its history is missing (SHA-256 "]);
 }

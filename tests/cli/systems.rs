@@ -35,7 +35,7 @@ fn replace_in_file(path: &Path, from: &str, to: &str) {
 #[test]
 fn a_scaffolded_system_passes_client_test_runs_and_replays() {
     let dir = scaffold_system();
-    let out = assert_exits(0, &dir, &["client-test", "db"]);
+    let out = assert_exits(0, &dir, &["client-test", "db", "--workload", "register"]);
     assert_contains(&out.stdout, &["checks passed"]);
     assert_exits(0, &dir, &["run", "s.toml"]);
     let run = suite_run_dir(&dir, "t").join("a");
@@ -230,29 +230,9 @@ fn secrets_are_masked_in_all_results_and_output() {
     );
 }
 
-/// The Go and Java clients that `init` writes build, pass `client-test` and run.
-#[test]
-#[ignore = "needs go and javac: ./test all"]
-fn clients_in_go_and_java_work() {
-    for language in ["go", "java"] {
-        let dir = tempfile::tempdir().unwrap();
-        assert_exits(0, &dir, &["init", "db", "--client", language]);
-        if language == "go" {
-            // On a busy host, compiling the standard library would outlast the handshake.
-            let build = split_args("build -o /dev/null client.go schism.go");
-            let built = run_to_exit(&mut program_command(dir.path().join("db"), "go", &build));
-            assert_eq!(built.code, 0, "{}", built.stderr);
-        }
-        assert_exits(0, &dir, &["client-test", "db"]);
-        let suite = dir.path().join("db/suite.toml");
-        replace_in_file(&suite, "time-limit = \"15s\"", "time-limit = \"10s\"");
-        assert_exits(0, &dir, &["run", "db/suite.toml", "--cell", "killed"]);
-    }
-}
-
-/// Runs a Python test module from `drivers/tests` against the client programs.
+/// Runs a Python test module from `clients/tests` against the client programs.
 fn run_python_tests(module: &str) {
-    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("drivers/tests");
+    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("clients/tests");
     // The shipped clients use this interpreter, which sees Debian's libraries.
     let python = Some("/usr/bin/python3").filter(|path| Path::new(path).exists());
     let mut command = program_command(
@@ -272,9 +252,33 @@ fn python_client_runtime_tests_pass() {
 }
 
 #[test]
-#[ignore = "needs go and javac: ./test all"]
-fn the_go_and_java_modules_match_the_python_module() {
-    run_python_tests("test_modules");
+#[ignore = "needs pip: ./test all"]
+fn the_package_for_python_conforms() {
+    run_python_tests("test_conformance.Python");
+}
+
+#[test]
+#[ignore = "needs go: ./test all"]
+fn the_package_for_go_conforms() {
+    run_python_tests("test_conformance.Go");
+}
+
+#[test]
+#[ignore = "needs Maven: ./test all"]
+fn the_package_for_java_conforms() {
+    run_python_tests("test_conformance.Java");
+}
+
+#[test]
+#[ignore = "needs npm: ./test all"]
+fn the_package_for_node_conforms() {
+    run_python_tests("test_conformance.Node");
+}
+
+#[test]
+#[ignore = "needs crates.io: ./test all"]
+fn the_package_for_rust_conforms() {
+    run_python_tests("test_conformance.Rust");
 }
 
 #[test]

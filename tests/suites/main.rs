@@ -1,4 +1,4 @@
-//! The shipped suites and the tutorial. Each line of `cells.txt` is a test.
+//! The shipped suites and the guides. Each line of `cells.txt` is a test.
 
 #[path = "../cli/support.rs"]
 mod support;
@@ -10,6 +10,12 @@ use libtest_mimic::{Arguments, Failed, Trial};
 use support::{ProcessOutput, program_command, schism, suite_run_dir};
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
+const GUIDES: [&str; 4] = [
+    "start/tutorial",
+    "guides/raft-service",
+    "guides/lock-library",
+    "guides/diagnose",
+];
 
 fn main() {
     let lines = include_str!("cells.txt").lines();
@@ -18,7 +24,7 @@ fn main() {
     let trials = cells
         .map(|(suite, cell)| (suite, cell.trim()))
         .map(|(suite, cell)| Trial::test(format!("{suite}::{cell}"), move || run_cell(suite, cell)))
-        .chain([Trial::test("tutorial", run_tutorial)])
+        .chain(GUIDES.map(|page| Trial::test(page, move || run_guide(page))))
         // They need the packages that `./test all` installs.
         .map(|trial| trial.with_ignored_flag(true));
     libtest_mimic::run(&Arguments::from_args(), trials.collect()).exit();
@@ -37,18 +43,26 @@ fn run_cell(suite: &str, cell: &str) -> Result<(), Failed> {
     Ok(())
 }
 
-/// Runs the `sh` blocks of the tutorial, and compares schism's exit codes with those that it states.
-fn run_tutorial() -> Result<(), Failed> {
+/// Runs the `sh` blocks of a guide, and compares schism's exit codes with those that it states.
+fn run_guide(name: &str) -> Result<(), Failed> {
     let dir = tempfile::tempdir()?;
-    let page = fs::read_to_string(Path::new(ROOT).join("docs/tutorial.md"))?;
+    let page = fs::read_to_string(Path::new(ROOT).join(format!("docs/{name}.md")))?;
     let blocks = page.split("```sh\n").skip(1);
     let commands: String = blocks.flat_map(|rest| rest.split("```").next()).collect();
     let script =
         format!("schism() {{ \"$0\" \"$@\" && echo 0 >>codes || echo $? >>codes; }}\n{commands}");
     let args = ["-ec", &script, env!("CARGO_BIN_EXE_schism")];
-    let out = ProcessOutput::from_output(&program_command(dir.path(), "bash", &args).output()?);
+    let out = ProcessOutput::from_output(
+        &program_command(dir.path(), "bash", &args)
+            .env("CLONE", ROOT)
+            .output()?,
+    );
     let codes = fs::read_to_string(dir.path().join("codes"))?;
+    let calls = commands.lines().filter(|line| line.starts_with("schism "));
+    let stated: String = calls
+        .flat_map(|line| [line.split_once("# exits ").map_or("0", |it| it.1), "\n"])
+        .collect();
     let actual = (out.code, codes.as_str());
-    assert_eq!(actual, (0, "1\n1\n0\n"), "{}{}", out.stdout, out.stderr);
+    assert_eq!(actual, (0, &*stated), "{}{}", out.stdout, out.stderr);
     Ok(())
 }

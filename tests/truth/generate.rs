@@ -206,9 +206,12 @@ fn draw_testbed(dice: &mut Dice, case: &mut Case) -> Option<&'static dyn Fault> 
         let fitting =
             real().filter(|real| fault.is_none_or(|fault| real.tolerates_fault(fault, has_leases)));
         let fitting: Vec<_> = fitting.collect();
-        dice.pick(&fitting)
-            .copied()
-            .unwrap_or_else(|| panic!("no system in truth/testbed.rs runs `{}`", workload.name()))
+        dice.pick(&fitting).copied().unwrap_or_else(|| {
+            panic!(
+                "no system in tests/truth/testbed.rs runs `{}`",
+                workload.name()
+            )
+        })
     };
     case.cell["system"] = testbed.name.into();
     for &(name, value) in testbed.params {

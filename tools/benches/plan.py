@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Times `schism plan` on matrices of 1,000 and 10,000 cells. Exits 1 if it is over budget or not linear.
 
-usage: benches/plan.py [SCHISM]
+usage: tools/benches/plan.py [SCHISM]
 """
 
 import subprocess

@@ -60,7 +60,7 @@ pub fn run_benchmarks(table: &mut Table) {
 
 /// `$SCHISM_HISTORIES`, or the public histories in the repository.
 fn public_histories_dir() -> PathBuf {
-    let bundled = Path::new(env!("CARGO_MANIFEST_DIR")).join("../checkers/tests/public");
+    let bundled = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../checkers/tests/public");
     std::env::var_os("SCHISM_HISTORIES").map_or(bundled, PathBuf::from)
 }
 

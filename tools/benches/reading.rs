@@ -75,7 +75,7 @@ fn lock_acquire_event_pair(op_index: u64) -> (Event, Event) {
 
 /// A `test.jepsen` file of a killed run, which ends with its operations.
 fn generate_jepsen_file() -> Vec<u8> {
-    let mut text = include_bytes!("../fuzz/corpus/jepsen/killed").to_vec();
+    let mut text = include_bytes!("../../tests/fuzz/corpus/jepsen/killed").to_vec();
     let mut words: Vec<&str> = Vec::new();
     for i in 0..2 * OPS {
         let tag: &[u8] = match i {

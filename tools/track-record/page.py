@@ -1,4 +1,4 @@
-"""Stores measurements, and renders docs/track-record.md from them and template.md."""
+"""Stores measurements, and renders docs/evidence/track-record.md from them and template.md."""
 
 import json
 import statistics
@@ -9,7 +9,7 @@ from pathlib import Path
 from rows import HERE, ROOT, RUNS, Row, Run, read, runs_of
 
 MEASUREMENTS = HERE / "measurements.jsonl"
-PAGE = ROOT / "docs/track-record.md"
+PAGE = ROOT / "docs/evidence/track-record.md"
 ETCD_ROBUSTNESS = (
     "13766 14370 14571 14685 15220 15271 17247 17529 17780 18055 18089 18667 19179 20221 20271 20418".split()
 )

@@ -77,8 +77,8 @@ def read(path: Path) -> dict[str, Any]:
 
 def load() -> list[Row]:
     cells = {}
-    for name in [*read(HERE.with_suffix(".toml"))["include"], "track-record/observations.toml"]:
-        suite = read(path := HERE.parent / name)
+    for name in [*read(ROOT / "suites/track-record.toml")["include"], "track-record/observations.toml"]:
+        suite = read(path := ROOT / "suites" / name)
         for cell in suite["cell"]:
             cells[cell["id"]] = Cell(cell["id"], path, json.dumps([suite.get("defaults"), cell], sort_keys=True))
     rows = []

@@ -5,7 +5,7 @@ It takes the path of `etcd` or `vault`. Run it in a network namespace, so that i
 else is reachable:
 
     export ETCD=$(schism install etcd@3.5.30)/bin/etcd      # or hashicorp-vault@2.0.1, and bin/vault
-    unshare -rn sh -c 'ip link set lo up && suites/track-record/standalone.py "$ETCD"'
+    unshare -rn sh -c 'ip link set lo up && tools/track-record/standalone.py "$ETCD"'
 """
 
 import argparse

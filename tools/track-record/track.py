@@ -1,5 +1,5 @@
 #!/usr/bin/env -S python3 -B
-"""Measure the track record and generate docs/track-record.md. Needs Python 3.11."""
+"""Measure the track record and generate docs/evidence/track-record.md. Needs Python 3.11."""
 
 import argparse
 import subprocess
@@ -99,15 +99,15 @@ def main() -> None:
     if args.command == "store" or not args.check:
         page.PAGE.write_text(page.render(rows))
     elif page.PAGE.read_text() != page.render(rows):
-        sys.exit("docs/track-record.md is out of date: run `suites/track-record/track.py page`")
+        sys.exit("docs/evidence/track-record.md is out of date: run `tools/track-record/track.py page`")
     if not page.readme_is_current():
-        sys.exit("README.md is out of date: copy the headline of docs/track-record.md into it")
+        sys.exit("README.md is out of date: copy the headline of docs/evidence/track-record.md into it")
 
 
 if __name__ == "__main__":
     try:
         main()
     except (OSError, subprocess.CalledProcessError) as error:
-        sys.exit(f"{error}; docs/track-record.md lists the prerequisites")
+        sys.exit(f"{error}; docs/evidence/track-record.md lists the prerequisites")
     except KeyboardInterrupt:
         sys.exit(130)

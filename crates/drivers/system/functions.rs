@@ -44,6 +44,8 @@ impl System {
         let actual: BTreeSet<&str> = hello.can.iter().map(String::as_str).collect();
         // No plan depends on this function, and a built-in client may have gained it.
         let differing = listed.symmetric_difference(&actual).copied();
+        // The key may list further functions of the status program, which no workload calls.
+        let differing = differing.filter(|f| self.status.is_none() || actual.contains(f));
         let differing = Vec::from_iter(differing.filter(|&f| f != crate::protocol::CHECK_ACCESS));
         if differing.is_empty() {
             return Ok(());

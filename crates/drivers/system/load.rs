@@ -1,12 +1,13 @@
 //! Parses and validates `system.toml` into a [`System`].
 
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
 use params::SpecError;
 use toml::Spanned;
 
+use super::extension::Extension;
 use super::ranges::Ranges;
 use super::schema::{RawDefinition, RawSoftware, Setup};
 use super::shorthand::Shorthand;
@@ -22,23 +23,69 @@ impl System {
     /// # Errors
     /// The directory is unreadable, or its `system.toml` is missing or invalid.
     pub fn load(dir: &Path) -> Result<Arc<System>, SpecError> {
+        System::load_for(dir, &[])
+    }
+
+    /// `extending` has the directories of the systems that are being loaded and extend this one.
+    fn load_for(dir: &Path, extending: &[PathBuf]) -> Result<Arc<System>, SpecError> {
         let path = dir.join(DEFINITION_FILE).display().to_string();
         let unreadable = |error: FolderError| SpecError::at(&path, "", 0..0, error.to_string());
         let absolute = dir.canonicalize();
         let name = absolute.as_deref().unwrap_or(dir).file_name();
         let name = name.map_or_else(|| "system".into(), |name| name.to_string_lossy());
         let folder = Folder::read(dir).map_err(unreadable)?;
-        System::new(&name, &path, folder, false).map(Arc::new)
+        System::new(&name, &path, folder, false, extending).map(Arc::new)
     }
 
     /// Loads a built-in system from its embedded files; panics if they are invalid.
     pub(crate) fn built_in(name: &str, files: &[(&str, &str)]) -> System {
         let path = format!("systems/{name}/{DEFINITION_FILE}");
-        let system = System::new(name, &path, Folder::built_in(files), true);
+        let system = System::new(name, &path, Folder::built_in(files), true, &[]);
         system.unwrap_or_else(|error| panic!("{error}"))
     }
 
     pub(super) fn new(
+        name: &str,
+        path: &str,
+        mut folder: Folder,
+        is_built_in: bool,
+        extending: &[PathBuf],
+    ) -> Result<System, SpecError> {
+        let written = folder.text(DEFINITION_FILE).unwrap_or_default();
+        let Some(extension) = Extension::find(path, &written)? else {
+            return System::parse(name, path, folder, is_built_in);
+        };
+        let (base, version) = super::software::split_version(extension.base.get_ref());
+        let base = if base.contains('/') || base.starts_with('.') {
+            let dir = Path::new(path).with_file_name(base);
+            let absolute = dir.canonicalize().map_err(|_| {
+                extension
+                    .error(format_args!("no such directory `{base}`"))
+                    .help("paths are relative to this file")
+            })?;
+            if extending.contains(&absolute) {
+                return Err(
+                    extension.error("the system extends itself, directly or through its base")
+                );
+            }
+            System::load_for(&dir, &[extending, &[absolute]].concat())?
+        } else {
+            crate::find(base).ok_or_else(|| {
+                extension.error(params::Error::unknown("system", base, crate::names()))
+            })?
+        };
+        if let Some(version) = version {
+            base.at_version(version)
+                .map_err(|why| extension.error(why))?;
+        }
+        extension.apply(&mut folder, base.folder(), version)?;
+        let mut system = System::parse(name, path, folder, is_built_in)
+            .map_err(|error| extension.locate(error))?;
+        system.extension = Some(extension);
+        Ok(system)
+    }
+
+    fn parse(
         name: &str,
         path: &str,
         folder: Folder,
@@ -139,6 +186,7 @@ impl System {
             faults: raw.faults,
             membership: raw.membership,
             source,
+            extension: None,
         };
         system.validate_software()?;
         system.validate_placement()?;

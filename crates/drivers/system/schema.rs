@@ -62,6 +62,9 @@ pub(super) struct RawDefinition {
     #[serde(default)]
     pub(super) faults: BTreeMap<Spanned<String>, CustomFault>,
     pub(super) membership: Option<Membership>,
+    /// Merging removes this key. It is declared for the suggestion of a misspelt one.
+    #[serde(default, rename = "extends")]
+    _extends: de::IgnoredAny,
     /// The controller reads these two tables from [`super::System::definition_text`].
     #[serde(default, rename = "workloads")]
     _workloads: de::IgnoredAny,
@@ -84,6 +87,8 @@ pub(super) struct RawSoftware {
     pub(super) conda: Vec<Spanned<String>>,
     #[serde(default)]
     pub(super) pypi: Vec<Spanned<String>>,
+    #[serde(default)]
+    pub(super) npm: Vec<Spanned<String>>,
     #[serde(default)]
     pub(super) debian: Vec<Spanned<String>>,
     #[serde(default)]

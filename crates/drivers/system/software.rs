@@ -38,6 +38,9 @@ pub struct Source {
     pub conda: Vec<String>,
     /// Requirements for pip.
     pub pypi: Vec<String>,
+    /// `PACKAGE@VERSION`. An empty list does not count for the key of an installation.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub npm: Vec<String>,
     /// `PACKAGE` or `PACKAGE=VERSION`, with the upstream version.
     pub debian: Vec<String>,
     /// `MODULE@VERSION`.
@@ -50,9 +53,16 @@ pub struct Source {
 
 impl Source {
     fn packages(&self) -> impl Iterator<Item = &String> {
-        [&self.maven, &self.conda, &self.pypi, &self.debian, &self.go]
-            .into_iter()
-            .flatten()
+        [
+            &self.maven,
+            &self.conda,
+            &self.pypi,
+            &self.npm,
+            &self.debian,
+            &self.go,
+        ]
+        .into_iter()
+        .flatten()
     }
 }
 
@@ -90,7 +100,7 @@ pub fn cache_home() -> PathBuf {
 
 /// A shell command that makes the installation in `$SOFTWARE` take precedence over the host's
 /// programs and libraries.
-pub const ENVIRONMENT: &str = r#"export SOFTWARE PATH="$SOFTWARE/build:$SOFTWARE/bin:$PATH" CLASSPATH="$SOFTWARE/build:$SOFTWARE/jars/*" PYTHONPATH="$SOFTWARE/python""#;
+pub const ENVIRONMENT: &str = r#"export SOFTWARE PATH="$SOFTWARE/build:$SOFTWARE/bin:$PATH" CLASSPATH="$SOFTWARE/build:$SOFTWARE/jars/*" PYTHONPATH="$SOFTWARE/python" NODE_PATH="$SOFTWARE/node_modules""#;
 
 /// Splits `NAME@VERSION`. An `@` in the name of a parent directory does not count.
 pub fn split_version(text: &str) -> (&str, Option<&str>) {
@@ -268,7 +278,14 @@ impl System {
         for raw in written.map(Spanned::get_ref) {
             let source = self.render_source(raw, version)?;
             // A source whose packages all render as nothing does not have this version.
-            let lists = [&raw.maven, &raw.conda, &raw.pypi, &raw.debian, &raw.go];
+            let lists = [
+                &raw.maven,
+                &raw.conda,
+                &raw.pypi,
+                &raw.npm,
+                &raw.debian,
+                &raw.go,
+            ];
             let only_builds = lists.iter().all(|list| list.is_empty())
                 && (source.build.as_ref()).is_some_and(|script| !script.trim().is_empty());
             if only_builds || source.packages().next().is_some() {
@@ -278,7 +295,7 @@ impl System {
         if sources.is_empty() {
             let error = self.error_at(table.span(), format!("no package for version {version}"));
             return Err(error.help(
-                "list some in `maven`, `conda`, `pypi`, `debian` or `go`, or only write `build`",
+                "list some in `maven`, `conda`, `pypi`, `npm`, `debian` or `go`, or only write `build`",
             ));
         }
         let mut hash = Sha256::new();
@@ -345,6 +362,7 @@ impl System {
             maven: render_all(&raw.maven, is_maven_entry, "GROUP:ARTIFACT:VERSION")?,
             conda: render_all(&raw.conda, |_| true, "PACKAGE=VERSION")?,
             pypi: render_all(&raw.pypi, |_| true, "PACKAGE==VERSION")?,
+            npm: render_all(&raw.npm, |_| true, "PACKAGE@VERSION")?,
             debian: render_all(&raw.debian, |it| !it.contains(' '), "PACKAGE=VERSION")?,
             go: render_all(&raw.go, |it| it.contains('@'), "MODULE@VERSION")?,
             sha256: raw.sha256.clone(),
@@ -501,7 +519,7 @@ alternatives = [{ pypi = ["{{ 'db==0.9' if version == '0.9' }}"] }]
                 ("suite.toml", suite),
             ];
             let system =
-                System::new("db", "db/system.toml", Folder::built_in(&files), false).unwrap();
+                System::new("db", "db/system.toml", Folder::built_in(&files), false, &[]).unwrap();
             system.installation(system.defaults()).unwrap().unwrap().key
         };
         assert_eq!(key("a", "a"), key("a", "b"));

@@ -23,7 +23,11 @@ enum Conclusion {
 }
 
 impl Report {
-    pub(super) fn conclusions_section(&self, trials: &[Trial<'_>]) -> Vec<Block> {
+    pub(super) fn conclusions_section(
+        &self,
+        trials: &[Trial<'_>],
+        summary: &[String],
+    ) -> Vec<Block> {
         let mut blocks = Vec::new();
         if let others @ 1.. = self.cells_in_other_shards() {
             let cells = text::plural(others as u64, "cell");
@@ -44,7 +48,7 @@ impl Report {
                 Span::Text(text),
             ]));
         }
-        blocks.extend(self.about.summary.iter().map(line).map(Block::Text));
+        blocks.extend(summary.iter().map(line).map(Block::Text));
         let mut groups: BTreeMap<Conclusion, Vec<&Trial<'_>>> = BTreeMap::new();
         for trial in trials {
             let conclusion = self.classify_trial(trial);

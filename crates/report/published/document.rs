@@ -72,6 +72,28 @@ pub(super) fn collapsible_section(
     }
 }
 
+/// Changes the target of every link. A link that gets none becomes text.
+pub(super) fn rewrite_links(blocks: &mut [Block], change: &dyn Fn(&str) -> Option<String>) {
+    let rewrite = |span: &mut Span| {
+        if let Span::Link(text, target) = span {
+            let text = std::mem::take(text);
+            *span = match change(target) {
+                Some(target) => Span::Link(text, target),
+                None => Span::Code(text),
+            };
+        }
+    };
+    for block in blocks {
+        match block {
+            Block::Fold { blocks, .. } => rewrite_links(blocks, change),
+            Block::Text(line) => line.iter_mut().for_each(rewrite),
+            Block::List(lines) => lines.iter_mut().flatten().for_each(rewrite),
+            Block::Table(_, rows) => rows.iter_mut().flatten().flatten().for_each(rewrite),
+            Block::Heading(_) | Block::Code(_) | Block::Counterexample(_) => {}
+        }
+    }
+}
+
 fn html_table(head: &[String], rows: &[Vec<Line>]) -> Markup {
     html! { table.wide.told {
         @if head.iter().any(|title| !title.is_empty()) { thead { tr { @for title in head { th scope="col" { (title) } } } } }

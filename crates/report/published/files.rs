@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use super::layout::{ABOUT, COMPRESSED_HISTORY, RUNS, SUMS, history_of};
-use super::manifest::{MANIFEST, Manifest, PAGES};
+use super::layout::{ABOUT, COMPRESSED_HISTORY, DETAILS, EVIDENCE, PAGES, RUNS, SUMS, history_of};
+use super::manifest::{MANIFEST, Manifest};
 use super::replay;
-use super::report::PublishedRun;
+use super::report::{PublishedRun, Report};
 use crate::night::RESULT;
 use crate::result::RunResult;
 use crate::results::{Error, digest, read_result, write_whole};
@@ -50,6 +50,55 @@ pub fn foreign_file(report: &Path, runs: &[PublishedRun]) -> Option<PathBuf> {
         .filter(|name| !own.contains(name))
         .map(|name| report.join(name))
         .find(|path| path.symlink_metadata().is_ok())
+}
+
+impl Report {
+    /// Writes the report into `dir`, with the `archive` of the directory `evidence`, and removes
+    /// what remains of an earlier report. If that would replace a file that schism did not write,
+    /// or that was edited, returns its path and writes nothing.
+    ///
+    /// # Errors
+    /// If a file cannot be written or removed.
+    pub fn write_with_archive(
+        &self,
+        dir: &Path,
+        evidence: &Path,
+        archive: &[u8],
+    ) -> Result<Option<PathBuf>, Error> {
+        let pages = self.pages_and_manifest(evidence, true)?;
+        let files = pages.iter().map(|(name, text)| (&**name, text.as_bytes()));
+        let files = Vec::from_iter([(EVIDENCE, archive)].into_iter().chain(files));
+        let own = unmodified_generated_files(dir);
+        let mut others = files
+            .iter()
+            .filter(|(name, _)| !own.contains(*name))
+            .map(|(name, _)| dir.join(name));
+        if let Some(foreign) =
+            foreign_file(dir, &[]).or_else(|| others.find(|path| path.symlink_metadata().is_ok()))
+        {
+            return Ok(Some(foreign));
+        }
+        let details = dir.join(DETAILS);
+        fs::create_dir_all(&details).map_err(Error::io_at(&details))?;
+        for (name, content) in &files {
+            write_whole(&dir.join(name), content)?;
+        }
+        if own.iter().any(|name| Path::new(name).starts_with(RUNS)) {
+            forget_others(dir, &[])?;
+            replay::Definitions::default().write(dir)?;
+            // A directory stays if a user has added a file.
+            let _ = [RUNS, replay::SYSTEMS].map(|name| fs::remove_dir(dir.join(name)));
+        }
+        let mut names = Vec::from_iter(files.iter().map(|(name, _)| (*name).to_owned()));
+        for stale in own
+            .iter()
+            .filter(|name| Path::new(name).starts_with(DETAILS) && !names.contains(name))
+        {
+            fs::remove_file(dir.join(stale)).map_err(Error::io_at(&details))?;
+        }
+        names.extend(dir.join(ABOUT).is_file().then(|| ABOUT.to_owned()));
+        write_sums_of(dir, names).map(|()| None)
+    }
 }
 
 /// Removes the previously published runs that are not in `runs`.
@@ -130,6 +179,10 @@ pub fn write_sums(report: &Path) -> Result<(), Error> {
         .into_iter()
         .chain(PAGES);
     files.retain(|name| own.clone().any(|own| Path::new(name).starts_with(own)));
+    write_sums_of(report, files)
+}
+
+fn write_sums_of(report: &Path, mut files: Vec<String>) -> Result<(), Error> {
     files.sort();
     let mut sums = String::new();
     for name in files {

@@ -66,6 +66,11 @@ impl Report {
         std::iter::once(table).chain(note).collect()
     }
 
+    /// Whether a cell is withheld, or should have run and did not.
+    pub(super) fn lacks_results(&self) -> bool {
+        !self.withheld.is_empty() || !self.absent.values().all(|why| is_excluded_by_suite(why))
+    }
+
     fn overview_as_list(&self, trials: &[Trial<'_>]) -> Block {
         let rows = trials.iter().map(|trial| {
             let title = vec![

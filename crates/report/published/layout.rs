@@ -10,6 +10,12 @@ pub const CLAIMS: &str = "claims.toml";
 pub const SYSTEM_SOURCE: &str = "system.path";
 /// The directory with a report's runs.
 pub const RUNS: &str = "runs";
+/// The pages of a report: HTML and Markdown.
+pub const PAGES: [&str; 2] = ["index.html", "report.md"];
+/// The directory with the pages of each system.
+pub(super) const DETAILS: &str = "details";
+/// The archive with a report's runs and systems.
+pub const EVIDENCE: &str = "evidence.tar.zst";
 /// The file with the digests of a report's files.
 pub const SUMS: &str = "SHA256SUMS";
 /// The file name of an uncompressed history.

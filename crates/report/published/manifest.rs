@@ -8,14 +8,12 @@ use regex::Regex;
 use serde::{Deserialize, Serialize};
 
 use super::facts::{About, Facts};
-use super::layout::{RUNS, history_of};
+use super::layout::{DETAILS, PAGES, RUNS, history_of};
 use super::report::{PublishedRun, Report};
 use crate::results::{Error, write_whole};
 
 /// The manifest's file name.
 pub const MANIFEST: &str = "report.json";
-/// The pages of a report: HTML and Markdown.
-pub const PAGES: [&str; 2] = ["index.html", "report.md"];
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 /// The content of `report.json`.
@@ -23,6 +21,9 @@ const VERSION: &str = env!("CARGO_PKG_VERSION");
 pub struct Manifest {
     /// The version of schism that rendered the pages.
     schism: String,
+    /// Whether the runs are in an archive, and each system has its own page.
+    #[serde(default)]
+    archived: bool,
     /// The ids of the runs, in the order of the pages.
     pub runs: Vec<String>,
     facts: BTreeMap<String, Facts>,
@@ -40,11 +41,22 @@ impl Report {
     /// # Errors
     /// If a file cannot be written.
     pub fn write(&self, dir: &Path) -> Result<(), Error> {
+        let mut files = self.pages_and_manifest(dir, false)?.into_iter();
+        files.try_for_each(|(name, text)| write_whole(&dir.join(name), text.as_bytes()))
+    }
+
+    /// The paths and texts of the pages and the manifest, for the runs that are kept in `dir`.
+    pub(super) fn pages_and_manifest(
+        &self,
+        dir: &Path,
+        archived: bool,
+    ) -> Result<Vec<(String, String)>, Error> {
         let runs = || self.runs.iter().map(|entry| (entry.run.id.clone(), entry));
         let without_history =
             runs().filter(|(id, _)| history_of(&dir.join(RUNS).join(id)).is_none());
         let manifest = Manifest {
             schism: VERSION.to_owned(),
+            archived,
             runs: runs().map(|(id, _)| id).collect(),
             facts: self.facts.clone(),
             absent: self.absent.clone(),
@@ -56,9 +68,23 @@ impl Report {
                 .map(|(id, entry)| (id, entry.stories.clone()))
                 .collect(),
         };
-        write_whole(&dir.join(MANIFEST), &serde_json::to_vec_pretty(&manifest)?)?;
-        let mut pages = PAGES.iter().zip([self.html(), self.markdown()]);
-        pages.try_for_each(|(name, page)| write_whole(&dir.join(name), page.as_bytes()))
+        let mut files = self.pages(archived);
+        files.push((
+            MANIFEST.to_owned(),
+            serde_json::to_string_pretty(&manifest)?,
+        ));
+        Ok(files)
+    }
+
+    fn pages(&self, archived: bool) -> Vec<(String, String)> {
+        match archived {
+            true => self.pages_by_system(),
+            false => PAGES
+                .map(str::to_owned)
+                .into_iter()
+                .zip([self.html(), self.markdown()])
+                .collect(),
+        }
     }
 }
 
@@ -70,6 +96,21 @@ impl Manifest {
     pub fn read(dir: &Path) -> Result<Option<Manifest>, Error> {
         let text = std::fs::read(dir.join(MANIFEST)).ok();
         Ok(text.map(|text| serde_json::from_slice(&text)).transpose()?)
+    }
+
+    /// Whether the report's runs are in an archive.
+    pub fn is_archived(&self) -> bool {
+        self.archived
+    }
+
+    /// The report, without its runs and its author's text.
+    pub fn into_report(self) -> Report {
+        Report {
+            facts: self.facts,
+            absent: self.absent,
+            withheld: self.withheld,
+            ..Report::default()
+        }
     }
 
     /// Whether this version of schism made the report.
@@ -96,26 +137,27 @@ impl Manifest {
             true => r"[^<>|\r\n]+",
             false => r"[✓✗?] [a-zA-Z]+|\d+",
         };
+        let archived = self.archived;
         let report = Report {
             about,
-            facts: self.facts,
             runs,
-            absent: self.absent,
-            withheld: self.withheld,
+            ..self.into_report()
         };
-        let pages = PAGES.into_iter().zip([report.html(), report.markdown()]);
+        let pages = report.pages(archived).into_iter();
         let differences = pages.filter_map(|(name, computed)| {
-            let published = std::fs::read_to_string(dir.join(name)).unwrap_or_default();
+            let published = std::fs::read_to_string(dir.join(&name)).unwrap_or_default();
             let [stated, right] =
                 [&published, &computed].map(|page| extract_page_fragments(page, unit));
             let (stated, right) = stated
                 .iter()
                 .zip(&right)
                 .find(|(stated, right)| stated != right)?;
+            let front = PAGES.into_iter().find(|page| *page == name);
+            let (place, subject) = front.map_or((DETAILS, &*name), |page| (page, "it"));
             Some((
-                name,
+                place,
                 format!(
-                    "it states \"{:.200}\" where the histories give \"{:.200}\"",
+                    "{subject} states \"{:.200}\" where the histories give \"{:.200}\"",
                     stated.trim(),
                     right.trim()
                 ),

@@ -8,7 +8,7 @@ use crate::text;
 impl Report {
     pub(super) fn all_sections(&self) -> Vec<Block> {
         let trials = self.group_runs_into_trials();
-        let mut blocks = self.conclusions_section(&trials);
+        let mut blocks = self.conclusions_section(&trials, &self.about.summary);
         blocks.extend(self.overview_table(&trials));
         let findings = self
             .findings_section()
@@ -41,7 +41,7 @@ impl Report {
         self.runs.iter().filter(|entry| entry.is_conclusive())
     }
 
-    fn limitations_section(&self) -> Vec<Block> {
+    pub(super) fn limitations_section(&self) -> Vec<Block> {
         let voided = self.runs.iter().filter(|entry| !entry.is_conclusive());
         let voided = voided.map(|entry| {
             let run = &entry.run;
@@ -96,7 +96,7 @@ impl Report {
     }
 }
 
-fn verification_instructions() -> Vec<Block> {
+pub(super) fn verification_instructions() -> Vec<Block> {
     vec![
         Block::Text(line(
             "In the directory of this report, this checks every history again and compares the verdicts and counts with these pages:",

@@ -105,6 +105,13 @@ impl<'r> Trial<'r> {
             && kinds == [Some("stale-writes:stale-write-accepted")].into()
     }
 
+    pub(super) fn has_weak_evidence(&self) -> bool {
+        self.conclusive_runs().count() < RUNS_MIN
+            || self
+                .lock_handover_count()
+                .is_some_and(|count| count < HANDOVERS_MIN)
+    }
+
     pub(super) fn details_link(&self, text: impl Into<String>) -> Span {
         Span::Link(text.into(), format!("#run-{}", self.first_run().id))
     }
@@ -134,11 +141,9 @@ impl<'r> Trial<'r> {
                 self.details_link(violated),
             ]
         } else if self.passed() {
-            let is_weak = decided < RUNS_MIN
-                || self
-                    .lock_handover_count()
-                    .is_some_and(|count| count < HANDOVERS_MIN);
-            let weak = is_weak.then(|| Span::Below("weak evidence".to_owned()));
+            let weak = self
+                .has_weak_evidence()
+                .then(|| Span::Below("weak evidence".to_owned()));
             [pass_span("passed"), self.details_link(runs)]
                 .into_iter()
                 .chain(weak)

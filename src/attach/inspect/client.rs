@@ -10,7 +10,7 @@ use systems::protocol::{CHECK_ACCESS, DELETE_PREFIX, Hello, KEY_PREFIX};
 use super::{InspectError, harness_error};
 use crate::attach::script::COMMAND_WITHIN;
 use crate::attach::target::AttachedCluster;
-use crate::run::client_session::{ClientSession, Request, Response};
+use crate::run::client_session::{ClientSession, ErrorCode, Request, Response};
 use crate::run::clients::{HELLO_WITHIN, start_and_handshake};
 use crate::run::deploy::{self, Layout};
 use crate::suite::Cell;
@@ -89,7 +89,7 @@ pub(super) async fn check_access(
         Err(error) => error.to_string(),
     };
     Err((
-        if why.starts_with("unauthorized") {
+        if ErrorCode::of(&why) == ErrorCode::Unauthorized {
             Exit::Usage
         } else {
             Exit::Harness

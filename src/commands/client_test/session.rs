@@ -7,6 +7,7 @@ use systems::LeaseSlack;
 use systems::protocol::Renews;
 use tokio::time::Instant;
 use workloads::client_checks::{ClientChecks, Repeat, Results, Step};
+use workloads::generator::Invocation;
 
 use super::{RECONNECT_WITHIN, SHORT_TIMEOUT, SLACK, TIMEOUT};
 use crate::run::client_session::{CallError, ClientSession, Request, Response};
@@ -30,6 +31,8 @@ pub(super) struct CheckSession<'a> {
     /// The server to address, where there are several.
     pub server: Option<String>,
     pub results: Results,
+    /// The calls that a user's workload makes after its update, by `then`.
+    pub follow_ups: Vec<Invocation>,
     pub checks: &'a mut Vec<CheckResult>,
 }
 
@@ -251,10 +254,13 @@ impl CheckSession<'_> {
             self.record_check(format!("the update {when}"), Some(failure.to_owned()));
         }
         let back = async {
-            while !matches!(
-                self.send_update(checks, 1, TIMEOUT).await,
-                Ok(Response::Ok(_))
-            ) {
+            loop {
+                let response = self.send_update(checks, 1, TIMEOUT).await;
+                // An earlier update with an unknown outcome may need them too.
+                self.send_follow_ups().await;
+                if matches!(response, Ok(Response::Ok(_))) {
+                    break;
+                }
                 tokio::time::sleep(SHORT_TIMEOUT / 5).await;
             }
         };

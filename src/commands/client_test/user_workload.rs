@@ -1,7 +1,7 @@
 //! Tests a client with a workload of its system's definition: runs the workload's own generator,
 //! one operation at a time, and applies its model and checkers to the results.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,7 +19,7 @@ use super::{SLACK, TIMEOUT};
 use crate::check::{self, Limits, custom};
 use crate::run::client_session::{CallError, Request, Response};
 use crate::run::generator_program::GeneratorProgram;
-use crate::suite::{Cell, CellWorkload, model_checker};
+use crate::suite::{Cell, CellWorkload, find_user_workload, model_checker};
 
 /// The number of operations, and the time in nanoseconds, after which the workload stops.
 const OPERATIONS: usize = 200;
@@ -28,6 +28,8 @@ const WITHIN_NS: u64 = 10_000_000_000;
 /// The operations so far.
 struct Sample {
     history: HistoryBuilder,
+    /// The function that follows each function that has `then`.
+    then: &'static BTreeMap<&'static str, &'static str>,
     /// For each function, its latest successful call, or else the response to its latest one.
     latest: BTreeMap<&'static str, Result<Invocation, String>>,
 }
@@ -47,7 +49,9 @@ impl CheckSession<'_> {
         let mut header = Header::new(one.name(), &[]).with_rules();
         header.params = workload.header_params(&one.params);
         header.params.extend([operations.to_param()]);
+        let then = &find_user_workload(&cell.system, workload.name())?.then;
         let mut sample = Sample {
+            then,
             history: HistoryBuilder::new(header),
             latest: BTreeMap::new(),
         };
@@ -65,11 +69,22 @@ impl CheckSession<'_> {
         if !self.has_failed() {
             self.check_results(cell, &one, sample.history).await;
         }
-        let writes = sample.latest.into_values().flatten();
+        let writes = sample
+            .latest
+            .into_values()
+            .flatten()
+            .filter(|op| !then.values().any(|next| *next == op.f));
         for op in writes.filter(|op| operations.functions[op.f].access != history::Access::Read) {
-            let is_ok = |response| matches!(response, Ok(Response::Ok(_)));
-            if is_ok(self.send(&op).await) && is_ok(self.send(&op).await) {
+            let chain = std::iter::successors(then.get(op.f), |f| then.get(*f)).take(then.len());
+            self.follow_ups = chain.map(|f| Invocation { f, ..op.clone() }).collect();
+            let mut is_repeatable = true;
+            for _ in 0..2 {
+                is_repeatable &= matches!(self.send(&op).await, Ok(Response::Ok(_)));
+                self.send_follow_ups().await;
+            }
+            if is_repeatable {
                 let mut update = call(op.f, op.value);
+                update.thread = op.thread as u64;
                 update.exact_key = Some(op.key);
                 let mut checks = ClientChecks::new(Vec::new(), |_| call("", Value::Null));
                 checks.fixed_update = Some(update);
@@ -77,6 +92,13 @@ impl CheckSession<'_> {
             }
         }
         None
+    }
+
+    pub(super) async fn send_follow_ups(&mut self) {
+        for op in self.follow_ups.clone() {
+            // The client rightly refuses one whose update did not take effect.
+            let _ = self.send(&op).await;
+        }
     }
 
     async fn send(&mut self, op: &Invocation) -> Result<Response, CallError> {
@@ -126,8 +148,17 @@ impl CheckSession<'_> {
 
     async fn drive(&mut self, mut driver: Driver, sample: &mut Sample, clock: &Clock) {
         let mut count = 0;
-        while count < OPERATIONS && clock.now() < WITHIN_NS {
-            let op = match driver.step(clock.now()) {
+        // Operations run one at a time, so a call that blocks until another thread's `then` must wait.
+        let (mut unfinished, mut waiting) = (None, VecDeque::new());
+        while (count < OPERATIONS && clock.now() < WITHIN_NS)
+            || (unfinished.is_some() && clock.now() < 2 * WITHIN_NS)
+        {
+            let delayed = unfinished.is_none().then(|| waiting.pop_front()).flatten();
+            let op = match delayed.map_or_else(|| driver.step(clock.now()), Step::Invoke) {
+                Step::Invoke(op) if unfinished.is_some_and(|thread| thread != op.thread) => {
+                    waiting.push_back(op);
+                    continue;
+                }
                 Step::Invoke(op) => op,
                 Step::Wait(_) => {
                     tokio::time::sleep(Duration::from_millis(1)).await;
@@ -164,6 +195,8 @@ impl CheckSession<'_> {
                 error: event.error.as_deref(),
                 outcome,
             });
+            let is_refused = outcome == Outcome::Fail || event.value == false;
+            unfinished = (sample.then.contains_key(op.f) && !is_refused).then_some(op.thread);
             let latest = sample.latest.entry(op.f).or_insert(Err(described));
             if outcome == Outcome::Ok {
                 *latest = Ok(op);

@@ -15,7 +15,7 @@ use workloads::Workload;
 use crate::cli::{CellArgs, ExploreArgs};
 use crate::commands::adhoc::{parse_setting, suite_for_cluster, suite_for_run, system_key};
 use crate::commands::prepare::{HINT, SuiteSelection, assign_and_check_backends};
-use crate::commands::{harness_error, spec_error, usage_error};
+use crate::commands::{harness_error, parse_params, spec_error, usage_error};
 use crate::explore::space::{Space, WorkloadChoice, set_param};
 use crate::preflight::clients::{
     find_param_avoiding_missing_functions, missing_workload_functions,
@@ -127,15 +127,6 @@ pub(super) async fn discover(args: &ExploreArgs) -> Result<(Space, Vec<String>),
         left_out.push(format!("the workloads {skipped}, which system.toml skips"));
     }
     Ok((space, left_out))
-}
-
-fn parse_params(given: &[String], flag: &str) -> Result<Params, Exit> {
-    let parse = |text: &String| {
-        let (name, value) =
-            parse_setting(text).map_err(|why| usage_error(format_args!("{flag}: {why}")))?;
-        Ok((name.to_owned(), serde_json::json!(value)))
-    };
-    given.iter().map(parse).collect()
 }
 
 /// Parses the values of `--control`: `NAME=VALUE` or `SYSTEM@VERSION`.

@@ -7,7 +7,7 @@ use checkers::suspicions::{Symptom, Unready};
 use serde_json::Value;
 use workloads::client_checks::{self, call};
 
-use crate::run::client_session::{Request, Response};
+use crate::run::client_session::{ErrorCode, Request, Response};
 use crate::run::observe::Observer;
 
 const KEY: &str = "schism-probe";
@@ -59,7 +59,7 @@ impl RecoveryProbe {
         for (request, is_everywhere) in self.requests.clone() {
             let (mut failures, f) = (self.failures(&request, down).await, request.f);
             let is_total = failures.len() == up;
-            failures.sort_by_key(|(_, why)| !why.starts_with("not-leader"));
+            failures.sort_by_key(|(_, why)| ErrorCode::of(why) != ErrorCode::NotLeader);
             if let Some((node, why)) = failures.pop().filter(|_| is_total || is_everywhere) {
                 let why = format!("`{f}` worked before the faults, and fails at {node} ({why})");
                 // Only a client that answers can show that a server does not.
@@ -92,7 +92,7 @@ impl RecoveryProbe {
             };
             match self.client.call(0, &request, 2 * TIMEOUT).await {
                 Ok(Response::Ok(_)) => {}
-                Ok(Response::Fail(why)) if why.starts_with("held") => {}
+                Ok(Response::Fail(why)) if ErrorCode::of(&why) == ErrorCode::Held => {}
                 Ok(Response::Fail(why) | Response::Info(why)) => failures.push((node.clone(), why)),
                 Err(error) => failures.push((node.clone(), error.to_string())),
             }

@@ -1,6 +1,9 @@
 //! The fields of a pause's nemesis events that affect timeouts and barriers.
 
+use history::Event;
 use serde_json::Value;
+
+use crate::run::recorded::{FaultPhase, FaultRecord, Programs};
 
 const BARRIER: &str = "barrier";
 
@@ -19,21 +22,18 @@ pub(super) struct Pause {
 }
 
 impl PauseEvent {
-    /// Parses the value of a history event; `None` if it is not a pause.
-    pub fn parse(value: &Value) -> Option<PauseEvent> {
-        let fault = value["id"]
-            .as_u64()
-            .filter(|_| value["programs"] == "frozen")?;
-        if value["phase"] == "end" {
-            return Some(PauseEvent::End { fault });
-        }
-        let target = value["target"].as_str().unwrap_or_default();
-        Some(PauseEvent::Begin(Pause {
-            fault,
-            nodes: target.split(',').map(str::to_owned).collect(),
-            is_verified: value["verified"] == true,
-            is_at_barrier: value[BARRIER] == true,
-        }))
+    /// `None` if the event is not a pause.
+    pub fn of(event: &Event) -> Option<PauseEvent> {
+        let record = FaultRecord::of(event).filter(|it| it.programs == Programs::Frozen)?;
+        Some(match record.phase? {
+            FaultPhase::End => PauseEvent::End { fault: record.id },
+            FaultPhase::Begin => PauseEvent::Begin(Pause {
+                fault: record.id,
+                nodes: record.nodes().map(str::to_owned).collect(),
+                is_verified: record.verified,
+                is_at_barrier: record.barrier,
+            }),
+        })
     }
 }
 

@@ -10,6 +10,7 @@ use history::{Event, Kind, Process};
 use serde_json::{Value, json};
 
 use crate::run::exits::EXPECTED_EXIT;
+use crate::run::recorded::{FaultPhase, FaultRecord, Programs};
 
 /// A successor may get the lock this long before the exit of its holder is recorded.
 const EXIT_DELAY_NS: u64 = 250_000_000;
@@ -63,25 +64,27 @@ impl<'a> HolderNode<'a> {
         let is_exit = event.process == Process::observer()
             && matches!(&*event.f, "exit" | EXPECTED_EXIT)
             && event.node.as_deref() == Some(self.node);
-        let mut targets = value["target"].as_str().unwrap_or_default().split(',');
-        let is_kill = value["programs"] == "ended"
-            && value["phase"] == "begin"
-            && targets.any(|target| target == self.node);
-        let (names, earliest_ns) = match value["services"].as_array() {
-            _ if is_exit => (
-                std::slice::from_ref(&value["service"]),
+        let kill = FaultRecord::of(event).filter(|fault| {
+            (fault.programs, fault.phase) == (Programs::Ended, Some(FaultPhase::Begin))
+                && fault.nodes().any(|target| target == self.node)
+                && !fault.services.is_empty()
+        });
+        let (names, earliest_ns) = match &kill {
+            Some(kill) => (
+                kill.services.iter().map(String::as_str).collect(),
+                kill.since_ns.unwrap_or(event.time),
+            ),
+            None if is_exit => (
+                Vec::from_iter(value["service"].as_str()),
                 event.time.saturating_sub(EXIT_DELAY_NS),
             ),
-            Some(names) if is_kill => {
-                (&names[..], value["since_ns"].as_u64().unwrap_or(event.time))
-            }
-            _ => return Vec::new(),
+            None => return Vec::new(),
         };
-        let names = names.iter().filter_map(Value::as_str);
         let services: BTreeSet<&str> = names
+            .into_iter()
             .filter_map(|name| self.services.get(service_and_program(name).0).copied())
             .collect();
-        if is_kill && services != self.services {
+        if kill.is_some() && services != self.services {
             event.value["ends_holds"] = false.into();
         }
         let departure = |service| ServiceExit {

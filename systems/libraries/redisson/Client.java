@@ -17,7 +17,7 @@ final class Client implements Schism.Client {
     Client(Map<String, String> nodes, boolean fenced) {
         long ttlMs = ((Number) ((Map<?, ?>) Schism.hello.get("params")).get("ttl_ms")).longValue();
         var config = new Config().setLockWatchdogTimeout(ttlMs).setNettyThreads(2).setCodec(StringCodec.INSTANCE);
-        var servers = config.useSentinelServers().setMasterName("locks").setCheckSentinelsList(nodes.size() > 1)
+        var servers = config.useSentinelServers().setMasterName("it").setCheckSentinelsList(nodes.size() > 1)
             .setMasterConnectionMinimumIdleSize(2).setSlaveConnectionMinimumIdleSize(1)
             .setConnectTimeout(1500).setTimeout(1500).setRetryAttempts(0);
         nodes.values().forEach(address -> servers.addSentinelAddress("redis://" + address.split(":")[0] + ":26379"));

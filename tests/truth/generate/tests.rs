@@ -8,11 +8,11 @@ use crate::case::{parse_duration_ms, str_or_empty};
 
 static CASES: LazyLock<Vec<Case>> = LazyLock::new(|| (0..8000).map(generate_case).collect());
 
-/// Every key of `docs/suites.md` and every parameter of the registries, as a dotted path.
+/// Every key of `docs/reference/suites.md` and every parameter of the registries, as a dotted path.
 fn documented_keys() -> BTreeSet<String> {
     let mut paths = BTreeSet::new();
     let (mut section, mut in_keys) = ("", false);
-    for line in include_str!("../../docs/suites.md").lines() {
+    for line in include_str!("../../../docs/reference/suites.md").lines() {
         in_keys = line.starts_with("| key |") || (in_keys && line.starts_with('|'));
         if let Some(heading) = line.strip_prefix("## ") {
             section = match heading {
@@ -137,7 +137,7 @@ fn every_suite_key_that_can_affect_a_verdict_is_generated_or_transformed() {
     });
     assert!(
         missing.is_empty(),
-        "generate these, or set them in truth/matrix/transform.rs: {missing:?}"
+        "generate these, or set them in tests/truth/matrix/transform.rs: {missing:?}"
     );
 }
 

@@ -73,7 +73,7 @@ impl Testbed {
     /// The first testbed that meets a pair's requirements.
     pub fn for_pair(pair: &DefectFaultPair) -> Result<&'static Testbed> {
         let found = TESTBEDS.iter().find(|testbed| testbed.supports_pair(pair));
-        let hint = "add one to `TESTBEDS` in truth/matrix/testbed.rs";
+        let hint = "add one to `TESTBEDS` in tests/truth/matrix/testbed.rs";
         Ok(found.ok_or_else(|| format!("no system supports {}; {hint}", pair.id))?)
     }
 

@@ -11,7 +11,7 @@ use systems::System;
 use crate::pairs::Matrix;
 
 /// The cells of shipped suites that run as tests.
-pub const CELLS: &str = include_str!("../../../tests/suites/cells.txt");
+pub const CELLS: &str = include_str!("../../../suites/cells.txt");
 
 /// The names of the registry entries that some cell uses.
 #[derive(Default)]
@@ -26,7 +26,7 @@ impl Coverage {
     /// Collects the registry entries used by `cells`, the end-to-end test suites and the matrix
     /// sample.
     pub fn from_ci_cells(cells: &str) -> Coverage {
-        let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+        let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
         let mut coverage = Coverage::default();
         let lines = cells.lines().filter(|line| !line.starts_with('#'));
         for (suite, cell) in lines.filter_map(|line| line.split_once(' ')) {

@@ -1,11 +1,16 @@
+package schism;
+
 import java.io.*;
+import java.net.ConnectException;
+import java.net.NoRouteToHostException;
+import java.net.SocketException;
 import java.nio.charset.StandardCharsets;
 import java.util.*;
 import java.util.concurrent.*;
 import java.util.function.Function;
 
 /** The client protocol of schism, for clients in Java (`schism docs client-protocol`). */
-final class Schism {
+public final class Schism {
     /** These have no effect, so their errors are definite failures. */
     private static final Set<String> READS = Set.of("read", "read-serializable", "final-read", "get", "status");
     /** A library that honors its timeout answers within this much more. */
@@ -17,9 +22,9 @@ final class Schism {
     private static final Set<Object> LOGGED = ConcurrentHashMap.newKeySet();
 
     /** The harness's handshake, with `workload`, `params` and `vault`. It is set before any client is created. */
-    static Map<?, ?> hello = Map.of();
+    public static Map<?, ?> hello = Map.of();
 
-    enum Option {
+    public enum Option {
         /** Declares that the client library keeps leases alive by itself. */
         RENEWS_IN_BACKGROUND,
         /**
@@ -32,12 +37,12 @@ final class Schism {
     }
 
     /** An operation: run `f` on `node` with `key` and `value`, within `timeoutMs()`. */
-    record Op(String f, String node, String key, Object value, long process, Countdown countdown, Map<String, Object> served) {
+    public record Op(String f, String node, String key, Object value, long process, Countdown countdown, Map<String, Object> served) {
         Op(String f, String node, String key, Object value, long process, Countdown countdown) {
             this(f, node, key, value, process, countdown, new ConcurrentHashMap<>());
         }
 
-        Op(String f, String node, String key, Object value, long timeoutMs) {
+        public Op(String f, String node, String key, Object value, long timeoutMs) {
             this(f, node, key, value, 0, new Countdown(timeoutMs));
         }
 
@@ -45,7 +50,7 @@ final class Schism {
          * Names the server and the consensus group or shard that serve the operation; either may be null. Call it before
          * sending, so that a failure names them too.
          */
-        void servedBy(String server, String group) {
+        public void servedBy(String server, String group) {
             served.clear();
             if (server != null) served.put("node", server);
             if (group != null) served.put("group", group);
@@ -58,32 +63,34 @@ final class Schism {
         }
 
         /** The remaining time, at least 1. Time during which the process is paused does not count. */
-        long timeoutMs() { return Math.max(countdown.remainingMs(), 1); }
+        public long timeoutMs() { return Math.max(countdown.remainingMs(), 1); }
 
         /** Waits until `ready`, such as `latch::await`, is true or the time is up. It does not expire during a pause. */
-        boolean await(Condition ready) throws Exception { return countdown.await(ready, 0); }
+        public boolean await(Condition ready) throws Exception { return countdown.await(ready, 0); }
 
         /**
          * Sends an unsolicited event about the key, such as "lost" when a lock is known to be gone. Any thread may
          * call it, also after the operation has completed.
          */
-        void tell(String event, Object details) {
+        public void tell(String event, Object details) {
             send(Map.of("x", "event", "f", event, "process", process, "key", key), details);
         }
     }
 
     /** A wait with a time limit, which returns whether it succeeded. */
-    interface Condition {
+    public interface Condition {
         boolean await(long time, TimeUnit unit) throws Exception;
     }
 
     /** The operation did not and will not take effect. Any other exception means the outcome is unknown. */
-    static final class Fail extends Exception {
-        Fail(String why) { super(why); }
+    public static final class Fail extends Exception {
+        private static final long serialVersionUID = 1;
+
+        public Fail(String why) { super(why); }
     }
 
     /** Runs one worker's operations sequentially. It must never retry a request. */
-    interface Client {
+    public interface Client {
         Object invoke(Op op) throws Exception;
     }
 
@@ -91,7 +98,7 @@ final class Schism {
      * Handles requests from the harness until end of input. `can` lists the supported functions;
      * `make` creates the client for one worker, given the address of each node.
      */
-    static void serve(List<String> can, Function<Map<String, String>, Client> make, Option... options) throws Exception {
+    public static void serve(List<String> can, Function<Map<String, String>, Client> make, Option... options) throws Exception {
         System.setOut(System.err); // redirect all other output to the log
         try {
             dispatch(can, make, List.of(options));
@@ -110,7 +117,7 @@ final class Schism {
         var nodes = new LinkedHashMap<String, String>();
         for (var node : (List<?>) hello.get("nodes"))
             nodes.put((String) ((Map<?, ?>) node).get("id"), (String) ((Map<?, ?>) node).get("addr"));
-        var reply = new HashMap<String, Object>(Map.of("x", "hello", "client", "java", "can", can, "max_in_flight", 64));
+        var reply = new HashMap<String, Object>(Map.of("x", "hello", "client", "java 0.3.0", "can", can, "max_in_flight", 64));
         if (options.contains(Option.RENEWS_IN_BACKGROUND)) reply.put("renews", "background");
         if (options.contains(Option.RELEASE_CHECKS_OWNER)) reply.put("release", "checks-owner");
         send(reply);
@@ -167,7 +174,7 @@ final class Schism {
                 why = "timeout";
             } catch (Throwable error) {
                 logOnce(error);
-                why = (sent ? "unknown: " : "unavailable: ") + error;
+                why = errorCode(error, sent ? "unknown" : "unavailable") + ": " + error;
             }
             nextNode++;
             send(op.reply(Map.of("x", sent ? "info" : "fail", "id", request.get("id"), "error", why)));
@@ -234,6 +241,16 @@ final class Schism {
         }
     }
 
+    /** The protocol's code for a network error or one of its causes. Libraries have their own timeout classes. */
+    private static String errorCode(Throwable error, String other) {
+        for (int depth = 0; error != null && depth < 10; depth++, error = error.getCause()) {
+            if (error.getClass().getSimpleName().contains("Timeout")) return "timeout";
+            if (error instanceof ConnectException || error instanceof NoRouteToHostException) return "unreachable";
+            if (error instanceof SocketException || error instanceof EOFException) return "connection-lost";
+        }
+        return other;
+    }
+
     private static void log(Op op, String message) {
         System.err.println(op.f() + " of process " + op.process() + ": " + message);
     }
@@ -253,7 +270,7 @@ final class Schism {
     private static synchronized void send(Map<String, ?> message) { OUT.println(write(message)); }
 
     /** Serializes a value as JSON. */
-    static String write(Object value) {
+    public static String write(Object value) {
         if (value instanceof String text) {
             var out = new StringBuilder("\"");
             for (char c : text.toCharArray())
@@ -275,7 +292,7 @@ final class Schism {
     }
 
     /** Parses JSON into maps, lists, strings, longs, doubles, booleans and null. */
-    static Object read(String text) { return new Reader(text).value(); }
+    public static Object read(String text) { return new Reader(text).value(); }
 
     private static final class Reader {
         private final String text;
@@ -319,7 +336,11 @@ final class Schism {
                     var word = text.substring(from, at);
                     if (word.equals("null")) return null;
                     if (word.equals("true") || word.equals("false")) return word.equals("true");
-                    return word.matches("-?[0-9]{1,18}") ? (Object) Long.parseLong(word) : Double.parseDouble(word);
+                    try {
+                        return Long.parseLong(word);
+                    } catch (NumberFormatException notALong) {
+                        return Double.parseDouble(word);
+                    }
                 }
             }
         }

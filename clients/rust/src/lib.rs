@@ -1,0 +1,89 @@
+//! The client protocol of schism, for clients in Rust (`schism docs client-protocol`).
+//!
+//! Implement [`Client`], and call [`serve`]. An asynchronous library needs a runtime in each client.
+
+#![warn(missing_docs)]
+
+mod protocol;
+mod worker;
+
+use std::collections::HashMap;
+use std::sync::{mpsc, Arc};
+use std::{io, process, thread};
+
+pub use protocol::{Client, Error, Nodes, Op};
+pub use serde_json::{self, json, Value};
+use worker::{Setup, Worker};
+
+/// Changes the behavior of [`serve`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum ServeOption {
+    /// Declares that the library keeps leases alive by itself.
+    RenewsInBackground,
+    /// Declares that a release succeeds only if the client still owns the lock.
+    ReleaseChecksOwner,
+    /// Keeps a client that is blocked in a call, even if it never acquired a lock.
+    KeepBlocked,
+}
+
+/// Handles requests from the harness until end of input, and then exits. A panic ends the program.
+///
+/// `can` lists the supported functions. `make` creates the client of one worker, given the address
+/// of each node and the harness's handshake.
+pub fn serve<C: Client + 'static>(
+    can: &[&str],
+    options: &[ServeOption],
+    make: impl Fn(&Nodes, &Value) -> Result<C, Error> + Send + Sync + 'static,
+) -> ! {
+    let report = std::panic::take_hook();
+    std::panic::set_hook(Box::new(move |panic| {
+        report(panic);
+        process::exit(1)
+    }));
+    let lines = io::stdin()
+        .lines()
+        .map(|line| line.expect("standard input"));
+    let mut input = lines.map(|line| line.parse::<Value>().expect("a line of JSON"));
+    let hello = input.next().expect("a handshake");
+    assert_eq!(hello["protocol"], 1, "unsupported protocol");
+    let mut reply = json!({"x": "hello", "client": concat!("rust ", env!("CARGO_PKG_VERSION")), "can": can, "max_in_flight": 64});
+    if options.contains(&ServeOption::RenewsInBackground) {
+        reply["renews"] = "background".into();
+    }
+    if options.contains(&ServeOption::ReleaseChecksOwner) {
+        reply["release"] = "checks-owner".into();
+    }
+    protocol::send(&reply);
+    let listed = hello["nodes"].as_array().into_iter().flatten();
+    let nodes: Nodes = listed
+        .filter_map(|node| Some((node["id"].as_str()?.into(), node["addr"].as_str()?.into())))
+        .collect();
+    let setup = Arc::new(Setup {
+        can: can.iter().map(ToString::to_string).collect(),
+        names: nodes.keys().cloned().collect(),
+        keeps_blocked: options.contains(&ServeOption::KeepBlocked),
+        make: Box::new(move || Ok(Box::new(make(&nodes, &hello)?))),
+    });
+    let mut workers = HashMap::new();
+    for request in input {
+        let number = request["thread"]
+            .as_u64()
+            .or(request["process"].as_u64())
+            .expect("a process");
+        let (queue, _) = workers.entry(number).or_insert_with(|| {
+            let (queue, requests) = mpsc::channel();
+            let mut worker = Worker::new(setup.clone(), number);
+            (
+                queue,
+                thread::spawn(move || requests.iter().for_each(|request| worker.handle(&request))),
+            )
+        });
+        queue.send(request).expect("a running worker");
+    }
+    for (queue, worker) in workers.into_values() {
+        drop(queue);
+        worker.join().expect("a panic ends the program");
+    }
+    process::exit(0)
+}

@@ -1,0 +1,171 @@
+//! One worker: calls its client on another thread, so that it can answer when a call blocks.
+
+use std::io::ErrorKind;
+use std::sync::mpsc::{self, Receiver, Sender};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use serde_json::{json, Value};
+
+use crate::protocol::{error_code, send, wait, Client, Error, Op};
+
+/// These have no effect, so their errors are definite failures.
+const READS: &[&str] = &["read", "read-serializable", "final-read", "get", "status"];
+/// A library that honors its timeout answers within this much more.
+const GRACE: Duration = Duration::from_millis(500);
+
+type Outcome = Result<Value, Error>;
+type Make = dyn Fn() -> Result<Box<dyn Client>, Error> + Send + Sync;
+
+pub(crate) struct Setup {
+    pub can: Vec<String>,
+    pub names: Vec<String>,
+    pub keeps_blocked: bool,
+    pub make: Box<Make>,
+}
+
+/// The thread of one client. Its first outcome is that of creating the client.
+struct Caller {
+    calls: Sender<Op>,
+    outcomes: Receiver<Outcome>,
+    is_created: bool,
+    /// Whether the outcome of a call that timed out is still to come.
+    is_blocked: bool,
+}
+
+impl Caller {
+    fn start(setup: Arc<Setup>) -> Caller {
+        let ((calls, ops), (done, outcomes)) = (mpsc::channel(), mpsc::channel());
+        std::thread::spawn(move || match (setup.make)() {
+            Ok(mut client) => {
+                done.send(Ok(Value::Null))?;
+                ops.iter().try_for_each(|op| done.send(client.invoke(&op)))
+            }
+            Err(error) => done.send(Err(error)),
+        });
+        Caller {
+            calls,
+            outcomes,
+            is_created: false,
+            is_blocked: false,
+        }
+    }
+
+    fn wait(&self, left: &mut Duration) -> Option<Outcome> {
+        wait(left, |slice| self.outcomes.recv_timeout(slice).ok())
+    }
+}
+
+pub(crate) struct Worker {
+    setup: Arc<Setup>,
+    keeps_blocked: bool,
+    next_node: u64,
+    caller: Option<Caller>,
+}
+
+fn timeout() -> Error {
+    std::io::Error::from(ErrorKind::TimedOut).into()
+}
+
+impl Worker {
+    pub fn new(setup: Arc<Setup>, thread: u64) -> Worker {
+        Worker {
+            keeps_blocked: setup.keeps_blocked,
+            setup,
+            next_node: thread,
+            caller: None,
+        }
+    }
+
+    pub fn handle(&mut self, request: &Value) {
+        let names = &self.setup.names;
+        let next_node = || &*names[(self.next_node % names.len() as u64) as usize];
+        let mut op = Op {
+            f: request["f"].as_str().expect("a function").to_owned(),
+            node: request["node"]
+                .as_str()
+                .unwrap_or_else(next_node)
+                .to_owned(),
+            key: match &request["key"] {
+                Value::Null => "default".to_owned(),
+                Value::String(key) => key.clone(),
+                number => number.to_string(),
+            },
+            value: request["value"].clone(),
+            process: request["process"].as_u64().expect("a process"),
+            timeout: Duration::from_millis(request["timeout_ms"].as_u64().expect("a timeout")),
+            reply: Arc::new(Mutex::new(json!({"id": request["id"]}))),
+        };
+        let prepared = self.prepare(&mut op);
+        let is_sent = prepared.is_ok() && !READS.contains(&&*op.f);
+        let outcome = prepared.and_then(|()| self.call(&mut op));
+        self.next_node += u64::from(outcome.is_err());
+        let (kind, field, content) = match outcome {
+            Ok(value) => ("ok", "value", value),
+            Err(Error::Fail(why)) => ("fail", "error", why.into()),
+            Err(Error::Unknown(why)) => {
+                let (kind, other) = if is_sent {
+                    ("info", "unknown")
+                } else {
+                    ("fail", "unavailable")
+                };
+                (
+                    kind,
+                    "error",
+                    format!("{}: {why}", error_code(&*why).unwrap_or(other)).into(),
+                )
+            }
+        };
+        let mut reply = op.reply.lock().expect("a panic ends the program");
+        (reply["x"], reply[field]) = (kind.into(), content);
+        send(&reply);
+    }
+
+    /// Ensures that there is an idle client for the operation.
+    fn prepare(&mut self, op: &mut Op) -> Result<(), Error> {
+        if !self.setup.can.contains(&op.f) {
+            return Err(Error::Fail(format!("unknown-function: {}", op.f)));
+        }
+        if let Some(caller) = self.caller.as_ref().filter(|caller| caller.is_blocked) {
+            let late = match self.keeps_blocked {
+                true => caller.wait(&mut op.timeout),
+                false => caller.outcomes.try_recv().ok(),
+            };
+            match late {
+                Some(outcome) => {
+                    eprintln!("an earlier call returned {outcome:?} after its timeout")
+                }
+                None if self.keeps_blocked => {
+                    let why = "client-blocked: an earlier call has not returned; pass op.timeout to the library";
+                    return Err(Error::Fail(why.to_owned()));
+                }
+                None => {
+                    eprintln!(
+                        "{} of process {}: replacing the client object, which is still blocked",
+                        op.f, op.process
+                    );
+                    self.caller = None;
+                }
+            }
+        }
+        let caller = self
+            .caller
+            .get_or_insert_with(|| Caller::start(self.setup.clone()));
+        if !caller.is_created {
+            let created = caller.wait(&mut op.timeout).ok_or_else(timeout)?;
+            caller.is_created = true;
+            created.inspect_err(|_| self.caller = None)?;
+        }
+        Ok(())
+    }
+
+    fn call(&mut self, op: &mut Op) -> Outcome {
+        self.keeps_blocked |= op.f == "acquire";
+        op.timeout = op.timeout.max(Duration::from_millis(1));
+        let caller = self.caller.as_mut().expect("a prepared client");
+        caller.calls.send(op.clone())?;
+        let outcome = caller.wait(&mut (op.timeout + GRACE));
+        caller.is_blocked = outcome.is_none();
+        outcome.ok_or_else(timeout)?
+    }
+}

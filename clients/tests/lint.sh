@@ -1,0 +1,26 @@
+#!/usr/bin/env bash
+# Lints and type-checks the Go, Java and Node.js code. `--write` regenerates node/schism.d.ts.
+# `go vet` runs where the tests compile Go, and `./test lints` covers Python and Rust.
+set -euo pipefail
+cd "$(dirname "$0")/.."
+clients=$PWD
+tools=$PWD/../target/client-lints
+rm -rf "$tools/work"
+mkdir -p "$tools/work"
+
+unformatted=$(gofmt -l . ../examples)
+[ -z "$unformatted" ] || { echo "run gofmt -w on: $unformatted" && exit 1; }
+javac -J-XX:TieredStopAtLevel=1 -Xlint:all -Werror -d "$tools/classes" java/src/main/java/schism/*.java scaffold/*.java tests/fixtures/*.java
+
+npm install --prefix "$tools" --silent --no-audit typescript@5.9.3 @types/node@20.19.9 eslint@9.38.0 @eslint/js@9.38.0 globals@16.4.0
+PATH=$tools/node_modules/.bin:$PATH
+cp -r node "$tools/work/schism"
+cp scaffold/*.js tests/fixtures/*.mjs "$tools/work"
+cd "$tools/work"
+echo 'module.exports = [require("@eslint/js").configs.recommended, { languageOptions: { globals: require("globals").node } }];' >eslint.config.js
+eslint .
+rm -f schism/schism.d.ts
+tsc --allowJs --checkJs --strict --skipLibCheck --module node16 --resolveJsonModule --types node \
+    --declaration --emitDeclarationOnly --outDir types schism/schism.js client.js
+[ "${1:-}" != --write ] || cp types/schism/schism.d.ts "$clients/node"
+diff types/schism/schism.d.ts "$clients/node/schism.d.ts" || { echo "run clients/tests/lint.sh --write" && exit 1; }

@@ -1,0 +1,78 @@
+//! The archive with the runs and systems of a published report.
+
+use std::fs::{self, File};
+use std::io;
+use std::path::{Path, PathBuf};
+
+use report::published::{EVIDENCE, RUNS};
+use tempfile::TempDir;
+
+const LEVEL: i32 = 12;
+
+/// Archives a directory. The same files give the same bytes.
+pub fn pack(dir: &Path) -> io::Result<Vec<u8>> {
+    let mut archive = tar::Builder::new(zstd::Encoder::new(Vec::new(), LEVEL)?);
+    archive.mode(tar::HeaderMode::Deterministic);
+    let mut pending = vec![PathBuf::new()];
+    while let Some(name) = pending.pop() {
+        let path = dir.join(&name);
+        if !path.is_dir() {
+            archive.append_path_with_name(path, name)?;
+            continue;
+        }
+        for entry in fs::read_dir(path)? {
+            pending.push(name.join(entry?.file_name()));
+        }
+        pending.sort_by(|a, b| b.cmp(a));
+    }
+    archive.into_inner()?.finish()
+}
+
+/// Stores a history compressed, unless it already is.
+pub fn compress_history(from: &Path, run: &Path) -> io::Result<()> {
+    let to = run.join("history.jsonl.zst");
+    fs::create_dir_all(run)?;
+    match from.file_name() == to.file_name() {
+        true => fs::copy(from, to).map(drop),
+        false => fs::write(to, zstd::bulk::compress(&fs::read(from)?, LEVEL)?),
+    }
+}
+
+/// Unpacks a report's archive into a new directory in `parent`.
+pub fn unpack(report: &Path, parent: &Path) -> io::Result<TempDir> {
+    let dir = tempfile::tempdir_in(parent)?;
+    let mut archive = tar::Archive::new(zstd::Decoder::new(File::open(report.join(EVIDENCE))?)?);
+    for entry in archive.entries()? {
+        let mut entry = entry?;
+        // A link could make a check read another file of this host.
+        if entry.header().entry_type().is_file() {
+            entry.unpack_in(dir.path())?;
+        }
+    }
+    Ok(dir)
+}
+
+/// Resolves an argument such as `REPORT/runs/ID/plan.toml` that names something in a report's
+/// archive, by unpacking that into the user's cache. Any other path is unchanged.
+pub fn resolve(path: PathBuf) -> io::Result<PathBuf> {
+    let archived = path.ancestors().find_map(|report| {
+        let inside = path.strip_prefix(report).ok()?;
+        (inside.starts_with(RUNS) && report.join(EVIDENCE).is_file()).then_some((report, inside))
+    });
+    let Some((report, inside)) = archived.filter(|_| !path.exists()) else {
+        return Ok(path);
+    };
+    let cache = systems::software::cache_home().join("schism/evidence");
+    let unpacked = cache.join(&report::results::digest(&report.join(EVIDENCE))?[..32]);
+    if !unpacked.exists() {
+        fs::create_dir_all(&cache)?;
+        let renamed = fs::rename(unpack(report, &cache)?.path(), &unpacked);
+        // Another command may have unpacked it meanwhile.
+        if !unpacked.exists() {
+            renamed?;
+        }
+    }
+    Ok(Some(unpacked.join(inside))
+        .filter(|found| found.exists())
+        .unwrap_or(path))
+}
