@@ -54,33 +54,46 @@ pub(crate) static AVAILABILITY: Property = Property {
     aliases: &[],
     promise: "While a majority of servers is connected and clients send it writes, no period without a \
      completed write is longer than the bound, and whatever worked before the faults works after them.",
-    method: "Measures the gaps between writes that succeeded or that the service decided against (a \
-     lock that is held, a cas that did not match, a declared refusal), for each workload. Writes to the protected resource \
-     and read-only transactions are ignored. Time counts only while a running client with a clear \
-     link has a write pending at the leader, while its writes fail there at least three times \
-     in a row, or while writes fail and no leader has a quorum. A read that times out counts like \
-     a write if its thread also writes. A client that chooses its own \
-     server gets one more attempt per server. If the leader is unknown, refusals count once \
-     every healthy server has refused. Timeouts do not count if they are shorter than 100 ms \
-     or four median write latencies, or if the quorum needs slow or lossy links. Time without \
-     a connected majority (faults with `majority: false`), host stalls and time after the \
-     workload stopped are excluded. A bound that you set applies as given. The default bound \
-     of a run (lease plus election timeout, or two election timeouts) restarts whenever a \
-     server fault starts or ends, and grows by one election timeout for a lost leader and for \
-     each new term, by three at most. A brief fault that spares the leader restarts nothing, and \
-     only the longest one in a gap is excluded. The default bound is suspended while the quorum needs slow or lossy \
-     links, and during elections without a fully connected majority. It is also suspended \
-     while the leader or a server that the quorum needs is degraded (a disk fault, a rolling \
-     restart): set a bound to check those periods. The result states the suspensions. It is \
-     unknown if a gap in one exceeds the bound by six election timeouts, and not checked if they \
-     cover most of the run. Majorities follow membership changes and the `voters` in `status`, \
-     and never include a server whose data was damaged. Gaps are also measured for each group \
-     that replies name. A restarted server counts toward the majority of the default bound once it \
-     answers. A function, key, server, group or consumer that the experiment after healing finds \
-     stuck is a violation even without a bound, and so is a workload that hangs with no fault \
-     active; see the page on verdicts. The leaderless gap is \
-     the longest time in which a majority of the observed nodes cannot have named one leader. \
-     O(n log n). Source: Cloudflare, A Byzantine failure in the real world (2020).",
+    method: "Measures the gaps between writes that succeeded or that the service decided against (a lock \
+     that is held, a cas that did not match, a declared refusal), for each workload and for each \
+     group that replies name. Writes to the protected resource and read-only transactions are \
+     ignored.\n\n\
+     | time | counts toward a gap |\n\
+     |---|---|\n\
+     | a running client with a clear link has a write pending at the leader | yes |\n\
+     | its writes fail there at least three times in a row | yes; a client that chooses its own \
+     server gets one more attempt per server |\n\
+     | writes fail, and no leader has a quorum | yes |\n\
+     | writes are refused, and the leader is unknown | once every healthy server has refused |\n\
+     | a read times out | like a write, if its thread also writes |\n\
+     | a timeout is shorter than 100 ms or four median write latencies, or the quorum needs slow \
+     or lossy links | no |\n\
+     | no majority is connected (faults with `majority: false`), the host stalls, or the workload \
+     has stopped | no |\n\n\
+     Majorities follow membership changes and the `voters` in `status`, and never include a \
+     server whose data was damaged.\n\n\
+     A bound that you set applies as given. The default bound of a run is the lease plus an \
+     election timeout, or two election timeouts, and follows the faults:\n\n\
+     | event | the default bound |\n\
+     |---|---|\n\
+     | a server fault starts or ends | restarts |\n\
+     | a brief fault spares the leader | does not restart; only the longest such fault in a gap \
+     is excluded |\n\
+     | the leader is lost, or a new term begins | grows by one election timeout each time, by \
+     three at most |\n\
+     | a server restarts | counts it toward the majority once it answers |\n\
+     | the quorum needs slow or lossy links, or an election has no fully connected majority | is \
+     suspended |\n\
+     | the leader or a server that the quorum needs is degraded (a disk fault, a rolling restart) \
+     | is suspended; set a bound to check those periods |\n\n\
+     The result states the suspensions. It is unknown if a gap in one exceeds the bound by six \
+     election timeouts, and not checked if they cover most of the run.\n\n\
+     A function, key, server, group or consumer that the experiment after healing finds stuck is \
+     a violation even without a bound, and so is a workload that hangs with no fault active; see \
+     the page on verdicts.\n\n\
+     The leaderless gap is the longest time in which a majority of the observed nodes cannot have \
+     named one leader. O(n log n). Source: Cloudflare, A Byzantine failure in the real world \
+     (2020).",
     declaration: Declaration::reading(Functions::ByMeaning)
         .in_scope(Scope::Clients)
         .optional(),

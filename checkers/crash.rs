@@ -23,22 +23,21 @@ pub(crate) static CRASH: Property = Property {
     aliases: &[],
     promise: "No service exits unless a fault kills it. If `asserts` names `crash`, the same holds for \
      client processes.",
-    method: "Reads the observers' `exit` events: `{\"service\": ..., \"how\": ...}`. A fault that \
-     kills processes explains one exit of each of its `services` (all by default) on its \
-     target nodes, if the exit is one of its `exits` (`signal 9` by default) and is recorded \
-     during the fault or within a second of its end. A service that exits again when it is \
-     restarted has crashed. A fault that degrades processes explains one exit in the same \
-     way, if it lists `exits`. The exit `any` excludes crash signals (SIGSEGV, SIGABRT, SIGBUS, SIGILL, SIGFPE, \
-     SIGTRAP, SIGSYS, or 128 plus one of them as a status), which only disk errors explain. While a \
-     node's data is damaged, no exit on that node is a crash. A crash signal after a server \
-     accepted wiped or older data, and that fault ended, is `unknown`. The `stop` of a removed member, \
-     and an exit that the service lists in `restart`, are not crashes. Exits that were excused \
-     are stated as blind spots. \
-     In a cell without `asserts`, the exit of a client process is a \
-     harness failure, not a violation. An exit on a full disk, or by `signal 9` when the host \
-     ran out of memory (`host` events), is `unknown`. A pass covers only services with a \
-     `start` event. O(n). Source: the crash checkers of Jepsen's tests; etcd's robustness \
-     tests fail on a panic.",
+    method: "Reads the observers' `exit` events: `{\"service\": ..., \"how\": ...}`. A fault that kills \
+     processes explains one exit of each of its `services` (all by default) on its target nodes, \
+     if the exit is one of its `exits` (`signal 9` by default) and is recorded during the fault \
+     or within a second of its end. A service that exits again when it is restarted has crashed. \
+     A fault that degrades processes explains one exit in the same way, if it lists `exits`.\n\n\
+     The exit `any` excludes crash signals (SIGSEGV, SIGABRT, SIGBUS, SIGILL, SIGFPE, SIGTRAP, \
+     SIGSYS, or 128 plus one of them as a status), which only disk errors explain. While a node's \
+     data is damaged, no exit on that node is a crash. A crash signal after a server accepted \
+     wiped or older data, and that fault ended, is `unknown`.\n\n\
+     The `stop` of a removed member, and an exit that the service lists in `restart`, are not \
+     crashes. Exits that were excused are stated as blind spots. In a cell without `asserts`, the \
+     exit of a client process is a harness failure, not a violation. An exit on a full disk, or \
+     by `signal 9` when the host ran out of memory (`host` events), is `unknown`.\n\n\
+     A pass covers only services with a `start` event. O(n). Source: the crash checkers of \
+     Jepsen's tests; etcd's robustness tests fail on a panic.",
     declaration: Declaration::reading(Functions::Any).in_scope(Scope::Always),
     params: &[],
     counts: &[

@@ -28,23 +28,24 @@ pub(crate) static LEASE_EARLY: Property = Property {
     promise: "Until a lease's TTL has elapsed or its holder releases it, the service neither grants \
      the lock to another client nor refuses a renewal as not held.",
     method: "A lease must last for the holder's TTL minus drift from the invocation of its last \
-     acknowledged renewal (or acquire; if that waited longer than the TTL, from the end of \
-     the holds that certainly preceded it). A later request for a shorter TTL that may have \
-     taken effect shortens it. It expired early if, before that deadline, a renewal is \
-     refused as `not-held` or another client thread receives a conflicting grant: one \
-     requested during this lease, or whose own lease was active when this one was granted. \
-     Clock error is subtracted when comparing processes. The guarantee ends when the holder \
-     invokes a release or is killed, or when the host is suspended. A holder's own `lost` \
-     report is not a violation: later grants to others are still checked, but renewals \
-     invoked after it are not. If drift, clock error and response times consume every lease, \
-     the verdict is `unknown`. One sweep with an ordered set of deadlines per lock: O(n log \
-     n). With `survives_outages`, a deadline that falls into a loss of quorum is extended by \
-     its length, if the holder is not paused and never goes a TTL without a renewal in \
-     flight. A loss of quorum is at least 1 s in which verified kills, pauses or cuts leave no \
-     server connected to a majority, no lease is granted or renewed, and no majority names one \
-     leader. The verdict is then `unknown` if no lease was renewed after an outage that \
-     outlasted it (its TTL times `lease_expiry_factor`), or if one was found lost only after \
-     its extended deadline. Background renewals are not visible to this option. \
+     acknowledged renewal (or acquire; if that waited longer than the TTL, from the end of the \
+     holds that certainly preceded it). A later request for a shorter TTL that may have taken \
+     effect shortens it. It expired early if, before that deadline, a renewal is refused as \
+     `not-held` or another client thread receives a conflicting grant: one requested during this \
+     lease, or whose own lease was active when this one was granted. Clock error is subtracted \
+     when comparing processes.\n\n\
+     The guarantee ends when the holder invokes a release or is killed, or when the host is \
+     suspended. A holder's own `lost` report is not a violation: later grants to others are still \
+     checked, but renewals invoked after it are not. If drift, clock error and response times \
+     consume every lease, the verdict is `unknown`. One sweep with an ordered set of deadlines \
+     per lock: O(n log n).\n\n\
+     With `survives_outages`, a deadline that falls into a loss of quorum is extended by its \
+     length, if the holder is not paused and never goes a TTL without a renewal in flight. A loss \
+     of quorum is at least 1 s in which verified kills, pauses or cuts leave no server connected \
+     to a majority, no lease is granted or renewed, and no majority names one leader. The verdict \
+     is then `unknown` if no lease was renewed after an outage that outlasted it (its TTL times \
+     `lease_expiry_factor`), or if one was found lost only after its extended deadline. \
+     Background renewals are not visible to this option.\n\n\
      Source: etcd issues 15247, 12528, 6700 and 2660, Kubernetes issue 47671.",
     declaration: Declaration::reading(Functions::Locks).optional(),
     params: &[

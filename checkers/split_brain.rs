@@ -44,27 +44,26 @@ pub(crate) static SPLIT_BRAIN: Property = Property {
     aliases: &[],
     promise: "Each term has at most one leader (node or process); no node is elected in an old term \
      after a restart.",
-    method: "Groups the nodes' own claims to lead (`leader` events) by term, and in the `leader` \
-     workload the grants by key and term (or token). Each consensus group is checked \
-     separately. Two leaders in one term are a violation. \
-     So is a node that leads after a restart in a term older than one that already had a \
-     leader. If it led that older term before, a majority must follow it there. After a fault damaged a node's data, \
-     earlier terms may be used again, but not by two leaders at once. \
-     A follower may pair a new term with the old \
-     leader, so its report is proof only for a leader that is not polled, and only for the \
-     first term in which it is named. Overlapping claims are measured from the later first \
-     response to the earlier last request, and are a violation if they exceed the given \
-     bound. With no bound and no terms to order them, they are a violation if both persist for \
-     30 s (or four election timeouts, if longer) while no fault is active; a run waits for \
-     that. Otherwise such an overlap cannot be decided, except for one election timeout after \
-     a fault: a default assertion is then not checked. The result is `unknown` if it lasts \
-     until the history ends, if followers disagree in a way that no \
-     other term explains, if leaders are named but none is proven or claims to lead, or if a \
-     node's status is unreadable for 2 s or half the run and no fault or host stall explains \
-     it; damaged nodes and non-members may be silent. \
-     The time in which two processes believe that they hold one lock is counted and is not \
-     a violation. O(n log n). Source: Ongaro and Ousterhout, In Search of an Understandable \
-     Consensus Algorithm (2014), Election Safety.",
+    method: "Groups the nodes' own claims to lead (`leader` events) by term, and in the `leader` workload \
+     the grants by key and term (or token). Each consensus group is checked separately. Two \
+     leaders in one term are a violation. So is a node that leads after a restart in a term older \
+     than one that already had a leader. If it led that older term before, a majority must follow \
+     it there.\n\n\
+     After a fault damaged a node's data, earlier terms may be used again, but not by two leaders \
+     at once. A follower may pair a new term with the old leader, so its report is proof only for \
+     a leader that is not polled, and only for the first term in which it is named.\n\n\
+     Overlapping claims are measured from the later first response to the earlier last request, \
+     and are a violation if they exceed the given bound. With no bound and no terms to order \
+     them, they are a violation if both persist for 30 s (or four election timeouts, if longer) \
+     while no fault is active; a run waits for that. Otherwise such an overlap cannot be decided, \
+     except for one election timeout after a fault: a default assertion is then not checked.\n\n\
+     The result is `unknown` if it lasts until the history ends, if followers disagree in a way \
+     that no other term explains, if leaders are named but none is proven or claims to lead, or \
+     if a node's status is unreadable for 2 s or half the run and no fault or host stall explains \
+     it; damaged nodes and non-members may be silent. The time in which two processes believe \
+     that they hold one lock is counted and is not a violation.\n\n\
+     O(n log n). Source: Ongaro and Ousterhout, In Search of an Understandable Consensus \
+     Algorithm (2014), Election Safety.",
     declaration: Declaration::reading(Functions::ByMeaning)
         .in_scope(Scope::Configured)
         .optional(),

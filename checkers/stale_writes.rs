@@ -40,22 +40,23 @@ pub(crate) static STALE_WRITES: Property = Property {
      grants of a lock have increasing tokens; only the same client may be granted a token \
      again.",
     method: "A guarded operation (`put`, `delete`, `act`, `fence` with a token) was accepted if it \
-     succeeded or a `get` returned its value. It is stale if a larger token of the same key \
-     was known to be accepted before it was invoked, if a larger token precedes it in `seq` \
-     (the resource's own order, per key or over all keys), or if a `get` returns it after a \
-     concurrent write with a larger token completed. A gap in `seq` that only unanswered \
-     writes with superseded tokens can fill is a stale write too, provided that unanswered \
-     writes can account for all gaps. An unanswered write for which `seq` leaves no number was \
-     not accepted; numbers start at 1 if a `get` returned no value and a `seq` of 0. \
-     If real time, reads and `seq` leave open whether a write was accepted after \
-     a larger token, the verdict is `unknown`. A grant must not have a smaller token than any \
-     grant of the same lock that completed before it was invoked, or a token that another \
-     client was granted. Sorting and prefix maxima: O(n log n). Only fencing tokens must be \
-     ordered, not owner ids. Unless `fencing` is set, tokens are taken for ids if each owner \
-     always gets its own, if a quarter of many grants have a smaller one than the grant \
-     before, or if those of few grants are more than 1000 apart on average; disorder among ids \
-     is `unknown`. In an observed run that reports grants, any accepted write by a node that \
-     never had one is a violation. Source: Kleppmann, How to do distributed locking (2016).",
+     succeeded or a `get` returned its value. It is stale if a larger token of the same key was \
+     known to be accepted before it was invoked, if a larger token precedes it in `seq` (the \
+     resource's own order, per key or over all keys), or if a `get` returns it after a concurrent \
+     write with a larger token completed.\n\n\
+     A gap in `seq` that only unanswered writes with superseded tokens can fill is a stale write \
+     too, provided that unanswered writes can account for all gaps. An unanswered write for which \
+     `seq` leaves no number was not accepted; numbers start at 1 if a `get` returned no value and \
+     a `seq` of 0. If real time, reads and `seq` leave open whether a write was accepted after a \
+     larger token, the verdict is `unknown`.\n\n\
+     A grant must not have a smaller token than any grant of the same lock that completed before \
+     it was invoked, or a token that another client was granted. Sorting and prefix maxima: O(n \
+     log n). Only fencing tokens must be ordered, not owner ids. Unless `fencing` is set, tokens \
+     are taken for ids if each owner always gets its own, if a quarter of many grants have a \
+     smaller one than the grant before, or if those of few grants are more than 1000 apart on \
+     average; disorder among ids is `unknown`.\n\n\
+     In an observed run that reports grants, any accepted write by a node that never had one is a \
+     violation. Source: Kleppmann, How to do distributed locking (2016).",
     declaration: Declaration::reading(Functions::Locks).needing(&[Situation::Contention]),
     params: &[FENCING, actors::THREADS, actors::CLIENTS, TIES, CLOCK_ERROR],
     counts: &[

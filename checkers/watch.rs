@@ -36,21 +36,24 @@ pub(crate) static WATCH: Property = Property {
     promise: "A watcher receives changes in revision order, once each and without gaps, even across \
      interruptions; each revision arrives atomically, progress notifications are accurate, and \
      each event matches the watch and has the correct previous value.",
-    method: "The events of one watcher and key form one stream, across interruptions. An `event` is \
-     one change or a list under `events`; `progress` gives the revision up to which delivery \
-     is complete; a `watch` with a `from` revision resumes the stream: it must continue with \
-     the first committed revision at or after `from`, even if that was already delivered. \
-     A `poll` returns a list of messages, each with `events` or a `progress` revision. \
+    method: "The events of one watcher and key form one stream, across interruptions. An `event` is one \
+     change or a list under `events`; `progress` gives the revision up to which delivery is \
+     complete; a `watch` with a `from` revision resumes the stream: it must continue with the \
+     first committed revision at or after `from`, even if that was already delivered. A `poll` \
+     returns a list of messages, each with `events` or a `progress` revision.\n\n\
      Checks nine etcd guarantees: ordered, unique, reliable, atomic, resumable, bookmarkable, \
      filtered, prev-kv, is-create. Revisions known to be committed must arrive: \
-     `committed_revisions` for streams of all keys or the only key, and the `revision` in \
-     write responses for that key's streams. Previous values are compared with the stream's \
-     own last value. In a run, each event must also match a write (written) and the revisions of \
-     writes must be unique and increase in real-time order; a read at an old revision must return \
-     the key's value at that revision; a watch that stays open but falls silent for good is a violation after \
-     `silence_bound_ms` outside faults, or `unknown` if extra watches share its connection; otherwise the verdict is `unknown` if an open watch never delivers the final write; in other histories a missing \
-     tail is only counted. Unexercised guarantees are listed in a note. O(n log n). Source: \
-     etcd API guarantees and API reference (v3.6); etcd issues 18089, 19179 and 17529.",
+     `committed_revisions` for streams of all keys or the only key, and the `revision` in write \
+     responses for that key's streams. Previous values are compared with the stream's own last \
+     value.\n\n\
+     In a run, each event must also match a write (written) and the revisions of writes must be \
+     unique and increase in real-time order; a read at an old revision must return the key's \
+     value at that revision; a watch that stays open but falls silent for good is a violation \
+     after `silence_bound_ms` outside faults, or `unknown` if extra watches share its connection; \
+     otherwise the verdict is `unknown` if an open watch never delivers the final write; in other \
+     histories a missing tail is only counted.\n\n\
+     Unexercised guarantees are listed in a note. O(n log n). Source: etcd API guarantees and API \
+     reference (v3.6); etcd issues 18089, 19179 and 17529.",
     declaration: Declaration::reading(Functions::Named(&[
         "watch",
         "multi-watch",

@@ -23,18 +23,14 @@ pub(crate) const PROCESSES: Param = Param {
 pub(crate) const ROUTE_FIXED: Param = Param {
     name: "route",
     kind: ParamKind::Choice(&["fixed", "any"]),
-    about: "`fixed`: thread i uses server i mod n only, which exercises both sides of a partition \
-            and measures each server's availability (followers that do not forward reject \
-            requests); `any`: the client chooses and may follow the leader",
+    about: "whether each thread keeps one server, or the client chooses",
 };
 
 /// The `route` parameter, defaulting to any server of the client's choice.
 pub(crate) const ROUTE_ANY: Param = Param {
     name: "route",
     kind: ParamKind::Choice(&["any", "fixed"]),
-    about: "`any`: the client chooses the server and may follow the leader, so a lease survives \
-            the loss of one server; `fixed`: thread i uses server \
-            i mod n only",
+    about: ROUTE_FIXED.about,
 };
 
 /// The client placement given by the parameters [`CLIENTS`] and [`PROCESSES`].

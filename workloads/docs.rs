@@ -13,7 +13,11 @@ pub fn markdown() -> String {
         "# Workloads\n\nClient operations. Generated from the registry in `workloads/lib.rs` \
          by `schism docs --write docs`.\n\nEvery run is also checked for `crash` and \
          `log-pattern`: processes are monitored and server logs scanned. Every workload with \
-         clients is checked for `availability`.\n",
+         clients is checked for `availability`.\n\n\
+         With `route = \"fixed\"`, thread i uses only server i mod n. That exercises both sides of a \
+         partition and measures each server's availability; followers that do not forward reject \
+         requests. With `\"any\"`, the client chooses the server and may follow the leader, so a \
+         lease survives the loss of one server.\n",
     );
     for (index, workload) in WORKLOADS.iter().enumerate() {
         push_workload_section(&mut page, *workload, &WORKLOADS[..index]);

@@ -55,25 +55,25 @@ impl Checker for Wr {
 
     fn method(&self) -> &'static str {
         "Values are unique per key, so each read identifies its write. Reading a value that two \
-         transactions wrote makes the verdict `unknown` unless another violation is found. Read \
-         uncommitted and read committed (Adya's PL-1 and PL-2) are decided by strongly connected \
+         transactions wrote makes the verdict `unknown` unless another violation is found.\n\n\
+         Read uncommitted and read committed (Adya's PL-1 and PL-2) are decided by strongly connected \
          components in O(n). Monotonic atomic view (read committed in Biswas and Enea, Plume and \
          AWDIT), read atomic and causal (`causal-cerone`) are decided by their axioms (Biswas and \
-         Enea, OOPSLA 2019) in O(n sqrt n), O(n sqrt n) and O(n k) for k sessions (AWDIT, PLDI \
-         2025); those tools always apply session order (`session_order` = `always`). Causal \
-         without session order is quadratic if the history is not causal with it. For all other \
-         levels, and at any level if a `_keys` parameter is set, version order is inferred as in \
-         Elle (VLDB 2020) from initial values, read-modify-write transactions, and \
+         Enea, OOPSLA 2019) in O(n sqrt n), O(n sqrt n) and O(n k) for k sessions (AWDIT, PLDI 2025); \
+         those tools always apply session order (`session_order` = `always`). Causal without session \
+         order is quadratic if the history is not causal with it.\n\n\
+         For all other levels, and at any level if a `_keys` parameter is set, version order is \
+         inferred as in Elle (VLDB 2020) from initial values, read-modify-write transactions, and \
          `sequential_keys` and `linearizable_keys` if declared; cycles are found as for `append`. \
          This is sound but incomplete, so at those other levels the checker then searches for a \
          transaction order that explains all reads (a serial order for `repeatable-read` and the \
-         serializable levels, otherwise one with separate read and commit points). This usually \
-         takes O(n k) for k concurrent transactions; the search is bounded. Only such an order, \
-         verified independently, makes the verdict `valid`. Without one, causal consistency is \
-         checked if the level implies it. If no order exists, that violates `prefix`, \
-         `repeatable-read`, `snapshot-isolation` and all stronger levels. At the remaining \
-         levels, such as `cursor-stability` and `update-serializable`, or if the search is \
-         abandoned, the verdict is `unknown` unless another violation is found."
+         serializable levels, otherwise one with separate read and commit points). This usually takes \
+         O(n k) for k concurrent transactions; the search is bounded.\n\n\
+         Only such an order, verified independently, makes the verdict `valid`. Without one, causal \
+         consistency is checked if the level implies it. If no order exists, that violates `prefix`, \
+         `repeatable-read`, `snapshot-isolation` and all stronger levels. At the remaining levels, \
+         such as `cursor-stability` and `update-serializable`, or if the search is abandoned, the \
+         verdict is `unknown` unless another violation is found."
     }
 
     fn params(&self) -> &'static [Param] {
