@@ -34,17 +34,18 @@ use crate::{machines, output};
 impl Cell {
     /// Whether schism does not start the node's services.
     pub fn is_attached(&self, node: &str) -> bool {
-        self.attach.is_some() && self.roster().servers.iter().any(|server| server == node)
+        self.cluster.attach.is_some() && self.roster().servers.iter().any(|server| server == node)
     }
 
     /// The Kubernetes pods that the cell tests, if any.
     pub fn attached_pods(&self) -> Option<&AttachedPods> {
-        self.attach.as_ref()?.pods.as_deref()
+        self.cluster.attach.as_ref()?.pods.as_deref()
     }
 
     /// Whether the cell's clients write to a cluster with other data, and so need a key prefix.
     pub fn needs_key_prefix(&self) -> bool {
-        self.attach
+        self.cluster
+            .attach
             .as_ref()
             .is_some_and(|attach| !attach.is_deployed())
             && !self.is_observed()
@@ -160,7 +161,7 @@ impl Attacher {
         };
         let mut refusals = safety::rejection_reasons(cell, &self.file, count, pods)?;
         match assigned {
-            Ok(assigned) => cell.backend = Backend::Machines(assigned),
+            Ok(assigned) => cell.cluster.backend = Backend::Machines(assigned),
             Err(why) if refusals.is_empty() => refusals.push(why),
             Err(_) => {}
         }
@@ -242,7 +243,7 @@ pub async fn retarget_suite(
             std::mem::replace(&mut cell.system, Arc::clone(&system)),
             system,
         ));
-        cell.attach = Some(Arc::clone(&attach));
+        cell.cluster.attach = Some(Arc::clone(&attach));
     }
     if std::mem::take(&mut suite.follow_up) > 0 {
         suite
@@ -253,7 +254,7 @@ pub async fn retarget_suite(
     // The inspection may have found that a fault is not supported.
     attacher.assign_all(suite)?;
     for cell in suite.cells.iter().filter(|it| it.schedule.draws_all_faults) {
-        let (id, names) = (&cell.id, cell.random_faults.join(", "));
+        let (id, names) = (&cell.id, cell.nemesis.random_faults.join(", "));
         (suite.warnings).push(format!(
             "{id}: on this cluster, `faults = \"all\"` means {names}"
         ));
@@ -282,7 +283,11 @@ pub fn print_dry_run(suite: &Suite, seed: Option<u64>) -> Exit {
     for warning in &suite.warnings {
         output::eprintln(format_args!("warning: {warning}"));
     }
-    if let Some(attach) = suite.cells.first().and_then(|cell| cell.attach.as_ref()) {
+    if let Some(attach) = suite
+        .cells
+        .first()
+        .and_then(|cell| cell.cluster.attach.as_ref())
+    {
         if let Some(pods) = &attach.pods {
             output::line(format_args!(
                 "required objects:\n{}",
@@ -315,13 +320,13 @@ pub fn print_dry_run(suite: &Suite, seed: Option<u64>) -> Exit {
                 return Exit::Usage;
             }
         };
-        let limit = params::format_ns(drawn.time_limit);
+        let limit = params::format_ns(drawn.times.time_limit);
         output::line(format_args!(
             "{}: {} for {limit}, seed {seed}",
             cell.id,
             cell.workload.name()
         ));
-        for planned in &drawn.faults {
+        for planned in &drawn.nemesis.faults {
             let when = if planned.trigger.is_some() {
                 "on its trigger, after"
             } else {

@@ -94,14 +94,14 @@ pub async fn check_images_exist(cells: &[Cell]) -> Result<(), cluster::Error> {
             .roles()
             .iter()
             .filter_map(|role| role.image.clone());
-        let of_roles = images.filter_map(|image| match &cell.backend {
+        let of_roles = images.filter_map(|image| match &cell.cluster.backend {
             Backend::Containers(engine) => Some(Backend::Containers(Engine {
                 image,
                 ..engine.clone()
             })),
             _ => None,
         });
-        for backend in std::iter::once(cell.backend.clone()).chain(of_roles) {
+        for backend in std::iter::once(cell.cluster.backend.clone()).chain(of_roles) {
             if !backends.contains(&backend) {
                 backends.push(backend);
             }

@@ -66,8 +66,12 @@ pub async fn run(
     events: &Events,
 ) -> Result<Arc<SuiteOutcome>, results::Error> {
     let batch = Batch::create(&options.results, &suite.name)?;
-    let is_on_machines =
-        |cell: &Cell| matches!(cell.backend, Backend::Machines(_) | Backend::Guests(_));
+    let is_on_machines = |cell: &Cell| {
+        matches!(
+            cell.cluster.backend,
+            Backend::Machines(_) | Backend::Guests(_)
+        )
+    };
     let jobs = match suite.cells.iter().any(is_on_machines) {
         // Each cell needs exclusive use of the SSH hosts, or of this host for its VMs.
         true => 1,
@@ -305,7 +309,7 @@ async fn run_job(spec: RunSpec) -> Option<Arc<RunResult>> {
     }
     let events = spec.events.clone();
     events.emit(CellEvent::Began {
-        time_limit: spec.cell.time_limit,
+        time_limit: spec.cell.times.time_limit,
     });
     if let Err(error) = run::make_dir(&spec.dir) {
         events.emit(CellEvent::NoResult(error.to_string()));

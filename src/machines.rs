@@ -90,7 +90,7 @@ pub fn nodes_needing_namespaces(cell: &Cell) -> Vec<String> {
 
 /// The host of each node of a cell, servers first.
 pub fn hosts_of(cell: &Cell) -> &[Machine] {
-    match &cell.backend {
+    match &cell.cluster.backend {
         Backend::Machines(hosts) => hosts,
         _ => &[],
     }

@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::events::SuiteOutcome;
-use crate::suite::{Cell, Suite};
+use crate::suite::{Cell, Checks, Suite};
 
 const FILE: &str = "power.json";
 
@@ -46,7 +46,10 @@ pub struct DetectionStats {
 /// The suite that runs each cell with each seeded bug. It omits cells with `expect`, and observed
 /// workloads.
 pub fn with_seeded_bugs(suite: &Suite) -> Suite {
-    let cells = suite.cells.iter().filter(|cell| cell.expect.is_none());
+    let cells = suite
+        .cells
+        .iter()
+        .filter(|cell| cell.checks.expect.is_none());
     let about = "the same plans on a system with seeded bugs";
     let cells = cells.flat_map(mutants_of).collect();
     suite.with_other_cells(format!("{}-power", suite.name), about, cells)
@@ -68,8 +71,11 @@ fn mutants_of(cell: &Cell) -> Vec<Cell> {
             id: format!("{}/{}", cell.id, switch.flag),
             suite: format!("{}-power", cell.suite),
             system: system.clone(),
-            // A seeded bug counts as detected even if its violation is listed in `known`.
-            known: Vec::new(),
+            checks: Checks {
+                // A seeded bug counts as detected even if its violation is listed in `known`.
+                known: Vec::new(),
+                ..cell.checks.clone()
+            },
             ..cell.clone()
         };
         if switch.vault {
@@ -247,7 +253,10 @@ mod tests {
         );
         let mutant = |id| all.cells.iter().find(|cell| cell.id == id).unwrap();
         assert!(mutant("fenced/dup-ids").system_params.bool("dup-ids"));
-        assert_eq!(mutant("fenced/dup-ids").asserts, suite.cells[0].asserts);
+        assert_eq!(
+            mutant("fenced/dup-ids").checks.asserts,
+            suite.cells[0].checks.asserts
+        );
         assert!(!mutant("fenced/no-fencing").resource_params.bool("fencing"));
     }
 
@@ -262,7 +271,7 @@ mod tests {
         };
         assert_eq!(other(&|cell| cell.id = "x".to_owned()), plan_digest(cell));
         assert_ne!(
-            other(&|cell| cell.time_limit += 1_000_000),
+            other(&|cell| cell.times.time_limit += 1_000_000),
             plan_digest(cell)
         );
         let on_etcd = |cell: &mut Cell| {

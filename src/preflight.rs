@@ -144,7 +144,7 @@ fn host_capabilities(cell: &Cell, found: &[cluster::Capability]) -> Capabilities
 
 /// One error for each fault that would set a system clock that several nodes share.
 fn shared_clock_errors(cell: &Cell) -> Vec<String> {
-    let assigned = match &cell.backend {
+    let assigned = match &cell.cluster.backend {
         Backend::Machines(assigned) => assigned,
         Backend::Containers(_) => return capability_errors(cell, &fault_capabilities(&[])),
         Backend::Local | Backend::Guests(_) => return Vec::new(),
@@ -167,7 +167,7 @@ async fn faults_unsupported_locally(suite: &Suite) -> Vec<String> {
             needed.contains(&Capability::Clock) || needed.contains(&Capability::MachineClock)
         })
     };
-    let is_local = |cell: &&Cell| cell.backend == Backend::Local;
+    let is_local = |cell: &&Cell| cell.cluster.backend == Backend::Local;
     let cells = || suite.cells.iter().filter(is_local);
     if !cells().any(needs_clock) {
         return Vec::new();
@@ -252,6 +252,7 @@ pub fn system_configurations(cell: &Cell) -> Vec<(&Arc<System>, Params)> {
     }
     let mut params = cell.system_params.clone();
     for fault in cell
+        .nemesis
         .faults
         .iter()
         .filter(|fault| fault.system_params != Params::default())
@@ -275,7 +276,10 @@ pub async fn probe_systems(suite: &Suite) -> SystemProblems {
     let mut probes: Vec<(&System, (Params, &Backend), Option<SystemInfo>)> = Vec::new();
     for cell in &suite.cells {
         // Clients on other hosts can be probed only once their nodes exist.
-        if matches!(cell.backend, Backend::Machines(_) | Backend::Guests(_)) {
+        if matches!(
+            cell.cluster.backend,
+            Backend::Machines(_) | Backend::Guests(_)
+        ) {
             let declared = cell.system.functions();
             let lacks = declared.map(|can| clients::check_system_functions(suite, cell, &can));
             problems.errors.extend(lacks.unwrap_or_default());
@@ -283,15 +287,16 @@ pub async fn probe_systems(suite: &Suite) -> SystemProblems {
         }
         for (at, (system, params)) in system_configurations(cell).into_iter().enumerate() {
             let same = |(other, with, _): &&(&System, (Params, &Backend), _)| {
-                other.name() == system.name() && with.0 == params && with.1 == &cell.backend
+                other.name() == system.name() && with.0 == params && with.1 == &cell.cluster.backend
             };
             let info = if let Some((_, _, info)) = probes.iter().find(same) {
                 info.clone()
             } else {
-                let within = Duration::from_nanos(cell.start_within);
-                let probed = backend::probe_system(&cell.backend, system, &params, &exe, within);
+                let within = Duration::from_nanos(cell.times.start_within);
+                let probed =
+                    backend::probe_system(&cell.cluster.backend, system, &params, &exe, within);
                 let info = problems.record_probe(system, &params, probed.await);
-                probes.push((system, (params, &cell.backend), info.clone()));
+                probes.push((system, (params, &cell.cluster.backend), info.clone()));
                 info
             };
             let Some(info) = info else { continue };

@@ -76,9 +76,9 @@ pub fn describe_size(cell: &Cell) -> String {
     let placement = cell.placement();
     format!(
         "{}, {}, {}, {}",
-        report::plural(cell.faults.len() as u64, "fault"),
-        format_ns(cell.time_limit),
-        report::plural(cell.nodes as u64, "server"),
+        report::plural(cell.nemesis.faults.len() as u64, "fault"),
+        format_ns(cell.times.time_limit),
+        report::plural(cell.cluster.nodes as u64, "server"),
         report::plural(placement.threads() as u64, "client")
     )
 }
@@ -114,12 +114,13 @@ mod tests {
     /// Simulates a plan whose violation needs a holder paused for 4 s, and two clients.
     fn fake_trial(cell: &Cell) -> TrialOutcome {
         let long = cell
+            .nemesis
             .faults
             .iter()
             .find(|fault| fault.for_ns == Some(4 * SECOND));
         let clients = cell.workload_params.int("clients");
         match long.map(|fault| fault.at_ns + 3 * SECOND) {
-            Some(after) if after < cell.time_limit && clients > 1 => {
+            Some(after) if after < cell.times.time_limit && clients > 1 => {
                 TrialOutcome::Reproduced(after)
             }
             _ => TrialOutcome::NotReproduced,
@@ -167,8 +168,12 @@ mod tests {
         let cell = crate::suite::parse("s.toml", plan).unwrap().cells.remove(0);
         let pinned = ["system-params.election-timeout".to_owned()];
         let found = minimize(cell, 5 * SECOND, &pinned, async |_: &str, cell: &Cell| {
-            let kills = cell.faults.iter().any(|one| one.fault.name() == "kill");
-            match kills && cell.nodes >= 3 && cell.workload_params.int("keys") == 2 {
+            let kills = cell
+                .nemesis
+                .faults
+                .iter()
+                .any(|one| one.fault.name() == "kill");
+            match kills && cell.cluster.nodes >= 3 && cell.workload_params.int("keys") == 2 {
                 true => TrialOutcome::Reproduced(5 * SECOND),
                 false => TrialOutcome::NotReproduced,
             }
@@ -179,8 +184,8 @@ mod tests {
         assert_eq!(keys, ["workload-params.keys", &pinned[0]]);
         assert_eq!(found.workload_params.text("holder"), "fenced");
         assert!(found.system_params.bool("dup-ids"));
-        assert_eq!((found.nodes, found.faults.len()), (3, 1));
-        assert_eq!(found.faults[0].target(), "leader");
+        assert_eq!((found.cluster.nodes, found.nemesis.faults.len()), (3, 1));
+        assert_eq!(found.nemesis.faults[0].target(), "leader");
     }
 
     #[tokio::test]

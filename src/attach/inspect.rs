@@ -53,11 +53,11 @@ pub(super) async fn check_cluster_is_attachable(
             seed: 0,
             dir: dir.path().join("nodes"),
             exe: None,
-            backend: cell.backend.clone(),
+            backend: cell.cluster.backend.clone(),
             shared: vec![system_dir.clone()],
         };
         let (cluster, pods) = attach
-            .create_cluster(&spec, &[], (&cell.system, cell.nodes))
+            .create_cluster(&spec, &[], (&cell.system, cell.cluster.nodes))
             .await
             .map_err(harness_error)?;
         deploy::bind_systems_to_cluster(cell, dir.path(), &cluster);

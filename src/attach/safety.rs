@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use super::file::AttachFile;
 use super::kubernetes::{AttachedPods, PodTraits, RestartLoss};
-use crate::suite::{Action, Cell, needs_own_host, needs_pods};
+use crate::suite::{Action, Cell, NemesisPlan, needs_own_host, needs_pods};
 
 /// The faults that work on pods.
 pub const ON_PODS: &[&str] = &[
@@ -131,19 +131,22 @@ pub(super) fn narrow_random_faults(
     let mut names = Vec::new();
     for fault in cell.drawable_faults() {
         let alone = Cell {
-            faults: Vec::new(),
             phases: Default::default(),
             command: None,
-            random_faults: vec![fault.name().to_owned()],
+            nemesis: NemesisPlan {
+                faults: Vec::new(),
+                random_faults: vec![fault.name().to_owned()],
+                ..cell.nemesis.clone()
+            },
             ..cell.clone()
         };
         if fault_rejections(&alone, file, pods)?.is_empty() {
-            names.extend(alone.random_faults);
+            names.extend(alone.nemesis.random_faults);
         }
     }
     // Without any, the cell is refused with the reason for each.
     if !names.is_empty() {
-        cell.random_faults = names;
+        cell.nemesis.random_faults = names;
         if cell.schedule.dense.is_some() {
             cell.prepare_for_dense_plan();
         }
@@ -177,14 +180,14 @@ pub(super) fn rejection_reasons(
     } else if !is_restartable_without_hooks(cell) {
         refusals.push(format!("{system} uses `[roles]`, `[events]`, `restart` or `after-start`, which need services that schism starts: remove them from a copy of its definition"));
     }
-    if cell.nodes != servers && !file.deploys() {
+    if cell.cluster.nodes != servers && !file.deploys() {
         let source = match pods.is_some() {
             true => "`[kubernetes]` selects",
             false => "`hosts` lists",
         };
         refusals.push(format!(
             "it has {} nodes, but {source} {servers}: set `nodes` to the size of the cluster",
-            cell.nodes
+            cell.cluster.nodes
         ));
     }
     for (name, running) in file.system_params(&cell.system)?.iter() {
@@ -198,6 +201,7 @@ pub(super) fn rejection_reasons(
         }
     }
     if cell
+        .checks
         .checker_params
         .contains_key(checkers::log_pattern::MUST)
     {
@@ -228,7 +232,7 @@ fn pod_rejections(cell: &Cell, file: &AttachFile) -> Vec<String> {
             "`lease` needs a system with `[events]`: see `schism docs kubernetes`".to_owned(),
         );
     }
-    if cell.zones.delayed_links().next().is_some() {
+    if cell.cluster.zones.delayed_links().next().is_some() {
         refusals.push("pods keep their real latency: remove it from `zones`".to_owned());
     }
     refusals
@@ -317,6 +321,7 @@ fn fault_rejections(
         });
     }
     if cell
+        .nemesis
         .faults
         .iter()
         .any(|fault| fault.system_params != Params::default())
@@ -340,7 +345,7 @@ fn fault_rejections(
     if cell.command.is_some() && !file.deploys() {
         refusals.insert("a `command` does not keep to the key prefix: use a workload".to_owned());
     }
-    let mut conditions = cell.faults.iter().map(|fault| &fault.until);
+    let mut conditions = cell.nemesis.faults.iter().map(|fault| &fault.until);
     if conditions.any(|until| matches!(until, Some(Until::Command(_)))) && !file.deploys() {
         refusals.insert("an `until` command may change any data: use `log` or `writes`".to_owned());
     }

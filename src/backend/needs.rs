@@ -30,7 +30,7 @@ pub fn node_needs(cell: &Cell) -> NodeNeeds {
         .map(|(_, action)| action)
         .collect();
     needs.isolated = crate::machines::nodes_needing_namespaces(cell);
-    let Backend::Containers(engine) = &cell.backend else {
+    let Backend::Containers(engine) = &cell.cluster.backend else {
         return needs;
     };
     let resource = cell.has_resource().then_some(&cell.resource);

@@ -52,7 +52,7 @@ pub async fn client_test(mut args: ClientTestArgs) -> CommandResult {
     }
     let cell = build_cell(&args)?;
     let tests_membership = cell.system.membership().is_some() && requested.is_empty();
-    args.nodes = u8::try_from(cell.nodes)
+    args.nodes = u8::try_from(cell.cluster.nodes)
         .ok()
         .max(Some(membership::NODES_MIN));
     let with_members = tests_membership.then(|| build_cell(&args)).transpose()?;
@@ -64,10 +64,16 @@ pub async fn client_test(mut args: ClientTestArgs) -> CommandResult {
         }
         backend::check_images_exist(std::slice::from_ref(&cell)).await?;
         // Probing reports a missing program more clearly than a node that fails to start.
-        if !matches!(cell.backend, Backend::Guests(_)) {
+        if !matches!(cell.cluster.backend, Backend::Guests(_)) {
             let (params, exe) = (&cell.system_params, own_executable()?);
-            backend::probe_system(&cell.backend, &cell.system, params, &exe, RECONNECT_WITHIN)
-                .await?;
+            backend::probe_system(
+                &cell.cluster.backend,
+                &cell.system,
+                params,
+                &exe,
+                RECONNECT_WITHIN,
+            )
+            .await?;
         }
         let mut checks = test_on_cluster(&cell, &requested, None).await?;
         if let Some(cell) = &with_members {
@@ -162,7 +168,7 @@ fn build_cell(args: &ClientTestArgs) -> Result<Cell, Exit> {
         Exit::Usage
     })?;
     let mut cell = suite.cells.into_iter().next().expect("it has a cell");
-    cell.backend = select_backend(args, &cell).map_err(usage_error)?;
+    cell.cluster.backend = select_backend(args, &cell).map_err(usage_error)?;
     Ok(cell)
 }
 
@@ -173,7 +179,7 @@ fn select_backend(args: &ClientTestArgs, cell: &Cell) -> Result<Backend, String>
         .as_deref()
         .or(image.map(backend::name_implied_by_image))
     else {
-        return Ok(cell.backend.clone());
+        return Ok(cell.cluster.backend.clone());
     };
     if name == backend::SSH {
         return Err("`client-test` does not run on SSH hosts: use `--backend local`, `docker`, `podman` or `vm`".to_owned());
@@ -233,7 +239,7 @@ impl TestCluster<'_> {
             seed: 1,
             dir: dir.path().join("nodes"),
             exe: None,
-            backend: cell.backend.clone(),
+            backend: cell.cluster.backend.clone(),
             shared: vec![system_dir],
         };
 

@@ -35,6 +35,7 @@ pub async fn explore(args: ExploreArgs) -> CommandResult {
             search.set_control(new.control);
             let current = space
                 .base
+                .checks
                 .known
                 .iter()
                 .filter(|it| it.expires >= new.started.date_naive());
@@ -48,7 +49,7 @@ pub async fn explore(args: ExploreArgs) -> CommandResult {
     };
     // Each run needs exclusive use of the SSH hosts, or of this host for its VMs.
     let is_exclusive = matches!(
-        space.base.backend,
+        space.base.cluster.backend,
         Backend::Machines(_) | Backend::Guests(_)
     );
     let limits = Limits {

@@ -36,7 +36,7 @@ pub async fn plan(args: &PlanArgs) -> CommandResult {
         return Ok(Exit::Passed);
     }
     let rows = suite.cells.iter().map(|cell| {
-        let expect = cell.expect.as_ref().map(ToString::to_string);
+        let expect = cell.checks.expect.as_ref().map(ToString::to_string);
         vec![
             cell.id.clone(),
             format!(
@@ -44,8 +44,11 @@ pub async fn plan(args: &PlanArgs) -> CommandResult {
                 cell.workload_names().join(" + "),
                 cell.system.name()
             ),
-            params::format_ns(cell.time_limit),
-            match (cell.faults.len(), cell.random_faults.is_empty()) {
+            params::format_ns(cell.times.time_limit),
+            match (
+                cell.nemesis.faults.len(),
+                cell.nemesis.random_faults.is_empty(),
+            ) {
                 (count, true) => count.to_string(),
                 (0, false) => "random".to_owned(),
                 (count, false) => format!("{count} + random"),
@@ -63,11 +66,11 @@ fn cell_to_json(cell: &Cell) -> serde_json::Value {
         "workload": cell.workload.name(),
         "workloads": cell.workload_names(),
         "system": cell.system.name(),
-        "backend": backend::name_of(&cell.backend),
-        "nodes": cell.nodes,
-        "time_limit_ms": cell.time_limit / 1_000_000,
-        "faults": cell.faults.iter().map(|fault| fault.fault.name()).collect::<Vec<_>>(),
-        "expect": cell.expect.as_ref().map(ToString::to_string),
-        "known": cell.known,
+        "backend": backend::name_of(&cell.cluster.backend),
+        "nodes": cell.cluster.nodes,
+        "time_limit_ms": cell.times.time_limit / 1_000_000,
+        "faults": cell.nemesis.faults.iter().map(|fault| fault.fault.name()).collect::<Vec<_>>(),
+        "expect": cell.checks.expect.as_ref().map(ToString::to_string),
+        "known": cell.checks.known,
     })
 }

@@ -179,12 +179,17 @@ pub(super) async fn run_suite(
 fn refuse_unused_image(spec: &Path, suite: &Suite) -> Result<(), Exit> {
     for cell in &suite.cells {
         let runs_it = |other: &Cell| {
-            other.image == cell.image && backend::uses_image(backend::name_of(&other.backend))
+            other.cluster.image == cell.cluster.image
+                && backend::uses_image(backend::name_of(&other.cluster.backend))
         };
-        if let Some(image) = &cell.image
+        if let Some(image) = &cell.cluster.image
             && !suite.cells.iter().any(runs_it)
         {
-            let (spec, id, name) = (spec.display(), &cell.id, backend::name_of(&cell.backend));
+            let (spec, id, name) = (
+                spec.display(),
+                &cell.id,
+                backend::name_of(&cell.cluster.backend),
+            );
             return Err(usage_error(format_args!(
                 "{spec}: cell `{id}`: the backend {name} cannot run the image {image}: remove `backend` or `image`"
             )));
@@ -199,7 +204,7 @@ fn assign_backends(suite: &mut Suite, selection: &SuiteSelection<'_>) -> Result<
         .backend
         .or(selection.machines.map(|_| backend::SSH));
     for cell in &mut suite.cells {
-        let own = backend::name_of(&cell.backend);
+        let own = backend::name_of(&cell.cluster.backend);
         let implied = selection
             .image
             .filter(|_| own == backend::LOCAL)
@@ -215,7 +220,7 @@ fn assign_backends(suite: &mut Suite, selection: &SuiteSelection<'_>) -> Result<
                 "`--machines` needs the backend ssh: remove it or `--backend {name}`"
             )));
         }
-        let image = selection.image.or(cell.image.as_deref());
+        let image = selection.image.or(cell.cluster.image.as_deref());
         if let Some(image) = image.filter(|_| !backend::uses_image(name)) {
             let id = &cell.id;
             suite.warnings.push(format!(
@@ -226,14 +231,14 @@ fn assign_backends(suite: &mut Suite, selection: &SuiteSelection<'_>) -> Result<
             let known = backend::BACKENDS.iter().copied();
             return Err(usage_error(params::Error::unknown("backend", name, known)));
         };
-        cell.backend = backend;
+        cell.cluster.backend = backend;
     }
     assign_hosts(suite, selection.machines)
 }
 
 /// Assigns hosts to the nodes of the cells on the SSH backend.
 fn assign_hosts(suite: &mut Suite, file: Option<&Path>) -> Result<(), Exit> {
-    let is_remote = |cell: &Cell| matches!(cell.backend, Backend::Machines(_));
+    let is_remote = |cell: &Cell| matches!(cell.cluster.backend, Backend::Machines(_));
     if !suite.cells.iter().any(is_remote) {
         return Ok(());
     }
@@ -243,7 +248,7 @@ fn assign_hosts(suite: &mut Suite, file: Option<&Path>) -> Result<(), Exit> {
     for cell in suite.cells.iter_mut().filter(|cell| is_remote(cell)) {
         let assigned = machines::assign_to_nodes(&listed, &cell.roster_with_spares())
             .map_err(|why| usage_error(format_args!("{}: {why}", file.display())))?;
-        cell.backend = Backend::Machines(assigned);
+        cell.cluster.backend = Backend::Machines(assigned);
     }
     Ok(())
 }

@@ -17,7 +17,7 @@ use crate::interrupt::Interrupt;
 use crate::power::violation_time_ms;
 use crate::progress::Progress;
 use crate::shrink::{TrialOutcome, describe_size, minimize};
-use crate::suite::{Cell, Suite};
+use crate::suite::{Cell, Checks, Suite};
 use crate::{interrupt, output};
 
 /// A candidate plan gets this many times the runs that the original plan needed to reproduce the
@@ -56,8 +56,10 @@ pub(super) async fn shrink_with_time_limit(
     let Some(mut cell) = suite.cells.pop() else {
         return Exit::Nothing;
     };
-    cell.custom_checkers.retain(|name, _| *name == property);
-    if !cell.custom_checkers.is_empty() && !args.custom.run_custom_checkers {
+    cell.checks
+        .custom_checkers
+        .retain(|name, _| *name == property);
+    if !cell.checks.custom_checkers.is_empty() && !args.custom.run_custom_checkers {
         return usage_error(format_args!(
             "`{property}` is a custom checker: pass --run-custom-checkers to execute it"
         ));
@@ -73,10 +75,13 @@ pub(super) async fn shrink_with_time_limit(
     // Only this violation may stop a run early or fail it.
     let cell = Cell {
         suite: suite.name.clone(),
-        asserts: vec![property],
-        asserts_all: false,
-        expect: None,
-        known: Vec::new(),
+        checks: Checks {
+            asserts: vec![property],
+            asserts_all: false,
+            expect: None,
+            known: Vec::new(),
+            ..cell.checks
+        },
         ..cell
     };
     output::eprintln(format_args!(
@@ -216,7 +221,7 @@ impl TrialRunner {
         let ended = batch::run(&suite, &options, self.interrupt.clone(), &events);
         let ended = ended.await.map_err(output::error).ok();
         let violation_ns = ended.and_then(|ended| self.reproduced_violation_ns(&ended));
-        let violation_ns = violation_ns.map(|after| after.unwrap_or(cell.time_limit));
+        let violation_ns = violation_ns.map(|after| after.unwrap_or(cell.times.time_limit));
         // Trial runs take as much disk space as any other.
         let _ = std::fs::remove_dir_all(&self.dir);
         violation_ns

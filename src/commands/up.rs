@@ -30,7 +30,7 @@ pub async fn up(args: &UpArgs) -> CommandResult {
     suite.warnings.retain(|_| args.allow.is_empty());
     let resolve_fault = Box::new(move |text: &str| {
         let mut suite = with_faults("fault", &[text.to_owned()])?;
-        Ok(suite.cells.remove(0).faults.remove(0))
+        Ok(suite.cells.remove(0).nemesis.faults.remove(0))
     });
     let listener = Listener::bind(&args.dir).map_err(|error| {
         usage_error(format_args!(
@@ -39,7 +39,7 @@ pub async fn up(args: &UpArgs) -> CommandResult {
         ))
     })?;
     let mut cell = prepare_cell(suite, args).await?;
-    cell.settle = settle.unwrap_or(cell.recovery_bounds().start_ns);
+    cell.times.settle = settle.unwrap_or(cell.recovery_bounds().start_ns);
     let dir = args.dir.join(format!(
         "{}-{}",
         results::wall_clock().format("%Y%m%dT%H%M%SZ"),

@@ -290,7 +290,7 @@ impl Family {
     /// How often the family is drawn. Faults that cause a recovery or a failover run the most code.
     /// Among the others, more than two members add no weight.
     fn weight(self, members: usize, cell: &Cell) -> u64 {
-        let can_fail_over = cell.nodes > 1 || cell.effective_timing().ttl_ns.is_some();
+        let can_fail_over = cell.cluster.nodes > 1 || cell.effective_timing().ttl_ns.is_some();
         match self {
             Family::Exit => 4,
             Family::Pause | Family::Partition if can_fail_over => 4,

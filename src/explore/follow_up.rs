@@ -137,7 +137,7 @@ impl<'s> FollowUp<'s> {
                 };
                 self.count_run(run, &mut rate);
             }
-            if candidate.faults.is_empty() && self.evidence.without_faults.hits == 0 {
+            if candidate.nemesis.faults.is_empty() && self.evidence.without_faults.hits == 0 {
                 self.evidence.without_faults = rate;
             }
             if rate.hits == 0 {
@@ -231,12 +231,12 @@ impl Rate {
 
 /// Extends a plan so that it can pass on a system without the bug.
 fn with_time_to_pass(mut cell: Cell) -> Cell {
-    let ends = cell.faults.iter().map(|fault| {
+    let ends = cell.nemesis.faults.iter().map(|fault| {
         let delay_ns = fault.trigger.as_ref().map_or(0, |trigger| trigger.delay_ns);
         fault.at_ns + delay_ns + fault.for_ns.unwrap_or(0) + fault.overhead_ns() + SECOND
     });
     let needed_ns = ends.max().unwrap_or(0).next_multiple_of(SECOND);
-    cell.time_limit = cell.time_limit.max(needed_ns);
+    cell.times.time_limit = cell.times.time_limit.max(needed_ns);
     cell
 }
 

@@ -66,23 +66,21 @@ impl Space {
         table.entry("id").or_insert("trial".into());
         let text = suite::suite_of_one_cell(&self.base.suite, table);
         let mut suite = suite::parse("trial", &text).map_err(|error| error.to_string())?;
-        let mut cell = Cell {
-            // The definition's files may change while the search runs.
-            system: self.base.system.clone(),
-            backend: self.base.backend.clone(),
-            image: self.base.image.clone(),
-            known: self.base.known.clone(),
-            ..suite.cells.remove(0)
-        };
+        let mut cell = suite.cells.remove(0);
+        // The definition's files may change while the search runs.
+        cell.system = self.base.system.clone();
+        cell.cluster.backend = self.base.cluster.backend.clone();
+        cell.cluster.image = self.base.cluster.image.clone();
+        cell.checks.known = self.base.checks.known.clone();
         if let Some(attacher) = &self.attacher {
-            cell.attach.clone_from(&self.base.attach);
+            cell.cluster.attach.clone_from(&self.base.cluster.attach);
             let refusals = attacher
                 .assign(&mut cell)
                 .map_err(|error| error.to_string())?;
             refusals.into_iter().next().map_or(Ok(()), Err)?;
-        } else if matches!(cell.backend, Backend::Machines(_)) {
+        } else if matches!(cell.cluster.backend, Backend::Machines(_)) {
             let hosts = machines::assign_to_nodes(&self.machines, &cell.roster_with_spares());
-            cell.backend = Backend::Machines(hosts.map_err(|why| why.to_string())?);
+            cell.cluster.backend = Backend::Machines(hosts.map_err(|why| why.to_string())?);
         }
         Ok(cell)
     }
@@ -98,7 +96,7 @@ impl Space {
     /// The features of a cell whose faults have been drawn. A finding is avoided, and recognized,
     /// by those of its smallest plan.
     pub fn features(&self, cell: &Cell) -> BTreeSet<String> {
-        let faults = cell.faults.iter().map(|fault| fault.fault.name());
+        let faults = cell.nemesis.faults.iter().map(|fault| fault.fault.name());
         let settings = changed_settings(cell, &self.pinned).into_iter();
         let settings = settings.map(|setting| {
             let text = setting.value.as_str();
@@ -110,7 +108,7 @@ impl Space {
         });
         let least = self.nodes.iter().min().copied().unwrap_or(1);
         let sizes = self.nodes.iter();
-        let sizes = sizes.filter(|&&nodes| least < nodes && nodes <= cell.nodes);
+        let sizes = sizes.filter(|&&nodes| least < nodes && nodes <= cell.cluster.nodes);
         faults
             .map(|name| format!("{FAULT_FEATURE}{name}"))
             .chain(settings)

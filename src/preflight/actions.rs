@@ -13,18 +13,18 @@ pub async fn unsupported_actions(suite: &Suite) -> Vec<String> {
         let result = |tried: &[(&Backend, Action, Option<String>)], action: &Action| {
             let found = tried
                 .iter()
-                .find(|(backend, other, _)| **backend == cell.backend && other == action);
+                .find(|(backend, other, _)| **backend == cell.cluster.backend && other == action);
             found.map(|(.., why)| why.clone())
         };
         let actions = cell.needed_actions().into_iter().map(|(_, action)| action);
         let new: Vec<Action> = actions
             .filter(|action| result(&tried, action).is_none())
             .collect();
-        let reasons = probe_actions(&cell.backend, &new).await;
+        let reasons = probe_actions(&cell.cluster.backend, &new).await;
         tried.extend(
             new.into_iter()
                 .zip(reasons)
-                .map(|(action, why)| (&cell.backend, action, why)),
+                .map(|(action, why)| (&cell.cluster.backend, action, why)),
         );
         refusals.extend(
             cell.needed_actions()

@@ -67,7 +67,7 @@ impl ClientReview {
         if system.is_built_in() && declared.is_some() {
             return declared;
         }
-        if !self.may_start || cell.backend != Backend::Local {
+        if !self.may_start || cell.cluster.backend != Backend::Local {
             let why = "it was not started; list its `functions` in system.toml";
             return declared.or_else(|| self.warn_functions_unknown(system, why));
         }
@@ -80,7 +80,7 @@ impl ClientReview {
             return client_functions.clone();
         }
         let exe = own_executable().unwrap_or_else(|_| "schism".to_owned());
-        let within = Duration::from_nanos(cell.start_within);
+        let within = Duration::from_nanos(cell.times.start_within);
         let client_functions = match system.probe_without_secrets(params, &exe, within).await {
             Ok(hello) => {
                 self.errors.extend(system.check_functions(&hello).err());
@@ -132,10 +132,14 @@ pub(super) fn check_system_functions(
     let workloads = cell.workloads();
     let mut errors = Vec::from_iter(workloads.iter().filter_map(check));
     let roster = cell.roster();
-    let needs_leader = cell.faults.iter().any(|fault| fault.needs_leader(&roster));
+    let needs_leader = cell
+        .nemesis
+        .faults
+        .iter()
+        .any(|fault| fault.needs_leader(&roster));
     if !client_functions.iter().any(|f| f == STATUS)
         && !cell.is_observed()
-        && (needs_leader || !cell.random_faults.is_empty())
+        && (needs_leader || !cell.nemesis.random_faults.is_empty())
     {
         let message = format!(
             "a fault may target the leader, but the client of {} has no `{STATUS}` function to identify it",

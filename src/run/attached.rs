@@ -47,7 +47,7 @@ fn attached_servers<'a>(cell: &Cell, cluster: &'a Cluster) -> Vec<&'a Node> {
 
 /// Fails if the cluster is unhealthy now, or was in an earlier cell.
 pub(super) async fn check_health(cell: &Cell) -> Result<(), String> {
-    let Some(attach) = &cell.attach else {
+    let Some(attach) = &cell.cluster.attach else {
         return Ok(());
     };
     if attach.halted().is_none() || attach.is_deployed() {
@@ -69,7 +69,7 @@ pub(super) async fn attach(
     mut hello: Hello,
     journal: &mut Journal,
 ) -> Result<Hello, StageError> {
-    let Some(attach) = cell.attach.clone() else {
+    let Some(attach) = cell.cluster.attach.clone() else {
         return Ok(hello);
     };
     let mut note = "attached to running services".to_owned();
@@ -221,7 +221,7 @@ pub(super) async fn detach(
     journal: &mut Journal,
 ) {
     let cell = &run.cell;
-    let Some(attach) = cell.attach.clone() else {
+    let Some(attach) = cell.cluster.attach.clone() else {
         return;
     };
     journal.announce_stage("detach");
@@ -268,7 +268,7 @@ pub(super) async fn detach(
     let mut errors: Vec<String> =
         restored.unwrap_or_else(|_| vec![format!("timed out after {DETACH_WITHIN:?}")]);
     if errors.is_empty() && !was_halted {
-        let within = Duration::from_nanos(cell.settle);
+        let within = Duration::from_nanos(cell.times.settle);
         errors.extend(attach.health.wait_for_recovery(within).await.err());
     }
     match errors.first() {
@@ -308,7 +308,7 @@ pub(super) async fn wait_for_first_success(
     clock: Clock,
 ) -> Result<(), StageError> {
     // A command has passed once already.
-    let has_to_wait = !cell.faults.is_empty() && cell.command.is_none();
+    let has_to_wait = !cell.nemesis.faults.is_empty() && cell.command.is_none();
     let Some(successes) = state.successes.as_ref().filter(|_| has_to_wait) else {
         return Ok(());
     };
@@ -321,11 +321,11 @@ pub(super) async fn wait_for_first_success(
     };
     let workloads = cell.initial_workloads();
     while let Some((name, what)) = workloads.iter().find_map(|it| Some((it, missing(it)?))) {
-        if clock.now() >= cell.time_limit {
+        if clock.now() >= cell.times.time_limit {
             return Err(StageError::Attached(format!(
                 "no fault was injected, because no {what} succeeded in {} of the workload `{name}`: \
                  see the errors in the history, and check the client's credentials and permissions",
-                params::format_ns(cell.time_limit)
+                params::format_ns(cell.times.time_limit)
             )));
         }
         tokio::time::sleep(SUCCESS_POLL).await;

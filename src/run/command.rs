@@ -112,7 +112,7 @@ impl CommandRunner {
             run.adopt_fault_times(fitted);
         }
         // A test may wait for the end of a fault, and then for the recovery.
-        let derived_ns = 5 * took_ns + run.cell.time_limit + run.cell.settle;
+        let derived_ns = 5 * took_ns + run.cell.times.time_limit + run.cell.times.settle;
         runner.shell.timeout = Duration::from_nanos(command.timeout_ns().unwrap_or(derived_ns));
         journal.record_success(report::result::BASELINE);
         Ok(Some(runner))
@@ -328,7 +328,7 @@ impl Repetition {
         let Some(Ok(mut runner)) = self.task.join_next().await else {
             return journal.record_failure("drive", "the command's task panicked".to_owned());
         };
-        let deadline = Instant::now() + Duration::from_nanos(run.cell.settle);
+        let deadline = Instant::now() + Duration::from_nanos(run.cell.times.settle);
         while is_ready
             && !runner.was_disk_full
             && runner.execute_as_operation(&self.sink, true).await
@@ -365,7 +365,7 @@ async fn find_probe(
 
 /// The command's directory as the client node sees it.
 fn working_dir(run: &RunContext, it: &UserCommand, cluster: &Cluster) -> Result<PathBuf, String> {
-    if run.cell.backend == Backend::Local {
+    if run.cell.cluster.backend == Backend::Local {
         return Ok(it.dir.clone());
     }
     let system = run.cell.system.directory();

@@ -53,8 +53,8 @@ impl CheckedHistory {
         let status = RunStatus {
             harness: &journal.stages,
             interrupted: journal.interrupted,
-            expect: run.cell.expect.as_ref(),
-            known: &run.cell.known,
+            expect: run.cell.checks.expect.as_ref(),
+            known: &run.cell.checks.known,
             day: journal.started.date_naive(),
         };
         policy::judge(self.history.as_deref(), self.properties.clone(), &status)
@@ -99,16 +99,16 @@ pub(super) async fn conclude(
         },
         backend: match run.cell.attached_pods() {
             Some(_) => backend::KUBERNETES.to_owned(),
-            None => backend::name_of(&run.cell.backend).to_owned(),
+            None => backend::name_of(&run.cell.cluster.backend).to_owned(),
         },
         seed: run.seed,
         started: journal.started,
         clock_zero: journal.clock_zero,
         duration_ms: clock.now() / 1_000_000,
         outcome,
-        expect: run.cell.expect.as_ref().map(ToString::to_string),
+        expect: run.cell.checks.expect.as_ref().map(ToString::to_string),
         as_expected,
-        known: run.cell.known.clone(),
+        known: run.cell.checks.known.clone(),
         sentence: String::new(),
         properties,
         coverage,
@@ -183,7 +183,7 @@ fn explain_early_stop(run: &RunContext, properties: &[Property], journal: &mut J
         journal.notes.push(format!(
             "stopped early at {} of {}: {name} was violated",
             params::format_ns(after),
-            params::format_ns(run.cell.time_limit)
+            params::format_ns(run.cell.times.time_limit)
         ));
     } else {
         let why = format!(
@@ -201,8 +201,8 @@ fn describe_environment(
 ) -> BTreeMap<String, String> {
     let host = host_health.map(|health| (report::result::HOST.to_owned(), health.describe()));
     let facts = environment::describe().into_iter().chain(host);
-    let planned_ns = run.suite_cell.time_limit;
-    let planned = (planned_ns != run.cell.time_limit).then(|| {
+    let planned_ns = run.suite_cell.times.time_limit;
+    let planned = (planned_ns != run.cell.times.time_limit).then(|| {
         (
             report::result::PLANNED_TIME_LIMIT.to_owned(),
             params::exact_ns(planned_ns),
@@ -236,9 +236,14 @@ async fn check_history(
             return unchecked_properties(Reason::Bug(why));
         }
     };
-    let mut properties =
-        check::run_checkers(history, &selected, run.cell.limits, &run.cell.asserts).await;
-    let (own, asserts) = (&run.cell.custom_checkers, &run.cell.asserts);
+    let mut properties = check::run_checkers(
+        history,
+        &selected,
+        run.cell.checks.limits,
+        &run.cell.checks.asserts,
+    )
+    .await;
+    let (own, asserts) = (&run.cell.checks.custom_checkers, &run.cell.checks.asserts);
     properties.extend(custom::run_checkers(history, own, asserts, custom::Permission::Run).await);
     journal.record_success("check");
     if is_truncated {

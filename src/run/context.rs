@@ -87,8 +87,8 @@ impl RunContext {
     /// not prepared for it.
     pub fn adopt_fault_times(&mut self, fitted: Cell) {
         if self.cell.has_file_trigger() || !fitted.has_file_trigger() {
-            self.cell.faults = fitted.faults;
-            self.cell.time_limit = fitted.time_limit;
+            self.cell.nemesis.faults = fitted.nemesis.faults;
+            self.cell.times.time_limit = fitted.times.time_limit;
             self.cell.schedule = fitted.schedule;
         }
     }

@@ -75,7 +75,7 @@ impl Experiment<'_> {
 
     /// Whether a suspicion is confirmed, and the cell does not list it as known.
     pub fn is_new_violation(&self, suspicion: &Suspicion) -> bool {
-        let is_known = self.run.cell.known.iter().any(|known| {
+        let is_known = self.run.cell.checks.known.iter().any(|known| {
             let found = suspicion.fingerprint(known.property());
             found.is_some_and(|it| known.covers_fingerprint(&it))
         });

@@ -38,12 +38,19 @@ impl FailFast {
     /// Selects the asserted checkers of a cell that expects no violation. Properties in `known`
     /// never stop a run, because stopping could hide a new violation.
     pub fn new(cell: &Cell, path: &Path) -> FailFast {
-        let is_known = |name: &str| cell.known.iter().any(|known| known.property() == name);
-        let expects_none = matches!(cell.expect, None | Some(Expect::Valid));
+        let is_known = |name: &str| {
+            cell.checks
+                .known
+                .iter()
+                .any(|known| known.property() == name)
+        };
+        let expects_none = matches!(cell.checks.expect, None | Some(Expect::Valid));
         // A required log line may appear late in the run.
-        let needs_the_end = cell.checker_params.contains_key(log_pattern::MUST);
-        let wanted = |name: &&String| !is_known(name) && !cell.custom_checkers.contains_key(*name);
-        let checker_names: Vec<String> = cell.asserts.iter().filter(wanted).cloned().collect();
+        let needs_the_end = cell.checks.checker_params.contains_key(log_pattern::MUST);
+        let wanted =
+            |name: &&String| !is_known(name) && !cell.checks.custom_checkers.contains_key(*name);
+        let checker_names: Vec<String> =
+            cell.checks.asserts.iter().filter(wanted).cloned().collect();
         let mut checkers = check::find_checkers(&checker_names).unwrap_or_default();
         checkers.retain(|checker| {
             expects_none && !needs_the_end && checker.laws().contains(&Law::Lasting)

@@ -29,8 +29,10 @@ pub(super) fn history_header(
     let mut header = Header::new(cell.workload.name(), &cell.checkers()).with_rules();
     header.system = Some(format!("{} {version}", cell.system.name()));
     header.nodes.clone_from(&run.layout.servers);
-    header.asserts = Some(cell.asserts.clone());
-    header.set_known_violations(&Vec::from_iter(cell.known.iter().map(|it| it.property())));
+    header.asserts = Some(cell.checks.asserts.clone());
+    header.set_known_violations(&Vec::from_iter(
+        cell.checks.known.iter().map(|it| it.property()),
+    ));
     let mut map = cell.workload_header_params(&cell.workloads()[0]);
     let timing = cell.system_timing();
     let election_ms = timing.election_timeout.map(|ns| ns / 1_000_000);
@@ -42,7 +44,7 @@ pub(super) fn history_header(
         map.entry("bound_ms").or_insert(json!(bound_ms));
     }
     let mut set = |name: &str, value: Value| map.insert(name.to_owned(), value);
-    set("op_timeout_ms", json!(cell.op_timeout / 1_000_000));
+    set("op_timeout_ms", json!(cell.times.op_timeout / 1_000_000));
     if let Some(ns) = cell.declared_recovery_ns() {
         set("recovery_time_ms", json!(ns / 1_000_000));
     }
@@ -61,10 +63,10 @@ pub(super) fn history_header(
     if let Some(renews) = client.and_then(|client| client.hello.renews) {
         set("renews", json!(renews));
     }
-    if cell.asserts_all {
+    if cell.checks.asserts_all {
         set(ASSERTS_ALL, json!(true));
     }
-    if !run.suite_cell.random_faults.is_empty() {
+    if !run.suite_cell.nemesis.random_faults.is_empty() {
         set(Obligations::RANDOM_FAULTS, json!(random_fault_ids(run)));
     }
     let mut functions = function_semantics_overrides(cell.workload, params);
@@ -76,7 +78,7 @@ pub(super) fn history_header(
     if cell.is_asserted("stale-writes") {
         map.insert("fencing".to_owned(), json!(true));
     }
-    map.insert("min_ok".to_owned(), json!(cell.min_ok));
+    map.insert("min_ok".to_owned(), json!(cell.checks.min_ok));
     map.insert("required".to_owned(), json!(merge_required_coverage(cell)));
     let threads = placement.client_nodes * placement.processes_per_node;
     map.insert("threads".to_owned(), json!(threads));
@@ -87,14 +89,14 @@ pub(super) fn history_header(
         })
         .collect();
     map.insert("clients".to_owned(), Value::Object(clients));
-    map.extend(cell.checker_params.clone());
+    map.extend(cell.checks.checker_params.clone());
     let must_not = map.entry(MUST_NOT).or_insert_with(|| json!([]));
     if let Some(patterns) = must_not.as_array_mut() {
         patterns.extend(cell.system.bad_log().iter().map(|pattern| json!(pattern)));
     }
     header.params = map;
-    crate::check::custom::add_to_header(&mut header, &cell.custom_checkers);
-    cell.limits.add_to_header(&mut header);
+    crate::check::custom::add_to_header(&mut header, &cell.checks.custom_checkers);
+    cell.checks.limits.add_to_header(&mut header);
     if !cell.further_workloads.is_empty() {
         WorkloadPart::record(&workload_parts(cell), &mut header);
     }
@@ -110,7 +112,11 @@ fn workload_parts(cell: &Cell) -> Vec<WorkloadPart> {
         .map(|ns| ns / 1_000_000);
     let part = |one: &CellWorkload| {
         let (mut part, name) = (WorkloadPart::default(), one.name());
-        let model = cell.custom_checkers.contains_key(name).then_some(name);
+        let model = cell
+            .checks
+            .custom_checkers
+            .contains_key(name)
+            .then_some(name);
         let checkers = one.workload.checkers(&one.params).into_iter().chain(model);
         (part.name, part.checkers) = (name.to_owned(), checkers.map(str::to_owned).collect());
         if name != cell.workload.name() {
@@ -124,15 +130,17 @@ fn workload_parts(cell: &Cell) -> Vec<WorkloadPart> {
             let functions = function_semantics_overrides(one.workload, &one.params);
             part.params.insert(FUNCTIONS.to_owned(), functions.into());
             part.params
-                .retain(|name, _| !cell.checker_params.contains_key(name));
-            part.params
-                .insert("min_ok".to_owned(), json!(cell.min_ok.min(FURTHER_MIN_OK)));
+                .retain(|name, _| !cell.checks.checker_params.contains_key(name));
+            part.params.insert(
+                "min_ok".to_owned(),
+                json!(cell.checks.min_ok.min(FURTHER_MIN_OK)),
+            );
             part.params
                 .insert("min_ok_during_faults".to_owned(), Value::Null);
         }
         part.params
             .extend([one.declaration().operations.to_param()]);
-        if let Some(Value::Array(writes)) = cell.checker_params.get("writes") {
+        if let Some(Value::Array(writes)) = cell.checks.checker_params.get("writes") {
             let all = writes
                 .iter()
                 .filter_map(Value::as_str)
@@ -163,10 +171,14 @@ fn further_function_semantics(cell: &Cell) -> impl Iterator<Item = (String, Valu
 /// Removes the checkers that need `replica-state`, for a client without it. One that the cell names
 /// stays, and makes the run inconclusive.
 pub(super) fn omit_replica_checkers(header: &mut Header, cell: &Cell) {
-    let expected = cell.expect.as_ref().map_or(&[][..], Expect::violations);
+    let expected = cell
+        .checks
+        .expect
+        .as_ref()
+        .map_or(&[][..], Expect::violations);
     let stays = |name: &String| {
         !checkers::needs(name, Situation::ReplicaStates)
-            || !cell.asserts_all && cell.is_asserted(name)
+            || !cell.checks.asserts_all && cell.is_asserted(name)
             || expected.contains(name)
     };
     header.checkers.retain(stays);
@@ -178,8 +190,8 @@ pub(super) fn omit_replica_checkers(header: &mut Header, cell: &Cell) {
 /// The ids of the randomly drawn faults.
 fn random_fault_ids(run: &RunContext) -> Vec<u64> {
     let kind = |fault: &PlannedFault| (fault.fault.name(), fault.target(), fault.params.clone());
-    let listed: Vec<_> = run.suite_cell.faults.iter().map(kind).collect();
-    let all = (1..).zip(&run.cell.faults);
+    let listed: Vec<_> = run.suite_cell.nemesis.faults.iter().map(kind).collect();
+    let all = (1..).zip(&run.cell.nemesis.faults);
     let drawn = all.filter(|(_, fault)| !listed.contains(&kind(fault)));
     drawn.map(|(id, _)| id).collect()
 }

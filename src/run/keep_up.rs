@@ -79,7 +79,7 @@ async fn serve(
 ) -> Result<Vec<String>, Abort> {
     let system = system::start(run, testbed, journal).await?;
     let prepared = run.cell.clone();
-    run.cell.faults.clear();
+    run.cell.nemesis.faults.clear();
     let (run, cluster) = (&*run, &testbed.cluster);
     let (status, _publisher) = describe_and_publish(run, testbed, publish)
         .await

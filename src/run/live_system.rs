@@ -170,7 +170,7 @@ impl LiveSystem {
     fn follow_logs(&self) -> Result<(), StageError> {
         let steps = self.cell.phases.iter();
         let mut texts = BTreeSet::from_iter(steps.filter_map(|step| step.log_pattern()));
-        for fault in &self.cell.faults {
+        for fault in &self.cell.nemesis.faults {
             let start = match fault.trigger.as_ref().map(|trigger| &trigger.on) {
                 Some(TriggerEvent::Log(pattern)) => Some(pattern),
                 _ => None,
@@ -280,7 +280,7 @@ impl LiveSystem {
             .system
             .version_line(params, &self.executable)
             .ok()??;
-        let within = Duration::from_nanos(self.cell.start_within);
+        let within = Duration::from_nanos(self.cell.times.start_within);
         systems::look::version_in(&self.run_script(node, script, within).await.ok()?)
     }
 
@@ -488,7 +488,7 @@ impl Deployment for LiveSystem {
             .get(node)
             .cloned()
             .ok_or("the node was never started")?;
-        let within = Duration::from_nanos(self.cell.start_within);
+        let within = Duration::from_nanos(self.cell.times.start_within);
         let deadline = Instant::now() + within;
         loop {
             let Err(error) = observer.lock().await.check_ready(STATUS_WITHIN).await else {

@@ -72,12 +72,12 @@ pub(super) fn build_nemesis(
 ) -> Result<BuiltNemesis, StageError> {
     let (cell, system, state) = (&run.cell, &shared.system, &shared.state);
     let (run_clock, ledger) = (shared.clock, run.dir.join("faults.jsonl"));
-    let faults = cell.faults.clone();
+    let faults = cell.nemesis.faults.clone();
     let plan = Plan::new(
         cell.roster(),
         run.stream_seed("plan"),
         faults,
-        cell.max_harmed,
+        cell.nemesis.max_harmed,
     )?;
     let file = File::create(&ledger).map_err(StageError::for_file(&ledger))?;
     let clock: nemeses::Clock = Arc::new(move || run_clock.now());
@@ -95,7 +95,7 @@ pub(super) fn build_nemesis(
     let mut processes = shared.programs.clone();
     processes.insert(VAULT.to_owned(), deploy::service_names(cell, VAULT));
     let fault_events = Arc::new(Mutex::new(FaultEvents::for_plan(plan.faults())));
-    let time_limit = Arc::new(AtomicU64::new(cell.time_limit));
+    let time_limit = Arc::new(AtomicU64::new(cell.times.time_limit));
     let (translator, limit, planned) = (fault_events.clone(), time_limit.clone(), cell.clone());
     let targets = LiveTargets {
         processes,
@@ -124,7 +124,7 @@ pub(super) fn build_nemesis(
                 id: event.id,
                 what: begins.then(|| format!("{} {}", event.fault, event.target)),
             });
-            if let Some(fault) = planned.faults.get(event.id as usize - 1)
+            if let Some(fault) = planned.nemesis.faults.get(event.id as usize - 1)
                 && planned.schedule.derives_time_limit
                 && event.verified
                 && !fault.repeats_endlessly()

@@ -82,7 +82,7 @@ impl ObservedApplication {
             ));
         }
         let needs_work = cell.is_asserted("stale-writes") || cell.is_asserted("job-once");
-        let deadline = Instant::now() + Duration::from_nanos(cell.start_within);
+        let deadline = Instant::now() + Duration::from_nanos(cell.times.start_within);
         let lacks_lease = || has_lease && log.ttl_ns().is_none();
         while log.last_protected_work_ns().is_none() && (needs_work || log.holder().is_none())
             || lacks_lease()
@@ -109,7 +109,7 @@ impl ObservedApplication {
                     .pop()
                     .unwrap_or(hint);
                 return Err(StageError::NotReady {
-                    within: params::format_ns(cell.start_within),
+                    within: params::format_ns(cell.times.start_within),
                     why: format!(
                         "no successful `put`, `act` or `run` was reported: {hint}\n{logs}"
                     ),
@@ -168,7 +168,7 @@ impl ObservedApplication {
         if !is_interrupted && self.log.ensure_no_error().is_ok() {
             let all = async { while self.sources.join_next().await.is_some() {} };
             // The last read of a file waits for an unfinished line, however short `settle` is.
-            let limit = Duration::from_nanos(cell.settle).max(Duration::from_secs(2));
+            let limit = Duration::from_nanos(cell.times.settle).max(Duration::from_secs(2));
             if timeout(limit, all).await.is_err() {
                 let remedy = match cell
                     .system

@@ -24,7 +24,7 @@ pub async fn ensure_ports_free(
     layout: &Layout,
     cluster: &Cluster,
 ) -> Result<(), String> {
-    let Backend::Machines(machines) = &cell.backend else {
+    let Backend::Machines(machines) = &cell.cluster.backend else {
         return Ok(());
     };
     let mut wanted: Vec<(&Node, SocketAddr)> = Vec::new();

@@ -120,7 +120,7 @@ impl<'a> Recording<'a> {
                 .map_err(|error| Abort::Failed("drive", format!("{}: {error}", full.display())))?;
         }
         recorder.state.operations = run.cell.workload_declaration().operations.into();
-        recorder.state.successes = run.cell.attach.is_some().then(Successes::default);
+        recorder.state.successes = run.cell.cluster.attach.is_some().then(Successes::default);
         if run.cell.has_resource() {
             recorder.state.track_locks(&header);
         }
@@ -146,7 +146,7 @@ impl<'a> Recording<'a> {
             external,
             threads: placement.threads(),
             servers: run.layout.servers.clone(),
-            op_timeout: run.cell.op_timeout,
+            op_timeout: run.cell.times.op_timeout,
             interceptor: run
                 .cell
                 .has_resource()

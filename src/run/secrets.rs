@@ -27,7 +27,7 @@ pub(super) async fn fetch_secrets(run: &RunContext) -> Result<(), String> {
             .map_err(|error| error.to_string())?
             .is_empty();
     }
-    let has_other_users = run.cell.backend == Backend::Local
+    let has_other_users = run.cell.cluster.backend == Backend::Local
         && nix::unistd::geteuid().is_root()
         && systems.iter().any(|system| system.mentions(USER_CHANGES));
     if has_secrets && !has_other_users {

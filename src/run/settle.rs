@@ -71,7 +71,7 @@ pub(super) async fn settle_and_read(
     .concat();
     let is_ready = recovery == Recovery::Ready
         || unready.is_some()
-            && !run.cell.known.is_empty()
+            && !run.cell.checks.known.is_empty()
             && !is_decided
             && run.has_quorum_without(&down);
     if let Some(command) = command {
@@ -162,7 +162,7 @@ async fn await_recovery(
         };
         driver.flush_history();
         let continues = experiment.continues(suspicions::unready_servers);
-        if is_decided && experiment.elapsed_ns() > cell.settle
+        if is_decided && experiment.elapsed_ns() > cell.times.settle
             || !driver.record_events_until(continues).await
         {
             return (Recovery::Failed(reason.why), nodes);
@@ -179,14 +179,14 @@ async fn probe_until_serving(run: &RunContext, driver: &mut Driver, generators: 
             .record_events_until(experiment.analyze(policy::is_serving))
             .await;
         if is_serving != Some(false)
-            || experiment.elapsed_ns() > run.cell.settle
+            || experiment.elapsed_ns() > run.cell.times.settle
             || run.is_cancelled()
         {
             return;
         }
         driver
             .run(
-                probe.time_limit(run.cell.settle).boxed(),
+                probe.time_limit(run.cell.times.settle).boxed(),
                 &mut run.cancel.clone(),
             )
             .await;
@@ -209,9 +209,9 @@ async fn run_final_reads(
     let experiment = Experiment::start(run);
     let round_ns = if has_recovered {
         // A longer run may have more keys.
-        FINAL_WITHIN.max(run.cell.time_limit)
+        FINAL_WITHIN.max(run.cell.times.time_limit)
     } else {
-        run.cell.settle
+        run.cell.times.settle
     };
     let mut checkers = run.cell.checkers();
     checkers.retain(|name| checkers::needs(name, Situation::CaughtUp));
@@ -236,7 +236,7 @@ async fn run_final_reads(
             found
         };
         let continues = async {
-            match has_recovered && !is_answered && experiment.elapsed_ns() < run.cell.settle {
+            match has_recovered && !is_answered && experiment.elapsed_ns() < run.cell.times.settle {
                 true => experiment.pause(Duration::ZERO).await,
                 false => experiment.continues(find).await,
             }

@@ -57,7 +57,7 @@ pub(super) async fn start(
         journal,
     );
     let hello = hello.await.map_err(&failure)?;
-    let within = Duration::from_nanos(cell.start_within);
+    let within = Duration::from_nanos(cell.times.start_within);
     let observer = deploy::observer_script(cell, &dir, cluster).map_err(&failure)?;
     let started = deploy::start(cell, layout, cluster, exits, &observer, &hello, within);
     let observers = tokio::select! {
@@ -68,7 +68,7 @@ pub(super) async fn start(
     prepare_nodes(run, cluster, &actions)
         .await
         .map_err(&failure)?;
-    match &cell.attach {
+    match &cell.cluster.attach {
         Some(attach) => {
             attached::read_version(
                 cell,
@@ -112,6 +112,7 @@ async fn prepare_nodes(
 ) -> Result<(), StageError> {
     let targets_resource = run
         .cell
+        .nemesis
         .faults
         .iter()
         .any(|fault| fault.target().contains(VAULT));

@@ -48,10 +48,10 @@ impl Testbed {
             seed: run.stream_seed("switch"),
             dir: run.dir.join("nodes"),
             exe: None,
-            backend: run.cell.backend.clone(),
+            backend: run.cell.cluster.backend.clone(),
             shared,
         };
-        let within = match run.cell.backend {
+        let within = match run.cell.cluster.backend {
             // Hosts first receive a copy of this executable, and VMs must boot.
             Backend::Machines(_) | Backend::Guests(_) => MACHINES_WITHIN,
             _ => CLUSTER_WITHIN,
@@ -59,10 +59,14 @@ impl Testbed {
         let mut needs = crate::backend::node_needs(&run.suite_cell);
         needs.actions = run.needed_actions();
         let created = async {
-            match &run.cell.attach {
+            match &run.cell.cluster.attach {
                 Some(attach) => {
                     attach
-                        .create_cluster(&spec, &needs.isolated, (&run.cell.system, run.cell.nodes))
+                        .create_cluster(
+                            &spec,
+                            &needs.isolated,
+                            (&run.cell.system, run.cell.cluster.nodes),
+                        )
                         .await
                 }
                 None => match cluster::create_with(&spec, &needs).await {
@@ -153,7 +157,10 @@ async fn download_files(run: &RunContext, cluster: &Cluster) -> Result<(), clust
 }
 
 async fn apply_zone_latency(cell: &Cell, cluster: &Cluster) -> Result<(), cluster::Error> {
-    let (network, mut links) = (cluster.network(), cell.zones.delayed_links().peekable());
+    let (network, mut links) = (
+        cluster.network(),
+        cell.cluster.zones.delayed_links().peekable(),
+    );
     if links.peek().is_none() {
         return Ok(());
     }

@@ -81,7 +81,7 @@ async fn run_workload(
     let (mut nemesis, mut result, mut cancel) =
         (RecoveryPhase::default(), Ok(()), run.cancel.clone());
     let interference = super::attached::wait_for_unplanned_disruption(
-        run.cell.attach.clone(),
+        run.cell.cluster.attach.clone(),
         run.layout.servers.clone(),
         shared.cluster,
         shared.system.pods.as_deref(),
@@ -103,7 +103,8 @@ async fn run_workload(
             () = run.until_cancelled() => {}
         }
     }
-    let asked = json!({ "until_ns": driver.stats().generated_until_ns.min(run.cell.time_limit) });
+    let asked =
+        json!({ "until_ns": driver.stats().generated_until_ns.min(run.cell.times.time_limit) });
     let asked = Event::new(0, Process::observer(), Kind::Info, "asked", asked);
     driver.record_external_event(asked);
     driver.record_external_event(run.cell.obligations().to_event());
@@ -138,7 +139,7 @@ async fn inject_faults(
     let running = nemesis.nemesis.insert(NemesisTask::start(run, shared)?);
     if let Some(phases) = phases {
         let (clock, is_derived) = (shared.clock, run.cell.schedule.derives_time_limit);
-        let time_limit = tokio::time::sleep_until(clock.instant(run.cell.time_limit).into());
+        let time_limit = tokio::time::sleep_until(clock.instant(run.cell.times.time_limit).into());
         tokio::select! {
             () = phases.run(shared) => {}
             () = time_limit, if !is_derived => {}
@@ -149,9 +150,10 @@ async fn inject_faults(
         }
     }
     while shared.clock.now() < running.time_limit(shared.clock.now()) {
-        run.cell.time_limit = running.time_limit(shared.clock.now());
-        run.events.emit(CellEvent::TimeLimit(run.cell.time_limit));
-        tokio::time::sleep_until(shared.clock.instant(run.cell.time_limit).into()).await;
+        run.cell.times.time_limit = running.time_limit(shared.clock.now());
+        run.events
+            .emit(CellEvent::TimeLimit(run.cell.times.time_limit));
+        tokio::time::sleep_until(shared.clock.instant(run.cell.times.time_limit).into()).await;
     }
     if !run
         .cell
@@ -173,10 +175,12 @@ async fn extend_dense_plan_to_min_ok(run: &mut RunContext, shared: &SharedState<
     if schedule.dense.is_none() || !schedule.derives_time_limit {
         return;
     }
-    let until_ns = run.cell.time_limit + run.cell.progress_timeout_ns();
-    while shared.ok.load(Ordering::Relaxed) < run.cell.min_ok && run.cell.time_limit < until_ns {
-        run.cell.time_limit += 1_000_000_000;
-        tokio::time::sleep_until(shared.clock.instant(run.cell.time_limit).into()).await;
+    let until_ns = run.cell.times.time_limit + run.cell.progress_timeout_ns();
+    while shared.ok.load(Ordering::Relaxed) < run.cell.checks.min_ok
+        && run.cell.times.time_limit < until_ns
+    {
+        run.cell.times.time_limit += 1_000_000_000;
+        tokio::time::sleep_until(shared.clock.instant(run.cell.times.time_limit).into()).await;
     }
 }
 
@@ -188,14 +192,14 @@ async fn retime_faults_for_granted_lease(
     journal: &mut Journal,
 ) {
     let roster = run.cell.roster();
-    let due = run.cell.faults.iter().map(|fault| {
+    let due = run.cell.nemesis.faults.iter().map(|fault| {
         fault.at_ns
             + FIRST_GRANT_WITHIN * u64::from(fault.needs_holder(&roster) || fault.trigger.is_some())
     });
     let Some(due) = due.min().filter(|_| run.cell.has_holders()) else {
         return;
     };
-    let until = shared.clock.instant(due.min(run.cell.time_limit));
+    let until = shared.clock.instant(due.min(run.cell.times.time_limit));
     let granted = match &shared.application {
         Some(application) => application.ttl_ns(),
         None => tokio::time::timeout_at(until.into(), shared.state.holders.granted_ttl_ns())

@@ -6,7 +6,7 @@ use nemeses::{PlannedFault, RawFault, TriggerEvent};
 use params::format_ns;
 
 use super::settings::{CLIENTS, WORKLOAD_PARAMS, changed_settings};
-use crate::suite::Cell;
+use crate::suite::{Cell, Checks, ClusterSetup, NemesisPlan};
 
 /// The shortest time limit, and the unit to which limits are rounded.
 const SECOND: u64 = 1_000_000_000;
@@ -36,13 +36,15 @@ impl Candidate {
 /// flight.
 pub(super) fn shorter(cell: &Cell, violation_ns: u64) -> Vec<Candidate> {
     let time_limit = (violation_ns.div_ceil(SECOND) + 1) * SECOND;
-    let faults = cell.faults.iter().filter(|fault| fault.at_ns < time_limit);
-    let shorter = Cell {
-        time_limit,
-        ..with_faults(cell, faults.cloned().collect())
-    };
+    let faults = cell
+        .nemesis
+        .faults
+        .iter()
+        .filter(|fault| fault.at_ns < time_limit);
+    let mut shorter = with_faults(cell, faults.cloned().collect());
+    shorter.times.time_limit = time_limit;
     let what = format!("time limit {}", format_ns(time_limit));
-    Vec::from_iter((time_limit < cell.time_limit).then(|| Candidate::single(what, shorter)))
+    Vec::from_iter((time_limit < cell.times.time_limit).then(|| Candidate::single(what, shorter)))
 }
 
 /// All of `count` items, then their halves, their quarters and so on.
@@ -56,7 +58,7 @@ fn chunks(count: usize) -> impl Iterator<Item = std::ops::Range<usize>> {
 
 pub(super) fn fewer_faults(cell: &Cell) -> Vec<Candidate> {
     let without = |range| {
-        let mut faults = cell.faults.clone();
+        let mut faults = cell.nemesis.faults.clone();
         let gone: Vec<PlannedFault> = faults.drain(range).collect();
         let names: Vec<String> = gone.iter().map(describe_fault).collect();
         Candidate {
@@ -65,7 +67,7 @@ pub(super) fn fewer_faults(cell: &Cell) -> Vec<Candidate> {
             cell: with_faults(cell, faults),
         }
     };
-    chunks(cell.faults.len()).map(without).collect()
+    chunks(cell.nemesis.faults.len()).map(without).collect()
 }
 
 /// Replaces a fault that another one triggers by a timed fault, and removes the other one.
@@ -73,9 +75,9 @@ pub(super) fn without_triggering_faults(cell: &Cell) -> Vec<Candidate> {
     let replace = |(index, fault): (usize, &PlannedFault)| {
         let trigger = fault.trigger.as_ref()?;
         let name = trigger.on.fault()?;
-        let mut others = cell.faults.iter();
+        let mut others = cell.nemesis.faults.iter();
         let source = others.position(|other| other.name.as_deref() == Some(name))?;
-        let first = &cell.faults[source];
+        let first = &cell.nemesis.faults[source];
         let waited_ns = match trigger.on {
             TriggerEvent::End(_) => first.for_ns?,
             _ => 0,
@@ -88,15 +90,20 @@ pub(super) fn without_triggering_faults(cell: &Cell) -> Vec<Candidate> {
         };
         let mut timed = cell.plan_fault(fault.fault, raw).ok()?;
         timed.optional = fault.optional;
-        let is_valid = timed.at_ns < cell.time_limit && !timed.needs_trigger(&cell.roster());
-        let mut faults = cell.faults.clone();
+        let is_valid = timed.at_ns < cell.times.time_limit && !timed.needs_trigger(&cell.roster());
+        let mut faults = cell.nemesis.faults.clone();
         faults[index] = timed;
         faults.remove(source);
         faults.sort_by_key(|fault| fault.at_ns);
         let what = format!("only {}, at a fixed time", describe_fault(fault));
         is_valid.then(|| Candidate::single(what, with_faults(cell, faults)))
     };
-    cell.faults.iter().enumerate().filter_map(replace).collect()
+    cell.nemesis
+        .faults
+        .iter()
+        .enumerate()
+        .filter_map(replace)
+        .collect()
 }
 
 pub(super) fn more_defaults(cell: &Cell, pinned: &[String]) -> Vec<Candidate> {
@@ -120,7 +127,10 @@ pub(super) fn fewer_nodes(cell: &Cell) -> Vec<Candidate> {
     let counts = BTreeSet::from_iter(cell.system.node_counts());
     let with_nodes = |nodes| {
         let fewer = Cell {
-            nodes,
+            cluster: ClusterSetup {
+                nodes,
+                ..cell.cluster.clone()
+            },
             ..cell.clone()
         };
         let drawable = fewer.drawable_faults();
@@ -128,20 +138,24 @@ pub(super) fn fewer_nodes(cell: &Cell) -> Vec<Candidate> {
             let mut names = drawable.iter().map(|fault| fault.name());
             names.any(|name| name == planned.fault.name())
         };
-        (is_valid(&fewer) && fewer.faults.iter().all(is_possible))
+        (is_valid(&fewer) && fewer.nemesis.faults.iter().all(is_possible))
             .then(|| Candidate::single(format!("nodes = {nodes}"), fewer))
     };
     let fewer = counts
         .into_iter()
-        .filter(|&nodes| nodes < cell.nodes && cell.attach.is_none());
+        .filter(|&nodes| nodes < cell.cluster.nodes && cell.cluster.attach.is_none());
     fewer.filter_map(with_nodes).collect()
 }
 
 pub(super) fn earlier_faults(cell: &Cell) -> Vec<Candidate> {
-    let first = cell.faults.first().filter(|first| first.at_ns > SECOND);
+    let first = cell
+        .nemesis
+        .faults
+        .first()
+        .filter(|first| first.at_ns > SECOND);
     let shifted = first.map(|first| {
         let sooner = (first.at_ns / 2).next_multiple_of(1_000_000);
-        let mut faults = cell.faults.clone();
+        let mut faults = cell.nemesis.faults.clone();
         faults.iter_mut().for_each(|fault| fault.at_ns -= sooner);
         let what = format!("faults {} earlier", format_ns(sooner));
         Candidate::single(what, with_faults(cell, faults))
@@ -201,11 +215,23 @@ fn with_faults(cell: &Cell, mut faults: Vec<PlannedFault>) -> Cell {
     let is_planned = |name: &String| {
         cell.find_fault(name).is_none() || faults.iter().any(|fault| fault.fault.name() == name)
     };
-    let required = cell.required.as_ref();
-    let required = required.map(|names| names.iter().filter(|name| is_planned(name)));
+    let required = cell.checks.required.as_ref();
+    let required = required.map(|names| {
+        names
+            .iter()
+            .filter(|name| is_planned(name))
+            .cloned()
+            .collect()
+    });
     Cell {
-        required: required.map(|names| names.cloned().collect()),
-        faults,
+        nemesis: NemesisPlan {
+            faults,
+            ..cell.nemesis.clone()
+        },
+        checks: Checks {
+            required,
+            ..cell.checks.clone()
+        },
         ..cell.clone()
     }
 }
@@ -220,9 +246,11 @@ fn is_valid(cell: &Cell) -> bool {
         };
         can_fire && cell.plan_fault(fault.fault, fault.to_raw()).is_ok()
     };
-    let system = cell.system.validate(cell.nodes, &cell.system_params);
+    let system = cell
+        .system
+        .validate(cell.cluster.nodes, &cell.system_params);
     system.is_ok()
         && cell.check_zones().is_ok()
         && cell.workload.validate(&cell.workload_params).is_ok()
-        && cell.faults.iter().all(still_applies)
+        && cell.nemesis.faults.iter().all(still_applies)
 }

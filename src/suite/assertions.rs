@@ -41,12 +41,17 @@ impl Cell {
             }
         }
         names.extend(checkers_in_scope(Scope::Always));
-        for checker in self.asserts.iter().filter_map(|name| checkers::find(name)) {
+        for checker in self
+            .checks
+            .asserts
+            .iter()
+            .filter_map(|name| checkers::find(name))
+        {
             if !names.contains(&checker.name()) {
                 names.push(checker.name());
             }
         }
-        for param in self.checker_params.keys() {
+        for param in self.checks.checker_params.keys() {
             if !names
                 .iter()
                 .any(|name| self.checker_reads_param(name, param))
@@ -72,42 +77,48 @@ impl Cell {
     /// Whether there are several servers, and a client that is not known to lack `replica-state`.
     fn may_have_replica_states(&self) -> bool {
         let has_function = |can: Vec<String>| can.iter().any(|f| f == REPLICA_STATE);
-        self.nodes > 1 && self.system.functions().is_none_or(has_function)
+        self.cluster.nodes > 1 && self.system.functions().is_none_or(has_function)
     }
 
     /// The canonical name of a built-in or custom checker.
     fn canonical_checker_name<'a>(&self, name: &'a str) -> Option<&'a str> {
-        let custom = self.custom_checkers.contains_key(name).then_some(name);
+        let custom = self
+            .checks
+            .custom_checkers
+            .contains_key(name)
+            .then_some(name);
         custom.or_else(|| Some(checkers::find(name)?.name()))
     }
 
     pub fn is_asserted(&self, property: &str) -> bool {
-        self.asserts.iter().any(|name| name == property)
+        self.checks.asserts.iter().any(|name| name == property)
     }
 
     /// Whether this version of the system has the fix for the expected violation.
     pub fn is_bug_fixed_in(&self, version: &str) -> bool {
-        self.fixed_in
+        self.checks
+            .fixed_in
             .as_ref()
             .is_some_and(|fixed| version_numbers(version) >= version_numbers(fixed))
     }
 
     /// Removes `expect`, and asserts again what was left out because of it.
     pub fn drop_expectation(&mut self) {
-        self.expect = None;
+        self.checks.expect = None;
         for name in self.checkers() {
-            if self.asserts_all
+            if self.checks.asserts_all
                 && checkers::needs(name, Situation::ReplicaStates)
                 && !self.is_asserted(name)
             {
-                self.asserts.push(name.to_owned());
+                self.checks.asserts.push(name.to_owned());
             }
         }
     }
 
     /// Whether `checker-params` has a parameter of this checker.
     pub(super) fn sets_checker_params(&self, checker: &str) -> bool {
-        self.checker_params
+        self.checks
+            .checker_params
             .keys()
             .any(|param| self.checker_reads_param(checker, param))
     }
@@ -123,7 +134,7 @@ impl Cell {
         self.workloads().iter().any(|one| {
             let mut header = Header::new(one.name(), &[]);
             header.params = one.workload.header_params(&one.params);
-            header.params.extend(self.checker_params.clone());
+            header.params.extend(self.checks.checker_params.clone());
             let params = checkers::find(checker).map(|checker| checker.params_of(&header));
             params.into_iter().flatten().any(|it| it.name == param)
         })
@@ -139,10 +150,10 @@ impl SuiteResolver<'_> {
         usage: &mut SettingUsage,
     ) -> Result<(), SpecError> {
         self.check_log_patterns(&raw.checker_params)?;
-        cell.checker_params = self.checker_params(&raw.checker_params)?;
+        cell.checks.checker_params = self.checker_params(&raw.checker_params)?;
         if let Some(asserts) = &raw.asserts {
-            cell.asserts = self.canonical_checker_names(asserts, cell)?;
-            let mut names = cell.asserts.iter();
+            cell.checks.asserts = self.canonical_checker_names(asserts, cell)?;
+            let mut names = cell.checks.asserts.iter();
             let unlimited =
                 names.find_map(|name| Some((name, cell.missing_threshold_params(name)?)));
             usage.record_use(asserts.span(), unlimited.is_none(), || {
@@ -157,17 +168,19 @@ impl SuiteResolver<'_> {
             names.retain(|&name| {
                 name != "coverage" && cell.missing_threshold_params(name).is_none()
             });
-            cell.asserts = names.into_iter().map(str::to_owned).collect();
-            cell.asserts.extend(cell.custom_checkers.keys().cloned());
+            cell.checks.asserts = names.into_iter().map(str::to_owned).collect();
+            cell.checks
+                .asserts
+                .extend(cell.checks.custom_checkers.keys().cloned());
         }
-        cell.expect = self.resolve_expected_verdict(raw.expect.as_ref(), cell)?;
+        cell.checks.expect = self.resolve_expected_verdict(raw.expect.as_ref(), cell)?;
         // Many bugs also leave the replicas different, which must not contradict `expect`.
-        if let (None, Some(Expect::Invalid(expected))) = (&raw.asserts, &cell.expect) {
-            cell.asserts.retain(|name| {
+        if let (None, Some(Expect::Invalid(expected))) = (&raw.asserts, &cell.checks.expect) {
+            cell.checks.asserts.retain(|name| {
                 expected.contains(name) || !checkers::needs(name, Situation::ReplicaStates)
             });
         }
-        if let (Some(text), Some(expect)) = (&raw.expect, &cell.expect)
+        if let (Some(text), Some(expect)) = (&raw.expect, &cell.checks.expect)
             && let Some(name) = expect
                 .violations()
                 .iter()
@@ -179,7 +192,7 @@ impl SuiteResolver<'_> {
             );
             let help = format!(
                 "add it to `asserts`, or expect one of: {}",
-                cell.asserts.join(", ")
+                cell.checks.asserts.join(", ")
             );
             return Err(self.error_at(text.span(), message).help(help));
         }
@@ -187,13 +200,13 @@ impl SuiteResolver<'_> {
             if version_numbers(version.get_ref()).is_empty() {
                 return Err(self.error_at(version.span(), "expected a version such as \"2.9.21\""));
             }
-            let is_used = matches!(cell.expect, Some(Expect::Invalid(_)));
+            let is_used = matches!(cell.checks.expect, Some(Expect::Invalid(_)));
             usage.record_use(version.span(), is_used, || {
                 "`fixed-in` needs an expected violation in `expect`".to_owned()
             });
-            cell.fixed_in = is_used.then(|| version.get_ref().clone());
+            cell.checks.fixed_in = is_used.then(|| version.get_ref().clone());
         }
-        cell.known = self.resolve_known_violations(raw.known.as_ref(), cell)?;
+        cell.checks.known = self.resolve_known_violations(raw.known.as_ref(), cell)?;
         drop_unused_params(raw, cell, usage);
         Ok(())
     }
@@ -204,7 +217,7 @@ impl SuiteResolver<'_> {
         cell: &Cell,
     ) -> Result<Option<Expect>, SpecError> {
         let Some(text) = raw else { return Ok(None) };
-        Expect::parse_with(text.get_ref(), cell.custom_checkers.keys())
+        Expect::parse_with(text.get_ref(), cell.checks.custom_checkers.keys())
             .map(Some)
             .map_err(|error| {
                 self.error_at(text.span(), error.to_string())
@@ -229,7 +242,7 @@ impl SuiteResolver<'_> {
             };
             let fingerprint = fingerprint.replacen(name, canonical, 1);
             let name = canonical;
-            if matches!(&cell.expect, Some(Expect::Invalid(names)) if names.iter().any(|other| other == name))
+            if matches!(&cell.checks.expect, Some(Expect::Invalid(names)) if names.iter().any(|other| other == name))
             {
                 let message = format!("`{name}` cannot appear in both `expect` and `known`");
                 return Err(self.error_at(span(), message));
@@ -283,7 +296,7 @@ impl SuiteResolver<'_> {
                 let mut error = self.error_at(names.span(), format!("unknown property `{name}`"));
                 error.help = did_you_mean(
                     name,
-                    known.chain(cell.custom_checkers.keys().map(String::as_str)),
+                    known.chain(cell.checks.custom_checkers.keys().map(String::as_str)),
                 );
                 error
             })
@@ -307,7 +320,7 @@ fn drop_unused_params(raw: &RawCell, cell: &mut Cell, usage: &mut SettingUsage) 
             )
         };
         if !usage.record_use(name.span(), is_read, why_not) {
-            cell.checker_params.remove(name.get_ref());
+            cell.checks.checker_params.remove(name.get_ref());
         }
     }
     let mut declared = cell.workload.params().iter();

@@ -34,11 +34,12 @@ impl Cell {
     /// The longest time without a sample of each kind of operation, in nanoseconds, if the history
     /// is condensed. It is far below any bound on availability.
     pub fn sampling_period_ns(&self) -> Option<u64> {
-        let bytes = self.expected_rate() * (self.time_limit / SECOND) * CHECKER_BYTES_PER_OP;
-        if bytes <= self.limits.bytes / CONDENSE_FROM_SHARE || !self.checks_only_registers() {
+        let bytes = self.expected_rate() * (self.times.time_limit / SECOND) * CHECKER_BYTES_PER_OP;
+        if bytes <= self.checks.limits.bytes / CONDENSE_FROM_SHARE || !self.checks_only_registers()
+        {
             return None;
         }
-        let bounds = self.checker_params.iter();
+        let bounds = self.checks.checker_params.iter();
         let bounds = bounds.filter(|(name, _)| name.ends_with("bound_ms"));
         let bounds_ns = bounds.filter_map(|(_, ms)| Some((Value::as_f64(ms)? * 1e6) as u64));
         let default_ns = self.timing().election_timeout_ns.map(|ns| 2 * ns);
@@ -56,9 +57,9 @@ impl Cell {
             && models::of_header(&header).name == "register"
             && functions.contains(&("write", Meaning::Write))
             && self.further_workloads.is_empty()
-            && self.custom_checkers.is_empty()
+            && self.checks.custom_checkers.is_empty()
             // Distinct values cannot be added up.
-            && !self.checker_params.contains_key("min_values_read")
+            && !self.checks.checker_params.contains_key("min_values_read")
             && !self.sets_checker_params("linearizable")
     }
 
@@ -66,18 +67,22 @@ impl Cell {
     pub(super) fn budget_warning(&self) -> Option<String> {
         let kept_rate =
             (self.sampling_period_ns()).map_or(u64::MAX, |ns| KEPT_PER_PERIOD * SECOND / ns.max(1));
-        let ops = self.expected_rate().min(kept_rate) * (self.time_limit / SECOND);
+        let ops = self.expected_rate().min(kept_rate) * (self.times.time_limit / SECOND);
         let about = format!("about {} operations", report::format_thousands(ops));
         let mib = (ops * CHECKER_BYTES_PER_OP) >> 20;
-        if mib > self.limits.bytes >> 20 {
+        if mib > self.checks.limits.bytes >> 20 {
             return Some(format!(
                 "checking {about} needs about {mib} MiB, and `check-memory` is {}: raise it, or \
                  lower `rate` or `time-limit`",
-                self.limits.bytes >> 20
+                self.checks.limits.bytes >> 20
             ));
         }
         let needed_ns = ops / MODEL_OPS_PER_SECOND * SECOND;
-        let mut models = self.custom_checkers.iter().filter(|(_, it)| it.model);
+        let mut models = self
+            .checks
+            .custom_checkers
+            .iter()
+            .filter(|(_, it)| it.model);
         let limit_ns = |text: &str| params::parse_duration(text).unwrap_or(0);
         let (name, model) = models.find(|(_, model)| limit_ns(&model.timeout) < needed_ns)?;
         Some(format!(

@@ -32,9 +32,6 @@ pub struct Cell {
     /// The command of the workload `command`.
     pub command: Option<UserCommand>,
     pub phases: Vec<Step>,
-    pub zones: Zones,
-    /// The budgets of each checker.
-    pub limits: crate::check::Limits,
     pub compresses_history: bool,
     /// Whether the cell is skipped if its system is not installed.
     pub if_installed: bool,
@@ -43,49 +40,76 @@ pub struct Cell {
     /// The resource that the workload's locks protect; unused without locks.
     pub resource: Arc<System>,
     pub resource_params: Params,
+    /// The seed; if the suite gives none, a random one is chosen when the run starts.
+    pub seed: Option<u64>,
+    /// Which of the cell's times are derived.
+    pub schedule: Schedule,
+    pub cluster: ClusterSetup,
+    pub times: Times,
+    pub nemesis: NemesisPlan,
+    pub checks: Checks,
+}
+
+/// The nodes of a cell, and where they run.
+#[derive(Clone)]
+pub struct ClusterSetup {
     /// The number of servers.
     pub nodes: usize,
     /// The number of further nodes that membership faults may add.
     pub spares: usize,
+    pub zones: Zones,
     pub backend: Backend,
     /// The `image` that the suite names.
     pub image: Option<String>,
     /// The running services to test, if schism does not start the system.
     pub attach: Option<Arc<AttachedCluster>>,
-    /// How long the system may take to start, in nanoseconds.
+}
+
+/// The time limits of a cell, in nanoseconds.
+#[derive(Clone, Copy)]
+pub struct Times {
+    /// How long the system may take to start.
     pub start_within: u64,
-    /// How long operations are generated, in nanoseconds.
+    /// How long operations are generated.
     pub time_limit: u64,
-    /// How long one operation may take, in nanoseconds.
+    /// How long one operation may take.
     pub op_timeout: u64,
-    /// How long the cluster may take to recover after the faults, in nanoseconds.
+    /// How long the cluster may take to recover after the faults.
     pub settle: u64,
-    /// The seed; if the suite gives none, a random one is chosen when the run starts.
-    pub seed: Option<u64>,
+}
+
+/// The faults of a cell.
+#[derive(Clone)]
+pub struct NemesisPlan {
     /// The faults, sorted by start time once the random ones have been drawn.
     pub faults: Vec<PlannedFault>,
     /// The names of the faults to draw a random plan from.
     pub random_faults: Vec<String>,
     /// The maximum number of servers that faults affect at once.
     pub max_harmed: Option<usize>,
+}
+
+/// What a cell asserts, and how it is checked.
+#[derive(Clone)]
+pub struct Checks {
+    /// The properties that the cell asserts. Violations of others are only reported.
+    pub asserts: Vec<String>,
+    /// Whether `asserts` is the default: all properties that the workload can check.
+    pub asserts_all: bool,
     /// The expected verdict, if it is not that every asserted property holds.
     pub expect: Option<Expect>,
     /// The first version of the system to which `expect` does not apply.
     pub fixed_in: Option<String>,
     /// Known violations, which do not fail the run until they expire.
     pub known: Vec<Known>,
-    /// The properties that the cell asserts. Violations of others are only reported.
-    pub asserts: Vec<String>,
-    /// Whether `asserts` is the default: all properties that the workload can check.
-    pub asserts_all: bool,
     /// The minimum number of successful operations for a conclusive verdict.
     pub min_ok: u64,
     /// Functions and faults that must occur, in addition to every planned fault.
     pub required: Option<Vec<String>>,
     pub checker_params: Map<String, Value>,
     pub custom_checkers: crate::check::custom::CustomCheckers,
-    /// Which of the cell's times are derived.
-    pub schedule: Schedule,
+    /// The budgets of each checker.
+    pub limits: crate::check::Limits,
 }
 
 impl std::fmt::Debug for Cell {
@@ -102,7 +126,7 @@ impl Cell {
     pub fn roster(&self) -> Roster {
         let clients = self.placement().client_nodes;
         Roster {
-            servers: (1..=self.nodes)
+            servers: (1..=self.cluster.nodes)
                 .map(|number| format!("n{number}"))
                 .collect(),
             clients: (1..=clients).map(|number| format!("c{number}")).collect(),
@@ -125,14 +149,14 @@ impl Cell {
             fault,
             raw,
             &self.roster(),
-            &self.zones.nodes,
+            &self.cluster.zones.nodes,
             &self.timing(),
         )
     }
 
     /// The roster with the spare nodes as further servers.
     pub fn roster_with_spares(&self) -> Roster {
-        let servers = (1..=self.nodes + self.spares)
+        let servers = (1..=self.cluster.nodes + self.cluster.spares)
             .map(|number| format!("n{number}"))
             .collect();
         Roster {
@@ -169,7 +193,7 @@ impl Cell {
 
     /// The functions and faults that must occur.
     pub fn required_coverage(&self) -> Vec<String> {
-        self.required.clone().unwrap_or_default()
+        self.checks.required.clone().unwrap_or_default()
     }
 
     /// Whether the workload has a protected resource.
@@ -215,7 +239,7 @@ impl Cell {
     /// The system's parameters at the start, and after each rolling restart that changes them.
     pub fn all_system_params(&self) -> Vec<Params> {
         let mut all = vec![self.system_params.clone()];
-        for fault in &self.faults {
+        for fault in &self.nemesis.faults {
             all.push(all[all.len() - 1].merged(&fault.system_params));
             all.dedup();
         }
@@ -249,7 +273,7 @@ impl Cell {
                     .filter(|_| self.is_observed())),
             election_timeout_ns: system.election_timeout,
             election_timeout_ns_min: system.election_timeout_min,
-            op_timeout_ns: Some(self.op_timeout),
+            op_timeout_ns: Some(self.times.op_timeout),
         }
     }
 }

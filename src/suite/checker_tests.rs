@@ -14,7 +14,7 @@ fn every_checker_is_asserted_in_a_shipped_suite_or_documented_as_offline_only() 
     let cells = names
         .chain(["examples/own-tests/suite.toml"])
         .flat_map(|name| load(Path::new(name)).unwrap().cells);
-    let asserted: BTreeSet<String> = cells.flat_map(|cell| cell.asserts).collect();
+    let asserted: BTreeSet<String> = cells.flat_map(|cell| cell.checks.asserts).collect();
     let limits = include_str!("../../docs/start/limits.md");
     for name in checkers::CHECKERS.iter().map(|checker| checker.name()) {
         let sentence = format!("`{name}` is offline only, because ");

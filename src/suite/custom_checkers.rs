@@ -71,9 +71,10 @@ impl Cell {
     /// stored plan does.
     pub(super) fn add_model_checkers(&mut self) -> Result<(), SpecError> {
         for name in self.workload_names() {
-            if !self.custom_checkers.contains_key(name) {
-                let model = model_checker(&self.system, name, self.limits)?;
-                self.custom_checkers
+            if !self.checks.custom_checkers.contains_key(name) {
+                let model = model_checker(&self.system, name, self.checks.limits)?;
+                self.checks
+                    .custom_checkers
                     .extend(model.map(|it| (name.to_owned(), it)));
             }
         }

@@ -45,22 +45,25 @@ impl Cell {
             let timing = self.timing();
             let election_ns = timing.election_timeout_ns.unwrap_or(0);
             let lease_ns = timing.ttl_ns.filter(|_| self.is_observed()).unwrap_or(0);
-            self.settle = self.settle.max(4 * election_ns).max(2 * lease_ns);
+            self.times.settle = self.times.settle.max(4 * election_ns).max(2 * lease_ns);
             let declared_ns = self.declared_recovery_ns().unwrap_or(0);
-            self.settle = self.settle.max(declared_ns);
+            self.times.settle = self.times.settle.max(declared_ns);
         }
         self.schedule.derives_settle = raw.settle.is_none();
         self.schedule.derives_op_timeout = raw.op_timeout.is_none();
         self.schedule.derives_time_limit = raw.time_limit.is_none();
         if raw.time_limit.is_none() {
-            self.time_limit = self.time_limit.max(self.time_for_min_ok_ns());
+            self.times.time_limit = self.times.time_limit.max(self.time_for_min_ok_ns());
         }
     }
 
     /// The time that every workload needs to reach `min-ok` at its request rate.
     pub(super) fn time_for_min_ok_ns(&self) -> u64 {
         // Followers may refuse their share of the requests.
-        let requests = self.min_ok.saturating_mul(2 * self.nodes as u64);
+        let requests = self
+            .checks
+            .min_ok
+            .saturating_mul(2 * self.cluster.nodes as u64);
         let seconds = self.workloads().into_iter().filter_map(|one| {
             let (_, rate) = one.params.iter().find(|(name, _)| *name == "rate")?;
             requests.checked_div(rate.as_u64()?)
@@ -76,11 +79,12 @@ impl Cell {
             return;
         };
         let blocking = self
+            .nemesis
             .faults
             .iter()
             .filter(|fault| matches!(fault.effect(), Effect::Frozen | Effect::Cut));
         let longest_ns = blocking.map(|fault| fault.for_ns.unwrap_or(u64::MAX)).max();
-        let is_slowed = self.faults.iter().any(|fault| {
+        let is_slowed = self.nemesis.faults.iter().any(|fault| {
             matches!(
                 fault.effect(),
                 Effect::Impaired(_) | Effect::Degraded { .. }
@@ -93,11 +97,12 @@ impl Cell {
         };
         if let Some(longest_ns) = longest_ns.filter(|&ns| ns > election_ns)
             && self.schedule.derives_op_timeout
-            && self.nodes > 1
+            && self.cluster.nodes > 1
         {
             let third_ns = longest_ns.min(self.default_fault_duration_ns()) / 3;
             let fitted_ns = third_ns.next_multiple_of(100_000_000).max(least_ns);
-            self.op_timeout = self
+            self.times.op_timeout = self
+                .times
                 .op_timeout
                 .min(fitted_ns.max(self.workload_declaration().op_timeout_min_ns));
         }
@@ -107,20 +112,22 @@ impl Cell {
     /// replies show which writes it accepted.
     pub(super) fn extend_op_timeout_for_resource_pause(&mut self) {
         let pauses = self
+            .nemesis
             .faults
             .iter()
             .filter(|fault| fault.effect() == Effect::Frozen && fault.target().contains(VAULT));
         let longest = pauses
-            .map(|fault| fault.for_ns.unwrap_or(self.time_limit))
+            .map(|fault| fault.for_ns.unwrap_or(self.times.time_limit))
             .max();
-        self.op_timeout = (self.op_timeout + longest.unwrap_or(0)).min(3_600_000_000_000);
+        self.times.op_timeout =
+            (self.times.op_timeout + longest.unwrap_or(0)).min(3_600_000_000_000);
     }
 
     /// Whether the cell's properties need clients that compete for a lock.
     pub(super) fn needs_lock_contention(&self) -> bool {
-        let subject = match &self.expect {
-            Some(Expect::Invalid(names)) if self.fixed_in.is_none() => names,
-            _ => &self.asserts,
+        let subject = match &self.checks.expect {
+            Some(Expect::Invalid(names)) if self.checks.fixed_in.is_none() => names,
+            _ => &self.checks.asserts,
         };
         self.has_holders()
             && subject
@@ -136,7 +143,7 @@ impl Cell {
         };
         // With a fixed route, only the threads of the leader may be served.
         let servers = if self.has_fixed_route() {
-            self.nodes as u64
+            self.cluster.nodes as u64
         } else {
             1
         };
@@ -153,7 +160,8 @@ impl Cell {
     /// Raises `processes` or `clients` until each server has two writers and, if the workload
     /// reads, one reader.
     fn add_threads_per_server(&mut self, name: &str) {
-        let wanted = self.nodes as u64 * (2 + u64::from(self.workload_declaration().reads_servers));
+        let wanted =
+            self.cluster.nodes as u64 * (2 + u64::from(self.workload_declaration().reads_servers));
         let current = self.workload_params.int(name);
         let threads_each =
             self.workload.placement(&self.workload_params).threads() as u64 / current;

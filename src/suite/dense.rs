@@ -35,7 +35,7 @@ impl Cell {
         self.schedule.derives_handovers |=
             self.needs_lock_contention() && handovers.is_some_and(|times| times == "");
         if self.schedule.derives_time_limit {
-            self.time_limit = TIME_LIMIT_MIN_NS.max(self.time_for_min_ok_ns());
+            self.times.time_limit = TIME_LIMIT_MIN_NS.max(self.time_for_min_ok_ns());
             self.derive_fault_times_and_limit();
         }
     }
@@ -43,7 +43,8 @@ impl Cell {
     /// Raises a derived `settle` to the time for which TCP may back off after a drawn plan.
     pub(super) fn extend_settle_for_retransmissions(&mut self) {
         if self.schedule.dense.is_some() && self.schedule.derives_settle {
-            self.settle = self
+            self.times.settle = self
+                .times
                 .settle
                 .max(self.retransmission_ns().next_multiple_of(SECOND));
         }
@@ -51,7 +52,7 @@ impl Cell {
 
     /// The time up to which a dense plan starts new faults.
     pub(super) fn dense_plan_end_ns(&self) -> u64 {
-        let end_ns = self.time_limit.saturating_sub(self.post_heal_ns());
+        let end_ns = self.times.time_limit.saturating_sub(self.post_heal_ns());
         match self.schedule.derives_time_limit {
             true => end_ns
                 .max(FAULTS_FOR_NS)
@@ -83,7 +84,7 @@ mod tests {
     fn all_faults_are_those_that_apply_and_destroy_no_data() {
         let names = |nodes| {
             let rest = format!("workload = 'set'\nnodes = {nodes}\nrandom-faults.faults = 'all'");
-            parse_cell(&rest).unwrap().random_faults
+            parse_cell(&rest).unwrap().nemesis.random_faults
         };
         let has = |nodes, name: &str| names(nodes).iter().any(|other| other == name);
         for name in ["cut", "remove-member", "transfer-leader"] {
@@ -119,13 +120,19 @@ mod tests {
             let cell = parse_cell(&format!("workload = 'set'\n{random}\n{rest}")).unwrap();
             cell.with_drawn_plan(seed).unwrap()
         };
-        let cut_ns = |cell: &Cell| cell.faults.iter().filter_map(|one| one.for_ns).sum::<u64>();
+        let cut_ns = |cell: &Cell| {
+            cell.nemesis
+                .faults
+                .iter()
+                .filter_map(|one| one.for_ns)
+                .sum::<u64>()
+        };
         let longest = (0..40)
             .max_by_key(|&seed| cut_ns(&drawn("", seed)))
             .unwrap();
         let cell = drawn("", longest);
-        assert!(cell.settle > cut_ns(&cell) && cut_ns(&cell) > 15 * SECOND);
-        assert_eq!(drawn("settle = '3s'", longest).settle, 3 * SECOND);
+        assert!(cell.times.settle > cut_ns(&cell) && cut_ns(&cell) > 15 * SECOND);
+        assert_eq!(drawn("settle = '3s'", longest).times.settle, 3 * SECOND);
     }
 
     #[test]

@@ -7,7 +7,7 @@ use params::Params;
 use systems::System;
 use systems::hooks::DeclaredEffect;
 
-use super::Cell;
+use super::{Cell, NemesisPlan};
 
 impl Cell {
     /// Rejects faults that cannot target a role's nodes, or that would corrupt the events of an
@@ -24,7 +24,7 @@ impl Cell {
         for (fault, params) in self.possible_faults() {
             let name = fault.name();
             let targets = |node: &String| {
-                self.faults.iter().any(|planned| {
+                self.nemesis.faults.iter().any(|planned| {
                     planned.fault.name() == name && planned.may_target(node, &roster)
                 })
             };
@@ -89,20 +89,25 @@ impl Cell {
         let defaults = Params::resolve(&nemeses::declared(fault), []).unwrap_or_default();
         let renders = self.system.fault(fault.name()).is_none_or(|custom| {
             let params = defaults.merged(&self.system_params);
-            let rendered = self.system.validate_fault(custom, self.nodes, &params);
+            let rendered = self
+                .system
+                .validate_fault(custom, self.cluster.nodes, &params);
             rendered.is_ok()
         });
         // A smaller cluster has no majority without the server that these faults remove or damage.
         let needs_three =
             fault.damages_data() || fault.requirements().contains(&Requirement::Membership);
         let mut alone = Cell {
-            faults: Vec::new(),
-            random_faults: vec![fault.name().to_owned()],
+            nemesis: NemesisPlan {
+                faults: Vec::new(),
+                random_faults: vec![fault.name().to_owned()],
+                ..self.nemesis.clone()
+            },
             ..self.clone()
         };
         alone.prepare_for_dense_plan();
         renders
-            && (self.nodes >= 3 || !needs_three)
+            && (self.cluster.nodes >= 3 || !needs_three)
             && unmet_requirement(fault, &self.system).is_none()
             && alone.reject_unsuitable_role_faults().is_ok()
             && alone.with_drawn_plan(0).is_ok()
@@ -111,10 +116,12 @@ impl Cell {
     /// Every fault that a run may inject, with each set of parameters that it may have.
     pub fn possible_faults(&self) -> impl Iterator<Item = (&'static dyn Fault, Params)> {
         let written = self
+            .nemesis
             .faults
             .iter()
             .map(|planned| (planned.fault, planned.params.clone()));
         let random = self
+            .nemesis
             .random_faults
             .iter()
             .filter_map(|name| self.find_fault(name));
@@ -146,6 +153,7 @@ impl Cell {
     /// Whether a fault waits for a call on the data directory, which needs the disk layer.
     pub fn has_file_trigger(&self) -> bool {
         let mut triggers = self
+            .nemesis
             .faults
             .iter()
             .filter_map(|fault| fault.trigger.as_ref());
@@ -155,18 +163,23 @@ impl Cell {
     /// The number of spare nodes that the cell's faults can use at once.
     pub(super) fn spares_needed(&self) -> usize {
         let adds = |fault: &dyn Fault| fault.requirements().contains(&Requirement::Spare);
-        let written = self.faults.iter().filter(|planned| adds(planned.fault));
+        let written = self
+            .nemesis
+            .faults
+            .iter()
+            .filter(|planned| adds(planned.fault));
         let written = written.map(|planned| match planned.target().as_str() {
-            "all" => self.nodes,
-            "minority" | "majority" => self.nodes / 2 + 1,
+            "all" => self.cluster.nodes,
+            "minority" | "majority" => self.cluster.nodes / 2 + 1,
             names => names.split(',').count(),
         });
         let mut random = self
+            .nemesis
             .random_faults
             .iter()
             .filter_map(|name| self.find_fault(name));
         // A slow change may still be using its spare when the next is due.
-        (written.sum::<usize>() + 2 * usize::from(random.any(adds))).min(self.nodes + 2)
+        (written.sum::<usize>() + 2 * usize::from(random.any(adds))).min(self.cluster.nodes + 2)
     }
 }
 

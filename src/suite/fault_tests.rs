@@ -116,7 +116,11 @@ fn a_stored_plan_keeps_triggers_and_changed_parameters() {
         .with_drawn_plan(1)
         .unwrap();
     assert_eq!(again.to_toml(1, &[]), plan);
-    let triggers = again.faults.iter().filter_map(|one| one.trigger.as_ref());
+    let triggers = again
+        .nemesis
+        .faults
+        .iter()
+        .filter_map(|one| one.trigger.as_ref());
     assert_eq!(triggers.count(), 4);
     assert_eq!(again.timing().election_timeout_ns, Some(4_000_000_000));
 }
@@ -131,7 +135,7 @@ fn a_stored_plan_keeps_counted_triggers_periods_and_conditions() {
     let again = parse("plan.toml", &cell.to_toml(1, &[])).unwrap();
     let again = again.cells[0].with_drawn_plan(1).unwrap();
     let settings = |cell: &Cell| {
-        let faults = cell.faults.iter().cloned();
+        let faults = cell.nemesis.faults.iter().cloned();
         Vec::from_iter(faults.map(|f| {
             (
                 f.trigger.map(|t| t.on),
@@ -143,14 +147,17 @@ fn a_stored_plan_keeps_counted_triggers_periods_and_conditions() {
         }))
     };
     assert_eq!(settings(&again), settings(&cell));
-    assert_eq!((cell.faults.len(), again.digest()), (6, cell.digest()));
+    assert_eq!(
+        (cell.nemesis.faults.len(), again.digest()),
+        (6, cell.digest())
+    );
 }
 
 #[test]
 fn only_what_must_happen_extends_a_derived_time_limit() {
     let limit_s = |fault: &str| {
         let faults = format!("faults = [{{ fault = 'kill', {fault} }}]");
-        parse_cell("register", &faults).time_limit / 1_000_000_000
+        parse_cell("register", &faults).times.time_limit / 1_000_000_000
     };
     assert!(limit_s("on = 'leader-change', for = '1m'") > 60);
     assert!(limit_s("every = '10s', for = '1s', repeat = 7") > 60);
@@ -170,6 +177,7 @@ fn random_plans_keep_their_rate_vary_parameters_and_damage_one_server() {
         let faults = parse_cell("register", rest)
             .with_drawn_plan(seed)
             .unwrap()
+            .nemesis
             .faults;
         assert!((190..=205).contains(&faults.len()), "{}", faults.len());
         let of = |name| Vec::from_iter(faults.iter().filter(|one| one.fault.name() == name));
@@ -187,6 +195,7 @@ fn version_3_draws_the_same_plan_in_every_release() {
     let faults = parse_cell("register", rest)
         .with_drawn_plan(7)
         .unwrap()
+        .nemesis
         .faults;
     let lines = faults.iter().map(|fault| {
         // A new parameter must not change the digest.

@@ -43,7 +43,7 @@ impl SuiteResolver<'_> {
             let starts = self.bind_fault_to_phases(entry, index, &mut planned, cell)?;
             let repeat = raw.repeat.as_ref().filter(|_| raw.on.is_some());
             for _ in 0..starts.unwrap_or(self.parse_count(repeat, &fields::REPEAT)?) {
-                cell.faults.push(planned.clone());
+                cell.nemesis.faults.push(planned.clone());
                 cell.schedule.faults.push(DerivedTimes {
                     start: raw.at.is_none() && planned.trigger.is_none(),
                     duration: raw.r#for.is_none(),
@@ -66,20 +66,25 @@ impl SuiteResolver<'_> {
         }
         let all = entries.first().map_or(0, |first| first.span().start)
             ..entries.last().map_or(0, |last| last.span().end);
-        Plan::new(cell.roster(), 0, cell.faults.clone(), cell.max_harmed)
-            .map_err(|error| self.nemesis_error(&error, all))?;
-        for (entry, planned) in origins.into_iter().zip(&cell.faults) {
+        Plan::new(
+            cell.roster(),
+            0,
+            cell.nemesis.faults.clone(),
+            cell.nemesis.max_harmed,
+        )
+        .map_err(|error| self.nemesis_error(&error, all))?;
+        for (entry, planned) in origins.into_iter().zip(&cell.nemesis.faults) {
             self.check_injectable(entry, planned, cell)?;
         }
         if let Some(random) = &raw.random_faults {
             self.resolve_random_faults(random, cell)?;
         }
-        cell.spares = cell.spares_needed();
+        cell.cluster.spares = cell.spares_needed();
         if let Some(spares) = &raw.spares {
             let count = self.parse_count(Some(spares), &fields::SPARES)?;
             let unused = || "`spares` needs an `add-member` or `replace-member` fault".to_owned();
-            if usage.record_use(spares.span(), cell.spares > 0, unused) {
-                cell.spares = count;
+            if usage.record_use(spares.span(), cell.cluster.spares > 0, unused) {
+                cell.cluster.spares = count;
             }
         }
         Ok(())
@@ -141,7 +146,7 @@ impl SuiteResolver<'_> {
         }
         let valid = cell
             .system
-            .validate(cell.nodes, &cell.system_params.merged(&changed));
+            .validate(cell.cluster.nodes, &cell.system_params.merged(&changed));
         valid.map_err(|error| self.error_at(first.span(), error.message))?;
         Ok(changed)
     }
@@ -179,7 +184,7 @@ impl SuiteResolver<'_> {
             return Err(self.error_at(entry.span(), message).help(remedy));
         }
         let removes = needs(Requirement::Membership) && fault.name() != "add-member";
-        if removes && (target == "all" || target.split(',').count() >= cell.nodes) {
+        if removes && (target == "all" || target.split(',').count() >= cell.cluster.nodes) {
             return Err(self.error_at(
                 entry.span(),
                 "cannot remove every member: target fewer servers, or raise `nodes`",
@@ -190,7 +195,7 @@ impl SuiteResolver<'_> {
         };
         let valid = system.validate_fault(
             custom,
-            cell.nodes,
+            cell.cluster.nodes,
             &planned.params.merged(&cell.system_params),
         );
         valid.map_err(|error| {
@@ -325,8 +330,8 @@ impl SuiteResolver<'_> {
         cell: &Cell,
     ) -> Result<(), SpecError> {
         let raw = entry.get_ref();
-        if planned.at_ns >= cell.time_limit {
-            let limit = params::format_ns(cell.time_limit);
+        if planned.at_ns >= cell.times.time_limit {
+            let limit = params::format_ns(cell.times.time_limit);
             let message = format!("the run ends after {limit}, before this fault is injected");
             let error = self.error_at(raw.at.as_ref().map_or(entry.span(), Spanned::span), message);
             return Err(error.help("lower `at`, or raise `time-limit`"));
@@ -368,7 +373,7 @@ impl SuiteResolver<'_> {
             all.retain(|&fault| {
                 !fault.damages_data() && !needs_own_host(fault) && !needs_pods(fault)
             });
-            cell.random_faults = all.iter().map(|fault| fault.name().to_owned()).collect();
+            cell.nemesis.random_faults = all.iter().map(|fault| fault.name().to_owned()).collect();
             cell.schedule.generator = rate.is_none().then_some(DENSE);
         }
         for name in listed {
@@ -376,7 +381,7 @@ impl SuiteResolver<'_> {
             if let Some((message, remedy)) = unmet_requirement(fault, &cell.system) {
                 return Err(self.error_at(name.span(), message).help(remedy));
             }
-            cell.random_faults.push(fault.name().to_owned());
+            cell.nemesis.random_faults.push(fault.name().to_owned());
         }
         if version.is_some() {
             cell.schedule.generator = Some(self.parse_count(version.as_ref(), &fields::VERSION)?);
@@ -385,6 +390,7 @@ impl SuiteResolver<'_> {
             cell.schedule.rate = Some(self.parse_count(rate.as_ref(), &fields::RATE)? as u64);
         }
         let newer = cell
+            .nemesis
             .random_faults
             .iter()
             .find(|name| !FAULTS_BEFORE_V3.contains(&name.as_str()));

@@ -49,7 +49,7 @@ use params::{Params, SpecError};
 use report::night::identity::Identity;
 
 pub use self::workloads::{CellWorkload, KeySpace};
-pub use cell::{Cell, VAULT};
+pub use cell::{Cell, Checks, ClusterSetup, NemesisPlan, Times, VAULT};
 pub use command::UserCommand;
 use context::SuiteResolver;
 pub use custom_checkers::model_checker;

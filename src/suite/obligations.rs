@@ -13,29 +13,35 @@ const ELECTION_NS: u64 = 1_000_000_000;
 impl Cell {
     /// The coverage that a run needs in order to pass. The random faults must have been drawn.
     pub fn obligations(&self) -> Obligations {
-        let expected = self.expect.as_ref().map_or(&[][..], Expect::violations);
-        let mut optional = self.asserts.clone();
+        let expected = self
+            .checks
+            .expect
+            .as_ref()
+            .map_or(&[][..], Expect::violations);
+        let mut optional = self.checks.asserts.clone();
         optional.retain(|name| {
-            self.asserts_all
+            self.checks.asserts_all
                 && checkers::declaration(name).is_some_and(|declared| declared.optional)
                 && !self.sets_checker_params(name)
                 && !expected.contains(name)
         });
-        let faults = (1..).zip(&self.faults).map(|(id, fault)| FaultObligation {
-            id,
-            label: format!(
-                "{} {} {}",
-                fault.fault.name(),
-                fault.target(),
-                fault.start()
-            ),
-            for_ns: fault.for_ns,
-            effective_ns: self.min_duration_ns(fault),
-            permanent: fault.effect().stays(),
-            scenario: self.required_scenario(fault),
-        });
+        let faults = (1..)
+            .zip(&self.nemesis.faults)
+            .map(|(id, fault)| FaultObligation {
+                id,
+                label: format!(
+                    "{} {} {}",
+                    fault.fault.name(),
+                    fault.target(),
+                    fault.start()
+                ),
+                for_ns: fault.for_ns,
+                effective_ns: self.min_duration_ns(fault),
+                permanent: fault.effect().stays(),
+                scenario: self.required_scenario(fault),
+            });
         Obligations {
-            workload_ns: self.time_limit,
+            workload_ns: self.times.time_limit,
             faults: faults.collect(),
             handover: self.needs_lock_contention(),
             election_ns: self.timing().election_timeout_ns,
@@ -47,7 +53,7 @@ impl Cell {
     pub fn exposure(&self) -> Exposure {
         let mut exposure = Exposure::default();
         let silencing = (1..)
-            .zip(&self.faults)
+            .zip(&self.nemesis.faults)
             .filter(|(_, it)| it.effect().stops() && !it.is_flapping());
         exposure.silencing = silencing.map(|(id, _)| id).collect();
         let lease_ns = self.effective_timing().ttl_ns.unwrap_or(ELECTION_NS);
@@ -61,7 +67,7 @@ impl Cell {
         let (mut all, names) = (self.workloads(), self.workload_names());
         let is_checked_by = |one: &CellWorkload, name: &str| {
             let is_first = one.name() == self.workload.name();
-            match self.custom_checkers.get(name) {
+            match self.checks.custom_checkers.get(name) {
                 Some(custom) => {
                     custom.model && (name == one.name() || is_first && !names.contains(&name))
                 }
@@ -73,7 +79,8 @@ impl Cell {
             }
         };
         all.retain(|one| {
-            one.declaration().reads_servers && self.asserts.iter().any(|it| is_checked_by(one, it))
+            one.declaration().reads_servers
+                && self.checks.asserts.iter().any(|it| is_checked_by(one, it))
         });
         all.iter().map(|one| one.name().to_owned()).collect()
     }
@@ -88,13 +95,15 @@ impl Cell {
                 && it.for_ns.is_none_or(|ns| ns > election_ns)
         };
         !self.has_fixed_route()
-            && self.faults.iter().any(may_isolate)
+            && self.nemesis.faults.iter().any(may_isolate)
             && !self.reading_workloads().is_empty()
     }
 
     /// The faults that need not take effect, if there are any.
     pub fn optional_faults(&self) -> Option<OptionalFaults> {
-        let optional = (1..).zip(&self.faults).filter(|(_, fault)| fault.optional);
+        let optional = (1..)
+            .zip(&self.nemesis.faults)
+            .filter(|(_, fault)| fault.optional);
         let ids: Vec<u64> = optional.map(|(id, _)| id).collect();
         (!ids.is_empty()).then(|| OptionalFaults::new(ids))
     }

@@ -9,7 +9,7 @@ use sha2::{Digest, Sha256};
 use systems::System;
 use toml::Table;
 
-use super::{Cell, UserCommand};
+use super::{Cell, Checks, ClusterSetup, UserCommand};
 use crate::backend;
 use crate::check::Limits;
 
@@ -19,7 +19,10 @@ impl Cell {
         let nameless = Cell {
             id: String::new(),
             suite: String::new(),
-            known: Vec::new(),
+            checks: Checks {
+                known: Vec::new(),
+                ..self.checks.clone()
+            },
             ..self.clone()
         };
         let hash = Sha256::digest(nameless.to_toml(0, &[]));
@@ -55,20 +58,22 @@ impl Cell {
         let steps = Vec::from_iter(self.remaining_steps().into_iter().map(|step| step.written));
         // Steps take as long as they need, also in a replay.
         if steps.is_empty() || !self.schedule.derives_time_limit {
-            put("time-limit", exact_ns(self.time_limit).into());
+            put("time-limit", exact_ns(self.times.time_limit).into());
         }
         if !steps.is_empty() {
             put("phases", steps.into());
         }
-        if !self.zones.nodes.is_empty() || self.system.definition_text().1.contains("[zones]") {
-            put("zones", self.zones.written.clone().into());
+        if !self.cluster.zones.nodes.is_empty()
+            || self.system.definition_text().1.contains("[zones]")
+        {
+            put("zones", self.cluster.zones.written.clone().into());
         }
-        if self.limits != Limits::default() {
+        if self.checks.limits != Limits::default() {
             put(
                 "check-time-limit",
-                exact_ns(self.limits.time.as_nanos() as u64).into(),
+                exact_ns(self.checks.limits.time.as_nanos() as u64).into(),
             );
-            put("check-memory", toml_int(self.limits.bytes >> 20));
+            put("check-memory", toml_int(self.checks.limits.bytes >> 20));
         }
         put(
             "system",
@@ -82,57 +87,57 @@ impl Cell {
             );
             put("resource-params", params_table(&self.resource_params));
         }
-        put("nodes", toml_int(self.nodes as u64));
+        put("nodes", toml_int(self.cluster.nodes as u64));
         if self.spares_needed() > 0 {
-            put("spares", toml_int(self.spares as u64));
+            put("spares", toml_int(self.cluster.spares as u64));
         }
         if self.attached_pods().is_none() {
-            put("backend", backend::name_of(&self.backend).into());
+            put("backend", backend::name_of(&self.cluster.backend).into());
         }
-        if let Backend::Guests(image) = &self.backend {
+        if let Backend::Guests(image) = &self.cluster.backend {
             put("image", image.folder.display().to_string().into());
         }
-        if let Backend::Containers(engine) = &self.backend {
+        if let Backend::Containers(engine) = &self.cluster.backend {
             put("image", engine.image.clone().into());
         }
-        put("start-within", exact_ns(self.start_within).into());
-        put("op-timeout", exact_ns(self.op_timeout).into());
-        put("settle", exact_ns(self.settle).into());
+        put("start-within", exact_ns(self.times.start_within).into());
+        put("op-timeout", exact_ns(self.times.op_timeout).into());
+        put("settle", exact_ns(self.times.settle).into());
         put("seed", toml_int(seed));
-        if !self.asserts_all {
-            put("asserts", self.asserts.clone().into());
+        if !self.checks.asserts_all {
+            put("asserts", self.checks.asserts.clone().into());
         }
-        if let Some(expect) = &self.expect {
+        if let Some(expect) = &self.checks.expect {
             put("expect", expect.to_string().into());
-            if let Some(version) = &self.fixed_in {
+            if let Some(version) = &self.checks.fixed_in {
                 put("fixed-in", version.clone().into());
             }
         }
-        if !self.known.is_empty() {
-            let known = self.known.iter().map(known_violation_table);
+        if !self.checks.known.is_empty() {
+            let known = self.checks.known.iter().map(known_violation_table);
             put("known", Vec::from_iter(known).into());
         }
-        if let Some(max) = self.max_harmed {
+        if let Some(max) = self.nemesis.max_harmed {
             put("max-harmed", toml_int(max as u64));
         }
         let mut coverage = Table::new();
-        coverage.insert("min-ok".to_owned(), toml_int(self.min_ok));
+        coverage.insert("min-ok".to_owned(), toml_int(self.checks.min_ok));
         coverage.insert("required".to_owned(), self.required_coverage().into());
         put("coverage", coverage.into());
-        if !self.checker_params.is_empty() {
+        if !self.checks.checker_params.is_empty() {
             put(
                 "checker-params",
-                json_entries_to_toml(&self.checker_params).into(),
+                json_entries_to_toml(&self.checks.checker_params).into(),
             );
         }
-        if !self.custom_checkers.is_empty() {
+        if !self.checks.custom_checkers.is_empty() {
             put(
                 "checkers",
-                toml::Value::try_from(&self.custom_checkers).expect("tables of strings"),
+                toml::Value::try_from(&self.checks.custom_checkers).expect("tables of strings"),
             );
         }
         let hits = hits.iter().copied().chain(std::iter::repeat(""));
-        let faults: Vec<_> = self.faults.iter().zip(hits).collect();
+        let faults: Vec<_> = self.nemesis.faults.iter().zip(hits).collect();
         let series =
             faults.chunk_by(|(a, _), (b, _)| a.trigger.is_some() && a.trigger == b.trigger);
         let faults: Vec<toml::Value> = series.map(repeated_fault_table).collect();
@@ -154,18 +159,21 @@ pub(super) fn suite_digest(cells: &[Cell]) -> String {
     let cells = cells.iter().map(|cell| {
         // The default image of a backend may be a path on this host, as is a command's `dir`.
         let plan = Cell {
-            backend: Backend::Local,
             command: cell.command.clone().map(|command| UserCommand {
                 dir: Default::default(),
                 ..command
             }),
+            cluster: ClusterSetup {
+                backend: Backend::Local,
+                ..cell.cluster.clone()
+            },
             ..cell.clone()
         }
         .to_toml(cell.seed.unwrap_or(0), &[]);
         let systems =
             [&cell.system, &cell.resource].map(|system| system.folder().text("system.toml"));
         let random = (
-            &cell.random_faults,
+            &cell.nemesis.random_faults,
             cell.schedule.generator,
             cell.schedule.rate,
             cell.schedule.jitter_ns,
@@ -174,8 +182,8 @@ pub(super) fn suite_digest(cells: &[Cell]) -> String {
             plan,
             systems,
             random,
-            backend::name_of(&cell.backend),
-            cell.image
+            backend::name_of(&cell.cluster.backend),
+            cell.cluster.image
         ])
         .to_string()
     });

@@ -25,7 +25,8 @@ impl Cell {
     /// abandoned lease must expire. A short `settle` must not turn a slow restart into a violation.
     pub fn progress_timeout_ns(&self) -> u64 {
         let declared_ns = self.declared_recovery_ns().unwrap_or(0);
-        self.settle.max(10 * SECOND).max(declared_ns) + self.effective_timing().ttl_ns.unwrap_or(0)
+        self.times.settle.max(10 * SECOND).max(declared_ns)
+            + self.effective_timing().ttl_ns.unwrap_or(0)
     }
 
     pub fn recovery_bounds(&self) -> Bounds {
@@ -33,20 +34,24 @@ impl Cell {
         let lease_ns = self.effective_timing().ttl_ns.unwrap_or(0);
         // An abandoned lease must expire, or an unacknowledged message be delivered again.
         let timer_ns = lease_ns.max(self.workload_declaration().op_timeout_min_ns);
-        bounds.settle_ns = self.settle.max(declared_ns.unwrap_or(0));
-        let stuck_ns = self.settle.max(declared_ns.unwrap_or(STUCK_NS));
+        bounds.settle_ns = self.times.settle.max(declared_ns.unwrap_or(0));
+        let stuck_ns = self.times.settle.max(declared_ns.unwrap_or(STUCK_NS));
         bounds.stuck_ns = stuck_ns.max(self.retransmission_ns()) + timer_ns;
         bounds.start_ns = bounds
             .stuck_ns
-            .max(declared_ns.unwrap_or(self.start_within));
+            .max(declared_ns.unwrap_or(self.times.start_within));
         bounds
     }
 
     /// How long a connection may stay silent after the plan's partitions. TCP doubles its
     /// retransmission timeout, so that is as long again as they lasted.
     pub(super) fn retransmission_ns(&self) -> u64 {
-        let partitions = self.faults.iter().filter(|one| one.effect() == Effect::Cut);
-        let rest = |at_ns| self.time_limit.saturating_sub(at_ns);
+        let partitions = self
+            .nemesis
+            .faults
+            .iter()
+            .filter(|one| one.effect() == Effect::Cut);
+        let rest = |at_ns| self.times.time_limit.saturating_sub(at_ns);
         match partitions
             .map(|one| one.for_ns.unwrap_or(rest(one.at_ns)))
             .sum::<u64>()

@@ -17,7 +17,7 @@ use super::raw::RawCell;
 use super::schedule::Schedule;
 use super::usage::SettingUsage;
 use super::workloads::split_params;
-use super::{Cell, Suite, VAULT, fields};
+use super::{Cell, Checks, ClusterSetup, NemesisPlan, Suite, Times, VAULT, fields};
 use crate::backend;
 use crate::check::Limits;
 
@@ -161,50 +161,60 @@ impl SuiteResolver<'_> {
             .declaration(&workload_params)
             .and_then(|declared| declared.min_ok);
         let limits = self.resolve_limits(raw)?;
+        let backend = self.resolve_backend(raw, &system)?;
         let mut cell = Cell {
             suite: suite.name.clone(),
             id: id.get_ref().clone(),
-            backend: self.resolve_backend(raw, &system)?,
-            image: raw.image.clone().map(Spanned::into_inner),
-            attach: None,
             workload,
             workload_params,
             further_workloads: Vec::new(),
             command: None,
             phases: Vec::new(),
-            zones: zones.zones.clone(),
-            limits,
             compresses_history: raw.compress_history.unwrap_or(false),
             if_installed: raw.if_installed.unwrap_or(false),
             system,
             system_params,
             resource,
             resource_params,
-            nodes,
-            spares: 0,
-            start_within: self.parse_duration(raw.start_within.as_ref(), &fields::START_WITHIN)?,
-            time_limit: self.parse_duration(raw.time_limit.as_ref(), &fields::TIME_LIMIT)?,
-            op_timeout: self.parse_duration(raw.op_timeout.as_ref(), &fields::OP_TIMEOUT)?,
-            settle: self.parse_duration(raw.settle.as_ref(), &fields::SETTLE)?,
             seed: raw.seed.as_ref().map(|seed| *seed.get_ref()),
-            faults: Vec::new(),
-            random_faults: Vec::new(),
-            max_harmed: max_harmed.transpose()?,
-            expect: None,
-            fixed_in: None,
-            known: Vec::new(),
-            asserts: Vec::new(),
-            asserts_all: raw.asserts.is_none(),
-            min_ok: coverage.min_ok.or(declared_min_ok).unwrap_or(20),
-            required: coverage.required.map(|names| {
-                names
-                    .iter()
-                    .map(|name| nemeses::canonical_name(name).to_owned())
-                    .collect()
-            }),
-            checker_params: serde_json::Map::new(),
-            custom_checkers: self.custom_checkers(&raw.checkers, limits)?,
             schedule: Schedule::default(),
+            cluster: ClusterSetup {
+                backend,
+                image: raw.image.clone().map(Spanned::into_inner),
+                attach: None,
+                zones: zones.zones.clone(),
+                nodes,
+                spares: 0,
+            },
+            times: Times {
+                start_within: self
+                    .parse_duration(raw.start_within.as_ref(), &fields::START_WITHIN)?,
+                time_limit: self.parse_duration(raw.time_limit.as_ref(), &fields::TIME_LIMIT)?,
+                op_timeout: self.parse_duration(raw.op_timeout.as_ref(), &fields::OP_TIMEOUT)?,
+                settle: self.parse_duration(raw.settle.as_ref(), &fields::SETTLE)?,
+            },
+            nemesis: NemesisPlan {
+                faults: Vec::new(),
+                random_faults: Vec::new(),
+                max_harmed: max_harmed.transpose()?,
+            },
+            checks: Checks {
+                limits,
+                expect: None,
+                fixed_in: None,
+                known: Vec::new(),
+                asserts: Vec::new(),
+                asserts_all: raw.asserts.is_none(),
+                min_ok: coverage.min_ok.or(declared_min_ok).unwrap_or(20),
+                required: coverage.required.map(|names| {
+                    names
+                        .iter()
+                        .map(|name| nemeses::canonical_name(name).to_owned())
+                        .collect()
+                }),
+                checker_params: serde_json::Map::new(),
+                custom_checkers: self.custom_checkers(&raw.checkers, limits)?,
+            },
         };
         for workload in further {
             let raw = with_params(further_params.remove(workload.name()).unwrap_or_default());

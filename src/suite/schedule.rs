@@ -100,12 +100,12 @@ impl Cell {
         let mut cell = self.clone();
         let jitter_ms = std::mem::take(&mut cell.schedule.jitter_ns) / 1_000_000;
         let delay_ns = Seed::new(seed).dice("jitter").below(jitter_ms + 1) * 1_000_000;
-        for fault in &mut cell.faults {
+        for fault in &mut cell.nemesis.faults {
             fault.at_ns += delay_ns;
         }
-        cell.faults.extend(self.random_plan(seed)?);
-        cell.faults.sort_by_key(|planned| planned.at_ns);
-        cell.random_faults.clear();
+        cell.nemesis.faults.extend(self.random_plan(seed)?);
+        cell.nemesis.faults.sort_by_key(|planned| planned.at_ns);
+        cell.nemesis.random_faults.clear();
         cell.schedule.faults.clear();
         cell.derive_fault_times_and_limit();
         cell.shorten_op_timeout();
@@ -113,7 +113,7 @@ impl Cell {
         if std::mem::take(&mut cell.schedule.derives_handovers) {
             if cell.schedule.dense.is_some() && cell.schedule.derives_time_limit {
                 // Leave time for the handover after the faults.
-                cell.time_limit += cell.handover_ns().next_multiple_of(SECOND);
+                cell.times.time_limit += cell.handover_ns().next_multiple_of(SECOND);
             }
             cell.set_workload_param("handovers", cell.lock_release_times());
         }
@@ -149,7 +149,7 @@ impl Cell {
     pub(super) fn derive_fault_times_and_limit(&mut self) {
         let duration_ns = self.default_fault_duration_ns();
         let mut previous_end_ns = 0;
-        for (fault, derived) in self.faults.iter_mut().zip(&self.schedule.faults) {
+        for (fault, derived) in self.nemesis.faults.iter_mut().zip(&self.schedule.faults) {
             if derived.start {
                 fault.at_ns = previous_end_ns + WARM_UP_NS;
             }
@@ -168,15 +168,20 @@ impl Cell {
             }
         }
         if self.schedule.derives_time_limit {
-            let ends = self.faults.iter().map(|fault| self.time_needed_ns(fault));
+            let ends = self
+                .nemesis
+                .faults
+                .iter()
+                .map(|fault| self.time_needed_ns(fault));
             // Triggers are given time to fire one after another, after the last timed fault.
             let waits = self
+                .nemesis
                 .faults
                 .iter()
                 .filter(|fault| !fault.optional && fault.started_by_phase().is_none())
                 .filter_map(|fault| Some(fault.trigger.as_ref()?.delay_ns + duration_ns));
-            self.time_limit = (ends.max().unwrap_or(0) + waits.sum::<u64>())
-                .max(self.time_limit)
+            self.times.time_limit = (ends.max().unwrap_or(0) + waits.sum::<u64>())
+                .max(self.times.time_limit)
                 .next_multiple_of(SECOND);
         }
     }
@@ -184,15 +189,20 @@ impl Cell {
     /// Warnings about a plan that is valid, but whose faults may have no effect.
     pub(super) fn warnings(&self) -> Vec<String> {
         let mut warnings = Vec::new();
-        if !self.faults.is_empty()
-            && let Ok(plan) = Plan::new(self.roster(), 0, self.faults.clone(), self.max_harmed)
+        if !self.nemesis.faults.is_empty()
+            && let Ok(plan) = Plan::new(
+                self.roster(),
+                0,
+                self.nemesis.faults.clone(),
+                self.nemesis.max_harmed,
+            )
         {
             warnings.extend(plan.notes(&self.effective_timing()));
         }
-        for planned in &self.faults {
+        for planned in &self.nemesis.faults {
             if planned
                 .for_ns
-                .is_some_and(|for_ns| planned.at_ns + for_ns > self.time_limit)
+                .is_some_and(|for_ns| planned.at_ns + for_ns > self.times.time_limit)
                 && planned.until.is_none()
                 && !planned.optional
             {
@@ -237,9 +247,10 @@ impl Cell {
     fn lock_release_times(&self) -> String {
         let takes_ns = self.handover_ns();
         let first_ns = self
+            .nemesis
             .faults
             .first()
-            .map_or(self.time_limit, |fault| fault.at_ns);
+            .map_or(self.times.time_limit, |fault| fault.at_ns);
         let early_ns = (first_ns / 4).min(SECOND / 2);
         let early = (early_ns + takes_ns <= first_ns).then_some(early_ns);
         let end_ns = |fault: &PlannedFault| {
@@ -251,9 +262,9 @@ impl Cell {
         let late = if self.has_fault_with_unplanned_end() {
             Some("after-faults".to_owned())
         } else {
-            let ends = self.faults.iter().map(end_ns);
+            let ends = self.nemesis.faults.iter().map(end_ns);
             let late = ends.max().map(|ns| ns + workloads::HANDOVER_DELAY_NS);
-            late.filter(|late_ns| late_ns + takes_ns <= self.time_limit)
+            late.filter(|late_ns| late_ns + takes_ns <= self.times.time_limit)
                 .map(exact_ns)
         };
         let times: Vec<String> = early.map(exact_ns).into_iter().chain(late).collect();
@@ -267,7 +278,7 @@ impl Cell {
     /// Whether only the run shows when some fault ends for the last time. An optional fault may
     /// never begin.
     fn has_fault_with_unplanned_end(&self) -> bool {
-        self.faults.iter().any(|fault| {
+        self.nemesis.faults.iter().any(|fault| {
             !fault.optional
                 && (fault.until.is_some() || fault.trigger.is_some() || fault.every.is_some())
         })
@@ -277,7 +288,7 @@ impl Cell {
     pub fn old_generator_warning(&self, given: Option<u64>) -> Option<String> {
         let seed = self.seed.or(given)?;
         let is_implicit = self.schedule.generator.is_none() && self.schedule.dense.is_none();
-        (is_implicit && !self.random_faults.is_empty() && !FRESH_SEEDS.contains(&seed)).then(|| {
+        (is_implicit && !self.nemesis.random_faults.is_empty() && !FRESH_SEEDS.contains(&seed)).then(|| {
             format!(
                 "{}: the seed {seed} selects version {} of the plan generator, which varies no fault \
                  parameters; set `version = 4` in `random-faults`, unless you are replaying an earlier run",
@@ -288,10 +299,10 @@ impl Cell {
     }
 
     fn random_plan(&self, seed: u64) -> Result<Vec<PlannedFault>, nemeses::Error> {
-        if self.random_faults.is_empty() {
+        if self.nemesis.random_faults.is_empty() {
             return Ok(Vec::new());
         }
-        let names = self.random_faults.iter();
+        let names = self.nemesis.random_faults.iter();
         let faults: Vec<_> = names
             .filter_map(|name| Some((self.find_fault(name)?, Vec::new())))
             .collect();
@@ -301,21 +312,23 @@ impl Cell {
             from_ns: WARM_UP_NS.min(until_ns / 10),
             until_ns,
             quiet_ns: None,
-            max_harmed: self.max_harmed,
+            max_harmed: self.nemesis.max_harmed,
         };
         let (roster, timing) = (self.roster(), self.effective_timing());
         // Version 1 draws for the fixed default limit that its stored seeds ran with.
         let (fixed_ns, fitted_ns) = match self.schedule.derives_time_limit {
             true => (
                 20 * SECOND,
-                self.time_limit.max(WARM_UP_NS + 6 * timing.longest_ns()),
+                self.times
+                    .time_limit
+                    .max(WARM_UP_NS + 6 * timing.longest_ns()),
             ),
-            false => (self.time_limit, self.time_limit),
+            false => (self.times.time_limit, self.times.time_limit),
         };
         let stream = Seed::new(seed).part("plan").number();
         if let Some(options) = &self.schedule.dense {
             let choices = Choices {
-                from_ns: SECOND.min(self.time_limit / 4),
+                from_ns: SECOND.min(self.times.time_limit / 4),
                 ..choices(self.dense_plan_end_ns())
             };
             return nemeses::random_v4(stream, &choices, options, &roster, &timing);

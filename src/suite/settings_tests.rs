@@ -85,13 +85,13 @@ fn unused_default_is_an_error_but_only_a_warning_in_a_stored_plan() {
     let stored = parse("run/plan.toml", &suite_text("set", unused)).unwrap();
     assert_eq!(stored.warnings.len(), 1);
     let used = format!("{unused}[[cell]]\nid = 'b'\nsystem = 'conclave'\nworkload = 'lock'");
-    assert!(parse_cell("set", &used).checker_params.is_empty());
+    assert!(parse_cell("set", &used).checks.checker_params.is_empty());
 }
 
 #[test]
 fn cell_settings_configure_checkers_resource_and_backend() {
     assert_eq!(
-        parse_cell("lock", "asserts = ['fencing']").asserts,
+        parse_cell("lock", "asserts = ['fencing']").checks.asserts,
         ["stale-writes"]
     );
     assert!(
@@ -110,10 +110,10 @@ fn cell_settings_configure_checkers_resource_and_backend() {
         "coverage = { required = ['add'] }\n[defaults]\ncoverage = { min-ok = 7 }",
     );
     assert_eq!(
-        (joined.min_ok, joined.required_coverage()),
+        (joined.checks.min_ok, joined.required_coverage()),
         (7, vec!["add".to_owned()])
     );
-    let backend = parse_cell("set", "image = 'mine:1'").backend;
+    let backend = parse_cell("set", "image = 'mine:1'").cluster.backend;
     assert!(matches!(backend, cluster::Backend::Containers(engine) if engine.image == "mine:1"));
 }
 
@@ -122,10 +122,11 @@ fn derived_times_follow_the_granted_lease_and_explicit_ones_do_not() {
     let seconds = |cell: &Cell, ttl_ns| {
         let cell = cell.with_granted_ttl(ttl_ns);
         let faults = cell
+            .nemesis
             .faults
             .iter()
             .map(|fault| (fault.at_ns / SECOND, fault.for_ns.unwrap() / SECOND));
-        (faults.collect::<Vec<_>>(), cell.time_limit / SECOND)
+        (faults.collect::<Vec<_>>(), cell.times.time_limit / SECOND)
     };
     let open = parse_cell(
         "lock",
@@ -167,6 +168,7 @@ fn new_random_plans_target_leader_or_holder_only_while_no_fault_is_active() {
         schedule::FRESH_SEEDS.take(200).any(|seed| {
             cell.with_drawn_plan(seed)
                 .unwrap()
+                .nemesis
                 .faults
                 .windows(2)
                 .any(|pair| {
@@ -214,7 +216,7 @@ fn jitter_delays_all_faults_by_the_same_seeded_amount() {
         "fault-jitter = '1 s'\nfaults = [{ at = '1s', fault = 'cut' }, { at = '2min', fault = 'kill' }]",
     );
     let delay = |seed| {
-        let faults = cell.with_drawn_plan(seed).unwrap().faults;
+        let faults = cell.with_drawn_plan(seed).unwrap().nemesis.faults;
         assert_eq!(faults[1].at_ns - faults[0].at_ns, 119 * SECOND);
         faults[0].at_ns - SECOND
     };

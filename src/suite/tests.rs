@@ -81,7 +81,6 @@ prop_compose! {
 /// Formats every field of a cell that must survive a round trip. The seed is compared separately.
 fn describe_cell_fields(cell: &Cell) -> String {
     let Cell {
-        spares: _,
         suite,
         id,
         workload,
@@ -90,35 +89,48 @@ fn describe_cell_fields(cell: &Cell) -> String {
         system_params,
         resource,
         resource_params,
-        nodes,
-        backend,
-        start_within,
-        time_limit,
-        op_timeout,
-        settle,
         seed: _,
-        faults,
-        random_faults,
-        max_harmed,
-        expect,
-        known,
-        asserts,
-        asserts_all,
-        min_ok,
-        required: _,
-        image: _,
-        attach: _,
-        fixed_in: _,
         schedule: _,
-        checker_params,
-        custom_checkers,
         further_workloads,
         command,
         phases,
-        zones,
-        limits,
         compresses_history,
         if_installed: _,
+        cluster:
+            ClusterSetup {
+                spares: _,
+                nodes,
+                backend,
+                image: _,
+                attach: _,
+                zones,
+            },
+        times:
+            Times {
+                start_within,
+                time_limit,
+                op_timeout,
+                settle,
+            },
+        nemesis:
+            NemesisPlan {
+                faults,
+                random_faults,
+                max_harmed,
+            },
+        checks:
+            Checks {
+                expect,
+                known,
+                asserts,
+                asserts_all,
+                min_ok,
+                required: _,
+                fixed_in: _,
+                checker_params,
+                custom_checkers,
+                limits,
+            },
     } = cell;
     let further: Vec<&str> = further_workloads
         .iter()
@@ -153,7 +165,7 @@ proptest! {
         let mut cell = parse_single_cell(&source);
         // Like a run, write the plan after drawing it.
         cell = cell.with_drawn_plan(seed).unwrap();
-        let hits = vec!["n2"; cell.faults.len()];
+        let hits = vec!["n2"; cell.nemesis.faults.len()];
         let plan = cell.to_toml(seed, &hits);
         prop_assert_eq!(plan.matches("hit = \"n2\"").count(), hits.len());
         let again = parse_single_cell(&plan);
@@ -171,7 +183,7 @@ fn version_1_draws_the_same_plan_in_every_release() {
          random-faults = { faults = [\"freeze\", \"lossy\"] }\n",
     );
     let plan = |seed| -> Vec<String> {
-        let faults = cell.with_drawn_plan(seed).unwrap().faults;
+        let faults = cell.with_drawn_plan(seed).unwrap().nemesis.faults;
         let line = |raw: RawFault| {
             let [target, lasts] = [raw.target, raw.lasts].map(Option::unwrap_or_default);
             format!("{} {} {target} {lasts}", raw.at, raw.fault)
@@ -218,7 +230,13 @@ const MATRIX: &str = r#"
 fn matrix_has_a_cell_for_each_combination() {
     let suite = parse("s.toml", MATRIX).unwrap();
     let cells = suite.cells.iter();
-    let cells = cells.map(|cell| (&*cell.id, cell.nodes, cell.time_limit / 1_000_000_000));
+    let cells = cells.map(|cell| {
+        (
+            &*cell.id,
+            cell.cluster.nodes,
+            cell.times.time_limit / 1_000_000_000,
+        )
+    });
     let expected = [
         ("a/calm", 5, 9),
         ("a/cut", 3, 8),

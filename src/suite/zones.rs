@@ -81,7 +81,7 @@ impl SuiteResolver<'_> {
 impl Cell {
     /// Checks that every node of a zone exists, and that every server is in a zone.
     pub fn check_zones(&self) -> Result<(), String> {
-        let (zones, roster) = (&self.zones, self.roster());
+        let (zones, roster) = (&self.cluster.zones, self.roster());
         let mut listed = zones.nodes.values().flatten();
         if let Some(node) = listed.find(|node| !roster.names().any(|name| name == *node)) {
             let names = Vec::from_iter(roster.names()).join(", ");
@@ -98,7 +98,7 @@ impl Cell {
 
     /// A warning if the latency alone may prevent elections, which take two round trips.
     pub(super) fn zone_latency_warning(&self) -> Option<String> {
-        let latency_ns = *self.zones.latencies_ns.values().max()?;
+        let latency_ns = *self.cluster.zones.latencies_ns.values().max()?;
         let timeout_ns = self.timing().election_timeout_ns_min?;
         (4 * latency_ns > timeout_ns).then(|| {
             format!(

@@ -22,7 +22,7 @@ use crate::preflight::clients::{
 };
 use crate::run::observe::STATUS;
 use crate::shrink::settings::{SYSTEM_PARAMS, WORKLOAD_PARAMS};
-use crate::suite::{self, Cell, Suite, uses_disk_layer};
+use crate::suite::{self, Cell, NemesisPlan, Suite, uses_disk_layer};
 use crate::{attach, backend, machines, output, preflight, run};
 
 const ALL: &str = "all";
@@ -60,9 +60,14 @@ pub(super) async fn discover(args: &ExploreArgs) -> Result<(Space, Vec<String>),
     let mut base = suite.cells.remove(0);
     "explore".clone_into(&mut base.suite);
     if let Some(path) = &args.known {
-        base.known = suite::load_known(path, &base).map_err(spec_error)?;
+        base.checks.known = suite::load_known(path, &base).map_err(spec_error)?;
         let today = report::results::wall_clock().date_naive();
-        for known in base.known.iter().filter(|known| known.expires < today) {
+        for known in base
+            .checks
+            .known
+            .iter()
+            .filter(|known| known.expires < today)
+        {
             output::eprintln(report::printable(&format!(
                 "warning: the known violation {} expired on {}, and counts as new",
                 known.fingerprint, known.expires
@@ -82,7 +87,7 @@ pub(super) async fn discover(args: &ExploreArgs) -> Result<(Space, Vec<String>),
         names.map(|(name, _)| format!("{table}.{name}")).collect()
     };
     let nodes: BTreeSet<usize> = match args.nodes[..] {
-        [] if attacher.is_some() => BTreeSet::from([base.nodes]),
+        [] if attacher.is_some() => BTreeSet::from([base.cluster.nodes]),
         [] => base.system.node_counts().into_iter().collect(),
         _ => args.nodes.iter().map(|&nodes| nodes as usize).collect(),
     };
@@ -143,8 +148,11 @@ fn parse_control(given: &[String], system: &systems::System) -> Result<Params, E
 /// Checks that the system is installed, and returns its client's functions and its version.
 async fn probe(cell: &Cell, params: &Params) -> Result<(Vec<String>, String), Exit> {
     let (system, exe) = (&cell.system, run::own_executable().map_err(harness_error)?);
-    let within = Duration::from_nanos(cell.start_within);
-    let is_remote = matches!(cell.backend, Backend::Machines(_) | Backend::Guests(_));
+    let within = Duration::from_nanos(cell.times.start_within);
+    let is_remote = matches!(
+        cell.cluster.backend,
+        Backend::Machines(_) | Backend::Guests(_)
+    );
     let probed = match system.functions() {
         Some(declared) if is_remote => return Ok((declared, String::new())),
         None if is_remote => {
@@ -152,7 +160,8 @@ async fn probe(cell: &Cell, params: &Params) -> Result<(Vec<String>, String), Ex
             hello.map(|hello| (hello, String::new()))
         }
         _ => {
-            let info = backend::probe_system(&cell.backend, system, params, &exe, within).await;
+            let info =
+                backend::probe_system(&cell.cluster.backend, system, params, &exe, within).await;
             info.map(|info| (info.client, info.version))
         }
     };
@@ -281,7 +290,7 @@ fn pin_params(
         for choice in &mut *choices {
             let cell = CellArgs {
                 workload: Some(choice.workload.name().to_owned()),
-                nodes: Some(space.base.nodes as u32),
+                nodes: Some(space.base.cluster.nodes as u32),
                 system_param: args.system_param.clone(),
                 workload_param: given_if(table == WORKLOAD_PARAMS),
                 checker_param: given_if(table != WORKLOAD_PARAMS),
@@ -404,7 +413,10 @@ async fn refusals_by_fault(
     let id = |fault: &dyn Fault| format!("fault/{}", fault.name());
     let cells = faults.iter().map(|(fault, cell)| Cell {
         id: id(*fault),
-        random_faults: vec![fault.name().to_owned()],
+        nemesis: NemesisPlan {
+            random_faults: vec![fault.name().to_owned()],
+            ..cell.nemesis.clone()
+        },
         ..cell.clone()
     });
     let mut suite = Suite {

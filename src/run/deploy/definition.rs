@@ -27,7 +27,7 @@ pub fn bind_systems_to_cluster(cell: &Cell, dir: &Path, cluster: &Cluster) {
         seen(cell.system_dir()),
         nodes.map(server_template_vars).collect(),
     );
-    let zones = cell.zones.nodes.iter();
+    let zones = cell.cluster.zones.nodes.iter();
     let zones = zones.flat_map(|(zone, nodes)| nodes.iter().map(|it| (it.clone(), zone.clone())));
     cell.system.set_zones(zones.collect());
     if cell.has_resource() && !Arc::ptr_eq(&cell.resource, &systems::VAULT) {

@@ -28,7 +28,10 @@ impl Layout {
         let roster = cell.roster();
         Layout {
             servers: roster.servers,
-            spares: cell.roster_with_spares().servers.split_off(cell.nodes),
+            spares: cell
+                .roster_with_spares()
+                .servers
+                .split_off(cell.cluster.nodes),
             clients: roster.clients,
             roles: cell.system.role_nodes().cloned().collect(),
             vault: cell.has_resource(),

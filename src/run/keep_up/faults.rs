@@ -93,8 +93,9 @@ impl<'a> FaultControl<'a> {
     /// Refuses a fault that needs something that only a starting cluster can get.
     fn check_prepared(&self, planned: &PlannedFault) -> Result<(), String> {
         let (fault, prepared) = (planned.fault, &self.prepared);
-        let is_allowed = (prepared.faults.iter()).any(|other| other.fault.name() == fault.name());
-        let in_containers = matches!(prepared.backend, cluster::Backend::Containers(_));
+        let is_allowed =
+            (prepared.nemesis.faults.iter()).any(|other| other.fault.name() == fault.name());
+        let in_containers = matches!(prepared.cluster.backend, cluster::Backend::Containers(_));
         let needs_preparation = uses_disk_layer(fault)
             || fault.damages_data()
             || fault.requirements().contains(&Requirement::Spare)

@@ -82,7 +82,7 @@ impl<'a> HealthCheck<'a> {
             () = self.until_fault_or_violation() => {}
             recovered = self.wait_until_recovered() => {
                 if let Err(Unready { symptom, why, .. }) = recovered {
-                    let within = params::format_ns(self.run.cell.settle);
+                    let within = params::format_ns(self.run.cell.times.settle);
                     let error = StageError::NotReady { within, why };
                     match symptom {
                         Symptom::Unobserved => return Err(error),
@@ -134,7 +134,7 @@ impl<'a> HealthCheck<'a> {
         }
         let (leaders, until_ns) = (
             &shared.state.leaders,
-            shared.clock.now().saturating_add(cell.settle),
+            shared.clock.now().saturating_add(cell.times.settle),
         );
         loop {
             // Only a check that began after the deadline decides, in case the host has stalled.

@@ -112,7 +112,7 @@ impl LiveSystem {
         let (mut complete, mut disturbed) = (false, is_disturbed());
         // A plan may remove a member because it is unreachable. That must not wait.
         if !disturbed || self.spares().iter().any(|spare| spare == node) {
-            let settle = Duration::from_nanos(self.cell.settle);
+            let settle = Duration::from_nanos(self.cell.times.settle);
             let history = tokio::time::timeout(
                 settle,
                 recording.await_history_with_member_read(workload, since_ns),
@@ -158,7 +158,7 @@ impl MemberReader<'_> {
             clock, cell, sink, ..
         } = self.system;
         // Replaying a longer run takes longer.
-        let deadline_ns = clock.now() + cell.settle + clock.now() / 4;
+        let deadline_ns = clock.now() + cell.times.settle + clock.now() / 4;
         let (mut driver, mut process) = (
             Driver::new(generator, 1),
             self.recording.next_reader_process(),
@@ -211,7 +211,7 @@ impl MemberReader<'_> {
         if sink.send(event(Kind::Invoke, op.value.clone())).is_ok() {
             invoked.await;
         }
-        let timeout = Duration::from_nanos(cell.op_timeout);
+        let timeout = Duration::from_nanos(cell.times.op_timeout);
         let placement = cell.placement();
         let request = Request {
             // A client may derive an identity from its thread.

@@ -37,7 +37,7 @@ pub fn merge_observed(
     let sources = source.map(|source| cell.nodes_for_placement(&source.on));
     mark_writes_without_grant(
         &mut operations,
-        source.is_some_and(|source| source.follow.is_some()) && cell.attach.is_none(),
+        source.is_some_and(|source| source.follow.is_some()) && cell.cluster.attach.is_none(),
     );
     let inherited = inherit_tokens_and_ttls(&mut operations);
     let mut actors = state.nodes.clone();
@@ -122,12 +122,13 @@ fn drop_inapplicable_checkers(cell: &mut Cell, operations: &[Operation], header:
 
     for (checker, _) in applicable.into_iter().filter(|(_, applies)| !applies) {
         let is_expected = cell
+            .checks
             .expect
             .iter()
             .flat_map(Expect::violations)
             .any(|name| name == checker);
-        if !is_expected && (cell.asserts_all || !cell.is_asserted(checker)) {
-            cell.asserts.retain(|name| name != checker);
+        if !is_expected && (cell.checks.asserts_all || !cell.is_asserted(checker)) {
+            cell.checks.asserts.retain(|name| name != checker);
             header.checkers.retain(|name| name != checker);
         } else if checker == "stale-writes"
             && let Some(Value::Array(required)) = header.params.get_mut("required")
@@ -136,7 +137,7 @@ fn drop_inapplicable_checkers(cell: &mut Cell, operations: &[Operation], header:
             required.push("put".into());
         }
     }
-    header.asserts = Some(cell.asserts.clone());
+    header.asserts = Some(cell.checks.asserts.clone());
 }
 
 /// The events in time order. Those before `zero_ns` keep their order, at time 0.

@@ -51,7 +51,7 @@ impl EventReader {
             zero_ns: wall_clock_offset_ns(&node, log)
                 .await
                 .map_err(StageError::for_node(&node))?,
-            earliest_ns: -cell.start_within.cast_signed() - STARTUP_SLACK_NS,
+            earliest_ns: -cell.times.start_within.cast_signed() - STARTUP_SLACK_NS,
             time_zone: events.time_zone,
         };
         let mut command = script.map(|script| deploy::shell_service(EVENTS, &script, &secrets));

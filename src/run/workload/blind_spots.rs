@@ -14,7 +14,7 @@ pub(super) fn describe(cell: &Cell) -> Vec<String> {
 
 fn describe_unchecked_results(cell: &Cell, one: &CellWorkload, is_first: bool) -> Option<String> {
     let (workloads, workload) = (cell.workload_names(), one.name());
-    let has_custom = cell.custom_checkers.iter().any(|(name, checker)| {
+    let has_custom = cell.checks.custom_checkers.iter().any(|(name, checker)| {
         let is_of_workload = workloads.contains(&name.as_str());
         !checker.model || name == workload || is_first && !is_of_workload
     });

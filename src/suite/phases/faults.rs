@@ -40,7 +40,12 @@ impl Cell {
 
     /// The steps without the faults that the cell no longer has, as after shrinking.
     pub fn remaining_steps(&self) -> Vec<Step> {
-        let exists = |name: &String| self.faults.iter().any(|it| it.name.as_ref() == Some(name));
+        let exists = |name: &String| {
+            self.nemesis
+                .faults
+                .iter()
+                .any(|it| it.name.as_ref() == Some(name))
+        };
         let remaining = self.phases.iter().cloned().filter_map(|mut step| {
             let (key, names) = match &mut step.action {
                 Action::Start(names) => ("start", names),

@@ -17,7 +17,7 @@ impl Cell {
         let mut params = one.workload.header_params(&one.params);
         let assumed = find_user_workload(&self.system, one.name()).map(|own| &own.assumed_reads);
         if let Some(assumed) =
-            assumed.filter(|it| !it.is_empty() && !self.checker_params.contains_key(READS))
+            assumed.filter(|it| !it.is_empty() && !self.checks.checker_params.contains_key(READS))
         {
             params.extend(
                 [READS, checkers::ASSUMED_READS].map(|name| (name.to_owned(), json!(assumed))),
@@ -30,7 +30,7 @@ impl Cell {
     pub fn unchecked_reads(&self, one: &CellWorkload, checkers: &[&str]) -> Vec<&'static str> {
         let mut header = Header::new(one.name(), &[]);
         header.params = self.workload_header_params(one);
-        header.params.extend(self.checker_params.clone());
+        header.params.extend(self.checks.checker_params.clone());
         let listed = header.params.get(READS).and_then(Value::as_array);
         let is_checked = |f: &str| {
             let own = checkers.iter().filter(|name| !sees_all_workloads(name));
