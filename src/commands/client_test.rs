@@ -8,6 +8,7 @@ mod membership;
 mod mock_server;
 mod replica_state;
 mod session;
+mod timeouts;
 mod user_workload;
 
 use std::error::Error;
@@ -22,6 +23,7 @@ use workloads::client_checks::{ClientChecks, Results};
 
 use self::command::ClientCommand;
 use self::session::{CheckResult, CheckSession};
+use self::timeouts::{RECONNECT_WITHIN, SHORT_TIMEOUT, SLACK, TIMEOUT};
 use super::{CommandResult, harness_error, usage_error};
 use crate::cli::ClientTestArgs;
 use crate::preflight::clients::missing_required_functions;
@@ -33,13 +35,6 @@ use crate::run::own_executable;
 use crate::suite::{self, Cell, VAULT};
 use crate::{backend, interrupt, output};
 
-/// The timeout of an operation. Its response may arrive up to `SLACK` later.
-const TIMEOUT: Duration = Duration::from_secs(5);
-const SLACK: Duration = Duration::from_secs(3);
-/// The timeout of an operation that is sent while the servers are unreachable.
-const SHORT_TIMEOUT: Duration = Duration::from_secs(1);
-/// How long a client may take to reconnect to a server.
-const RECONNECT_WITHIN: Duration = Duration::from_secs(30);
 /// The pseudo-workload that tests the client of a protected resource.
 const RESOURCE: &str = "resource";
 

@@ -20,7 +20,7 @@ use workloads::client_checks::{Request, call};
 
 use super::mock_server::{Behavior, MockServer};
 use super::session::CheckResult;
-use super::{RECONNECT_WITHIN, SHORT_TIMEOUT, TIMEOUT};
+use super::timeouts::{RECONNECT_WITHIN, SHORT_TIMEOUT, TIMEOUT};
 use crate::cli::ClientTestArgs;
 use crate::output;
 use crate::preflight::clients::missing_required_functions;

@@ -6,7 +6,7 @@ use tokio::time::Instant;
 use workloads::client_checks::ClientChecks;
 
 use super::session::{CheckSession, describe_response};
-use super::{SHORT_TIMEOUT, SLACK, TIMEOUT};
+use super::timeouts::{SHORT_TIMEOUT, SLACK, TIMEOUT};
 use crate::run::client_session::{Request, Response};
 use crate::run::replicas::ReplicaState;
 

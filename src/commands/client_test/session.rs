@@ -9,7 +9,7 @@ use tokio::time::Instant;
 use workloads::client_checks::{ClientChecks, Repeat, Results, Step};
 use workloads::generator::Invocation;
 
-use super::{RECONNECT_WITHIN, SHORT_TIMEOUT, SLACK, TIMEOUT};
+use super::timeouts::{RECONNECT_WITHIN, SHORT_TIMEOUT, SLACK, TIMEOUT};
 use crate::run::client_session::{CallError, ClientSession, Request, Response};
 
 const BACKGROUND_HINT: &str =

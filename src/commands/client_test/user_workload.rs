@@ -15,7 +15,7 @@ use workloads::generator::{Invocation, Outcome, Update};
 use workloads::{Driver, Setup, Step, Workload};
 
 use super::session::{CheckSession, describe_response};
-use super::{SLACK, TIMEOUT};
+use super::timeouts::{SLACK, TIMEOUT};
 use crate::check::{self, Limits, custom};
 use crate::run::client_session::{CallError, Request, Response};
 use crate::run::generator_program::GeneratorProgram;
