@@ -15,6 +15,7 @@ use history::clock::Clock;
 use history::{Header, History, HistoryWriter};
 use policy::Property;
 use serde::{Deserialize, Serialize};
+use systems::secrets::excerpt;
 
 use super::process::{self, QUOTED_CHARS};
 use super::{Limits, model};
@@ -230,13 +231,12 @@ fn interpret_output(output: &process::Output, history: &History) -> Result<Check
             .lines()
             .last()
             .unwrap_or("no error output");
-        return Err(format!("{} ({last_line:.QUOTED_CHARS$})", output.status));
+        let last_line = excerpt(last_line, QUOTED_CHARS);
+        return Err(format!("{} ({last_line})", output.status));
     }
     let parsed = parsed.map_err(|why| {
-        format!(
-            "malformed output: {why}; it printed `{:.QUOTED_CHARS$}`",
-            output.stdout.trim()
-        )
+        let printed = process::quote(&output.stdout);
+        format!("malformed output: {why}; it printed {printed}")
     })?;
     let (result, count) = match parsed {
         CheckerOutput::Valid { checked: 0, .. } => (

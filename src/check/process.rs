@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
 
-use systems::secrets::excerpt;
+use systems::secrets::{excerpt, mask_before_cut};
 use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::process::{Child, ChildStdin, ChildStdout, Command};
 use tokio::task::JoinHandle;
@@ -146,10 +146,15 @@ async fn read_all(pipe: impl AsyncRead + Unpin) -> io::Result<String> {
 }
 
 async fn read_tail(mut pipe: impl AsyncRead + Unpin) -> io::Result<String> {
-    const KEPT_BYTES: usize = 4096;
-    let mut bytes = Vec::with_capacity(4 * KEPT_BYTES);
+    /// Enough for the rest of a secret that begins before the cut.
+    const KEPT_BYTES: usize = 256 << 10;
+    let mut bytes = Vec::new();
     while pipe.read_buf(&mut bytes).await? > 0 {
-        bytes.drain(..bytes.len().saturating_sub(KEPT_BYTES));
+        if bytes.len() > 2 * KEPT_BYTES {
+            let cut = bytes.len() - KEPT_BYTES;
+            mask_before_cut(&mut bytes, cut);
+            bytes.drain(..cut);
+        }
     }
     Ok(String::from_utf8_lossy(&bytes).into_owned())
 }

@@ -97,6 +97,26 @@ fn a_checker_is_asserted_by_default_and_its_crash_is_inconclusive() {
 }
 
 #[test]
+fn a_secret_is_masked_where_the_output_of_a_checker_is_cut() {
+    let dir = tempfile::tempdir().unwrap();
+    let password = dir.path().join("password").display().to_string();
+    write(&dir, "password", "the-first-and-the-last");
+    write(
+        &dir,
+        "db/system.toml",
+        format!("extends = 'conclave'\nsecrets.password = 'cat {password}'"),
+    );
+    // The quoted 200 characters end inside the password.
+    let print = format!("printf %0190d 0; cat {password}");
+    let checkers = format!("checkers.out = '{print}'\ncheckers.err = '({print}) >&2; exit 9'");
+    write(&dir, "s.toml", CELL.replace("conclave", "./db") + &checkers);
+    assert_exits(3, &dir, &["run", "s.toml"]);
+    let result = read(suite_run_dir(&dir, "s").join("c/result.json"));
+    assert_contains(&result, &["0**********`", "0**********)"]);
+    assert!(!result.contains("the-first"));
+}
+
+#[test]
 fn bad_definitions_are_refused() {
     let dir = tempfile::tempdir().unwrap();
     for (definition, message) in [
