@@ -23,7 +23,7 @@ use systems::System;
 use self::file::AttachFile;
 use self::kubernetes::AttachedPods;
 
-pub use self::safety::{NOT_ON_PODS, ON_PODS, network_lack, risk_on_pods};
+pub use self::safety::{ON_PODS, is_supported_on_pods, network_lack, risk_on_pods};
 pub use self::script::run_script;
 use self::service::server_services;
 pub use self::service::{Service, quote};

@@ -23,9 +23,6 @@ pub const ON_PODS: &[&str] = &[
     "slow",
 ];
 
-/// The words with which any other fault is refused on pods.
-pub const NOT_ON_PODS: &str = "is not supported on Kubernetes";
-
 enum Permission {
     Always,
     /// Allowed if `allow-faults` accepts this risk.
@@ -211,7 +208,7 @@ pub(super) fn rejection_reasons(
     Ok(refusals)
 }
 
-fn is_supported_on_pods(cell: &Cell, fault: &str) -> bool {
+pub fn is_supported_on_pods(cell: &Cell, fault: &str) -> bool {
     ON_PODS.contains(&fault) && cell.system.fault(fault).is_none()
 }
 
@@ -299,7 +296,7 @@ fn fault_rejections(
         let name = fault.name();
         if file.kubernetes().is_some() && !is_supported_on_pods(cell, name) {
             refusals.insert(format!(
-                "`{name}` {NOT_ON_PODS}; these are: {}",
+                "`{name}` is not supported on Kubernetes; these are: {}",
                 ON_PODS.join(", ")
             ));
             continue;

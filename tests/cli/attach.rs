@@ -167,6 +167,10 @@ fn unsafe_cells_and_bad_files_are_refused_before_connecting() {
     for (cell, message) in [
         ("faults = [{ fault = 'wipe' }]", "`wipe` destroys data"),
         (
+            "phases = [{ workload = [] }, { wait = '1s' }, { workload = 'register' }, { wait = '5s' }]",
+            "put a `wait` before `workload = []`",
+        ),
+        (
             "random-faults = { faults = ['kill', 'corrupt'] }",
             "`corrupt` destroys data",
         ),

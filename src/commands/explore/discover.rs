@@ -344,7 +344,7 @@ async fn choose_faults(args: &ExploreArgs, space: &mut Space) -> Result<Vec<Stri
     let takes_all = (args.fault.is_empty() || has(&args.fault, ALL)) && !has(&args.skip_fault, ALL);
     let mut refusals = refusals_by_fault(space, &possible).await?;
     let mut left_out = Vec::new();
-    for (fault, _) in &possible {
+    for (fault, cell) in &possible {
         let (name, refusal) = (fault.name(), refusals.remove(0));
         space.has_disk_layer |= refusal.is_none() && uses_disk_layer(*fault);
         let is_named = named.contains(&name);
@@ -353,6 +353,7 @@ async fn choose_faults(args: &ExploreArgs, space: &mut Space) -> Result<Vec<Stri
             _ if fault.damages_data() && !is_named => {}
             Some(why) if is_named => return Err(usage_error(why)),
             Some(_) if suite::needs_own_host(*fault) || suite::needs_pods(*fault) => {}
+            Some(_) if space.attacher.is_some() && !attach::is_supported_on_pods(cell, name) => {}
             Some(why) => left_out.push(why),
             None => space.faults.push(*fault),
         }
@@ -367,7 +368,6 @@ async fn choose_faults(args: &ExploreArgs, space: &mut Space) -> Result<Vec<Stri
         )));
     }
     if space.attacher.is_some() {
-        left_out.retain(|why| !why.contains(attach::NOT_ON_PODS));
         left_out.push(
             "other server settings, and the faults that do not work on Kubernetes".to_owned(),
         );
