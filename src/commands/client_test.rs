@@ -12,7 +12,6 @@ mod timeouts;
 mod user_workload;
 
 use std::error::Error;
-use std::time::Duration;
 
 use cluster::{Backend, Cluster, ClusterSpec, LinkPolicy, NodeEventKind};
 use report::result::Exit;
@@ -23,7 +22,7 @@ use workloads::client_checks::{ClientChecks, Results};
 
 use self::command::ClientCommand;
 use self::session::{CheckResult, CheckSession};
-use self::timeouts::{RECONNECT_WITHIN, SHORT_TIMEOUT, SLACK, TIMEOUT};
+use self::timeouts::{RECONNECT_WITHIN, SHORT_TIMEOUT, SLACK};
 use super::{CommandResult, harness_error, usage_error};
 use crate::cli::ClientTestArgs;
 use crate::preflight::clients::missing_required_functions;
