@@ -288,6 +288,14 @@ fn shipped_clients_work_against_real_servers() {
 }
 
 #[test]
+#[ignore = "needs etcd: ./test all"]
+fn the_election_queue_and_the_message_queue_of_etcd_share_no_keys() {
+    let dir = tempfile::tempdir().unwrap();
+    let line = "run --system etcd --nodes 1 --workload herd,queue --time-limit 6s";
+    assert_exits(0, &dir, &split_args(line));
+}
+
+#[test]
 fn a_suite_runs_the_cells_of_included_suites() {
     let dir = tempfile::tempdir().unwrap();
     let cell = |id: &str| {

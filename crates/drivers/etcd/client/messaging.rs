@@ -87,7 +87,7 @@ impl Messaging {
     }
 
     fn queue_prefix(&self) -> String {
-        format!("{}queue/", self.members.key_prefix)
+        format!("{}messages/", self.members.key_prefix)
     }
 
     fn log_prefix(&self, log: &str) -> String {
