@@ -34,8 +34,10 @@ fn main() {
 fn run_cell(suite: &str, cell: &str) -> Result<(), Failed> {
     let dir = tempfile::tempdir()?;
     let path = format!("{ROOT}/suites/{suite}.toml");
-    let out = schism(dir.path(), &["run", &path, "--cell", cell]);
-    assert_eq!(out.code, 0, "{}{}", out.stdout, out.stderr);
+    for command in ["install", "run"] {
+        let out = schism(dir.path(), &[command, &path, "--cell", cell]);
+        assert_eq!(out.code, 0, "{}{}", out.stdout, out.stderr);
+    }
     let result = suite_run_dir(dir.path(), suite)
         .join(cell)
         .join("result.json");
