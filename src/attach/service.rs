@@ -181,13 +181,19 @@ impl Service {
                 start: "true".to_owned(),
                 stop: String::new(),
             },
-            // Each run has a file.
+            // Each run has a file. The kubelet removes those of earlier runs.
             follow_log: format!(
                 r#"{ON_NODE}
                 run={run} lines={lines} reader=
                 while :; do
                     [ -e "$(on_node {logs}/$run.log)" ] || lines=+1
-                    until file=$(on_node {logs}/$run.log); [ -e "$file" ]; do sleep 0.2; done
+                    until file=$(on_node {logs}/$run.log); [ -e "$file" ]; do
+                        for later in "$(on_node {logs})"/*.log; do
+                            later=${{later##*/}}
+                            [ "${{later%.log}}" -gt $run ] 2>/dev/null && run=$((run + 1)) && continue 2
+                        done
+                        sleep 0.2
+                    done
                     [ -z "$reader" ] || {{ sleep 0.1; kill $reader; }}
                     tail -n $lines -s 0.05 -F "$file" 2>/dev/null &
                     run=$((run + 1)) lines=+1 reader=$!
@@ -324,6 +330,32 @@ mod tests {
             .output();
         let text = String::from_utf8(output.unwrap().stdout).unwrap();
         assert_eq!(text, "panic: \"a\\n\" <b>\none line\n");
+    }
+
+    #[tokio::test]
+    #[expect(clippy::disallowed_methods, reason = "runs the script under test")]
+    async fn a_pod_log_is_followed_although_its_first_files_are_gone() {
+        use tokio::io::{AsyncBufReadExt, BufReader};
+        let node = tempfile::tempdir().unwrap();
+        let logs = node.path().join("var/log/pods/a_b_c/db");
+        std::fs::create_dir_all(&logs).unwrap();
+        std::fs::write(logs.join("2.log"), "2026 stderr F panic\n").unwrap();
+        let script = Service::for_container_of_pod("db", ("a", "b", "c"), "db", None).follow_log;
+        // The script never ends, so its process group is ended with its input.
+        let script = format!("({script}) </dev/null & read -r _; kill 0");
+        let mut follower = tokio::process::Command::new("sh")
+            .args(["-c", &script])
+            .env("NODE_ROOT", node.path())
+            .process_group(0)
+            .stdin(std::process::Stdio::piped())
+            .stdout(std::process::Stdio::piped())
+            .spawn()
+            .unwrap();
+        let mut lines = BufReader::new(follower.stdout.take().unwrap()).lines();
+        let line =
+            tokio::time::timeout(std::time::Duration::from_secs(60), lines.next_line()).await;
+        follower.wait().await.unwrap();
+        assert_eq!(line.unwrap().unwrap().unwrap(), "panic");
     }
 
     #[test]

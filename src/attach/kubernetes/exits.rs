@@ -32,6 +32,17 @@ pub(super) fn termination<'a>(pod: &'a Value, container: &str, run: u64) -> Opti
     Some(record).filter(|record| record["exitCode"].is_i64())
 }
 
+/// The first run from `run` on whose end is on record, and that record. The kubelet keeps only the
+/// latest, so a crash loop can replace one before schism has seen it.
+pub(super) fn first_termination_from<'a>(
+    pod: &'a Value,
+    container: &str,
+    run: u64,
+) -> Option<(u64, &'a Value)> {
+    let latest = container_status(pod, container)["restartCount"].as_u64()?;
+    (run..=latest).find_map(|run| Some((run, termination(pod, container, run)?)))
+}
+
 /// The exit status in a termination record, as the history states it.
 pub(super) fn describe(termination: &Value) -> String {
     match termination["exitCode"].as_i64() {
@@ -99,6 +110,16 @@ mod tests {
         ));
         assert_eq!(cause(1, "04:00", "db"), Some(ExitCause::Allowed));
         assert_eq!(cause(137, "04:00", "db"), None);
+    }
+
+    #[test]
+    fn a_crash_loop_is_noticed_after_its_first_records_are_gone() {
+        let pod = json!({ "status": { "containerStatuses": [{
+            "name": "db", "restartCount": 2, "state": { "waiting": {} },
+            "lastState": { "terminated": { "exitCode": 1 } },
+        }]}});
+        let first_from = |run| first_termination_from(&pod, "db", run).map(|(run, _)| run);
+        assert_eq!([0, 2, 3].map(first_from), [Some(2), Some(2), None]);
     }
 
     #[test]

@@ -170,7 +170,8 @@ impl LivePods {
             let service = follower.service_in(&uid);
             has_escaped |= node.inspect(service.control()).await.is_ok();
             let state = self.state.borrow();
-            has_escaped |= exits::termination(state.pod(&uid), &follower.container, 0).is_some();
+            has_escaped |=
+                exits::first_termination_from(state.pod(&uid), &follower.container, 0).is_some();
         }
         self.state.send_modify(|state| {
             let member = &mut state.members[index];
@@ -337,7 +338,7 @@ impl Follower {
                 let is_up = status["restartCount"] == run && status["state"]["running"].is_object();
                 (
                     state.is_removed(&self.uid),
-                    exits::termination(pod, &self.container, run).is_some(),
+                    exits::first_termination_from(pod, &self.container, run).is_some(),
                     is_up,
                 )
             };
@@ -378,12 +379,14 @@ impl Follower {
             .pods
             .wait_for(|state| match state.is_removed(&self.uid) {
                 true => Some(None),
-                false => exits::termination(state.pod(&self.uid), &self.container, self.run)
-                    .cloned()
-                    .map(Some),
+                false => {
+                    exits::first_termination_from(state.pod(&self.uid), &self.container, self.run)
+                        .map(|(run, record)| Some((run, record.clone())))
+                }
             });
         let unreported = |_| format!("{} exited, and Kubernetes reports no exit", self.name);
-        let Some(termination) = timeout(STATUS_WITHIN, ended).await.map_err(unreported)? else {
+        let Some((run, termination)) = timeout(STATUS_WITHIN, ended).await.map_err(unreported)?
+        else {
             return Ok(false);
         };
         let args = [
@@ -397,6 +400,13 @@ impl Follower {
             exits::describe(&termination),
             cause == ExitCause::FaultOrCrash,
         );
+        // A later exit that is excused says nothing about this one.
+        if run != self.run && !is_crash {
+            return Err(format!(
+                "{} exited, and Kubernetes no longer has its status",
+                self.name
+            ));
+        }
         self.report(how.clone(), cause);
         match is_crash {
             true => Err(format!("{} crashed with {how}", self.name)),
