@@ -14,19 +14,24 @@ random-faults = { faults = ["cut", "freeze", "lossy", "clock", "kill", "delete-p
 """
 
 
-def classify(fault, faults):
-    """Random faults overlap, and packet loss cannot be measured on links that a partition cuts."""
+def classify(fault, faults, restarts):
+    """Packet loss cannot be measured on links that a partition cuts, and a liveness probe may stop a fault's target."""
     if fault["landed"]:
         return "verified"
     if fault["evidence"].startswith("cut short"):
         return "cut short"
+    if fault["evidence"].endswith(("is not running", "no process is running")):
+        # The kubelet delays a restart, and reports an exit late.
+        near = [it["node"] for it in restarts if -60_000 < it["t"] / 1e6 - fault["end_ms"] < 20_000]
+        assert any(node in fault["evidence"] for node in near), (fault, restarts)
+        return "target restarting"
     assert "other faults cut all its links" in fault["evidence"], fault
     partitions = [other for other in faults if other["fault"] == "cut"]
     assert any(cut["begin_ms"] <= fault["end_ms"] and fault["begin_ms"] <= cut["end_ms"] for cut in partitions), faults
     return "masked"
 
 
-def test_random_faults_are_healed_and_verified_unless_cut_short_or_masked(install):
+def test_random_faults_are_healed_and_verified_unless_something_interferes(install):
     etcd, counts = install("etcd"), Counter()
     (etcd.directory / "suite.toml").write_text(SUITE)
     while counts.total() < int(os.environ.get("RANDOM_FAULTS", "20")):
@@ -35,7 +40,8 @@ def test_random_faults_are_healed_and_verified_unless_cut_short_or_masked(instal
         output = run.communicate()[0]
         assert run.returncode in (0, 3), output
         faults = [fault for fault in etcd.result()["faults"] if fault.get("begin_ms") is not None]
+        restarts = [it for it in etcd.events() if it["f"] == "expected-exit" and "liveness" in it["value"]["excuse"]]
         for fault in faults:
             assert fault["healed"], fault
-            counts[fault["fault"], classify(fault, faults)] += 1
+            counts[fault["fault"], classify(fault, faults, restarts)] += 1
     print(sorted(counts.items()))
