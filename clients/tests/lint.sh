@@ -5,8 +5,8 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 clients=$PWD
 tools=$PWD/../target/client-lints
-rm -rf "$tools/work"
-mkdir -p "$tools/work"
+rm -rf "$tools/sources"
+mkdir -p "$tools/sources"
 
 unformatted=$(gofmt -l . ../examples)
 [ -z "$unformatted" ] || { echo "run gofmt -w on: $unformatted" && exit 1; }
@@ -14,9 +14,9 @@ javac -J-XX:TieredStopAtLevel=1 -Xlint:all -Werror -d "$tools/classes" java/src/
 
 npm install --prefix "$tools" --silent --no-audit typescript@5.9.3 @types/node@20.19.9 eslint@9.38.0 @eslint/js@9.38.0 globals@16.4.0
 PATH=$tools/node_modules/.bin:$PATH
-cp -r node "$tools/work/schism"
-cp scaffold/*.js tests/fixtures/*.mjs "$tools/work"
-cd "$tools/work"
+cp -r node "$tools/sources/schism"
+cp scaffold/*.js tests/fixtures/*.mjs "$tools/sources"
+cd "$tools/sources"
 echo 'module.exports = [require("@eslint/js").configs.recommended, { languageOptions: { globals: require("globals").node } }];' >eslint.config.js
 eslint .
 rm -f schism/schism.d.ts
