@@ -339,6 +339,26 @@ mod tests {
     }
 
     #[test]
+    fn a_replica_that_stopped_on_an_empty_queue_is_stuck_although_the_drain_emptied_the_others() {
+        let summary = |early_elements: u64| {
+            let text = format!(
+                r#"0 observer recovery-bounds - {{"settle_ns":9,"stuck_ns":9,"start_ns":9}}
+                1 observer replica-state - {{"early":true,"position":9,"state":{{"a":{early_elements}}}}} @n1
+                1 observer replica-state - {{"early":true,"position":4,"state":{{"a":0}}}} @n2
+                2 observer replica-state - {{"position":12,"state":{{}}}} @n1
+                2 observer replica-state - {{"position":4,"state":{{}}}} @n2
+                9000 observer replica-state - {{"position":12,"state":{{}},"unchanged_ns":8000000000}} @n1
+                9000 observer replica-state - {{"position":4,"state":{{}},"unchanged_ns":8998000000}} @n2"#
+            );
+            let history = testing::script::history("queue", &text);
+            let found = REPLICAS.check(&history, &Budget::unlimited());
+            found.verdict.describe()
+        };
+        assert_eq!(summary(3), "invalid");
+        assert!(summary(0).contains("n2 was not compared"));
+    }
+
+    #[test]
     fn a_server_that_is_down_or_damaged_is_a_blind_spot() {
         let wipe = r#"1 nemesis wipe - {"id":1,"phase":"begin","target":"n3","data":"damaged"}"#;
         for (events, third) in [("", json!("down")), (wipe, answer(2, 0, LONG_NS))] {

@@ -20,6 +20,8 @@ pub struct Declaration {
     /// Whether the workload reads from the servers while faults are active. A suite then reserves
     /// one thread per server for reads.
     pub reads_servers: bool,
+    /// Whether its final reads remove the data that they read.
+    pub has_consuming_reads: bool,
     /// Whether its keys are integers from 0, which another workload of the cell may use too.
     pub has_numbered_keys: bool,
     /// The shortest `op-timeout` that a suite may derive, in nanoseconds.
@@ -73,6 +75,13 @@ impl Declaration {
     #[must_use]
     pub fn reading(mut self, ratio: f64) -> Declaration {
         self.reads_servers = ratio > 0.0;
+        self
+    }
+
+    /// Sets [`has_consuming_reads`](Self::has_consuming_reads).
+    #[must_use]
+    pub fn consuming_at_the_end(mut self) -> Declaration {
+        self.has_consuming_reads = true;
         self
     }
 

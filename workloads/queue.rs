@@ -61,6 +61,7 @@ pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {
         Declaration::default()
             .steady(Access::Write, &[ENQUEUE, DEQUEUE])
             .occasional(Access::Read, &[DRAIN])
+            .consuming_at_the_end()
             // `drain` waits for unacknowledged messages.
             .waiting_up_to(2 * params.duration_ns("redeliver-after"))
             .tunable(&["clients", "processes", "route", "rate", "redeliver-after"])

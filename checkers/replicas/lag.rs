@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use crate::Subject;
 use history::{EventRef, History};
 
-use super::replica::{Replica, answers, group_of};
+use super::replica::{Replica, answers, early_answer, group_of};
 use crate::shared::damaged_nodes::DamagedNodes;
 use crate::shared::final_state::FinalState;
 use crate::shared::suspicions::suspicion::{Experiment, Suspicion, Symptom, story_of};
@@ -49,7 +49,10 @@ pub fn lagging_replicas(history: &History) -> Vec<Suspicion> {
         }
         let (symptom, unchanged_ns, what) = match (own.position, ahead.position) {
             (Some(at), Some(end))
-                if at < end && differs && is_intact(own.node) && state.must_serve =>
+                if at < end
+                    && (differs || lacked_consumed_data(history, own, ahead))
+                    && is_intact(own.node)
+                    && state.must_serve =>
             {
                 // A log may grow by itself. Reaching its end at the first reading is enough then.
                 let marker = Replica::of(ahead.node, first[ahead.node]).and_then(|it| it.position);
@@ -90,4 +93,15 @@ pub fn lagging_replicas(history: &History) -> Vec<Suspicion> {
         Some(suspicion.decide(runnable_ns, experiment.bounds.stuck_ns, story))
     };
     last.iter().filter_map(suspect).collect()
+}
+
+/// Whether a replica, at its present position, lacked data that the final reads have removed since.
+/// One that stopped while a queue was empty looks like one that has seen it drained.
+fn lacked_consumed_data(history: &History, own: &Replica<'_>, ahead: &Replica<'_>) -> bool {
+    let early = early_answer(history, own.node).zip(early_answer(history, ahead.node));
+    early.is_some_and(|(before, other)| {
+        before.position == own.position
+            && before.position < other.position
+            && !before.differing_names(&other).is_empty()
+    })
 }

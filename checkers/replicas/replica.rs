@@ -58,8 +58,22 @@ pub(super) fn number(event: EventRef<'_>, name: &str) -> u64 {
     value.and_then(ValueRef::as_u64).unwrap_or(0)
 }
 
-/// The recorded answers with their servers, in order.
+/// The answers from after the final reads, with their servers, in order.
 pub(super) fn answers(history: &History) -> impl DoubleEndedIterator<Item = (&str, EventRef<'_>)> {
+    all_answers(history).filter(|it| !is_early(it.1))
+}
+
+/// A server's answer from before final reads that consume the data.
+pub(super) fn early_answer<'h>(history: &'h History, node: &str) -> Option<Replica<'h>> {
+    let (node, event) = all_answers(history).find(|it| it.0 == node && is_early(it.1))?;
+    Replica::of(node, event)
+}
+
+fn is_early(event: EventRef<'_>) -> bool {
+    event.value().get("early").is_some()
+}
+
+fn all_answers(history: &History) -> impl DoubleEndedIterator<Item = (&str, EventRef<'_>)> {
     let events = history.events();
     let events = events.filter(|event| event.is_observer() && event.f() == "replica-state");
     events.filter_map(|event| Some((event.node()?, event)))

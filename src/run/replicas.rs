@@ -60,19 +60,28 @@ struct Reading {
 
 type Readings = BTreeMap<String, Reading>;
 
-/// Reads each workload's data on the members that are not `down`, until they can be compared or one is
-/// shown to be stuck.
+/// When the replicas are read.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Moment {
+    /// Once, if the final reads are about to remove the data.
+    BeforeFinalReads,
+    /// Until they can be compared, or one is shown to be stuck.
+    AfterFinalReads,
+}
+
+/// Reads each workload's data on the members that are not `down`.
 pub(super) async fn read_replicas(
     run: &RunContext,
     driver: &mut Driver,
     system: &LiveSystem,
     down: &[String],
+    moment: Moment,
 ) {
-    for (index, names) in FunctionNames::of_each_workload(&run.cell)
-        .iter()
-        .enumerate()
-    {
-        read_workload(run, driver, system, down, (index, names)).await;
+    let names = FunctionNames::of_each_workload(&run.cell);
+    for (index, workload) in run.cell.workloads().iter().enumerate() {
+        if moment == Moment::AfterFinalReads || workload.declaration().has_consuming_reads {
+            read_workload(run, driver, system, down, (index, &names[index]), moment).await;
+        }
     }
 }
 
@@ -82,6 +91,7 @@ async fn read_workload(
     system: &LiveSystem,
     down: &[String],
     (workload, names): (usize, &FunctionNames),
+    moment: Moment,
 ) {
     let qualify = |event| Event {
         f: names.for_history(REPLICA_STATE).into_owned(),
@@ -95,7 +105,7 @@ async fn read_workload(
     {
         return;
     }
-    for (node, _) in &absent {
+    for (node, _) in absent.iter().filter(|_| moment == Moment::AfterFinalReads) {
         driver.record_external_event(qualify(event(node, Value::Null).with_error("down")));
     }
     let (experiment, mut readings) = (Experiment::start(run), Readings::new());
@@ -117,8 +127,14 @@ async fn read_workload(
         if run.is_cancelled() {
             return;
         }
-        for event in to_events(&readings) {
+        for mut event in to_events(&readings) {
+            if moment == Moment::BeforeFinalReads {
+                event.value["early"] = true.into();
+            }
             driver.record_external_event(qualify(event));
+        }
+        if moment == Moment::BeforeFinalReads {
+            return;
         }
         driver.flush_history();
         let continues = experiment

@@ -20,7 +20,7 @@ use super::journal::Journal;
 use super::observe::LeaderTracker;
 use super::observed::ObservedApplication;
 use super::recording::{Recording, SharedState};
-use super::replicas::read_replicas;
+use super::replicas::{Moment, read_replicas};
 use super::workload::Healed;
 use crate::check;
 
@@ -86,6 +86,11 @@ pub(super) async fn settle_and_read(
         probe_until_serving(run, driver, generators).await;
     }
     journal.record_success("settle");
+    let needs_states = |name: &String| checkers::needs(name, Situation::ReplicaStates);
+    let reads_replicas = is_ready && header.checkers.iter().any(needs_states);
+    if reads_replicas && !journal.interrupted {
+        read_replicas(run, driver, &shared.system, &down, Moment::BeforeFinalReads).await;
+    }
     run_final_reads(
         run,
         driver,
@@ -95,9 +100,8 @@ pub(super) async fn settle_and_read(
     )
     .await;
     journal.interrupted |= driver.stats().cancelled;
-    let needs_states = |name: &String| checkers::needs(name, Situation::ReplicaStates);
-    if is_ready && !journal.interrupted && header.checkers.iter().any(needs_states) {
-        read_replicas(run, driver, &shared.system, &down).await;
+    if reads_replicas && !journal.interrupted {
+        read_replicas(run, driver, &shared.system, &down, Moment::AfterFinalReads).await;
         journal.interrupted |= run.is_cancelled();
     }
     if journal.stopped_by.is_none() && !journal.interrupted {
