@@ -178,6 +178,11 @@ pub trait Targets: Send + Sync {
     /// The client node whose process holds the lock now.
     async fn holder(&self) -> Option<String>;
 
+    /// The nodes that have asked for a lock that another node holds now.
+    fn waiters(&self) -> Vec<String> {
+        Vec::new()
+    }
+
     /// Waits briefly for a lock holder to start a write, and returns its node, so that the fault
     /// interrupts that write. After `None`, the caller falls back to [`Targets::holder`].
     async fn holder_at_write(&self, _effect: Effect) -> Option<String> {

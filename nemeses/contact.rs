@@ -64,6 +64,11 @@ impl Contact {
                 unit: "connections",
                 remedy: "check `port`, or set `every`",
             },
+            (_, Some(Action::LoseReply(_))) => Contact::Reported {
+                fact: "connections",
+                unit: "replies",
+                remedy: "target nodes that send requests on lasting connections, check `port`, or raise `for`",
+            },
             (Effect::Frozen | Effect::Ended { .. }, _) => {
                 Contact::Direct("it stops the processes themselves")
             }

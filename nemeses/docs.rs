@@ -114,7 +114,7 @@ ignores it and resolves `leader` again. To affect the same nodes or links, copy 
 const LINKS: &str = "
 For a network fault, a node target selects its links to all other servers and roles. Links can also be
 named: `a>b` from a to b, `a-b` in both directions, where a and b are nodes as above (`n1>n2`,
-`leader-n1`, `clients>leader`), or a comma-separated list. `flapping` before a target
+`leader-n1`, `clients>leader`, `all-all`), or a comma-separated list. `flapping` before a target
 (`flapping n1-n3`), or alone, makes a partition intermittent; alone it means `flapping partial`.
 
 | shape | |
@@ -165,6 +165,7 @@ faults = [
 | `"leader-change"` | most servers name a different leader than before; they are polled every 100 ms |
 | `"grant"` | a client acquires a lock |
 | `{ log = "REGEX" }` | a matching line is appended to a server's log during the workload; logs are polled every 5 ms |
+| `{ milestone = "NAME" }` | the same for the pattern of one of the system's [milestones](explore.md#milestones) |
 | `{ start = "NAME" }`, `{ end = "NAME" }` | the fault with this `name` was verified, or healed |
 | `{ op = "write", type = "ok", nth = 1 }` | the history records the `nth` event of this function and `type`: `invoke`, `ok` (the default), `fail` or `info`. `trigger` is the server that the operation addressed; with that target, only operations whose server is known count |
 | `{ file = "*.wal", call = "sync", nth = 1 }` | a server is about to make its `nth` `write`, `sync`, `rename` or `unlink` on matching files of its data directory |
@@ -206,6 +207,16 @@ faults = [
 A slow disk stays slow. A pause or clock fault ends with the process: it is rechecked just before the kill, healed on all its
 targets just after it, and counts as complete.
 
+## Times that scale
+
+`at`, `delay`, `for` and `every` may count the system's timeouts, as in `for = "2 leases"` or `at = "1s + 1.5 elections"`.
+
+| unit | length |
+|---|---|
+| `election` | the longest election timeout, which is twice `election-timeout`; 1 s if the system declares none |
+| `lease` | the longest time until an abandoned lock is free. It follows the lease that was granted, if that is longer than `ttl` |
+| `timeout` | the longer of the two; 5 s if the cell has neither |
+
 ## Periodic faults
 
 `every` repeats a fault from `at` until the time limit, or `repeat` times. An occurrence is skipped if the previous one is still
@@ -226,7 +237,7 @@ the ledger has only verifications and failures.
 
 | `until` | the fault ends when |
 |---|---|
-| `{ log = "REGEX" }` | a matching line is appended to any server's log |
+| `{ log = "REGEX" }`, `{ milestone = "NAME" }` | a matching line is appended to any server's log |
 | `{ writes = 5000 }` | this many client writes were acknowledged since it began |
 | `{ command = "test -e snapshot" }` | the shell command has succeeded in the directory of every target node, or of the first server for a link fault. It is retried after 200 ms, and each run may take 10 s |
 
@@ -246,7 +257,7 @@ close to an explicit one.
 parameters from the seed. Each listed fault is drawn once before any is drawn again. Faults that
 damage data all go to the same server.
 
-`random-faults = { faults = "all" }`, or `version = 4` with a list, draws a *dense* plan, as `schism explore` does:
+`random-faults = { faults = "all" }`, or `version = 4` with a list, draws a *dense* plan:
 
 - Faults follow each other within one timeout, and last from 50 ms to ten timeouts. A timeout is the longer of the lease and the
   longest election timeout, 5 s if the cell has neither, and at most 1 s on a single server without leases.
@@ -255,6 +266,9 @@ damage data all go to the same server.
 - User-defined faults with `effect = "none"` repeat in the background.
 - All are [optional](#optional-faults). A derived time limit gives each listed fault its turn, and ends a second after the last, or
   once `min-ok` is reached.
+
+`version = 5`, which `schism explore` uses, has more targets: `hub`, `all-all`, holders and waiters for pauses, kills and clock faults,
+and the clients of a single server.
 
 `"all"` grows with the faults that schism and the system have, so replay such a run from its `plan.toml`, not from its seed.
 

@@ -14,6 +14,7 @@ mod duplicate;
 mod evict;
 mod freeze;
 mod kill;
+mod lose_reply;
 mod lossy;
 mod machine_clock;
 mod power_loss;
@@ -48,6 +49,7 @@ pub static FAULTS: &[&dyn Fault] = &[
     &reorder::FAULT,
     &bandwidth::FAULT,
     &reset::FAULT,
+    &lose_reply::FAULT,
     &clock::FAULT,
     &clock_drift::FAULT,
     &machine_clock::FAULT,

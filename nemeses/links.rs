@@ -20,8 +20,8 @@ use crate::target::{LinkTarget, NodeTarget, Roster, Target};
 pub(crate) const NODE: Param = Param {
     name: "node",
     kind: ParamKind::Text(""),
-    about: "the central server of the shapes isolate, bridge, partial and one-way; \
-            empty for the leader, or for any server with bridge",
+    about: "the central server of the shapes isolate, bridge, partial, one-way and hub; \
+            empty for the leader, or for any server with bridge and a follower with hub",
 };
 
 pub(crate) const DIRECTION: Param = Param {

@@ -179,7 +179,12 @@ impl PlannedFault {
     /// Whether the target can resolve to client nodes.
     pub fn is_aimed_at_clients(&self, roster: &Roster) -> bool {
         match &self.target {
-            Target::Nodes(NodeTarget::Holder | NodeTarget::Clients) => true,
+            Target::Nodes(
+                NodeTarget::Holder
+                | NodeTarget::Waiter
+                | NodeTarget::Clients
+                | NodeTarget::OneClient,
+            ) => true,
             Target::Nodes(NodeTarget::Named(names)) => {
                 names.iter().any(|name| roster.clients.contains(name))
             }
@@ -217,7 +222,8 @@ impl PlannedFault {
 
     /// Whether resolving the target requires a lock holder.
     pub fn needs_holder(&self, roster: &Roster) -> bool {
-        roles_to_look_up(&self.target, &self.params, roster).holder
+        let roles = roles_to_look_up(&self.target, &self.params, roster);
+        roles.holder || roles.waiter
     }
 
     /// Whether the target is the nodes of the trigger event.
@@ -463,6 +469,7 @@ impl Plan {
                 .collect(),
             leader: Some(leader.to_owned()),
             holder: self.roster.clients.first().cloned(),
+            waiters: self.roster.clients.iter().skip(1).cloned().collect(),
             trigger: Vec::new(),
         };
         let mut dice = Seed::new(self.seed).dice("budget");

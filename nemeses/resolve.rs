@@ -17,6 +17,7 @@ use crate::target::{Between, LinkTarget, NodeTarget, Roster, Shape, Target, Whic
 pub(crate) struct ClusterState {
     pub(crate) leader: Option<String>,
     pub(crate) holder: Option<String>,
+    pub(crate) waiters: Vec<String>,
     pub(crate) groups: BTreeMap<String, ConsensusGroup>,
     pub(crate) trigger: Vec<String>,
 }
@@ -37,6 +38,7 @@ pub(crate) type ResolveError = String;
 pub(crate) struct RequiredRoles {
     pub(crate) leader: bool,
     pub(crate) holder: bool,
+    pub(crate) waiter: bool,
     pub(crate) trigger: bool,
     pub(crate) groups: Vec<String>,
 }
@@ -69,6 +71,7 @@ pub(crate) fn roles_to_look_up(target: &Target, params: &Params, roster: &Roster
                 matches!(n, Leader | Follower | Zone(WhichZone::OfLeader, _))
             }),
         holder: nodes.contains(&NodeTarget::Holder),
+        waiter: nodes.contains(&NodeTarget::Waiter),
         trigger: nodes.contains(&NodeTarget::Trigger),
         groups,
     }
@@ -80,6 +83,7 @@ fn central_node_of_shape(shape: Shape, params: &Params, roster: &Roster) -> Opti
     match shape {
         Shape::Halves | Shape::MajorityRing => None,
         Shape::LeaderMinority => Some(NodeTarget::Leader),
+        Shape::Hub => Some(given.unwrap_or(NodeTarget::Follower)),
         Shape::Bridge => Some(given.unwrap_or(NodeTarget::One)),
         Shape::Isolate | Shape::Partial | Shape::OneWay => {
             Some(given.unwrap_or(NodeTarget::Leader))
@@ -220,6 +224,11 @@ impl TargetResolver<'_> {
                 let holder = holder.ok_or("no client is known to hold the lock")?;
                 (vec![holder], 1)
             }
+            NodeTarget::Waiter if self.now.waiters.is_empty() => {
+                return Err("no client is known to wait for a lock".to_owned());
+            }
+            NodeTarget::Waiter => (self.now.waiters.clone(), 1),
+            NodeTarget::OneClient => (self.roster.clients.clone(), 1),
             NodeTarget::Trigger => (self.now.trigger.clone(), usize::MAX),
             NodeTarget::Clients => return Ok(self.roster.clients.clone()),
             NodeTarget::OfRole(part, role) => {
@@ -257,6 +266,9 @@ impl TargetResolver<'_> {
             let (from, to) = (&between.from, &between.to);
             // Resolve the more specific end first: in `one-leader`, the leader.
             let (a, b) = match (from, to) {
+                (NodeTarget::All, NodeTarget::All) => {
+                    (self.roster.servers.clone(), self.roster.servers.clone())
+                }
                 (
                     NodeTarget::Named(_)
                     | NodeTarget::Zone(WhichZone::Named(_) | WhichZone::OfLeader, _)
@@ -340,6 +352,7 @@ impl TargetResolver<'_> {
             Shape::Halves => shapes::split_in_halves(&order),
             Shape::Isolate => shapes::isolate_first_server(&order),
             Shape::MajorityRing => shapes::majority_ring(&order),
+            Shape::Hub => shapes::keep_only_links_of_first_server(&order),
             Shape::Bridge => shapes::split_with_bridge(&order),
             Shape::Partial => shapes::disconnect_first_two_servers(&order),
             Shape::OneWay if is_direction_outbound(params) => {

@@ -61,6 +61,15 @@ pub(crate) fn split_with_bridge(order: &[usize]) -> Partition {
     }
 }
 
+/// Cuts all links but those of the first server.
+pub(crate) fn keep_only_links_of_first_server(order: &[usize]) -> Partition {
+    let rest = order.get(1..).unwrap_or_default();
+    Partition {
+        links: partition_between(rest, rest).links,
+        sides: None,
+    }
+}
+
 /// Cuts both directions between the first two servers.
 pub(crate) fn disconnect_first_two_servers(order: &[usize]) -> Partition {
     let links = match order {
@@ -223,6 +232,15 @@ mod tests {
             }
             prop_assert_eq!(reachable_from(&inbound, n, order[0]).len(), n);
             prop_assert_eq!(reachable_from(&outbound, n, order[0]).len(), 1);
+        }
+
+        #[test]
+        fn only_a_hub_reaches_more_than_one_other_server(order in server_permutations()) {
+            let (n, partition) = (order.len(), keep_only_links_of_first_server(&order));
+            prop_assert_eq!(reachable_from(&partition, n, order[0]).len(), n);
+            for &at in &order[1..] {
+                prop_assert_eq!(reachable_from(&partition, n, at), BTreeSet::from([at, order[0]]));
+            }
         }
 
         #[test]

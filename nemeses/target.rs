@@ -2,12 +2,13 @@
 //!
 //! ```text
 //! nodes   leader | follower | one | minority | majority | all | holder | clients | n1 | n1,n3
+//!         waiter | one of clients
 //!         ROLE | one of ROLE | minority of ROLE | majority of ROLE
 //!         leader of GROUP | follower of GROUP
 //!         zone NAME | leader's zone | one zone
 //! links   a>b (one way) | a-b (both ways), a and b being nodes as above: n1>n2, leader-n1
-//!         halves | isolate | majority-ring | bridge | partial | one-way | leader-minority
-//!         between zones
+//!         halves | isolate | majority-ring | bridge | partial | one-way | leader-minority | hub
+//!         between zones | all-all
 //!         nodes as above: they are cut from the rest
 //!         flapping, alone or before any of these: flapping halves
 //! ```
@@ -45,7 +46,10 @@ pub(crate) enum NodeTarget {
     Majority,
     All,
     Holder,
+    /// A client, or a replica of an observed application, that waits for a lock.
+    Waiter,
     Clients,
+    OneClient,
     /// The nodes on which the trigger event occurred.
     Trigger,
     Named(Vec<String>),
@@ -88,6 +92,7 @@ pub(crate) enum Shape {
     Partial,
     OneWay,
     LeaderMinority,
+    Hub,
 }
 
 /// The parsed target of a fault.
@@ -152,7 +157,7 @@ impl Roster {
     }
 }
 
-static ROLES: [(&str, NodeTarget); 9] = [
+static ROLES: [(&str, NodeTarget); 11] = [
     ("leader", NodeTarget::Leader),
     ("follower", NodeTarget::Follower),
     ("one", NodeTarget::One),
@@ -160,12 +165,14 @@ static ROLES: [(&str, NodeTarget); 9] = [
     ("majority", NodeTarget::Majority),
     ("all", NodeTarget::All),
     ("holder", NodeTarget::Holder),
+    ("waiter", NodeTarget::Waiter),
     ("clients", NodeTarget::Clients),
+    ("one of clients", NodeTarget::OneClient),
     ("trigger", NodeTarget::Trigger),
 ];
 
 /// Each shape with its name and description, for the parser and the documentation.
-pub(crate) static SHAPES: [(&str, Shape, &str); 7] = [
+pub(crate) static SHAPES: [(&str, Shape, &str); 8] = [
     (
         "halves",
         Shape::Halves,
@@ -203,10 +210,15 @@ pub(crate) static SHAPES: [(&str, Shape, &str); 7] = [
         Shape::LeaderMinority,
         "the leader is on the smaller side of a partition",
     ),
+    (
+        "hub",
+        Shape::Hub,
+        "every server reaches only one (`node`, by default a follower), which reaches all",
+    ),
 ];
 
 /// Each node selector with its description, for the documentation.
-pub(crate) static ROLE_DOCS: [(&str, &str); 14] = [
+pub(crate) static ROLE_DOCS: [(&str, &str); 16] = [
     (
         "leader",
         "the leader according to most servers at injection time",
@@ -225,10 +237,15 @@ pub(crate) static ROLE_DOCS: [(&str, &str); 14] = [
         "a client node that holds a lock, preferably one that another client is waiting for; the fault begins as it starts a write. In an observed application, the node that most recently took the lock",
     ),
     (
+        "waiter",
+        "a client node that has asked for a lock while another holds it. In an observed application, a server other than the holder",
+    ),
+    (
         "vault",
         "the protected resource; a network fault separates it from the clients",
     ),
     ("clients", "all client nodes"),
+    ("`one of clients`", "any one client node"),
     (
         "trigger",
         "with `on`: the new leader, the client that got the lock, the server that wrote the log line, or the nodes of the other fault",
@@ -317,7 +334,8 @@ impl Target {
                     return Ok(());
                 }
                 if *nodes == NodeTarget::All {
-                    return Err("there is no other server to partition these nodes from".to_owned());
+                    return Err("there is no other server to partition these nodes from; `all-all` selects \
+                         the links between all servers".to_owned());
                 }
                 match nodes.selects_only_servers(roster) {
                     true => require_servers(roster, 2),
@@ -333,6 +351,7 @@ impl Target {
                 match between.from {
                     NodeTarget::One | NodeTarget::Follower | NodeTarget::FollowerOf(_) => Ok(()),
                     NodeTarget::Zone(WhichZone::Any, _) => Ok(()),
+                    NodeTarget::All if between.to == NodeTarget::All => require_servers(roster, 2),
                     NodeTarget::OfRole(..) if between.from.selects_one_node() => Ok(()),
                     _ if between.from != between.to => Ok(()),
                     _ => Err("both ends are the same".to_owned()),
@@ -363,6 +382,8 @@ impl NodeTarget {
             | NodeTarget::FollowerOf(_)
             | NodeTarget::One
             | NodeTarget::Holder
+            | NodeTarget::Waiter
+            | NodeTarget::OneClient
             | NodeTarget::Trigger => true,
             NodeTarget::Named(names) => names.len() == 1,
             NodeTarget::OfRole(part, _) => part.selects_one_node(),
@@ -377,7 +398,11 @@ impl NodeTarget {
     /// Whether the selector resolves only to servers.
     pub(crate) fn selects_only_servers(&self, roster: &Roster) -> bool {
         match self {
-            NodeTarget::Holder | NodeTarget::Clients | NodeTarget::OfRole(..) => false,
+            NodeTarget::Holder
+            | NodeTarget::Waiter
+            | NodeTarget::Clients
+            | NodeTarget::OneClient
+            | NodeTarget::OfRole(..) => false,
             NodeTarget::Named(names) => names.iter().all(|name| roster.is_server(name)),
             _ => true,
         }
@@ -399,11 +424,17 @@ impl NodeTarget {
             NodeTarget::Holder if roster.clients.is_empty() && roster.others.is_empty() => {
                 require_servers(roster, 2)
             }
-            NodeTarget::Clients if roster.clients.is_empty() => {
+            NodeTarget::Waiter if roster.clients.is_empty() => require_servers(roster, 2),
+            NodeTarget::Waiter if roster.clients.len() == 1 => {
+                Err("expected at least 2 client nodes, found 1".to_owned())
+            }
+            NodeTarget::Clients | NodeTarget::OneClient if roster.clients.is_empty() => {
                 Err("there are no client nodes".to_owned())
             }
             NodeTarget::Holder
+            | NodeTarget::Waiter
             | NodeTarget::Clients
+            | NodeTarget::OneClient
             | NodeTarget::Trigger
             | NodeTarget::Zone(..)
             | NodeTarget::Named(_) => Ok(()),
@@ -415,7 +446,7 @@ impl Shape {
     fn check_enough_nodes(self, roster: &Roster) -> Result<(), String> {
         let least = match self {
             Shape::Halves | Shape::Isolate | Shape::Partial | Shape::OneWay => 2,
-            Shape::MajorityRing | Shape::Bridge | Shape::LeaderMinority => 3,
+            Shape::MajorityRing | Shape::Bridge | Shape::LeaderMinority | Shape::Hub => 3,
         };
         require_servers(roster, least)
     }
@@ -424,14 +455,16 @@ impl Shape {
     pub(crate) fn splits_into_two_sides(self) -> bool {
         match self {
             Shape::Halves | Shape::Isolate | Shape::LeaderMinority => true,
-            Shape::MajorityRing | Shape::Bridge | Shape::Partial | Shape::OneWay => false,
+            Shape::MajorityRing | Shape::Bridge | Shape::Partial | Shape::OneWay | Shape::Hub => {
+                false
+            }
         }
     }
 
     /// Whether the shape has a central server that the parameter `node` can select.
     pub(crate) fn has_central_node(self) -> bool {
         match self {
-            Shape::Isolate | Shape::Bridge | Shape::Partial | Shape::OneWay => true,
+            Shape::Isolate | Shape::Bridge | Shape::Partial | Shape::OneWay | Shape::Hub => true,
             Shape::Halves | Shape::MajorityRing | Shape::LeaderMinority => false,
         }
     }
@@ -700,7 +733,16 @@ mod tests {
     #[test]
     fn targets_round_trip_through_display() {
         for text in [
-            "leader", "holder", "n1", "n1,n3", "c-2", "all", "clients", "vault",
+            "leader",
+            "holder",
+            "n1",
+            "n1,n3",
+            "c-2",
+            "all",
+            "clients",
+            "vault",
+            "waiter",
+            "one of clients",
         ] {
             assert_eq!(parse(text, TargetKind::Nodes).unwrap().to_string(), text);
         }
@@ -712,6 +754,9 @@ mod tests {
             "c-2-n1",
             "c-2>vault",
             "clients>leader",
+            "one of clients-leader",
+            "all-all",
+            "hub",
             "halves",
             "leader-minority",
             "majority-ring",

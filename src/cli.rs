@@ -348,7 +348,7 @@ pub struct PruneArgs {
 /// Arguments of `schism publish`.
 #[derive(Debug, Args)]
 pub struct PublishArgs {
-    /// The directories of suite runs, single runs or published reports.
+    /// The directories of suite runs, single runs or published reports, or that of one search.
     #[arg(required = true, value_name = "DIR")]
     #[arg(value_parser = evidence_path_parser())]
     pub dirs: Vec<PathBuf>,
@@ -369,7 +369,7 @@ pub struct PublishArgs {
 /// Arguments of `schism verify`.
 #[derive(Debug, Args)]
 pub struct VerifyArgs {
-    /// The report's directory.
+    /// The directory of a published report, or of a search.
     pub report: PathBuf,
     #[command(flatten)]
     pub custom: CustomCheckerArgs,

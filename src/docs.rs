@@ -155,6 +155,11 @@ pub static PAGES: &[Page] = &[
         nemeses::markdown,
     ),
     generated_page(
+        "scenarios",
+        "situations in which coordination systems are known to fail",
+        suite::scenarios::markdown,
+    ),
+    generated_page(
         "checkers",
         "properties and how each is checked",
         checkers::docs::overview,

@@ -2,28 +2,34 @@
 //! find. It has no verdict logic of its own: every trial is an ordinary cell.
 //!
 //! ```text
-//! space --> draw --> runner --> record --> findings --> follow_up
-//!             ^                               |
-//!             +------ what to avoid ----------+         summary --> text, page
+//! space --> first_run --> draw --> runner --> record --> findings --> follow_up
+//!                           ^                               |
+//!                           +------ what to avoid ----------+
+//!
+//! causes, guarantees, summary --> text, page
 //! ```
 //!
 //! `scheduler` drives this loop, with as many runs as `capacity` admits. All state is in a
 //! [`record::Search`], which `store` writes after every step, and which `merge` combines.
 
 mod capacity;
+mod causes;
 mod draw;
+mod effects;
 mod findings;
+pub mod first_run;
 mod follow_up;
+pub mod guarantees;
 mod known;
 pub mod merge;
 mod page;
 mod progress;
 pub mod publish;
 pub mod record;
-mod runner;
+mod repeats;
+pub mod runner;
 pub mod scheduler;
 pub mod space;
 pub mod store;
 mod summary;
 mod text;
-mod values;

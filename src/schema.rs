@@ -160,7 +160,15 @@ fn cell_schema(manual: &Manual<'_>) -> Value {
             ("start-within time-limit op-timeout settle", string()),
             ("fault-jitter check-time-limit", string()),
             ("nodes spares seed max-harmed check-memory", integer()),
-            ("compress-history if-installed", of("boolean")),
+            ("compress-history if-installed bursts", of("boolean")),
+            (
+                "scenario",
+                one_or_list(name_like(
+                    crate::suite::scenarios::built_in()
+                        .iter()
+                        .map(|it| it.name.as_str()),
+                )),
+            ),
             ("workload-params system-params resource-params", object()),
             ("zones checkers", object()),
             (
@@ -310,7 +318,8 @@ pub fn system() -> Value {
             string(),
         ),
         ("functions logs restart packages bad-log", strings()),
-        ("files secrets environment", entries(string())),
+        ("files secrets environment milestones", entries(string())),
+        ("scenarios", entries(of("object"))),
         ("params ranges zones", of("object")),
         ("nodes", integer()),
         ("confined", boolean()),

@@ -36,11 +36,12 @@ pub async fn minimize(
     pinned: &[String],
     mut try_plan: impl AsyncFnMut(&str, &Cell) -> TrialOutcome,
 ) -> Cell {
-    let reductions: [Reduction<'_>; 9] = [
+    let reductions: [Reduction<'_>; 10] = [
         &candidates::shorter,
         &|cell, _| candidates::fewer_faults(cell),
         &|cell, _| candidates::without_triggering_faults(cell),
         &candidates::shorter,
+        &|cell, _| candidates::with_intact_disks(cell),
         &|cell, _| candidates::fewer_nodes(cell),
         &|cell, _| candidates::more_defaults(cell, pinned),
         &|cell, _| candidates::earlier_faults(cell),

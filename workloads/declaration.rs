@@ -36,6 +36,9 @@ pub struct Declaration {
     /// The value with which a correct system passes, for each parameter of the promise whose
     /// default is another.
     pub safe: Vec<(&'static str, Value)>,
+    /// The parameter and value with which a correct system passes if its locks have no fencing
+    /// tokens.
+    pub without_tokens: Option<(&'static str, Value)>,
     /// The parameters that a phase may change during a run, besides `rate`. The generator receives
     /// their values in a [`RECONFIGURE`](crate::generator::RECONFIGURE) update.
     pub adjustable: Vec<&'static str>,

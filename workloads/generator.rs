@@ -33,7 +33,7 @@ pub use any::{Any, any};
 pub use each_ok::{EachOk, each_ok};
 pub use from_fn::{FromFn, from_fn};
 pub use interface::{
-    BoxedClone, Context, Generator, Invocation, Next, Outcome, RECONFIGURE, Threads, Update,
+    BURST, BoxedClone, Context, Generator, Invocation, Next, Outcome, RECONFIGURE, Threads, Update,
 };
 pub use mix::{Mix, mix};
 pub use op::{Op, op};

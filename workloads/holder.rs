@@ -14,6 +14,7 @@ use params::Params;
 use serde_json::{Map, Value, json};
 
 use crate::clients::{Route, usize_param};
+use crate::declaration::{Declaration, base_lease_declaration};
 use crate::generator::Generator;
 use crate::generator::{Context, EachOk, Invocation, Next, Outcome, Update, each_ok, op};
 use crate::random::{Random, Seed};
@@ -81,7 +82,8 @@ due meanwhile is skipped, and the next is due one period later, as with a ticker
 ticks. A paused holder therefore resumes with its writes, which is the bug under test. `holder`
 selects the safeguard: none (`naive`), a monotonic clock check before each write (`deadline`), or a
 resource that rejects tokens older than one it has seen (`fenced`). Writes carry a guard in all
-three modes; only a fenced resource checks it.
+modes; only a fenced resource checks it. `advisory` is `naive` without the checker `stale-writes`,
+for a lock that has no fencing tokens.
 ";
 
 pub(crate) const FUNCTIONS: &[(&str, Meaning)] = &[
@@ -92,11 +94,25 @@ pub(crate) const FUNCTIONS: &[(&str, Meaning)] = &[
     ("get", Meaning::Read),
 ];
 
+fn is_advisory(params: &Params) -> bool {
+    params.text("holder") == settings::ADVISORY
+}
+
+/// The declaration that the workloads with the parameter `holder` extend.
+pub(crate) fn declaration(params: &Params) -> Declaration {
+    let mut declaration = base_lease_declaration().not_checking(is_advisory(params).then_some(
+        "stale writes are not checked: an advisory holder may write after its lease has ended",
+    ));
+    declaration.without_tokens = Some(("holder", settings::ADVISORY.into()));
+    declaration
+}
+
 /// The parameters for the history header and the clients.
 pub(crate) fn header_params(params: &Params) -> Map<String, Value> {
     let header = json!({
         "ttl_ms": params.duration_ms("ttl"),
-        "holder": params.text("holder"),
+        // Clients treat an advisory holder like a naive one.
+        "holder": if is_advisory(params) { "naive" } else { params.text("holder") },
         "check-to-write-pause": params.text("check-to-write-pause"),
         "drift_ms": params.duration_ms("drift"),
         "loss_bound_ms": params.duration_ms("notice-bound"),
@@ -122,6 +138,7 @@ pub(crate) fn checkers(params: &Params) -> Vec<&'static str> {
     if params.text("holder") == "deadline" {
         checkers.push("loss-notice");
     }
+    checkers.retain(|&name| name != "stale-writes" || !is_advisory(params));
     checkers
 }
 
@@ -457,6 +474,15 @@ impl Generator for Holders {
             Outcome::Unasked if update.f == FAULT_ENDED && self.config.handovers.after_faults => {
                 let (fault, at) = (update.value.as_u64(), update.time + HANDOVER_DELAY_NS);
                 self.handovers_after_faults.insert(fault.unwrap_or(0), at);
+            }
+            Outcome::Unasked if update.is_burst() => {
+                let holder = self.holders.get_mut(update.thread);
+                // A client that has just released its lock leaves it to the others.
+                if let Some(State::Idle { at, .. }) = holder.map(|holder| &mut holder.state)
+                    && *at < update.time + self.config.backoff
+                {
+                    *at = update.time;
+                }
             }
             Outcome::Unasked => {}
             Outcome::Ok | Outcome::Fail | Outcome::Info => {

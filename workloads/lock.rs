@@ -3,10 +3,10 @@
 use history::Access;
 
 use crate::client_checks::leases;
+use crate::clients;
 use crate::generator::Generator;
 use crate::holder::{self, Holders};
 use crate::spec::WorkloadSpec;
-use crate::{clients, declaration};
 
 const KEY_PREFIX: &str = "L";
 
@@ -18,8 +18,8 @@ pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {
     params: holder::PARAMS,
     validate: holder::validate_params,
     functions: |_| holder::FUNCTIONS.to_vec(),
-    declaration: |_| {
-        declaration::base_lease_declaration()
+    declaration: |params| {
+        holder::declaration(params)
             .steady(Access::Resource, &["put"])
             .tunable(&[
                 "processes",

@@ -20,6 +20,10 @@ const READ_SERIALIZABLE: &str = "read-serializable";
 /// The number of distinct values with `values = "small"`.
 const SMALL: u64 = 5;
 
+/// For how long after a burst a key is only read, until a read succeeds. A write would hide that the
+/// previous one was lost.
+const READ_FIRST_NS: u64 = 3_000_000_000;
+
 const PARAMS: &[Param] = &[
     CLIENTS,
     PROCESSES,
@@ -218,6 +222,7 @@ fn generator(params: &Params, setup: &Setup) -> Box<dyn Generator> {
         },
         next_value: 1,
         seen: vec![None; keys],
+        read_first_until: vec![0; keys],
         drawn: None,
     };
     let read = (ops.read_ratio > 0.0).then_some(match ops.read_kind {
@@ -252,6 +257,8 @@ struct RegisterOps {
     next_value: u64,
     /// The value last seen on each key.
     seen: Vec<Option<u64>>,
+    /// The time until which each key is only read.
+    read_first_until: Vec<u64>,
     /// The next operation, if it has been drawn already; any free thread may run it.
     drawn: Option<PlannedOp>,
 }
@@ -321,6 +328,7 @@ impl Generator for RegisterOps {
         };
         self.drawn = Some(drawn);
         let (f, value) = match drawn.kind {
+            _ if context.time < self.read_first_until[drawn.key] => (READ, Value::Null),
             OpKind::Read(f) => (f, Value::Null),
             OpKind::Write(value) => ("write", Value::from(value)),
             OpKind::Cas(value) => match self.seen[drawn.key] {
@@ -345,6 +353,9 @@ impl Generator for RegisterOps {
     }
 
     fn update(&mut self, update: &Update<'_>) {
+        if update.is_burst() && self.read_ratio > 0.0 {
+            self.read_first_until.fill(update.time + READ_FIRST_NS);
+        }
         if update.outcome != Outcome::Ok {
             return;
         }
@@ -356,6 +367,11 @@ impl Generator for RegisterOps {
             .key
             .as_u64()
             .and_then(|key| usize::try_from(key).ok());
+        if let Some(until) = key.and_then(|key| self.read_first_until.get_mut(key))
+            && update.f == READ
+        {
+            *until = 0;
+        }
         if let Some(seen) = seen
             && let Some(slot) = key.and_then(|key| self.seen.get_mut(key))
         {

@@ -8,7 +8,6 @@ use serde_json::json;
 
 use crate::client_checks::{ClientChecks, leases};
 use crate::clients::{self, CLIENTS, ROUTE_ANY, Route, usize_param};
-use crate::declaration;
 use crate::error::Error;
 use crate::generator::{Context, Generator, Next, Outcome, Update};
 use crate::holder::settings::{
@@ -51,7 +50,7 @@ const PARAMS: &[Param] = &[
         ..TTL
     },
     Param {
-        kind: ParamKind::Choice(&["fenced", "naive", "deadline"]),
+        kind: ParamKind::Choice(&["fenced", "naive", "deadline", settings::ADVISORY]),
         ..HOLDER
     },
     Param {
@@ -99,8 +98,8 @@ pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {
     params: PARAMS,
     validate: validate_params,
     functions: |_| holder::FUNCTIONS.to_vec(),
-    declaration: |_| {
-        declaration::base_lease_declaration()
+    declaration: |params| {
+        holder::declaration(params)
             .steady(Access::Resource, &["put"])
             .steady(Access::Write, &["renew"])
             .tunable(&["processes", "tablets", "tablet-ttl"])

@@ -23,6 +23,8 @@ pub enum Action {
     Suspend,
     /// Resets of TCP connections.
     Reset(reset::Reset),
+    /// Resets of outgoing TCP connections, each just as a reply arrives.
+    LoseReply(reset::Reset),
     /// A fault of the disk under the data directory.
     Disk(disk::Disk),
     /// Damage to the files in the data directory.

@@ -87,6 +87,7 @@ pub struct System {
     from: Option<String>,
     version: Option<Spanned<String>>,
     bad_log: Vec<String>,
+    milestones: BTreeMap<String, String>,
     secret_lines: BTreeMap<String, String>,
     environment_lines: BTreeMap<String, String>,
     secrets: Arc<OnceCell<Secrets>>,
@@ -195,6 +196,11 @@ impl System {
     /// The values that a search may give to each parameter that has a range.
     pub fn ranges(&self) -> &BTreeMap<String, ranges::ValueRange> {
         &self.ranges.params
+    }
+
+    /// The pattern of the log lines that mark each milestone, such as a snapshot, by its name.
+    pub fn milestones(&self) -> &BTreeMap<String, String> {
+        &self.milestones
     }
 
     /// The workloads that a search leaves out unless it is asked for them.

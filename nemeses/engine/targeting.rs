@@ -252,6 +252,7 @@ impl Nemesis {
             ClusterState {
                 leader,
                 holder,
+                waiters: self.targets.waiters(),
                 groups: self.targets.groups(),
                 trigger: claim.trigger.to_vec(),
             }

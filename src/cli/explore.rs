@@ -46,6 +46,9 @@ pub struct ExploreArgs {
     /// Leave these faults out.
     #[arg(long, value_name = "NAME", value_delimiter = ',', add = ArgValueCandidates::new(completion::faults))]
     pub skip_fault: Vec<String>,
+    /// Only these scenarios, beside the random plans; by default all that apply. `none` is no scenario.
+    #[arg(long, value_name = "NAME", value_delimiter = ',')]
+    pub scenario: Vec<String>,
     /// A file of `[[known]]` violations, which are reported but do not fail the search.
     #[arg(long, value_name = "FILE")]
     pub known: Option<PathBuf>,

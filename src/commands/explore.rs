@@ -12,18 +12,19 @@ use report::results::{short_id, wall_clock};
 use super::prepare::HINT;
 use super::{CommandResult, harness_error, parse_duration_flag, usage_error};
 use crate::cli::ExploreArgs;
-use crate::explore::publish;
 use crate::explore::record::{SCHEMA, Search, Settings};
 use crate::explore::scheduler::{self, Limits};
 use crate::explore::space::Space;
 use crate::explore::store::{self, Store};
+use crate::explore::{first_run, publish};
 use crate::{interrupt, output};
 
 /// Runs or resumes a search, and prints its findings.
 pub async fn explore(args: ExploreArgs) -> CommandResult {
     let within_ns = parse_within(&args)?;
     let interrupt = interrupt::listen();
-    let (space, left_out) = discover::discover(&args).await?;
+    let (mut space, left_out) = discover::discover(&args).await?;
+    let mut other_scenarios = discover::choose_scenarios(&args, &mut space)?;
     if let Some(exit) = *interrupt.borrow() {
         return Err(exit);
     }
@@ -47,6 +48,28 @@ pub async fn explore(args: ExploreArgs) -> CommandResult {
             new,
         ),
     };
+    let first_run = match first_run::calibrate(&mut space, &store.dir, &interrupt).await {
+        Ok((run, left_out)) => {
+            other_scenarios.extend(space.remove_inapplicable_scenarios());
+            search.describe_space(&space, left_out, other_scenarios);
+            run
+        }
+        Err((exit, why)) => {
+            store.remove_scratch();
+            if let Some(signal) = *interrupt.borrow() {
+                return Err(signal);
+            }
+            why.lines()
+                .map(report::printable)
+                .enumerate()
+                .for_each(|(at, line)| match at {
+                    0 => output::error(line),
+                    _ => output::eprintln(line),
+                });
+            output::eprintln("hint: `schism client-test` tries each function of a client");
+            return Err(exit);
+        }
+    };
     // Each run needs exclusive use of the SSH hosts, or of this host for its VMs.
     let is_exclusive = matches!(
         space.base.cluster.backend,
@@ -57,7 +80,14 @@ pub async fn explore(args: ExploreArgs) -> CommandResult {
         jobs: is_exclusive.then_some(1).or(args.jobs.map(usize::from)),
         fail_fast: args.fail_fast,
     };
-    let result = scheduler::run(&space, &mut search, &mut store, &limits, &interrupt).await;
+    let result = scheduler::run(
+        &space,
+        &mut search,
+        &mut store,
+        (&limits, first_run),
+        &interrupt,
+    )
+    .await;
     let exit = publish::conclude(&store.dir, &search);
     let failure = result.err().map(harness_error);
     if failure.is_some() {
@@ -90,6 +120,7 @@ fn new_search(args: &ExploreArgs, space: &Space, left_out: Vec<String>) -> Searc
         ("skip-workload", &args.skip_workload),
         ("fault", &args.fault),
         ("skip-fault", &args.skip_fault),
+        ("scenario", &args.scenario),
         ("backend", &Vec::from_iter(args.backend.backend.clone())),
         ("image", &Vec::from_iter(args.backend.image.clone())),
         (
@@ -109,7 +140,6 @@ fn new_search(args: &ExploreArgs, space: &Space, left_out: Vec<String>) -> Searc
         let values = values.iter();
         values.map(move |value| format!("--{flag} {}", shell_words::quote(value)))
     });
-    let workloads = space.workloads.iter().map(|choice| choice.workload.name());
     Search {
         schema: SCHEMA,
         id: short_id(),
@@ -123,8 +153,6 @@ fn new_search(args: &ExploreArgs, space: &Space, left_out: Vec<String>) -> Searc
         shard: args.shard,
         seed: args.seed.unwrap_or_else(|| Seed::fresh().number()),
         started: wall_clock(),
-        workloads: workloads.map(str::to_owned).collect(),
-        faults: Vec::from_iter(space.faults.iter().map(|fault| fault.name().to_owned())),
         left_out,
         control: args.control.clone(),
         system_dir: system.directory().map(|dir| dir.display().to_string()),

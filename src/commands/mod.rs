@@ -24,6 +24,7 @@ pub mod publish;
 mod recheck;
 pub mod render;
 pub mod run;
+mod searches;
 pub mod serve;
 pub mod shrink;
 pub mod trends;

@@ -43,6 +43,9 @@ pub(super) enum PublishError {
 
 /// Rechecks every history, and writes the report.
 pub async fn publish(args: PublishArgs) -> Exit {
+    if args.dirs.iter().any(|dir| super::searches::is_search(dir)) {
+        return super::searches::publish(&args).await;
+    }
     match write_report(&args).await {
         Ok(dir) => {
             output::line(dir.display());

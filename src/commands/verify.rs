@@ -32,6 +32,9 @@ struct Verification<'a> {
 /// results with its pages.
 pub async fn verify(args: VerifyArgs) -> Exit {
     let dir = args.report.as_path();
+    if super::searches::is_search(dir) {
+        return super::searches::verify(dir, args.custom.permission()).await;
+    }
     let files = match published::compare_sums(dir) {
         Ok(files) => files,
         Err(error) => return usage_error(printable(&format!("not a published report: {error}"))),

@@ -1,407 +1,407 @@
-//! Draws the cell of a trial. Each has only a few features, because features suppress each other
-//! (Groce et al., Swarm Testing, ISSTA 2012).
+//! Draws the cell of a trial: a scenario, or a random plan. Each has only a few features, because
+//! features suppress each other (Groce et al., Swarm Testing, ISSTA 2012).
 
-use std::collections::{BTreeMap, BTreeSet};
+mod faults;
+mod settings;
+#[cfg(test)]
+mod tests;
+mod values;
+mod workloads;
 
-use nemeses::{Effect, Fault, Requirement};
-use params::{Param, Params};
+use std::collections::BTreeSet;
+
+use nemeses::Fault;
 use random::{Dice, Seed};
-use toml::Table;
+use toml::{Table, Value};
 
-use super::record::{FAULT_FEATURE, Search};
-use super::space::{Space, WorkloadChoice, has_param, set_param};
-use super::values::{draw_from_range, draw_param};
-use crate::preflight::default_params;
-use crate::run::observe::STATUS;
-use crate::shrink::settings::{CLIENTS, SYSTEM_PARAMS, WORKLOAD_PARAMS};
-use crate::suite::Cell;
+use self::settings::Ranges;
+use super::record::{Search, Trial};
+use super::space::{Space, WorkloadChoice, combine_workloads, table_of_workload};
+use crate::shrink::settings::WORKLOAD_PARAMS;
+use crate::suite::scenarios::{Choices, Expansion, Scenario};
+use crate::suite::{Cell, DENSE_WITH_CLIENTS};
 
-/// The number of fault families in a trial is one of these.
-const FAMILY_COUNTS: &[usize] = &[0, 1, 1, 1, 1, 2, 2, 2, 2, 3, 3, 3];
-/// The share of a trial's parameters that are changed is one of these, in percent.
-const CHANGED_PERCENT: &[u64] = &[15, 35, 60];
+const SECOND: u64 = 1_000_000_000;
+/// One trial in this many has a random plan until every scenario has had its turn, and then every
+/// second one.
+const RANDOM_IN_OPENING_EVERY: usize = 5;
 /// One trial in this many may contain the plan of a finding, because another bug may need it too.
 const UNRESTRICTED_EVERY: u64 = 5;
-/// One trial in this many gets a fault that no verdict covers yet.
+/// One random plan in this many gets a fault that no verdict covers yet.
 const UNTESTED_EVERY: u64 = 4;
-/// Such a fault is no longer preferred once this many trials have planned it.
-const UNTESTED_TRIALS_MAX: usize = 3;
-/// A trial gets at most this many client nodes and threads, unless it has its workload's defaults.
-const CLIENT_NODES_MAX: usize = 8;
+/// After the opening, one trial in this many has the settings of one that reached a rare milestone.
+const MILESTONE_EVERY: u64 = 4;
+/// The numbers of workloads in a trial of a scenario, and of a random plan.
+const SCENARIO_WORKLOADS: &[usize] = &[1, 2, 2, 3];
+const RANDOM_WORKLOADS: &[usize] = &[1, 1, 2];
+/// A trial gets at most this many client nodes and threads, unless it has one workload's defaults.
+const CLIENT_NODES_MAX: usize = 11;
 const THREADS_MAX: usize = 128;
 const ATTEMPTS: usize = 200;
-/// The number of attempts with one workload before another is chosen.
-const ATTEMPTS_PER_WORKLOAD: usize = 10;
+/// After this many attempts, a random plan takes the place of a scenario.
+const SCENARIO_ATTEMPTS: usize = 40;
 /// The number of attempts with the same servers and faults. If every attempt drew them again, faults
 /// that conflict with some settings would be rare.
-const ATTEMPTS_PER_SCENARIO: usize = 5;
+const ATTEMPTS_PER_FAULTS: usize = 5;
 
-/// A cell to run, with its seed set and its faults still to be drawn from it.
+/// A cell to run, with its seed set and its random faults still to be drawn from it.
 pub(super) struct DrawnTrial {
     pub cell: Cell,
     pub features: BTreeSet<String>,
+    /// The cell's servers, workloads and parameters, as TOML.
+    pub settings: String,
 }
 
-/// The source of a trial's servers and faults.
-struct Scenario {
-    dice: Dice,
-    /// A fault that the trial must have.
-    required: Option<&'static dyn Fault>,
-    /// The fewest fault families. A workload's first trial may be its only one, so it has a fault.
-    families_min: usize,
+/// What a trial is for.
+#[derive(Clone, Copy)]
+enum Purpose<'s> {
+    /// A scenario's first trial: as it is written, with every range low.
+    Opening(&'s Scenario),
+    Variation(&'s Scenario),
+    /// A workload's first random plan. It may be its only trial, so it has a fault.
+    FirstOf(&'s WorkloadChoice),
+    /// A random plan, with a fault that it must have.
+    Random(Option<&'static dyn Fault>),
+    /// The settings of a trial that reached a milestone, with a fault aimed at it.
+    Milestone(&'s str, &'s Trial),
 }
 
-/// Draws the trial with this number, which counts from 1.
+/// One attempt to draw a trial.
+struct Attempt<'s> {
+    space: &'s Space,
+    search: &'s Search,
+    purpose: Purpose<'s>,
+    /// Draws the servers and the kinds of fault; `dice` draws everything else.
+    fault_dice: Dice,
+    dice: &'s mut Dice,
+}
+
+/// The turn of the trial with this index: `Ok` among the scenarios, or `Err` among the random plans.
+fn turn_of(index: usize, scenarios: usize) -> Result<usize, usize> {
+    let (mut scenario, mut random) = (0, 0);
+    for at in 0.. {
+        let every = if scenario < scenarios {
+            RANDOM_IN_OPENING_EVERY
+        } else {
+            2
+        };
+        let is_random = scenarios == 0 || at % every == 1;
+        match is_random {
+            _ if at == index => return if is_random { Err(random) } else { Ok(scenario) },
+            true => random += 1,
+            false => scenario += 1,
+        }
+    }
+    unreachable!("the loop reaches the index")
+}
+
+fn purpose_of<'s>(space: &'s Space, search: &'s Search, stream: Seed, index: usize) -> Purpose<'s> {
+    let mut dice = stream.at(index).dice("purpose");
+    let order = stream
+        .dice("order")
+        .shuffled(&Vec::from_iter(&space.workloads));
+    let count = space.scenarios.len();
+    let scenario = |turn: usize| {
+        // Shards begin at different places, so that a short search covers them all.
+        let shard = search.shard.map_or(0, |it| {
+            (0..it.count()).position(|at| it.has(at)).unwrap_or(0) * count / it.count()
+        });
+        &space.scenarios[(turn + shard) % count]
+    };
+    match turn_of(index, count) {
+        Ok(turn) if turn < count => Purpose::Opening(scenario(turn)),
+        Ok(turn) => Purpose::Variation(scenario(turn)),
+        Err(turn) if turn < order.len() => Purpose::FirstOf(order[turn]),
+        Err(_) => {
+            let milestone = settings::pick_rare_milestone(&mut dice, search);
+            match milestone.filter(|_| dice.below(MILESTONE_EVERY) == 0) {
+                Some((name, trial)) => Purpose::Milestone(name, trial),
+                None if dice.below(UNTESTED_EVERY) == 0 => {
+                    Purpose::Random(faults::pick_untested_fault(&mut dice, space, search))
+                }
+                None => Purpose::Random(None),
+            }
+        }
+    }
+}
+
+/// Draws the trial with this number. `index` counts the trials that were drawn before it.
 ///
 /// # Errors
-/// Why the last attempt was invalid, if all were.
+/// Why the first attempt was invalid, if all were.
 pub(super) fn draw_trial(
     space: &Space,
     search: &Search,
     number: u64,
+    index: usize,
 ) -> Result<DrawnTrial, String> {
     let shard = search.shard.map(|shard| shard.to_string());
     let stream = Seed::new(search.seed).named(&shard.unwrap_or_default());
-    let mut dice = stream.at(number as usize).dice("trial");
-    let may_repeat = dice.below(UNRESTRICTED_EVERY) == 0;
-    // The first trials take each workload once.
-    let order = stream
-        .dice("order")
-        .shuffled(&Vec::from_iter(&space.workloads));
-    let mut choice = order.get(number as usize - 1).copied();
-    let wants_untested = choice.is_none() && dice.below(UNTESTED_EVERY) == 0;
-    let untested = wants_untested.then(|| pick_untested_fault(&mut dice, space, search));
+    let mut dice = stream.at(index).dice("trial");
+    let mut purpose = purpose_of(space, search, stream, index);
+    let may_repeat = dice.below(UNRESTRICTED_EVERY) == 0 || matches!(purpose, Purpose::Opening(_));
     let mut fallback = Err(String::new());
-    for attempt in 1..=ATTEMPTS {
-        let workload = *choice.get_or_insert_with(|| pick_workload(&mut dice, space));
-        let name = format!("scenario/{}", (attempt - 1) / ATTEMPTS_PER_SCENARIO);
-        let scenario = Scenario {
-            dice: stream.at(number as usize).dice(&name),
-            required: untested.flatten().filter(|_| attempt <= ATTEMPTS / 2),
-            families_min: usize::from(number as usize <= order.len()),
+    for attempt in 0..ATTEMPTS {
+        if attempt == SCENARIO_ATTEMPTS {
+            purpose = Purpose::Random(None);
+        }
+        let attempt = Attempt {
+            space,
+            search,
+            purpose,
+            fault_dice: stream
+                .at(index)
+                .dice(&format!("faults/{}", attempt / ATTEMPTS_PER_FAULTS)),
+            dice: &mut dice,
         };
-        match draw_cell(&mut dice, scenario, space, search, workload, number) {
+        match attempt.draw(number) {
             Ok(trial)
-                if !may_repeat && search.avoids(workload.workload.name(), &trial.features) =>
+                if !may_repeat && search.avoids(&trial.cell.workload_names(), &trial.features) =>
             {
                 fallback = Ok(trial);
             }
             Ok(trial) => return Ok(trial),
             Err(why) => fallback = fallback.or(Err(why)),
         }
-        choice = choice.filter(|_| attempt % ATTEMPTS_PER_WORKLOAD != 0);
     }
     fallback
 }
 
-/// A fault that has affected no trial with a verdict. Some apply to few workloads, and would
-/// otherwise be left to one trial, or to none.
-fn pick_untested_fault(
-    dice: &mut Dice,
-    space: &Space,
-    search: &Search,
-) -> Option<&'static dyn Fault> {
-    let untested = search.untested_faults();
-    let is_due = |fault: &&dyn Fault| {
-        let feature = format!("{FAULT_FEATURE}{}", fault.name());
-        let trials = search.trials.iter();
-        let planned = trials.filter(|trial| trial.features.contains(&feature));
-        untested.contains(&fault.name()) && planned.count() < UNTESTED_TRIALS_MAX
-    };
-    let due = Vec::from_iter(space.faults.iter().copied().filter(is_due));
-    dice.pick(&due).copied()
-}
-
-/// The parameters of a workload that a trial may change.
-fn tunable_params(choice: &WorkloadChoice) -> Vec<&'static Param> {
-    let defaults = Params::resolve(choice.workload.params(), []).unwrap_or_default();
-    let declaration = choice.workload.declaration(&defaults).unwrap_or_default();
-    let declared = choice.workload.params().iter();
-    declared
-        .filter(|param| declaration.tunable.contains(&param.name))
-        .filter(|param| !has_param(&choice.fixed, WORKLOAD_PARAMS, param.name))
-        .collect()
-}
-
-/// Picks a workload. Those that call the same functions share their trials, and each gets trials
-/// in proportion to the pairs of its parameters, because most bugs need at most two features.
-fn pick_workload<'s>(dice: &mut Dice, space: &'s Space) -> &'s WorkloadChoice {
-    let main_functions = |choice: &WorkloadChoice| {
-        let defaults = Params::resolve(choice.workload.params(), []).unwrap_or_default();
-        let functions = choice.workload.functions(&defaults);
-        functions
-            .into_iter()
-            .take(2)
-            .map(|(name, _)| name)
-            .collect::<Vec<_>>()
-    };
-    let weight = |choice: &WorkloadChoice| {
-        let alike = space.workloads.iter().map(main_functions);
-        let alike = alike.filter(|other| *other == main_functions(choice));
-        60 * (1 + tunable_params(choice).len() as u64).pow(2) / (alike.count() as u64).div_ceil(2)
-    };
-    let weights = Vec::from_iter(space.workloads.iter().map(weight));
-    &space.workloads[dice.weighted_index(&weights).unwrap_or(0)]
-}
-
-/// Draws the servers and faults from `scenario`, and everything else from `dice`.
-fn draw_cell(
-    dice: &mut Dice,
-    mut scenario: Scenario,
-    space: &Space,
-    search: &Search,
-    choice: &WorkloadChoice,
-    number: u64,
-) -> Result<DrawnTrial, String> {
-    let mut table = choice.fixed.clone();
-    let seed = dice.below(1 << 32);
-    table.insert("id".to_owned(), format!("trial-{number}").into());
-    table.insert("seed".to_owned(), (seed as i64).into());
-    let nodes = draw_nodes(&mut scenario.dice, space);
-    table.insert("nodes".to_owned(), (nodes as i64).into());
-    let is_default_load = !draw_workload_params(dice, space, choice, &mut table);
-    keep_derived_clients_if_more(space, choice, &mut table)?;
-    let percent = dice.pick(CHANGED_PERCENT).copied().unwrap_or(0);
-    for (name, range) in space.base.system.ranges() {
-        if dice.below(100) < percent
-            && !has_param(&table, SYSTEM_PARAMS, name)
-            && let Some(value) = draw_from_range(dice, range)
-        {
-            set_param(&mut table, SYSTEM_PARAMS, name, value);
-        }
-    }
-    let mut cell = space.resolve(table.clone())?;
-    let placement = cell.workload.placement(&cell.workload_params);
-    if !is_default_load
-        && (placement.client_nodes > CLIENT_NODES_MAX || placement.threads() > THREADS_MAX)
-    {
-        return Err("too many clients".to_owned());
-    }
-    let mut faults = draw_faults(&mut scenario, space, &cell);
-    match scenario.required {
-        Some(fault) if !cell.can_draw(fault) => {
-            return Err(format!("{} does not apply", fault.name()));
-        }
-        Some(fault) if !faults.contains(&fault.name()) => {
-            faults.pop();
-            faults.push(fault.name());
-        }
-        _ => {}
-    }
-    if !faults.is_empty() {
-        let random = Table::from_iter([
-            ("faults".to_owned(), faults.into()),
-            ("version".to_owned(), 4.into()),
-        ]);
-        table.insert("random-faults".to_owned(), random.into());
-        cell = space.resolve(table)?;
-    }
-    cell.prepare_for_dense_plan();
-    let reports_leader = cell.is_observed() || space.functions.iter().any(|name| name == STATUS);
-    if let Some(options) = &mut cell.schedule.dense {
-        options.file_triggers = space.has_disk_layer;
-        options.has_leader = reports_leader && !search.is_leaderless();
-    }
-    let drawn = cell.with_drawn_plan(seed).map_err(|why| why.to_string())?;
-    if drawn.may_avoid_isolated_read() {
-        return Err("the clients would avoid the isolated server".to_owned());
-    }
-    // A finding must be a cell that a suite accepts.
-    space.resolve_plan(&drawn.to_toml(seed, &[]))?;
-    let features = space.features(&drawn);
-    Ok(DrawnTrial { cell, features })
-}
-
-/// Removes the drawn numbers of clients if they are below the derived ones, which are the fewest
-/// that give each server its requests and each lock a rival.
-fn keep_derived_clients_if_more(
-    space: &Space,
-    choice: &WorkloadChoice,
-    table: &mut Table,
-) -> Result<(), String> {
-    let mut derived = table.clone();
-    if let Some(toml::Value::Table(params)) = derived.get_mut(WORKLOAD_PARAMS) {
-        let is_pinned = |name: &str| has_param(&choice.fixed, WORKLOAD_PARAMS, name);
-        params.retain(|name, _| !CLIENTS.contains(&name) || is_pinned(name));
-    }
-    if derived == *table {
-        return Ok(());
-    }
-    let placement = |table: &Table| {
-        let cell = space.resolve(table.clone());
-        cell.map(|cell| cell.workload.placement(&cell.workload_params))
-    };
-    let (drawn, least) = (placement(table)?, placement(&derived)?);
-    if drawn.client_nodes < least.client_nodes || drawn.threads() < least.threads() {
-        *table = derived;
-    }
-    Ok(())
-}
-
-/// Prefers the median cluster, and then the smallest, which costs least.
-fn draw_nodes(dice: &mut Dice, space: &Space) -> usize {
-    let median = (space.nodes.len() - 1) / 2;
-    let indices: Vec<usize> = (0..space.nodes.len())
-        .chain([0, median, median, median, median])
-        .collect();
-    space.nodes[dice.pick(&indices).copied().unwrap_or(0)]
-}
-
-/// Changes some tunable parameters, as far as the workload and the client allow. Returns whether it
-/// changed any.
-fn draw_workload_params(
-    dice: &mut Dice,
-    space: &Space,
-    choice: &WorkloadChoice,
-    table: &mut Table,
-) -> bool {
-    let percent = dice.pick(CHANGED_PERCENT).copied().unwrap_or(0);
-    let mut has_changed = false;
-    for param in dice.shuffled(&tunable_params(choice)) {
-        let Some(value) = draw_param(dice, param).filter(|_| dice.below(100) < percent) else {
-            continue;
+impl<'s> Attempt<'s> {
+    fn draw(mut self, number: u64) -> Result<DrawnTrial, String> {
+        let mut table = match self.purpose {
+            Purpose::Milestone(_, trial) => {
+                trial.settings.parse().map_err(|why| format!("{why}"))?
+            }
+            _ => self.draw_settings()?,
         };
-        let mut changed = table.clone();
-        set_param(&mut changed, WORKLOAD_PARAMS, param.name, value);
-        if choice.missing_functions(&changed, &space.functions) == Some(Vec::new()) {
-            (*table, has_changed) = (changed, true);
+        let (space, seed) = (self.space, self.dice.below(1 << 32));
+        let plain = space.resolve(table.clone())?;
+        let expansion = self.expand_scenarios(&plain)?;
+        self.set_scenario_params(&mut table, &plain, &expansion);
+        let settings = table.to_string();
+        table.insert("id".to_owned(), format!("trial-{number}").into());
+        table.insert("seed".to_owned(), (seed as i64).into());
+        let has_bursts = !expansion.faults.is_empty() || self.dice.below(2) == 0;
+        table.insert("bursts".to_owned(), has_bursts.into());
+        table.insert("faults".to_owned(), expansion.faults.clone().into());
+        let random = self.draw_random_faults(&plain, &expansion)?;
+        if !random.is_empty() {
+            let random = Table::from_iter([
+                ("faults".to_owned(), random.into()),
+                ("version".to_owned(), (DENSE_WITH_CLIENTS as i64).into()),
+            ]);
+            table.insert("random-faults".to_owned(), random.into());
+        }
+        let cell = self.resolve_short(table.clone(), &expansion)?;
+        let drawn = cell.with_drawn_plan(seed).map_err(|why| why.to_string())?;
+        self.check_load(&table, &drawn, &expansion)?;
+        // A finding must be a cell that a suite accepts.
+        space.resolve_plan(&drawn.to_toml(seed, &[]))?;
+        let features = space.features(&drawn);
+        Ok(DrawnTrial {
+            cell,
+            features,
+            settings,
+        })
+    }
+
+    fn scenario(&self) -> Option<&'s Scenario> {
+        match self.purpose {
+            Purpose::Opening(scenario) | Purpose::Variation(scenario) => Some(scenario),
+            _ => None,
         }
     }
-    has_changed
-}
 
-/// Faults that act alike.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Family {
-    Pause,
-    Exit,
-    Partition,
-    Impairment,
-    Clock,
-    Disk,
-    Damage,
-    Reconfiguration,
-    Other,
-    /// Maintenance, which runs beside the faults of any family.
-    Background,
-}
-
-impl Family {
-    /// How often the family is drawn. Faults that cause a recovery or a failover run the most code.
-    /// Among the others, more than two members add no weight.
-    fn weight(self, members: usize, cell: &Cell) -> u64 {
-        let can_fail_over = cell.cluster.nodes > 1 || cell.effective_timing().ttl_ns.is_some();
-        match self {
-            Family::Exit => 4,
-            Family::Pause | Family::Partition if can_fail_over => 4,
-            _ => members.min(2) as u64,
-        }
-    }
-}
-
-fn family_of(fault: &dyn Fault) -> Family {
-    match fault.effect(&default_params(fault)) {
-        _ if fault.damages_data() => Family::Damage,
-        _ if fault.is_gradual() => Family::Reconfiguration,
-        Effect::Frozen => Family::Pause,
-        Effect::Ended { .. } => Family::Exit,
-        Effect::Cut => Family::Partition,
-        Effect::Impaired(_) => Family::Impairment,
-        Effect::ClockMoved { .. } | Effect::MachineClockMoved { .. } => Family::Clock,
-        Effect::Transparent => Family::Background,
-        _ if fault.requirements().contains(&Requirement::DataDir) => Family::Disk,
-        Effect::Degraded { .. } | Effect::Outage => Family::Other,
-    }
-}
-
-/// The names of one fault from each of a few families, and of some maintenance commands.
-fn draw_faults(scenario: &mut Scenario, space: &Space, cell: &Cell) -> Vec<&'static str> {
-    let dice = &mut scenario.dice;
-    let mut families: BTreeMap<Family, Vec<&'static str>> = BTreeMap::new();
-    for &fault in space.faults.iter().filter(|&&fault| cell.can_draw(fault)) {
-        let family = families.entry(family_of(fault)).or_default();
-        family.push(fault.name());
-    }
-    let mut names = families.remove(&Family::Background).unwrap_or_default();
-    names.retain(|_| dice.below(4) == 0);
-    let count = dice.pick(FAMILY_COUNTS).copied().unwrap_or(0);
-    let mut families = Vec::from_iter(families);
-    for _ in 0..count.max(scenario.families_min) {
-        let weights = families
-            .iter()
-            .map(|(one, all)| one.weight(all.len(), cell));
-        if let Some(index) = dice.weighted_index(&Vec::from_iter(weights)) {
-            names.extend(dice.pick(&families.remove(index).1));
-        }
-    }
-    names
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// The features of 400 trials of `register` on conclave.
-    fn draw_features(faults: &[&str], nodes: &[usize], search: &Search) -> Vec<BTreeSet<String>> {
-        let text = "name = 's'\n[[cell]]\nid = 'a'\nsystem = 'conclave'\nworkload = 'register'";
-        let base = crate::suite::parse("s.toml", text).unwrap().cells.remove(0);
-        let space = Space {
-            system: "conclave".to_owned(),
-            machines: Vec::new(),
-            functions: ["read", "write", "cas", STATUS].map(str::to_owned).into(),
-            version: String::new(),
-            workloads: vec![WorkloadChoice {
-                workload: base.workload,
-                fixed: "workload = 'register'".parse().unwrap(),
-            }],
-            faults: Vec::from_iter(faults.iter().map(|name| nemeses::find(name).unwrap())),
-            nodes: nodes.to_vec(),
-            has_disk_layer: false,
-            attacher: None,
-            pinned: Vec::new(),
-            control: Params::default(),
-            base,
+    /// The table of a cell with its servers, workloads and parameters.
+    fn draw_settings(&mut self) -> Result<Table, String> {
+        let (space, scenario) = (self.space, self.scenario());
+        let is_opening = matches!(self.purpose, Purpose::Opening(_));
+        let nodes = self.draw_nodes();
+        let choices = match (self.purpose, scenario) {
+            (Purpose::FirstOf(choice), _) => vec![choice],
+            (_, scenario) => {
+                let counts = scenario.map_or(RANDOM_WORKLOADS, |_| SCENARIO_WORKLOADS);
+                let count = self.dice.pick(counts).copied().unwrap_or(1);
+                workloads::draw_workloads(self.dice, space, self.search, scenario, count)
+            }
         };
-        let draw = |number| draw_trial(&space, search, number).unwrap();
-        (1..=400).map(|number| draw(number).features).collect()
-    }
-
-    fn count(trials: &[BTreeSet<String>], feature: &str) -> usize {
-        trials.iter().filter(|one| one.contains(feature)).count()
-    }
-
-    #[test]
-    fn partitions_are_as_frequent_as_kills_although_some_routes_rule_them_out() {
-        let trials = draw_features(&["kill", "cut", "freeze", "slow"], &[3], &Search::default());
-        let [kills, cuts, slow] =
-            ["fault kill", "fault cut", "fault slow"].map(|fault| count(&trials, fault));
-        assert!(cuts.abs_diff(kills) < kills / 6, "{cuts} and {kills}");
-        assert!((1..cuts * 2 / 3).contains(&slow), "{slow}");
-    }
-
-    #[test]
-    fn a_fault_without_a_verdict_is_preferred_for_a_few_trials() {
-        let mut search = Search {
-            faults: vec!["slow".to_owned()],
-            ..Search::default()
+        let tables = choices.iter().map(|choice| match is_opening {
+            true => Ok(choice.fixed.clone()),
+            false => settings::draw_workload_params(self.dice, space, choice, nodes),
+        });
+        let mut table = combine_workloads(&tables.collect::<Result<Vec<_>, _>>()?)
+            .ok_or("no workload applies")?;
+        table.insert("nodes".to_owned(), (nodes as i64).into());
+        use Ranges::{AllExtreme, AllLow, Singly};
+        let ways: &[Ranges] = match self.purpose {
+            Purpose::Opening(_) => &[AllLow],
+            Purpose::Variation(_) => &[AllLow, AllLow, AllExtreme, Singly],
+            _ => &[AllLow, AllExtreme, Singly, Singly],
         };
-        let faults = ["kill", "cut", "freeze", "slow", "lossy", "duplicate"];
-        let slow = |search: &Search| count(&draw_features(&faults, &[3], search), "fault slow");
-        let preferred = slow(&search);
-        for _ in 0..UNTESTED_TRIALS_MAX {
-            crate::explore::findings::tests::add_trial(&mut search, &["fault slow"], &[]);
-        }
-        assert!(preferred > slow(&search) + 50, "{preferred}");
+        let how = self.dice.pick(ways).copied().unwrap_or(Singly);
+        settings::draw_system_params(self.dice, space, how, &mut table);
+        Ok(table)
     }
 
-    #[test]
-    fn a_single_server_without_leases_is_killed_more_often_than_paused() {
-        let trials = draw_features(
-            &["kill", "freeze", "clock", "reset"],
-            &[1],
-            &Search::default(),
+    /// Prefers the median cluster, and then the smallest, which costs least.
+    fn draw_nodes(&mut self) -> usize {
+        let (all, least) = (
+            &self.space.nodes,
+            self.scenario().map_or(0, |it| it.servers),
         );
-        let [kills, pauses] = ["fault kill", "fault freeze"].map(|fault| count(&trials, fault));
-        assert!((1..kills * 2 / 3).contains(&pauses), "{pauses} and {kills}");
+        let median = (all.len() - 1) / 2;
+        let indices = Vec::from_iter((0..all.len()).chain([0, median, median, median, median]));
+        let index = match self.purpose {
+            Purpose::Opening(_) => median,
+            _ => self.fault_dice.pick(&indices).copied().unwrap_or(0),
+        };
+        let enough = all[index..].iter().find(|&&nodes| nodes >= least);
+        *enough.unwrap_or(&all[index])
+    }
+
+    /// The faults of the trial's scenarios; none for a random plan.
+    fn expand_scenarios(&mut self, cell: &Cell) -> Result<Expansion, String> {
+        let (space, mut expansion) = (self.space, Expansion::default());
+        let mut choices = space.scenario_choices();
+        let mut chain = Vec::from_iter(self.scenario());
+        match self.purpose {
+            Purpose::Variation(_) if self.dice.below(3) == 0 => {
+                chain.extend(self.dice.pick(&space.scenarios))
+            }
+            Purpose::Milestone(name, trial) => {
+                choices.milestone = Some(name);
+                // The milestone may have needed that trial's scenario, so the two run side by side.
+                let mut all = space.scenarios.iter();
+                let earlier =
+                    all.find(|it| trial.scenarios.contains(&it.name) && !it.aims_at_milestone());
+                let aimed =
+                    Vec::from_iter(space.scenarios.iter().filter(|it| it.aims_at_milestone()));
+                chain.extend(self.dice.pick(&aimed).copied().into_iter().chain(earlier));
+            }
+            _ => {}
+        }
+        if !matches!(self.purpose, Purpose::Opening(_)) {
+            choices = Choices {
+                dice: Some(self.dice),
+                ..choices
+            };
+        }
+        for scenario in chain {
+            match self.purpose {
+                Purpose::Milestone(..) => expansion.add_beside(scenario, cell, &mut choices)?,
+                _ => expansion.add(scenario, cell, &mut choices)?,
+            }
+        }
+        Ok(expansion)
+    }
+
+    /// Sets the scenarios' workload parameters, except those that the user has set. A trial that is
+    /// to reach a milestone again keeps its own.
+    fn set_scenario_params(&self, table: &mut Table, cell: &Cell, expansion: &Expansion) {
+        if matches!(self.purpose, Purpose::Milestone(..)) {
+            return;
+        }
+        let is_pinned = |name: &str| {
+            self.space
+                .pinned
+                .contains(&format!("{WORKLOAD_PARAMS}.{name}"))
+        };
+        let added = Table::from_iter([
+            ("workload".to_owned(), cell.workload_names().into()),
+            (
+                WORKLOAD_PARAMS.to_owned(),
+                expansion.workload_params.clone().into(),
+            ),
+        ]);
+        let tables = cell.workload_names().into_iter().map(|name| {
+            let mut own = table_of_workload(table, name);
+            let added = table_of_workload(&added, name).remove(WORKLOAD_PARAMS);
+            if let (Some(Value::Table(own)), Some(Value::Table(added))) =
+                (own.get_mut(WORKLOAD_PARAMS), added)
+            {
+                own.extend(added.into_iter().filter(|(name, _)| !is_pinned(name)));
+            }
+            own
+        });
+        *table = combine_workloads(&Vec::from_iter(tables)).unwrap_or_default();
+    }
+
+    /// The names of the faults for the plan generator. Beside a scenario, they are only maintenance.
+    fn draw_random_faults(
+        &mut self,
+        cell: &Cell,
+        expansion: &Expansion,
+    ) -> Result<Vec<&'static str>, String> {
+        let (dice, space) = (&mut self.fault_dice, self.space);
+        let mut names = match self.purpose {
+            Purpose::Opening(it) | Purpose::Variation(it) if !it.maintenance => Vec::new(),
+            Purpose::Opening(_) => faults::draw_maintenance(dice, space, cell, 1),
+            Purpose::Variation(_) => faults::draw_maintenance(dice, space, cell, 2),
+            Purpose::Milestone(_, trial) if !expansion.faults.is_empty() => {
+                let mut names = faults::draw_maintenance(dice, space, cell, 1);
+                names.retain(|&name| trial.faults.contains(name));
+                names
+            }
+            Purpose::FirstOf(_) => faults::draw_faults(dice, space, cell, 1),
+            Purpose::Random(_) | Purpose::Milestone(..) => {
+                faults::draw_faults(dice, space, cell, 0)
+            }
+        };
+        if let Purpose::Random(Some(fault)) = self.purpose
+            && !names.contains(&fault.name())
+        {
+            if !cell.can_draw(fault) {
+                return Err(format!("{} does not apply", fault.name()));
+            }
+            names.pop();
+            names.push(fault.name());
+        }
+        Ok(names)
+    }
+
+    /// Resolves a cell that ends soon after its faults.
+    fn resolve_short(&self, table: Table, expansion: &Expansion) -> Result<Cell, String> {
+        let mut cell = self.space.resolve(table)?;
+        cell.prepare_for_dense_plan();
+        // An optional trigger extends the time limit only once it fires.
+        let end_ns = expansion.end_ns(&cell).next_multiple_of(SECOND);
+        cell.times.time_limit = cell.times.time_limit.max(end_ns);
+        if let Some(options) = &mut cell.schedule.dense {
+            options.file_triggers = self.space.has_disk_layer;
+            options.has_leader = self.space.has_leader;
+        }
+        Ok(cell)
+    }
+
+    /// Refuses workloads that would overload the host, or could not show what the faults test.
+    fn check_load(&self, table: &Table, drawn: &Cell, expansion: &Expansion) -> Result<(), String> {
+        let placement = drawn.placement();
+        let mut plain = self.space.workloads.iter();
+        let is_plain = plain.any(|it| {
+            it.fixed.get(WORKLOAD_PARAMS)
+                == table
+                    .get(WORKLOAD_PARAMS)
+                    .filter(|it| it.as_table().is_some_and(|all| !all.is_empty()))
+        });
+        if !is_plain
+            && (placement.client_nodes > CLIENT_NODES_MAX || placement.threads() > THREADS_MAX)
+        {
+            return Err("too many clients".to_owned());
+        }
+        if drawn.may_avoid_isolated_read() {
+            return Err("the clients would avoid the isolated server".to_owned());
+        }
+        // All workloads share `op-timeout`. With a longer one, blocked requests would outlast a failover.
+        for further in &drawn.further_workloads {
+            let alone = self.resolve_short(table_of_workload(table, further.name()), expansion);
+            let alone = alone
+                .ok()
+                .and_then(|it| it.with_drawn_plan(it.seed.unwrap_or(0)).ok());
+            if alone.is_some_and(|alone| alone.times.op_timeout < drawn.times.op_timeout) {
+                return Err("one workload would suppress another".to_owned());
+            }
+        }
+        Ok(())
     }
 }

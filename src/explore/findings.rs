@@ -12,15 +12,13 @@ use super::record::{Anomaly, Evidence, Finding, Rate, Search, Stage, Trial, Viol
 const ATTEMPTS_MAX: u32 = 3;
 /// How many plans of one anomaly are minimized as soon as they are found.
 const PLANS_PER_ANOMALY: usize = 2;
-/// A system is taken to have no leader if none of this many trials with a verdict had one.
-const LEADERLESS_AFTER: usize = 3;
 
 impl Finding {
     pub fn is_minimized(&self) -> bool {
         matches!(self.stage, Stage::Minimized | Stage::PartlyMinimized)
     }
 
-    fn has_anomaly(&self, anomaly: &Anomaly) -> bool {
+    pub(super) fn has_anomaly(&self, anomaly: &Anomaly) -> bool {
         let mut all = self.evidence.anomalies.iter().chain([&self.anomaly]);
         all.any(|own| match self.evidence.any_wording {
             true => own.fingerprint == anomaly.fingerprint,
@@ -37,7 +35,7 @@ impl Finding {
     fn add_trial(&mut self, trial: &Trial) {
         if !self.trials.contains(&trial.number) {
             self.trials.push(trial.number);
-            self.workloads.insert(trial.workload.clone());
+            self.workloads.extend(trial.workloads().cloned());
         }
     }
 
@@ -49,6 +47,12 @@ impl Finding {
             after_ms: violation.after_ms,
             plan: trial.plan.clone(),
             features: trial.features.clone(),
+            effects: trial.effects.clone(),
+            anomalies: trial
+                .violations
+                .iter()
+                .map(|it| it.anomaly.clone())
+                .collect(),
             run: trial.run.clone(),
             ..Evidence::default()
         };
@@ -64,7 +68,7 @@ impl Finding {
             _ if self.known.is_some() || other.known.is_some() => self.known == other.known,
             (true, true) if ours == theirs => true,
             (true, true) => same_anomaly && (ours.is_subset(theirs) || theirs.is_subset(ours)),
-            (false, false) => same_anomaly,
+            (false, false) => self.anomaly == other.anomaly,
             _ => false,
         }
     }
@@ -108,16 +112,25 @@ impl Search {
         self.control = control;
     }
 
-    pub(super) fn is_leaderless(&self) -> bool {
-        let decided = self.trials.iter().filter(|trial| trial.has_verdict());
-        decided.count() >= LEADERLESS_AFTER && !self.trials.iter().any(|trial| trial.had_leader)
+    /// The findings grouped by their causes: new before known, minimized before others, and those of
+    /// one fingerprint together.
+    pub(super) fn causes(&self) -> Vec<Finding> {
+        let mut causes = super::causes::group(&self.findings);
+        causes.sort_by_key(|it| {
+            (
+                it.known.is_some(),
+                !it.is_minimized(),
+                it.anomaly.fingerprint.clone(),
+            )
+        });
+        causes
     }
 
     /// Whether a trial with these features would probably show a minimized finding again.
-    pub(super) fn avoids(&self, workload: &str, features: &BTreeSet<String>) -> bool {
+    pub(super) fn avoids(&self, workloads: &[&str], features: &BTreeSet<String>) -> bool {
         self.findings.iter().any(|finding| {
             finding.is_minimized()
-                && finding.workloads.contains(workload)
+                && workloads.iter().any(|&it| finding.workloads.contains(it))
                 && finding.evidence.features.is_subset(features)
         })
     }
@@ -290,6 +303,14 @@ pub(super) mod tests {
         let trial = Trial {
             number: search.trials.len() as u64 + 1,
             workload: "watch".to_owned(),
+            further_workloads: Vec::new(),
+            settings: String::new(),
+            repeats: None,
+            scenarios: BTreeSet::new(),
+            milestones: BTreeSet::new(),
+            effects: BTreeSet::new(),
+            held: BTreeSet::new(),
+            has_symptom: false,
             features: set_of(features),
             faults: BTreeSet::new(),
             outcome: match anomalies {
@@ -332,13 +353,13 @@ pub(super) mod tests {
         add_trial(&mut search, &["kill"], &["gap/a"]);
         add_trial(&mut search, &["cut"], &["gap/a"]);
         assert_eq!(trials_by_finding(&search), [[1, 2, 3]]);
-        assert!(!search.avoids("watch", &set_of(&["kill", "rate"])));
+        assert!(!search.avoids(&["watch"], &set_of(&["kill", "rate"])));
         minimize(&mut search, 1, &["kill"]);
         assert_eq!(trials_by_finding(&search), [vec![1, 2], vec![3]]);
         assert_eq!(search.next_to_minimize(&[], false).unwrap().origin, 3);
-        assert!(search.avoids("watch", &set_of(&["kill", "cut"])));
-        assert!(!search.avoids("watch", &set_of(&["cut"])));
-        assert!(!search.avoids("set", &set_of(&["kill"])));
+        assert!(search.avoids(&["watch"], &set_of(&["kill", "cut"])));
+        assert!(!search.avoids(&["watch"], &set_of(&["cut"])));
+        assert!(!search.avoids(&["set"], &set_of(&["kill"])));
     }
 
     #[test]

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use super::record::{Anomaly, Evidence, Finding, Rate, Stage, Violation};
 use super::runner::{Observation, Runner};
-use super::space::Space;
+use super::space::{Space, table_of_plan, table_of_workload};
 use crate::shrink::settings::{CLIENTS, WORKLOAD_PARAMS};
 use crate::shrink::{TrialOutcome, describe_size, minimize};
 use crate::suite::Cell;
@@ -78,6 +78,7 @@ impl<'s> FollowUp<'s> {
         self.evidence.rate = repeats;
         let stage = if repeats.hits > 0 {
             let tries = (TRIES_FACTOR * (repeats.runs + repeats.undecided)).min(TRIES_MAX);
+            cell = self.with_one_workload(cell, tries).await;
             cell = self.minimize(cell, tries).await;
             let stage = match self.has_stopped {
                 _ if self.runner.is_cancelled() => Stage::Found,
@@ -117,6 +118,40 @@ impl<'s> FollowUp<'s> {
             self.count_run(run, &mut rate);
         }
         rate
+    }
+
+    /// The plan with the first of its workloads that shows the finding alone, or else with all.
+    async fn with_one_workload(&mut self, cell: Cell, tries: u32) -> Cell {
+        let plan = table_of_plan(&self.evidence.plan).unwrap_or_default();
+        let property = self
+            .anomaly
+            .fingerprint
+            .split(':')
+            .next()
+            .unwrap_or_default()
+            .to_owned();
+        for name in cell
+            .workload_names()
+            .into_iter()
+            .filter(|_| !cell.further_workloads.is_empty())
+        {
+            let alone = self.space.resolve(table_of_workload(&plan, name));
+            let Some(mut alone) = alone.ok().filter(|it| it.is_asserted(&property)) else {
+                continue;
+            };
+            alone.id.clone_from(&cell.id);
+            let mut rate = Rate::default();
+            while rate.hits == 0 && rate.runs + rate.undecided < tries {
+                let Some(run) = self.run_cell(&alone).await else {
+                    return cell;
+                };
+                self.count_run(run, &mut rate);
+            }
+            if rate.hits > 0 {
+                return alone;
+            }
+        }
+        cell
     }
 
     async fn minimize(&mut self, cell: Cell, tries: u32) -> Cell {
@@ -210,6 +245,7 @@ impl<'s> FollowUp<'s> {
         if let Some(violation) = shown {
             self.evidence.summary.clone_from(&violation.summary);
             self.evidence.after_ms = violation.after_ms;
+            self.evidence.effects.clone_from(&run.trial.effects);
             // Only those of the latest plan: a larger one may have had other bugs too.
             if rate.hits == 1 {
                 self.evidence.anomalies.clear();
@@ -233,7 +269,8 @@ impl Rate {
 fn with_time_to_pass(mut cell: Cell) -> Cell {
     let ends = cell.nemesis.faults.iter().map(|fault| {
         let delay_ns = fault.trigger.as_ref().map_or(0, |trigger| trigger.delay_ns);
-        fault.at_ns + delay_ns + fault.for_ns.unwrap_or(0) + fault.overhead_ns() + SECOND
+        let for_ns = fault.for_ns.filter(|_| fault.until.is_none());
+        fault.at_ns + delay_ns + for_ns.unwrap_or(0) + fault.overhead_ns() + SECOND
     });
     let needed_ns = ends.max().unwrap_or(0).next_multiple_of(SECOND);
     cell.times.time_limit = cell.times.time_limit.max(needed_ns);

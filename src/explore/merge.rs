@@ -123,6 +123,7 @@ fn add_shard(merged: &mut Search, shard: Search) {
     }
     for mut trial in shard.trials {
         trial.number += offset;
+        trial.repeats = trial.repeats.map(|number| number + offset);
         merged.trials.push(trial);
     }
     for mut finding in shard.findings {
@@ -143,7 +144,7 @@ fn add_shard(merged: &mut Search, shard: Search) {
 }
 
 /// Copies the directories and regular files below `from`, if it exists. Links are not followed.
-fn copy_tree(from: &Path, to: &Path) -> io::Result<()> {
+pub fn copy_tree(from: &Path, to: &Path) -> io::Result<()> {
     if !fs::symlink_metadata(from).is_ok_and(|found| found.is_dir()) {
         return Ok(());
     }

@@ -4,13 +4,13 @@
 use std::fmt::Write as _;
 
 use maud::{Markup, html};
-use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use report::plural;
 use report::result::Exit;
 
+use super::guarantees::report_link;
 use super::record::{Finding, Search};
 use super::summary::Group;
-use super::text::{finding_facts, format_minutes, sorted_findings};
+use super::text::{describe_variant, finding_facts, format_minutes};
 
 /// The size of the chart, and the margin for its labels.
 const WIDTH: usize = 1000;
@@ -39,6 +39,7 @@ pub(super) fn render(search: &Search) -> String {
         } }
         main {
             (findings_section(search))
+            (scenarios_section(search))
             h2 { "What was tried" }
             @for figure in search.figures() { p { (figure) } }
             (pairs_table(search))
@@ -56,11 +57,24 @@ pub(super) fn render(search: &Search) -> String {
     report::html::document(&title, &body).into_string()
 }
 
-/// The link to the report of a kept run.
-fn report_link(run: &str) -> String {
-    let parts = run.split('/');
-    let parts = parts.map(|part| utf8_percent_encode(part, NON_ALPHANUMERIC).to_string());
-    format!("./{}/report.html", Vec::from_iter(parts).join("/"))
+fn scenarios_section(search: &Search) -> Markup {
+    html! {
+        @if !search.scenarios.is_empty() {
+            h2 { "Scenarios and guarantees" }
+            p.muted {
+                "✓ held in a trial in which all faults of the scenario took effect. ✗ violated after the \
+                 scenario had begun, which need not be the cause. · not reached. Each entry links to a run, and "
+                code { "schism verify" } " checks them all. " code { "schism docs scenarios" } " describes the rows."
+            }
+            (search.table_as_html())
+        }
+        @if !search.other_scenarios.is_empty() {
+            details {
+                summary { "Scenarios that do not apply" }
+                ul { @for (name, why) in &search.other_scenarios { li { (name) ": " (why) } } }
+            }
+        }
+    }
 }
 
 fn findings_section(search: &Search) -> Markup {
@@ -70,7 +84,7 @@ fn findings_section(search: &Search) -> Markup {
             @if search.findings.iter().any(|finding| !finding.evidence.cell.is_empty()) {
                 p { code data-copy { "schism run findings.toml" } " repeats them." }
             }
-            @for finding in sorted_findings(search) { (finding_card(search, finding)) }
+            @for finding in &search.causes() { (finding_card(search, finding)) }
         }
     }
 }
@@ -104,6 +118,16 @@ fn finding_card(search: &Search, finding: &Finding) -> Markup {
                 details open[finding.is_minimized()] {
                     summary { "The cell, to paste into a suite" }
                     pre { (evidence.cell) }
+                }
+            }
+            @for variant in &finding.variants {
+                details id={ "finding-" (variant.number) } {
+                    summary { "Variant " (variant.number) ": " (describe_variant(variant)) }
+                    p {
+                        (variant.evidence.summary) " "
+                        @if let Some(run) = &variant.evidence.run { a href=(report_link(run)) { "Report" } }
+                    }
+                    pre { (variant.evidence.cell) }
                 }
             }
         }

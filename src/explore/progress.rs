@@ -52,6 +52,9 @@ impl SearchProgress {
             none if none.is_empty() => progress.print("faults: none"),
             faults => progress.print(&format!("faults: {faults}")),
         }
+        if !search.scenarios.is_empty() {
+            progress.print(&format!("scenarios: {}", search.scenarios.join(", ")));
+        }
         for why in &search.left_out {
             progress.print(&format!("left out: {why}"));
         }
@@ -67,7 +70,7 @@ impl SearchProgress {
                 format_minutes(self.within_ms),
                 plural(search.trials.len() as u64, "trial"),
                 undecided.count(),
-                plural(search.findings.len() as u64, "finding"),
+                plural(search.causes().len() as u64, "finding"),
                 running - minimizing,
             )
         };
@@ -86,7 +89,8 @@ impl SearchProgress {
 
     pub fn announce_trial(&self, trial: &Trial) {
         if output::is_verbose() {
-            let features = Vec::from_iter(trial.features.iter().cloned()).join(", ");
+            let all = trial.further_workloads.iter().chain(&trial.scenarios);
+            let features = Vec::from_iter(all.chain(&trial.features).cloned()).join(", ");
             let (number, outcome) = (trial.number, trial.outcome.word());
             self.print(&format!(
                 "trial {number} ({}; {features}): {outcome}. {}",
@@ -96,8 +100,11 @@ impl SearchProgress {
     }
 
     pub fn announce_new_findings(&mut self, search: &Search) {
-        let new = search.findings.iter();
-        for finding in new.filter(|finding| finding.number > self.announced) {
+        for finding in search
+            .causes()
+            .iter()
+            .filter(|it| it.number > self.announced)
+        {
             self.print(&format!(
                 "{}finding {} in trial {}: {}: {}",
                 if finding.known.is_some() {

@@ -33,8 +33,17 @@ fn is_edited(path: &Path, suite: &str) -> bool {
     })
 }
 
-/// Writes the reports, and returns the name under which the findings were written.
+/// Writes the pages and makes the search the latest. Returns what [`write_pages`] does.
 pub(super) fn write_reports(dir: &Path, search: &Search) -> Option<&'static str> {
+    let name = write_pages(dir, search);
+    if let Err(error) = link_latest(dir) {
+        output::eprintln(format_args!("warning: {error}"));
+    }
+    name
+}
+
+/// Writes the reports, and returns the name under which the findings were written.
+pub fn write_pages(dir: &Path, search: &Search) -> Option<&'static str> {
     let suite = text::as_suite(search);
     let mut names = [SUITE, SUITE_BESIDE_EDITED].into_iter();
     let name = names.find(|name| !is_edited(&dir.join(name), suite.as_deref().unwrap_or_default()));
@@ -49,7 +58,7 @@ pub(super) fn write_reports(dir: &Path, search: &Search) -> Option<&'static str>
     let written = files
         .into_iter()
         .filter_map(|(name, content)| Some(write_whole(&dir.join(name), content?.as_bytes())));
-    for error in written.chain([link_latest(dir)]).filter_map(Result::err) {
+    for error in written.filter_map(Result::err) {
         output::eprintln(format_args!("warning: {error}"));
     }
     name
@@ -68,7 +77,7 @@ pub fn conclude(dir: &Path, search: &Search) -> Exit {
         )),
     }
     if GithubErrors::if_in_github_actions().is_some() {
-        for finding in search.new_findings() {
+        for finding in search.causes().iter().filter(|it| it.known.is_none()) {
             let title = format!("finding {}", finding.number);
             output::print_unescaped(&github::error(&title, &finding.evidence.summary));
         }

@@ -35,6 +35,16 @@ pub struct Search {
     /// The workloads and faults that trials are drawn from.
     pub workloads: Vec<String>,
     pub faults: Vec<String>,
+    /// The scenarios that apply, the properties that trials assert, and the system's milestones.
+    #[serde(default)]
+    pub scenarios: Vec<String>,
+    #[serde(default)]
+    pub guarantees: Vec<String>,
+    #[serde(default)]
+    pub milestones: Vec<String>,
+    /// The scenarios that do not apply, each with the reason.
+    #[serde(default)]
+    pub other_scenarios: Vec<(String, String)>,
     /// What the search leaves out, and why.
     pub left_out: Vec<String>,
     /// The `--control` arguments.
@@ -46,6 +56,8 @@ pub struct Search {
     pub system_dir: Option<String>,
     /// The shards that a merge did not get, or got unfinished.
     pub missing: Vec<String>,
+    /// The findings of every anomaly and plan. They are stored and shown grouped by their causes.
+    #[serde(with = "super::causes")]
     pub findings: Vec<Finding>,
     /// The number of findings so far, including those that were merged into others.
     pub findings_opened: u64,
@@ -71,6 +83,25 @@ pub struct Settings {
 pub struct Trial {
     pub number: u64,
     pub workload: String,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub further_workloads: Vec<String>,
+    /// The servers, workloads and parameters as TOML, if the trial reached a milestone.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub settings: String,
+    /// The trial without a verdict whose plan this one repeats.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub repeats: Option<u64>,
+    /// The scenarios whose faults all took effect or, after a violation, the last that had begun.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub scenarios: BTreeSet<String>,
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub milestones: BTreeSet<String>,
+    /// What the faults did to the system, up to the first violation.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub effects: BTreeSet<Effect>,
+    /// The asserted properties that held, if the trial met its obligations and had no new violation.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub held: BTreeSet<String>,
     /// The planned faults, the changed settings and the size of the cluster.
     pub features: BTreeSet<String>,
     /// The faults that were verified and affected the system.
@@ -85,6 +116,9 @@ pub struct Trial {
     /// Whether the trial is inconclusive, and its system had not recovered when it ended.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_unrecovered: bool,
+    /// Whether the trial is inconclusive because of something that it saw.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_symptom: bool,
     /// The time of the search at which the trial ended.
     pub at_ms: u64,
     pub duration_ms: u64,
@@ -104,7 +138,29 @@ pub struct Trial {
     pub run: Option<String>,
 }
 
+/// What a fault did to the system. Faults with the same effect can stand in for each other.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Effect {
+    LeaderChange,
+    Restart,
+    /// A server was paused, slow or out of reach.
+    Delay,
+    ClientFailure,
+    BrokenConnection,
+    Reconfiguration,
+    Maintenance,
+    LostUnsyncedData,
+    DiskError,
+    DamagedData,
+    ClockSkew,
+}
+
 impl Trial {
+    pub fn workloads(&self) -> impl Iterator<Item = &String> {
+        [&self.workload].into_iter().chain(&self.further_workloads)
+    }
+
     pub fn has_verdict(&self) -> bool {
         matches!(
             self.outcome,
@@ -149,6 +205,9 @@ pub struct Finding {
     /// How often a trial of it was repeated without showing it again.
     pub failed_attempts: u32,
     pub evidence: Evidence,
+    /// The other findings with its cause. Only grouped findings have any.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub variants: Vec<Finding>,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -175,6 +234,9 @@ pub struct Evidence {
     pub cell: String,
     pub size: String,
     pub features: BTreeSet<String>,
+    /// What the plan's faults did in the run that showed the finding.
+    #[serde(default)]
+    pub effects: BTreeSet<Effect>,
     /// The directory of a run of the plan, relative to the search.
     pub run: Option<String>,
     /// All anomalies of the runs that showed the finding.

@@ -1,31 +1,34 @@
 //! Runs one cell of a search in a scratch directory, and summarizes the run as a [`Trial`].
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader, Read};
 use std::path::{Path, PathBuf};
 
 use checkers::leaders::{self, Leaders};
-use checkers::{Counterexample, Subject, log_pattern};
+use checkers::progress::{self, Window};
+use checkers::{Counterexample, Reason, Subject, Verdict, log_pattern, suspicions};
+use history::History;
 use history::clock::Clock;
-use history::{History, ValueRef};
 use params::Params;
+use regex::RegexSet;
 use report::night::folders;
 use report::result::{Outcome, RunResult};
 use report::results::{digest_of, short_id};
 use tokio::sync::watch;
 
+use super::effects::{effective_faults, effects_until, reached_scenarios};
 use super::record::{Anomaly, Trial, Violation};
 use crate::events::Events;
 use crate::power::violation_time_ms;
-use crate::run::recorded::{Contact, HostCause, HostProblem};
+use crate::run::recorded::{HostCause, HostProblem};
 use crate::run::{self, RunSpec};
 use crate::suite::Cell;
 
 /// The directory of the runs in progress, and that of the runs that are kept.
 pub(super) const SCRATCH: &str = ".running";
-pub(super) const KEPT: &str = "runs";
-/// Only this much of each log is searched for new templates.
+pub const KEPT: &str = "runs";
+/// Only this much of each log is searched for milestones and new templates.
 const LOG_BYTES_MAX: u64 = 2 << 20;
 /// A log template is this many leading words, which leaves out most names and payloads.
 const TEMPLATE_WORDS: usize = 10;
@@ -40,9 +43,12 @@ pub(super) struct Runner {
 }
 
 /// A finished run. Its directory is deleted with it, unless it is kept.
-pub(super) struct Observation {
+pub struct Observation {
     /// The summary, without its number, features and time.
     pub trial: Trial,
+    /// Whether an operation succeeded, and whether a lock was granted without a fencing token.
+    pub has_success: bool,
+    pub lacks_tokens: bool,
     pub version: String,
     /// Whether the host starved or stalled the nodes for more than a third of the run.
     pub was_starved: bool,
@@ -81,7 +87,8 @@ impl Runner {
         };
         let panicked = |error| format!("the run panicked: {error}");
         let result = tokio::spawn(run::run(spec)).await.map_err(panicked)?;
-        let observed = tokio::task::spawn_blocking(move || observe(&result, scratch));
+        let milestones = cell.system.milestones().clone();
+        let observed = tokio::task::spawn_blocking(move || observe(&result, &milestones, scratch));
         observed.await.map_err(panicked)
     }
 
@@ -94,21 +101,82 @@ impl Runner {
     }
 }
 
-fn observe(result: &RunResult, scratch: ScratchDir) -> Observation {
+fn observe(
+    result: &RunResult,
+    milestones: &BTreeMap<String, String>,
+    scratch: ScratchDir,
+) -> Observation {
     let read = history::read_path(&scratch.0.join("history.jsonl"));
     let history = read.ok().map(|read| read.history);
     let history = history.as_ref();
-    let has_passed = result.outcome == Outcome::Passed;
-    let unless_passed = |text: &String| if has_passed { "" } else { text }.to_owned();
-    let mut behaviours = log_templates(&scratch.0.join("nodes"));
+    let mut trial = summarize(result, history, &scratch.0);
+    let patterns = RegexSet::new(milestones.values()).unwrap_or_default();
+    let (mut behaviours, names) = (BTreeSet::new(), Vec::from_iter(milestones.keys()));
+    for line in log_lines(&scratch.0.join("nodes")) {
+        let reached = patterns.matches(&line).into_iter();
+        trial
+            .milestones
+            .extend(reached.map(|index| names[index].clone()));
+        behaviours.insert(template(&line));
+    }
     behaviours.extend(history.into_iter().flat_map(client_and_leader_behaviours));
     let hash = |text: &String| u32::from_str_radix(&digest_of(text.as_bytes())[..8], 16).ok();
+    trial.behaviours = behaviours.iter().filter_map(hash).collect();
+    let replies = || {
+        let events = history.into_iter().flat_map(History::events);
+        events.filter(|event| event.kind() == history::Kind::Ok)
+    };
+    Observation {
+        trial,
+        has_success: replies().next().is_some(),
+        lacks_tokens: replies().any(|reply| reply.value().get(history::NUMBERED).is_some()),
+        version: result.system.version.clone(),
+        was_starved: history.is_some_and(|history| starved_ns(history) > history.end() / 3),
+        scratch,
+    }
+}
+
+/// What the result and the history of the run in `dir` say about its trial.
+pub fn summarize(result: &RunResult, history: Option<&History>, dir: &Path) -> Trial {
+    let has_passed = result.outcome == Outcome::Passed;
+    let unless_passed = |text: &String| if has_passed { "" } else { text }.to_owned();
     let blind_spots = result.typed_blind_spots();
     let blind_spots = blind_spots.filter(|spot| !matches!(spot.subject, Subject::Fault(_)));
     let (faults, uncounted) = history.map(effective_faults).unwrap_or_default();
-    let trial = Trial {
+    let violations = violations(result, dir);
+    // The time is rounded down.
+    let violation_ns = violations.first().map(|it| (it.after_ms + 1) * 1_000_000);
+    let stopped_ns = violation_ns.filter(|_| result.outcome == Outcome::Violation);
+    let asserted = || result.properties.iter().filter(|it| it.asserted);
+    // One undecided property leaves the others decided.
+    let is_complete = match result.outcome {
+        Outcome::Inconclusive => result.coverage.verdict == Verdict::Valid,
+        outcome => matches!(outcome, Outcome::Passed | Outcome::KnownViolation),
+    };
+    let held = asserted().filter(|it| is_complete && it.checked.verdict == Verdict::Valid);
+    let is_inconclusive = result.outcome == Outcome::Inconclusive;
+    let is_unrecovered = is_inconclusive && history.is_some_and(policy::has_failed_recovery);
+    let blames_host =
+        asserted().any(|it| matches!(it.checked.verdict, Verdict::Unknown(Reason::Host(_))));
+    let plan = super::space::table_of_plan(&result.plan).unwrap_or_default();
+    let names = plan
+        .get("workload")
+        .and_then(|it| it.clone().try_into().ok());
+    let mut further_workloads: Vec<String> = names.unwrap_or_else(|| vec![result.workload.clone()]);
+    Trial {
         number: 0,
-        workload: result.workload.clone(),
+        workload: further_workloads.remove(0),
+        further_workloads,
+        settings: String::new(),
+        repeats: None,
+        scenarios: history.map_or_else(BTreeSet::new, |it| {
+            reached_scenarios(result, it, stopped_ns)
+        }),
+        milestones: BTreeSet::new(),
+        effects: history
+            .zip(violation_ns)
+            .map_or_else(BTreeSet::new, |(it, ns)| effects_until(it, ns)),
+        held: held.map(|it| it.name.clone()).collect(),
         features: BTreeSet::new(),
         faults,
         outcome: result.outcome,
@@ -117,23 +185,29 @@ fn observe(result: &RunResult, scratch: ScratchDir) -> Observation {
             .map(|spot| spot.to_string())
             .chain(uncounted)
             .collect(),
-        is_unrecovered: result.outcome == Outcome::Inconclusive
-            && history.is_some_and(policy::has_failed_recovery),
+        is_unrecovered,
+        has_symptom: is_unrecovered
+            || is_inconclusive && (blames_host || history.is_some_and(has_suspicion)),
         at_ms: 0,
         duration_ms: result.duration_ms,
         faulty_ms: history.map_or(0, time_under_faults_ns) / 1_000_000,
         had_leader: history.is_some_and(|all| leaders::views(all).any(|view| view.is_claim())),
-        behaviours: behaviours.iter().filter_map(hash).collect(),
-        violations: violations(result, &scratch.0),
+        behaviours: Vec::new(),
+        violations,
         plan: unless_passed(&result.plan),
         run: None,
-    };
-    Observation {
-        trial,
-        version: result.system.version.clone(),
-        was_starved: history.is_some_and(|history| starved_ns(history) > history.end() / 3),
-        scratch,
     }
+}
+
+/// Whether something did not do what it should when a run ended.
+fn has_suspicion(history: &History) -> bool {
+    let found = history::each_workload(history, |_, own| {
+        let mut all = Window::of(own).map_or_else(Vec::new, |window| progress::stalls(own, window));
+        all.extend(suspicions::refused_final_reads(own));
+        all.extend(suspicions::lagging_replicas(own));
+        all
+    });
+    !found.is_empty()
 }
 
 /// The violations of a run. One that an earlier one may have caused comes after it: a panic
@@ -194,23 +268,6 @@ fn is_function_name(word: &str) -> bool {
     })
 }
 
-/// The faults that affected the system, and the blind spots of those whose effect could not be
-/// counted. A fault that missed the system has a count and a `gap`, even if the run passed.
-fn effective_faults(history: &History) -> (BTreeSet<String>, BTreeSet<String>) {
-    let (mut names, mut blind_spots) = (BTreeSet::new(), BTreeSet::new());
-    for fault in history.faults().iter().filter(|fault| fault.held()) {
-        let touched = fault.end.and_then(|end| end.value().get("touched"));
-        let touched = touched.map(ValueRef::to_json).unwrap_or_default();
-        let contact: Contact = serde_json::from_value(touched).unwrap_or_default();
-        if contact.gap.is_some() && contact.count.is_some() {
-            continue;
-        }
-        blind_spots.extend(contact.gap);
-        names.insert(fault.begin.f().to_owned());
-    }
-    (names, blind_spots)
-}
-
 fn time_under_faults_ns(history: &History) -> u64 {
     let faults = history.faults().into_iter();
     let faults = faults.filter(|fault| {
@@ -258,18 +315,17 @@ fn template(line: &str) -> String {
     Vec::from_iter(words.split('-').take(TEMPLATE_WORDS)).join("-")
 }
 
-/// The templates of the lines in the nodes' logs.
-fn log_templates(nodes: &Path) -> BTreeSet<String> {
+/// The lines of the nodes' logs.
+fn log_lines(nodes: &Path) -> impl Iterator<Item = String> {
     let dirs = folders(nodes).into_iter();
     let entries = dirs.filter_map(|node| fs::read_dir(nodes.join(node)).ok());
     let files = entries.flatten().flatten().map(|entry| entry.path());
     let logs = files.filter(|path| path.extension().is_some_and(|extension| extension == "log"));
     let logs = logs.filter_map(|path| File::open(path).ok());
-    let lines = logs.flat_map(|log| {
+    logs.flat_map(|log| {
         let lines = BufReader::new(log.take(LOG_BYTES_MAX)).lines();
         lines.map_while(Result::ok)
-    });
-    lines.map(|line| template(&line)).collect()
+    })
 }
 
 #[cfg(test)]
@@ -279,22 +335,6 @@ mod tests {
     #[test]
     fn overlapping_spans_count_once() {
         assert_eq!(covered_ns(vec![(5, 9), (0, 2), (6, 7), (8, 12)]), 9);
-    }
-
-    #[test]
-    fn a_fault_that_touched_nothing_was_not_tried_and_an_uncounted_one_is_a_blind_spot() {
-        let history = testing::script::history(
-            "register",
-            r#"1 nemesis kill - {"id":1,"phase":"begin","verified":true}
-            2 nemesis kill - {"id":1,"phase":"end","verified":true}
-            3 nemesis disk-full - {"id":2,"phase":"begin","verified":true}
-            4 nemesis disk-full - {"id":2,"phase":"end","verified":true,"touched":{"count":0,"gap":"no call"}}
-            5 nemesis cut - {"id":3,"phase":"begin","verified":true}
-            6 nemesis cut - {"id":3,"phase":"end","verified":true,"touched":{"count":null,"gap":"not counted"}}"#,
-        );
-        let (faults, blind_spots) = effective_faults(&history);
-        assert_eq!(Vec::from_iter(faults), ["cut", "kill"]);
-        assert_eq!(Vec::from_iter(blind_spots), ["not counted"]);
     }
 
     #[test]

@@ -21,6 +21,7 @@ use super::runner::{Observation, Runner};
 use super::space::Space;
 use super::store::Store;
 use crate::interrupt::Interrupt;
+use crate::suite::Cell;
 
 const MS: u64 = 1_000_000;
 const TICK: Duration = Duration::from_millis(100);
@@ -31,6 +32,8 @@ const MINIMIZE_SHARE: u64 = 8;
 const MINIMIZE_FOR_MIN_NS: u64 = 180_000 * MS;
 /// A search gives up if the harness fails in this many trials in a row.
 const HARNESS_FAILURES_MAX: usize = 8;
+/// It also gives up if that happens in the first this many trials of a workload.
+const FIRST_FAILURES_MAX: usize = 3;
 /// How many runs are kept of a finding before and after it is minimized, and of the trials that have
 /// one of the outcomes without a verdict.
 const KEPT_UNEXPLAINED: usize = 20;
@@ -45,8 +48,17 @@ pub struct Limits {
     pub fail_fast: bool,
 }
 
+/// What is known of a trial before it runs.
+#[derive(Default)]
+struct Planned {
+    number: u64,
+    features: BTreeSet<String>,
+    settings: String,
+    repeats: Option<u64>,
+}
+
 enum Finished {
-    Trial(u64, BTreeSet<String>, Result<Box<Observation>, String>),
+    Trial(Planned, Result<Box<Observation>, String>),
     FollowUp(u64, Result<Box<(Stage, Evidence)>, String>),
 }
 
@@ -63,7 +75,11 @@ struct Scheduler<'s> {
     tasks: FuturesUnordered<LocalBoxFuture<'s, Finished>>,
     /// The numbers of the findings that are being followed up.
     minimizing: Vec<u64>,
+    /// The numbers of the trials that are being repeated.
+    repeating: Vec<u64>,
     last_number: u64,
+    /// The number of trials drawn so far, which leaves out repeats.
+    drawn: usize,
     behaviours: BTreeSet<u32>,
     /// The time that earlier sessions spent.
     earlier_ns: u64,
@@ -72,7 +88,8 @@ struct Scheduler<'s> {
 /// Runs a search until its time is up or a signal arrives.
 ///
 /// Trials that are running when the time is up go on to their end. Cancelling them would drop
-/// mostly the slow ones, in which the system hangs, and leave those that pass.
+/// mostly the slow ones, in which the system hangs, and leave those that pass. Those with a symptom
+/// are still repeated.
 ///
 /// # Errors
 /// If the harness cannot go on. The search has the results up to then.
@@ -80,7 +97,7 @@ pub async fn run(
     space: &Space,
     search: &mut Search,
     store: &mut Store,
-    limits: &Limits,
+    (limits, first_run): (&Limits, Observation),
     interrupt: &Interrupt,
 ) -> Result<(), String> {
     let clock = Clock::start();
@@ -96,6 +113,8 @@ pub async fn run(
         capacity: Capacity::new(limits.jobs),
         tasks: FuturesUnordered::new(),
         minimizing: Vec::new(),
+        repeating: Vec::new(),
+        drawn: trials().filter(|trial| trial.repeats.is_none()).count(),
         last_number: trials().map(|trial| trial.number).max().unwrap_or(0),
         behaviours: trials().flat_map(|one| one.behaviours.clone()).collect(),
         earlier_ns: search.spent_ms * MS,
@@ -106,8 +125,11 @@ pub async fn run(
         search,
         store,
     };
-    let (mut result, mut published_ns) = (Ok(()), 0);
+    let (mut result, mut published_ns) = (scheduler.record_first_run(first_run), 0);
     loop {
+        if !runner.is_cancelled() {
+            result = result.and_then(|()| scheduler.start_repeats());
+        }
         if !follow_up_runner.is_cancelled() {
             result = result.and_then(|()| scheduler.start_runs());
         }
@@ -185,23 +207,71 @@ impl Scheduler<'_> {
                 self.minimizing.push(number);
                 continue;
             }
-            self.last_number += 1;
-            let number = self.last_number;
-            let trial = draw_trial(space, self.search, number)
+            let trial = draw_trial(space, self.search, self.last_number + 1, self.drawn)
                 .map_err(|why| format!("no valid trial could be drawn: {why}"))?;
-            let task = async move {
-                let run = runner.run(&trial.cell).await;
-                Finished::Trial(number, trial.features, run.map(Box::new))
+            self.drawn += 1;
+            let planned = Planned {
+                features: trial.features,
+                settings: trial.settings,
+                ..Planned::default()
             };
-            self.tasks.push(task.boxed_local());
+            self.start_trial(trial.cell, planned);
         }
         Ok(())
     }
 
+    /// Repeats trials with a symptom. Once the time is up, a finding has decided the search already.
+    fn start_repeats(&mut self) -> Result<(), String> {
+        while !self.has_failed_fast()
+            && (self.left_ns() > 0 || self.search.new_findings().count() == 0)
+            && let Some(trial) = self.search.next_to_repeat(&self.repeating)
+            && self
+                .capacity
+                .admits(self.tasks.len(), self.runner.clock.now())
+        {
+            let cell = self.space.resolve_plan(&trial.plan);
+            let cell =
+                cell.map_err(|why| format!("cannot repeat trial {}: {why}", trial.number))?;
+            let planned = Planned {
+                features: trial.features.clone(),
+                repeats: Some(trial.number),
+                ..Planned::default()
+            };
+            self.repeating.push(trial.number);
+            self.start_trial(cell, planned);
+        }
+        Ok(())
+    }
+
+    fn start_trial(&mut self, cell: Cell, planned: Planned) {
+        self.last_number += 1;
+        let (number, runner) = (self.last_number, self.runner);
+        let task = async move {
+            let run = runner.run(&cell).await;
+            Finished::Trial(Planned { number, ..planned }, run.map(Box::new))
+        };
+        self.tasks.push(task.boxed_local());
+    }
+
+    /// The run before the search is a trial only if it has a violation.
+    fn record_first_run(&mut self, run: Observation) -> Result<(), String> {
+        if run.trial.violations.is_empty() {
+            return Ok(());
+        }
+        self.last_number += 1;
+        let planned = Planned {
+            number: self.last_number,
+            ..Planned::default()
+        };
+        self.record(Finished::Trial(planned, Ok(Box::new(run))))
+    }
+
     fn record(&mut self, finished: Finished) -> Result<(), String> {
         match finished {
-            Finished::Trial(number, features, run) => {
-                self.record_trial(number, features, &*run?)?
+            Finished::Trial(planned, run) => {
+                self.repeating
+                    .retain(|&other| Some(other) != planned.repeats);
+                self.record_trial(planned, &*run?)?
             }
             Finished::FollowUp(number, result) => {
                 self.minimizing.retain(|&other| other != number);
@@ -217,25 +287,30 @@ impl Scheduler<'_> {
         }
         self.progress.announce_new_findings(self.search);
         self.store.save(self.search)?;
-        let mut latest = self.search.trials.iter().rev().take(HARNESS_FAILURES_MAX);
-        let failed = latest
-            .clone()
-            .filter(|one| one.outcome == Outcome::HarnessFailed);
-        match latest.next() {
-            Some(last) if failed.count() == HARNESS_FAILURES_MAX => Err(format!(
-                "the harness failed in {HARNESS_FAILURES_MAX} trials in a row. {}",
-                last.sentence
-            )),
-            _ => Ok(()),
-        }
+        self.check_harness()
     }
 
-    fn record_trial(
-        &mut self,
-        number: u64,
-        features: BTreeSet<String>,
-        run: &Observation,
-    ) -> Result<(), String> {
+    /// Gives up if the harness keeps failing, or has failed in all trials of one workload.
+    fn check_harness(&self) -> Result<(), String> {
+        let has_failed = |trial: &&Trial| trial.outcome == Outcome::HarnessFailed;
+        let trials = self.search.trials.iter().rev();
+        let Some(last) = trials.clone().next().filter(has_failed) else {
+            return Ok(());
+        };
+        let mut alike = trials
+            .clone()
+            .filter(|it| it.workloads().any(|name| *name == last.workload));
+        let which = if trials.take_while(has_failed).count() >= HARNESS_FAILURES_MAX {
+            format!("{HARNESS_FAILURES_MAX} trials in a row")
+        } else if alike.clone().count() >= FIRST_FAILURES_MAX && alike.all(|it| has_failed(&it)) {
+            format!("every trial of `{}`", last.workload)
+        } else {
+            return Ok(());
+        };
+        Err(format!("the harness failed in {which}. {}", last.sentence))
+    }
+
+    fn record_trial(&mut self, planned: Planned, run: &Observation) -> Result<(), String> {
         // A trial that a signal or `--fail-fast` cut short shows nothing, unless it has a violation.
         if self.runner.is_cancelled() && !run.trial.has_verdict() {
             return Ok(());
@@ -244,14 +319,20 @@ impl Scheduler<'_> {
         if self.search.version.is_empty() {
             self.search.version.clone_from(&run.version);
         }
+        let number = planned.number;
         let mut trial = Trial {
             number,
-            features,
+            features: planned.features,
+            repeats: planned.repeats,
+            settings: match run.trial.milestones.is_empty() {
+                true => String::new(),
+                false => planned.settings,
+            },
             at_ms: self.spent_ns() / MS,
             ..run.trial.clone()
         };
         trial.behaviours.retain(|&one| self.behaviours.insert(one));
-        if self.is_worth_keeping(&trial) {
+        if self.is_worth_keeping(&trial) || self.search.lacks_evidence_from(&trial) {
             trial.run = self.runner.keep(run, &format!("trial-{number}"));
         }
         self.store.append(&trial)?;

@@ -7,14 +7,20 @@ use cluster::{Backend, Machine};
 use nemeses::Fault;
 use params::Params;
 use toml::{Table, Value};
-use workloads::Workload;
+use workloads::{Declaration, Workload};
 
-use super::record::FAULT_FEATURE;
+use super::record::{FAULT_FEATURE, Search};
 use crate::attach::Attacher;
 use crate::machines;
 use crate::preflight::clients::missing_workload_functions;
-use crate::shrink::settings::{WORKLOAD_PARAMS, changed_settings};
+use crate::shrink::settings::{CLIENTS, WORKLOAD_PARAMS, changed_settings};
+use crate::suite::scenarios::{Choices, Expansion, Scenario};
 use crate::suite::{self, Cell};
+
+/// The checker that decides whether a run did enough, which is no guarantee of the system.
+pub(super) const COVERAGE: &str = "coverage";
+
+pub const CHECKER_PARAMS: &str = "checker-params";
 
 pub struct Space {
     /// A cell with the system, the backend and the known violations of all trials.
@@ -31,7 +37,10 @@ pub struct Space {
     pub version: String,
     pub workloads: Vec<WorkloadChoice>,
     pub faults: Vec<&'static dyn Fault>,
+    pub scenarios: Vec<Scenario>,
     pub nodes: Vec<usize>,
+    /// Whether the system reports a leader.
+    pub has_leader: bool,
     /// Whether faults can start at calls on the data directory.
     pub has_disk_layer: bool,
     /// The dotted keys of the parameters that the user has set.
@@ -47,13 +56,45 @@ pub struct WorkloadChoice {
 }
 
 impl WorkloadChoice {
-    /// The functions that a cell of this workload needs and a client lacks; `None` if its workload
-    /// parameters are invalid.
-    pub fn missing_functions(&self, cell: &Table, client: &[String]) -> Option<Vec<&'static str>> {
+    fn params_in(&self, cell: &Table) -> Option<Params> {
         let given = cell.get(WORKLOAD_PARAMS).and_then(Value::as_table);
         let given = given.into_iter().flatten();
         let given = given.map(|(name, value)| (name.clone(), serde_json::json!(value)));
-        let params = Params::resolve(self.workload.params(), given).ok()?;
+        Params::resolve(self.workload.params(), given).ok()
+    }
+
+    fn params(&self) -> Params {
+        self.params_in(&self.fixed).unwrap_or_default()
+    }
+
+    pub fn declaration(&self) -> Declaration {
+        self.workload
+            .declaration(&self.params())
+            .unwrap_or_default()
+    }
+
+    pub(super) fn has_leases(&self) -> bool {
+        self.workload.vault(&self.params()).is_some() || self.workload.name() == workloads::OBSERVED
+    }
+
+    /// The checkers that read this workload's operations, as opposed to any run's. A workload without
+    /// one stands for its own model.
+    pub(super) fn own_checkers(&self) -> Vec<&'static str> {
+        let mut names = self.workload.checkers(&self.params());
+        names.retain(|&name| {
+            let declared = checkers::declaration(name);
+            name != COVERAGE && declared.is_none_or(|it| it.scope == checkers::Scope::Workload)
+        });
+        match names.is_empty() {
+            true => vec![self.workload.name()],
+            false => names,
+        }
+    }
+
+    /// The functions that a cell of this workload needs and a client lacks; `None` if its workload
+    /// parameters are invalid.
+    pub fn missing_functions(&self, cell: &Table, client: &[String]) -> Option<Vec<&'static str>> {
+        let params = self.params_in(cell)?;
         self.workload.validate(&params).ok()?;
         Some(missing_workload_functions(client, self.workload, &params))
     }
@@ -72,6 +113,7 @@ impl Space {
         cell.cluster.backend = self.base.cluster.backend.clone();
         cell.cluster.image = self.base.cluster.image.clone();
         cell.checks.known = self.base.checks.known.clone();
+        cell.include_clients_in_random_plans();
         if let Some(attacher) = &self.attacher {
             cell.cluster.attach.clone_from(&self.base.cluster.attach);
             let refusals = attacher
@@ -87,17 +129,109 @@ impl Space {
 
     /// Resolves the text of a run's `plan.toml`.
     pub fn resolve_plan(&self, plan: &str) -> Result<Cell, String> {
-        let suite: Table = plan.parse().map_err(|error| format!("{error}"))?;
-        let cell = suite.get("cell").and_then(|cells| cells.get(0));
-        let cell = cell.and_then(Value::as_table);
-        self.resolve(cell.ok_or("the plan has no cell")?.clone())
+        self.resolve(table_of_plan(plan)?)
+    }
+
+    /// The cell of each workload with each number of servers, the largest first, or why it is invalid.
+    pub fn plain_cells(&self) -> impl Iterator<Item = Result<Cell, String>> {
+        self.nodes.iter().rev().flat_map(move |&nodes| {
+            self.workloads.iter().map(move |choice| {
+                let mut table = choice.fixed.clone();
+                table.insert("nodes".to_owned(), (nodes as i64).into());
+                self.resolve(table)
+            })
+        })
+    }
+
+    /// The properties that some trial asserts.
+    pub fn guarantees(&self) -> Vec<String> {
+        let asserts = self
+            .plain_cells()
+            .flatten()
+            .flat_map(|cell| cell.checks.asserts);
+        Vec::from_iter(BTreeSet::from_iter(asserts.filter(|name| name != COVERAGE)))
+    }
+
+    pub(super) fn can_run_together(&self, one: &WorkloadChoice, other: &WorkloadChoice) -> bool {
+        let [first, second] = if other.has_leases() {
+            [other, one]
+        } else {
+            [one, other]
+        };
+        first.workload.name() != second.workload.name()
+            && suite::can_run_beside(&self.base.system, first.workload, second.workload).is_ok()
+    }
+
+    pub(super) fn scenario_choices(&self) -> Choices<'_> {
+        Choices {
+            faults: Some(&self.faults),
+            has_leader: self.has_leader,
+            lacks_disk_layer: !self.has_disk_layer,
+            ..Choices::default()
+        }
+    }
+
+    /// Checks that a scenario gives a valid plan in some cell, if it applies to any.
+    pub fn check_scenario(&self, scenario: &Scenario) -> Result<(), String> {
+        let mut error = None;
+        for cell in self.plain_cells().flatten() {
+            let mut expansion = Expansion::default();
+            if expansion
+                .add(scenario, &cell, &mut self.scenario_choices())
+                .is_ok()
+            {
+                let mut table = table_of_plan(&cell.to_toml(0, &[]))?;
+                table.remove("time-limit");
+                table.insert("faults".to_owned(), expansion.faults.into());
+                if let Some(Value::Table(params)) = table.get_mut(WORKLOAD_PARAMS) {
+                    params.retain(|name, _| !CLIENTS.contains(&name));
+                    params.extend(expansion.workload_params);
+                }
+                match self.resolve(table) {
+                    Ok(_) => return Ok(()),
+                    Err(why) => error = error.or(Some(why)),
+                }
+            }
+        }
+        error.map_or(Ok(()), Err)
+    }
+
+    /// Removes the scenarios that no trial can have, and returns their names, each with a reason.
+    pub fn remove_inapplicable_scenarios(&mut self) -> Vec<(String, String)> {
+        let cells = Vec::from_iter(self.plain_cells().flatten());
+        let mut removed = Vec::new();
+        for scenario in std::mem::take(&mut self.scenarios) {
+            let add =
+                |cell| Expansion::default().add(&scenario, cell, &mut self.scenario_choices());
+            match cells
+                .iter()
+                .map(add)
+                .map(Result::err)
+                .collect::<Option<Vec<_>>>()
+            {
+                None => self.scenarios.push(scenario),
+                Some(reasons) => removed.push((
+                    scenario.name,
+                    reasons.into_iter().next().unwrap_or_default(),
+                )),
+            }
+        }
+        removed
     }
 
     /// The features of a cell whose faults have been drawn. A finding is avoided, and recognized,
     /// by those of its smallest plan.
     pub fn features(&self, cell: &Cell) -> BTreeSet<String> {
         let faults = cell.nemesis.faults.iter().map(|fault| fault.fault.name());
-        let settings = changed_settings(cell, &self.pinned).into_iter();
+        let settings = cell.workloads().into_iter().flat_map(|one| {
+            let alone = Cell {
+                workload: one.workload,
+                workload_params: one.params,
+                further_workloads: Vec::new(),
+                ..cell.clone()
+            };
+            changed_settings(&alone, &self.pinned)
+        });
         let settings = settings.map(|setting| {
             let text = setting.value.as_str();
             let is_word = text.is_some_and(|text| params::parse_duration(text).is_err());
@@ -115,6 +249,88 @@ impl Space {
             .chain(sizes.map(|nodes| format!("nodes >= {nodes}")))
             .collect()
     }
+}
+
+impl Search {
+    /// Records what the trials are drawn from, and adds to what is left out.
+    pub fn describe_space(
+        &mut self,
+        space: &Space,
+        mut left_out: Vec<String>,
+        other_scenarios: Vec<(String, String)>,
+    ) {
+        self.workloads = Vec::from_iter(
+            space
+                .workloads
+                .iter()
+                .map(|it| it.workload.name().to_owned()),
+        );
+        self.faults = Vec::from_iter(space.faults.iter().map(|it| it.name().to_owned()));
+        self.scenarios = Vec::from_iter(space.scenarios.iter().map(|it| it.name.clone()));
+        self.milestones = Vec::from_iter(space.base.system.milestones().keys().cloned());
+        (self.guarantees, self.other_scenarios) = (space.guarantees(), other_scenarios);
+        left_out.retain(|why| !self.left_out.contains(why));
+        self.left_out.extend(left_out);
+    }
+}
+
+/// The table of the cell in the text of a run's `plan.toml`.
+pub(super) fn table_of_plan(plan: &str) -> Result<Table, String> {
+    let suite: Table = plan.parse().map_err(|error| format!("{error}"))?;
+    let cell = suite.get("cell").and_then(|cells| cells.get(0)?.as_table());
+    Ok(cell.ok_or("the plan has no cell")?.clone())
+}
+
+/// The table of a cell that runs the workloads of these tables, with the other settings of the first.
+pub(super) fn combine_workloads(tables: &[Table]) -> Option<Table> {
+    let (first, further) = tables.split_first()?;
+    let mut combined = first.clone();
+    for table in further {
+        let name = table.get("workload")?.as_str()?;
+        if let Some(params) = table.get(WORKLOAD_PARAMS) {
+            set_param(&mut combined, WORKLOAD_PARAMS, name, params);
+        }
+        for (name, value) in table
+            .get(CHECKER_PARAMS)
+            .and_then(Value::as_table)
+            .into_iter()
+            .flatten()
+        {
+            set_param(&mut combined, CHECKER_PARAMS, name, value);
+        }
+    }
+    if !further.is_empty() {
+        let names = tables
+            .iter()
+            .filter_map(|table| table.get("workload").cloned());
+        combined.insert("workload".to_owned(), Vec::from_iter(names).into());
+    }
+    Some(combined)
+}
+
+/// The table of a cell with only one of its workloads.
+pub(super) fn table_of_workload(cell: &Table, name: &str) -> Table {
+    let mut alone = cell.clone();
+    let names = alone.insert("workload".to_owned(), name.into());
+    let first = names
+        .as_ref()
+        .and_then(|it| it.get(0).unwrap_or(it).as_str());
+    let all = cell.get(WORKLOAD_PARAMS).and_then(Value::as_table);
+    let params = match first == Some(name) {
+        true => all
+            .into_iter()
+            .flatten()
+            .filter(|it| !it.1.is_table())
+            .map(|(key, value)| (key.clone(), value.clone()))
+            .collect(),
+        false => {
+            alone.retain(|key, _| !key.starts_with("resource"));
+            let own = all.and_then(|all| all.get(name)?.as_table());
+            own.cloned().unwrap_or_default()
+        }
+    };
+    alone.insert(WORKLOAD_PARAMS.to_owned(), Value::Table(params));
+    alone
 }
 
 /// Sets `table.name` in the table of a cell.

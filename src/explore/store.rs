@@ -18,7 +18,7 @@ use report::results::write_whole;
 use super::record::{SCHEMA, Search, Trial};
 use super::runner::SCRATCH;
 
-const SEARCH: &str = "search.json";
+pub const SEARCH: &str = "search.json";
 const TRIALS: &str = "trials.jsonl";
 /// The maximum directory depth at which searches are found.
 const DEPTH_MAX: usize = 6;
@@ -44,8 +44,13 @@ impl Store {
         let stamp = search.started.format("%Y%m%dT%H%M%SZ");
         let name = format!("search-{stamp}-{}", search.id);
         let dir = searches_dir(results, &search.settings.system).join(name);
-        fs::create_dir_all(&dir).map_err(error_at(&dir))?;
-        let mut store = Store::open(&dir)?;
+        Store::create_in(&dir, search)
+    }
+
+    /// Stores a search in a directory that has none.
+    pub fn create_in(dir: &Path, search: &Search) -> Result<Store, String> {
+        fs::create_dir_all(dir).map_err(error_at(dir))?;
+        let mut store = Store::open(dir)?;
         for trial in &search.trials {
             store.append(trial)?;
         }
@@ -71,7 +76,7 @@ impl Store {
         Ok(store)
     }
 
-    pub(super) fn remove_scratch(&self) {
+    pub fn remove_scratch(&self) {
         // It need not exist.
         let _ = fs::remove_dir_all(self.dir.join(SCRATCH));
     }

@@ -27,7 +27,10 @@ impl Search {
     /// The exit code, and its reason in a sentence. A search without findings passes only if it is
     /// complete, most trials reached a verdict, and these cover every workload and some fault.
     pub fn verdict(&self) -> (Exit, String) {
-        let (new, decided) = (self.new_findings().count(), self.decided().count());
+        let (new, decided) = (
+            self.causes().iter().filter(|it| it.known.is_none()).count(),
+            self.decided().count(),
+        );
         let trials = plural(self.trials.len() as u64, "trial");
         let untested = self.untested_workloads().join(", ");
         let inconclusive = |why: String| (Exit::Inconclusive, format!("Inconclusive: {why}."));
@@ -49,11 +52,12 @@ impl Search {
                 "{decided} of {} with {feature} reached a verdict, which may be a bug",
                 plural(all as u64, "trial")
             ))
-        } else if let Some(trial) = self.trials.iter().find(|trial| trial.is_unrecovered) {
-            inconclusive(format!(
-                "the system did not recover in trial {}, which may be a bug",
-                trial.number
-            ))
+        } else if let Some(trial) = self.unresolved_trial() {
+            let number = trial.number;
+            inconclusive(match trial.is_unrecovered {
+                true => format!("the system did not recover in trial {number}, which may be a bug"),
+                false => format!("the symptom of trial {number} recurs, which may be a bug"),
+            })
         } else if !self.is_complete {
             inconclusive(format!("unfinished after {trials}; `--resume` continues"))
         } else if !untested.is_empty() {
@@ -73,7 +77,7 @@ impl Search {
     /// it, with the numbers of its trials that have one and of all.
     fn feature_without_verdicts(&self) -> Option<(&str, usize, usize)> {
         let mut counts: BTreeMap<&str, (usize, usize)> = BTreeMap::new();
-        for trial in &self.trials {
+        for trial in self.trials.iter().filter(|it| it.repeats.is_none()) {
             for feature in &trial.features {
                 let (decided, all) = counts.entry(feature).or_default();
                 (*decided, *all) = (*decided + usize::from(trial.has_verdict()), *all + 1);
@@ -83,7 +87,8 @@ impl Search {
         counts
             .map(|(feature, (decided, all))| (feature, decided, all))
             .filter(|(feature, decided, all)| {
-                3 * (decided + 1) <= *all || (*decided == 0 && feature.starts_with(FAULT_FEATURE))
+                3 * (decided + 1) <= *all
+                    || (*decided == 0 && *all > 1 && feature.starts_with(FAULT_FEATURE))
             })
             .max_by_key(|(_, decided, all)| all - decided)
     }
@@ -95,14 +100,29 @@ impl Search {
 
     fn untested_workloads(&self) -> Vec<&str> {
         let all = self.workloads.iter().map(String::as_str);
-        all.filter(|name| !self.decided().any(|trial| trial.workload == *name))
-            .collect()
+        all.filter(|name| {
+            !self
+                .decided()
+                .any(|trial| trial.workloads().any(|it| it == name))
+        })
+        .collect()
     }
 
     pub(super) fn untested_faults(&self) -> Vec<&str> {
         let all = self.faults.iter().map(String::as_str);
         all.filter(|name| !self.decided().any(|trial| trial.faults.contains(*name)))
             .collect()
+    }
+
+    fn missed_milestones(&self) -> Vec<&str> {
+        let all = self.milestones.iter().map(String::as_str);
+        all.filter(|name| {
+            !self
+                .trials
+                .iter()
+                .any(|trial| trial.milestones.contains(*name))
+        })
+        .collect()
     }
 
     /// The trials with a verdict in which a workload met a fault, or no fault.
@@ -113,7 +133,7 @@ impl Search {
     ) -> impl Iterator<Item = &'s Trial> + Clone {
         self.decided().filter(move |trial| {
             let has_fault = fault.map_or(trial.faults.is_empty(), |f| trial.faults.contains(f));
-            trial.workload == workload && has_fault
+            trial.workloads().any(|it| it == workload) && has_fault
         })
     }
 
@@ -129,8 +149,8 @@ impl Search {
             return Vec::new();
         };
         let pairs = self.decided().flat_map(|trial| {
-            let faults = trial.faults.iter();
-            faults.map(|fault| (&trial.workload, fault))
+            let pairs = |workload| trial.faults.iter().map(move |fault| (workload, fault));
+            trial.workloads().flat_map(pairs)
         });
         let late = &self.trials[self.trials.len() - self.trials.len().div_ceil(4)..];
         let new_late: usize = late.iter().map(|trial| trial.behaviours.len()).sum();
@@ -160,8 +180,16 @@ impl Search {
                 "no trial with a verdict was affected by the faults",
                 self.untested_faults(),
             ),
+            ("no trial reached the milestones", self.missed_milestones()),
         ] {
             spots.extend((!names.is_empty()).then(|| format!("{what} {}", names.join(", "))));
+        }
+        let unconfirmed = self.suspect_trials().map(|trial| trial.number.to_string());
+        let unconfirmed = Vec::from_iter(unconfirmed).join(", ");
+        if !unconfirmed.is_empty() {
+            spots.push(format!(
+                "these trials left a symptom undecided: {unconfirmed}"
+            ));
         }
         let limited = self.decided().filter(|trial| !trial.blind_spots.is_empty());
         if let Some(most) = self.blind_spots_of_trials().first() {
@@ -246,11 +274,13 @@ mod tests {
         for change in inconclusive {
             assert_eq!(exit_after(change), Exit::Inconclusive);
         }
-        let never_recovers = exit_after(&|search| {
-            add_trial(search, &["fault cut"], &[]);
-            search.trials[3..].iter_mut().for_each(undecide);
-        });
-        assert_eq!(never_recovers, Exit::Inconclusive);
+        for (undecided, expected) in [(1, Exit::Passed), (2, Exit::Inconclusive)] {
+            let exit = exit_after(&|search| {
+                (0..undecided).for_each(|_| add_trial(search, &["fault cut"], &[]));
+                search.trials[3..].iter_mut().for_each(undecide);
+            });
+            assert_eq!(exit, expected);
+        }
         let missing = exit_after(&|search| search.missing.push("shard 2/2".to_owned()));
         assert_eq!(missing, Exit::Harness);
         let known = exit_after(&|search| add_trial(search, &[], &["known/a"]));

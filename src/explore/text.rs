@@ -36,18 +36,21 @@ pub(super) fn describe_rate(rate: Rate) -> String {
     }
 }
 
-/// The findings in the order of a report: new before known, minimized before others, and those of
-/// one fingerprint together.
-pub(super) fn sorted_findings(search: &Search) -> Vec<&Finding> {
-    let mut findings = Vec::from_iter(&search.findings);
-    findings.sort_by_key(|one| {
-        (
-            one.known.is_some(),
-            !one.is_minimized(),
-            &one.anomaly.fingerprint,
-        )
-    });
-    findings
+/// Describes a variant of a finding in one line.
+pub(super) fn describe_variant(variant: &Finding) -> String {
+    let needs = match variant.is_minimized() {
+        true => format!("needs {}", describe_needs(variant)),
+        false => "not minimized".to_owned(),
+    };
+    let trials = plural(variant.trials.len() as u64, "trial");
+    format!("{} in {trials}; {needs}", variant.anomaly.fingerprint)
+}
+
+fn describe_needs(finding: &Finding) -> String {
+    match Vec::from_iter(finding.evidence.features.iter().cloned()).join(", ") {
+        none if none.is_empty() => "no fault and no varied setting".to_owned(),
+        features => features,
+    }
 }
 
 /// The facts about a finding, as pairs of label and text.
@@ -69,12 +72,16 @@ pub(super) fn finding_facts(search: &Search, finding: &Finding) -> Vec<(&'static
     let plan = [evidence.size.as_str(), stage].join("; ");
     facts.push(("plan", plan.trim_start_matches("; ").to_owned()));
     if finding.is_minimized() {
-        let features = Vec::from_iter(evidence.features.iter().cloned());
-        facts.push(match features.join(", ") {
-            none if none.is_empty() => ("needs", "no fault and no varied setting".to_owned()),
-            features => ("needs", features),
-        });
+        facts.push(("needs", describe_needs(finding)));
     }
+    let trials = finding
+        .trials
+        .iter()
+        .filter_map(|&number| search.trial(number));
+    let scenarios = BTreeSet::from_iter(trials.flat_map(|trial| trial.scenarios.iter().cloned()));
+    facts.extend(
+        (!scenarios.is_empty()).then(|| ("scenarios", Vec::from_iter(scenarios).join(", "))),
+    );
     let others = evidence
         .anomalies
         .iter()
@@ -96,7 +103,7 @@ pub(super) fn finding_facts(search: &Search, finding: &Finding) -> Vec<(&'static
 /// The results for the terminal: the findings, what qualifies the verdict, and the verdict.
 pub(super) fn for_terminal(search: &Search, dir: &Path) -> String {
     let mut text = String::new();
-    for finding in sorted_findings(search) {
+    for finding in &search.causes() {
         let (number, evidence) = (finding.number, &finding.evidence);
         let _ = writeln!(text, "\nfinding {number}: {}", finding.anomaly.fingerprint);
         let _ = writeln!(text, "  {}", evidence.summary);
@@ -104,6 +111,14 @@ pub(super) fn for_terminal(search: &Search, dir: &Path) -> String {
         let report = report.map(|run| ("report", display_path(&dir.join(run).join("report.html"))));
         for (label, fact) in finding_facts(search, finding).into_iter().chain(report) {
             let _ = writeln!(text, "  {label}: {fact}");
+        }
+        for variant in &finding.variants {
+            let _ = writeln!(
+                text,
+                "  variant {}: {}",
+                variant.number,
+                describe_variant(variant)
+            );
         }
         if finding.is_minimized() {
             text.push('\n');
@@ -113,6 +128,9 @@ pub(super) fn for_terminal(search: &Search, dir: &Path) -> String {
         }
     }
     text.push('\n');
+    if !search.scenarios.is_empty() {
+        let _ = writeln!(text, "{}", search.table_as_text());
+    }
     if search
         .findings
         .iter()
@@ -149,8 +167,11 @@ pub(super) fn as_markdown(search: &Search) -> String {
 
 /// A suite with a cell for each finding; `None` if there is none.
 pub(super) fn as_suite(search: &Search) -> Option<String> {
-    let mut cells = String::new();
-    for finding in sorted_findings(search) {
+    let (mut cells, causes) = (String::new(), search.causes());
+    for finding in causes
+        .iter()
+        .flat_map(|it| [it].into_iter().chain(&it.variants))
+    {
         let evidence = &finding.evidence;
         if evidence.cell.is_empty() {
             continue;

@@ -13,6 +13,7 @@ mod function_names;
 mod interceptor;
 mod pause;
 mod replies;
+mod views;
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -25,7 +26,7 @@ use history::{Event, Kind, Process};
 use serde_json::Value;
 use systems::protocol::{Invoke, ServedBy};
 use tokio::sync::{Notify, mpsc, watch};
-use workloads::generator::{Generator, Invocation, Outcome, Update};
+use workloads::generator::{BURST, Generator, Invocation, Outcome, Update};
 use workloads::{Driver as GeneratorDriver, Step};
 
 use super::clients::{ClientLink, FromClient, OpenConnections};
@@ -36,6 +37,7 @@ pub use barrier::{Barrier, BarrierSteps};
 pub use function_names::FunctionNames;
 pub use interceptor::{Delivery, Interceptor};
 use pause::{Pause, PauseEvent};
+use views::LeaderViews;
 
 /// How long the driver waits beyond an operation's timeout before it gives up, in nanoseconds.
 const RESPONSE_SLACK: u64 = 500_000_000;
@@ -86,6 +88,10 @@ pub struct Driver {
     wake: Arc<Notify>,
     /// The number of nemesis events so far.
     fault_events: Arc<AtomicU64>,
+    /// Whether generators are told to send a burst when a server's view of the leader changes or a
+    /// fault ends.
+    pub sends_bursts: bool,
+    views: LeaderViews,
     event: Event,
     stats: DriveStats,
 }
@@ -156,6 +162,8 @@ impl Driver {
             names: vec![FunctionNames::default(); clients],
             wake: Arc::default(),
             fault_events: Arc::default(),
+            sends_bursts: false,
+            views: LeaderViews::default(),
             event: Event::new(0, Process::Number(0), Kind::Info, "", Value::Null),
             stats: DriveStats::default(),
         }
@@ -457,19 +465,29 @@ impl Driver {
         }
     }
 
-    /// Records an external event, and tells the generator if it begins a phase or ends a fault.
+    /// Records an external event, and tells the generator if it begins a phase, ends a fault or calls
+    /// for a burst.
     fn relay_event(&mut self, event: Event, generator_driver: &mut GeneratorDriver) {
-        if event.f == workloads::PHASE && event.process == Process::observer() {
-            generator_driver.report(&Update::unasked(self.clock.now(), &event.f, &event.value));
+        let (now, is_observed) = (self.clock.now(), event.process == Process::observer());
+        if is_observed && event.f == workloads::PHASE {
+            generator_driver.report(&Update::unasked(now, &event.f, &event.value));
         }
-        if let Some(fault) = FaultRecord::of(&event).filter(|it| it.phase == Some(FaultPhase::End))
-        {
-            let (now, id) = (self.clock.now(), fault.id.into());
-            let ended = Update::unasked(now, workloads::FAULT_ENDED, &id);
-            // Combinators pass an update only to the generator that has its thread.
+        // Combinators pass an update only to the generator that has its thread.
+        let mut tell_all_threads = |update: Update<'_>| {
             for thread in 0..self.threads.len() {
-                generator_driver.report(&Update { thread, ..ended });
+                generator_driver.report(&Update { thread, ..update });
             }
+        };
+        let ended = FaultRecord::of(&event).filter(|it| it.phase == Some(FaultPhase::End));
+        if let Some(fault) = &ended {
+            tell_all_threads(Update::unasked(
+                now,
+                workloads::FAULT_ENDED,
+                &fault.id.into(),
+            ));
+        }
+        if self.sends_bursts && (self.views.is_news(&event) || ended.is_some()) {
+            tell_all_threads(Update::unasked(now, BURST, &Value::Null));
         }
         self.record_external_event(event);
     }

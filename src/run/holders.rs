@@ -99,6 +99,16 @@ impl HolderTracker {
             .map(|(_, holder)| holder.client.clone())
     }
 
+    /// The client nodes that have asked for a lock that another one holds.
+    pub fn waiters(&self) -> Vec<String> {
+        let state = self.state();
+        let waiters = state.targetable_holders().flat_map(|(key, holder)| {
+            let contenders = state.locks[key].contenders.iter();
+            contenders.filter(|&client| *client != holder.client)
+        });
+        Vec::from_iter(BTreeSet::from_iter(waiters.cloned()))
+    }
+
     /// Waits briefly for a holder to start a write, and returns its node.
     pub async fn holder_at_next_write(&self, effect: Effect) -> Option<String> {
         let mut write = std::pin::pin!(async {

@@ -99,6 +99,7 @@ pub(super) fn build_nemesis(
     let (translator, limit, planned) = (fault_events.clone(), time_limit.clone(), cell.clone());
     let targets = LiveTargets {
         processes,
+        servers: cell.roster().servers,
         fault_events: fault_events.clone(),
         leaders: state.leaders.clone(),
         holder: state.holders.clone(),
@@ -280,6 +281,7 @@ pub(super) fn to_report_outcome(outcome: nemeses::FaultOutcome) -> FaultOutcome 
 struct LiveTargets {
     fault_events: Arc<Mutex<FaultEvents>>,
     processes: deploy::Programs,
+    servers: Vec<String>,
     leaders: LeaderTracker,
     holder: HolderTracker,
     application: Option<ObservedLog>,
@@ -302,6 +304,16 @@ impl Targets for LiveTargets {
         self.application
             .as_ref()
             .map_or_else(|| self.holder.holder(), ObservedLog::holder)
+    }
+
+    fn waiters(&self) -> Vec<String> {
+        let Some(application) = &self.application else {
+            return self.holder.waiters();
+        };
+        let holder = application.holder();
+        let others = self.servers.iter();
+        let others = others.filter(|&node| holder.as_ref().is_some_and(|holder| holder != node));
+        others.cloned().collect()
     }
 
     async fn holder_at_write(&self, effect: Effect) -> Option<String> {

@@ -163,6 +163,7 @@ impl<'a> Recording<'a> {
             .workload_by_client()
             .into_iter()
             .map(|index| all[index].clone());
+        driver.sends_bursts = run.cell.sends_bursts;
         driver.connect_workloads(
             names.collect(),
             generators.wake.clone(),

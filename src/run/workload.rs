@@ -30,7 +30,9 @@ use super::recording::{Recording, SharedState};
 use crate::events::{CellEvent, CellEvents};
 
 /// How long a fault that needs a holder may be delayed to wait for the first grant, in nanoseconds.
+/// A derived time limit moves with the faults, and so leaves time for a client that starts slowly.
 const FIRST_GRANT_WITHIN: u64 = 2_000_000_000;
+const FIRST_GRANT_WITHIN_DERIVED_LIMIT: u64 = 12_000_000_000;
 
 /// The faults of a run after healing.
 pub(super) struct Healed {
@@ -192,9 +194,12 @@ async fn retime_faults_for_granted_lease(
     journal: &mut Journal,
 ) {
     let roster = run.cell.roster();
+    let within_ns = match run.cell.schedule.derives_time_limit {
+        true => FIRST_GRANT_WITHIN_DERIVED_LIMIT,
+        false => FIRST_GRANT_WITHIN,
+    };
     let due = run.cell.nemesis.faults.iter().map(|fault| {
-        fault.at_ns
-            + FIRST_GRANT_WITHIN * u64::from(fault.needs_holder(&roster) || fault.trigger.is_some())
+        fault.at_ns + within_ns * u64::from(fault.needs_holder(&roster) || fault.trigger.is_some())
     });
     let Some(due) = due.min().filter(|_| run.cell.has_holders()) else {
         return;

@@ -2,10 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use nemeses::{PlannedFault, RawFault, TriggerEvent};
+use nemeses::{Effect, Fault, PlannedFault, RawFault, Requirement, TriggerEvent};
 use params::format_ns;
 
 use super::settings::{CLIENTS, WORKLOAD_PARAMS, changed_settings};
+use crate::preflight::default_params;
 use crate::suite::{Cell, Checks, ClusterSetup, NemesisPlan};
 
 /// The shortest time limit, and the unit to which limits are rounded.
@@ -104,6 +105,38 @@ pub(super) fn without_triggering_faults(cell: &Cell) -> Vec<Candidate> {
         .enumerate()
         .filter_map(replace)
         .collect()
+}
+
+/// Replaces each fault that stops a service and affects its disk by one that only stops it.
+pub(super) fn with_intact_disks(cell: &Cell) -> Vec<Candidate> {
+    let simplify = |planned: &PlannedFault| {
+        let is_simpler = |fault: &&&dyn Fault| {
+            fault.requirements().is_empty()
+                && fault.effect(&default_params(**fault)) == planned.effect()
+        };
+        let applies = matches!(planned.effect(), Effect::Ended { .. })
+            && planned.fault.requirements().contains(&Requirement::DataDir);
+        let &fault = nemeses::FAULTS
+            .iter()
+            .find(is_simpler)
+            .filter(|_| applies)?;
+        let mut simpler = planned.clone();
+        (simpler.fault, simpler.params) = (fault, default_params(fault));
+        Some(simpler)
+    };
+    let all = cell.nemesis.faults.iter();
+    let example = all
+        .clone()
+        .find_map(|it| Some((it.fault.name(), simplify(it)?.fault.name())));
+    let faults = all
+        .map(|it| simplify(it).unwrap_or_else(|| it.clone()))
+        .collect();
+    Vec::from_iter(example.map(|(from, to)| {
+        Candidate::single(
+            format!("{to} in place of {from}"),
+            with_faults(cell, faults),
+        )
+    }))
 }
 
 pub(super) fn more_defaults(cell: &Cell, pinned: &[String]) -> Vec<Candidate> {

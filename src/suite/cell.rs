@@ -32,6 +32,8 @@ pub struct Cell {
     /// The command of the workload `command`.
     pub command: Option<UserCommand>,
     pub phases: Vec<Step>,
+    /// Whether requests come in bursts when a leader is elected or a fault ends.
+    pub sends_bursts: bool,
     pub compresses_history: bool,
     /// Whether the cell is skipped if its system is not installed.
     pub if_installed: bool,

@@ -1,13 +1,15 @@
-//! The settings that a cell derives for version 4 of the plan generator.
+//! The settings that a cell derives for versions 4 and 5 of the plan generator.
 
 use cluster::actions::Action;
-use nemeses::{DenseOptions, Fault};
+use nemeses::{DenseOptions, Effect, Fault};
 use params::Params;
 
-use super::Cell;
+use super::{Cell, needs_own_host};
 
 /// The `version` of `random-faults` that draws dense plans.
 pub(super) const DENSE: usize = 4;
+/// The `version` whose dense plans also target clients.
+pub const DENSE_WITH_CLIENTS: usize = 5;
 
 const SECOND: u64 = 1_000_000_000;
 /// The shortest derived time limit.
@@ -38,6 +40,37 @@ impl Cell {
             self.times.time_limit = TIME_LIMIT_MIN_NS.max(self.time_for_min_ok_ns());
             self.derive_fault_times_and_limit();
         }
+    }
+
+    /// Makes random plans, and [`Cell::can_draw`], use [`DENSE_WITH_CLIENTS`].
+    pub fn include_clients_in_random_plans(&mut self) {
+        self.schedule.generator = Some(DENSE_WITH_CLIENTS);
+    }
+
+    /// The targets from which a random plan draws; none for the fault's own list. Clients are
+    /// targets if they hold locks, or if there is only one server to test.
+    pub(super) fn random_targets(&self, fault: &dyn Fault) -> Vec<String> {
+        if self.schedule.generator != Some(DENSE_WITH_CLIENTS) || self.command.is_some() {
+            return Vec::new();
+        }
+        let effect = fault.effect(&crate::preflight::default_params(fault));
+        let further: &[&str] = match effect {
+            _ if !fault.requirements().is_empty() || needs_own_host(fault) => &[],
+            Effect::Cut => &["hub", "waiter", "one of clients", "clients"],
+            Effect::Impaired(_) => &["all-all", "waiter", "one of clients", "clients"],
+            Effect::Frozen | Effect::Ended { exits: [_], .. } | Effect::ClockMoved { .. } => {
+                &["holder", "waiter", "one of clients"]
+            }
+            _ => &[],
+        };
+        let own = fault.random_targets();
+        let further = further.iter().filter(|&target| {
+            !own.contains(target) && (self.cluster.nodes == 1 || !target.ends_with("clients"))
+        });
+        let all = own.iter().chain(further);
+        all.filter(|target| self.has_holders() || !["holder", "waiter"].contains(target))
+            .map(|&target| target.to_owned())
+            .collect()
     }
 
     /// Raises a derived `settle` to the time for which TCP may back off after a drawn plan.
@@ -110,6 +143,25 @@ mod tests {
                 let stored = parse("s.toml", &text).unwrap_or_else(|why| panic!("{why}\n{text}"));
                 assert_eq!(stored.cells[0].digest(), drawn.digest());
             }
+        }
+    }
+
+    #[test]
+    fn version_5_also_kills_holders_and_waiters_and_partitions_one_server_from_its_clients() {
+        let targets = |rest: &str, fault: &str, version| {
+            let random = format!("random-faults = {{ faults = ['{fault}'], version = {version} }}");
+            let cell = parse_cell(&format!("{rest}\n{random}"))?;
+            let plans = (0..40).map(|seed| cell.with_drawn_plan(seed).unwrap());
+            let faults = plans.flat_map(|plan| plan.nemesis.faults);
+            Ok::<_, SpecError>(Vec::from_iter(faults.map(|fault| fault.target())))
+        };
+        for (version, expected) in [(4, false), (5, true)] {
+            let killed = targets("workload = 'lock'", "kill", version).unwrap();
+            for target in ["holder", "waiter"] {
+                assert_eq!(killed.iter().any(|it| it == target), expected, "{target}");
+            }
+            let cut = targets("workload = 'set'\nnodes = 1", "cut", version);
+            assert_eq!(cut.is_ok(), expected);
         }
     }
 

@@ -158,6 +158,18 @@ const CELL: &[DocumentedKey] = &[
         "faults to inject, see below",
     ),
     Plain(
+        "scenario",
+        "\"unaware-leader\"",
+        "none",
+        "a [scenario](scenarios.md), or a list of them, whose faults come before those of `faults`",
+    ),
+    Plain(
+        "bursts",
+        "true",
+        "`false`, or `true` with `scenario`",
+        "every client thread sends four requests without a pause when a server learns of a new leader or returns, and when a fault ends. `register` then reads each key before it overwrites it",
+    ),
+    Plain(
         "random-faults",
         "{ faults = [\"cut\", \"kill\"] }",
         "none",

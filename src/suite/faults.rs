@@ -25,7 +25,9 @@ impl SuiteResolver<'_> {
         cell: &mut Cell,
         usage: &mut SettingUsage,
     ) -> Result<(), SpecError> {
-        let entries = raw.faults.as_deref().unwrap_or_default();
+        let entries = raw.faults.iter().flatten();
+        let entries = entries.map(|entry| self.resolve_scaled_times(entry, cell));
+        let (entries, scaled): (Vec<_>, Vec<_>) = entries.collect::<Result<_, _>>()?;
         let mut written = Vec::new();
         // The entry of each fault of the cell, which has one fault for each repetition of a trigger.
         let mut origins = Vec::new();
@@ -47,12 +49,13 @@ impl SuiteResolver<'_> {
                 cell.schedule.faults.push(DerivedTimes {
                     start: raw.at.is_none() && planned.trigger.is_none(),
                     duration: raw.r#for.is_none(),
+                    scaled: scaled[index],
                 });
                 origins.push(entry);
             }
             written.push(planned);
         }
-        self.check_triggers(entries, &written, cell)?;
+        self.check_triggers(&entries, &written, cell)?;
         cell.schedule.jitter_ns =
             self.parse_duration(raw.fault_jitter.as_ref(), &fields::FAULT_JITTER)?;
         if let Some(jitter) = &raw.fault_jitter {
@@ -64,8 +67,9 @@ impl SuiteResolver<'_> {
         if raw.op_timeout.is_none() {
             cell.extend_op_timeout_for_resource_pause();
         }
-        let all = entries.first().map_or(0, |first| first.span().start)
-            ..entries.last().map_or(0, |last| last.span().end);
+        let spans = || entries.iter().map(Spanned::span);
+        let all = spans().map(|it| it.start).min().unwrap_or(0)
+            ..spans().map(|it| it.end).max().unwrap_or(0);
         Plan::new(
             cell.roster(),
             0,
@@ -402,9 +406,12 @@ impl SuiteResolver<'_> {
                 format!("`{what}` needs version 3 of the generator: remove `version`"),
             ));
         }
-        if cell.schedule.generator == Some(DENSE) {
+        if let Some(version @ DENSE..) = cell.schedule.generator {
             if let Some(rate) = rate {
-                let error = self.error_at(rate.span(), "version 4 of the generator has no `rate`");
+                let error = self.error_at(
+                    rate.span(),
+                    format!("version {version} of the generator has no `rate`"),
+                );
                 return Err(error.help("remove `rate` or `version`"));
             }
             cell.prepare_for_dense_plan();

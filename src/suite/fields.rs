@@ -83,8 +83,8 @@ pub const FOR: Param = duration_param(
 );
 pub const VERSION: Param = int_param(
     "version",
-    [3, 1, 4],
-    "the plan generator; version 4 draws [dense plans](faults.md#random-plans), versions 1 and 2 do not vary parameters, and in version 1 a fault may block the next one or remove its target",
+    [3, 1, 5],
+    "the plan generator; versions 4 and 5 draw [dense plans](faults.md#random-plans), versions 1 and 2 do not vary parameters, and in version 1 a fault may block the next one or remove its target",
 );
 pub const FAULT_JITTER: Param = duration_param(
     "fault-jitter",

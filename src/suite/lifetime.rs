@@ -9,7 +9,7 @@ use super::context::{SuiteResolver, toml_to_json};
 use super::raw::RawFault;
 use super::{Cell, fields};
 
-const CONDITIONS: &str = r#"write { log = "REGEX" }, { writes = 5000 } or { command = "COMMAND" }"#;
+const CONDITIONS: &str = r#"write { log = "REGEX" }, { milestone = "NAME" }, { writes = 5000 } or { command = "COMMAND" }"#;
 
 /// The shortest default `for` of a fault with `until`.
 const UNTIL_BOUND_MIN_NS: u64 = 60_000_000_000;
@@ -48,8 +48,9 @@ impl SuiteResolver<'_> {
             return Ok(None);
         };
         let error = |message: &str| self.error_at(Spanned::span(written), message);
-        let until = serde_json::from_value(toml_to_json(written.get_ref()))
-            .map_err(|_| error("unknown condition").help(CONDITIONS))?;
+        let until =
+            serde_json::from_value(toml_to_json(&self.with_milestone_as_log(written, cell)?))
+                .map_err(|_| error("unknown condition").help(CONDITIONS))?;
         match &until {
             _ if planned.effect().stays() => {
                 Err(error("this fault lasts until the run ends").help("remove `until`"))

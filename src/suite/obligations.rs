@@ -94,9 +94,13 @@ impl Cell {
                 && !it.is_flapping()
                 && it.for_ns.is_none_or(|ns| ns > election_ns)
         };
-        !self.has_fixed_route()
-            && self.nemesis.faults.iter().any(may_isolate)
-            && !self.reading_workloads().is_empty()
+        let reading = self.reading_workloads();
+        let is_free = |one: &CellWorkload| {
+            let mut params = one.params.iter();
+            reading.iter().any(|name| name == one.name())
+                && !params.any(|(name, value)| name == "route" && value == "fixed")
+        };
+        self.workloads().iter().any(is_free) && self.nemesis.faults.iter().any(may_isolate)
     }
 
     /// The faults that need not take effect, if there are any.

@@ -100,6 +100,9 @@ impl Cell {
         if let Backend::Containers(engine) = &self.cluster.backend {
             put("image", engine.image.clone().into());
         }
+        if self.sends_bursts {
+            put("bursts", true.into());
+        }
         put("start-within", exact_ns(self.times.start_within).into());
         put("op-timeout", exact_ns(self.times.op_timeout).into());
         put("settle", exact_ns(self.times.settle).into());

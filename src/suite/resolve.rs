@@ -119,6 +119,29 @@ impl SuiteResolver<'_> {
             .borrow_mut()
             .add(id.get_ref())
             .map_err(|why| self.error_at(id.span(), why.to_string()))?;
+        let Some(scenarios) = &raw.scenario else {
+            return self.resolve_settings(suite, raw, span, usage);
+        };
+        // The faults of a scenario depend on the rest of the cell.
+        let plain = RawCell {
+            faults: None,
+            phases: None,
+            ..raw.clone()
+        };
+        let (plain, _) =
+            self.resolve_settings(suite, &plain, span.clone(), &mut SettingUsage::default())?;
+        let raw = self.with_scenarios(raw, scenarios, &plain)?;
+        self.resolve_settings(suite, &raw, span, usage)
+    }
+
+    fn resolve_settings(
+        &self,
+        suite: &Suite,
+        raw: &RawCell,
+        span: Range<usize>,
+        usage: &mut SettingUsage,
+    ) -> Result<(Cell, Vec<String>), SpecError> {
+        let id = self.require_key("id", raw.id.as_ref(), &span)?;
         let system =
             self.resolve_system(self.require_key("system", raw.system.as_ref(), &span)?)?;
         let mut further = self.resolve_workloads(raw, &system)?;
@@ -170,6 +193,7 @@ impl SuiteResolver<'_> {
             further_workloads: Vec::new(),
             command: None,
             phases: Vec::new(),
+            sends_bursts: raw.bursts.unwrap_or(false),
             compresses_history: raw.compress_history.unwrap_or(false),
             if_installed: raw.if_installed.unwrap_or(false),
             system,

@@ -11,6 +11,7 @@ use random::Seed;
 
 use super::Cell;
 use super::lifetime::derived_duration_ns;
+use super::scaled::ScaledTimes;
 
 const SECOND: u64 = 1_000_000_000;
 /// How long the workload runs before a fault that has no `at`.
@@ -69,6 +70,7 @@ pub struct Schedule {
 pub(super) struct DerivedTimes {
     pub(super) start: bool,
     pub(super) duration: bool,
+    pub(super) scaled: ScaledTimes,
 }
 
 impl Cell {
@@ -148,8 +150,9 @@ impl Cell {
 
     pub(super) fn derive_fault_times_and_limit(&mut self) {
         let duration_ns = self.default_fault_duration_ns();
-        let mut previous_end_ns = 0;
+        let (mut previous_end_ns, timing) = (0, self.effective_timing());
         for (fault, derived) in self.nemesis.faults.iter_mut().zip(&self.schedule.faults) {
+            derived.scaled.apply(fault, &timing);
             if derived.start {
                 fault.at_ns = previous_end_ns + WARM_UP_NS;
             }
@@ -304,7 +307,8 @@ impl Cell {
         }
         let names = self.nemesis.random_faults.iter();
         let faults: Vec<_> = names
-            .filter_map(|name| Some((self.find_fault(name)?, Vec::new())))
+            .filter_map(|name| self.find_fault(name))
+            .map(|fault| (fault, self.random_targets(fault)))
             .collect();
         let choices = |until_ns: u64| Choices {
             faults: faults.clone(),

@@ -94,6 +94,7 @@ fn describe_cell_fields(cell: &Cell) -> String {
         further_workloads,
         command,
         phases,
+        sends_bursts,
         compresses_history,
         if_installed: _,
         cluster:
@@ -142,7 +143,7 @@ fn describe_cell_fields(cell: &Cell) -> String {
         "{suite} {id} {} {workload_params:?} {} {system_params:?} {} {resource_params:?} {nodes} \
          {backend:?} {start_within} {time_limit} {op_timeout} {settle} {faults:?} {random_faults:?} {max_harmed:?} \
          {expect:?} {known:?} {asserts:?} {asserts_all} {min_ok} {required:?} {checker_params:?} {custom_checkers:?} \
-         {further:?} {command:?} {phases:?} {zones:?} {limits:?} {compresses_history}",
+         {further:?} {command:?} {phases:?} {zones:?} {limits:?} {compresses_history} {sends_bursts}",
         workload.name(),
         system.name(),
         resource.name(),

@@ -8,7 +8,8 @@ use super::context::{SuiteResolver, toml_to_json};
 use super::raw::RawFault;
 use super::{Cell, fields};
 
-const EVENTS: &str = r#"write "leader-change", "grant", { log = "REGEX" }, { start = "NAME" }, { end = "NAME" }, { op = "FUNCTION" } or { file = "GLOB", call = "sync" }"#;
+pub(super) const MILESTONE: &str = "milestone";
+const EVENTS: &str = r#"write "leader-change", "grant", { log = "REGEX" }, { milestone = "NAME" }, { start = "NAME" }, { end = "NAME" }, { op = "FUNCTION" } or { file = "GLOB", call = "sync" }"#;
 
 impl SuiteResolver<'_> {
     /// The trigger of the fault at `index` in the cell's list.
@@ -38,6 +39,31 @@ impl SuiteResolver<'_> {
         }))
     }
 
+    /// An event or a condition, with `{ milestone = "NAME" }` replaced by that milestone's pattern.
+    pub(super) fn with_milestone_as_log(
+        &self,
+        written: &Spanned<toml::Value>,
+        cell: &Cell,
+    ) -> Result<toml::Value, SpecError> {
+        let mut event = written.get_ref().clone();
+        let Some(table) = event.as_table_mut().filter(|table| table.len() == 1) else {
+            return Ok(event);
+        };
+        if let Some(toml::Value::String(name)) = table.remove(MILESTONE) {
+            let all = cell.system.milestones();
+            if all.is_empty() {
+                let message = format!("{} declares no milestones", cell.system.name());
+                let help = "add `[milestones]` to its system.toml, or use `{ log = \"REGEX\" }`";
+                return Err(self.error_at(written.span(), message).help(help));
+            }
+            let (found, name) = (all.get(&name), Spanned::new(written.span(), name));
+            let names = all.keys().map(String::as_str);
+            let pattern = self.ok_or_unknown_name_error(MILESTONE, &name, found, names)?;
+            table.insert("log".to_owned(), pattern.as_str().into());
+        }
+        Ok(event)
+    }
+
     /// Parses an event, and refuses one that cannot occur in the cell.
     pub(super) fn resolve_event(
         &self,
@@ -45,7 +71,8 @@ impl SuiteResolver<'_> {
         cell: &Cell,
     ) -> Result<TriggerEvent, SpecError> {
         let error = |message: String| self.error_at(written.span(), message);
-        let on = parse_event(written.get_ref()).map_err(|why| error(why).help(EVENTS))?;
+        let on = parse_event(&self.with_milestone_as_log(written, cell)?)
+            .map_err(|why| error(why).help(EVENTS))?;
         match &on {
             TriggerEvent::Log(pattern) => {
                 drop(regex::bytes::Regex::new(pattern).map_err(|why| error(why.to_string()))?)

@@ -175,7 +175,7 @@ impl SuiteResolver<'_> {
 }
 
 /// Checks that `later` can run beside an earlier workload. The error has a remedy.
-fn can_run_beside(
+pub fn can_run_beside(
     system: &System,
     earlier: &dyn Workload,
     later: &dyn Workload,

@@ -32,6 +32,14 @@ const EXCLUDED: &[(&str, &str)] = &[
         "plan.toml does not record how a history is stored",
     ),
     ("cell.phases", "the oracle compares `at` with plan.toml"),
+    (
+        "cell.scenario",
+        "the oracle compares `faults` with plan.toml",
+    ),
+    (
+        "cell.bursts",
+        "the oracle compares the rate of requests with `rate`",
+    ),
     ("cell.zones", "the oracle does not resolve targets by zone"),
     ("cell.claims", "a deprecated name of `asserts`"),
     ("cell.if-installed", "it only decides whether a cell runs"),
@@ -144,6 +152,10 @@ fn draw_workload(dice: &mut Dice) -> Value {
         let mut given = values::draw_params(dice, &varied_params, 15);
         if has("holder") && dice.chance_percent(80) {
             given["holder"] = dice.one_of(&["fenced", "fenced", "deadline"]).into();
+        }
+        // The oracle checks stale writes, which an advisory holder does not.
+        if given["holder"] == "advisory" {
+            return None;
         }
         if has("ttl") && dice.chance_percent(45) {
             given["ttl"] = format_duration(dice.one_of(&[1500, 2000]));

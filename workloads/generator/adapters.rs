@@ -100,7 +100,12 @@ pub struct Paced<G> {
     /// When the next operation is due; `None` before the first, which is due at once.
     due: Option<u64>,
     proposed: u64,
+    /// How many operations of a [burst](super::BURST) are left.
+    unpaced: usize,
 }
+
+/// The operations of a burst for each thread.
+const BURST_OPS: usize = 4;
 
 /// The maximum age of a missed operation that is still invoked late, in nanoseconds.
 pub const CATCH_UP_NS: u64 = 10_000_000;
@@ -132,6 +137,7 @@ impl<G> Paced<G> {
             random: seed.stream(),
             due: None,
             proposed: 0,
+            unpaced: 0,
         }
     }
 
@@ -147,7 +153,7 @@ impl<G> Paced<G> {
 impl<G: Generator + Clone + 'static> Generator for Paced<G> {
     fn next(&mut self, context: &Context) -> Next {
         match self.inner.next(context) {
-            Next::Op { at, op } => {
+            Next::Op { at, op } if self.unpaced == 0 => {
                 let at = at.max(self.due.unwrap_or(0));
                 self.proposed = at;
                 Next::Op { at, op }
@@ -158,6 +164,10 @@ impl<G: Generator + Clone + 'static> Generator for Paced<G> {
 
     fn accept(&mut self) {
         self.inner.accept();
+        if self.unpaced > 0 {
+            self.unpaced -= 1;
+            return;
+        }
         let at = self.proposed;
         let from = match self.due {
             Some(due) => due.max(at.saturating_sub(CATCH_UP_NS)),
@@ -167,6 +177,9 @@ impl<G: Generator + Clone + 'static> Generator for Paced<G> {
     }
 
     fn update(&mut self, update: &Update<'_>) {
+        if matches!(self.spacing, Spacing::Exponential(_)) && update.is_burst() {
+            self.unpaced = self.unpaced.max(BURST_OPS * (update.thread + 1));
+        }
         if let Spacing::Exponential(mean) = &mut self.spacing
             && update.f == super::RECONFIGURE
             && let Some(rate) = update.value["rate"].as_u64()

@@ -98,7 +98,16 @@ pub struct Update<'a> {
 /// The function of the unsolicited update whose value has new values of a workload's parameters.
 pub const RECONFIGURE: &str = "reconfigure";
 
+/// The function of the unsolicited update that each thread gets when the cluster has just changed,
+/// as when a leader was elected or a node has returned. Requests are then sent without their pauses.
+pub const BURST: &str = "burst";
+
 impl<'a> Update<'a> {
+    /// Whether this is a [`BURST`].
+    pub(crate) fn is_burst(&self) -> bool {
+        self.outcome == Outcome::Unasked && self.f == BURST
+    }
+
     /// An unsolicited event of the harness, which belongs to no operation.
     pub fn unasked(time: u64, f: &'a str, value: &'a Value) -> Update<'a> {
         Update {

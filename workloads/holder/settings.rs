@@ -17,11 +17,14 @@ pub(crate) const TTL: Param = Param {
     about: "lease duration after a grant or renewal",
 };
 
+/// The holder of a lock that promises mutual exclusion only while its lease lasts.
+pub(crate) const ADVISORY: &str = "advisory";
+
 pub(crate) const HOLDER: Param = Param {
     name: "holder",
-    kind: ParamKind::Choice(&["naive", "deadline", "fenced"]),
+    kind: ParamKind::Choice(&["naive", "deadline", "fenced", ADVISORY]),
     about: "the safeguard against stale writes: none, the holder's clock, or a resource that \
-            checks fencing tokens",
+            checks fencing tokens. An advisory holder has none, and stale writes are not checked",
 };
 
 pub(crate) const HANDOVERS: Param = Param {

@@ -15,6 +15,7 @@ use std::collections::BTreeMap;
 use std::sync::Mutex;
 
 use self::context::Context;
+use self::reset::Moment;
 use crate::actions::{Action, ActionCall, ActionReport, Stage};
 use crate::error::Refusal;
 use crate::lock::lock;
@@ -47,7 +48,16 @@ impl Actions {
             Action::Script(script) => script.run_stage(node, call).await,
             Action::ClockDrift(drift) => drift.run_stage(node, call).await,
             Action::Suspend => suspend::run_stage(call),
-            Action::Reset(reset) => reset.run_stage(node, call, &self.resets).await,
+            Action::Reset(reset) => {
+                reset
+                    .run_stage(node, call, &self.resets, Moment::AtOnce)
+                    .await
+            }
+            Action::LoseReply(reset) => {
+                reset
+                    .run_stage(node, call, &self.resets, Moment::AtReply)
+                    .await
+            }
             Action::Disk(disk) => disk.run_stage(node, call, &self.disk).await,
             Action::Damage(damage) => damage.run_stage(node, call, &self.backups).await,
             Action::FileTrigger(trigger) => trigger.run_stage(call, &self.disk).await,

@@ -126,6 +126,14 @@ impl System {
                 .map_err(|error| at(pattern.span(), error.to_string()))?;
             bad_log.push(pattern.into_inner());
         }
+        for pattern in raw.milestones.values() {
+            let regex = regex::Regex::new(pattern.get_ref())
+                .map_err(|error| at(pattern.span(), error.to_string()))?;
+            if regex.is_match("") {
+                let error = at(pattern.span(), "this pattern matches every line".to_owned());
+                return Err(error.help("use words from the log line that marks the milestone"));
+            }
+        }
         for (secret, line) in raw.secrets.iter().chain(&raw.environment) {
             if crate::secrets::is_reserved_env_name(secret) {
                 let message =
@@ -179,6 +187,7 @@ impl System {
             from: raw.from,
             version: raw.version,
             bad_log,
+            milestones: commands(raw.milestones),
             secret_lines: commands(raw.secrets),
             environment_lines: commands(raw.environment),
             secrets: Arc::default(),

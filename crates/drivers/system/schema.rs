@@ -55,6 +55,8 @@ pub(super) struct RawDefinition {
     #[serde(default)]
     pub(super) bad_log: Vec<Spanned<String>>,
     #[serde(default)]
+    pub(super) milestones: BTreeMap<String, Spanned<String>>,
+    #[serde(default)]
     pub(super) secrets: BTreeMap<String, Spanned<String>>,
     #[serde(default)]
     pub(super) environment: BTreeMap<String, Spanned<String>>,
@@ -65,7 +67,9 @@ pub(super) struct RawDefinition {
     /// Merging removes this key. It is declared for the suggestion of a misspelt one.
     #[serde(default, rename = "extends")]
     _extends: de::IgnoredAny,
-    /// The controller reads these two tables from [`super::System::definition_text`].
+    /// The controller reads these tables from [`super::System::definition_text`].
+    #[serde(default, rename = "scenarios")]
+    _scenarios: de::IgnoredAny,
     #[serde(default, rename = "workloads")]
     _workloads: de::IgnoredAny,
     #[serde(default, rename = "zones")]

@@ -16,7 +16,7 @@ use crate::cli::{CellArgs, ExploreArgs};
 use crate::commands::adhoc::{parse_setting, suite_for_cluster, suite_for_run, system_key};
 use crate::commands::prepare::{HINT, SuiteSelection, assign_and_check_backends};
 use crate::commands::{harness_error, parse_params, spec_error, usage_error};
-use crate::explore::space::{Space, WorkloadChoice, set_param};
+use crate::explore::space::{CHECKER_PARAMS, Space, WorkloadChoice, set_param};
 use crate::preflight::clients::{
     find_param_avoiding_missing_functions, missing_workload_functions,
 };
@@ -88,7 +88,14 @@ pub(super) async fn discover(args: &ExploreArgs) -> Result<(Space, Vec<String>),
     };
     let nodes: BTreeSet<usize> = match args.nodes[..] {
         [] if attacher.is_some() => BTreeSet::from([base.cluster.nodes]),
-        [] => base.system.node_counts().into_iter().collect(),
+        [] => {
+            let mut counts = BTreeSet::from_iter(base.system.node_counts());
+            // An application cannot fail over with one replica.
+            if base.is_observed() && counts.len() > 1 {
+                counts.remove(&1);
+            }
+            counts
+        }
         _ => args.nodes.iter().map(|&nodes| nodes as usize).collect(),
     };
     let hosts = args.backend.machines.as_deref().map(machines::load);
@@ -101,7 +108,9 @@ pub(super) async fn discover(args: &ExploreArgs) -> Result<(Space, Vec<String>),
         version,
         workloads: Vec::new(),
         faults: Vec::new(),
+        scenarios: Vec::new(),
         nodes: nodes.into_iter().collect(),
+        has_leader: true,
         has_disk_layer: false,
         pinned: [
             keys(SYSTEM_PARAMS, &args.system_param),
@@ -132,6 +141,58 @@ pub(super) async fn discover(args: &ExploreArgs) -> Result<(Space, Vec<String>),
         left_out.push(format!("the workloads {skipped}, which system.toml skips"));
     }
     Ok((space, left_out))
+}
+
+/// Sets the scenarios of the space, and returns those that do not apply, each with the reason.
+pub(super) fn choose_scenarios(
+    args: &ExploreArgs,
+    space: &mut Space,
+) -> Result<Vec<(String, String)>, Exit> {
+    let (system, named) = (&space.base.system, &args.scenario);
+    let mut all = suite::scenarios::of_system(system).map_err(spec_error)?;
+    let names = || all.iter().map(|it| it.name.as_str());
+    if let Some(name) = named
+        .iter()
+        .find(|&name| name != NONE && names().all(|it| it != name))
+    {
+        return Err(usage_error(params::Error::unknown(
+            "scenario",
+            name,
+            names(),
+        )));
+    }
+    all.retain(|it| named.is_empty() || named.contains(&it.name));
+    let own = suite::scenarios::defined_by(system).map_err(spec_error)?;
+    space.scenarios = all;
+    let removed = space.remove_inapplicable_scenarios();
+    for (name, why) in &removed {
+        let message = format!("the scenario `{name}` does not apply: {why}");
+        let is_own = own.iter().any(|it| it.name == *name);
+        let lists = [
+            &args.fault,
+            &args.skip_fault,
+            &args.workload,
+            &args.skip_workload,
+        ];
+        let is_narrowed = lists.iter().any(|it| !it.is_empty())
+            || !args.nodes.is_empty()
+            || args.attach.is_some();
+        if named.contains(name) || is_own && !is_narrowed {
+            return Err(usage_error(message));
+        } else if is_own {
+            output::eprintln(report::printable(&format!("warning: {message}")));
+        }
+    }
+    for scenario in &own {
+        space.check_scenario(scenario).map_err(|why| {
+            usage_error(format_args!(
+                "system.toml of {}, scenario `{}`: {why}",
+                space.base.system.name(),
+                scenario.name
+            ))
+        })?;
+    }
+    Ok(removed)
 }
 
 /// Parses the values of `--control`: `NAME=VALUE` or `SYSTEM@VERSION`.
@@ -279,10 +340,7 @@ fn pin_params(
         .workload_param
         .iter()
         .map(|text| (WORKLOAD_PARAMS, text));
-    let of_checkers = args
-        .checker_param
-        .iter()
-        .map(|text| ("checker-params", text));
+    let of_checkers = args.checker_param.iter().map(|text| (CHECKER_PARAMS, text));
     for (table, text) in of_workloads.chain(of_checkers) {
         let given_if = |wanted: bool| Vec::from_iter(wanted.then(|| text.clone()));
         let (name, value) = parse_setting(text).map_err(usage_error)?;
@@ -381,11 +439,8 @@ async fn choose_faults(args: &ExploreArgs, space: &mut Space) -> Result<Vec<Stri
 fn possible_faults(space: &Space) -> Result<Vec<(&'static dyn Fault, Cell)>, String> {
     let mut possible: Vec<(&'static dyn Fault, Cell)> = Vec::new();
     let mut errors = Vec::new();
-    let sizes = space.nodes.iter().rev();
-    for (choice, &nodes) in sizes.flat_map(|n| space.workloads.iter().map(move |w| (w, n))) {
-        let mut table = choice.fixed.clone();
-        table.insert("nodes".to_owned(), (nodes as i64).into());
-        match space.resolve(table) {
+    for cell in space.plain_cells() {
+        match cell {
             Ok(cell) => {
                 for fault in cell.drawable_faults() {
                     if possible

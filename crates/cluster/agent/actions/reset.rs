@@ -4,6 +4,8 @@
 //! connects it to `AF_UNSPEC`. The kernel then sends RST to the peer and reports `ECONNRESET` to
 //! the owner. Listening sockets and the sockets of other processes are not changed.
 
+mod replies;
+
 use std::collections::BTreeMap;
 use std::net::{SocketAddr, TcpStream};
 use std::os::fd::{AsRawFd, FromRawFd, OwnedFd, RawFd};
@@ -36,6 +38,14 @@ const FIRST_RESET_TIMEOUT: Duration = Duration::from_secs(3);
 const SEARCH_PERIOD: Duration = Duration::from_millis(20);
 const EXAMPLES_MAX: usize = 8;
 
+/// When a connection is reset.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Moment {
+    AtOnce,
+    /// When data arrives on a connection that the service opened. The service never receives it.
+    AtReply,
+}
+
 /// An agent's background tasks that reset connections, by fault number.
 #[derive(Default)]
 pub(super) struct Resets(Mutex<BTreeMap<u64, Task>>);
@@ -60,6 +70,7 @@ impl Reset {
         node: &Context<'_>,
         call: &ActionCall,
         Resets(tasks): &Resets,
+        moment: Moment,
     ) -> Result<ActionReport, Refusal> {
         let summary = match call.stage {
             Stage::Prepare | Stage::Arm => {
@@ -69,8 +80,12 @@ impl Reset {
             Stage::Install => {
                 let (sender, progress) = watch::channel(Progress::default());
                 let services = Arc::clone(node.services);
-                let handle =
-                    tokio::spawn(self.reset_until_healed(services, call.services.clone(), sender));
+                let handle = tokio::spawn(self.reset_until_healed(
+                    services,
+                    call.services.clone(),
+                    sender,
+                    moment,
+                ));
                 lock(tasks).insert(call.fault, Task { progress, handle });
                 "resetting connections"
             }
@@ -80,7 +95,7 @@ impl Reset {
                     .map(|task| task.progress.clone());
                 let missing = || Refusal::not_verified("no reset was started");
                 return self
-                    .verify_connections_reset(progress.ok_or_else(missing)?)
+                    .verify_connections_reset(progress.ok_or_else(missing)?, moment)
                     .await;
             }
             Stage::Heal | Stage::VerifyHealed => {
@@ -102,9 +117,13 @@ impl Reset {
         services: Arc<ServiceTable>,
         names: Vec<String>,
         progress: watch::Sender<Progress>,
+        moment: Moment,
     ) {
         loop {
-            match self.reset_service_connections(&services, &names).await {
+            match self
+                .reset_service_connections(&services, &names, moment)
+                .await
+            {
                 Ok(reset) => progress.send_modify(|progress| {
                     progress.connections += reset.len();
                     progress.examples.extend(reset);
@@ -128,9 +147,12 @@ impl Reset {
     async fn verify_connections_reset(
         self,
         mut progress: watch::Receiver<Progress>,
+        moment: Moment,
     ) -> Result<ActionReport, Refusal> {
-        let decided =
-            progress.wait_for(|progress| progress.connections > 0 || progress.failure.is_some());
+        // A node need not send any request. The controller adds up the counts of all targets.
+        let decided = progress.wait_for(|progress| {
+            progress.connections > 0 || progress.failure.is_some() || moment == Moment::AtReply
+        });
         let Ok(Ok(progress)) = timeout(FIRST_RESET_TIMEOUT, decided).await else {
             let scope = match self.ports {
                 Ports::ALL => String::new(),
@@ -157,10 +179,14 @@ impl Reset {
         self,
         services: &ServiceTable,
         names: &[String],
+        moment: Moment,
     ) -> Result<Vec<String>, Refusal> {
         let mut processes = Vec::new();
         for name in names {
             processes.extend(services.processes(name).await?);
+        }
+        if moment == Moment::AtReply {
+            return run_blocking(move || self.reset_at_next_replies(&processes)).await;
         }
         let mut observers = Vec::new();
         for name in services
@@ -190,6 +216,18 @@ impl Reset {
             Ok(reset)
         })
         .await
+    }
+
+    /// Resets the outgoing connections of these processes on which a reply arrives shortly.
+    fn reset_at_next_replies(self, processes: &[ProcessState]) -> Result<Vec<String>, Refusal> {
+        let mut sockets = Vec::new();
+        for_each_socket(processes, |socket| {
+            sockets.push(socket.try_clone()?);
+            Ok(())
+        })?;
+        let outgoing = replies::outgoing_connections(sockets, self.ports);
+        let reset = |socket: &TcpStream| self.reset_socket(socket, abort_connection);
+        replies::drop_next_replies(&outgoing, reset).map_err(Refusal::io("drop replies"))
     }
 
     /// Aborts the socket if it is a TCP connection on a selected port, and verifies the disconnect.

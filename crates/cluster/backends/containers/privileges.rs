@@ -31,7 +31,9 @@ impl Privileges {
         for action in actions {
             match action {
                 Action::Disk(_) | Action::FileTrigger(_) => self.disk_layer = true,
-                Action::ClockDrift(_) | Action::Reset(_) => self.tracing = true,
+                Action::ClockDrift(_) | Action::Reset(_) | Action::LoseReply(_) => {
+                    self.tracing = true
+                }
                 Action::Script(_) | Action::Suspend | Action::Damage(_) => {}
             }
         }

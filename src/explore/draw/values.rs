@@ -49,6 +49,26 @@ pub(super) fn draw_param(dice: &mut Dice, param: &Param) -> Option<Value> {
     })
 }
 
+/// A value near the lower or the upper end of a range. A list has no ends.
+pub(super) fn draw_near_end(dice: &mut Dice, range: &ValueRange, is_low: bool) -> Option<Value> {
+    // A quarter of the range, on a logarithmic scale.
+    let part = |min: u64, max: u64| {
+        let factor = (max as f64 / min.max(1) as f64).powf(0.25);
+        match is_low {
+            true => (min, ((min.max(1) as f64 * factor) as u64).clamp(min, max)),
+            false => (((max as f64 / factor) as u64).clamp(min, max), max),
+        }
+    };
+    let narrowed = match *range {
+        ValueRange::Integers(min, max) => ValueRange::Integers(part(min, max).0, part(min, max).1),
+        ValueRange::Durations(min, max) => {
+            ValueRange::Durations(part(min, max).0, part(min, max).1)
+        }
+        _ => range.clone(),
+    };
+    draw_from_range(dice, &narrowed)
+}
+
 /// A value for a system parameter; `None` if the range allows no choice.
 pub(super) fn draw_from_range(dice: &mut Dice, range: &ValueRange) -> Option<Value> {
     match range {

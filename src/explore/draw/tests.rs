@@ -1,0 +1,152 @@
+use super::*;
+use crate::explore::findings::tests::add_trial;
+
+fn space(workloads: &[&str], faults: &[&str], nodes: &[usize]) -> Space {
+    let text = "name = 's'\n[[cell]]\nid = 'a'\nsystem = 'conclave'";
+    let base = crate::suite::parse("s.toml", text).unwrap().cells.remove(0);
+    let functions = "read write cas status acquire renew release";
+    let choice = |name: &&str| WorkloadChoice {
+        workload: ::workloads::find(name).unwrap(),
+        fixed: format!("workload = '{name}'").parse().unwrap(),
+    };
+    Space {
+        system: "conclave".to_owned(),
+        machines: Vec::new(),
+        functions: functions.split(' ').map(str::to_owned).collect(),
+        version: String::new(),
+        workloads: workloads.iter().map(choice).collect(),
+        faults: Vec::from_iter(faults.iter().map(|name| nemeses::find(name).unwrap())),
+        scenarios: Vec::new(),
+        nodes: nodes.to_vec(),
+        has_disk_layer: false,
+        has_leader: true,
+        attacher: None,
+        pinned: Vec::new(),
+        control: params::Params::default(),
+        base,
+    }
+}
+
+fn draw_trials(space: &Space, search: &Search, count: usize) -> Vec<DrawnTrial> {
+    Vec::from_iter((0..count).map(|index| draw_trial(space, search, 1, index).unwrap()))
+}
+
+/// How many of 300 random plans for `register` have each of these faults.
+fn count_faults<const N: usize>(
+    faults: &[&str],
+    nodes: usize,
+    search: &Search,
+    counted: [&str; N],
+) -> [usize; N] {
+    let trials = draw_trials(&space(&["register"], faults, &[nodes]), search, 300);
+    counted.map(|name| {
+        trials
+            .iter()
+            .filter(|it| it.features.contains(&format!("fault {name}")))
+            .count()
+    })
+}
+
+#[test]
+fn partitions_are_as_frequent_as_kills_although_some_routes_rule_them_out() {
+    let faults = ["kill", "cut", "freeze", "slow"];
+    let [kills, cuts, slow] = count_faults(&faults, 3, &Search::default(), ["kill", "cut", "slow"]);
+    assert!(cuts.abs_diff(kills) < kills / 5, "{cuts} and {kills}");
+    assert!((1..cuts * 2 / 3).contains(&slow), "{slow}");
+}
+
+#[test]
+fn a_fault_without_a_verdict_is_preferred_for_a_few_trials() {
+    let mut search = Search {
+        faults: vec!["slow".to_owned()],
+        ..Search::default()
+    };
+    let faults = ["kill", "cut", "freeze", "slow", "lossy", "duplicate"];
+    let [preferred] = count_faults(&faults, 3, &search, ["slow"]);
+    for _ in 0..faults::UNTESTED_TRIALS_MAX {
+        add_trial(&mut search, &["fault slow"], &[]);
+    }
+    assert!(
+        preferred > count_faults(&faults, 3, &search, ["slow"])[0] + 35,
+        "{preferred}"
+    );
+}
+
+#[test]
+fn a_single_server_without_leases_is_killed_more_often_than_paused() {
+    let faults = ["kill", "freeze", "clock", "reset"];
+    let [kills, pauses] = count_faults(&faults, 1, &Search::default(), ["kill", "freeze"]);
+    assert!((1..kills * 2 / 3).contains(&pauses), "{pauses} and {kills}");
+}
+
+fn scenarios_of(trial: &DrawnTrial) -> BTreeSet<String> {
+    let names = trial
+        .cell
+        .nemesis
+        .faults
+        .iter()
+        .filter_map(|it| it.name.as_deref());
+    let scenarios = names.filter_map(crate::suite::scenarios::scenario_of_fault);
+    scenarios.map(|(name, _)| name.to_owned()).collect()
+}
+
+fn space_with_scenarios() -> Space {
+    let mut space = space(
+        &["lock", "register"],
+        &["kill", "freeze", "cut"],
+        &[1, 3, 5],
+    );
+    space.scenarios = crate::suite::scenarios::built_in().to_vec();
+    space.remove_inapplicable_scenarios();
+    space
+}
+
+#[test]
+fn a_search_opens_with_every_scenario_that_applies_and_then_chains_them() {
+    let space = space_with_scenarios();
+    let names = Vec::from_iter(space.scenarios.iter().map(|it| it.name.clone()));
+    assert!(names.len() > 12 && !names.contains(&"power-failure".to_owned()));
+    let trials = draw_trials(&space, &Search::default(), 90);
+    let planned = Vec::from_iter(trials.iter().flat_map(scenarios_of));
+    assert_eq!(planned[..names.len()], names);
+    assert!(trials.iter().any(|trial| scenarios_of(trial).len() == 2));
+    assert!(
+        trials[..5]
+            .iter()
+            .any(|trial| scenarios_of(trial).is_empty())
+    );
+    let mut combined = trials
+        .iter()
+        .filter(|it| !it.cell.further_workloads.is_empty());
+    assert!(combined.clone().count() > 10);
+    // A lease workload would keep the readers of an isolated leader blocked.
+    assert!(
+        combined.all(|it| !scenarios_of(it).contains("partial-partition")
+            || it.cell.nemesis.faults.len() > 1)
+    );
+}
+
+#[test]
+fn the_settings_that_reached_a_milestone_are_used_again_with_a_fault_aimed_at_it() {
+    let mut search = Search {
+        milestones: vec!["snapshot-restored".to_owned(), "snapshot-taken".to_owned()],
+        ..Search::default()
+    };
+    add_trial(&mut search, &[], &[]);
+    search.trials[0]
+        .milestones
+        .insert("snapshot-restored".to_owned());
+    search.trials[0].settings =
+        "workload = 'register'\nsystem-params.snapshot-every = 77".to_owned();
+    let space = space_with_scenarios();
+    let trials = (100..160).map(|index| draw_trial(&space, &search, 1, index).unwrap());
+    let again = Vec::from_iter(trials.filter(|it| it.settings.contains("snapshot-every = 77")));
+    assert!(again.len() > 2);
+    for trial in again {
+        assert!(
+            trial.cell.nemesis.faults[0]
+                .start()
+                .contains("installing the leader's snapshot")
+        );
+    }
+}

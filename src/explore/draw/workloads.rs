@@ -1,0 +1,109 @@
+//! Shares the trials among the workloads, by the properties that they check.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use random::Dice;
+
+use crate::explore::record::Search;
+use crate::explore::space::{Space, WorkloadChoice};
+use crate::suite::scenarios::{Need, Scenario};
+
+/// The weight of one property.
+const SHARE: u64 = 6000;
+/// The factor by which a workload is preferred until it has had a trial, or one of the scenario.
+const UNTRIED_FACTOR: u64 = 4;
+
+/// Each workload's share. Every property gets the same, which the workloads that check it divide.
+/// Properties that always come together count as one, and those of all workloads as none.
+fn shares(checkers: &[Vec<&str>]) -> Vec<u64> {
+    let mut checked_by: BTreeMap<&str, BTreeSet<usize>> = BTreeMap::new();
+    for (index, names) in checkers.iter().enumerate() {
+        for name in names {
+            checked_by.entry(name).or_default().insert(index);
+        }
+    }
+    let mut shares = vec![1; checkers.len()];
+    for group in BTreeSet::from_iter(checked_by.into_values()) {
+        for &index in group.iter().filter(|_| group.len() < checkers.len()) {
+            shares[index] += SHARE / group.len() as u64;
+        }
+    }
+    shares
+}
+
+impl WorkloadChoice {
+    fn meets(&self, need: Option<Need>) -> bool {
+        match need {
+            Some(Need::Leases) => self.has_leases(),
+            Some(Need::Reads) => self.declaration().reads_servers,
+            None => true,
+        }
+    }
+}
+
+/// Draws up to `count` workloads, of which one meets the scenario's need. One with leases comes first.
+pub(super) fn draw_workloads<'s>(
+    dice: &mut Dice,
+    space: &'s Space,
+    search: &Search,
+    scenario: Option<&Scenario>,
+    count: usize,
+) -> Vec<&'s WorkloadChoice> {
+    let checkers = Vec::from_iter(space.workloads.iter().map(WorkloadChoice::own_checkers));
+    let mut weights = shares(&checkers);
+    for (weight, names) in weights.iter_mut().zip(&checkers) {
+        let trials = search.trials.iter();
+        let trials =
+            trials.filter(|trial| scenario.is_none_or(|it| trial.scenarios.contains(&it.name)));
+        let decided =
+            BTreeSet::from_iter(trials.flat_map(|trial| trial.held.iter().map(String::as_str)));
+        if names.iter().any(|name| !decided.contains(name)) {
+            *weight *= UNTRIED_FACTOR;
+        }
+    }
+    // A scenario depends on its load. Of the workloads with leases, it takes those that can follow it best.
+    let missing = |choice: &WorkloadChoice| {
+        scenario.map(|it| it.missing_params(&choice.declaration().tunable))
+    };
+    let with_leases = space.workloads.iter().filter(|it| it.has_leases());
+    let fewest = with_leases.filter_map(missing).min();
+    let mut drawn: Vec<&WorkloadChoice> = Vec::new();
+    for _ in 0..count {
+        let need = scenario
+            .and_then(|it| it.needs)
+            .filter(|_| drawn.is_empty());
+        let fits = |choice: &WorkloadChoice| {
+            choice.meets(need)
+                && (!choice.has_leases() || missing(choice) == fewest)
+                && drawn
+                    .iter()
+                    .all(|other| space.can_run_together(other, choice))
+        };
+        let usable = space.workloads.iter().zip(&weights);
+        let usable =
+            Vec::from_iter(usable.map(|(choice, &weight)| weight * u64::from(fits(choice))));
+        let index = dice
+            .weighted_index(&usable)
+            .filter(|&index| usable[index] > 0);
+        drawn.extend(index.map(|index| &space.workloads[index]));
+    }
+    drawn.sort_by_key(|choice| !choice.has_leases());
+    drawn
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn workloads_that_check_the_same_properties_divide_one_share() {
+        let lock = vec!["mutual-exclusion", "lease-early", "crash"];
+        let checkers = [
+            lock.clone(),
+            lock.clone(),
+            lock,
+            vec!["linearizable", "crash"],
+        ];
+        assert_eq!(shares(&checkers), [2001, 2001, 2001, 6001]);
+    }
+}

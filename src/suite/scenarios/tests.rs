@@ -1,0 +1,99 @@
+use random::Seed;
+
+use super::*;
+
+fn parse_cell(system: &str, rest: &str) -> Result<Cell, SpecError> {
+    let text = format!("name = 's'\n[[cell]]\nid = 'a'\nsystem = '{system}'\n{rest}");
+    Ok(crate::suite::parse("s.toml", &text)?.cells.remove(0))
+}
+
+#[test]
+fn every_scenario_is_a_valid_plan_on_etcd_in_all_its_variations() {
+    let rest = "workload = ['lock', 'register']\nnodes = 5";
+    let plain = parse_cell("etcd", rest).unwrap();
+    let mut dice = Seed::new(1).dice("scenarios");
+    for scenario in built_in() {
+        let cell = parse_cell("etcd", &format!("{rest}\nscenario = '{}'", scenario.name));
+        let cell = cell.unwrap_or_else(|why| panic!("{}: {why}", scenario.name));
+        let drawn = cell.with_drawn_plan(1).unwrap();
+        let stored = crate::suite::parse("plan.toml", &drawn.to_toml(1, &[])).unwrap();
+        assert_eq!(
+            stored.cells[0].digest(),
+            drawn.digest(),
+            "{}",
+            scenario.name
+        );
+        assert!(stored.cells[0].sends_bursts && !scenario.source.is_empty());
+        let mut chain = Expansion::default();
+        for _ in 0..6 {
+            let mut choices = Choices {
+                dice: Some(&mut dice),
+                has_leader: true,
+                ..Choices::default()
+            };
+            chain.add(scenario, &plain, &mut choices).unwrap();
+        }
+        let faults = Value::from(chain.faults);
+        let varied = parse_cell("etcd", &format!("{rest}\nfaults = {faults}"));
+        varied.unwrap_or_else(|why| panic!("{}: {why}", scenario.name));
+    }
+}
+
+#[test]
+fn chained_scenarios_follow_each_other_and_scale_with_the_election_timeout() {
+    let times_ms = |timeout: &str| {
+        let rest = format!(
+            "workload = 'set'\nsystem-params.election-timeout = '{timeout}'\n\
+             scenario = ['partial-partition', 'power-failure']\nfaults = [{{ fault = 'clock' }}]"
+        );
+        let faults = parse_cell("etcd", &rest).unwrap().nemesis.faults;
+        Vec::from_iter(faults.iter().map(|fault| fault.at_ns / 1_000_000))
+    };
+    assert_eq!(times_ms("500ms"), [1500, 10_500, 12_700]);
+    assert_eq!(times_ms("1s"), [1500, 19_500, 21_700]);
+}
+
+#[test]
+fn a_scenario_sets_only_the_load_and_yields_to_the_cell() {
+    let rest = "workload = ['lock', 'set']\nscenario = 'restarts-under-load'\n\
+                workload-params = { backoff = '70ms', set = { clients = 2 } }";
+    let cell = parse_cell("conclave", rest).unwrap();
+    assert_eq!(cell.workload_params.duration_ms("backoff"), 70);
+    assert_eq!(cell.workload_params.int("writes-per-hold"), 1);
+    let set = &cell.further_workloads[0].params;
+    assert_eq!((set.int("clients"), set.int("rate")), (2, 300));
+}
+
+#[test]
+fn a_scenario_that_cannot_happen_is_refused_at_its_name() {
+    for (system, rest, expected) in [
+        ("etcd", "scenario = 'unaware-leeder'", "unknown scenario"),
+        ("etcd", "scenario = 'paused-holder'", "workload with leases"),
+        ("etcd", "scenario = 'quorum-loss'", "needs 5 servers"),
+        ("etcd", "scenario = 'unaware-leader'", "workload that reads"),
+        (
+            "conclave",
+            "scenario = 'leader-removed'",
+            "membership hooks",
+        ),
+    ] {
+        let error = parse_cell(system, &format!("workload = 'set'\n{rest}")).unwrap_err();
+        assert!(error.message.contains(expected), "{error}");
+        assert_eq!(error.place().0, 6, "{error}");
+    }
+}
+
+#[test]
+fn a_mistake_in_a_definition_is_refused_at_its_line() {
+    for (line, expected) in [
+        ("faults = [{ fault = 'kill', fro = '1s' }]", "fro"),
+        ("faults = [{ fault = [] }]", "no alternatives"),
+        ("faults = [{ target = 'one' }]", "missing field `fault`"),
+        ("need = 'leases'", "need"),
+    ] {
+        let error =
+            parse("system.toml", &format!("[scenarios.a]\nabout = ''\n{line}")).unwrap_err();
+        assert!(error.to_string().contains(expected), "{error}");
+        assert_eq!(error.place().0, 3, "{error}");
+    }
+}
