@@ -22,6 +22,8 @@ pub struct Declaration {
     pub reads_servers: bool,
     /// Whether its final reads remove the data that they read.
     pub has_consuming_reads: bool,
+    /// Whether it may observe the data of other workloads, so that a search runs it alone.
+    pub observes_whole_store: bool,
     /// Whether its keys are integers from 0, which another workload of the cell may use too.
     pub has_numbered_keys: bool,
     /// The shortest `op-timeout` that a suite may derive, in nanoseconds.

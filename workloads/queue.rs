@@ -80,7 +80,11 @@ pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {
     placement: clients::placement,
     vault: None,
     generator,
-    final_generator: Some(|_, _| each_ok([op(DRAIN)], 20, 500_000_000).boxed()),
+    final_generator: Some(|_, _| {
+        each_ok([op(DRAIN)], 20, 500_000_000)
+            .resuming_on_same_thread()
+            .boxed()
+    }),
     recovery_probe: None,
 };
 

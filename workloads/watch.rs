@@ -227,7 +227,11 @@ fn client_functions(params: &Params) -> Vec<(&'static str, Meaning)> {
 }
 
 fn workload_declaration(_: &Params) -> Declaration {
-    Declaration::default()
+    let declaration = Declaration {
+        observes_whole_store: true,
+        ..Declaration::default()
+    };
+    declaration
         .steady(Access::Write, &[WRITE])
         .steady(Access::Read, &[POLL])
         .occasional(

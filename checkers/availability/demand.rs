@@ -5,7 +5,7 @@
 //! one thread failed too often in a row for stale connections and redirects to explain it. A read
 //! that times out counts like a write, because it keeps its thread from sending one.
 
-use history::{EventRef, History, Op};
+use history::{EventRef, History, Op, Rule};
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::phases::{Leader, Phase};
@@ -17,6 +17,9 @@ use crate::shared::spans::{Spans, join};
 
 /// How many consecutive failures at one server prove that it was unavailable between them.
 const STREAK_MIN: usize = 3;
+/// How many completed writes, for each server, show that a client which chooses its own server stays
+/// with one that works. A client may also take the servers in turn, or at random.
+const WRITES_PER_SERVER_MIN: usize = 5;
 /// The shortest client timeout that a healthy server must meet, in nanoseconds.
 const TIMEOUT_MIN: u64 = 100_000_000;
 /// The minimum timeout in median write latencies; applies if it exceeds [`TIMEOUT_MIN`].
@@ -54,6 +57,10 @@ pub(super) fn write_demand_periods(
                 .saturating_mul(TIMEOUT_LATENCIES_MIN),
         ),
         election: history.header.param_ms(ELECTION_TIMEOUT).unwrap_or(0),
+        streak_of_connected: match history.header.follows(Rule::ROTATING_CLIENTS) {
+            true => WRITES_PER_SERVER_MIN * servers.len(),
+            false => 1,
+        },
         ..DemandSweep::default()
     };
     // Each pending write, and whether it has been at a working server since it was sent.
@@ -155,8 +162,10 @@ struct DemandSweep<'h> {
     slow_timeouts: SlowTimeouts,
     election: u64,
     failures: Failures<'h>,
-    /// Threads that completed a write since the last fault event or leader change.
-    connected: FxHashSet<u32>,
+    /// How many writes each thread has completed since the last fault event or leader change.
+    connected: FxHashMap<u32, usize>,
+    /// How many of them show that its unanswered write is at a working server.
+    streak_of_connected: usize,
     /// The start of the first failed write of the current leaderless period.
     leaderless_demand: Option<u64>,
     spans: Spans,
@@ -232,10 +241,17 @@ impl<'h> DemandSweep<'h> {
         !may_be_dropped
             && self.is_expected_to_succeed(attempt, phase)
             && (attempt.server.is_some()
-                || !may_hang && self.connected.contains(&attempt.thread)
+                || !may_hang && self.is_connected(attempt)
                 || !may_hang
                     && !phase.has_hanging_server
                     && self.reaches_all_servers(attempt, phase))
+    }
+
+    /// Whether the write's thread is known to stay with a server that works.
+    fn is_connected(&self, attempt: &Attempt<'_>) -> bool {
+        self.connected.get(&attempt.thread).is_some_and(|&writes| {
+            attempt.outcome == AttemptOutcome::Served || writes >= self.streak_of_connected
+        })
     }
 
     fn record_pending_demand(&mut self, attempt: &Attempt<'_>, phase: &Phase<'_>, is_direct: bool) {
@@ -253,7 +269,7 @@ impl<'h> DemandSweep<'h> {
     fn record_outcome(&mut self, attempt: &Attempt<'h>, phase: &Phase<'_>) {
         if attempt.outcome == AttemptOutcome::Served {
             if attempt.end <= phase.to {
-                self.connected.insert(attempt.thread);
+                *self.connected.entry(attempt.thread).or_default() += 1;
             }
             return;
         }

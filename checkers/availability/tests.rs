@@ -213,6 +213,18 @@ fn writes_pending_at_a_paused_leader_count_until_failover() {
 }
 
 #[test]
+fn a_client_that_takes_the_servers_in_turn_may_be_waiting_for_a_paused_follower() {
+    let has_outage_after = |writes: u64| {
+        let paused = fault_events(1000..9000, "freeze", "n2");
+        let write = |at: u64| format!("{at}-{} 1 write x 1 -> 1\n", at + 1);
+        let served: String = (0..writes).map(|n| write(1100 + 10 * n)).collect();
+        has_outage(&[&paused, &served, "1500-6500 1 write x 1 -> info timeout"])
+    };
+    assert!(!has_outage_after(2));
+    assert!(has_outage_after(15));
+}
+
+#[test]
 fn premature_client_timeouts_do_not_count() {
     let timeouts = repeated_writes(1000..8000, 200, "info timeout @n1");
     for bound in ["", "param availability_bound_ms 2000"] {

@@ -4,7 +4,7 @@
 //! version. A change that would alter a stored verdict gets an entry here.
 
 /// The version that new runs record.
-pub(crate) const LATEST: u64 = 4;
+pub(crate) const LATEST: u64 = 5;
 
 /// A verdict rule; see [`Header::follows`](crate::Header::follows).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -54,4 +54,6 @@ rules! {
     4 OBSERVED_STATE         "A model passes only if some result depends on its state."
     4 IDS_PER_KEY            "Each key of a run's workload has its own ids."
     4 NARROW_KNOWN           "A known violation hides no other, and waives only what it explains."
+    5 ROTATING_CLIENTS       "One completed write does not show that a client avoids a hanging server."
+    5 GUARDED_LOCKS          "Only a lock that guards writes must be taken over from its holder."
 }

@@ -16,7 +16,7 @@ use toml::{Table, Value};
 
 use self::settings::Ranges;
 use super::record::{Search, Trial};
-use super::space::{Space, WorkloadChoice, combine_workloads, table_of_workload};
+use super::space::{Side, Space, WorkloadChoice, combine_workloads, table_of_workload};
 use crate::shrink::settings::WORKLOAD_PARAMS;
 use crate::suite::scenarios::{Choices, Expansion, Scenario};
 use crate::suite::{Cell, DENSE_WITH_CLIENTS};
@@ -31,7 +31,8 @@ const UNRESTRICTED_EVERY: u64 = 5;
 const UNTESTED_EVERY: u64 = 4;
 /// After the opening, one trial in this many has the settings of one that reached a rare milestone.
 const MILESTONE_EVERY: u64 = 4;
-/// The numbers of workloads in a trial of a scenario, and of a random plan.
+/// The numbers of workloads in a scenario's first trial, in a later one, and in a random plan.
+const OPENING_WORKLOADS: &[usize] = &[2, 3];
 const SCENARIO_WORKLOADS: &[usize] = &[1, 2, 2, 3];
 const RANDOM_WORKLOADS: &[usize] = &[1, 1, 2];
 /// A trial gets at most this many client nodes and threads, unless it has one workload's defaults.
@@ -56,7 +57,7 @@ pub(super) struct DrawnTrial {
 #[derive(Clone, Copy)]
 enum Purpose<'s> {
     /// A scenario's first trial: as it is written, with every range low.
-    Opening(&'s Scenario),
+    Opening(&'s Scenario, Side),
     Variation(&'s Scenario),
     /// A workload's first random plan. It may be its only trial, so it has a fault.
     FirstOf(&'s WorkloadChoice),
@@ -71,6 +72,8 @@ struct Attempt<'s> {
     space: &'s Space,
     search: &'s Search,
     purpose: Purpose<'s>,
+    /// Whether so many attempts have failed that it has only one workload.
+    prefers_few: bool,
     /// Draws the servers and the kinds of fault; `dice` draws everything else.
     fault_dice: Dice,
     dice: &'s mut Dice,
@@ -100,17 +103,18 @@ fn purpose_of<'s>(space: &'s Space, search: &'s Search, stream: Seed, index: usi
     let order = stream
         .dice("order")
         .shuffled(&Vec::from_iter(&space.workloads));
-    let count = space.scenarios.len();
+    let count = space.opening.len();
     let scenario = |turn: usize| {
         // Shards begin at different places, so that a short search covers them all.
         let shard = search.shard.map_or(0, |it| {
             (0..it.count()).position(|at| it.has(at)).unwrap_or(0) * count / it.count()
         });
-        &space.scenarios[(turn + shard) % count]
+        let (index, side) = space.opening[(turn + shard) % count];
+        (&space.scenarios[index], side)
     };
     match turn_of(index, count) {
-        Ok(turn) if turn < count => Purpose::Opening(scenario(turn)),
-        Ok(turn) => Purpose::Variation(scenario(turn)),
+        Ok(turn) if turn < count => Purpose::Opening(scenario(turn).0, scenario(turn).1),
+        Ok(turn) => Purpose::Variation(scenario(turn).0),
         Err(turn) if turn < order.len() => Purpose::FirstOf(order[turn]),
         Err(_) => {
             let milestone = settings::pick_rare_milestone(&mut dice, search);
@@ -139,7 +143,7 @@ pub(super) fn draw_trial(
     let stream = Seed::new(search.seed).named(&shard.unwrap_or_default());
     let mut dice = stream.at(index).dice("trial");
     let mut purpose = purpose_of(space, search, stream, index);
-    let may_repeat = dice.below(UNRESTRICTED_EVERY) == 0 || matches!(purpose, Purpose::Opening(_));
+    let may_repeat = dice.below(UNRESTRICTED_EVERY) == 0 || matches!(purpose, Purpose::Opening(..));
     let mut fallback = Err(String::new());
     for attempt in 0..ATTEMPTS {
         if attempt == SCENARIO_ATTEMPTS {
@@ -149,6 +153,7 @@ pub(super) fn draw_trial(
             space,
             search,
             purpose,
+            prefers_few: attempt >= SCENARIO_ATTEMPTS / 2,
             fault_dice: stream
                 .at(index)
                 .dice(&format!("faults/{}", attempt / ATTEMPTS_PER_FAULTS)),
@@ -184,7 +189,7 @@ impl<'s> Attempt<'s> {
         table.insert("seed".to_owned(), (seed as i64).into());
         let has_bursts = !expansion.faults.is_empty() || self.dice.below(2) == 0;
         table.insert("bursts".to_owned(), has_bursts.into());
-        table.insert("faults".to_owned(), expansion.faults.clone().into());
+        table.insert("faults".to_owned(), expansion.with_timed_fault().into());
         let random = self.draw_random_faults(&plain, &expansion)?;
         if !random.is_empty() {
             let random = Table::from_iter([
@@ -208,7 +213,7 @@ impl<'s> Attempt<'s> {
 
     fn scenario(&self) -> Option<&'s Scenario> {
         match self.purpose {
-            Purpose::Opening(scenario) | Purpose::Variation(scenario) => Some(scenario),
+            Purpose::Opening(scenario, _) | Purpose::Variation(scenario) => Some(scenario),
             _ => None,
         }
     }
@@ -216,14 +221,19 @@ impl<'s> Attempt<'s> {
     /// The table of a cell with its servers, workloads and parameters.
     fn draw_settings(&mut self) -> Result<Table, String> {
         let (space, scenario) = (self.space, self.scenario());
-        let is_opening = matches!(self.purpose, Purpose::Opening(_));
+        let is_opening = matches!(self.purpose, Purpose::Opening(..));
         let nodes = self.draw_nodes();
-        let choices = match (self.purpose, scenario) {
-            (Purpose::FirstOf(choice), _) => vec![choice],
-            (_, scenario) => {
-                let counts = scenario.map_or(RANDOM_WORKLOADS, |_| SCENARIO_WORKLOADS);
-                let count = self.dice.pick(counts).copied().unwrap_or(1);
-                workloads::draw_workloads(self.dice, space, self.search, scenario, count)
+        let (side, counts) = match self.purpose {
+            Purpose::Opening(_, side) => (side, OPENING_WORKLOADS),
+            Purpose::Variation(_) => (Side::Both, SCENARIO_WORKLOADS),
+            _ => (Side::Both, RANDOM_WORKLOADS),
+        };
+        let count = self.dice.pick(counts).copied().unwrap_or(1);
+        let choices = match self.purpose {
+            Purpose::FirstOf(choice) => vec![choice],
+            _ => {
+                let count = if self.prefers_few { 1 } else { count };
+                workloads::draw_workloads(self.dice, space, self.search, (scenario, side), count)
             }
         };
         let tables = choices.iter().map(|choice| match is_opening {
@@ -235,7 +245,7 @@ impl<'s> Attempt<'s> {
         table.insert("nodes".to_owned(), (nodes as i64).into());
         use Ranges::{AllExtreme, AllLow, Singly};
         let ways: &[Ranges] = match self.purpose {
-            Purpose::Opening(_) => &[AllLow],
+            Purpose::Opening(..) => &[AllLow],
             Purpose::Variation(_) => &[AllLow, AllLow, AllExtreme, Singly],
             _ => &[AllLow, AllExtreme, Singly, Singly],
         };
@@ -253,7 +263,7 @@ impl<'s> Attempt<'s> {
         let median = (all.len() - 1) / 2;
         let indices = Vec::from_iter((0..all.len()).chain([0, median, median, median, median]));
         let index = match self.purpose {
-            Purpose::Opening(_) => median,
+            Purpose::Opening(..) => median,
             _ => self.fault_dice.pick(&indices).copied().unwrap_or(0),
         };
         let enough = all[index..].iter().find(|&&nodes| nodes >= least);
@@ -281,7 +291,7 @@ impl<'s> Attempt<'s> {
             }
             _ => {}
         }
-        if !matches!(self.purpose, Purpose::Opening(_)) {
+        if !matches!(self.purpose, Purpose::Opening(..)) {
             choices = Choices {
                 dice: Some(self.dice),
                 ..choices
@@ -335,8 +345,8 @@ impl<'s> Attempt<'s> {
     ) -> Result<Vec<&'static str>, String> {
         let (dice, space) = (&mut self.fault_dice, self.space);
         let mut names = match self.purpose {
-            Purpose::Opening(it) | Purpose::Variation(it) if !it.maintenance => Vec::new(),
-            Purpose::Opening(_) => faults::draw_maintenance(dice, space, cell, 1),
+            Purpose::Opening(it, _) | Purpose::Variation(it) if !it.maintenance => Vec::new(),
+            Purpose::Opening(..) => faults::draw_maintenance(dice, space, cell, 1),
             Purpose::Variation(_) => faults::draw_maintenance(dice, space, cell, 2),
             Purpose::Milestone(_, trial) if !expansion.faults.is_empty() => {
                 let mut names = faults::draw_maintenance(dice, space, cell, 1);

@@ -116,7 +116,7 @@ pub struct Trial {
     /// Whether the trial is inconclusive, and its system had not recovered when it ended.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_unrecovered: bool,
-    /// Whether the trial is inconclusive because of something that it saw.
+    /// Whether the trial is inconclusive because of that, or because a host problem may explain a violation.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_symptom: bool,
     /// The time of the search at which the trial ended.

@@ -23,16 +23,14 @@ impl Search {
     }
 
     fn has_recurred(&self, trial: &Trial) -> bool {
-        let repeats = self.repeats_of(trial);
-        repeats.iter().any(|it| it.is_unrecovered)
-            || repeats.len() >= REPEATS && repeats.iter().all(|it| it.has_symptom)
+        self.repeats_of(trial).iter().any(|it| it.is_unrecovered)
     }
 
-    /// A trial whose symptom recurred, or whose system did not recover and passed no repeat.
+    /// A trial whose system did not recover in a repeat, or in the trial itself if no repeat reached a
+    /// verdict.
     pub(super) fn unresolved_trial(&self) -> Option<&Trial> {
         self.suspect_trials().find(|trial| {
-            let repeats = self.repeats_of(trial);
-            let is_cleared = repeats.iter().any(|it| it.has_verdict());
+            let is_cleared = self.repeats_of(trial).iter().any(|it| it.has_verdict());
             self.has_recurred(trial) || trial.is_unrecovered && !is_cleared
         })
     }
@@ -82,13 +80,13 @@ mod tests {
     }
 
     #[test]
-    fn a_symptom_is_repeated_twice_and_prevents_a_pass_if_it_recurs() {
+    fn a_symptom_is_repeated_twice_and_a_failed_recovery_prevents_a_pass_if_it_recurs() {
         for (outcomes, is_due, is_unresolved) in [
             ("p", false, false),
             ("s", true, false),
             ("sp", true, false),
             ("ssp", false, false),
-            ("sss", false, true),
+            ("sss", false, false),
             ("sv", false, false),
             ("u", true, true),
             ("upp", false, false),

@@ -155,7 +155,8 @@ pub fn summarize(result: &RunResult, history: Option<&History>, dir: &Path) -> T
     };
     let held = asserted().filter(|it| is_complete && it.checked.verdict == Verdict::Valid);
     let is_inconclusive = result.outcome == Outcome::Inconclusive;
-    let is_unrecovered = is_inconclusive && history.is_some_and(policy::has_failed_recovery);
+    let is_unrecovered = is_inconclusive
+        && history.is_some_and(|it| policy::has_failed_recovery(it) || has_suspicion(it));
     let blames_host =
         asserted().any(|it| matches!(it.checked.verdict, Verdict::Unknown(Reason::Host(_))));
     let plan = super::space::table_of_plan(&result.plan).unwrap_or_default();
@@ -186,8 +187,7 @@ pub fn summarize(result: &RunResult, history: Option<&History>, dir: &Path) -> T
             .chain(uncounted)
             .collect(),
         is_unrecovered,
-        has_symptom: is_unrecovered
-            || is_inconclusive && (blames_host || history.is_some_and(has_suspicion)),
+        has_symptom: is_unrecovered || is_inconclusive && blames_host,
         at_ms: 0,
         duration_ms: result.duration_ms,
         faulty_ms: history.map_or(0, time_under_faults_ns) / 1_000_000,

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use cluster::{Backend, Machine};
-use nemeses::Fault;
+use nemeses::{Effect, Fault};
 use params::Params;
 use toml::{Table, Value};
 use workloads::{Declaration, Workload};
@@ -13,8 +13,9 @@ use super::record::{FAULT_FEATURE, Search};
 use crate::attach::Attacher;
 use crate::machines;
 use crate::preflight::clients::missing_workload_functions;
+use crate::preflight::default_params;
 use crate::shrink::settings::{CLIENTS, WORKLOAD_PARAMS, changed_settings};
-use crate::suite::scenarios::{Choices, Expansion, Scenario};
+use crate::suite::scenarios::{Choices, Expansion, Need, Scenario};
 use crate::suite::{self, Cell};
 
 /// The checker that decides whether a run did enough, which is no guarantee of the system.
@@ -38,6 +39,8 @@ pub struct Space {
     pub workloads: Vec<WorkloadChoice>,
     pub faults: Vec<&'static dyn Fault>,
     pub scenarios: Vec<Scenario>,
+    /// The first trials of scenarios, by their index.
+    pub opening: Vec<(usize, Side)>,
     pub nodes: Vec<usize>,
     /// Whether the system reports a leader.
     pub has_leader: bool,
@@ -47,6 +50,15 @@ pub struct Space {
     pub pinned: Vec<String>,
     /// The system parameters of `--control`.
     pub control: Params,
+}
+
+/// Which workloads a trial has. Those with leases wait long for a reply, and all workloads share that
+/// timeout, so they cannot run beside the others while a server is unresponsive.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Side {
+    Both,
+    WithoutLeases,
+    WithLeases,
 }
 
 /// A workload, with the settings that all its trials have.
@@ -152,13 +164,20 @@ impl Space {
         Vec::from_iter(BTreeSet::from_iter(asserts.filter(|name| name != COVERAGE)))
     }
 
+    /// Whether two workloads keep apart with any client. A suite may combine more, because its author
+    /// knows the client: two workloads without keys may well use the same data.
     pub(super) fn can_run_together(&self, one: &WorkloadChoice, other: &WorkloadChoice) -> bool {
         let [first, second] = if other.has_leases() {
             [other, one]
         } else {
             [one, other]
         };
-        first.workload.name() != second.workload.name()
+        let [a, b] = [first, second].map(WorkloadChoice::declaration);
+        let mut functions = a.operations.functions.keys();
+        let has_other_keys = first.has_leases() || a.has_numbered_keys != b.has_numbered_keys;
+        has_other_keys
+            && !(a.observes_whole_store || b.observes_whole_store)
+            && !functions.any(|name| b.operations.functions.contains_key(name))
             && suite::can_run_beside(&self.base.system, first.workload, second.workload).is_ok()
     }
 
@@ -216,7 +235,47 @@ impl Space {
                 )),
             }
         }
+        self.opening = (0..self.scenarios.len())
+            .flat_map(|at| {
+                self.sides_of(&self.scenarios[at], &cells)
+                    .iter()
+                    .map(move |&side| (at, side))
+            })
+            .collect();
         removed
+    }
+
+    fn sides_of(&self, scenario: &Scenario, cells: &[Cell]) -> &'static [Side] {
+        let silences_servers = |cell: &Cell| {
+            let mut expansion = Expansion::default();
+            let is_added = expansion
+                .add(scenario, cell, &mut self.scenario_choices())
+                .is_ok();
+            let mut faults = expansion
+                .faults
+                .iter()
+                .filter_map(|it| cell.find_fault(it.get("fault")?.as_str()?));
+            is_added
+                && cell.cluster.nodes > 1
+                && faults.any(|it| {
+                    matches!(
+                        it.effect(&default_params(it)),
+                        Effect::Frozen | Effect::Cut | Effect::Degraded { exits: [_] }
+                    )
+                })
+        };
+        let has_side = |has_leases| {
+            self.workloads
+                .iter()
+                .any(|it| it.has_leases() == has_leases)
+        };
+        match scenario.needs {
+            Some(Need::Reads) => &[Side::WithoutLeases],
+            None if has_side(true) && has_side(false) && cells.iter().any(silences_servers) => {
+                &[Side::WithoutLeases, Side::WithLeases]
+            }
+            _ => &[Side::Both],
+        }
     }
 
     /// The features of a cell whose faults have been drawn. A finding is avoided, and recognized,

@@ -53,11 +53,10 @@ impl Search {
                 plural(all as u64, "trial")
             ))
         } else if let Some(trial) = self.unresolved_trial() {
-            let number = trial.number;
-            inconclusive(match trial.is_unrecovered {
-                true => format!("the system did not recover in trial {number}, which may be a bug"),
-                false => format!("the symptom of trial {number} recurs, which may be a bug"),
-            })
+            inconclusive(format!(
+                "the system did not recover in trial {}, which may be a bug",
+                trial.number
+            ))
         } else if !self.is_complete {
             inconclusive(format!("unfinished after {trials}; `--resume` continues"))
         } else if !untested.is_empty() {

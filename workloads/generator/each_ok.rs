@@ -12,6 +12,7 @@ pub struct EachOk {
     waiting: VecDeque<Attempt>,
     open: Vec<Option<Attempt>>,
     pause_ns: u64,
+    resumes_on_same_thread: bool,
     proposed: (usize, usize),
 }
 
@@ -20,6 +21,8 @@ struct Attempt {
     op: Op,
     due: u64,
     left: u64,
+    /// The thread that must make the next attempt.
+    thread: Option<usize>,
 }
 
 /// Attempts each operation until it succeeds, at most `tries` times, waiting at least `pause_ns`
@@ -32,11 +35,21 @@ pub fn each_ok(ops: impl IntoIterator<Item = Op>, tries: u64, pause_ns: u64) -> 
                 op,
                 due: 0,
                 left: tries,
+                thread: None,
             })
             .collect(),
         open: Vec::new(),
         pause_ns,
+        resumes_on_same_thread: false,
         proposed: (0, 0),
+    }
+}
+
+impl EachOk {
+    /// Retries an indeterminate operation on the same thread, whose client may have part of the result.
+    pub(crate) fn resuming_on_same_thread(mut self) -> EachOk {
+        self.resumes_on_same_thread = true;
+        self
     }
 }
 
@@ -46,7 +59,11 @@ impl Generator for EachOk {
             return Next::Done;
         }
         for (index, attempt) in self.waiting.iter().enumerate() {
-            if let Some(thread) = attempt.op.free_thread(context) {
+            let thread = match attempt.thread {
+                Some(thread) => context.free.contains(thread).then_some(thread),
+                None => attempt.op.free_thread(context),
+            };
+            if let Some(thread) = thread {
                 self.proposed = (index, thread);
                 return Next::Op {
                     at: attempt.due.max(context.time),
@@ -75,6 +92,8 @@ impl Generator for EachOk {
         attempt.left -= 1;
         if update.outcome != Outcome::Ok && attempt.left > 0 {
             attempt.due = update.time.saturating_add(self.pause_ns);
+            let resumes = self.resumes_on_same_thread && update.outcome == Outcome::Info;
+            attempt.thread = resumes.then_some(update.thread);
             self.waiting.push_back(attempt);
         }
     }
@@ -104,6 +123,16 @@ mod tests {
         assert_eq!(
             trace_with_model(2, model, generator),
             ["0 0 a", "0 1 b", "10 0 c", "110 1 a", "120 0 c"]
+        );
+    }
+
+    #[test]
+    fn only_an_indeterminate_operation_resumes_on_its_thread() {
+        let generator = each_ok([op("a")], 3, 100).resuming_on_same_thread();
+        let model = cycling_outcomes(10, &[Outcome::Info, Outcome::Fail, Outcome::Ok]);
+        assert_eq!(
+            trace_with_model(2, model, generator),
+            ["0 0 a", "110 0 a", "220 1 a"]
         );
     }
 

@@ -28,11 +28,7 @@ pub(super) async fn invoke_watch_op(
             let endpoint = &nodes.endpoints[nodes.route.choose(op.node)];
             subscription.replace_stream(endpoint.post_streaming("/watch", body, timeout).await)
         }
-        "poll" => {
-            subscription
-                .poll(op, |line| parse_watch_line(line).map(Some))
-                .await
-        }
+        "poll" => subscription.poll(op, parse_watch_line).await,
         _ => Err(Failure::unknown_function(op)),
     }
 }
@@ -45,10 +41,12 @@ fn pad(value: &Value, size: usize) -> Value {
     }
 }
 
-fn parse_watch_line(line: &[u8]) -> Result<Value, Failure> {
+/// `None` for an event of the counter, which is another workload's register.
+fn parse_watch_line(line: &[u8]) -> Result<Option<Value>, Failure> {
     let line: WatchLine = serde_json::from_slice(line)
         .map_err(|error| Failure::definite(format!("bad-answer: {error}")))?;
-    Ok(match line {
+    Ok(Some(match line {
+        WatchLine::Event(event) if event.key == DEFAULT_KEY => return Ok(None),
         WatchLine::Event(event) => {
             let kind = if event.value.is_null() {
                 "delete"
@@ -64,5 +62,5 @@ fn parse_watch_line(line: &[u8]) -> Result<Value, Failure> {
         }
         WatchLine::Progress { progress } => json!({ "progress": progress }),
         WatchLine::Compacted { oldest, .. } => json!({ "oldest": oldest }),
-    })
+    }))
 }

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use checkers::leaders::views;
-use history::{Kind, Meaning};
+use history::{Kind, Meaning, Rule};
 
 use crate::evidence::{Evidence, Injection, is_grant};
 use crate::obligations::Exposure;
@@ -107,6 +107,15 @@ fn silenced_holder(evidence: &Evidence<'_>, injection: &Injection<'_>) -> bool {
         } else if has_left && holders.get(&key) == Some(&client) {
             holders.remove(&key);
         }
+    }
+    if evidence.history.header.follows(Rule::GUARDED_LOCKS) {
+        // A takeover shows in a write, and a lock such as that of a tablet guards none.
+        let writes = evidence
+            .history
+            .events()
+            .filter(|it| it.meaning() == Meaning::Guarded);
+        let guarded = BTreeSet::from_iter(writes.map(|it| it.key_id()));
+        holders.retain(|key, _| guarded.contains(key));
     }
     holders
         .iter()

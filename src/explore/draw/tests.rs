@@ -17,6 +17,7 @@ fn space(workloads: &[&str], faults: &[&str], nodes: &[usize]) -> Space {
         workloads: workloads.iter().map(choice).collect(),
         faults: Vec::from_iter(faults.iter().map(|name| nemeses::find(name).unwrap())),
         scenarios: Vec::new(),
+        opening: Vec::new(),
         nodes: nodes.to_vec(),
         has_disk_layer: false,
         has_leader: true,
@@ -107,7 +108,8 @@ fn a_search_opens_with_every_scenario_that_applies_and_then_chains_them() {
     let names = Vec::from_iter(space.scenarios.iter().map(|it| it.name.clone()));
     assert!(names.len() > 12 && !names.contains(&"power-failure".to_owned()));
     let trials = draw_trials(&space, &Search::default(), 90);
-    let planned = Vec::from_iter(trials.iter().flat_map(scenarios_of));
+    let mut planned = Vec::from_iter(trials.iter().flat_map(scenarios_of));
+    planned.dedup();
     assert_eq!(planned[..names.len()], names);
     assert!(trials.iter().any(|trial| scenarios_of(trial).len() == 2));
     assert!(
@@ -115,15 +117,15 @@ fn a_search_opens_with_every_scenario_that_applies_and_then_chains_them() {
             .iter()
             .any(|trial| scenarios_of(trial).is_empty())
     );
-    let mut combined = trials
-        .iter()
-        .filter(|it| !it.cell.further_workloads.is_empty());
-    assert!(combined.clone().count() > 10);
-    // A lease workload would keep the readers of an isolated leader blocked.
-    assert!(
-        combined.all(|it| !scenarios_of(it).contains("partial-partition")
-            || it.cell.nemesis.faults.len() > 1)
-    );
+    let workloads_of = |name: &str| {
+        let opening = trials[..30]
+            .iter()
+            .filter(|it| scenarios_of(it).contains(name));
+        Vec::from_iter(opening.map(|it| it.cell.workload_names()))
+    };
+    assert_eq!(workloads_of("cluster-restart"), [["lock", "register"]]);
+    // The timeouts of a lease workload would keep the other's requests blocked through the failover.
+    assert_eq!(workloads_of("isolated-leader"), [["register"], ["lock"]]);
 }
 
 #[test]

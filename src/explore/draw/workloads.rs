@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use random::Dice;
 
 use crate::explore::record::Search;
-use crate::explore::space::{Space, WorkloadChoice};
+use crate::explore::space::{Side, Space, WorkloadChoice};
 use crate::suite::scenarios::{Need, Scenario};
 
 /// The weight of one property.
@@ -46,7 +46,7 @@ pub(super) fn draw_workloads<'s>(
     dice: &mut Dice,
     space: &'s Space,
     search: &Search,
-    scenario: Option<&Scenario>,
+    (scenario, side): (Option<&Scenario>, Side),
     count: usize,
 ) -> Vec<&'s WorkloadChoice> {
     let checkers = Vec::from_iter(space.workloads.iter().map(WorkloadChoice::own_checkers));
@@ -67,13 +67,29 @@ pub(super) fn draw_workloads<'s>(
     };
     let with_leases = space.workloads.iter().filter(|it| it.has_leases());
     let fewest = with_leases.filter_map(missing).min();
+    let has_side = |has_leases| {
+        space
+            .workloads
+            .iter()
+            .any(|it| it.has_leases() == has_leases)
+    };
+    let has_both_sides = scenario.is_some() && has_side(true) && has_side(false);
     let mut drawn: Vec<&WorkloadChoice> = Vec::new();
     for _ in 0..count {
         let need = scenario
             .and_then(|it| it.needs)
             .filter(|_| drawn.is_empty());
         let fits = |choice: &WorkloadChoice| {
-            choice.meets(need)
+            // Where both sides may run, the second workload is from the other one.
+            let is_on_side = match (side, &drawn[..]) {
+                (Side::Both, [first]) if has_both_sides => {
+                    choice.has_leases() != first.has_leases()
+                }
+                (Side::Both, _) => true,
+                _ => choice.has_leases() == (side == Side::WithLeases),
+            };
+            is_on_side
+                && choice.meets(need)
                 && (!choice.has_leases() || missing(choice) == fewest)
                 && drawn
                     .iter()

@@ -85,6 +85,13 @@ fn duration(fault: &Table, key: &str) -> Option<ScaledDuration> {
     ScaledDuration::parse(fault.get(key)?.as_str()?)
 }
 
+/// The value of a parameter, which is fixed before the run. So it follows the lease that is requested.
+fn with_plain_duration(value: &Value, cell: &Cell) -> Value {
+    let scaled = value.as_str().and_then(ScaledDuration::parse);
+    let scaled = scaled.filter(|it| !it.is_fixed());
+    scaled.map_or(value.clone(), |it| exact_ns(it.ns(&cell.timing())).into())
+}
+
 fn constant(text: &str) -> ScaledDuration {
     ScaledDuration::parse(text).unwrap_or_default()
 }
@@ -93,6 +100,24 @@ impl Expansion {
     /// The time at which the last scenario is expected to end.
     pub fn end_ns(&self, cell: &Cell) -> u64 {
         self.end.ns(&cell.effective_timing())
+    }
+
+    /// The faults, with a timed copy of the first at the end if they all wait for an event. Without
+    /// any fault that takes effect, a run has no verdict.
+    pub fn with_timed_fault(&self) -> Vec<Table> {
+        let mut faults = self.faults.clone();
+        if let Some(mut copy) = faults.first().cloned()
+            && faults.iter().all(|fault| fault.contains_key("on"))
+        {
+            copy.retain(|key, value| match key {
+                "on" | "delay" | "repeat" | "name" => false,
+                _ => value.as_str() != Some("trigger"),
+            });
+            copy.entry("target").or_insert("one".into());
+            copy.insert("at".to_owned(), self.end.to_string().into());
+            faults.push(copy);
+        }
+        faults
     }
 
     /// Appends a scenario.
@@ -203,11 +228,7 @@ impl Expansion {
         for (index, workload) in cell.workloads().iter().enumerate() {
             let tunable = workload.declaration().tunable;
             for (name, value) in given.iter().filter(|it| tunable.contains(&it.0.as_str())) {
-                let scaled = value.as_str().and_then(ScaledDuration::parse);
-                // A holder knows only the lease that it asked for.
-                let value = scaled
-                    .filter(|it| !it.is_fixed())
-                    .map_or(value.clone(), |it| exact_ns(it.ns(&cell.timing())).into());
+                let value = with_plain_duration(value, cell);
                 let params = match index {
                     0 => Some(&mut self.workload_params),
                     _ => (self.workload_params.entry(workload.name()))
@@ -288,6 +309,10 @@ impl Choices<'_> {
     fn pick_fault(&mut self, fault: &Table, cell: &Cell) -> Result<Table, String> {
         let (mut usable, mut reason) = (Vec::new(), None);
         for mut fault in alternatives(fault)? {
+            let params = fault.get_mut("params").and_then(Value::as_table_mut);
+            for (_, value) in params.into_iter().flatten() {
+                *value = with_plain_duration(value, cell);
+            }
             match self
                 .check_fault(&fault, cell)
                 .and_then(|()| self.fit_events(&mut fault, cell))
