@@ -12,15 +12,20 @@ unformatted=$(gofmt -l . ../examples)
 [ -z "$unformatted" ] || { echo "run gofmt -w on: $unformatted" && exit 1; }
 javac -J-XX:TieredStopAtLevel=1 -Xlint:all -Werror -d "$tools/classes" java/src/main/java/schism/*.java scaffold/*.java tests/fixtures/*.java
 
-npm install --prefix "$tools" --silent --no-audit typescript@5.9.3 @types/node@20.19.9 eslint@9.38.0 @eslint/js@9.38.0 globals@16.4.0
+npm install --prefix "$tools" --silent --no-audit --ignore-scripts typescript@5.9.3 @types/node@20.19.9 eslint@9.38.0 @eslint/js@9.38.0 \
+    globals@16.4.0 bullmq@6.7.6 etcd3@1.1.2 ioredis@5.8.2 redis-semaphore@5.7.0
 PATH=$tools/node_modules/.bin:$PATH
 cp -r node "$tools/sources/schism"
 cp scaffold/*.js tests/fixtures/*.mjs "$tools/sources"
+for file in ../examples/*/*.js; do
+    cp "$file" "$tools/sources/$(basename "$(dirname "$file")").js"
+done
 cd "$tools/sources"
+sources=(*.js)
 echo 'module.exports = [require("@eslint/js").configs.recommended, { languageOptions: { globals: require("globals").node } }];' >eslint.config.js
 eslint .
 rm -f schism/schism.d.ts
 tsc --allowJs --checkJs --strict --skipLibCheck --module node16 --resolveJsonModule --types node \
-    --declaration --emitDeclarationOnly --outDir types schism/schism.js client.js
+    --declaration --emitDeclarationOnly --outDir types schism/schism.js "${sources[@]}"
 [ "${1:-}" != --write ] || cp types/schism/schism.d.ts "$clients/node"
 diff types/schism/schism.d.ts "$clients/node/schism.d.ts" || { echo "run clients/tests/lint.sh --write" && exit 1; }

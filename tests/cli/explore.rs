@@ -112,6 +112,54 @@ fn shards_of_a_correct_system_pass_only_together_and_keep_only_summaries() {
 }
 
 #[test]
+fn the_table_of_a_search_is_published_and_a_changed_entry_does_not_verify() {
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    let line = "explore conclave --workload register --workload-param rate=50 --nodes 3 --fault kill \
+        --scenario cluster-restart --seed 1 --jobs 1 --within 1s";
+    let out = assert_exits(0, dir, &split_args(line));
+    assert_contains(&out.stdout, &["cluster-restart", "✓", "linearizable"]);
+    assert_exits(0, dir, &["publish", LATEST, "--out", "site"]);
+    assert_exits(2, dir, &["publish", LATEST, "--out", "site"]);
+    assert_exits(0, dir, &["verify", "site"]);
+
+    let page = read(dir.join("site/summary.md"));
+    write(dir, "site/summary.md", page.replacen('✓', "✗", 1));
+    let out = assert_exits(1, dir, &["verify", "site"]);
+    assert_contains(&out.stdout, &["summary.md: its table differs"]);
+    write(dir, "site/summary.md", page);
+    std::fs::remove_dir_all(dir.join("site/runs")).unwrap();
+    let out = assert_exits(1, dir, &["verify", "site"]);
+    assert_contains(&out.stdout, &["its result is missing"]);
+}
+
+#[test]
+fn a_mistake_in_the_definition_ends_the_search_before_its_first_trial() {
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    assert_exits(0, dir, &["init", "db", "--from", "conclave"]);
+    let definition = read(dir.join("db/system.toml"));
+    let broken = definition.replacen("exec {{schism}}", "exec no-such-server", 1);
+    write(dir, "db/system.toml", broken);
+    let out = assert_exits(4, dir, &["explore", "db", "--within", "1h"]);
+    assert_contains(&out.stderr, &["a first run", "no-such-server"]);
+}
+
+#[test]
+#[ignore = "needs python3: ./test all"]
+fn a_lock_without_tokens_is_searched_for_all_but_stale_writes() {
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    assert_exits(0, dir, &["init", "db"]);
+    let client = read(dir.join("db/client.py"));
+    let without_tokens = client.replace(r#"return {"token": token}"#, "return None");
+    write(dir, "db/client.py", without_tokens);
+    let line = "explore db --workload lock --nodes 1 --fault none --seed 1 --jobs 1 --within 1s";
+    let out = assert_exits(0, dir, &split_args(line));
+    assert_contains(&out.stdout, &["the locks have no fencing tokens"]);
+}
+
+#[test]
 fn a_trial_that_hangs_when_the_time_is_up_still_counts() {
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();

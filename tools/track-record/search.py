@@ -1,11 +1,12 @@
 #!/usr/bin/env -S python3 -B
 """Measure how long `schism explore` takes to find known bugs. Needs Python 3.11 and an idle host.
 
-Each search of searches.toml stops at its first finding. That counts only if its plan passes on the control."""
+Each search of searches.toml is stopped at its first matching finding. That counts only if its plan passes on the control."""
 
 import argparse
 import json
 import re
+import signal
 import statistics
 import subprocess
 import sys
@@ -13,6 +14,7 @@ import tempfile
 import time
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Any
 
 from rows import HERE, ROOT, read
 
@@ -24,8 +26,13 @@ class Search:
     name: str
     system: str
     seconds: int
-    options: str
     control: dict[str, str]
+    options: str = ""
+    fingerprint: str = ""
+
+    def first_finding(self, results: Path) -> dict[str, Any] | None:
+        findings = (one for path in results.glob("explore-*/search-*/search.json") for one in json.loads(path.read_text())["findings"])
+        return next((one for one in findings if re.search(self.fingerprint, one["anomaly"]["fingerprint"])), None)
 
     def control_of(self, suite: str) -> str:
         for old, new in self.control.items():
@@ -45,21 +52,24 @@ def load() -> list[Search]:
 
 
 def measure(search: Search, schism: str, results: Path) -> float | None:
-    """The seconds until the search ended with a finding whose plan passes on the control."""
+    """The seconds until the search had a finding whose plan passes on the control."""
     results = Path(tempfile.mkdtemp(prefix=search.name.replace("/", "-") + "-", dir=results))
     command = [schism, "explore", search.system, *search.options.split(), "--within", f"{search.seconds}s"]
     started = time.monotonic()
     with (results / "explore.log").open("w") as log:
-        code = subprocess.call([*command, "--fail-fast", "--results", results], cwd=ROOT, stdout=log, stderr=log)
-        seconds = time.monotonic() - started
-        if code != 1:
-            print(f"{search.name}: missed, exit {code}; see {log.name}", file=sys.stderr)
+        with subprocess.Popen([*command, "--results", results], cwd=ROOT, stdout=log, stderr=log) as process:
+            while process.poll() is None and not search.first_finding(results):
+                time.sleep(0.5)
+            seconds = time.monotonic() - started
+            process.send_signal(signal.SIGINT)
+        if not (finding := search.first_finding(results)):
+            print(f"{search.name}: missed, exit {process.returncode}; see {log.name}", file=sys.stderr)
             return None
-        directory = next(results.glob("explore-*/latest"))
-        (control := results / "control.toml").write_text(search.control_of((directory / "findings.toml").read_text()))
-        finding = json.loads((directory / "search.json").read_text())["findings"][0]
-        cell = ["--cell", f"finding-{finding['number']}", "--results", results / "control"]
-        code = subprocess.call([schism, "run", control, *cell], stdout=log, stderr=log)
+        suite = next(results.glob("explore-*/latest/findings.toml")).read_text()
+        (control := results / "control.toml").write_text(search.control_of(suite))
+        cell = [str(control), "--cell", f"finding-{finding['number']}"]
+        subprocess.check_call([schism, "install", *cell], stdout=log, stderr=log)
+        code = subprocess.call([schism, "run", *cell, "--results", results / "control"], stdout=log, stderr=log)
     found = f"{finding['anomaly']['fingerprint']} in trial {finding['origin']} after {seconds:.0f} s"
     print(f"{search.name}: {found}; the control exits {code}", file=sys.stderr)
     return seconds if code == 0 else None
@@ -78,7 +88,7 @@ def main() -> None:
     args.results.mkdir(parents=True, exist_ok=True)
     print("| bug | found | median time |\n|---|---|---|")
     for search in searches:
-        if "/" in search.system:
+        if re.search("[/@]", search.system):
             subprocess.check_call([args.schism, "install", search.system], cwd=ROOT, stdout=subprocess.DEVNULL)
         times = [measure(search, args.schism, args.results.resolve()) for _ in range(args.runs)]
         median = statistics.median(seconds or float("inf") for seconds in times)

@@ -1,0 +1,1 @@
+../redis-rwlock/model.py
