@@ -495,11 +495,11 @@ mod tests {
         let error = draw(all_fault_choices(6, None), 3).unwrap_err();
         assert!(error.to_string().contains("1s is too short"), "{error}");
         let error = draw(all_fault_choices(60, Some(0)), 1);
-        // With a budget of 0, only the client can be paused or partitioned.
+        // With a budget of 0, only the client can be a target.
         assert!(
             format_faults(&error.unwrap())
                 .iter()
-                .all(|line| line.contains("holder"))
+                .all(|line| line.contains("holder") || line.contains("clients"))
         );
         let none = Choices {
             faults: Vec::new(),

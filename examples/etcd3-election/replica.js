@@ -10,7 +10,8 @@ const WORK_EVERY_MS = 200;
  * @returns {void}
  */
 function report(f) {
-  console.log(JSON.stringify({ f, time: Date.now() }));
+  const now = Date.now();
+  console.log(JSON.stringify({ f, begin: now, end: now }));
 }
 
 const [address, name, lease] = process.argv.slice(2);

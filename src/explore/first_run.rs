@@ -99,9 +99,10 @@ pub async fn calibrate(
             format!("\nsee {}", display_path(&path))
         });
         let (name, why) = (cell.workload.name(), &run.trial.sentence);
+        let details = String::from_iter(run.failure_details.iter().map(|it| format!("\n    {it}")));
         return Err((
             exit,
-            format!("a first run of `{name}` without faults {what}. {why}{see}"),
+            format!("a first run of `{name}` without faults {what}. {why}{details}{see}"),
         ));
     }
     space.has_leader = run.trial.had_leader || cell.is_observed();

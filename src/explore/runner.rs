@@ -50,6 +50,8 @@ pub struct Observation {
     pub has_success: bool,
     pub lacks_tokens: bool,
     pub version: String,
+    /// The lines of a harness failure after its first, such as the end of a log.
+    pub failure_details: Vec<String>,
     /// Whether the host starved or stalled the nodes for more than a third of the run.
     pub was_starved: bool,
     scratch: ScratchDir,
@@ -126,8 +128,11 @@ fn observe(
         let events = history.into_iter().flat_map(History::events);
         events.filter(|event| event.kind() == history::Kind::Ok)
     };
+    let failure = result.harness.iter().find_map(|stage| stage.error.as_ref());
+    let failure_details = failure.into_iter().flat_map(|text| text.lines().skip(1));
     Observation {
         trial,
+        failure_details: failure_details.map(str::to_owned).collect(),
         has_success: replies().next().is_some(),
         lacks_tokens: replies().any(|reply| reply.value().get(history::NUMBERED).is_some()),
         version: result.system.version.clone(),

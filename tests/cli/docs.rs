@@ -13,7 +13,7 @@ fn generated_pages_are_up_to_date() {
     let docs = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs");
     for (dir, count) in [
         ("", 1),
-        ("reference", 6),
+        ("reference", 7),
         ("reference/checkers", checkers::CHECKERS.len() + 1),
     ] {
         let pages = fs::read_dir(generated.path().join(dir))
