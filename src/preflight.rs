@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cluster::{Backend, CUT_LINKS, MACHINE_CLOCK, Machine, NODE_NETWORKS, SLOW_LINKS, WALL_CLOCKS};
-use nemeses::{Capabilities, Capability, Fault};
+use nemeses::{Capabilities, Capability};
 use params::{Params, SpecError};
 use systems::System;
 use systems::look::{LookError, SystemInfo};
@@ -49,10 +49,6 @@ pub fn fault_capabilities(found: &[cluster::Capability]) -> Capabilities {
         }
     }
     can
-}
-
-pub fn default_params(fault: &dyn Fault) -> Params {
-    Params::resolve(&nemeses::declared(fault), []).unwrap_or_default()
 }
 
 /// One message for each fault of a suite that its nodes cannot inject. Hosts are probed only if a
@@ -314,6 +310,7 @@ pub async fn probe_systems(suite: &Suite) -> SystemProblems {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::suite::default_params;
 
     fn capabilities_from_one_probe(capability: &str, works: bool) -> Capabilities {
         fault_capabilities(&[cluster::Capability {

@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use super::file::AttachFile;
 use super::kubernetes::{AttachedPods, PodTraits, RestartLoss};
-use crate::suite::{Action, Cell, NemesisPlan, needs_own_host, needs_pods};
+use crate::suite::{Action, Cell, NemesisPlan, default_params, needs_own_host, needs_pods};
 
 /// The faults that work on pods.
 pub const ON_PODS: &[&str] = &[
@@ -33,10 +33,6 @@ enum Permission {
 /// Whether a built-in fault deletes pods.
 pub(super) fn removes_pods(fault: &str) -> bool {
     nemeses::find(fault).is_some_and(needs_pods)
-}
-
-fn default_params(fault: &dyn Fault) -> Params {
-    Params::resolve(&nemeses::declared(fault), []).unwrap_or_default()
 }
 
 /// What a built-in fault may harm wherever it runs, by its declaration.

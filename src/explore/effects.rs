@@ -10,8 +10,8 @@ use toml::Value;
 
 use super::record::Effect;
 use super::space::table_of_plan;
-use crate::preflight::default_params;
 use crate::run::recorded::Contact;
+use crate::suite::default_params;
 use crate::suite::scenarios::scenario_of_fault;
 
 fn contact_of(fault: &RecordedFault<'_>) -> Contact {
@@ -128,9 +128,9 @@ pub(super) fn reached_scenarios(
         let begun = recorded
             .iter()
             .filter(|it| it.is_verified() && it.begin_time() <= violation_ns);
-        let scenarios = begun.filter_map(|fault| scenario_of_fault(name_of(fault)?));
+        let mut scenarios = begun.filter_map(|fault| scenario_of_fault(name_of(fault)?));
         return scenarios
-            .last()
+            .next_back()
             .map(|it| it.0.to_owned())
             .into_iter()
             .collect();
@@ -163,7 +163,7 @@ mod tests {
     use super::*;
 
     fn sample_history() -> History {
-        testing::script::history(
+        let mut history = testing::script::history(
             "register",
             r#"0 observer leader - {"leader":"n1","term":1} @n1
             1 nemesis kill - {"id":1,"phase":"begin","target":"n1","verified":true}
@@ -172,7 +172,9 @@ mod tests {
             4 nemesis disk-full - {"id":2,"phase":"end","verified":true,"touched":{"count":0,"gap":"no call"}}
             5 nemesis cut - {"id":3,"phase":"begin","target":"c1-n1","verified":true}
             6 nemesis cut - {"id":3,"phase":"end","verified":true,"touched":{"count":null,"gap":"not counted"}}"#,
-        )
+        );
+        history.header.nodes = vec!["n1".to_owned()];
+        history
     }
 
     #[test]

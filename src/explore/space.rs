@@ -13,8 +13,8 @@ use super::record::{FAULT_FEATURE, Search};
 use crate::attach::Attacher;
 use crate::machines;
 use crate::preflight::clients::missing_workload_functions;
-use crate::preflight::default_params;
 use crate::shrink::settings::{CLIENTS, WORKLOAD_PARAMS, changed_settings};
+use crate::suite::default_params;
 use crate::suite::scenarios::{Choices, Expansion, Need, Scenario};
 use crate::suite::{self, Cell};
 

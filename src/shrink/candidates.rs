@@ -6,7 +6,7 @@ use nemeses::{Effect, Fault, PlannedFault, RawFault, Requirement, TriggerEvent};
 use params::format_ns;
 
 use super::settings::{CLIENTS, WORKLOAD_PARAMS, changed_settings};
-use crate::preflight::default_params;
+use crate::suite::default_params;
 use crate::suite::{Cell, Checks, ClusterSetup, NemesisPlan};
 
 /// The shortest time limit, and the unit to which limits are rounded.

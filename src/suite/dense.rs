@@ -4,7 +4,7 @@ use cluster::actions::Action;
 use nemeses::{DenseOptions, Effect, Fault};
 use params::Params;
 
-use super::{Cell, needs_own_host};
+use super::{Cell, default_params, needs_own_host};
 
 /// The `version` of `random-faults` that draws dense plans.
 pub(super) const DENSE: usize = 4;
@@ -53,7 +53,7 @@ impl Cell {
         if self.schedule.generator != Some(DENSE_WITH_CLIENTS) || self.command.is_some() {
             return Vec::new();
         }
-        let effect = fault.effect(&crate::preflight::default_params(fault));
+        let effect = fault.effect(&default_params(fault));
         let further: &[&str] = match effect {
             _ if !fault.requirements().is_empty() || needs_own_host(fault) => &[],
             Effect::Cut => &["hub", "waiter", "one of clients", "clients"],

@@ -2,14 +2,39 @@
 
 use cluster::actions::Action;
 use cluster::actions::disk::Disk;
-use nemeses::{ANY_EXIT, Effect, Fault, Requirement, ScriptedFault, TriggerEvent};
+use nemeses::{ANY_EXIT, Effect, Fault, PlannedFault, Requirement, ScriptedFault, TriggerEvent};
 use params::Params;
 use systems::System;
 use systems::hooks::DeclaredEffect;
 
-use super::{Cell, NemesisPlan};
+use super::{Cell, NemesisPlan, VAULT};
+
+pub fn default_params(fault: &dyn Fault) -> Params {
+    Params::resolve(&nemeses::declared(fault), []).unwrap_or_default()
+}
 
 impl Cell {
+    /// Refuses a fault that applies only to servers, or to services, if its target has others.
+    pub(super) fn check_target_kind(&self, planned: &PlannedFault) -> Result<(), String> {
+        let (fault, roster) = (planned.fault, self.roster());
+        let needs = |requirement| fault.requirements().contains(&requirement);
+        // The holder of an observed application is a server.
+        let on_clients =
+            planned.is_aimed_at_clients(&roster) && !(needs_pods(fault) && self.is_observed());
+        if (needs(Requirement::Servers) && (on_clients || planned.may_target(VAULT, &roster)))
+            || (needs(Requirement::DataDir) && on_clients)
+            // A command is not a service, so the fault would miss it.
+            || (self.command.is_some() && on_clients)
+        {
+            return Err(format!(
+                "`{}` cannot target `{}`",
+                fault.name(),
+                planned.target()
+            ));
+        }
+        Ok(())
+    }
+
     /// Rejects faults that cannot target a role's nodes, or that would corrupt the events of an
     /// observed application.
     pub(super) fn reject_unsuitable_role_faults(&self) -> Result<(), (String, &'static str)> {

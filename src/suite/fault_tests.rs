@@ -199,7 +199,7 @@ fn version_3_draws_the_same_plan_in_every_release() {
         .faults;
     let lines = faults.iter().map(|fault| {
         // A new parameter must not change the digest.
-        let defaults = crate::preflight::default_params(fault.fault);
+        let defaults = crate::suite::default_params(fault.fault);
         let mut raw = fault.to_raw();
         raw.params.retain(|name, value| {
             defaults

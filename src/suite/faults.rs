@@ -26,7 +26,8 @@ impl SuiteResolver<'_> {
         usage: &mut SettingUsage,
     ) -> Result<(), SpecError> {
         let entries = raw.faults.iter().flatten();
-        let entries = entries.map(|entry| self.resolve_scaled_times(entry, cell));
+        let timing = cell.effective_timing();
+        let entries = entries.map(|entry| self.resolve_scaled_times(entry, &timing));
         let (entries, scaled): (Vec<_>, Vec<_>) = entries.collect::<Result<_, _>>()?;
         let mut written = Vec::new();
         // The entry of each fault of the cell, which has one fault for each repetition of a trigger.
@@ -164,22 +165,11 @@ impl SuiteResolver<'_> {
     ) -> Result<(), SpecError> {
         let (fault, target) = (planned.fault, planned.target());
         let needs = |requirement| fault.requirements().contains(&requirement);
-        let on_clients = planned.is_aimed_at_clients(&cell.roster());
-        let on_resource = planned.may_target(VAULT, &cell.roster());
-        // The holder of an observed application is a server.
-        let on_clients = on_clients && !(needs_pods(fault) && cell.is_observed());
-        if (needs(Requirement::Servers) && (on_clients || on_resource))
-            || (needs(Requirement::DataDir) && on_clients)
-            // A command is not a service, so the fault would miss it.
-            || (cell.command.is_some() && on_clients)
-        {
-            let error = self.error_at(
-                entry.span(),
-                format!("`{}` cannot target `{target}`", fault.name()),
-            );
-            return Err(error.help("target servers, such as `leader` or `n1`"));
-        }
-        let system = if on_resource {
+        cell.check_target_kind(planned).map_err(|why| {
+            let error = self.error_at(entry.span(), why);
+            error.help("target servers, such as `leader` or `n1`")
+        })?;
+        let system = if planned.may_target(VAULT, &cell.roster()) {
             &cell.resource
         } else {
             &cell.system

@@ -57,7 +57,7 @@ use context::SuiteResolver;
 pub use custom_checkers::model_checker;
 pub use dense::{DENSE_WITH_CLIENTS, uses_disk_layer};
 pub use error::{print_error, render};
-pub use fault_catalog::{needs_own_host, needs_pods};
+pub use fault_catalog::{default_params, needs_own_host, needs_pods};
 pub use known_file::load_known;
 use origin::Origin;
 pub use origin::Setting;

@@ -7,8 +7,8 @@ use params::{Param, SpecError, exact_ns, parse_duration};
 use toml::Spanned;
 
 use super::context::SuiteResolver;
+use super::fields;
 use super::raw::RawFault;
-use super::{Cell, fields};
 
 const MS: u64 = 1_000_000;
 /// The election timeout assumed for a system that declares none.
@@ -114,7 +114,7 @@ impl SuiteResolver<'_> {
     pub(super) fn resolve_scaled_times(
         &self,
         entry: &Spanned<RawFault>,
-        cell: &Cell,
+        timing: &Timing,
     ) -> Result<(Spanned<RawFault>, ScaledTimes), SpecError> {
         let (mut entry, mut scaled) = (entry.clone(), ScaledTimes::default());
         let raw = entry.get_mut();
@@ -124,7 +124,6 @@ impl SuiteResolver<'_> {
             (&mut raw.r#for, &fields::FOR),
             (&mut raw.every, &fields::EVERY),
         ];
-        let timing = cell.effective_timing();
         for ((text, field), scaled) in times.into_iter().zip(&mut scaled.0) {
             let has_unit = |text: &&mut Spanned<String>| {
                 text.get_ref().contains('+') || UNITS.iter().any(|it| text.get_ref().contains(it))
@@ -140,7 +139,7 @@ impl SuiteResolver<'_> {
                 return Err(error("this workload has no leases").help("use `timeouts`"));
             }
             *scaled = Some(duration);
-            *text.get_mut() = exact_ns(duration.ns(&timing));
+            *text.get_mut() = exact_ns(duration.ns(timing));
         }
         Ok((entry, scaled))
     }
@@ -149,6 +148,7 @@ impl SuiteResolver<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::suite::Cell;
     use crate::suite::parse;
 
     fn cell_with(workload: &str, fault: &str) -> Result<Cell, SpecError> {

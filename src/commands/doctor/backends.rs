@@ -9,7 +9,8 @@ use nemeses::{Capabilities, Fault, Lack};
 use serde_json::{Value, json};
 
 use crate::backend;
-use crate::preflight::{self, default_params};
+use crate::preflight;
+use crate::suite::default_params;
 
 /// The result of probing a backend or an SSH host.
 pub struct BackendStatus {

@@ -7,8 +7,8 @@ use random::Dice;
 
 use crate::explore::record::{FAULT_FEATURE, Search};
 use crate::explore::space::Space;
-use crate::preflight::default_params;
 use crate::suite::Cell;
+use crate::suite::default_params;
 
 /// The number of fault families in a trial is one of these.
 const FAMILY_COUNTS: &[usize] = &[0, 1, 1, 1, 1, 2, 2, 2, 2, 3, 3, 3];

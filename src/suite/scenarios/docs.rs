@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 
 use super::{CATALOGUE, Need, built_in};
 
-const INTRODUCTION: &str = include_str!("introduction.md");
+const INTRODUCTION: &str = include_str!("guide.md");
 
 pub fn markdown() -> String {
     let mut page = format!(

@@ -353,6 +353,7 @@ impl Choices<'_> {
         let planned = cell
             .plan_fault(fault, raw)
             .map_err(|error| error.to_string())?;
+        cell.check_target_kind(&planned)?;
         let (roster, mut times) = (cell.roster(), ["at", "delay", "for", "every"].into_iter());
         if planned.needs_leader(&roster) && !self.has_leader {
             Err("the system reports no leader".to_owned())

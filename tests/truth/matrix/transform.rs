@@ -11,7 +11,7 @@ use crate::pairs::{Defect, DefectFaultPair, default_effect};
 use crate::profile::WorkloadProfile;
 use crate::testbed::Testbed;
 
-/// The name of a workload that is restated in the system's definition.
+/// The name of a workload or scenario that is restated in the system's definition.
 pub const RESTATED: &str = "restated";
 /// The programs that transformations put into the system's directory.
 pub const PROGRAMS: [(&str, &str); 2] = [
@@ -31,6 +31,7 @@ pub enum Transformation {
     Twice,
     Zone,
     PeriodicFault,
+    Scenario,
     Known,
     FixedBug,
     CustomChecker,
@@ -48,6 +49,8 @@ const EXCLUSIVE: &[&[Transformation]] = &[
     &[Command, SecondWorkload, CheckDuringRun],
     &[CustomChecker, CheckDuringRun],
     &[Phase, Until, Twice],
+    &[Phase, Scenario],
+    &[Command, Scenario],
     &[Repeat, Shard],
 ];
 
@@ -104,6 +107,7 @@ impl Transformation {
             }
             Zone => is_held && testbed.nodes == 3,
             PeriodicFault => testbed.nodes == 3 && pair.fault.name() != PERIODIC_FAULT && is_held,
+            Scenario => is_held,
             CheckDuringRun => workload == "register",
             Known | FixedBug | CustomChecker | Compress | Repeat | Shard => true,
         }
@@ -171,6 +175,12 @@ impl Transformation {
                     "fault": PERIODIC_FAULT, "target": "follower", "at": "700ms", "every": "800ms", "for": "50ms", "optional": true,
                 }),
             ),
+            Scenario => {
+                let faults = std::mem::replace(&mut cell["faults"], json!([]));
+                system["scenarios"][RESTATED] =
+                    json!({"about": "The pair's fault.", "faults": faults});
+                (cell["scenario"], cell["bursts"]) = (json!(RESTATED), json!(true));
+            }
             Known => {
                 for property in [pair.profile.checkers()[0], "availability", "crash"] {
                     push(

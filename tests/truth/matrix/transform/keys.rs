@@ -1,6 +1,7 @@
 //! The suite keys that only the transformations set. The generator's guard reads this list too.
 
 pub const TRANSFORMED_KEYS: &[&str] = &[
+    "cell.bursts",
     "cell.checkers",
     "cell.command",
     "cell.compress-history",
@@ -12,5 +13,6 @@ pub const TRANSFORMED_KEYS: &[&str] = &[
     "cell.fixed-in",
     "cell.known",
     "cell.phases",
+    "cell.scenario",
     "cell.zones",
 ];

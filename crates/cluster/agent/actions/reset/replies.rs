@@ -47,6 +47,7 @@ pub(super) fn drop_next_replies<T>(
         filters.extend(DataFilter::attach(socket)?);
     }
     for _ in 0..POLLS {
+        #[expect(clippy::disallowed_methods, reason = "it runs on a blocking thread")]
         std::thread::sleep(POLL_PERIOD);
         for filter in filters.extract_if(.., |filter| filter.has_dropped_data()) {
             results.extend(reset(filter.socket)?);
