@@ -51,6 +51,7 @@ pub(super) struct DrawnTrial {
     pub features: BTreeSet<String>,
     /// The cell's servers, workloads and parameters, as TOML.
     pub settings: String,
+    lacks_failover: bool,
 }
 
 /// What a trial is for.
@@ -165,11 +166,25 @@ pub(super) fn draw_trial(
             {
                 fallback = Ok(trial);
             }
+            Ok(trial) if trial.lacks_failover && matches!(purpose, Purpose::Random(_)) => {
+                fallback = Ok(trial);
+            }
             Ok(trial) => return Ok(trial),
             Err(why) => fallback = fallback.or(Err(why)),
         }
     }
     fallback
+}
+
+/// Whether no fault would move an observed application's work to another replica, as a pass requires.
+fn lacks_failover(drawn: &Cell) -> bool {
+    let roster = drawn.roster();
+    let stops_holder = |fault: &nemeses::PlannedFault| {
+        fault.effect().stops()
+            && (fault.needs_holder(&roster)
+                || fault.needs_leader(&roster) && fault.effect().hits_programs())
+    };
+    drawn.is_observed() && !drawn.nemesis.faults.iter().any(stops_holder)
 }
 
 impl<'s> Attempt<'s> {
@@ -208,6 +223,7 @@ impl<'s> Attempt<'s> {
             cell,
             features,
             settings,
+            lacks_failover: lacks_failover(&drawn),
         })
     }
 

@@ -1,7 +1,7 @@
 #!/usr/bin/env -S python3 -B
 """Measure how long `schism explore` takes to find known bugs. Needs Python 3.11 and an idle host.
 
-Each search of searches.toml is stopped at its first matching finding. That counts only if its plan passes on the control."""
+Each search of searches.toml is interrupted at every new finding, and resumed unless that plan passes on the control."""
 
 import argparse
 import json
@@ -14,7 +14,7 @@ import tempfile
 import time
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
+from typing import IO, Any
 
 from rows import HERE, ROOT, read
 
@@ -28,11 +28,6 @@ class Search:
     seconds: int
     control: dict[str, str]
     options: str = ""
-    fingerprint: str = ""
-
-    def first_finding(self, results: Path) -> dict[str, Any] | None:
-        findings = (one for path in results.glob("explore-*/search-*/search.json") for one in json.loads(path.read_text())["findings"])
-        return next((one for one in findings if re.search(self.fingerprint, one["anomaly"]["fingerprint"])), None)
 
     def control_of(self, suite: str) -> str:
         for old, new in self.control.items():
@@ -51,28 +46,42 @@ def load() -> list[Search]:
     return searches
 
 
+def findings_in(results: Path) -> list[dict[str, Any]]:
+    return [one for path in results.glob("explore-*/search-*/search.json") for one in json.loads(path.read_text())["findings"]]
+
+
+def run_control(search: Search, number: int, schism: str, results: Path, log: IO[str]) -> int:
+    """The exit code of a finding's plan on the control."""
+    suite = next(results.glob("explore-*/latest/findings.toml")).read_text()
+    (control := results / "control.toml").write_text(search.control_of(suite))
+    cell = [str(control), "--cell", f"finding-{number}"]
+    subprocess.check_call([schism, "install", *cell], stdout=log, stderr=log)
+    return subprocess.call([schism, "run", *cell, "--results", results / "control"], stdout=log, stderr=log)
+
+
 def measure(search: Search, schism: str, results: Path) -> float | None:
-    """The seconds until the search had a finding whose plan passes on the control."""
+    """The seconds that the search ran until it had a finding whose plan passes on the control."""
     results = Path(tempfile.mkdtemp(prefix=search.name.replace("/", "-") + "-", dir=results))
-    command = [schism, "explore", search.system, *search.options.split(), "--within", f"{search.seconds}s"]
-    started = time.monotonic()
+    command = [schism, "explore", search.system, *search.options.split(), "--within", f"{search.seconds}s", "--results", str(results)]
+    seconds, tried = 0.0, 0
     with (results / "explore.log").open("w") as log:
-        with subprocess.Popen([*command, "--results", results], cwd=ROOT, stdout=log, stderr=log) as process:
-            while process.poll() is None and not search.first_finding(results):
-                time.sleep(0.5)
-            seconds = time.monotonic() - started
-            process.send_signal(signal.SIGINT)
-        if not (finding := search.first_finding(results)):
-            print(f"{search.name}: missed, exit {process.returncode}; see {log.name}", file=sys.stderr)
-            return None
-        suite = next(results.glob("explore-*/latest/findings.toml")).read_text()
-        (control := results / "control.toml").write_text(search.control_of(suite))
-        cell = [str(control), "--cell", f"finding-{finding['number']}"]
-        subprocess.check_call([schism, "install", *cell], stdout=log, stderr=log)
-        code = subprocess.call([schism, "run", *cell, "--results", results / "control"], stdout=log, stderr=log)
-    found = f"{finding['anomaly']['fingerprint']} in trial {finding['origin']} after {seconds:.0f} s"
-    print(f"{search.name}: {found}; the control exits {code}", file=sys.stderr)
-    return seconds if code == 0 else None
+        while True:
+            started = time.monotonic()
+            with subprocess.Popen([*command, *["--resume"][:tried]], cwd=ROOT, stdout=log, stderr=log) as process:
+                while process.poll() is None and len(findings_in(results)) == tried:
+                    time.sleep(0.5)
+                seconds += time.monotonic() - started
+                process.send_signal(signal.SIGINT)
+            if not (new := findings_in(results)[tried:]):
+                print(f"{search.name}: missed, exit {process.returncode}; see {log.name}", file=sys.stderr)
+                return None
+            tried += len(new)
+            for finding in new:
+                code = run_control(search, finding["number"], schism, results, log)
+                found = f"{finding['anomaly']['fingerprint']} in trial {finding['origin']} after {seconds:.0f} s"
+                print(f"{search.name}: {found}; the control exits {code}", file=sys.stderr)
+                if code == 0:
+                    return seconds
 
 
 def main() -> None:
