@@ -107,7 +107,8 @@ pub async fn calibrate(
     }
     space.has_leader = run.trial.had_leader || cell.is_observed();
     let mut left_out = Vec::new();
-    if run.lacks_tokens {
+    // The grants of an observed application are numbered, and its writes are checked by those numbers.
+    if run.lacks_tokens && !cell.is_observed() {
         left_out.push("stale writes, because the locks have no fencing tokens".to_owned());
         for mut choice in std::mem::take(&mut space.workloads) {
             choice.do_without_tokens(&space.pinned);
