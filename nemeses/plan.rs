@@ -196,6 +196,22 @@ impl PlannedFault {
         }
     }
 
+    /// Whether the target has no links but those between servers.
+    pub fn is_between_servers(&self, roster: &Roster) -> bool {
+        let Target::Links { links, .. } = &self.target else {
+            return false;
+        };
+        match links {
+            LinkTarget::Shape(_) => true,
+            LinkTarget::Apart(nodes) => {
+                nodes.selects_only_servers(roster)
+                    && roster.non_server_nodes_with_roles().next().is_none()
+            }
+            LinkTarget::Between(list) => (list.iter().flat_map(|it| [&it.from, &it.to]))
+                .all(|nodes| nodes.selects_only_servers(roster)),
+        }
+    }
+
     /// Whether the target can resolve to this non-server node, by its name or by its role.
     pub fn may_target(&self, node: &str, roster: &Roster) -> bool {
         match &self.target {

@@ -2,7 +2,7 @@
 //!
 //! Runs mostly wait, and their load differs widely, so no fixed number fits. A run starts only while
 //! the CPUs have spare time. That misses CPU quotas and slow disks, so the limit also falls whenever
-//! a run reports that its nodes were starved, and rises slowly otherwise.
+//! a run reports that its nodes were starved, and rises slowly with every other run.
 
 /// The most runs for each CPU.
 const RUNS_PER_CPU: f64 = 8.0;
@@ -11,10 +11,21 @@ const BUSY_PERCENT_MAX: u64 = 80;
 /// The shortest time between two starts on two CPUs, in which the load of the first shows.
 const START_EVERY_NS: u64 = 900_000_000;
 
+/// What a finished run says about the host.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct RunLoad {
+    pub started_ns: u64,
+    pub ended_ns: u64,
+    /// Whether the host starved or stalled the nodes for more than a third of the run.
+    pub was_starved: bool,
+}
+
 pub(super) struct Capacity {
     /// The limit that the user or the backend has fixed.
     fixed: Option<usize>,
     limit: f64,
+    /// When the limit last fell. Runs that had begun by then report the same overload.
+    lowered_ns: u64,
     cpus: f64,
     /// The time of the last sample, and the busy and total CPU time then.
     sampled: (u64, Option<(u64, u64)>),
@@ -26,6 +37,7 @@ impl Capacity {
         Capacity {
             fixed,
             limit: 3.0 * cpus,
+            lowered_ns: 0,
             cpus,
             sampled: (0, cpu_times()),
         }
@@ -51,8 +63,15 @@ impl Capacity {
         running < self.limit() && !is_busy
     }
 
-    pub fn record_run(&mut self, was_starved: bool) {
-        let change = if was_starved { -1.0 } else { 0.5 };
+    pub fn record_run(&mut self, load: RunLoad) {
+        let change = match load.was_starved {
+            true if load.started_ns < self.lowered_ns => 0.0,
+            true => {
+                self.lowered_ns = load.ended_ns;
+                -1.0
+            }
+            false => 0.5,
+        };
         self.limit = (self.limit + change).clamp(1.0, RUNS_PER_CPU * self.cpus);
     }
 }
@@ -95,14 +114,30 @@ mod tests {
         assert_eq!(parse_cpu_times(stat, |cpu| cpu == 0), (25, 36));
     }
 
+    fn load(started_ns: u64, was_starved: bool) -> RunLoad {
+        RunLoad {
+            started_ns,
+            ended_ns: started_ns + 10,
+            was_starved,
+        }
+    }
+
+    #[test]
+    fn runs_that_were_starved_together_lower_the_limit_once() {
+        let mut capacity = Capacity::new(None);
+        let before = capacity.limit();
+        (0..5).for_each(|at| capacity.record_run(load(at, true)));
+        assert_eq!(capacity.limit(), before - 1);
+    }
+
     #[test]
     fn starvation_lowers_the_limit_to_one_run_unless_it_is_fixed() {
         for (fixed, lowest) in [(None, 1), (Some(3), 3)] {
             let mut capacity = Capacity::new(fixed);
-            (0..10_000).for_each(|_| capacity.record_run(true));
+            (0..10_000).for_each(|at| capacity.record_run(load(10 * at, true)));
             assert_eq!(capacity.limit(), lowest);
             assert!(capacity.admits(0, 0) && !capacity.admits(lowest, u64::MAX / 2));
-            (0..20).for_each(|_| capacity.record_run(false));
+            (0..20).for_each(|_| capacity.record_run(load(0, false)));
             assert!(capacity.limit() > 1);
         }
     }

@@ -17,7 +17,7 @@ use toml::{Table, Value};
 use self::settings::Ranges;
 use super::record::{Search, Trial};
 use super::space::{Side, Space, WorkloadChoice, combine_workloads, table_of_workload};
-use crate::shrink::settings::WORKLOAD_PARAMS;
+use crate::shrink::settings::{SYSTEM_PARAMS, WORKLOAD_PARAMS};
 use crate::suite::scenarios::{Choices, Expansion, Scenario};
 use crate::suite::{Cell, DENSE_WITH_CLIENTS};
 
@@ -29,8 +29,8 @@ const RANDOM_IN_OPENING_EVERY: usize = 5;
 const UNRESTRICTED_EVERY: u64 = 5;
 /// One random plan in this many gets a fault that no verdict covers yet.
 const UNTESTED_EVERY: u64 = 4;
-/// After the opening, one trial in this many has the settings of one that reached a rare milestone.
-const MILESTONE_EVERY: u64 = 4;
+/// One in this many turns of random plans goes to a rare milestone, once each workload has had one.
+const MILESTONE_EVERY: u64 = 2;
 /// The numbers of workloads in a scenario's first trial, in a later one, and in a random plan.
 const OPENING_WORKLOADS: &[usize] = &[2, 3];
 const SCENARIO_WORKLOADS: &[usize] = &[1, 2, 2, 3];
@@ -49,9 +49,8 @@ const ATTEMPTS_PER_FAULTS: usize = 5;
 pub(super) struct DrawnTrial {
     pub cell: Cell,
     pub features: BTreeSet<String>,
-    /// The cell's servers, workloads and parameters, as TOML.
+    /// The cell's servers, workloads and parameters as TOML, with the `seed` that varied its scenarios.
     pub settings: String,
-    lacks_failover: bool,
 }
 
 /// What a trial is for.
@@ -64,8 +63,10 @@ enum Purpose<'s> {
     FirstOf(&'s WorkloadChoice),
     /// A random plan, with a fault that it must have.
     Random(Option<&'static dyn Fault>),
-    /// The settings of a trial that reached a milestone, with a fault aimed at it.
+    /// A trial that reached a milestone, with a further fault aimed at it.
     Milestone(&'s str, &'s Trial),
+    /// The scenario and servers of a trial that reached a milestone, with other workloads.
+    OtherWorkloads(&'s str, &'s Trial, &'s Scenario),
 }
 
 /// One attempt to draw a trial.
@@ -117,17 +118,39 @@ fn purpose_of<'s>(space: &'s Space, search: &'s Search, stream: Seed, index: usi
         Ok(turn) if turn < count => Purpose::Opening(scenario(turn).0, scenario(turn).1),
         Ok(turn) => Purpose::Variation(scenario(turn).0),
         Err(turn) if turn < order.len() => Purpose::FirstOf(order[turn]),
-        Err(_) => {
-            let milestone = settings::pick_rare_milestone(&mut dice, search);
-            match milestone.filter(|_| dice.below(MILESTONE_EVERY) == 0) {
-                Some((name, trial)) => Purpose::Milestone(name, trial),
-                None if dice.below(UNTESTED_EVERY) == 0 => {
-                    Purpose::Random(faults::pick_untested_fault(&mut dice, space, search))
-                }
-                None => Purpose::Random(None),
-            }
+        Err(_) if !search.milestones.is_empty() && dice.below(MILESTONE_EVERY) == 0 => {
+            purpose_for_milestone(&mut dice, space, search).unwrap_or(Purpose::Random(None))
         }
+        Err(_) if dice.below(UNTESTED_EVERY) == 0 => {
+            Purpose::Random(faults::pick_untested_fault(&mut dice, space, search))
+        }
+        Err(_) => Purpose::Random(None),
     }
+}
+
+/// Returns to a rare milestone, or tries a scenario with maintenance if no trial has reached it.
+fn purpose_for_milestone<'s>(
+    dice: &mut Dice,
+    space: &'s Space,
+    search: &'s Search,
+) -> Option<Purpose<'s>> {
+    let (name, Some(trial)) = settings::pick_rare_milestone(dice, search)? else {
+        let all = space.scenarios.iter();
+        let all = Vec::from_iter(all.filter(|it| it.maintenance && !it.aims_at_milestone()));
+        return dice.pick(&all).map(|it| Purpose::Variation(it));
+    };
+    Some(
+        match scenario_of(space, trial).filter(|_| dice.below(2) == 0) {
+            Some(scenario) => Purpose::OtherWorkloads(name, trial, scenario),
+            None => Purpose::Milestone(name, trial),
+        },
+    )
+}
+
+/// The scenario that may have led a trial to its milestones.
+fn scenario_of<'s>(space: &'s Space, trial: &Trial) -> Option<&'s Scenario> {
+    let mut all = space.scenarios.iter();
+    all.find(|it| trial.scenarios.contains(&it.name) && !it.aims_at_milestone())
 }
 
 /// Draws the trial with this number. `index` counts the trials that were drawn before it.
@@ -166,36 +189,28 @@ pub(super) fn draw_trial(
             {
                 fallback = Ok(trial);
             }
-            Ok(trial) if trial.lacks_failover && matches!(purpose, Purpose::Random(_)) => {
-                fallback = Ok(trial);
-            }
-            Ok(trial) => return Ok(trial),
+            Ok(trial) => return trial.with_failover(space),
             Err(why) => fallback = fallback.or(Err(why)),
         }
     }
-    fallback
+    fallback?.with_failover(space)
 }
 
-/// Whether no fault would move an observed application's work to another replica, as a pass requires.
-fn lacks_failover(drawn: &Cell) -> bool {
-    let roster = drawn.roster();
-    let stops_holder = |fault: &nemeses::PlannedFault| {
-        fault.effect().stops()
-            && (fault.needs_holder(&roster)
-                || fault.needs_leader(&roster) && fault.effect().hits_programs())
-    };
-    drawn.is_observed() && !drawn.nemesis.faults.iter().any(stops_holder)
+impl DrawnTrial {
+    fn with_failover(mut self, space: &Space) -> Result<DrawnTrial, String> {
+        if self.cell.is_observed() {
+            let drawn = self.cell.with_drawn_plan(self.cell.seed.unwrap_or(0));
+            self.cell = space.with_failover(drawn.map_err(|why| why.to_string())?)?;
+            self.features = space.features(&self.cell);
+        }
+        Ok(self)
+    }
 }
 
 impl<'s> Attempt<'s> {
     fn draw(mut self, number: u64) -> Result<DrawnTrial, String> {
-        let mut table = match self.purpose {
-            Purpose::Milestone(_, trial) => {
-                trial.settings.parse().map_err(|why| format!("{why}"))?
-            }
-            _ => self.draw_settings()?,
-        };
         let (space, seed) = (self.space, self.dice.below(1 << 32));
+        let mut table = self.draw_or_reuse_settings(seed)?;
         let plain = space.resolve(table.clone())?;
         let expansion = self.expand_scenarios(&plain)?;
         self.set_scenario_params(&mut table, &plain, &expansion);
@@ -223,15 +238,39 @@ impl<'s> Attempt<'s> {
             cell,
             features,
             settings,
-            lacks_failover: lacks_failover(&drawn),
         })
     }
 
     fn scenario(&self) -> Option<&'s Scenario> {
         match self.purpose {
-            Purpose::Opening(scenario, _) | Purpose::Variation(scenario) => Some(scenario),
+            Purpose::Opening(scenario, _)
+            | Purpose::Variation(scenario)
+            | Purpose::OtherWorkloads(.., scenario) => Some(scenario),
             _ => None,
         }
+    }
+
+    /// The trial's settings. They have a `seed` unless its scenario is to be as written.
+    fn draw_or_reuse_settings(&mut self, seed: u64) -> Result<Table, String> {
+        let parse = |trial: &Trial| {
+            trial
+                .settings
+                .parse::<Table>()
+                .map_err(|why| why.to_string())
+        };
+        let kept = match self.purpose {
+            Purpose::Milestone(_, trial) => return parse(trial),
+            Purpose::OtherWorkloads(_, trial, _) => {
+                let mut all = parse(trial)?;
+                all.retain(|key, _| ["nodes", SYSTEM_PARAMS, "seed"].contains(&key));
+                all
+            }
+            Purpose::Opening(..) => Table::new(),
+            _ => Table::from_iter([("seed".to_owned(), (seed as i64).into())]),
+        };
+        let mut table = self.draw_settings()?;
+        table.extend(kept);
+        Ok(table)
     }
 
     /// The table of a cell with its servers, workloads and parameters.
@@ -241,7 +280,7 @@ impl<'s> Attempt<'s> {
         let nodes = self.draw_nodes();
         let (side, counts) = match self.purpose {
             Purpose::Opening(_, side) => (side, OPENING_WORKLOADS),
-            Purpose::Variation(_) => (Side::Both, SCENARIO_WORKLOADS),
+            Purpose::Variation(_) | Purpose::OtherWorkloads(..) => (Side::Both, SCENARIO_WORKLOADS),
             _ => (Side::Both, RANDOM_WORKLOADS),
         };
         let count = self.dice.pick(counts).copied().unwrap_or(1);
@@ -249,7 +288,12 @@ impl<'s> Attempt<'s> {
             Purpose::FirstOf(choice) => vec![choice],
             _ => {
                 let count = if self.prefers_few { 1 } else { count };
-                workloads::draw_workloads(self.dice, space, self.search, (scenario, side), count)
+                let is_alike = |trial: &Trial| match self.purpose {
+                    Purpose::OtherWorkloads(name, ..) => trial.milestones.contains(name),
+                    _ => scenario.is_none_or(|it| trial.scenarios.contains(&it.name)),
+                };
+                let weights = workloads::weights(space, self.search, is_alike);
+                workloads::draw_workloads(self.dice, space, &weights, (scenario, side), count)
             }
         };
         let tables = choices.iter().map(|choice| match is_opening {
@@ -286,37 +330,36 @@ impl<'s> Attempt<'s> {
         *enough.unwrap_or(&all[index])
     }
 
-    /// The faults of the trial's scenarios; none for a random plan.
+    /// The faults of the trial's scenarios, varied by the cell's seed; none for a random plan.
     fn expand_scenarios(&mut self, cell: &Cell) -> Result<Expansion, String> {
         let (space, mut expansion) = (self.space, Expansion::default());
-        let mut choices = space.scenario_choices();
-        let mut chain = Vec::from_iter(self.scenario());
+        let mut chain = Vec::from_iter(self.scenario().map(|it| (it, cell.seed)));
+        let mut milestone = None;
         match self.purpose {
             Purpose::Variation(_) if self.dice.below(3) == 0 => {
-                chain.extend(self.dice.pick(&space.scenarios))
+                chain.extend(self.dice.pick(&space.scenarios).map(|it| (it, cell.seed)));
             }
             Purpose::Milestone(name, trial) => {
-                choices.milestone = Some(name);
-                // The milestone may have needed that trial's scenario, so the two run side by side.
-                let mut all = space.scenarios.iter();
-                let earlier =
-                    all.find(|it| trial.scenarios.contains(&it.name) && !it.aims_at_milestone());
+                milestone = Some(name);
                 let aimed =
                     Vec::from_iter(space.scenarios.iter().filter(|it| it.aims_at_milestone()));
-                chain.extend(self.dice.pick(&aimed).copied().into_iter().chain(earlier));
+                let seed = Some(self.dice.below(1 << 32));
+                chain.extend(self.dice.pick(&aimed).map(|&it| (it, seed)));
+                // The milestone may have needed that trial's scenario, so the two run side by side.
+                chain.extend(scenario_of(space, trial).map(|it| (it, cell.seed)));
             }
             _ => {}
         }
-        if !matches!(self.purpose, Purpose::Opening(..)) {
-            choices = Choices {
-                dice: Some(self.dice),
-                ..choices
+        for (scenario, seed) in chain {
+            let mut dice = seed.map(|seed| Seed::new(seed).dice(&scenario.name));
+            let mut choices = Choices {
+                dice: dice.as_mut(),
+                milestone,
+                ..space.scenario_choices()
             };
-        }
-        for scenario in chain {
-            match self.purpose {
-                Purpose::Milestone(..) => expansion.add_beside(scenario, cell, &mut choices)?,
-                _ => expansion.add(scenario, cell, &mut choices)?,
+            match milestone {
+                Some(_) => expansion.add_beside(scenario, cell, &mut choices)?,
+                None => expansion.add(scenario, cell, &mut choices)?,
             }
         }
         Ok(expansion)
@@ -364,15 +407,15 @@ impl<'s> Attempt<'s> {
             Purpose::Opening(it, _) | Purpose::Variation(it) if !it.maintenance => Vec::new(),
             Purpose::Opening(..) => faults::draw_maintenance(dice, space, cell, 1),
             Purpose::Variation(_) => faults::draw_maintenance(dice, space, cell, 2),
-            Purpose::Milestone(_, trial) if !expansion.faults.is_empty() => {
+            Purpose::Milestone(_, trial) | Purpose::OtherWorkloads(_, trial, _)
+                if !expansion.faults.is_empty() =>
+            {
                 let mut names = faults::draw_maintenance(dice, space, cell, 1);
                 names.retain(|&name| trial.faults.contains(name));
                 names
             }
             Purpose::FirstOf(_) => faults::draw_faults(dice, space, cell, 1),
-            Purpose::Random(_) | Purpose::Milestone(..) => {
-                faults::draw_faults(dice, space, cell, 0)
-            }
+            _ => faults::draw_faults(dice, space, cell, 0),
         };
         if let Purpose::Random(Some(fault)) = self.purpose
             && !names.contains(&fault.name())

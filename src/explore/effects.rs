@@ -26,6 +26,12 @@ fn is_effective(fault: &RecordedFault<'_>) -> bool {
     fault.held() && (contact.gap.is_none() || contact.count.is_none())
 }
 
+/// Whether a fault affected nothing, for a reason that its plan could change.
+pub(super) fn has_misplaced_fault(history: &History) -> bool {
+    let mut contacts = history.faults().into_iter().map(|it| contact_of(&it));
+    contacts.any(|it| it.count == Some(0) && it.remedy.is_some())
+}
+
 /// The faults that affected the system, and the blind spots of those whose effect could not be
 /// counted.
 pub(super) fn effective_faults(history: &History) -> (BTreeSet<String>, BTreeSet<String>) {

@@ -1,18 +1,20 @@
 //! A short run without faults before the trials. It shows a mistake in the system's definition at
-//! once, and what the system offers: a leader, and fencing tokens.
+//! once, and what the system offers: a leader, fencing tokens, and links between its servers.
 
+use std::convert::Infallible;
 use std::path::Path;
 
 use history::clock::Clock;
+use nemeses::{Contact, Fault};
 use report::result::{Exit, Outcome};
-use tokio::sync::watch;
+use toml::Table;
 
 use super::runner::{Observation, Runner};
 use super::space::{Space, WorkloadChoice, set_param};
 use crate::interrupt::Interrupt;
 use crate::progress::display_path;
 use crate::shrink::settings::WORKLOAD_PARAMS;
-use crate::suite::Cell;
+use crate::suite::{Cell, default_params};
 
 const SECOND: u64 = 1_000_000_000;
 /// The run goes on until this many operations have succeeded.
@@ -38,7 +40,7 @@ impl WorkloadChoice {
     }
 }
 
-fn first_cell(space: &Space) -> Result<Cell, String> {
+fn first_cell(space: &Space, faults: &[Table]) -> Result<Cell, String> {
     let mut all = space.workloads.iter();
     let with_locks = all.find(|it| it.declaration().without_tokens.is_some());
     let chosen = with_locks.unwrap_or(&space.workloads[0]);
@@ -51,10 +53,33 @@ fn first_cell(space: &Space) -> Result<Cell, String> {
     choice
         .fixed
         .insert("nodes".to_owned(), (nodes as i64).into());
+    choice
+        .fixed
+        .insert("faults".to_owned(), faults.to_vec().into());
     let mut cell = space.resolve(choice.fixed)?;
     cell.prepare_for_dense_plan();
     (cell.times.time_limit, cell.checks.min_ok) = (SECOND, MIN_OK);
     Ok(cell)
+}
+
+/// Whether the servers send each other nothing, as the replicas of an application that share a
+/// database. A negligible delay counts the packets between them.
+async fn has_independent_servers(space: &Space, runner: &Runner) -> bool {
+    let delay = toml::toml! {
+        at = "0s"
+        fault = "slow"
+        target = "all-all"
+        for = "1s"
+        params.delay = "1ms"
+    };
+    let is_on_links =
+        |&fault: &&dyn Fault| fault.contact(&default_params(fault)) == Contact::Packets;
+    match first_cell(space, &[delay]) {
+        Ok(cell) if space.faults.iter().any(is_on_links) && space.attacher.is_none() => {
+            (runner.run(&cell).await).is_ok_and(|run| run.has_misplaced_fault)
+        }
+        _ => false,
+    }
 }
 
 /// Runs the system, and narrows the space to what it offers. Returns the run, and a sentence for
@@ -67,21 +92,16 @@ pub async fn calibrate(
     dir: &Path,
     interrupt: &Interrupt,
 ) -> Result<(Observation, Vec<String>), (Exit, String)> {
-    let cell = first_cell(space).map_err(|why| (Exit::Usage, why))?;
-    let (stop, cancel) = watch::channel(false);
-    let runner = Runner {
-        dir: dir.to_owned(),
-        cancel,
-        clock: Clock::start(),
-    };
+    let cell = first_cell(space, &[]).map_err(|why| (Exit::Usage, why))?;
+    let (stop, runner) = Runner::new(dir, Clock::start());
     let mut interrupt = interrupt.clone();
-    let stop_at_signal = async {
+    let mut stop_at_signal = std::pin::pin!(async {
         stop.send_replace(interrupt.wait_for(Option::is_some).await.is_ok());
-        std::future::pending().await
-    };
+        std::future::pending::<Infallible>().await
+    });
     let run = tokio::select! {
         run = runner.run(&cell) => run.map_err(|why| (Exit::Harness, why))?,
-        never = stop_at_signal => never,
+        never = &mut stop_at_signal => match never {},
     };
     let is_idle = !run.has_success && !cell.function_names().is_empty() && !cell.is_observed();
     let failure = match run.trial.outcome {
@@ -107,6 +127,16 @@ pub async fn calibrate(
     }
     space.has_leader = run.trial.had_leader || cell.is_observed();
     let mut left_out = Vec::new();
+    // Servers that agree on a leader talk to each other.
+    if cell.cluster.nodes > 1 && (cell.is_observed() || !run.trial.had_leader) {
+        space.has_independent_servers = tokio::select! {
+            is_independent = has_independent_servers(space, &runner) => is_independent,
+            never = stop_at_signal => match never {},
+        };
+    }
+    if space.has_independent_servers {
+        left_out.push("faults between servers, which send each other nothing".to_owned());
+    }
     // The grants of an observed application are numbered, and its writes are checked by those numbers.
     if run.lacks_tokens && !cell.is_observed() {
         left_out.push("stale writes, because the locks have no fencing tokens".to_owned());

@@ -86,7 +86,13 @@ impl<'s> FollowUp<'s> {
                 false => Stage::Minimized,
             };
             self.evidence.features = self.space.features(&cell);
-            let plans = Vec::from_iter(self.plans.drain(..).map(with_time_to_pass));
+            let complete = |plan| self.space.with_failover(with_time_to_pass(plan));
+            cell = complete(cell)?;
+            let plans: Vec<Cell> = self
+                .plans
+                .drain(..)
+                .map(complete)
+                .collect::<Result<_, _>>()?;
             let measure = async |plan: &Cell| self.measure_rate(plan).await;
             (cell, self.evidence.rate) = choose_reproducer(cell, &plans, measure).await;
             self.measure_control(&cell).await;
@@ -186,7 +192,7 @@ impl<'s> FollowUp<'s> {
             .iter()
             .map(|name| format!("{WORKLOAD_PARAMS}.{name}"));
         let pinned = Vec::from_iter(clients.chain(space.pinned.iter().cloned()));
-        with_time_to_pass(minimize(cell, after_ns, &pinned, try_plan).await)
+        minimize(cell, after_ns, &pinned, try_plan).await
     }
 
     async fn measure_rate(&mut self, cell: &Cell) -> Rate {

@@ -1,5 +1,6 @@
 //! Runs one cell of a search in a scratch directory, and summarizes the run as a [`Trial`].
 
+use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader, Read};
@@ -17,7 +18,8 @@ use report::result::{Outcome, RunResult};
 use report::results::{digest_of, short_id};
 use tokio::sync::watch;
 
-use super::effects::{effective_faults, effects_until, reached_scenarios};
+use super::capacity::RunLoad;
+use super::effects::{effective_faults, effects_until, has_misplaced_fault, reached_scenarios};
 use super::record::{Anomaly, Trial, Violation};
 use crate::events::Events;
 use crate::power::violation_time_ms;
@@ -37,9 +39,11 @@ const TEMPLATE_WORDS: usize = 10;
 pub(super) struct Runner {
     /// The search's directory.
     pub dir: PathBuf,
-    pub cancel: watch::Receiver<bool>,
+    cancel: watch::Receiver<bool>,
     /// The time since this session of the search began.
     pub clock: Clock,
+    /// The runs that have ended since [`Runner::take_loads`].
+    loads: RefCell<Vec<RunLoad>>,
 }
 
 /// A finished run. Its directory is deleted with it, unless it is kept.
@@ -49,11 +53,12 @@ pub struct Observation {
     /// Whether an operation succeeded, and whether a lock was granted without a fencing token.
     pub has_success: bool,
     pub lacks_tokens: bool,
+    /// Whether a fault affected nothing, and another target might have.
+    pub has_misplaced_fault: bool,
     pub version: String,
     /// The lines of a harness failure after its first, such as the end of a log.
     pub failure_details: Vec<String>,
-    /// Whether the host starved or stalled the nodes for more than a third of the run.
-    pub was_starved: bool,
+    was_starved: bool,
     scratch: ScratchDir,
 }
 
@@ -67,6 +72,22 @@ impl Drop for ScratchDir {
 }
 
 impl Runner {
+    /// A runner, and the sender that cancels its runs.
+    pub fn new(dir: &Path, clock: Clock) -> (watch::Sender<bool>, Runner) {
+        let (stop, cancel) = watch::channel(false);
+        let runner = Runner {
+            dir: dir.to_owned(),
+            cancel,
+            clock,
+            loads: RefCell::default(),
+        };
+        (stop, runner)
+    }
+
+    pub fn take_loads(&self) -> Vec<RunLoad> {
+        self.loads.take()
+    }
+
     pub fn is_cancelled(&self) -> bool {
         *self.cancel.borrow()
     }
@@ -87,11 +108,18 @@ impl Runner {
             cancel: self.cancel.clone(),
             events: Events::default().of_cell(&cell.id),
         };
+        let started_ns = self.clock.now();
         let panicked = |error| format!("the run panicked: {error}");
         let result = tokio::spawn(run::run(spec)).await.map_err(panicked)?;
         let milestones = cell.system.milestones().clone();
         let observed = tokio::task::spawn_blocking(move || observe(&result, &milestones, scratch));
-        observed.await.map_err(panicked)
+        let observed = observed.await.map_err(panicked)?;
+        self.loads.borrow_mut().push(RunLoad {
+            started_ns,
+            ended_ns: self.clock.now(),
+            was_starved: observed.was_starved,
+        });
+        Ok(observed)
     }
 
     /// Moves a run's directory to the kept runs, and returns its path relative to the search.
@@ -135,6 +163,7 @@ fn observe(
         failure_details: failure_details.map(str::to_owned).collect(),
         has_success: replies().next().is_some(),
         lacks_tokens: replies().any(|reply| reply.value().get(history::NUMBERED).is_some()),
+        has_misplaced_fault: history.is_some_and(has_misplaced_fault),
         version: result.system.version.clone(),
         was_starved: history.is_some_and(|history| starved_ns(history) > history.end() / 3),
         scratch,

@@ -9,7 +9,6 @@ use futures_util::future::LocalBoxFuture;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use history::clock::Clock;
 use report::result::Outcome;
-use tokio::sync::watch;
 
 use super::capacity::Capacity;
 use super::draw::draw_trial;
@@ -101,11 +100,8 @@ pub async fn run(
     interrupt: &Interrupt,
 ) -> Result<(), String> {
     let clock = Clock::start();
-    let [(stop_trials, runner), (stop_follow_ups, follow_up_runner)] = [(); 2].map(|()| {
-        let (stop, cancel) = watch::channel(false);
-        let dir = store.dir.clone();
-        (stop, Runner { dir, cancel, clock })
-    });
+    let (stop_trials, runner) = Runner::new(&store.dir, clock);
+    let (stop_follow_ups, follow_up_runner) = Runner::new(&store.dir, clock);
     search.is_complete = false;
     let trials = || search.trials.iter();
     let mut scheduler = Scheduler {
@@ -151,6 +147,12 @@ pub async fn run(
         tokio::select! {
             Some(finished) = scheduler.tasks.next() => result = result.and(scheduler.record(finished)),
             () = tokio::time::sleep(TICK) => {}
+        }
+        for load in [&runner, &follow_up_runner]
+            .map(Runner::take_loads)
+            .concat()
+        {
+            scheduler.capacity.record_run(load);
         }
         scheduler.search.spent_ms = scheduler.spent_ns() / MS;
         let (running, minimizing) = (scheduler.tasks.len(), scheduler.minimizing.len());
@@ -315,7 +317,6 @@ impl Scheduler<'_> {
         if self.runner.is_cancelled() && !run.trial.has_verdict() {
             return Ok(());
         }
-        self.capacity.record_run(run.was_starved);
         if self.search.version.is_empty() {
             self.search.version.clone_from(&run.version);
         }

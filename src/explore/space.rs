@@ -4,8 +4,8 @@
 use std::collections::BTreeSet;
 
 use cluster::{Backend, Machine};
-use nemeses::{Effect, Fault};
-use params::Params;
+use nemeses::{Effect, Fault, PlannedFault};
+use params::{Params, exact_ns};
 use toml::{Table, Value};
 use workloads::{Declaration, Workload};
 
@@ -22,6 +22,11 @@ use crate::suite::{self, Cell};
 pub(super) const COVERAGE: &str = "coverage";
 
 pub const CHECKER_PARAMS: &str = "checker-params";
+
+/// The faults that can end a plan with a failover. A killed holder cannot write late, so it adds no
+/// anomaly of its own.
+const FAILOVER_FAULTS: [&str; 3] = ["kill", "cut", "freeze"];
+const AFTER_FAILOVER_NS: u64 = 1_000_000_000;
 
 pub struct Space {
     /// A cell with the system, the backend and the known violations of all trials.
@@ -44,6 +49,8 @@ pub struct Space {
     pub nodes: Vec<usize>,
     /// Whether the system reports a leader.
     pub has_leader: bool,
+    /// Whether the servers send each other nothing.
+    pub has_independent_servers: bool,
     /// Whether faults can start at calls on the data directory.
     pub has_disk_layer: bool,
     /// The dotted keys of the parameters that the user has set.
@@ -126,6 +133,7 @@ impl Space {
         cell.cluster.image = self.base.cluster.image.clone();
         cell.checks.known = self.base.checks.known.clone();
         cell.include_clients_in_random_plans();
+        cell.schedule.has_independent_servers = self.has_independent_servers;
         if let Some(attacher) = &self.attacher {
             cell.cluster.attach.clone_from(&self.base.cluster.attach);
             let refusals = attacher
@@ -142,6 +150,43 @@ impl Space {
     /// Resolves the text of a run's `plan.toml`.
     pub fn resolve_plan(&self, plan: &str) -> Result<Cell, String> {
         self.resolve(table_of_plan(plan)?)
+    }
+
+    /// Ends the plan of an observed application with a fault on the holder, unless it has one. A
+    /// pass requires a failover, which also shows that the earlier faults have left one possible.
+    pub(super) fn with_failover(&self, cell: Cell) -> Result<Cell, String> {
+        let roster = cell.roster();
+        let stops_holder = |fault: &PlannedFault| {
+            let is_on_leader = fault.needs_leader(&roster) && fault.effect().hits_programs();
+            (fault.silences_holder() || fault.target() == "leader" && is_on_leader)
+                && fault.effect().stops()
+                && fault.trigger.is_none()
+                && fault
+                    .for_ns
+                    .is_none_or(|ns| Some(ns) > cell.effective_timing().ttl_ns)
+        };
+        let mut usable = FAILOVER_FAULTS.iter();
+        let fault = usable.find(|&&name| self.faults.iter().any(|it| it.name() == name));
+        let is_needed = cell.is_observed()
+            && cell.cluster.nodes > 1
+            && !cell.nemesis.faults.iter().any(stops_holder);
+        let Some(&fault) = fault.filter(|_| is_needed) else {
+            return Ok(cell);
+        };
+        let mut table = table_of_plan(&cell.to_toml(cell.seed.unwrap_or(0), &[]))?;
+        let (at_ns, for_ns) = (cell.times.time_limit, cell.default_fault_duration_ns());
+        let failover = Table::from_iter([
+            ("at".to_owned(), exact_ns(at_ns).into()),
+            ("fault".to_owned(), fault.into()),
+            ("target".to_owned(), "holder".into()),
+            ("for".to_owned(), exact_ns(for_ns).into()),
+        ]);
+        if let Value::Array(faults) = table.entry("faults").or_insert(Value::Array(Vec::new())) {
+            faults.push(failover.into());
+        }
+        let limit = exact_ns(at_ns + for_ns + AFTER_FAILOVER_NS);
+        table.insert("time-limit".to_owned(), limit.into());
+        self.resolve(table)
     }
 
     /// The cell of each workload with each number of servers, the largest first, or why it is invalid.

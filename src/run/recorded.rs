@@ -58,6 +58,8 @@ pub struct Contact {
     pub count: Option<u64>,
     /// Why the fault may have missed the system.
     pub gap: Option<String>,
+    /// What to change in the suite to close the gap.
+    pub remedy: Option<String>,
 }
 
 /// The value of the observer's event `host`.

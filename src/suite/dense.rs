@@ -1,7 +1,7 @@
 //! The settings that a cell derives for versions 4 and 5 of the plan generator.
 
 use cluster::actions::Action;
-use nemeses::{DenseOptions, Effect, Fault};
+use nemeses::{DenseOptions, Effect, Fault, PlannedFault, RawFault};
 use params::Params;
 
 use super::{Cell, default_params, needs_own_host};
@@ -48,8 +48,8 @@ impl Cell {
     }
 
     /// The targets from which a random plan draws; none for the fault's own list. Clients are
-    /// targets if they hold locks, or if there is only one server to test.
-    pub(super) fn random_targets(&self, fault: &dyn Fault) -> Vec<String> {
+    /// targets if they hold locks, or if there are no links between servers to test.
+    pub(super) fn random_targets(&self, fault: &'static dyn Fault) -> Vec<String> {
         if self.schedule.generator != Some(DENSE_WITH_CLIENTS) || self.command.is_some() {
             return Vec::new();
         }
@@ -63,14 +63,39 @@ impl Cell {
             }
             _ => &[],
         };
-        let own = fault.random_targets();
+        let (own, is_independent) = (
+            fault.random_targets(),
+            self.schedule.has_independent_servers,
+        );
+        let targets_clients = self.cluster.nodes == 1 || is_independent;
+        let to_one_server =
+            (is_independent && further.contains(&"clients")).then_some(&"clients-one");
         let further = further.iter().filter(|&target| {
-            !own.contains(target) && (self.cluster.nodes == 1 || !target.ends_with("clients"))
+            !own.contains(target) && (targets_clients || !target.ends_with("clients"))
         });
-        let all = own.iter().chain(further);
+        let is_idle = |&target: &&str| {
+            let raw = RawFault {
+                at: "0s".to_owned(),
+                fault: fault.name().to_owned(),
+                target: Some(target.to_owned()),
+                lasts: None,
+                params: Default::default(),
+            };
+            is_independent
+                && self
+                    .plan_fault(fault, raw)
+                    .is_ok_and(|it| self.has_idle_links(&it))
+        };
+        let all = own.iter().chain(further).chain(to_one_server).copied();
         all.filter(|target| self.has_holders() || !["holder", "waiter"].contains(target))
-            .map(|&target| target.to_owned())
+            .filter(|target| !is_idle(target))
+            .map(str::to_owned)
             .collect()
+    }
+
+    /// Whether a fault is known to target only links that the system does not use.
+    pub(super) fn has_idle_links(&self, fault: &PlannedFault) -> bool {
+        self.schedule.has_independent_servers && fault.is_between_servers(&self.roster())
     }
 
     /// Raises a derived `settle` to the time for which TCP may back off after a drawn plan.

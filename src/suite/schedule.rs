@@ -54,6 +54,8 @@ pub struct Schedule {
     pub draws_all_faults: bool,
     /// The `version` of `random-faults`.
     pub(super) generator: Option<usize>,
+    /// Whether a search has found that the servers send each other nothing.
+    pub(crate) has_independent_servers: bool,
     /// The options of a dense plan, which also shortens the time after its faults.
     pub dense: Option<DenseOptions>,
     /// The `rate` of `random-faults`.
@@ -222,7 +224,7 @@ impl Cell {
 
     /// The default duration of a fault: long enough for an election, and for a lease to expire and
     /// another client to acquire the lock, or for a whole execution of the command after that.
-    pub(super) fn default_fault_duration_ns(&self) -> u64 {
+    pub(crate) fn default_fault_duration_ns(&self) -> u64 {
         let takeover_ns =
             self.lease_ns()
                 .zip(self.effective_timing().ttl_ns)

@@ -112,6 +112,7 @@ pub(super) async fn discover(args: &ExploreArgs) -> Result<(Space, Vec<String>),
         opening: Vec::new(),
         nodes: nodes.into_iter().collect(),
         has_leader: true,
+        has_independent_servers: false,
         has_disk_layer: false,
         pinned: [
             keys(SYSTEM_PARAMS, &args.system_param),

@@ -10,6 +10,8 @@ use crate::shrink::settings::{CLIENTS, SYSTEM_PARAMS, WORKLOAD_PARAMS};
 
 /// The share of a trial's parameters that are changed is one of these, in percent.
 const CHANGED_PERCENT: &[u64] = &[15, 35, 60];
+/// A milestone that no trial has reached may be unreachable, so it weighs as one that this many have.
+const UNREACHED_AS_TRIALS: u64 = 10;
 
 /// How the system's ranges are drawn. Rare code, such as sending a snapshot, often needs several
 /// thresholds to be low at once.
@@ -91,17 +93,23 @@ fn keep_derived_clients_if_more(
     Ok(())
 }
 
-/// A milestone, preferably one that few trials have reached, and one of those trials.
+/// A milestone, preferably one that few trials have reached, and one of those trials if there is any.
 pub(super) fn pick_rare_milestone<'s>(
     dice: &mut Dice,
     search: &'s Search,
-) -> Option<(&'s str, &'s Trial)> {
+) -> Option<(&'s str, Option<&'s Trial>)> {
     let reaching = |name: &String| {
         let trials = search.decided().filter(|trial| !trial.settings.is_empty());
         Vec::from_iter(trials.filter(|trial| trial.milestones.contains(name)))
     };
     let trials = Vec::from_iter(search.milestones.iter().map(reaching));
-    let weight = |all: &Vec<&Trial>| 1_000_000_u64.checked_div(all.len() as u64).unwrap_or(0);
+    let weight = |all: &Vec<&Trial>| match all.len() {
+        0 => 1_000_000 / UNREACHED_AS_TRIALS,
+        count => 1_000_000 / count as u64,
+    };
     let index = dice.weighted_index(&Vec::from_iter(trials.iter().map(weight)))?;
-    Some((&search.milestones[index], dice.pick(&trials[index])?))
+    Some((
+        &search.milestones[index],
+        dice.pick(&trials[index]).copied(),
+    ))
 }

@@ -21,6 +21,7 @@ fn space(workloads: &[&str], faults: &[&str], nodes: &[usize]) -> Space {
         nodes: nodes.to_vec(),
         has_disk_layer: false,
         has_leader: true,
+        has_independent_servers: false,
         attacher: None,
         pinned: Vec::new(),
         control: params::Params::default(),

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use random::Dice;
 
-use crate::explore::record::Search;
+use crate::explore::record::{Search, Trial};
 use crate::explore::space::{Side, Space, WorkloadChoice};
 use crate::suite::scenarios::{Need, Scenario};
 
@@ -12,6 +12,8 @@ use crate::suite::scenarios::{Need, Scenario};
 const SHARE: u64 = 6000;
 /// The factor by which a workload is preferred until it has had a trial, or one of the scenario.
 const UNTRIED_FACTOR: u64 = 4;
+/// Each finding of a workload adds its share once more, up to this many times.
+const FINDINGS_COUNTED_MAX: usize = 3;
 
 /// Each workload's share. Every property gets the same, which the workloads that check it divide.
 /// Properties that always come together count as one, and those of all workloads as none.
@@ -41,26 +43,38 @@ impl WorkloadChoice {
     }
 }
 
+/// The weight of each workload. Of the earlier trials, only those that are alike count as a try.
+pub(super) fn weights(
+    space: &Space,
+    search: &Search,
+    is_alike: impl Fn(&Trial) -> bool,
+) -> Vec<u64> {
+    let checkers = Vec::from_iter(space.workloads.iter().map(WorkloadChoice::own_checkers));
+    let alike = search.trials.iter().filter(|trial| is_alike(trial));
+    let decided =
+        BTreeSet::from_iter(alike.flat_map(|trial| trial.held.iter().map(String::as_str)));
+    let (mut weights, causes) = (shares(&checkers), search.causes());
+    for ((weight, names), choice) in weights.iter_mut().zip(&checkers).zip(&space.workloads) {
+        if names.iter().any(|name| !decided.contains(name)) {
+            *weight *= UNTRIED_FACTOR;
+        }
+        // Bugs cluster: where one workload alone has found some, it tends to find more.
+        let own = causes
+            .iter()
+            .filter(|it| it.workloads.iter().eq([choice.workload.name()]));
+        *weight *= 1 + own.take(FINDINGS_COUNTED_MAX).count() as u64;
+    }
+    weights
+}
+
 /// Draws up to `count` workloads, of which one meets the scenario's need. One with leases comes first.
 pub(super) fn draw_workloads<'s>(
     dice: &mut Dice,
     space: &'s Space,
-    search: &Search,
+    weights: &[u64],
     (scenario, side): (Option<&Scenario>, Side),
     count: usize,
 ) -> Vec<&'s WorkloadChoice> {
-    let checkers = Vec::from_iter(space.workloads.iter().map(WorkloadChoice::own_checkers));
-    let mut weights = shares(&checkers);
-    for (weight, names) in weights.iter_mut().zip(&checkers) {
-        let trials = search.trials.iter();
-        let trials =
-            trials.filter(|trial| scenario.is_none_or(|it| trial.scenarios.contains(&it.name)));
-        let decided =
-            BTreeSet::from_iter(trials.flat_map(|trial| trial.held.iter().map(String::as_str)));
-        if names.iter().any(|name| !decided.contains(name)) {
-            *weight *= UNTRIED_FACTOR;
-        }
-    }
     // A scenario depends on its load. Of the workloads with leases, it takes those that can follow it best.
     let missing = |choice: &WorkloadChoice| {
         scenario.map(|it| it.missing_params(&choice.declaration().tunable))
@@ -95,7 +109,7 @@ pub(super) fn draw_workloads<'s>(
                     .iter()
                     .all(|other| space.can_run_together(other, choice))
         };
-        let usable = space.workloads.iter().zip(&weights);
+        let usable = space.workloads.iter().zip(weights);
         let usable =
             Vec::from_iter(usable.map(|(choice, &weight)| weight * u64::from(fits(choice))));
         let index = dice

@@ -357,6 +357,8 @@ impl Choices<'_> {
         let (roster, mut times) = (cell.roster(), ["at", "delay", "for", "every"].into_iter());
         if planned.needs_leader(&roster) && !self.has_leader {
             Err("the system reports no leader".to_owned())
+        } else if cell.has_idle_links(&planned) {
+            Err("the servers send each other nothing".to_owned())
         } else if planned.needs_holder(&roster) && !cell.has_holders() {
             Err("it needs a workload with leases".to_owned())
         } else if cell.timing().ttl_ns.is_none()
