@@ -10,6 +10,9 @@ const RUNS_PER_CPU: f64 = 8.0;
 const BUSY_PERCENT_MAX: u64 = 80;
 /// The shortest time between two starts on two CPUs, in which the load of the first shows.
 const START_EVERY_NS: u64 = 900_000_000;
+/// The share of the host's time for follow-ups, and how much of it they may save up.
+const FOLLOW_UP_SHARE: f64 = 1.0 / 3.0;
+const CREDIT_MAX_NS: f64 = 30e9;
 
 /// What a finished run says about the host.
 #[derive(Debug, Clone, Copy)]
@@ -76,6 +79,28 @@ impl Capacity {
     }
 }
 
+/// Divides the host's time between trials and follow-ups. Their number would not do: one heavy
+/// follow-up can keep every trial from starting.
+#[derive(Default)]
+pub(super) struct FollowUpCredit {
+    ns: f64,
+    updated_ns: u64,
+}
+
+impl FollowUpCredit {
+    /// Charges the time since the last update, in equal parts, to the runs in progress.
+    pub fn update(&mut self, trials: usize, follow_ups: usize, now_ns: u64) {
+        let share = follow_ups as f64 / (trials + follow_ups).max(1) as f64;
+        let earned_ns = (now_ns - self.updated_ns) as f64 * (FOLLOW_UP_SHARE - share);
+        self.ns = (self.ns + earned_ns).min(CREDIT_MAX_NS);
+        self.updated_ns = now_ns;
+    }
+
+    pub fn is_used_up(&self) -> bool {
+        self.ns < 0.0
+    }
+}
+
 /// The busy and the total time of the CPUs that this process may use. Low-priority work, which
 /// starves nothing, does not count as busy.
 fn cpu_times() -> Option<(u64, u64)> {
@@ -112,6 +137,18 @@ mod tests {
     fn only_allowed_cpus_count_and_low_priority_time_is_not_busy() {
         let stat = "cpu  9 9 9 9 9 9 9 9\ncpu0 1 2 3 4 5 6 7 8 0 0\ncpu1 9 9 9 9 9 9 9 9\nctxt 5";
         assert_eq!(parse_cpu_times(stat, |cpu| cpu == 0), (25, 36));
+    }
+
+    #[test]
+    fn a_follow_up_that_has_had_the_host_to_itself_waits_for_twice_as_long() {
+        const SECOND: u64 = 1_000_000_000;
+        let mut credit = FollowUpCredit::default();
+        credit.update(0, 1, 10 * SECOND);
+        credit.update(4, 0, 29 * SECOND);
+        assert!(credit.is_used_up());
+        credit.update(4, 0, 31 * SECOND);
+        credit.update(3, 1, 1000 * SECOND);
+        assert!(!credit.is_used_up());
     }
 
     fn load(started_ns: u64, was_starved: bool) -> RunLoad {

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use super::record::{Effect, FAULT_FEATURE, Finding};
+use super::record::{Effect, FAULT_FEATURE, Finding, Stage};
 
 impl Effect {
     /// Whether it breaks an assumption that crashes and delays leave intact. A bug that needs it is
@@ -21,6 +21,11 @@ impl Effect {
 }
 
 impl Finding {
+    /// Whether its plan has no needless parts.
+    fn is_minimal(&self) -> bool {
+        self.stage == Stage::Minimized
+    }
+
     fn settings(&self) -> BTreeSet<&String> {
         let features = self.evidence.features.iter();
         features
@@ -95,13 +100,14 @@ fn may_be_caused_by(open: &Finding, minimized: &Finding) -> bool {
 /// One finding for each cause, with the smallest plan, and the others as its `variants`.
 pub(super) fn group(findings: &[Finding]) -> Vec<Finding> {
     let mut sorted = Vec::from_iter(findings);
-    sorted.sort_by_key(|it| match it.is_minimized() {
-        true => (false, it.evidence.features.len(), it.number),
-        false => (true, 0, it.number),
+    sorted.sort_by_key(|it| match it.is_minimal() {
+        true => (0, it.evidence.features.len(), it.number),
+        false if it.is_minimized() => (1, it.evidence.features.len(), it.number),
+        false => (2, 0, it.number),
     });
     let mut groups: Vec<Vec<&Finding>> = Vec::new();
     for finding in sorted {
-        let joins = |other: &&Finding| match (finding.is_minimized(), other.is_minimized()) {
+        let joins = |other: &&Finding| match (finding.is_minimal(), other.is_minimal()) {
             _ if finding.known.is_some() || other.known.is_some() => false,
             (true, true) => have_same_cause(finding, other),
             (false, true) => may_be_caused_by(finding, other),
@@ -109,17 +115,13 @@ pub(super) fn group(findings: &[Finding]) -> Vec<Finding> {
         };
         let mut joined = Vec::from_iter((0..groups.len()).filter(|&at| {
             // A finding that is not minimized links nothing: its plan has needless parts.
-            let is_open = !groups[at][0].is_minimized();
+            let is_open = !groups[at][0].is_minimal();
             groups[at]
                 .iter()
-                .filter(|it| is_open || it.is_minimized())
+                .filter(|it| is_open || it.is_minimal())
                 .any(joins)
         }));
-        joined.truncate(if finding.is_minimized() {
-            usize::MAX
-        } else {
-            1
-        });
+        joined.truncate(if finding.is_minimal() { usize::MAX } else { 1 });
         let Some((&first, others)) = joined.split_first() else {
             groups.push(vec![finding]);
             continue;
@@ -162,7 +164,7 @@ mod tests {
     use Effect::{ClientFailure, Delay, LeaderChange, LostUnsyncedData, Restart};
 
     use super::*;
-    use crate::explore::record::{Anomaly, Evidence, Rate, Search, Stage};
+    use crate::explore::record::{Anomaly, Evidence, Rate, Search};
 
     /// A minimized finding, whose anomaly is written as `fingerprint/wording`.
     fn finding(anomaly: &str, settings: &[&str], effects: &[Effect]) -> Finding {
@@ -219,6 +221,17 @@ mod tests {
             finding("gap/c", &["progress", "skip"], &[]),
         ];
         assert_eq!(groups(findings), [vec![1, 2, 3], vec![4], vec![5]]);
+    }
+
+    #[test]
+    fn the_settings_of_plans_that_are_only_partly_minimized_tell_no_causes_apart() {
+        let mut findings = vec![
+            finding("panic/a", &["rate", "keys"], &[Restart]),
+            finding("panic/a", &["snapshots"], &[Restart]),
+        ];
+        assert_eq!(groups(findings.clone()), [[1], [2]]);
+        (findings.iter_mut()).for_each(|it| it.stage = Stage::PartlyMinimized);
+        assert_eq!(groups(findings), [[2, 1]]);
     }
 
     #[test]

@@ -63,14 +63,14 @@ fn first_cell(space: &Space, faults: &[Table]) -> Result<Cell, String> {
 }
 
 /// Whether the servers send each other nothing, as the replicas of an application that share a
-/// database. A negligible delay counts the packets between them.
+/// database. A short delay counts the packets between them.
 async fn has_independent_servers(space: &Space, runner: &Runner) -> bool {
     let delay = toml::toml! {
         at = "0s"
         fault = "slow"
         target = "all-all"
         for = "1s"
-        params.delay = "1ms"
+        params.delay = "20ms"
     };
     let is_on_links =
         |&fault: &&dyn Fault| fault.contact(&default_params(fault)) == Contact::Packets;

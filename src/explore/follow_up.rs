@@ -25,8 +25,8 @@ pub(super) struct FollowUp<'s> {
     anomaly: Anomaly,
     /// The anomalies of other findings. Minimizing must not turn this finding into one of them.
     taken: BTreeSet<Anomaly>,
-    /// The end of the time for minimizing, on the runner's clock.
-    until_ns: u64,
+    /// How much longer its runs may take before minimizing stops.
+    left_ns: u64,
     evidence: Evidence,
     /// The latest run that showed the finding.
     shown_by: Option<Observation>,
@@ -44,7 +44,7 @@ impl<'s> FollowUp<'s> {
         runner: &'s Runner,
         finding: &Finding,
         others: &[Finding],
-        until_ns: u64,
+        left_ns: u64,
     ) -> FollowUp<'s> {
         let others = others.iter().filter(|other| other.is_minimized());
         let anomalies = |one: &Finding| {
@@ -56,7 +56,7 @@ impl<'s> FollowUp<'s> {
             runner,
             anomaly: finding.anomaly.clone(),
             taken: others.flat_map(anomalies).collect(),
-            until_ns,
+            left_ns,
             evidence: finding.evidence.clone(),
             shown_by: None,
             plans: Vec::new(),
@@ -166,8 +166,7 @@ impl<'s> FollowUp<'s> {
         let try_plan = async |_: &str, candidate: &Cell| {
             let mut rate = Rate::default();
             while rate.hits == 0 && rate.runs + rate.undecided < tries {
-                let has_time = self.runner.clock.now() < self.until_ns;
-                let run = if has_time {
+                let run = if self.left_ns > 0 {
                     self.run_cell(candidate).await
                 } else {
                     None
@@ -231,6 +230,9 @@ impl<'s> FollowUp<'s> {
         }
         let run = self.runner.run(cell).await;
         let run = run.map_err(|why| self.error = Some(why)).ok()?;
+        self.left_ns = self
+            .left_ns
+            .saturating_sub(run.trial.duration_ms * 1_000_000);
         (!self.runner.is_cancelled()).then_some(run)
     }
 

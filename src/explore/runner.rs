@@ -44,6 +44,8 @@ pub(super) struct Runner {
     pub clock: Clock,
     /// The runs that have ended since [`Runner::take_loads`].
     loads: RefCell<Vec<RunLoad>>,
+    /// Whether new runs must wait. Each that does has a receiver.
+    is_paused: watch::Sender<bool>,
 }
 
 /// A finished run. Its directory is deleted with it, unless it is kept.
@@ -80,8 +82,17 @@ impl Runner {
             cancel,
             clock,
             loads: RefCell::default(),
+            is_paused: watch::Sender::new(false),
         };
         (stop, runner)
+    }
+
+    pub fn set_paused(&self, is_paused: bool) {
+        self.is_paused.send_replace(is_paused);
+    }
+
+    pub fn waiting(&self) -> usize {
+        self.is_paused.receiver_count()
     }
 
     pub fn take_loads(&self) -> Vec<RunLoad> {
@@ -97,6 +108,12 @@ impl Runner {
     /// # Errors
     /// If its directory cannot be created, or the run panicked.
     pub async fn run(&self, cell: &Cell) -> Result<Observation, String> {
+        drop(
+            self.is_paused
+                .subscribe()
+                .wait_for(|is_paused| !is_paused)
+                .await,
+        );
         let scratch = ScratchDir(self.dir.join(SCRATCH).join(short_id()));
         run::make_dir(&scratch.0).map_err(|error| error.to_string())?;
         let spec = RunSpec {

@@ -10,7 +10,7 @@ use futures_util::stream::{FuturesUnordered, StreamExt};
 use history::clock::Clock;
 use report::result::Outcome;
 
-use super::capacity::Capacity;
+use super::capacity::{Capacity, FollowUpCredit};
 use super::draw::draw_trial;
 use super::follow_up::{FollowUp, describe_plan};
 use super::progress::SearchProgress;
@@ -71,6 +71,7 @@ struct Scheduler<'s> {
     store: &'s mut Store,
     progress: SearchProgress,
     capacity: Capacity,
+    credit: FollowUpCredit,
     tasks: FuturesUnordered<LocalBoxFuture<'s, Finished>>,
     /// The numbers of the findings that are being followed up.
     minimizing: Vec<u64>,
@@ -107,6 +108,7 @@ pub async fn run(
     let mut scheduler = Scheduler {
         progress: SearchProgress::start(search, &store.dir, limits.within_ns),
         capacity: Capacity::new(limits.jobs),
+        credit: FollowUpCredit::default(),
         tasks: FuturesUnordered::new(),
         minimizing: Vec::new(),
         repeating: Vec::new(),
@@ -148,12 +150,7 @@ pub async fn run(
             Some(finished) = scheduler.tasks.next() => result = result.and(scheduler.record(finished)),
             () = tokio::time::sleep(TICK) => {}
         }
-        for load in [&runner, &follow_up_runner]
-            .map(Runner::take_loads)
-            .concat()
-        {
-            scheduler.capacity.record_run(load);
-        }
+        scheduler.share_host();
         scheduler.search.spent_ms = scheduler.spent_ns() / MS;
         let (running, minimizing) = (scheduler.tasks.len(), scheduler.minimizing.len());
         scheduler
@@ -182,26 +179,49 @@ impl Scheduler<'_> {
         self.limits.fail_fast && self.search.new_findings().count() > 0
     }
 
-    /// Starts follow-ups and trials. Follow-ups get half of the capacity, and all of it in the last
-    /// quarter, when a new finding could no longer be minimized.
+    /// Whether a new finding could no longer be minimized, so that follow-ups come first.
+    fn is_late(&self) -> bool {
+        self.left_ns() < (self.limits.within_ns / 4).min(2 * MINIMIZE_FOR_MIN_NS)
+    }
+
+    fn running(&self) -> usize {
+        self.tasks.len() - self.follow_up_runner.waiting()
+    }
+
+    /// Adjusts the capacity to the runs that have ended, and pauses follow-ups that have had their share.
+    fn share_host(&mut self) {
+        let follow_ups = self.follow_up_runner;
+        for load in [self.runner, follow_ups].map(Runner::take_loads).concat() {
+            self.capacity.record_run(load);
+        }
+        let trials = self.tasks.len() - self.minimizing.len();
+        let now_ns = self.runner.clock.now();
+        self.credit.update(trials, self.running() - trials, now_ns);
+        // A fixed number of jobs leaves no room for a follow-up that resumes.
+        let may_pause = self.limits.jobs.is_none() && !self.is_late() && !follow_ups.is_cancelled();
+        follow_ups.set_paused(may_pause && self.credit.is_used_up());
+    }
+
     fn start_runs(&mut self) -> Result<(), String> {
         let (space, runner) = (self.space, self.runner);
         while self.left_ns() > 0
             && !self.has_failed_fast()
-            && self.capacity.admits(self.tasks.len(), runner.clock.now())
+            && self.capacity.admits(self.running(), runner.clock.now())
         {
-            let is_late = self.left_ns() < self.limits.within_ns / 4;
-            let may_follow_up = is_late || 2 * self.minimizing.len() < self.tasks.len().max(1);
+            let is_late = self.is_late();
+            let may_follow_up = is_late
+                || 2 * self.minimizing.len() < self.tasks.len().max(1)
+                    && self.follow_up_runner.waiting() == 0;
             let next = self.search.next_to_minimize(&self.minimizing, is_late);
             if let Some(finding) = next.filter(|_| may_follow_up) {
                 let for_ns = (self.limits.within_ns / MINIMIZE_SHARE).max(MINIMIZE_FOR_MIN_NS);
-                let (until_ns, number) = (runner.clock.now() + for_ns, finding.number);
+                let number = finding.number;
                 let task = FollowUp::new(
                     space,
                     self.follow_up_runner,
                     finding,
                     &self.search.findings,
-                    until_ns,
+                    for_ns,
                 );
                 let task = task.run();
                 let task = task.map(move |result| Finished::FollowUp(number, result.map(Box::new)));
@@ -229,7 +249,7 @@ impl Scheduler<'_> {
             && let Some(trial) = self.search.next_to_repeat(&self.repeating)
             && self
                 .capacity
-                .admits(self.tasks.len(), self.runner.clock.now())
+                .admits(self.running(), self.runner.clock.now())
         {
             let cell = self.space.resolve_plan(&trial.plan);
             let cell =

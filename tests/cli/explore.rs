@@ -160,6 +160,27 @@ fn a_lock_without_tokens_is_searched_for_all_but_stale_writes() {
 }
 
 #[test]
+#[ignore = "needs Redis: ./test all"]
+fn links_between_servers_are_left_out_only_if_they_are_unused() {
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    let options = "--workload lock --nodes 3 --fault cut --scenario none --seed 1 --within 1s";
+    for (system, is_independent) in [("redis", true), ("conclave", false)] {
+        let definition = format!("extends = '{system}'\nstatus = false");
+        write(dir, &format!("my-{system}/system.toml"), definition);
+        let line = format!("explore ./my-{system} {options}");
+        let out = command(dir, &split_args(&line)).output().unwrap();
+        let text = String::from_utf8_lossy(&out.stderr);
+        assert_contains(&text, &["workloads: lock"]);
+        assert_eq!(
+            text.contains("send each other nothing"),
+            is_independent,
+            "{text}"
+        );
+    }
+}
+
+#[test]
 fn a_trial_that_hangs_when_the_time_is_up_still_counts() {
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();

@@ -2,15 +2,22 @@ use super::*;
 use crate::explore::findings::tests::add_trial;
 
 fn space(workloads: &[&str], faults: &[&str], nodes: &[usize]) -> Space {
-    let text = "name = 's'\n[[cell]]\nid = 'a'\nsystem = 'conclave'";
-    let base = crate::suite::parse("s.toml", text).unwrap().cells.remove(0);
+    space_of("conclave", workloads, faults, nodes)
+}
+
+fn space_of(system: &str, workloads: &[&str], faults: &[&str], nodes: &[usize]) -> Space {
+    let text = format!("name = 's'\n[[cell]]\nid = 'a'\nsystem = '{system}'");
+    let base = crate::suite::parse("s.toml", &text)
+        .unwrap()
+        .cells
+        .remove(0);
     let functions = "read write cas status acquire renew release";
     let choice = |name: &&str| WorkloadChoice {
         workload: ::workloads::find(name).unwrap(),
         fixed: format!("workload = '{name}'").parse().unwrap(),
     };
     Space {
-        system: "conclave".to_owned(),
+        system: system.to_owned(),
         machines: Vec::new(),
         functions: functions.split(' ').map(str::to_owned).collect(),
         version: String::new(),
@@ -151,5 +158,48 @@ fn the_settings_that_reached_a_milestone_are_used_again_with_a_fault_aimed_at_it
                 .start()
                 .contains("installing the leader's snapshot")
         );
+    }
+}
+
+#[test]
+fn a_rare_milestone_is_reached_again_in_the_same_way_with_other_workloads() {
+    let space = space_with_scenarios();
+    let mut search = Search::default();
+    let is_lagging = |trial: &DrawnTrial| scenarios_of(trial).iter().eq(["lagging-follower"]);
+    let variations = (60..400).map(|index| draw_trial(&space, &search, 1, index).unwrap());
+    let first = variations.into_iter().find(is_lagging).unwrap();
+    add_trial(&mut search, &[], &[]);
+    search.milestones = vec!["snapshot-restored".to_owned()];
+    let trial = &mut search.trials[0];
+    trial.milestones.extend(search.milestones.clone());
+    trial.scenarios = scenarios_of(&first);
+    trial.settings.clone_from(&first.settings);
+    let way = |trial: &DrawnTrial| {
+        let fault = &trial.cell.nemesis.faults[0];
+        let params = trial.cell.system_params.clone();
+        (fault.fault.name(), fault.until.clone(), params)
+    };
+    let trials = (400..500).map(|index| draw_trial(&space, &search, 1, index).unwrap());
+    let again = trials.filter(|it| is_lagging(it) && way(it) == way(&first));
+    let workloads = BTreeSet::from_iter(again.map(|it| it.cell.workload_names().join("+")));
+    assert!(workloads.len() > 1, "{workloads:?}");
+}
+
+#[test]
+fn every_trial_of_an_application_has_a_failover_and_no_fault_on_unused_links() {
+    let system = "./examples/etcd3-election";
+    let mut space = space_of(system, &["observed"], &["kill", "cut", "slow"], &[3]);
+    space.has_independent_servers = true;
+    space.scenarios = crate::suite::scenarios::built_in().to_vec();
+    let removed = space.remove_inapplicable_scenarios();
+    assert!(removed.iter().any(|it| it.0 == "isolated-leader"));
+    let trials = draw_trials(&space, &Search::default(), 60);
+    assert!(trials.iter().any(|it| it.features.contains("fault slow")));
+    for trial in trials {
+        let (faults, roster) = (&trial.cell.nemesis.faults, trial.cell.roster());
+        let targets = Vec::from_iter(faults.iter().map(nemeses::PlannedFault::target));
+        assert!(!faults.iter().any(|it| it.is_between_servers(&roster)));
+        let is_failover = |target: &String| ["holder", "leader"].contains(&target.as_str());
+        assert!(targets.iter().any(is_failover), "{targets:?}");
     }
 }

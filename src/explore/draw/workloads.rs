@@ -53,18 +53,35 @@ pub(super) fn weights(
     let alike = search.trials.iter().filter(|trial| is_alike(trial));
     let decided =
         BTreeSet::from_iter(alike.flat_map(|trial| trial.held.iter().map(String::as_str)));
-    let (mut weights, causes) = (shares(&checkers), search.causes());
-    for ((weight, names), choice) in weights.iter_mut().zip(&checkers).zip(&space.workloads) {
+    let (mut shares, causes) = (shares(&checkers), search.causes());
+    let names = Vec::from_iter(space.workloads.iter().map(|it| it.workload.name()));
+    for (share, &name) in shares.iter_mut().zip(&names) {
+        // Bugs cluster: where one workload alone has found some, it tends to find more.
+        let own = causes.iter().filter(|it| it.workloads.iter().eq([name]));
+        *share *= 1 + own.take(FINDINGS_COUNTED_MAX).count() as u64;
+    }
+    let had = |name: &&str| {
+        let all = search.trials.iter().flat_map(Trial::workloads);
+        all.filter(|it| it == name).count() as u64
+    };
+    let mut weights = with_arrears(&shares, &Vec::from_iter(names.iter().map(had)));
+    for (weight, names) in weights.iter_mut().zip(&checkers) {
         if names.iter().any(|name| !decided.contains(name)) {
             *weight *= UNTRIED_FACTOR;
         }
-        // Bugs cluster: where one workload alone has found some, it tends to find more.
-        let own = causes
-            .iter()
-            .filter(|it| it.workloads.iter().eq([choice.workload.name()]));
-        *weight *= 1 + own.take(FINDINGS_COUNTED_MAX).count() as u64;
     }
     weights
+}
+
+/// Raises the shares of the workloads that have had fewer trials than they are due, such as one that
+/// can join no other's trial.
+fn with_arrears(shares: &[u64], trials: &[u64]) -> Vec<u64> {
+    let per_share = trials.iter().sum::<u64>() as f64 / shares.iter().sum::<u64>() as f64;
+    let weight = |(&share, &had): (&u64, &u64)| {
+        let ratio = (share as f64 * per_share + 1.0) / (had as f64 + 1.0);
+        (share as f64 * ratio.powi(3)).ceil() as u64
+    };
+    shares.iter().zip(trials).map(weight).collect()
 }
 
 /// Draws up to `count` workloads, of which one meets the scenario's need. One with leases comes first.
@@ -124,6 +141,13 @@ pub(super) fn draw_workloads<'s>(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_workload_that_is_behind_its_share_is_preferred() {
+        assert_eq!(with_arrears(&[100, 200], &[10, 20]), [100, 200]);
+        let weights = with_arrears(&[100, 100], &[9, 29]);
+        assert_eq!(weights, [800, 30]);
+    }
 
     #[test]
     fn workloads_that_check_the_same_properties_divide_one_share() {
