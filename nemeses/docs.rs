@@ -265,7 +265,7 @@ damage data all go to the same server.
 - Some start at a client operation or, if a listed fault needs /dev/fuse anyway, at a file call.
 - User-defined faults with `effect = "none"` repeat in the background.
 - All are [optional](#optional-faults). A derived time limit gives each listed fault its turn, and ends a second after the last, or
-  once `min-ok` is reached.
+  once each workload has reached `min-ok`.
 
 `version = 5`, which `schism explore` uses, has more targets: `hub`, `all-all`, holders and waiters for pauses, kills and clock faults,
 and the clients of a single server.

@@ -148,9 +148,15 @@ fn workload_declaration(params: &Params) -> Declaration {
         false => Declaration::default().occasional(Access::Write, &["write"]),
     };
     writes.has_numbered_keys = true;
-    writes
+    // Without a share of its own, `read` is sent only in bursts and at the end.
+    let has_reads = params.ratio("read-ratio") > 0.0 && params.text("read-kind") != "serializable";
+    let with_reads = match has_reads {
+        true => Declaration::steady,
+        false => Declaration::occasional,
+    };
+    with_reads(writes, Access::Read, &[READ])
         .steady(Access::Write, &["cas"])
-        .steady(Access::Read, &[READ, READ_SERIALIZABLE])
+        .steady(Access::Read, &[READ_SERIALIZABLE])
         .keys(Keys::Key)
         .reading(params.ratio("read-ratio"))
         .reading_members(|params, _| {
@@ -455,6 +461,19 @@ mod tests {
             .filter_map(|event| event.value.as_u64())
             .collect();
         assert_eq!(values, (0..SMALL).collect());
+    }
+
+    #[test]
+    fn reads_that_only_a_burst_sends_are_not_expected_to_go_on() {
+        for (name, value, expected) in [
+            ("read-kind", json!("both"), true),
+            ("read-kind", json!("serializable"), false),
+            ("read-ratio", json!(0.0), false),
+        ] {
+            let params = Params::resolve(PARAMS, [(name.to_owned(), value)]).unwrap();
+            let operations = workload_declaration(&params).operations;
+            assert_eq!(operations.functions[READ].steady, expected, "{name}");
+        }
     }
 
     #[test]

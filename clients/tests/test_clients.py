@@ -104,6 +104,14 @@ class Etcd(Case):
     def test_the_built_in_client_understands_a_current_gateway(self) -> None:
         self.assert_understands(self.start([SCHISM, "client", "etcd"], self.serve_http(self.routes)))
 
+    def test_a_refused_acquire_leaves_no_lease(self) -> None:
+        self.routes["/v3/kv/txn"] = 200, {"header": {"revision": "5"}}
+        self.routes["/v3/lease/revoke"] = 200, {}
+        requests: dict[str, bytes] = {}
+        client = self.start([SCHISM, "client", "etcd"], self.serve_http(self.routes, requests.__setitem__))
+        self.assertEqual(client.ask("acquire", TTL), ("fail", "held"))
+        self.assertEqual(json.loads(requests["/v3/lease/revoke"]), {"ID": "1"})
+
     def test_the_example_understands_a_current_gateway(self) -> None:
         directory, tls = certificates(self)
         self.assert_understands(self.shipped("examples/etcd-tls", self.serve_http(self.routes, tls=tls), directory))

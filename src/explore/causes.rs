@@ -110,6 +110,12 @@ pub(super) fn group(findings: &[Finding]) -> Vec<Finding> {
         let joins = |other: &&Finding| match (finding.is_minimal(), other.is_minimal()) {
             _ if finding.known.is_some() || other.known.is_some() => false,
             (true, true) => have_same_cause(finding, other),
+            // Another kind of anomaly that has survived some minimizing is probably another bug.
+            _ if finding.is_minimized()
+                && finding.anomaly.fingerprint != other.anomaly.fingerprint =>
+            {
+                have_same_cause(finding, other)
+            }
             (false, true) => may_be_caused_by(finding, other),
             _ => finding.shows(other) || other.shows(finding),
         };
@@ -231,7 +237,11 @@ mod tests {
         ];
         assert_eq!(groups(findings.clone()), [[1], [2]]);
         (findings.iter_mut()).for_each(|it| it.stage = Stage::PartlyMinimized);
-        assert_eq!(groups(findings), [[2, 1]]);
+        assert_eq!(groups(findings.clone()), [[2, 1]]);
+        let shown = findings[0].anomaly.clone();
+        findings[1] = finding("gap/a", &["rate"], &[Restart]);
+        findings[1].evidence.anomalies.insert(shown);
+        assert_eq!(groups(findings), [[1], [2]]);
     }
 
     #[test]

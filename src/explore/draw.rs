@@ -433,6 +433,7 @@ impl<'s> Attempt<'s> {
     fn resolve_short(&self, table: Table, expansion: &Expansion) -> Result<Cell, String> {
         let mut cell = self.space.resolve(table)?;
         cell.prepare_for_dense_plan();
+        cell.schedule.startup_ns = self.space.startup_ns;
         // An optional trigger extends the time limit only once it fires.
         let end_ns = expansion.end_ns(&cell).next_multiple_of(SECOND);
         cell.times.time_limit = cell.times.time_limit.max(end_ns);

@@ -126,6 +126,7 @@ pub async fn calibrate(
         ));
     }
     space.has_leader = run.trial.had_leader || cell.is_observed();
+    space.startup_ns = run.first_success_ns.unwrap_or(0) / SECOND * SECOND;
     let mut left_out = Vec::new();
     // Servers that agree on a leader talk to each other.
     if cell.cluster.nodes > 1 && (cell.is_observed() || !run.trial.had_leader) {

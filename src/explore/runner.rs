@@ -52,6 +52,8 @@ pub(super) struct Runner {
 pub struct Observation {
     /// The summary, without its number, features and time.
     pub trial: Trial,
+    /// When a client's operation first succeeded.
+    pub first_success_ns: Option<u64>,
     /// Whether an operation succeeded, and whether a lock was granted without a fencing token.
     pub has_success: bool,
     pub lacks_tokens: bool,
@@ -178,6 +180,7 @@ fn observe(
     Observation {
         trial,
         failure_details: failure_details.map(str::to_owned).collect(),
+        first_success_ns: replies().find(|it| !it.is_observer()).map(|it| it.time()),
         has_success: replies().next().is_some(),
         lacks_tokens: replies().any(|reply| reply.value().get(history::NUMBERED).is_some()),
         has_misplaced_fault: history.is_some_and(has_misplaced_fault),

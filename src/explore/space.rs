@@ -51,6 +51,8 @@ pub struct Space {
     pub has_leader: bool,
     /// Whether the servers send each other nothing.
     pub has_independent_servers: bool,
+    /// How long a new client takes to complete its first operation, in whole seconds.
+    pub startup_ns: u64,
     /// Whether faults can start at calls on the data directory.
     pub has_disk_layer: bool,
     /// The dotted keys of the parameters that the user has set.

@@ -308,7 +308,8 @@ pub(super) async fn wait_for_first_success(
     clock: Clock,
 ) -> Result<(), StageError> {
     // A command has passed once already.
-    let has_to_wait = !cell.nemesis.faults.is_empty() && cell.command.is_none();
+    let has_to_wait =
+        cell.cluster.attach.is_some() && !cell.nemesis.faults.is_empty() && cell.command.is_none();
     let Some(successes) = state.successes.as_ref().filter(|_| has_to_wait) else {
         return Ok(());
     };

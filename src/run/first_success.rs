@@ -1,5 +1,6 @@
 //! Tracks which workloads have succeeded. Faults on an attached cluster wait for that, because they
-//! would otherwise harm its other users without testing anything.
+//! would otherwise harm its other users without testing anything. A dense plan goes on until each
+//! has succeeded often enough.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -9,7 +10,7 @@ use history::{Access, Operations, split_function};
 #[derive(Debug, Clone, Copy, Default)]
 struct Tally {
     has_written: bool,
-    has_succeeded: bool,
+    count: u64,
 }
 
 /// What each workload has achieved, by the qualifier of its functions. Clones share it.
@@ -27,7 +28,17 @@ impl Successes {
         let mut tallies = self.tallies();
         let tally = tallies.entry(qualifier).or_default();
         tally.has_written |= is_write;
-        tally.has_succeeded = true;
+        tally.count += 1;
+    }
+
+    fn tally(&self, qualifier: Option<&str>) -> Tally {
+        let tally = self.tallies().get(&qualifier.map(str::to_owned)).copied();
+        tally.unwrap_or_default()
+    }
+
+    /// The number of successes of the workload whose functions have this qualifier.
+    pub fn count(&self, qualifier: Option<&str>) -> u64 {
+        self.tally(qualifier).count
     }
 
     /// What has yet to succeed for the workload whose functions have this qualifier.
@@ -44,11 +55,10 @@ impl Successes {
         let may_write = own
             .map(|(_, it)| matches!(it.access, Access::Write | Access::Transaction))
             .max()?;
-        let tally = self.tallies().get(&qualifier.map(str::to_owned)).copied();
-        let tally = tally.unwrap_or_default();
+        let tally = self.tally(qualifier);
         match may_write {
             true => (!tally.has_written).then_some("write"),
-            false => (!tally.has_succeeded).then_some("operation"),
+            false => (tally.count == 0).then_some("operation"),
         }
     }
 }
@@ -90,5 +100,6 @@ mod tests {
         successes.record("append/txn", true);
         successes.record("scan/list", false);
         assert_eq!(missing(), [None; 3]);
+        assert_eq!([None, Some("append")].map(|it| successes.count(it)), [1, 2]);
     }
 }

@@ -16,7 +16,7 @@ use crate::suite::{Cell, CellWorkload, Expect};
 /// The header parameter with the system's longest election timeout.
 pub const ELECTION_TIMEOUT_MS: &str = "election_timeout_ms";
 /// A higher `min-ok` applies only to the first workload, like its plain parameters.
-const FURTHER_MIN_OK: u64 = 20;
+pub(super) const FURTHER_MIN_OK: u64 = 20;
 
 pub(super) fn history_header(
     run: &RunContext,

@@ -120,7 +120,9 @@ impl<'a> Recording<'a> {
                 .map_err(|error| Abort::Failed("drive", format!("{}: {error}", full.display())))?;
         }
         recorder.state.operations = run.cell.workload_declaration().operations.into();
-        recorder.state.successes = run.cell.cluster.attach.is_some().then(Successes::default);
+        let counts_successes =
+            run.cell.cluster.attach.is_some() || run.cell.schedule.dense.is_some();
+        recorder.state.successes = counts_successes.then(Successes::default);
         if run.cell.has_resource() {
             recorder.state.track_locks(&header);
         }

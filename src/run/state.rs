@@ -21,7 +21,7 @@ pub struct RunState {
     pub named_invocation: Arc<tokio::sync::Notify>,
     /// The workload's functions, to recognize writes.
     pub operations: Arc<Operations>,
-    /// What the workloads have achieved; `None` unless the cluster is attached.
+    /// What the workloads have achieved; `None` unless the cluster is attached or the plan is dense.
     pub successes: Option<Successes>,
     /// The context for tracking lock holders; `None` in workloads without locks.
     locks: Option<Arc<LockWorkload>>,

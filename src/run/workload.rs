@@ -24,10 +24,12 @@ use super::error::StageError;
 use super::fail_fast::FailFast;
 use super::fault_events::FaultEvents;
 use super::generators::Generators;
+use super::header::FURTHER_MIN_OK;
 use super::journal::Journal;
 use super::nemesis::NemesisTask;
 use super::recording::{Recording, SharedState};
 use crate::events::{CellEvent, CellEvents};
+use crate::suite::Cell;
 
 /// How long a fault that needs a holder may be delayed to wait for the first grant, in nanoseconds.
 /// A derived time limit moves with the faults, and so leaves time for a client that starts slowly.
@@ -170,7 +172,7 @@ async fn inject_faults(
     Ok(())
 }
 
-/// Prolongs a derived time limit until `min-ok` operations have succeeded, because the faults of a
+/// Prolongs a derived time limit until `min-ok` operations of each workload have succeeded, because the faults of a
 /// dense plan may leave the system hardly any time to serve.
 async fn extend_dense_plan_to_min_ok(run: &mut RunContext, shared: &SharedState<'_>) {
     let schedule = &run.cell.schedule;
@@ -178,9 +180,19 @@ async fn extend_dense_plan_to_min_ok(run: &mut RunContext, shared: &SharedState<
         return;
     }
     let until_ns = run.cell.times.time_limit + run.cell.progress_timeout_ns();
-    while shared.ok.load(Ordering::Relaxed) < run.cell.checks.min_ok
-        && run.cell.times.time_limit < until_ns
-    {
+    let lacks_successes = |cell: &Cell| {
+        let (min_ok, successes) = (cell.checks.min_ok, shared.state.successes.as_ref());
+        let count = |qualifier| successes.map_or(0, |all| all.count(qualifier));
+        let mut further = cell.further_workloads.iter();
+        match cell.further_workloads.is_empty() {
+            true => shared.ok.load(Ordering::Relaxed) < min_ok,
+            false => {
+                count(None) < min_ok
+                    || further.any(|it| count(Some(it.name())) < min_ok.min(FURTHER_MIN_OK))
+            }
+        }
+    };
+    while lacks_successes(&run.cell) && run.cell.times.time_limit < until_ns {
         run.cell.times.time_limit += 1_000_000_000;
         tokio::time::sleep_until(shared.clock.instant(run.cell.times.time_limit).into()).await;
     }

@@ -62,6 +62,9 @@ pub struct Schedule {
     pub(super) rate: Option<u64>,
     /// The cell's `fault-jitter`. Cleared when it is applied.
     pub(super) jitter_ns: u64,
+    /// How long the workload takes to get going, by which a search delays the whole plan. Cleared
+    /// when it is applied.
+    pub(crate) startup_ns: u64,
     granted_ttl_ns: Option<u64>,
     /// How long the cell's command takes without faults, once that is known.
     command_ns: u64,
@@ -108,6 +111,11 @@ impl Cell {
             fault.at_ns += delay_ns;
         }
         cell.nemesis.faults.extend(self.random_plan(seed)?);
+        let startup_ns = std::mem::take(&mut cell.schedule.startup_ns);
+        for fault in &mut cell.nemesis.faults {
+            fault.at_ns += startup_ns;
+        }
+        cell.times.time_limit += startup_ns;
         cell.nemesis.faults.sort_by_key(|planned| planned.at_ns);
         cell.nemesis.random_faults.clear();
         cell.schedule.faults.clear();

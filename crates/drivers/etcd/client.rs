@@ -142,6 +142,16 @@ impl LeasedKeys {
         // A lease without a key holds no lock and expires by itself.
         granted.map_err(Failure::harmless)
     }
+
+    async fn revoke_lease(
+        &mut self,
+        op: &Op,
+        id: u64,
+        timeout: &mut OpTimeout,
+    ) -> Result<Done, Failure> {
+        let (path, revoke) = ("/v3/lease/revoke", LeaseRequest { id: id.to_string() });
+        self.members.request(op, path, &revoke, timeout).await
+    }
 }
 
 fn round_up_to_seconds(ttl: Duration) -> u64 {
@@ -169,6 +179,9 @@ impl Leases for LeasedKeys {
         });
         let taken = self.members.send_txn(op, free, take, timeout).await?;
         if !taken.succeeded {
+            // etcd expires leases at a limited rate, so unused ones would delay those that hold locks.
+            // If this fails, the lease expires by itself.
+            let _ = self.revoke_lease(op, lease.id, timeout).await;
             return Err(Failure::definite("held"));
         }
         Ok(Grant {
@@ -201,12 +214,7 @@ impl Leases for LeasedKeys {
         timeout: &mut OpTimeout,
     ) -> Result<(), Failure> {
         // Revoking the lease deletes this holder's key, and never a successor's.
-        let id = grant.session.to_string();
-        let revoke = LeaseRequest { id };
-        let revoked = self
-            .members
-            .request(op, "/v3/lease/revoke", &revoke, timeout);
-        match revoked.await {
+        match self.revoke_lease(op, grant.session, timeout).await {
             Ok(Done {}) => Ok(()),
             Err(Failure::Definite(code)) if code == "no-session" => Err(NOT_HELD),
             Err(other) => Err(other),

@@ -1,5 +1,7 @@
 //! Draws the parameters of a trial's system and workloads.
 
+use std::collections::BTreeSet;
+
 use random::Dice;
 use toml::{Table, Value};
 
@@ -108,8 +110,10 @@ pub(super) fn pick_rare_milestone<'s>(
         count => 1_000_000 / count as u64,
     };
     let index = dice.weighted_index(&Vec::from_iter(trials.iter().map(weight)))?;
-    Some((
-        &search.milestones[index],
-        dice.pick(&trials[index]).copied(),
-    ))
+    // Each way to it gets an equal chance, or the first one found would crowd out the others.
+    let ways = BTreeSet::from_iter(trials[index].iter().map(|trial| &trial.scenarios));
+    let way = dice.pick(&Vec::from_iter(ways)).copied();
+    let alike = trials[index].iter().filter(|it| Some(&it.scenarios) == way);
+    let trial = dice.pick(&Vec::from_iter(alike.copied())).copied();
+    Some((&search.milestones[index], trial))
 }

@@ -29,6 +29,7 @@ fn space_of(system: &str, workloads: &[&str], faults: &[&str], nodes: &[usize]) 
         has_disk_layer: false,
         has_leader: true,
         has_independent_servers: false,
+        startup_ns: 0,
         attacher: None,
         pinned: Vec::new(),
         control: params::Params::default(),
@@ -201,5 +202,24 @@ fn every_trial_of_an_application_has_a_failover_and_no_fault_on_unused_links() {
         assert!(!faults.iter().any(|it| it.is_between_servers(&roster)));
         let is_failover = |target: &String| ["holder", "leader"].contains(&target.as_str());
         assert!(targets.iter().any(is_failover), "{targets:?}");
+    }
+}
+
+#[test]
+fn no_fault_begins_before_slow_clients_have_started() {
+    let mut space = space_with_scenarios();
+    space.startup_ns = 7 * SECOND;
+    for trial in draw_trials(&space, &Search::default(), 20) {
+        let drawn = trial
+            .cell
+            .with_drawn_plan(trial.cell.seed.unwrap())
+            .unwrap();
+        let stored = space.resolve_plan(&drawn.to_toml(0, &[])).unwrap();
+        let first_ns = |cell: &Cell| cell.nemesis.faults.iter().map(|it| it.at_ns).min();
+        assert!(first_ns(&drawn).is_none_or(|ns| ns >= space.startup_ns));
+        assert_eq!(
+            first_ns(&stored.with_drawn_plan(0).unwrap()),
+            first_ns(&drawn)
+        );
     }
 }
