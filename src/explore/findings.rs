@@ -73,8 +73,19 @@ impl Finding {
         }
     }
 
+    /// Changes its number, also in the id of its cell.
+    pub(super) fn renumber(&mut self, number: u64) {
+        let id = |number| format!("id = \"finding-{number}\"");
+        self.evidence.cell = self
+            .evidence
+            .cell
+            .replacen(&id(self.number), &id(number), 1);
+        self.number = number;
+    }
+
     /// Adds the trials of a finding that is the same, and keeps the smaller plan.
     pub(super) fn absorb(&mut self, mut other: Finding) {
+        other.renumber(self.number);
         if other.evidence.features.len() < self.evidence.features.len() {
             std::mem::swap(&mut self.evidence, &mut other.evidence);
             (self.origin, self.stage) = (other.origin, other.stage);
@@ -415,5 +426,21 @@ pub(super) mod tests {
             }
         }
         assert_eq!(trials_by_finding(&search), [[1, 2, 3, 4, 5]]);
+    }
+
+    #[test]
+    fn a_smaller_plan_gets_the_id_of_the_finding_that_absorbs_it() {
+        let finding = |number, features: &[&str]| Finding {
+            number,
+            evidence: Evidence {
+                features: set_of(features),
+                cell: format!("id = \"finding-{number}\"\nseed = {number}"),
+                ..Evidence::default()
+            },
+            ..Finding::default()
+        };
+        let mut first = finding(1, &["rate", "keys"]);
+        first.absorb(finding(2, &["rate"]));
+        assert_eq!(first.evidence.cell, "id = \"finding-1\"\nseed = 2");
     }
 }

@@ -135,10 +135,7 @@ fn add_shard(merged: &mut Search, shard: Search) {
             continue;
         }
         merged.findings_opened += 1;
-        let id = |number| format!("id = \"finding-{number}\"");
-        let (old, new) = (id(finding.number), id(merged.findings_opened));
-        finding.evidence.cell = finding.evidence.cell.replacen(&old, &new, 1);
-        finding.number = merged.findings_opened;
+        finding.renumber(merged.findings_opened);
         merged.findings.push(finding);
     }
 }

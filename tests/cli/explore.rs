@@ -160,12 +160,12 @@ fn a_lock_without_tokens_is_searched_for_all_but_stale_writes() {
 }
 
 #[test]
-#[ignore = "needs Redis: ./test all"]
+#[ignore = "needs Redis and redis-py: ./test all"]
 fn links_between_servers_are_left_out_only_if_they_are_unused() {
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();
     let options = "--workload lock --nodes 3 --fault cut --scenario none --seed 1 --within 1s";
-    for (system, is_independent) in [("redis", true), ("conclave", false)] {
+    for (system, is_independent) in [("redis-py", true), ("conclave", false)] {
         let definition = format!("extends = '{system}'\nstatus = false");
         write(dir, &format!("my-{system}/system.toml"), definition);
         let line = format!("explore ./my-{system} {options}");
