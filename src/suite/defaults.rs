@@ -101,11 +101,23 @@ impl Cell {
         {
             let third_ns = longest_ns.min(self.default_fault_duration_ns()) / 3;
             let fitted_ns = third_ns.next_multiple_of(100_000_000).max(least_ns);
-            self.times.op_timeout = self
-                .times
-                .op_timeout
-                .min(fitted_ns.max(self.workload_declaration().op_timeout_min_ns));
+            let wanted_ns = match self.workload_declaration().op_timeout_min_ns {
+                ns if ns >= longest_ns && self.may_block_all_lock_clients() => 0,
+                ns => ns,
+            };
+            self.times.op_timeout = self.times.op_timeout.min(fitted_ns.max(wanted_ns));
         }
+    }
+
+    /// Whether a burst may leave every lock client waiting for a server in each of the faults.
+    fn may_block_all_lock_clients(&self) -> bool {
+        let roster = self.roster();
+        self.sends_bursts
+            && self.has_holders()
+            && self.nemesis.faults.iter().all(|fault| {
+                matches!(fault.effect(), Effect::Frozen | Effect::Cut)
+                    && !fault.needs_holder(&roster)
+            })
     }
 
     /// Extends `op-timeout` by the longest pause of the protected resource, because only its

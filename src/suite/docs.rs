@@ -430,7 +430,7 @@ Explicit values take precedence. The `plan.toml` of a run has the values that we
 |---|---|
 | `for` | twice the longer of the lease and the longest election timeout (10 s without either), plus the system's declared lease slack. The lease is the one that was granted, if that is longer than `ttl` |
 | `time-limit` | until 5 s, or two election timeouts, after the last fault, also if that fault starts late. A low `rate` raises it, up to 2 min, to reach `min-ok` |
-| `op-timeout` | 5 s, plus the longest pause of the protected resource. Without locks, if a pause or partition outlasts the election timeout: a third of its duration, so that clients send new requests after the failover. That is at least 500 ms, or 2 s beside faults that slow the system down, and does not apply to final reads |
+| `op-timeout` | 5 s, plus the longest pause of the protected resource. Without locks, if a pause or partition outlasts the election timeout: a third of its duration, so that clients send new requests after the failover. That is at least 500 ms, or 2 s beside faults that slow the system down, and does not apply to final reads. With locks it applies only to `bursts` under pauses and partitions of at most 5 s, which could block every client |
 | `settle` | four election timeouts, or the system's `recovery-time`; in a dense plan also the length of its partitions, for which TCP may back off |
 | `processes`, `clients` | with `route = "fixed"`, two threads for each server, and a third if the workload reads. For locks, two client nodes for each key, up to 24 nodes |
 | `handovers` | every lock is released once before the faults and once after them, unless `writes-per-hold` is set |

@@ -40,6 +40,18 @@ fn every_scenario_is_a_valid_plan_on_etcd_in_all_its_variations() {
 }
 
 #[test]
+fn lock_clients_time_out_within_a_short_partition() {
+    let op_timeout_ms = |rest: &str| {
+        let rest = format!("workload = 'lock'\nsystem-params.election-timeout = '600ms'\n{rest}");
+        let drawn = parse_cell("etcd", &rest).unwrap().with_drawn_plan(1);
+        drawn.unwrap().times.op_timeout / 1_000_000
+    };
+    assert!(op_timeout_ms("scenario = 'isolated-leader'") < 1500);
+    assert_eq!(op_timeout_ms("scenario = 'dead-holder-failover'"), 5000);
+    assert_eq!(op_timeout_ms("scenario = 'paused-holder'"), 5000);
+}
+
+#[test]
 fn chained_scenarios_follow_each_other_and_scale_with_the_election_timeout() {
     let times_ms = |timeout: &str| {
         let rest = format!(
