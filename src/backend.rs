@@ -72,6 +72,12 @@ pub fn default_vm_image(system: &System) -> GuestImage {
     }
 }
 
+/// The kernel package for VMs. The cloud variant has the disk driver built in.
+#[cfg(target_arch = "x86_64")]
+pub const KERNEL: &str = "linux-image-cloud-amd64";
+#[cfg(not(target_arch = "x86_64"))]
+pub const KERNEL: &str = "linux-image-cloud-arm64";
+
 /// The name in results of the pods that `--attach` tests.
 pub const KUBERNETES: &str = "kubernetes";
 

@@ -20,6 +20,7 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use crate::events::{CellEvent, Event, Events, SuiteOutcome};
+use crate::exact::runner::ExactRunner;
 use crate::power::{MutationScore, MutationScores};
 use crate::run::{self, RunSpec};
 use crate::suite::{Cell, Suite};
@@ -41,6 +42,8 @@ pub struct Options {
     pub deadline: Option<u64>,
     /// Overrides the suite's `follow-up`, in nanoseconds.
     pub follow_up: Option<u64>,
+    /// Runs each cell in a guest, so that it replays exactly.
+    pub exact: Option<Arc<ExactRunner>>,
 }
 
 impl Options {
@@ -75,6 +78,8 @@ pub async fn run(
     let jobs = match suite.cells.iter().any(is_on_machines) {
         // Each cell needs exclusive use of the SSH hosts, or of this host for its VMs.
         true => 1,
+        // An exact guest keeps one core busy.
+        false if options.exact.is_some() => options.jobs.unwrap_or(suite.jobs.min(cores())).max(1),
         false => options.jobs.unwrap_or(suite.jobs).max(1),
     };
     let within = Duration::from_nanos(options.deadline.unwrap_or(suite.deadline));
@@ -98,6 +103,7 @@ pub async fn run(
     let (cancel_sink, cancel) = watch::channel(false);
     let mut runner = JobRunner {
         jobs,
+        exact: options.exact.clone(),
         cancel: cancel_sink,
         interrupt: interrupt.clone(),
         deadline: Instant::now() + within,
@@ -134,6 +140,11 @@ pub async fn run(
     let outcome = Arc::new(SuiteOutcome { dir, night, exit });
     events.emit(Event::SuiteEnded(outcome.clone()));
     Ok(outcome)
+}
+
+/// The number of CPU cores that this process may use.
+pub fn cores() -> usize {
+    std::thread::available_parallelism().map_or(1, usize::from)
 }
 
 /// The planned cells and the deadline of a suite run.
@@ -217,6 +228,7 @@ pub fn new_violations<'r>(dir: &Path, runs: &'r [Run]) -> Vec<&'r Run> {
 struct JobRunner {
     /// How many runs may be active at once.
     jobs: usize,
+    exact: Option<Arc<ExactRunner>>,
     cancel: watch::Sender<bool>,
     interrupt: watch::Receiver<Option<Exit>>,
     deadline: Instant,
@@ -234,7 +246,8 @@ impl JobRunner {
             // Cells start in the suite's order, so a deadline always cuts off the last ones.
             for (place, job) in waiting.by_ref().take(self.jobs - tasks.len()) {
                 let events = job.events.clone();
-                started.insert(tasks.spawn(run_job(job)).id(), (place, events));
+                let task = tasks.spawn(run_job(job, self.exact.clone()));
+                started.insert(task.id(), (place, events));
             }
             tokio::select! {
                 joined = tasks.join_next_with_id() => match joined {
@@ -303,7 +316,7 @@ impl JobFactory<'_> {
 }
 
 /// Runs a cell; `None` if it was cancelled before it began or its directory cannot be created.
-async fn run_job(spec: RunSpec) -> Option<Arc<RunResult>> {
+async fn run_job(spec: RunSpec, exact: Option<Arc<ExactRunner>>) -> Option<Arc<RunResult>> {
     if *spec.cancel.borrow() {
         return None;
     }
@@ -315,7 +328,10 @@ async fn run_job(spec: RunSpec) -> Option<Arc<RunResult>> {
         events.emit(CellEvent::NoResult(error.to_string()));
         return None;
     }
-    let result = Arc::new(run::run(spec).await);
+    let result = Arc::new(match exact {
+        Some(exact) => exact.run(spec).await,
+        None => run::run(spec).await,
+    });
     events.emit(CellEvent::Finished(result.clone()));
     Some(result)
 }

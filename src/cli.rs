@@ -1,6 +1,7 @@
 //! Command-line arguments and their help text.
 
 mod cluster;
+mod exact;
 mod explore;
 mod help;
 
@@ -12,6 +13,7 @@ use clap_complete::engine::{ArgValueCandidates, ArgValueCompleter};
 use report::night::Shard;
 
 pub use self::cluster::{BackendArgs, CellArgs, ControlArgs, ExecArgs, UpArgs};
+pub use self::exact::{CaptureArgs, ReplayArgs};
 pub use self::explore::ExploreArgs;
 use crate::check::custom::Permission;
 use crate::completion;
@@ -96,6 +98,10 @@ pub enum Command {
     Power(PowerArgs),
     /// Minimize the plan of a failing run and report how often it reproduces the violation.
     Shrink(ShrinkArgs),
+    /// Replay a run of `--exact` with the same history, look inside it, or export it.
+    Replay(ReplayArgs),
+    /// Reproduce the violation of a native run in a run that replays exactly.
+    Capture(CaptureArgs),
     /// Check a history recorded by schism, Jepsen or another tool.
     Check(CheckArgs),
     /// Check this host's prerequisites and suggest fixes.
@@ -190,6 +196,9 @@ pub struct RunArgs {
     /// Check the attached cluster and print the plan, without operations or faults.
     #[arg(long, requires = "attach")]
     pub dry_run: bool,
+    /// Run each cell in an emulated guest, so that `schism replay` repeats it exactly; much slower.
+    #[arg(long, conflicts_with_all = ["attach", "machines", "image"])]
+    pub exact: bool,
     /// How many cells run at once.
     #[arg(long, short)]
     pub jobs: Option<usize>,
@@ -487,6 +496,9 @@ pub struct DoctorArgs {
     /// Check the permissions, the pods and the agents' image of this attach file for Kubernetes.
     #[arg(long, value_name = "FILE", conflicts_with = "machines")]
     pub attach: Option<PathBuf>,
+    /// Test whether this host's QEMU is deterministic, as `run --exact` needs.
+    #[arg(long, conflicts_with_all = ["machines", "attach"])]
+    pub exact: bool,
     /// Print JSON instead of tables.
     #[arg(long)]
     pub json: bool,

@@ -69,6 +69,11 @@ pub static PAGES: &[Page] = &[
     written!("guides", "diagnose", "from a failed run to its cause"),
     written!(
         "guides",
+        "exact",
+        "replay a failure exactly, and look inside it"
+    ),
+    written!(
+        "guides",
         "explore",
         "search a system for bugs, without a suite"
     ),

@@ -12,6 +12,7 @@ mod tools;
 
 use std::fs::{self, File, TryLockError};
 use std::io;
+use std::path::Path;
 
 use systems::System;
 use systems::software::{DIGESTS, ENVIRONMENT, Installation, Source};
@@ -49,6 +50,23 @@ pub fn install(system: &System, installation: &Installation) -> Result<(), Vec<I
         let _ = fs::remove_dir_all(&workspace.dir);
     }
     Err(errors)
+}
+
+/// Unpacks Debian packages into `dir/debian`. The package manager keeps `lock` while it lives.
+pub fn unpack_debian(
+    label: &str,
+    dir: &Path,
+    lock: &File,
+    packages: &[String],
+) -> Result<(), InstallError> {
+    fs::create_dir_all(dir.join("bin")).map_err(io_error_at(dir))?;
+    let workspace = Workspace {
+        label,
+        dir: dir.to_owned(),
+        lock,
+        python: None,
+    };
+    debian::unpack(&workspace, packages).map(drop)
 }
 
 /// The absolute path of a Python interpreter in a shell command.

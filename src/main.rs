@@ -19,6 +19,7 @@ mod docs;
 mod environment;
 mod events;
 mod evidence;
+mod exact;
 mod explore;
 mod install;
 mod interrupt;
@@ -47,6 +48,9 @@ use up::control::Request;
 fn main() -> ExitCode {
     // This process may be a sandbox or an agent, which must be dispatched before any thread exists.
     if let Some(code) = cluster::dispatch() {
+        return code;
+    }
+    if let Some(code) = exact::guest::dispatch() {
         return code;
     }
     completion::complete_if_requested(Cli::command);
@@ -90,6 +94,11 @@ fn main() -> ExitCode {
         Command::Verify(args) => with_runtime(commands::verify::verify(args)),
         Command::Power(args) => with_runtime_fallible(commands::power::power(args)),
         Command::Shrink(args) => with_runtime(commands::shrink::shrink(args)),
+        Command::Replay(args) => {
+            let code = block_on(commands::replay::replay(args));
+            return code.unwrap_or(Exit::Harness as u8).into();
+        }
+        Command::Capture(args) => with_runtime_fallible(commands::capture::capture(args)),
         Command::Check(args) => with_runtime(commands::check::check(args)),
         Command::Doctor(args) => with_runtime_fallible(commands::doctor::doctor(args)),
         Command::List(args) => commands::list::list(&args),

@@ -77,10 +77,22 @@ pub use protocol::{
     service_and_program,
 };
 pub use remedy::Remedy;
-pub use rhythm::{BEAT, Rhythm};
+pub use rhythm::{BEAT, Rhythm, on_each_beat};
 pub use spec::{Backend, ClusterSpec, Engine, Machine, NodeNeeds, Role};
 pub use traffic::{LinkTraffic, Traffic};
 pub use vitals::{Gap, Vitals};
+
+/// The parts of the VM backend and the agent that the exact guest shares. Not a stable interface.
+#[doc(hidden)]
+pub mod vm {
+    pub use crate::agent::dump::dump_node;
+    pub use crate::backends::local::namespaces::die_with_parent;
+    pub use crate::backends::vm::disk::create_disk_image;
+    pub use crate::backends::vm::emulator::{BARE_MACHINE, option_value};
+    pub use crate::backends::vm::guest::mount_kernel_filesystems;
+    pub use crate::backends::vm::image::{EMULATOR, MKE2FS, find_program};
+    pub use crate::rhythm::VIRTUAL_TIME;
+}
 
 use backends::containers::init;
 use backends::local::sandbox;

@@ -3,19 +3,58 @@
 //! Each agent keeps one for its node. The controller should keep one too: while it is stalled it
 //! sends no requests, and a correct system appears unresponsive.
 
+use std::io;
+use std::os::fd::{AsFd, OwnedFd};
 use std::time::Duration;
 
+use nix::sys::timerfd::{self, Expiration, TimerFd, TimerFlags, TimerSetTimeFlags};
 use nix::time::ClockId;
+use tokio::io::unix::AsyncFd;
 
 use crate::clock::{monotonic_ns, read_ns};
 use crate::vitals::Gap;
 
 /// The interval between two heartbeats.
 pub const BEAT: Duration = Duration::from_millis(50);
+/// An environment variable that is set where the clock counts instructions, so that the host cannot
+/// stall a node.
+pub const VIRTUAL_TIME: &str = "SCHISM_VIRTUAL_TIME";
 /// The delay at which a late heartbeat counts as a stall. Shorter delays are normal on a busy host.
 const LATE_NS: u64 = 50_000_000;
 /// The longest interval between clock reads that count as simultaneous.
 const APART_NS: u64 = 1_000_000;
+
+/// Calls `beat` every [`BEAT`], and never returns. A periodic kernel timer wakes the process once for
+/// each beat, and tokio's timers would wake it twice.
+pub async fn on_each_beat(mut beat: impl FnMut()) {
+    let timer = periodic_timer();
+    loop {
+        match &timer {
+            Ok(timer) => {
+                if let Ok(mut ready) = timer.readable().await {
+                    // Reading restarts the timer.
+                    let _ = nix::unistd::read(timer.get_ref(), &mut [0; 8]);
+                    ready.clear_ready();
+                }
+            }
+            // The process has run out of descriptors.
+            Err(_) => tokio::time::sleep(BEAT).await,
+        }
+        beat();
+    }
+}
+
+fn periodic_timer() -> io::Result<AsyncFd<OwnedFd>> {
+    let flags = TimerFlags::TFD_NONBLOCK | TimerFlags::TFD_CLOEXEC;
+    let timer = TimerFd::new(timerfd::ClockId::CLOCK_MONOTONIC, flags)?;
+    timer.set(
+        Expiration::Interval(BEAT.into()),
+        TimerSetTimeFlags::empty(),
+    )?;
+    let timer = timer.as_fd().try_clone_to_owned()?;
+    // SAFETY: the descriptor is owned, so it stays open and the same while it is registered.
+    Ok(unsafe { AsyncFd::register(timer) }?)
+}
 
 /// A stall detector: records the gaps between heartbeats in which its process could not run.
 #[derive(Debug)]

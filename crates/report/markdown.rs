@@ -37,7 +37,7 @@ fn write_report(out: &mut String, run: &RunResult) -> fmt::Result {
         .into_iter()
         .filter(is_invalid)
     {
-        write_counterexample(out, property)?;
+        write_counterexample(out, run, property)?;
     }
     write_fault_table(out, &run.faults)?;
     write_coverage(out, &run.coverage)?;
@@ -86,7 +86,8 @@ fn write_run_details(out: &mut String, run: &RunResult) -> fmt::Result {
         let label = Label::of(run);
         writeln!(out, "| expected | {}: {label} |", escape_table_cell(expect))?;
     }
-    writeln!(out, "\nRun it again:\n\n{}\n", code_block(&run.replay))?;
+    let replay = run.exact_replay(None).unwrap_or_else(|| run.replay.clone());
+    writeln!(out, "\nRun it again:\n\n{}\n", code_block(&replay))?;
     if !run.plan.is_empty() {
         let plan = code_block(run.plan.trim_end());
         writeln!(
@@ -130,7 +131,7 @@ fn describe_verdict(checked: &Checked) -> String {
     }
 }
 
-fn write_counterexample(out: &mut String, property: &Property) -> fmt::Result {
+fn write_counterexample(out: &mut String, run: &RunResult, property: &Property) -> fmt::Result {
     let Some(counterexample) = &property.checked.counterexample else {
         return Ok(());
     };
@@ -142,11 +143,13 @@ fn write_counterexample(out: &mut String, property: &Property) -> fmt::Result {
     )?;
     for row in counterexample.rows.iter().take(ROWS_MAX) {
         let note = row.context_note().unwrap_or(&row.note);
+        let replay = run.exact_replay(Some(row.event));
         writeln!(
             out,
-            "- event {}: {}",
+            "- event {}: {}{}",
             row.event,
-            text(&text::truncate_long(note))
+            text(&text::truncate_long(note)),
+            replay.map(|it| format!(" (`{it}`)")).unwrap_or_default()
         )?;
     }
     writeln!(out)

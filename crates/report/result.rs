@@ -22,6 +22,9 @@ pub const HOST: &str = "host";
 /// The key in [`RunResult::environment`] for the suite's time limit, if the run had another.
 pub const PLANNED_TIME_LIMIT: &str = "planned time limit";
 
+/// The key in [`RunResult::environment`] that describes the guest of a run that replays exactly.
+pub const EXACT: &str = "exact";
+
 /// The stage in which a cell's command runs without faults. Its failure is a usage error.
 pub const BASELINE: &str = "baseline";
 
@@ -106,6 +109,13 @@ impl RunResult {
     /// unaffected by `expect`.
     pub fn counts_as(&self) -> Outcome {
         self.outcome.against(self.as_expected)
+    }
+
+    /// The command that replays an exact run from its directory, up to an event if one is given.
+    pub(crate) fn exact_replay(&self, event: Option<usize>) -> Option<String> {
+        let at = event.map(|event| format!(" --at {event}"));
+        (self.environment.contains_key(EXACT))
+            .then(|| format!("schism replay .{}", at.unwrap_or_default()))
     }
 
     /// The mutation score, if any, followed by the notes.

@@ -59,6 +59,10 @@ pub struct ExploreArgs {
     /// Stop at the first new violation, without minimizing it.
     #[arg(long)]
     pub fail_fast: bool,
+    /// Afterwards, spend up to this time on each new finding to get a run that replays exactly.
+    #[arg(long, value_name = "DURATION", num_args = 0..=1, require_equals = true, default_missing_value = "10m")]
+    #[arg(conflicts_with_all = ["attach", "machines", "image"])]
+    pub capture: Option<String>,
     /// Continue the latest search with the same settings.
     #[arg(long)]
     pub resume: bool,

@@ -16,7 +16,8 @@ const GROUPS: &[(&str, &[&str])] = &[
     (
         "Examine results",
         &[
-            "check", "serve", "trends", "compare", "publish", "verify", "prune",
+            "check", "replay", "capture", "serve", "trends", "compare", "publish", "verify",
+            "prune",
         ],
     ),
     (

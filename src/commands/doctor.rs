@@ -2,6 +2,7 @@
 //! commands that install or enable what is missing.
 
 mod backends;
+mod exact;
 mod kubernetes;
 
 use std::path::Path;
@@ -31,6 +32,9 @@ pub async fn doctor(args: DoctorArgs) -> CommandResult {
     if let Some(file) = &args.attach {
         return kubernetes::report(file, args.json).await;
     }
+    if args.exact {
+        return exact::test_determinism(args.json, &interrupt);
+    }
     let capabilities = cluster::capabilities(None).await;
     let (statuses, systems) = match &capabilities {
         Ok(local) => tokio::join!(
@@ -54,6 +58,7 @@ pub async fn doctor(args: DoctorArgs) -> CommandResult {
             "usable": usable.is_some(),
             "backends": statuses.iter().map(BackendStatus::to_json).collect::<Vec<_>>(),
             "capabilities": capabilities,
+            "exact": exact::prerequisites_as_json(),
             "systems": systems.collect::<Vec<_>>(),
         });
         output::line(format_args!("{all:#}"));
@@ -64,6 +69,7 @@ pub async fn doctor(args: DoctorArgs) -> CommandResult {
             None => "No cluster can run here yet.".to_owned(),
         });
         print_statuses("--backend", &statuses);
+        exact::print_prerequisites();
         print_systems(&systems);
     }
     usable.map(|_| Exit::Passed).ok_or(Exit::Harness)

@@ -10,18 +10,22 @@ use report::result::Exit;
 use report::results::{short_id, wall_clock};
 
 use super::prepare::HINT;
-use super::{CommandResult, harness_error, parse_duration_flag, usage_error};
+use super::{CommandResult, capture, exact_error, harness_error, parse_duration_flag, usage_error};
 use crate::cli::ExploreArgs;
 use crate::explore::record::{SCHEMA, Search, Settings};
 use crate::explore::scheduler::{self, Limits};
 use crate::explore::space::Space;
 use crate::explore::store::{self, Store};
 use crate::explore::{first_run, publish};
-use crate::{interrupt, output};
+use crate::{exact, interrupt, output};
 
 /// Runs or resumes a search, and prints its findings.
 pub async fn explore(args: ExploreArgs) -> CommandResult {
     let within_ns = parse_within(&args)?;
+    if let Some(within) = &args.capture {
+        capture::parse_within("--capture", within)?;
+        exact::host::check_prerequisites().map_err(exact_error)?;
+    }
     let interrupt = interrupt::listen();
     let (mut space, left_out) = discover::discover(&args).await?;
     let mut other_scenarios = discover::choose_scenarios(&args, &mut space)?;
@@ -89,6 +93,9 @@ pub async fn explore(args: ExploreArgs) -> CommandResult {
     )
     .await;
     let exit = publish::conclude(&store.dir, &search);
+    if let Some(within) = &args.capture {
+        capture::capture_findings(&search, &store.dir, within, &args.results, &interrupt).await;
+    }
     let failure = result.err().map(harness_error);
     if failure.is_some() {
         output::eprintln(HINT);

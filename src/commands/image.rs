@@ -16,7 +16,7 @@ use systems::software::IN_IMAGES;
 use tokio::process::Command;
 
 use super::{CommandResult, harness_error, usage_error};
-use crate::backend::{KUBERNETES, VM, default_image_name, default_vm_image};
+use crate::backend::{KERNEL, KUBERNETES, VM, default_image_name, default_vm_image};
 use crate::cli::{ImageArgs, ImageWhat};
 use crate::output;
 
@@ -92,12 +92,6 @@ pub async fn image(args: ImageArgs) -> CommandResult {
     output::line(name);
     Ok(Exit::Passed)
 }
-
-/// The kernel package for VMs. The cloud variant has the disk driver built in.
-#[cfg(target_arch = "x86_64")]
-const KERNEL: &str = "linux-image-cloud-amd64";
-#[cfg(not(target_arch = "x86_64"))]
-const KERNEL: &str = "linux-image-cloud-arm64";
 
 /// A hook that writes the root file system, without its mounts, to a disk image, and copies the
 /// kernel out.

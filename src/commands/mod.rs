@@ -2,6 +2,7 @@
 //! exit code.
 
 mod adhoc;
+pub mod capture;
 pub mod check;
 pub mod clean;
 pub mod client;
@@ -23,6 +24,7 @@ pub mod prune;
 pub mod publish;
 mod recheck;
 pub mod render;
+pub mod replay;
 pub mod run;
 mod searches;
 pub mod serve;
@@ -30,6 +32,7 @@ pub mod shrink;
 pub mod trends;
 pub mod up;
 pub mod verify;
+mod violating_plan;
 
 use std::fmt::Display;
 use std::path::Path;
@@ -39,6 +42,7 @@ use report::result::Exit;
 use report::terminal;
 use systems::System;
 
+use crate::exact::error::ExactError;
 use crate::output;
 use crate::suite::{self, Suite};
 
@@ -55,6 +59,15 @@ pub fn usage_error(error: impl Display) -> Exit {
 pub fn harness_error(error: impl Display) -> Exit {
     output::error(error);
     Exit::Harness
+}
+
+/// Prints an error of an exact run or a replay, and returns its exit code.
+fn exact_error(error: ExactError) -> Exit {
+    let text = error.to_string();
+    let mut lines = text.lines();
+    output::error(lines.next().unwrap_or_default());
+    lines.map(report::printable).for_each(output::eprintln);
+    error.exit()
 }
 
 /// The exit code for the result of a program. An error is printed as a harness failure.

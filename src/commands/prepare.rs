@@ -12,6 +12,7 @@ use super::{harness_error, usage_error};
 use crate::batch::{self, Options};
 use crate::cli::BackendArgs;
 use crate::events::{Events, SuiteOutcome};
+use crate::exact::runner::refuse_unsupported_cells;
 use crate::preflight;
 use crate::progress::Progress;
 use crate::suite::{self, Cell, Suite};
@@ -38,6 +39,8 @@ pub(super) struct SuiteSelection<'a> {
     pub image: Option<&'a str>,
     /// Whether to skip cells whose system is not installed.
     pub if_installed: bool,
+    /// Whether the cells run in an exact guest, whose support for their faults counts.
+    pub is_exact: bool,
 }
 
 impl SuiteSelection<'_> {
@@ -96,8 +99,15 @@ pub(super) async fn select_runnable_cells(
     interrupt: &watch::Receiver<Option<Exit>>,
 ) -> Result<Suite, Exit> {
     select_cells(&mut suite, selection.cells)?;
+    if selection.is_exact {
+        assign_backends(&mut suite, selection)?;
+        refuse_unsupported_cells(&suite).map_err(super::exact_error)?;
+    }
     assign_and_check_backends(&mut suite, selection).await?;
-    let mut refusals = preflight::unsupported_faults(&suite).await;
+    let mut refusals = match selection.is_exact {
+        true => Vec::new(),
+        false => preflight::unsupported_faults(&suite).await,
+    };
     let problems = preflight::probe_systems(&suite).await;
     // The probes have cleaned up by now.
     if let Some(exit) = *interrupt.borrow() {

@@ -1,6 +1,7 @@
 //! `schism run`: runs a suite and, with `follow-up`, minimizes new violations.
 
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use chrono::Utc;
 use report::result::Exit;
@@ -8,10 +9,11 @@ use tokio::sync::watch;
 
 use super::prepare::{HINT, SuiteSelection, load_runnable_suite, run_suite, select_runnable_cells};
 use super::shrink::shrink_with_time_limit;
-use super::{CommandResult, parse_duration_flag};
+use super::{CommandResult, exact_error, parse_duration_flag};
 use crate::batch::{self, Options};
 use crate::cli::{CustomCheckerArgs, RunArgs, ShrinkArgs};
 use crate::events::SuiteOutcome;
+use crate::exact::runner::ExactRunner;
 use crate::progress::Progress;
 use crate::suite::Suite;
 use crate::summary::GithubErrors;
@@ -41,7 +43,8 @@ pub async fn run(mut args: RunArgs) -> CommandResult {
     for cell in &mut suite.cells {
         cell.compresses_history |= args.compress_history;
     }
-    let options = Options {
+    let mut options = Options {
+        exact: None,
         results: args.results,
         jobs: args.jobs,
         seed: args.seed,
@@ -60,6 +63,11 @@ pub async fn run(mut args: RunArgs) -> CommandResult {
             suite.name
         ));
         return Err(Exit::Nothing);
+    }
+    if args.exact {
+        let exact = ExactRunner::prepare(&suite, &interrupt).await;
+        let exact = exact.map_err(|error| interrupt.borrow().unwrap_or_else(|| exact_error(error)));
+        options.exact = Some(Arc::new(exact?));
     }
     let github = GithubErrors::if_in_github_actions();
     let exit = match run_suite(&suite, &options, &interrupt, Progress::new(), github).await {
@@ -86,6 +94,7 @@ async fn load_selected_suite(
         system_params: &args.system_param,
         attach: args.attach.as_deref(),
         if_installed: args.if_installed,
+        is_exact: args.exact,
         ..SuiteSelection::from_backend_args(&args.backend)
     };
     if let Some(spec) = &args.spec {

@@ -1,15 +1,15 @@
 //! `schism shrink`: minimizes the plan of a failing run and reports how often it reproduces the
 //! violation.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use history::clock::Clock;
-use report::night::Night;
 use report::result::Exit;
 use report::results::short_id;
 
-use super::prepare::{SuiteSelection, load_runnable_suite, run_suite};
+use super::prepare::{SuiteSelection, run_suite};
 use super::usage_error;
+use super::violating_plan::ViolatingPlan;
 use crate::batch::{self, Options};
 use crate::cli::ShrinkArgs;
 use crate::events::{Events, SuiteOutcome};
@@ -17,7 +17,7 @@ use crate::interrupt::Interrupt;
 use crate::power::violation_time_ms;
 use crate::progress::Progress;
 use crate::shrink::{TrialOutcome, describe_size, minimize};
-use crate::suite::{Cell, Checks, Suite};
+use crate::suite::{Cell, Suite};
 use crate::{interrupt, output};
 
 /// A candidate plan gets this many times the runs that the original plan needed to reproduce the
@@ -40,49 +40,18 @@ pub(super) async fn shrink_with_time_limit(
     within: u64,
     interrupt: &Interrupt,
 ) -> Exit {
-    let Some((fingerprint, property)) = read_violation(&args.run) else {
-        return Exit::Nothing;
-    };
-    let plan = args.run.join("plan.toml");
     let wanted = SuiteSelection {
         machines: args.machines.as_deref(),
         ..SuiteSelection::default()
     };
-    let mut suite = match load_runnable_suite(&plan, &wanted, interrupt).await {
-        Ok(suite) => suite,
+    let loaded = ViolatingPlan::load(&args.run, &wanted, args.custom, "shrunk", interrupt);
+    let ViolatingPlan {
+        suite,
+        cell,
+        fingerprint,
+    } = match loaded.await {
+        Ok(plan) => plan,
         Err(exit) => return exit,
-    };
-    suite.name = format!("{}-shrunk", suite.name);
-    let Some(mut cell) = suite.cells.pop() else {
-        return Exit::Nothing;
-    };
-    cell.checks
-        .custom_checkers
-        .retain(|name, _| *name == property);
-    if !cell.checks.custom_checkers.is_empty() && !args.custom.run_custom_checkers {
-        return usage_error(format_args!(
-            "`{property}` is a custom checker: pass --run-custom-checkers to execute it"
-        ));
-    }
-    let mut workloads = cell.workload_names().into_iter();
-    if let Some(command) = workloads.find_map(|name| cell.generator_program(name))
-        && !args.custom.run_custom_checkers
-    {
-        return usage_error(format_args!(
-            "the generator `{command}` runs on this host: pass --run-custom-checkers to execute it"
-        ));
-    }
-    // Only this violation may stop a run early or fail it.
-    let cell = Cell {
-        suite: suite.name.clone(),
-        checks: Checks {
-            asserts: vec![property],
-            asserts_all: false,
-            expect: None,
-            known: Vec::new(),
-            ..cell.checks
-        },
-        ..cell
     };
     output::eprintln(format_args!(
         "{fingerprint} in a plan of {}",
@@ -141,28 +110,6 @@ pub(super) async fn shrink_with_time_limit(
         // Violations are the goal here.
         _ => Exit::Passed,
     }
-}
-
-/// The fingerprint and property of a run's violation, preferring one that is not listed in `known`.
-fn read_violation(dir: &Path) -> Option<(String, String)> {
-    let night = Night::read_or_run(dir);
-    let runs = night.as_ref().map_or(&[][..], |night| &night.runs);
-    let [run] = runs else {
-        output::error(format_args!(
-            "{}: not the directory of a single run",
-            dir.display()
-        ));
-        output::eprintln("hint: a run directory contains a `result.json` and a `plan.toml`");
-        return None;
-    };
-    let violated = run.result.properties.iter();
-    let violated = violated.filter(|property| property.is_violated());
-    let first = violated.min_by_key(|property| !property.is_red());
-    let found = first.and_then(|first| Some((first.fingerprint.clone()?, first.name.clone())));
-    if found.is_none() {
-        output::error(format_args!("{}: the run has no violation", dir.display()));
-    }
-    found
 }
 
 /// Runs candidate plans, one run at a time.

@@ -125,7 +125,7 @@ impl Search {
 
     /// The findings grouped by their causes: new before known, minimized before others, and those of
     /// one fingerprint together.
-    pub(super) fn causes(&self) -> Vec<Finding> {
+    pub fn causes(&self) -> Vec<Finding> {
         let mut causes = super::causes::group(&self.findings);
         causes.sort_by_key(|it| {
             (

@@ -19,7 +19,7 @@ use super::host::HostHealth;
 use super::identify::SystemFacts;
 use super::journal::Journal;
 use crate::check::{self, custom};
-
+use crate::exact::checkpoint;
 use crate::{backend, environment};
 
 /// A run's history, if it has a readable one, and the results of its checkers.
@@ -135,12 +135,15 @@ pub(super) async fn conclude(
             result.notes.extend(failure);
         }
     }
-    write_reports(&run.dir, &mut result, checked.history.as_deref());
+    // The host of an exact run renders them much faster.
+    if !checkpoint::is_in_guest() {
+        write_reports(&run.dir, &mut result, checked.history.as_deref());
+    }
     result
 }
 
 /// Writes `result.json`. If that fails, the returned result is a harness failure or a violation.
-pub(super) fn store_result(dir: &Path, mut result: RunResult) -> RunResult {
+pub fn store_result(dir: &Path, mut result: RunResult) -> RunResult {
     if let Err(error) = results::write_result(dir, &result) {
         result
             .notes
@@ -272,7 +275,7 @@ fn file_digests(dir: &Path) -> BTreeMap<String, String> {
 }
 
 /// Writes the Markdown and HTML reports. A failure becomes a note, and never changes the verdict.
-fn write_reports(dir: &Path, result: &mut RunResult, history: Option<&History>) {
+pub fn write_reports(dir: &Path, result: &mut RunResult, history: Option<&History>) {
     let empty = || HistoryBuilder::new(Header::new(&result.workload, &[])).finish();
     let rendered = catch_unwind(AssertUnwindSafe(|| match history {
         Some(history) => report::html::render(result, history, Some(dir)),

@@ -183,14 +183,11 @@ struct MonitorTask {
 impl MonitorTask {
     async fn run_until_stopped(&mut self, mut stopped: oneshot::Receiver<()>) {
         let own = Arc::clone(&self.own);
-        let beats = tokio::spawn(async move {
-            loop {
-                tokio::time::sleep(BEAT).await;
-                if let Ok(mut own) = own.lock() {
-                    own.check_stalls_and_disk();
-                }
+        let beats = tokio::spawn(cluster::on_each_beat(move || {
+            if let Ok(mut own) = own.lock() {
+                own.check_stalls_and_disk();
             }
-        });
+        }));
         // The handle stops this loop by dropping the sender.
         while tokio::time::timeout(POLL_EVERY, &mut stopped)
             .await

@@ -9,7 +9,7 @@ use super::error::StageError;
 use crate::events::{CellEvent, CellEvents};
 
 /// Why a run skips to its teardown.
-pub(super) enum Abort {
+pub enum Abort {
     /// The name of the failed stage, and its error message.
     Failed(&'static str, String),
     Interrupted,

@@ -59,6 +59,7 @@ use report::result::RunResult;
 use collect::Collected;
 use command::CommandRunner;
 use conclude::CheckedHistory;
+pub use conclude::{store_result, write_reports};
 use context::RunContext;
 pub use context::RunSpec;
 pub use deploy::own_executable;
@@ -66,10 +67,12 @@ use error::StageError;
 use generators::Generators;
 pub use header::ELECTION_TIMEOUT_MS;
 use identify::SystemFacts;
-use journal::{Abort, Journal, abort_in_stage};
+pub use journal::Abort;
+use journal::{Journal, abort_in_stage};
 pub use keep_up::keep_up;
 use recording::Recording;
 use testbed::Testbed;
+pub use testbed::systems_with_copy_dirs;
 
 /// Runs a cell and writes its result directory.
 pub async fn run(mut spec: RunSpec) -> RunResult {
@@ -105,7 +108,22 @@ pub async fn run(mut spec: RunSpec) -> RunResult {
         clock,
     )
     .await;
-    conclude::store_result(&run.dir, result)
+    store_result(&run.dir, result)
+}
+
+/// Writes the result directory of a run that ended before anything was recorded.
+pub async fn abort(spec: RunSpec, abort: Abort) -> RunResult {
+    let mut run = RunContext::new(spec);
+    if let Ok(cell) = run.suite_cell.with_drawn_plan(run.seed) {
+        run.cell = cell;
+    }
+    let mut journal = Journal::new(&run);
+    journal.record_abort(abort);
+    let (facts, collected) = (SystemFacts::default(), Collected::default());
+    let checked = CheckedHistory::read_and_check(&run, &collected, &mut journal).await;
+    let clock = Clock::start();
+    let result = conclude::conclude(&run, journal, facts, collected, checked, None, clock).await;
+    store_result(&run.dir, result)
 }
 
 /// Creates the cluster, tests the system on it, and destroys it whatever the outcome. Unless the

@@ -223,8 +223,9 @@ pub async fn poll_leader(
     sink: mpsc::UnboundedSender<Event>,
 ) {
     let name = observer.lock().await.node().name().to_owned();
-    let mut ticks = tokio::time::interval(SAMPLE_EVERY);
-    ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    // All servers are polled at the same times, so the controller wakes once for them.
+    let mut ticks = tokio::time::interval_at(clock.instant(0).into(), SAMPLE_EVERY);
+    ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Skip);
     let mut groups = BTreeSet::new();
     loop {
         ticks.tick().await;

@@ -18,6 +18,7 @@ use self::condense::Condenser;
 use self::files::HistoryFile;
 pub use self::files::compress_history;
 use super::state::RunState;
+use crate::exact::checkpoint;
 
 /// How long an event may stay buffered before it is written, in nanoseconds.
 const FLUSH_EVERY: u64 = 20_000_000;
@@ -42,6 +43,7 @@ impl Recorder {
     pub fn create(path: &Path, header: &Header, clock: Clock) -> io::Result<Recorder> {
         let file = File::create(path)?;
         let writer = HistoryWriter::new(file, &header.clone().with_end())?;
+        checkpoint::start(clock);
         Ok(Recorder {
             writer,
             full: None,
@@ -85,6 +87,7 @@ impl Recorder {
             Some(ready) => ready.iter().for_each(|event| self.append(event)),
             None => self.append(event),
         }
+        checkpoint::pass(event.time, || self.flush());
         event.time
     }
 

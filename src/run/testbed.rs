@@ -176,7 +176,7 @@ async fn apply_zone_latency(cell: &Cell, cluster: &Cluster) -> Result<(), cluste
 }
 
 /// The system and the resource, if there is one, each with the directory of its copy.
-pub(super) fn systems_with_copy_dirs(cell: &Cell) -> impl Iterator<Item = (&System, String)> {
+pub fn systems_with_copy_dirs(cell: &Cell) -> impl Iterator<Item = (&System, String)> {
     let resource = cell
         .has_resource()
         .then(|| (&*cell.resource, cell.resource_dir()));

@@ -4,6 +4,7 @@ use std::fmt;
 
 use nemeses::{PlannedFault, Timing};
 use params::{Param, SpecError, exact_ns, parse_duration};
+use serde::{Deserialize, Serialize};
 use toml::Spanned;
 
 use super::context::SuiteResolver;
@@ -16,7 +17,7 @@ const ELECTION_NS: u64 = 1000 * MS;
 const UNITS: [&str; 3] = ["election", "lease", "timeout"];
 
 /// A fixed time plus a multiple of each of the [`UNITS`].
-#[derive(Debug, Clone, Copy, Default, PartialEq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct ScaledDuration {
     fixed_ns: u64,
     counts: [f64; 3],
@@ -89,7 +90,7 @@ impl fmt::Display for ScaledDuration {
 }
 
 /// The times of a fault that scale: `at`, `delay`, `for` and `every`.
-#[derive(Debug, Clone, Copy, Default)]
+#[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
 pub(super) struct ScaledTimes([Option<ScaledDuration>; 4]);
 
 impl ScaledTimes {

@@ -8,6 +8,7 @@ use std::ops::Range;
 use nemeses::{Choices, DenseOptions, Plan, PlannedFault, Timing};
 use params::{Params, exact_ns, format_ns};
 use random::Seed;
+use serde::{Deserialize, Serialize};
 
 use super::Cell;
 use super::lifetime::derived_duration_ns;
@@ -71,7 +72,7 @@ pub struct Schedule {
 }
 
 /// Which times of a fault are derived.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub(super) struct DerivedTimes {
     pub(super) start: bool,
     pub(super) duration: bool,

@@ -14,6 +14,7 @@ mod deploy;
 mod disks;
 mod docs;
 mod event_files;
+mod exact;
 mod explore;
 mod files;
 mod hangs;

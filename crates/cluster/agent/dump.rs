@@ -24,12 +24,42 @@ const WITHIN_NS: u64 = 5_000_000_000;
 const QUIET_NS: u64 = 50_000_000;
 
 pub(super) fn dump_service(service: &Service, log: &Path) -> Result<Vec<ProcessDump>, Refusal> {
-    let processes = service.live_processes()?.into_iter().take(PROCESSES_MAX);
+    Ok(dump_processes(
+        service.live_processes()?,
+        service.is_attached(),
+        log,
+    ))
+}
+
+/// Dumps the services of the local node in whose namespaces this process runs, without its agent.
+/// `is_wanted` selects them by the path of their log.
+///
+/// # Errors
+/// If `/proc` cannot be read.
+pub fn dump_node(is_wanted: impl Fn(&Path) -> bool) -> io::Result<Vec<ProcessDump>> {
+    let mut dumps = Vec::new();
+    for shim in tree::descendants(1)? {
+        if tree::parent_pid(shim.pid) == Some(1) {
+            let processes = tree::descendants(shim.pid)?;
+            let log = processes
+                .first()
+                .map(|it| fs::read_link(format!("/proc/{}/fd/2", it.pid)));
+            let log = log.and_then(Result::ok).unwrap_or_default();
+            if is_wanted(&log) {
+                dumps.extend(dump_processes(processes, false, &log));
+            }
+        }
+    }
+    Ok(dumps)
+}
+
+fn dump_processes(processes: Vec<ProcessState>, is_attached: bool, log: &Path) -> Vec<ProcessDump> {
+    let processes = processes.into_iter().take(PROCESSES_MAX);
     // Thread states come first and parents last, because a dump may end a process.
     let processes = Vec::from_iter(processes.map(|process| (thread_table(process.pid), process)));
     let (until_ns, mut bytes_left) = (monotonic_ns() + WITHIN_NS, STACK_BYTES_MAX);
     let dumps = processes.into_iter().rev().map(|(threads, process)| {
-        let stacks = request_stacks(&process, service.is_attached(), log, until_ns)
+        let stacks = request_stacks(&process, is_attached, log, until_ns)
             .and_then(|output| read_whole_lines(output, &mut bytes_left));
         ProcessDump {
             pid: process.pid,
@@ -38,7 +68,7 @@ pub(super) fn dump_service(service: &Service, log: &Path) -> Result<Vec<ProcessD
             stacks: stacks.map_err(|error| error.to_string()),
         }
     });
-    Ok(dumps.collect())
+    dumps.collect()
 }
 
 fn thread_table(pid: i32) -> String {

@@ -9,7 +9,7 @@ mod actions;
 pub(crate) mod attached;
 mod blocking;
 pub(crate) mod clock;
-mod dump;
+pub(crate) mod dump;
 mod files;
 mod follow;
 mod freeze;

@@ -5,17 +5,18 @@
 use std::collections::{BTreeMap, HashMap};
 use std::fs;
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use super::blocking::run_blocking;
 use super::service::ServiceTable;
 use super::tree::{self, parse_oom_kills};
 use crate::error::Refusal;
 use crate::lock::lock;
-use crate::rhythm::{BEAT, Rhythm};
+use crate::rhythm::{Rhythm, VIRTUAL_TIME, on_each_beat};
 use crate::vitals::Vitals;
 
-/// The number of heartbeats between two samples of the services.
-const BEATS_PER_SAMPLE: u32 = 100;
+/// The interval between two samples of the services, beside those that the controller asks for.
+const SAMPLE_EVERY: Duration = Duration::from_secs(5);
 
 /// Held while the run queue delays of threads are sampled.
 static SAMPLING: Mutex<()> = Mutex::new(());
@@ -24,6 +25,7 @@ pub(super) struct VitalsCollector {
     services: Arc<ServiceTable>,
     since_ns: u64,
     rhythm: Mutex<Rhythm>,
+    can_stall: bool,
     /// The run queue delays by service.
     waits: Arc<Mutex<BTreeMap<String, RunQueueDelays>>>,
     /// The OOM kill count when the agent started.
@@ -37,22 +39,26 @@ impl VitalsCollector {
             services,
             since_ns: rhythm.last_ns(),
             rhythm: Mutex::new(rhythm),
+            can_stall: std::env::var_os(VIRTUAL_TIME).is_none(),
             waits: Arc::default(),
             oom_kills_before: read_oom_kill_count(),
         }
     }
 
-    /// Records heartbeats and samples the services periodically. Never returns.
+    /// Records heartbeats and samples the services periodically, as long as the node can stall.
     pub(super) async fn collect_forever(&self) {
-        loop {
-            for _ in 0..BEATS_PER_SAMPLE {
-                tokio::time::sleep(BEAT).await;
-                lock(&self.rhythm).beat();
-            }
-            if let Err(refusal) = self.sample_run_queue_delays().await {
-                eprintln!("agent: {refusal}");
-            }
+        if !self.can_stall {
+            return;
         }
+        let sample = async {
+            loop {
+                tokio::time::sleep(SAMPLE_EVERY).await;
+                if let Err(refusal) = self.sample_run_queue_delays().await {
+                    eprintln!("agent: {refusal}");
+                }
+            }
+        };
+        tokio::join!(on_each_beat(|| lock(&self.rhythm).beat()), sample);
     }
 
     /// The node's current health counters, with the stalls that ended after `after_ns`.
@@ -71,7 +77,7 @@ impl VitalsCollector {
         Ok(Vitals {
             since_ns: self.since_ns,
             at_ns,
-            gaps,
+            gaps: if self.can_stall { gaps } else { Vec::new() },
             waited_ns: waited.collect(),
             oom_kills: oom_kills.map(|(now, before)| now.saturating_sub(before)),
         })

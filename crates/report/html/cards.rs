@@ -83,6 +83,9 @@ impl Page<'_> {
         html! {
             div {
                 h2 { "Run it again" }
+                @if let Some(command) = run.exact_replay(None) {
+                    code data-copy { (command) } br; small { "with the same history, or natively:" } br;
+                }
                 @if run.replay.is_empty() { "unknown" } @else { code data-copy { (run.replay) } }
                 br;
                 @if !run.plan.is_empty() {

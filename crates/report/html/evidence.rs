@@ -74,6 +74,23 @@ impl Page<'_> {
             @if story.left_out > 0 {
                 p.muted { (text::plural(story.left_out as u64, "row")) " in between omitted." }
             }
+            (self.replay_commands(story))
+        }
+    }
+
+    /// For an exact run, the commands that stop a replay at each event.
+    fn replay_commands(&self, story: &CounterexampleView) -> Markup {
+        let with_command = |row: &CounterexampleRow| self.run.exact_replay(Some(row.event?));
+        let rows = story.rows.iter();
+        let commands = Vec::from_iter(rows.filter_map(|row| Some((row, with_command(row)?))));
+        html! {
+            @if !commands.is_empty() {
+                p { "In the run's directory, these commands print the stack dumps at each event. Add "
+                    code { "--node n1 -- COMMAND" } " to run a command there instead." }
+                ul { @for (row, command) in commands {
+                    li { code data-copy { (command) } " " small { (text::format_seconds(row.at)) " s, " (row.actor) } }
+                } }
+            }
         }
     }
 

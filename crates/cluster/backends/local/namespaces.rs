@@ -16,7 +16,10 @@ use nix::unistd::{Pid, getegid, geteuid};
 use crate::emulation::step::{StepResult, step};
 
 /// Makes the kernel kill this process when the thread that forked it exits.
-pub(crate) fn die_with_parent() -> io::Result<()> {
+///
+/// # Errors
+/// If the kernel refuses.
+pub fn die_with_parent() -> io::Result<()> {
     Ok(prctl::set_pdeathsig(Signal::SIGKILL)?)
 }
 

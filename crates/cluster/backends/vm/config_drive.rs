@@ -1,17 +1,15 @@
 //! The config drive: a second disk, shared by all guests of a cluster, that holds the schism
 //! executable, an archive of the shared files and the guest configuration.
 
-use std::fs::{self, File};
+use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::process::Stdio;
 
 use serde::{Deserialize, Serialize};
 use tempfile::TempDir;
-use tokio::process::Command;
 use tokio::task::spawn_blocking;
 
-use super::image::{MKE2FS, find_program};
+use super::disk::create_disk_image;
 use crate::agent::machine::boot_id;
 use crate::backends::files::{archive_shared_dirs, own_program};
 use crate::backends::local::protocol::SetupNode;
@@ -24,9 +22,6 @@ pub(super) const MOUNT_POINT: &str = "/mnt";
 pub(super) const PROGRAM: &str = "schism";
 pub(super) const SHARED: &str = "shared.tar";
 pub(super) const CONFIG: &str = "guest.json";
-
-/// Space for the file system's metadata.
-const SPARE_BYTES: u64 = 16 << 20;
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct GuestConfig {
@@ -65,14 +60,14 @@ impl ConfigDrive {
         // This path works even if the executable has been replaced.
         let exe = spec.exe.clone().unwrap_or("/proc/self/exe".into());
         let (shared, packed) = (spec.shared.clone(), dir.path().join("packed"));
-        let to = packed.clone();
-        let bytes = spawn_blocking(move || write_drive_files(&to, &exe, &shared, &config)).await;
-        let bytes = bytes
-            .map_err(io::Error::other)
-            .flatten()
-            .map_err(failed())?;
         let config_drive = ConfigDrive { dir };
-        create_disk_image(&config_drive.disk(), &packed, bytes).await?;
+        let disk = config_drive.disk();
+        let written = spawn_blocking(move || {
+            let bytes = write_drive_files(&packed, &exe, &shared, &config)?;
+            create_disk_image(&disk, &packed, bytes)
+        });
+        let written = written.await.map_err(io::Error::other).flatten();
+        written.map_err(failed())?;
         Ok(config_drive)
     }
 
@@ -93,29 +88,6 @@ fn write_drive_files(
     fs::write(to.join(SHARED), &archive)?;
     fs::write(to.join(CONFIG), serde_json::to_vec(config)?)?;
     Ok(fs::copy(exe, to.join(PROGRAM))? + archive.len() as u64)
-}
-
-async fn create_disk_image(disk: &Path, packed: &Path, bytes: u64) -> Result<(), Error> {
-    let failed = || Error::io(format!("run {MKE2FS}"));
-    let file = File::create(disk).map_err(failed())?;
-    file.set_len(bytes + bytes / 8 + SPARE_BYTES)
-        .map_err(failed())?;
-    #[expect(clippy::disallowed_methods, reason = "it runs on the controller")]
-    let made = Command::new(find_program(MKE2FS).unwrap_or_default())
-        .args(["-q", "-F", "-t", "ext4", "-O", "^has_journal", "-d"])
-        .args([packed, disk])
-        .stdin(Stdio::null())
-        .kill_on_drop(true)
-        .output()
-        .await
-        .map_err(failed())?;
-    match made.status.success() {
-        true => Ok(()),
-        false => {
-            let stderr = String::from_utf8_lossy(&made.stderr).into_owned();
-            Err(failed()(io::Error::other(stderr)))
-        }
-    }
 }
 
 pub(crate) fn is_guest_agent() -> bool {

@@ -10,6 +10,21 @@ use super::image::{EMULATOR, GuestImage};
 /// A guest's memory: enough for a kernel, an agent and a small server.
 const MEMORY_MB: u32 = 384;
 
+/// The options for a guest that has only the devices which other options add, and exits at a reboot.
+pub const BARE_MACHINE: [&str; 5] = [
+    "-nodefaults",
+    "-no-user-config",
+    "-no-reboot",
+    "-display",
+    "none",
+];
+
+/// A path as the value of a QEMU option, in which commas are separators.
+#[must_use]
+pub fn option_value(path: &Path) -> String {
+    path.display().to_string().replace(',', ",,")
+}
+
 /// The QEMU command line of a guest. `ports.rs` adds its network and its channel.
 pub(super) fn qemu_command(image: &GuestImage, config_drive: &Path, index: usize) -> Vec<String> {
     let (accelerator, processor, clock) = match is_kvm_usable() {
@@ -22,9 +37,10 @@ pub(super) fn qemu_command(image: &GuestImage, config_drive: &Path, index: usize
         guest::init_command(index)
     );
     let drive = |id: &str, path: &Path, how: &str| {
-        // QEMU separates options with commas.
-        let path = path.display().to_string().replace(',', ",,");
-        format!("file={path},id={id},format=raw,if=none,{how}")
+        format!(
+            "file={},id={id},format=raw,if=none,{how}",
+            option_value(path)
+        )
     };
     let memory = MEMORY_MB.to_string();
     let disk = drive("disk", &image.disk(), "snapshot=on,cache=unsafe");
@@ -32,10 +48,9 @@ pub(super) fn qemu_command(image: &GuestImage, config_drive: &Path, index: usize
     let config_drive = drive("config", config_drive, "readonly=on");
     let image_kernel = image.kernel().display().to_string();
     let args = [
-        &[EMULATOR, "-nodefaults", "-no-user-config", "-no-reboot"][..],
-        &[
-            "-display", "none", "-serial", "stdio", "-pidfile", &pid_file,
-        ],
+        &[EMULATOR][..],
+        &BARE_MACHINE,
+        &["-serial", "stdio", "-pidfile", &pid_file],
         &["-machine", "q35", "-accel", accelerator, "-cpu", processor],
         &["-m", &memory, "-kernel", &image_kernel, "-append", &kernel],
         &["-device", "nvme,id=disks,serial=schism"],

@@ -61,13 +61,7 @@ fn exec_agent(index: usize) -> StepResult<Infallible> {
         config.and_then(|json| Ok(serde_json::from_slice(&json)?)),
     )?;
     let (name, dir) = &config.nodes[index];
-    for (kind, at) in [("proc", "/proc"), ("sysfs", "/sys"), ("tmpfs", "/run")] {
-        mount_filesystem(kind, at)?;
-    }
-    for (kind, at) in [("devpts", "/dev/pts"), ("tmpfs", "/dev/shm")] {
-        step("create a directory", fs::create_dir_all(at))?;
-        mount_filesystem(kind, at)?;
-    }
+    step("set up the guest", mount_kernel_filesystems())?;
     load_modules()?;
     step("set the host name", sethostname(name))?;
     let names = config.nodes.iter().map(|(name, _)| name.as_str());
@@ -86,10 +80,6 @@ fn exec_agent(index: usize) -> StepResult<Infallible> {
     step("extract the shared files", unpacked)?;
     step("create the node's directory", fs::create_dir_all(dir))?;
     step("enter the node's directory", std::env::set_current_dir(dir))?;
-    step(
-        "raise the open file limit",
-        setrlimit(Resource::RLIMIT_NOFILE, FILES_MAX, FILES_MAX),
-    )?;
     let channel = step("open the channel", open_channel())?;
     step("pass the channel", dup2_stdin(&channel))?;
     step("pass the channel", dup2_stdout(channel))?;
@@ -106,10 +96,21 @@ fn exec_agent(index: usize) -> StepResult<Infallible> {
     step("execute the agent", execve(c"/proc/self/exe", &argv, &env))
 }
 
-fn mount_filesystem(kind: &str, at: &str) -> StepResult<()> {
-    let none: Option<&str> = None;
-    let mounted = mount(Some(kind), at, Some(kind), MsFlags::empty(), none);
-    step(&format!("mount {at}"), mounted)
+/// Mounts the file systems that programs expect, other than `/dev`, and raises the limit on open files.
+///
+/// # Errors
+/// If a mount fails, with its path.
+pub fn mount_kernel_filesystems() -> io::Result<()> {
+    let kinds = ["proc", "sysfs", "tmpfs", "devpts", "tmpfs"];
+    for (kind, at) in kinds
+        .into_iter()
+        .zip(["/proc", "/sys", "/run", "/dev/pts", "/dev/shm"])
+    {
+        fs::create_dir_all(at)?;
+        let mounted = mount(Some(kind), at, Some(kind), MsFlags::empty(), None::<&str>);
+        mounted.map_err(|error| io::Error::other(format!("mount {at}: {error}")))?;
+    }
+    Ok(setrlimit(Resource::RLIMIT_NOFILE, FILES_MAX, FILES_MAX)?)
 }
 
 fn load_modules() -> StepResult<()> {

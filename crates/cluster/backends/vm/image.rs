@@ -8,10 +8,12 @@ use crate::error::Error;
 
 /// The QEMU executable for this host's architecture.
 #[cfg(target_arch = "x86_64")]
-pub(super) const EMULATOR: &str = "qemu-system-x86_64";
+pub const EMULATOR: &str = "qemu-system-x86_64";
+/// The QEMU executable for this host's architecture.
 #[cfg(not(target_arch = "x86_64"))]
-pub(super) const EMULATOR: &str = "qemu-system-aarch64";
-pub(super) const MKE2FS: &str = "mke2fs";
+pub const EMULATOR: &str = "qemu-system-aarch64";
+/// The program that writes disk images.
+pub const MKE2FS: &str = "mke2fs";
 /// The Debian packages that provide both programs.
 const PACKAGES: &str = "qemu-system-x86 e2fsprogs";
 
@@ -56,7 +58,8 @@ impl GuestImage {
 }
 
 /// Finds a program in `PATH` or the `sbin` directories.
-pub(super) fn find_program(program: &str) -> Option<PathBuf> {
+#[must_use]
+pub fn find_program(program: &str) -> Option<PathBuf> {
     let path = std::env::var_os("PATH").unwrap_or_default();
     // These directories may be missing from an ordinary user's `PATH`.
     let folders = std::env::split_paths(&path).chain(["/usr/sbin".into(), "/sbin".into()]);

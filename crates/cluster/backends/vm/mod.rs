@@ -4,6 +4,7 @@
 //! ```text
 //! image.rs         the disk and kernel, built by `schism image build`
 //! config_drive.rs  a second disk with the schism executable and the shared files
+//! disk.rs          writes a directory to a disk image
 //! emulator.rs      the QEMU command line
 //! ports.rs         sandbox side: a switch port and a QEMU process per guest
 //! guest.rs         guest side: setup before the agent runs
@@ -16,7 +17,8 @@
 //! controller.
 
 pub(crate) mod config_drive;
-mod emulator;
+pub(crate) mod disk;
+pub(crate) mod emulator;
 pub(crate) mod guest;
 pub(crate) mod image;
 pub(super) mod ports;

@@ -1,0 +1,112 @@
+//! `schism capture`: reproduces the violation of a native run in a run that replays exactly.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use report::result::Exit;
+
+use super::prepare::{SuiteSelection, run_suite};
+use super::violating_plan::ViolatingPlan;
+use super::{CommandResult, exact_error, parse_duration_flag, usage_error};
+use crate::batch::{self, Options};
+use crate::cli::{CaptureArgs, CustomCheckerArgs};
+use crate::exact::capture::Capture;
+use crate::exact::runner::ExactRunner;
+use crate::explore::record::Search;
+use crate::interrupt::{self, Interrupt};
+use crate::progress::Progress;
+use crate::{backend, output};
+
+pub async fn capture(args: CaptureArgs) -> CommandResult {
+    let captured = capture_run(&args, &interrupt::listen()).await?;
+    output::line(format_args!("captured: {}", replay_command(&captured)));
+    Ok(Exit::Passed)
+}
+
+/// Captures the smallest plan of each new finding of the search in `dir`.
+pub(super) async fn capture_findings(
+    search: &Search,
+    dir: &Path,
+    within: &str,
+    results: &Path,
+    interrupt: &Interrupt,
+) {
+    let mut lines = Vec::new();
+    for finding in search.causes().iter().filter(|it| it.known.is_none()) {
+        let run = finding.evidence.run.as_ref();
+        let Some(run) = run.filter(|_| interrupt.borrow().is_none()) else {
+            continue;
+        };
+        let args = CaptureArgs {
+            run: dir.join(run),
+            within: within.to_owned(),
+            custom: CustomCheckerArgs {
+                run_custom_checkers: true,
+            },
+            jobs: None,
+            results: results.to_owned(),
+        };
+        let outcome = match capture_run(&args, interrupt).await {
+            Ok(captured) => replay_command(&captured),
+            Err(_) => "not captured".to_owned(),
+        };
+        lines.push(format!("finding {}: {outcome}", finding.number));
+    }
+    lines.into_iter().for_each(output::line);
+}
+
+/// Parses the time limit of a capture, in nanoseconds.
+pub(super) fn parse_within(flag: &str, text: &str) -> Result<u64, Exit> {
+    let within_ns = parse_duration_flag(flag, Some(text))?.filter(|&ns| ns > 0);
+    within_ns.ok_or_else(|| usage_error(format_args!("{flag}: a capture needs time, such as 10m")))
+}
+
+/// Returns the directory of the exact run.
+async fn capture_run(args: &CaptureArgs, interrupt: &Interrupt) -> Result<PathBuf, Exit> {
+    let within_ns = parse_within("--within", &args.within)?;
+    let wanted = SuiteSelection {
+        backend: Some(backend::LOCAL),
+        is_exact: true,
+        ..SuiteSelection::default()
+    };
+    let plan = ViolatingPlan::load(&args.run, &wanted, args.custom, "captured", interrupt).await?;
+    let about = format!("an exact run with {}", plan.fingerprint);
+    let suite = (plan.suite).with_other_cells(plan.suite.name.clone(), &about, vec![plan.cell]);
+    let exact = ExactRunner::prepare(&suite, interrupt).await;
+    let exact = exact.map_err(|error| interrupt.borrow().unwrap_or_else(|| exact_error(error)))?;
+    let capture = Capture {
+        fingerprint: plan.fingerprint,
+        within_ns,
+        jobs: args.jobs.map_or_else(batch::cores, usize::from),
+    };
+    let options = Options {
+        exact: Some(Arc::new(exact.capturing(capture.clone()))),
+        ..Options::without_follow_up(args.results.clone())
+    };
+    let ended = run_suite(&suite, &options, interrupt, Progress::new(), None).await?;
+    let mut runs = ended.night.runs.iter();
+    if let Some(run) = runs.find(|run| capture.is_shown_by(&run.result)) {
+        return Ok(ended.dir.join(&run.dir));
+    }
+    if let Some(exit) = interrupt
+        .borrow()
+        .or(Some(ended.exit).filter(|&exit| exit == Exit::Harness))
+    {
+        return Err(exit);
+    }
+    output::error(format_args!(
+        "{} did not show within {}",
+        capture.fingerprint, args.within
+    ));
+    output::eprintln(
+        "hint: raise --within, or capture a run of the plan that `schism shrink` writes. Some races need more than one CPU",
+    );
+    Err(Exit::Inconclusive)
+}
+
+fn replay_command(run: &Path) -> String {
+    format!(
+        "schism replay {}",
+        shell_words::quote(&run.to_string_lossy())
+    )
+}

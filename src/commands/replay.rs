@@ -1,0 +1,133 @@
+//! `schism replay`: replays an exact run, looks inside it, or exports it.
+
+use std::io::Write;
+use std::path::Path;
+
+use params::format_ns;
+use report::result::Exit;
+
+use super::exact_error;
+use crate::cli::ReplayArgs;
+use crate::exact::error::{ExactError, error_at};
+use crate::exact::mailbox::Inspection;
+use crate::exact::record::ExactRun;
+use crate::exact::replay::Replay;
+use crate::exact::{bundle, host};
+use crate::{interrupt, output};
+
+/// Returns the exit code: with a command, that of the command.
+pub async fn replay(args: ReplayArgs) -> u8 {
+    let interrupt = interrupt::listen();
+    match replay_or_export(&args, &|| interrupt.borrow().is_some()) {
+        Ok(code) => code,
+        Err(error) => match interrupt.borrow().unwrap_or_else(|| exact_error(error)) {
+            Exit::Usage | Exit::Harness if !args.command.is_empty() => super::exec::FAILED,
+            exit => exit as u8,
+        },
+    }
+}
+
+fn replay_or_export(args: &ReplayArgs, is_cancelled: &dyn Fn() -> bool) -> Result<u8, ExactError> {
+    for path in args.out.iter().chain(&args.export) {
+        if path.symlink_metadata().is_ok() {
+            return Err(ExactError::Refused(format!(
+                "{} exists: choose a new name",
+                path.display()
+            )));
+        }
+    }
+    let run = match args.run.is_file() {
+        true => bundle::import(&args.run)?,
+        false => ExactRun::read(&args.run)?,
+    };
+    if let Some(file) = &args.export {
+        let contents = bundle::export(&run, file)?;
+        output::line(format_args!("{}: {contents}", file.display()));
+        return Ok(0);
+    }
+    let installed = host::qemu_version()?;
+    if installed != run.record.qemu && !args.any_qemu {
+        let recorded = run.record.qemu.clone();
+        return Err(ExactError::OtherQemu {
+            recorded,
+            installed,
+        });
+    }
+    let replay = Replay::new(&run, is_cancelled)?;
+    match &args.at {
+        Some(at) => inspect(&replay, at, args),
+        None => replay_to_end(&replay, args.out.as_deref()).map(|()| 0),
+    }
+}
+
+fn replay_to_end(replay: &Replay<'_>, out: Option<&Path>) -> Result<(), ExactError> {
+    let replayed = replay.run_to_end()?;
+    let events = report::plural(replay.history.len() as u64, "event");
+    output::line(format_args!(
+        "identical: {events} in {}",
+        format_ns(replay.end_ns())
+    ));
+    output::line(report::printable(&replayed.result()?.sentence));
+    if let Some(dir) = out {
+        std::fs::create_dir_all(dir).map_err(error_at(dir))?;
+        let result = replay.run.store(&replayed, dir)?;
+        crate::run::store_result(dir, result);
+        output::line(dir.join("report.html").display());
+    }
+    Ok(())
+}
+
+fn inspect(replay: &Replay<'_>, at: &str, args: &ReplayArgs) -> Result<u8, ExactError> {
+    let nodes = &replay.run.record.nodes;
+    if let Some(node) = args.node.as_ref().filter(|node| !nodes.contains(node)) {
+        return Err(ExactError::Refused(format!(
+            "--node: unknown node `{node}`; the nodes are {}",
+            nodes.join(", ")
+        )));
+    }
+    let count = if args.command.is_empty() {
+        nodes.len()
+    } else {
+        1
+    };
+    let inspection = Inspection {
+        at_ns: parse_moment(replay, at)
+            .map_err(|why| ExactError::Refused(format!("--at: {why}")))?,
+        nodes: (args.node.clone()).map_or_else(
+            || Vec::from_iter(nodes.iter().take(count).cloned()),
+            |node| vec![node],
+        ),
+        command: args.command.clone(),
+    };
+    let found = replay.inspect(&inspection)?;
+    let seconds = found.at_ns as f64 / 1e9;
+    output::eprintln(format_args!(
+        "stopped at {seconds:.6}s; the history up to there is identical"
+    ));
+    // The reader of a pipe may have gone.
+    let _ = std::io::stdout().write_all(&found.stdout);
+    let _ = std::io::stderr().write_all(&found.stderr);
+    Ok(found.code)
+}
+
+/// The time in the history that an event number or a duration names.
+fn parse_moment(replay: &Replay<'_>, text: &str) -> Result<u64, String> {
+    let history = &replay.history;
+    let at_ns = match text.parse::<usize>() {
+        Ok(event) if event < history.len() => history.event(event).time(),
+        Ok(event) => {
+            let last = history.len().saturating_sub(1);
+            return Err(format!("there is no event {event}; the last is {last}"));
+        }
+        Err(_) => params::parse_duration(text).map_err(|_| {
+            format!("expected a time such as 9.5s or an event number, found `{text}`")
+        })?,
+    };
+    match at_ns <= replay.end_ns() {
+        true => Ok(at_ns),
+        false => Err(format!(
+            "the history ends at {}",
+            format_ns(replay.end_ns())
+        )),
+    }
+}

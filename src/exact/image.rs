@@ -1,0 +1,209 @@
+//! Builds, caches and verifies images. An image has everything that the guest executes, and is named
+//! after the digest of its files, because a second build would not give the same bytes.
+
+use std::fs::{self, File, Permissions};
+use std::io;
+use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
+use std::path::{Path, PathBuf};
+
+use cluster::vm::{EMULATOR, create_disk_image};
+use report::results::{digest, digest_of};
+
+use super::contents::{Contents, Entry, Manifest};
+use super::error::{ExactError, error_at};
+use super::host::{Workshop, cache_dir, output_of};
+use super::kernel::{self, BUSYBOX, INITRD, KERNEL};
+use super::needs::Needs;
+use crate::output;
+
+pub const DISK: &str = "root.img";
+const MANIFEST: &str = "manifest.json";
+/// The firmware runs in the guest, so another build of it would give another run.
+const FIRMWARE: [&str; 3] = ["bios-256k.bin", "kvmvapic.bin", "linuxboot_dma.bin"];
+pub const FILES: [&str; 7] = [
+    MANIFEST,
+    FIRMWARE[0],
+    FIRMWARE[1],
+    FIRMWARE[2],
+    KERNEL,
+    INITRD,
+    DISK,
+];
+/// The empty directories of the guest, with their modes.
+const DIRECTORIES: [(&str, u32); 4] = [
+    ("dev", 0o755),
+    ("root", 0o700),
+    ("tmp", 0o1777),
+    ("var/tmp", 0o1777),
+];
+const BLOCK: u64 = 4096;
+
+#[derive(Debug, Clone)]
+pub struct Image {
+    pub id: String,
+    pub dir: PathBuf,
+}
+
+impl Image {
+    /// The cached image with this id.
+    pub fn open(id: &str) -> Result<Image, ExactError> {
+        let dir = cache_dir("images")?.join(id);
+        match FILES
+            .iter()
+            .map(|name| dir.join(name))
+            .find(|path| !path.is_file())
+        {
+            None => Ok(Image {
+                id: id.to_owned(),
+                dir,
+            }),
+            Some(file) => Err(ExactError::MissingImage(if dir.exists() {
+                file
+            } else {
+                dir
+            })),
+        }
+    }
+
+    /// The image for a cell, which is built unless the cache has one with the same sources.
+    pub fn for_needs(needs: &Needs, label: &str) -> Result<Image, ExactError> {
+        let kernel = kernel::fetch()?;
+        let contents = Contents::list(needs, &kernel.join(BUSYBOX))?;
+        let index = cache_dir("sources")?.join(digest_of_sources(&contents));
+        let cached = || Image::open(&fs::read_to_string(&index).ok()?).ok();
+        if let Some(image) = cached() {
+            return Ok(image);
+        }
+        let workshop = Workshop::enter()?;
+        if let Some(image) = cached() {
+            return Ok(image);
+        }
+        let (files, packages) = (contents.entries.len(), contents.manifest.packages.len());
+        output::eprintln(format_args!(
+            "exact: building the image for {label}: {files} files, {packages} packages"
+        ));
+        for path in &contents.manifest.paths {
+            output::eprintln(format_args!("exact: adding {}", path.display()));
+        }
+        let new = workshop.dir.join("new");
+        build(&contents, &kernel, &workshop.dir.join("root"), &new)?;
+        let image = Image::add_to_cache(&new)?;
+        fs::write(&index, &image.id).map_err(error_at(&index))?;
+        Ok(image)
+    }
+
+    /// Moves a directory of the [`Workshop`] into the cache.
+    pub fn add_to_cache(new: &Path) -> Result<Image, ExactError> {
+        let id = id_of(new)?;
+        let dir = cache_dir("images")?.join(&id);
+        // An earlier copy is incomplete.
+        let _ = fs::remove_dir_all(&dir);
+        fs::rename(new, &dir).map_err(error_at(&dir))?;
+        Ok(Image { id, dir })
+    }
+
+    /// Checks that the files still have the digest in the image's name.
+    pub fn verify(&self) -> Result<(), ExactError> {
+        match id_of(&self.dir)? == self.id {
+            true => Ok(()),
+            false => Err(ExactError::Changed(
+                self.dir.clone(),
+                "remove this image, and replay from a bundle",
+            )),
+        }
+    }
+
+    pub fn manifest(&self) -> Result<Manifest, ExactError> {
+        let path = self.dir.join(MANIFEST);
+        serde_json::from_slice(&fs::read(&path).map_err(error_at(&path))?).map_err(error_at(&path))
+    }
+}
+
+fn id_of(dir: &Path) -> Result<String, ExactError> {
+    let digests = FILES
+        .iter()
+        .map(|name| digest(&dir.join(name)).map_err(error_at(&dir.join(name))));
+    Ok(digest_of(digests.collect::<Result<String, _>>()?.as_bytes())[..32].to_owned())
+}
+
+/// A digest that changes when a file of the image is added or modified on the host.
+fn digest_of_sources(contents: &Contents) -> String {
+    let lines = contents.entries.iter().map(|(path, entry)| match entry {
+        Entry::Copy(from) => {
+            let stamp = from
+                .metadata()
+                .ok()
+                .map(|it| (it.len(), it.mode(), it.modified().ok()));
+            format!("{path:?} {stamp:?}\n")
+        }
+        other => format!("{path:?} {other:?}\n"),
+    });
+    digest_of(String::from_iter(lines).as_bytes())
+}
+
+fn build(contents: &Contents, kernel: &Path, root: &Path, to: &Path) -> Result<(), ExactError> {
+    let mut bytes = 0;
+    for (name, mode) in DIRECTORIES {
+        let dir = root.join(name);
+        let made = create_dirs(&dir)
+            .and_then(|()| fs::set_permissions(&dir, Permissions::from_mode(mode)));
+        made.map_err(error_at(&dir))?;
+    }
+    // Links come last, so that nothing is written through one.
+    let (links, files): (Vec<_>, Vec<_>) =
+        (contents.entries.iter()).partition(|it| matches!(it.1, Entry::Link(_)));
+    for (path, entry) in files.into_iter().chain(links.into_iter().rev()) {
+        let staged = stage(entry, &root.join(path.strip_prefix("/").unwrap_or(path)));
+        bytes += staged.map_err(error_at(path))?.next_multiple_of(BLOCK) + BLOCK / 2;
+    }
+    fs::create_dir(to).map_err(error_at(to))?;
+    create_disk_image(&to.join(DISK), root, bytes).map_err(error_at(&to.join(DISK)))?;
+    let firmware_dirs = output_of(EMULATOR, ["-L", "help"])?;
+    for name in [KERNEL, INITRD].into_iter().chain(FIRMWARE) {
+        let mut paths = [kernel]
+            .into_iter()
+            .chain(firmware_dirs.lines().map(Path::new))
+            .map(|dir| dir.join(name));
+        let from = paths.find(|path| path.is_file()).unwrap_or(name.into());
+        fs::copy(&from, to.join(name)).map_err(error_at(&from))?;
+    }
+    let manifest = serde_json::to_vec_pretty(&contents.manifest).map_err(error_at(to))?;
+    fs::write(to.join(MANIFEST), manifest).map_err(error_at(to))
+}
+
+/// Writes an entry, and returns its size.
+fn stage(entry: &Entry, to: &Path) -> io::Result<u64> {
+    create_dirs(to.parent().unwrap_or(to))?;
+    match entry {
+        Entry::Link(_) if to.is_dir() => Ok(0),
+        Entry::Link(target) => symlink(target, to).map(|()| 0),
+        Entry::Text(text) => {
+            fs::write(to, text)?;
+            fs::set_permissions(to, Permissions::from_mode(0o644)).map(|()| text.len() as u64)
+        }
+        // A native run of this user could not read it either.
+        Entry::Copy(from) if File::open(from).is_err() => Ok(0),
+        Entry::Copy(from) => {
+            let (bytes, metadata) = (fs::copy(from, to)?, from.metadata()?);
+            // Python compares this time with that of the compiled module.
+            File::open(to)?.set_modified(metadata.modified()?)?;
+            // A service may run as another user than the file's owner.
+            let mode = if metadata.mode() & 0o100 == 0 {
+                0o644
+            } else {
+                0o755
+            };
+            fs::set_permissions(to, Permissions::from_mode(mode)).map(|()| bytes)
+        }
+    }
+}
+
+/// Creates a directory and its parents for all users of the guest, whatever the umask is.
+fn create_dirs(dir: &Path) -> io::Result<()> {
+    if dir.is_dir() {
+        return Ok(());
+    }
+    create_dirs(dir.parent().unwrap_or(dir))?;
+    fs::create_dir(dir)?;
+    fs::set_permissions(dir, Permissions::from_mode(0o755))
+}
