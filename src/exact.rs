@@ -29,6 +29,7 @@ mod kernel;
 mod machine;
 pub mod mailbox;
 mod needs;
+mod probe;
 pub mod record;
 pub mod replay;
 pub mod runner;

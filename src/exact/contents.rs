@@ -307,10 +307,10 @@ fn owners_of(programs: &BTreeSet<String>) -> Result<Vec<String>, ExactError> {
     let owners = found
         .lines()
         .filter_map(|line| Some(line.split_once(": /")?.0));
-    Ok(owners
-        .flat_map(|names| names.split(", "))
-        .map(str::to_owned)
-        .collect())
+    let owners = owners.flat_map(|names| names.split(", "));
+    // The interpreter is in python3-minimal, and its library in python3.
+    let with_full = owners.flat_map(|name| [name, name.trim_end_matches("-minimal")]);
+    Ok(with_full.map(str::to_owned).collect())
 }
 
 /// The installed packages among `wanted`, and those that they depend on. `table` has the status, name,

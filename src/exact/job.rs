@@ -46,7 +46,8 @@ pub struct CellJob {
     pub keep_data: bool,
     compresses_history: bool,
     derivations: Derivations,
-    pub random_faults: Vec<String>,
+    /// The faults to probe beside those of the plan.
+    pub further_faults: Vec<String>,
     /// For the system and the resource, a command that prints each secret and variable.
     variables: Vec<BTreeMap<String, String>>,
     /// The system's ports, and a script that selects its installed version.
@@ -109,7 +110,7 @@ impl PackedJob {
                 keep_data: false,
                 compresses_history: cell.compresses_history,
                 derivations: Derivations::of(cell),
-                random_faults: cell.nemesis.random_faults.clone(),
+                further_faults: Vec::new(),
                 variables,
                 ports: cell.system.ports().collect(),
                 environment: installation

@@ -6,26 +6,24 @@ use std::fs;
 use std::sync::Arc;
 
 use cluster::Backend;
-use report::result::{Exit, Outcome, RunResult};
-use report::results::digest_of;
+use history::clock::Clock;
+use report::result::{Outcome, RunResult};
 
 use super::capture::{Attempt, Capture};
 use super::error::{ExactError, error_at};
-use super::host::{self, cache_dir};
+use super::host;
 use super::image::Image;
 use super::job::{CellJob, PackedJob, Task};
 use super::machine::{Launch, Order};
-use super::mailbox::{EXIT_CODE, LOG};
+use super::mailbox::LOG;
 use super::needs::Needs;
+use super::probe::{self, UNDECLARED};
 use super::record::ExactRun;
+use crate::backend;
 use crate::events::CellEvent;
 use crate::interrupt::Interrupt;
 use crate::run::{self, Abort, RunSpec, systems_with_copy_dirs};
-use crate::suite::{Cell, Suite};
-use crate::{backend, output};
-
-const UNDECLARED: &str = "the guest has only the programs of `packages` and `[software]`, and the files that system \
-    parameters name; see `schism docs exact`";
+use crate::suite::Suite;
 
 #[derive(Debug)]
 pub struct ExactRunner {
@@ -73,9 +71,9 @@ impl ExactRunner {
                     new.insert(image)
                 }
             };
-            probe(cell, image, interrupt)?;
             images.insert(cell.id.clone(), image.clone());
         }
+        probe::check_cells(&suite.cells, &images, interrupt)?;
         Ok(ExactRunner {
             qemu,
             images,
@@ -106,6 +104,7 @@ impl ExactRunner {
 
     fn run_in_guest(&self, spec: &RunSpec) -> Result<RunResult, ExactError> {
         let (cell, image) = (&spec.cell, &self.images[&spec.cell.id]);
+        let clock = Clock::start();
         spec.events.emit(CellEvent::Stage("cluster"));
         let Attempt {
             job,
@@ -130,6 +129,17 @@ impl ExactRunner {
             let path = spec.dir.join(report::published::SYSTEM_SOURCE);
             fs::write(&path, source.as_os_str().as_encoded_bytes()).map_err(error_at(&path))?;
         }
+        for (system, name) in systems_with_copy_dirs(cell) {
+            // The guest listed its own copies of the hidden files.
+            let listed = system
+                .folder()
+                .replace_links_with_list(&spec.dir.join(name));
+            result
+                .notes
+                .extend(listed.err().map(|error| error.to_string()));
+        }
+        // Deadlines and the budget for reruns are in the host's time.
+        result.duration_ms = clock.now() / 1_000_000;
         if result.outcome == Outcome::HarnessFailed {
             result.notes.push(UNDECLARED.to_owned());
         }
@@ -161,40 +171,4 @@ fn run_once(spec: &RunSpec, image: &Image) -> Result<Attempt, ExactError> {
         branch: None,
         output,
     })
-}
-
-/// Checks in the guest that the cell's system starts its programs, and that its faults are supported.
-/// A success is cached.
-fn probe(cell: &Cell, image: &Image, interrupt: &Interrupt) -> Result<(), ExactError> {
-    let systems = systems_with_copy_dirs(cell).map(|(system, _)| system.folder().digest());
-    let faults = cell
-        .possible_faults()
-        .map(|(fault, params)| format!("{} {params:?}", fault.name()));
-    let inputs = (
-        &image.id,
-        Vec::from_iter(systems),
-        cell.all_system_params(),
-        std::collections::BTreeSet::from_iter(faults),
-    );
-    let passed = cache_dir("probes")?.join(digest_of(format!("{inputs:?}").as_bytes()));
-    if passed.exists() {
-        return Ok(());
-    }
-    output::eprintln(format_args!("exact: checking {} in the guest", cell.id));
-    let job = PackedJob::of_cell(
-        cell,
-        cell.seed.unwrap_or_else(crate::suite::fresh_seed),
-        Task::Probe,
-    )?;
-    let output =
-        Launch::new(image, &job).run(|_| Order::cancel_if(interrupt.borrow().is_some()))?;
-    match output.text(EXIT_CODE).parse::<u8>() {
-        Ok(0) => fs::write(&passed, "").map_err(error_at(&passed)),
-        Ok(code) if code == Exit::Usage as u8 => Err(ExactError::Refused(format!(
-            "{} cannot run in the guest\n{}\nhint: {UNDECLARED}",
-            cell.id,
-            output.text(LOG)
-        ))),
-        _ => Err(output.controller_error()),
-    }
 }

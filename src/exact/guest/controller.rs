@@ -11,6 +11,7 @@ use super::device::Mailbox;
 use crate::events::{CellEvent, Event, Events, Reporter};
 use crate::exact::job::{CellJob, Job, Task};
 use crate::exact::mailbox::{RUN_DIR, STDOUT, Word};
+use crate::exact::probe::UNDECLARED;
 use crate::exact::{checkpoint, stress};
 use crate::run::{self, RunSpec};
 use crate::{output, preflight};
@@ -57,15 +58,17 @@ async fn probe(job: &CellJob) -> io::Result<Exit> {
     suite.cells[0]
         .nemesis
         .random_faults
-        .clone_from(&job.random_faults);
+        .clone_from(&job.further_faults);
     let mut refusals = preflight::unsupported_faults(&suite).await;
     let problems = preflight::probe_systems(&suite).await;
+    let lacks_program = !problems.missing.is_empty() || !problems.refusals.is_empty();
     let missing = problems
         .missing
         .iter()
         .map(|(name, why)| format!("{name}: {why}"));
     refusals.extend(missing.chain(problems.refusals));
     refusals.extend(problems.errors.iter().map(ToString::to_string));
+    refusals.extend(lacks_program.then(|| format!("hint: {UNDECLARED}")));
     refusals.iter().for_each(output::line);
     Ok(if refusals.is_empty() {
         Exit::Passed

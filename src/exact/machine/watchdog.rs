@@ -4,8 +4,9 @@ use std::time::Duration;
 
 /// The CPU time that QEMU may use between two heartbeats. A boot takes about 10 s.
 const CPU_MAX: Duration = Duration::from_secs(90);
-/// For how long QEMU may use no CPU time at all.
+/// For how long QEMU may use less than [`CPU_MIN`].
 const IDLE_MAX: Duration = Duration::from_secs(30);
+const CPU_MIN: Duration = Duration::from_millis(30);
 
 #[derive(Debug, Default)]
 pub struct Watchdog {
@@ -18,12 +19,10 @@ pub struct Watchdog {
 impl Watchdog {
     /// Takes a sample after sleeping for `slept`, and describes the hang if there is one.
     pub fn check(&mut self, heartbeat: u64, cpu: Duration, slept: Duration) -> Option<String> {
-        self.idle = if cpu == self.cpu {
-            self.idle + slept
-        } else {
-            Duration::ZERO
-        };
-        self.cpu = cpu;
+        self.idle += slept;
+        if cpu >= self.cpu + CPU_MIN {
+            (self.cpu, self.idle) = (cpu, Duration::ZERO);
+        }
         if std::mem::replace(&mut self.heartbeat, heartbeat) != heartbeat {
             self.cpu_at_heartbeat = cpu;
         }
