@@ -65,6 +65,7 @@ pub(crate) static AVAILABILITY: Property = Property {
      server gets one more attempt per server |\n\
      | writes fail, and no leader has a quorum | yes |\n\
      | writes are refused, and the leader is unknown | once every healthy server has refused |\n\
+     | a write fails while a fault such as `lose-reply` disturbs its client | no |\n\
      | a read times out | like a write, if its thread also writes |\n\
      | a timeout is shorter than 100 ms or four median write latencies, or the quorum needs slow \
      or lossy links | no |\n\

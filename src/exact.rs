@@ -19,6 +19,7 @@ mod archive;
 pub mod bundle;
 pub mod capture;
 pub mod checkpoint;
+mod conffiles;
 mod contents;
 pub mod error;
 pub mod guest;

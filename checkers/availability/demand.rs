@@ -56,6 +56,7 @@ pub(super) fn write_demand_periods(
                 .median_latency()
                 .saturating_mul(TIMEOUT_LATENCIES_MIN),
         ),
+        excuses_degraded_clients: history.header.follows(Rule::DEGRADED_CLIENTS),
         election: history.header.param_ms(ELECTION_TIMEOUT).unwrap_or(0),
         streak_of_connected: match history.header.follows(Rule::ROTATING_CLIENTS) {
             true => WRITES_PER_SERVER_MIN * servers.len(),
@@ -161,6 +162,7 @@ struct DemandSweep<'h> {
     timeout_min: u64,
     slow_timeouts: SlowTimeouts,
     election: u64,
+    excuses_degraded_clients: bool,
     failures: Failures<'h>,
     /// How many writes each thread has completed since the last fault event or leader change.
     connected: FxHashMap<u32, usize>,
@@ -202,6 +204,14 @@ impl<'h> DemandSweep<'h> {
         let gave_up_early = attempt.outcome == AttemptOutcome::TimedOut
             && (phase.is_degraded && self.slow_timeouts == SlowTimeouts::Excused
                 || attempt.end - attempt.start < self.timeout_min);
+        // A fault may reset the client's connections, or drop its replies.
+        let is_degraded = |client| phase.topology.is_degraded(client);
+        if self.excuses_degraded_clients
+            && attempt.outcome != AttemptOutcome::Served
+            && attempt.client.is_some_and(is_degraded)
+        {
+            return false;
+        }
         let is_usable =
             |server: &str| phase.topology.is_up(server) && attempt.reaches_server(server, phase);
         match (phase.leader, attempt.server) {

@@ -50,6 +50,16 @@ fn a_majority_outage_excuses_a_gap() {
 }
 
 #[test]
+fn a_gap_that_slow_syncs_of_the_host_may_explain_is_unknown() {
+    let wait = r#"7000 observer host - {"why":"waited","from_ns":2000000000,"until_ns":7000000000,"waited_ns":5000000000}"#;
+    let found = check_script(&format!("{GAP}\n{wait}"));
+    assert!(
+        matches!(&found.verdict, Verdict::Unknown(why) if why.to_string().contains("disk delayed syncs")),
+        "{found:?}"
+    );
+}
+
+#[test]
 fn time_without_lock_requests_is_not_a_gap() {
     let text = r#"
         param bound_ms 2000
@@ -196,6 +206,20 @@ fn the_client_must_be_able_to_reach_the_leader() {
         100,
         "fail client is dead"
     )]));
+}
+
+#[test]
+fn lost_replies_of_a_client_are_not_an_outage() {
+    let writes = repeated_writes(1000..8000, 200, "info connection-lost @n1");
+    let with_fault_on = |client: &str| {
+        let fault = format!(
+            r#"900 nemesis lose-reply - {{"id":1,"phase":"begin","target":"{client}","programs":"degraded"}}
+               9000 nemesis lose-reply - {{"id":1,"phase":"end","target":"{client}"}}"#
+        );
+        has_outage(&[&writes, &fault])
+    };
+    assert!(!with_fault_on("c1"));
+    assert!(with_fault_on("c2"));
 }
 
 #[test]

@@ -10,7 +10,7 @@
 //! | `suspended` | the host slept for `suspended_ns`, which the run's clock did not count | the same, and no lease is certain to have lasted |
 //! | `starved` | runnable processes on `node` waited for a CPU | bounds restart; a gap that spans it is `unknown` |
 //! | `replaced` | the Kubernetes pod of `node` was being replaced, although no fault removed it | the same |
-//! | `waited` | CPU waits, less often: for `waited_ns` in total | a gap that would be short enough without it is `unknown` |
+//! | `waited` | CPU waits, less often, or without `node` a slow sync of the host's disk: for `waited_ns` in total | a gap that would be short enough without it is `unknown` |
 //! | `disk-full` | the servers' data disk was full | no bound applies from then on |
 //! | `out-of-memory` | the kernel killed processes | the same, if one belonged to the system under test |
 //!
@@ -394,10 +394,17 @@ impl HostTimeline {
             let starved = words::span(sum(&self.starved));
             parts.push(format!("nodes were starved of CPU for {starved}"));
         }
-        if !self.waits.is_empty() {
-            let waited = self.waits.iter().map(|wait| wait.waited);
-            let waited = words::span(waited.fold(0, u64::saturating_add));
-            parts.push(format!("nodes waited for a CPU for {waited} in total"));
+        for (is_disk, what) in [
+            (false, "nodes waited for a CPU"),
+            (true, "the host's disk delayed syncs"),
+        ] {
+            let waits = self
+                .waits
+                .iter()
+                .filter(|wait| wait.node.is_empty() == is_disk);
+            if let Some(ns) = waits.map(|wait| wait.waited).reduce(u64::saturating_add) {
+                parts.push(format!("{what} for {} in total", words::span(ns)));
+            }
         }
         parts.extend(self.broken.map(|(_, why)| why.to_owned()));
         format!(

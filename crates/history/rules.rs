@@ -56,4 +56,5 @@ rules! {
     4 NARROW_KNOWN           "A known violation hides no other, and waives only what it explains."
     5 ROTATING_CLIENTS       "One completed write does not show that a client avoids a hanging server."
     5 GUARDED_LOCKS          "Only a lock that guards writes must be taken over from its holder."
+    5 DEGRADED_CLIENTS       "A write that fails while a fault degrades its client is no demand."
 }

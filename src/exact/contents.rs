@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use systems::software::IN_IMAGES;
 
 use super::archive::entries_below;
+use super::conffiles;
 use super::error::{ExactError, error_at};
 use super::host::output_of;
 use super::needs::Needs;
@@ -140,7 +141,9 @@ impl Contents {
                     .chain(packages.iter().map(String::as_str)),
             )
         };
-        let unchanged = unchanged_files(&query(&["-W", "-f", "${Conffiles}\n"])?)?;
+        for (path, from) in conffiles::as_packaged(&query(&["-W", "-f", conffiles::FORMAT])?)? {
+            self.add(&from, path);
+        }
         let listed = query(&["-L"])?;
         for path in listed
             .lines()
@@ -152,10 +155,7 @@ impl Contents {
                 .any(|it| path.starts_with(Path::new("/usr/share").join(it)));
             let may_be_edited =
                 ["/etc", "/var"].iter().any(|it| path.starts_with(it)) && !path.is_symlink();
-            if path.is_absolute()
-                && !is_documentation
-                && (!may_be_edited || unchanged.contains(path))
-            {
+            if path.is_absolute() && !is_documentation && !may_be_edited {
                 self.add_in_place(path);
                 // Installing a package generates these, and they save much time in the guest.
                 if path.ends_with("libjvm.so") {
@@ -346,20 +346,6 @@ fn with_dependencies(table: &str, wanted: impl Iterator<Item = String>) -> BTree
     found
 }
 
-/// The configuration files that still have the digest of their package. An edited one may hold a password.
-fn unchanged_files(conffiles: &str) -> Result<BTreeSet<PathBuf>, ExactError> {
-    let packaged = conffiles
-        .lines()
-        .filter_map(|line| line.trim().split_once(' '));
-    let packaged = BTreeMap::from_iter(packaged);
-    let actual = output_of("md5sum", packaged.keys())?;
-    let actual = actual.lines().filter_map(|line| line.split_once("  "));
-    Ok(actual
-        .filter(|(digest, path)| packaged.get(path) == Some(digest))
-        .map(|(_, path)| path.into())
-        .collect())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -374,20 +360,5 @@ mod tests {
                      installed\tother\t\t,db\n";
         let found = with_dependencies(table, ["db", "absent"].map(str::to_owned).into_iter());
         assert_eq!(Vec::from_iter(found), ["db", "jre", "libc:amd64"]);
-    }
-
-    #[test]
-    fn an_edited_configuration_file_is_left_out() {
-        let dir = tempfile::tempdir().unwrap();
-        let [kept, edited] = ["kept", "edited"].map(|name| dir.path().join(name));
-        fs::write(&kept, "").unwrap();
-        fs::write(&edited, "password").unwrap();
-        let empty = "d41d8cd98f00b204e9800998ecf8427e";
-        let listed = format!(
-            " {} {empty}\n {} {empty}\n",
-            kept.display(),
-            edited.display()
-        );
-        assert_eq!(Vec::from_iter(unchanged_files(&listed).unwrap()), [kept]);
     }
 }

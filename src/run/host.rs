@@ -4,6 +4,8 @@
 //! become `host` events in the history, so that checkers do not blame the system for its host; see
 //! `checkers/shared/host.rs` for their effect. This module never stops a run.
 
+mod disk;
+
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -17,6 +19,8 @@ use nix::sys::statvfs::statvfs;
 use nix::unistd::geteuid;
 use serde_json::{Value, json};
 use tokio::sync::{mpsc, oneshot};
+
+use self::disk::DiskProbe;
 
 /// The interval at which agents are polled.
 const POLL_EVERY: Duration = Duration::from_secs(1);
@@ -77,6 +81,8 @@ impl HostHealth {
 pub struct HostMonitor {
     stop: oneshot::Sender<()>,
     task: tokio::task::JoinHandle<HostHealth>,
+    problems: ProblemLog,
+    disk: Option<DiskProbe>,
 }
 
 impl HostMonitor {
@@ -111,7 +117,7 @@ impl HostMonitor {
         let mut monitor = MonitorTask {
             nodes: watched.collect(),
             own: Arc::new(Mutex::new(own)),
-            problems,
+            problems: problems.clone(),
             health: HostHealth::default(),
         };
         let (stop, stopped) = oneshot::channel();
@@ -119,12 +125,23 @@ impl HostMonitor {
             monitor.run_until_stopped(stopped).await;
             monitor.health
         });
-        HostMonitor { stop, task }
+        HostMonitor {
+            stop,
+            task,
+            problems,
+            disk: None,
+        }
+    }
+
+    /// Also records slow syncs of the disk on which the nodes keep their data.
+    pub fn watch_disk(&mut self, dir: &Path) {
+        // The run fails by itself if it cannot write there.
+        self.disk = DiskProbe::start(dir, self.problems.clone()).ok();
     }
 
     /// Polls the agents once more, and returns the summary.
     pub async fn finish(self) -> HostHealth {
-        drop(self.stop);
+        drop((self.stop, self.disk));
         self.task.await.unwrap_or_default()
     }
 }

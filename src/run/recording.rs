@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
-use cluster::Cluster;
+use cluster::{Backend, Cluster};
 use history::clock::Clock;
 use history::{Event, Header};
 use report::results;
@@ -26,6 +26,7 @@ use super::observed::{ObservedApplication, ObservedLog};
 use super::recorder::Recorder;
 use super::state::RunState;
 use super::testbed::Testbed;
+use crate::exact::checkpoint;
 
 /// An open history, with the sources of its events.
 pub(super) struct Recording<'a> {
@@ -133,13 +134,21 @@ impl<'a> Recording<'a> {
             log.begin_history(clock, shared.state.clone(), shared.ok.clone());
         }
         exits.start_recording(shared.sink.clone(), shared.programs.clone());
-        let host_monitor = HostMonitor::start(
+        let mut host_monitor = HostMonitor::start(
             cluster,
             &[&run.layout.servers[..], &run.layout.roles].concat(),
             &run.dir,
             clock,
             shared.sink.clone(),
         );
+        // An exact guest keeps its files in memory.
+        if matches!(
+            run.cell.cluster.backend,
+            Backend::Local | Backend::Containers(_)
+        ) && !checkpoint::is_in_guest()
+        {
+            host_monitor.watch_disk(&run.dir);
+        }
         let mut driver = Driver::new(drive::Setup {
             clock,
             recorder,
