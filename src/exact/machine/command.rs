@@ -131,6 +131,6 @@ mod tests {
             mailbox::MAGIC,
         );
         let digest = report::results::digest_of(format!("{arguments:?} {layout:?}").as_bytes());
-        assert_eq!(&digest[..16], "DIGEST");
+        assert_eq!(&digest[..16], "30a8990a83d88674");
     }
 }
