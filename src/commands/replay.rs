@@ -10,7 +10,7 @@ use super::exact_error;
 use crate::cli::ReplayArgs;
 use crate::exact::error::{ExactError, error_at};
 use crate::exact::mailbox::Inspection;
-use crate::exact::record::ExactRun;
+use crate::exact::record::{self, ExactRun};
 use crate::exact::replay::Replay;
 use crate::exact::{bundle, host};
 use crate::{interrupt, output};
@@ -71,7 +71,7 @@ fn replay_to_end(replay: &Replay<'_>, out: Option<&Path>) -> Result<(), ExactErr
     if let Some(dir) = out {
         std::fs::create_dir_all(dir).map_err(error_at(dir))?;
         let result = replay.run.store(&replayed, dir)?;
-        crate::run::store_result(dir, result);
+        record::conclude(dir, result);
         output::line(dir.join("report.html").display());
     }
     Ok(())

@@ -146,12 +146,14 @@ impl ExactRun {
         Ok(job)
     }
 
-    /// Writes the guest's files, the record and the reports to a run's directory.
+    /// Writes the guest's files and the record to a run's directory. [`conclude`] completes it.
     pub fn store(&self, output: &Output, dir: &Path) -> Result<RunResult, ExactError> {
         let mut result = output.result()?;
         archive::unpack(&output.archive, RUN_DIR, dir).map_err(error_at(dir))?;
-        // The guest does not know where the system came from.
-        let _ = fs::remove_file(dir.join(report::published::SYSTEM_SOURCE));
+        // These describe the guest's copy of the system, and the run under another id.
+        for name in [report::published::SYSTEM_SOURCE, "result.json"] {
+            let _ = fs::remove_file(dir.join(name));
+        }
         let record = serde_json::to_vec_pretty(&self.record).map_err(error_at(dir))?;
         for (name, content) in [(RECORD, &record), (JOB, &self.job.public)] {
             fs::write(dir.join(name), content).map_err(error_at(&dir.join(name)))?;
@@ -164,16 +166,21 @@ impl ExactRun {
         // Branches share the guest's random numbers.
         result.id = short_id();
         result.argv = std::env::args().collect();
-        let history = history::read_path(&dir.join(HISTORY))
-            .ok()
-            .map(|read| read.history);
-        if history.is_some() {
+        if !self.history.is_empty() {
             let about = format!("QEMU {}, image {}", self.record.qemu, self.record.image);
             result.environment.insert(EXACT.to_owned(), about);
         }
-        run::write_reports(dir, &mut result, history.as_ref());
         Ok(result)
     }
+}
+
+/// Writes the reports and the result of a stored run.
+pub fn conclude(dir: &Path, mut result: RunResult) -> RunResult {
+    let history = history::read_path(&dir.join(HISTORY))
+        .ok()
+        .map(|read| read.history);
+    run::write_reports(dir, &mut result, history.as_ref());
+    run::store_result(dir, result)
 }
 
 /// The history that a guest returned; empty if it has none.

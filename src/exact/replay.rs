@@ -7,6 +7,7 @@ use std::time::Duration;
 use history::History;
 use indicatif::{ProgressBar, ProgressStyle};
 
+use super::archive;
 use super::error::{ExactError, error_at};
 use super::image::Image;
 use super::job::PackedJob;
@@ -93,7 +94,7 @@ impl<'a> Replay<'a> {
                     .events()
                     .map(|it| it.time())
                     .all(is_recorded);
-            match agrees && archive_has_inspection(output) {
+            match agrees && archive::find(&output.archive, STDOUT).is_some() {
                 true => Ok(()),
                 false => {
                     first_difference(&self.run.history, &so_far).and(Err(output.controller_error()))
@@ -164,10 +165,6 @@ impl<'a> Replay<'a> {
         bar.finish_and_clear();
         output
     }
-}
-
-fn archive_has_inspection(output: &Output) -> bool {
-    super::archive::find(&output.archive, STDOUT).is_some()
 }
 
 fn parse_history(text: &[u8]) -> Result<History, ExactError> {

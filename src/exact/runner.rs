@@ -18,7 +18,7 @@ use super::machine::{Launch, Order};
 use super::mailbox::LOG;
 use super::needs::Needs;
 use super::probe::{self, UNDECLARED};
-use super::record::ExactRun;
+use super::record::{self, ExactRun};
 use crate::backend;
 use crate::events::CellEvent;
 use crate::interrupt::Interrupt;
@@ -96,7 +96,7 @@ impl ExactRunner {
             .await
             .unwrap_or_else(|error| std::panic::resume_unwind(error.into_panic()));
         match result {
-            Ok(result) => run::store_result(&spec.dir, result),
+            Ok(result) => result,
             Err(ExactError::Cancelled) => run::abort(spec, Abort::Interrupted).await,
             Err(error) => run::abort(spec, Abort::Failed("guest", error.to_string())).await,
         }
@@ -143,7 +143,7 @@ impl ExactRunner {
         if result.outcome == Outcome::HarnessFailed {
             result.notes.push(UNDECLARED.to_owned());
         }
-        Ok(result)
+        Ok(record::conclude(&spec.dir, result))
     }
 }
 
