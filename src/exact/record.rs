@@ -176,9 +176,11 @@ impl ExactRun {
 
 /// Writes the reports and the result of a stored run.
 pub fn conclude(dir: &Path, mut result: RunResult) -> RunResult {
-    let history = history::read_path(&dir.join(HISTORY))
-        .ok()
-        .map(|read| read.history);
+    let names = [HISTORY.to_owned(), format!("{HISTORY}.zst")];
+    let read = names
+        .iter()
+        .find_map(|name| history::read_path(&dir.join(name)).ok());
+    let history = read.map(|read| read.history);
     run::write_reports(dir, &mut result, history.as_ref());
     run::store_result(dir, result)
 }
