@@ -222,7 +222,10 @@ class Crate:
                 body = "async { panic!() }" if output.startswith(" -> impl ::std::future") else "panic!()"
                 members.append(f"{'async ' * inner['header']['is_async']}fn {item['name']}{parameters}({inputs})"
                                f"{output}{clause} {{ {body} }}")
-        return f"impl {path} for crate::Own {{ {' '.join(members)} }}"
+        supertraits = [bound["trait_bound"]["trait"] for bound in inner["bounds"] if "trait_bound" in bound]
+        targets = [self.type(it["args"]["angle_bracketed"]["args"][0]["type"]) for it in supertraits if it["path"].endswith("Into")]
+        conversions = "".join(f" impl From<crate::Own> for {it} {{ fn from(_: crate::Own) -> Self {{ panic!() }} }}" for it in targets)
+        return f"impl {path} for crate::Own {{ {' '.join(members)} }}{conversions}"
 
     def members(self, inner: Json) -> Iterator[Any]:
         """Uses of the methods, constants and traits of a type, each as a function that renders it."""
