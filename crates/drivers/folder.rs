@@ -207,7 +207,9 @@ impl Folder {
         Some(String::from_utf8_lossy(&entry.bytes).into_owned())
     }
 
-    pub(crate) fn files(&self) -> impl Iterator<Item = (&Path, &[u8])> {
+    /// The name and content of each visible file.
+    #[doc(hidden)]
+    pub fn files(&self) -> impl Iterator<Item = (&Path, &[u8])> {
         let files = self.files.iter();
         files.map(|(name, entry)| (name.as_path(), entry.bytes.as_slice()))
     }

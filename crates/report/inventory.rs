@@ -28,6 +28,15 @@ pub fn record(run: &Path) -> Result<(), Error> {
     write_whole(&run.join(INVENTORY), &serde_json::to_vec(&names)?)
 }
 
+/// The files in a run's directory that the run wrote, as sorted relative paths.
+#[doc(hidden)]
+pub fn generated_files(run: &Path) -> io::Result<Vec<PathBuf>> {
+    let own = GeneratedRunFiles::read_inventory(run.to_owned());
+    let mut files = files_below(run)?;
+    files.retain(|file| own.contains(file));
+    Ok(files)
+}
+
 /// Whether schism wrote every file below the directory of a suite run. False if one cannot be listed.
 pub(crate) fn has_only_generated_files(dir: &Path, night: &Night) -> bool {
     let Ok(files) = files_below(dir) else {
@@ -112,7 +121,8 @@ fn is_listed_in(file: &Path, names: &str) -> bool {
 }
 
 /// Lists all non-directories below a directory, as sorted relative paths. Links are not followed.
-pub(crate) fn files_below(dir: &Path) -> io::Result<Vec<PathBuf>> {
+#[doc(hidden)]
+pub fn files_below(dir: &Path) -> io::Result<Vec<PathBuf>> {
     let (mut files, mut pending) = (Vec::new(), vec![PathBuf::new()]);
     while let Some(parent) = pending.pop() {
         for entry in fs::read_dir(dir.join(&parent))? {

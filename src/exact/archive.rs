@@ -5,25 +5,9 @@ use std::io;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
-use crate::check::custom::stays_inside_base_dir;
+use report::inventory::files_below;
 
-/// Everything but the directories below a directory, as sorted relative paths. Links are not followed.
-pub fn entries_below(dir: &Path) -> io::Result<Vec<PathBuf>> {
-    let (mut found, mut pending) = (Vec::new(), vec![PathBuf::new()]);
-    while let Some(parent) = pending.pop() {
-        for entry in fs::read_dir(dir.join(&parent))? {
-            let entry = entry?;
-            let list = if entry.file_type()?.is_dir() {
-                &mut pending
-            } else {
-                &mut found
-            };
-            list.push(parent.join(entry.file_name()));
-        }
-    }
-    found.sort();
-    Ok(found)
-}
+use crate::check::custom::stays_inside_base_dir;
 
 /// A builder that stores neither owners nor dates.
 pub fn builder<W: io::Write>(to: W) -> tar::Builder<W> {
@@ -36,7 +20,7 @@ pub fn builder<W: io::Write>(to: W) -> tar::Builder<W> {
 /// Archives the regular files of a directory.
 pub fn pack(dir: &Path) -> io::Result<Vec<u8>> {
     let mut archive = builder(Vec::new());
-    for name in entries_below(dir)? {
+    for name in files_below(dir)? {
         if dir.join(&name).symlink_metadata()?.is_file() {
             archive.append_path_with_name(dir.join(&name), name)?;
         }
@@ -119,7 +103,7 @@ mod tests {
         let (archive, dir) = (archive.into_inner().unwrap(), tempfile::tempdir().unwrap());
         unpack(&archive, "run", &dir.path().join("to")).unwrap();
         assert_eq!(
-            entries_below(dir.path()).unwrap(),
+            files_below(dir.path()).unwrap(),
             [Path::new("to/link/file")]
         );
         assert_eq!(find(&archive, "other"), Some(&b"y"[..]));

@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use report::inventory::files_below;
 use serde::{Deserialize, Serialize};
 use systems::software::IN_IMAGES;
 
-use super::archive::entries_below;
 use super::conffiles;
 use super::error::{ExactError, error_at};
 use super::host::output_of;
@@ -60,7 +60,7 @@ impl Contents {
         let mut programs = vec![own.clone()];
         contents.entries.insert(EXECUTABLE.into(), Entry::Copy(own));
         for (key, dir) in &needs.installations {
-            for name in entries_below(dir).map_err(error_at(dir))? {
+            for name in files_below(dir).map_err(error_at(dir))? {
                 contents.add(&dir.join(&name), Path::new(IN_IMAGES).join(key).join(&name));
                 programs.extend(name.starts_with("bin").then(|| dir.join(name)));
             }
@@ -206,7 +206,7 @@ impl Contents {
                     .iter()
                     .any(|it| it.as_encoded_bytes().starts_with(b"."))
             };
-            let names = entries_below(&real).map_err(error_at(path))?.into_iter();
+            let names = files_below(&real).map_err(error_at(path))?.into_iter();
             files = names
                 .filter(is_visible)
                 .map(|name| real.join(name))

@@ -203,7 +203,7 @@ fn commands_for_variables(
 
 /// Adds the hidden files and directories that a file of the systems names. In `dir` they are links.
 fn add_used_hidden_entries(dir: &Path, private: &mut tar::Builder<Vec<u8>>) -> io::Result<()> {
-    let (links, files): (Vec<_>, Vec<_>) = archive::entries_below(dir)?
+    let (links, files): (Vec<_>, Vec<_>) = report::inventory::files_below(dir)?
         .into_iter()
         .partition(|name| dir.join(name).is_symlink());
     for link in links {

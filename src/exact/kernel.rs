@@ -4,9 +4,9 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use report::inventory::files_below;
 use report::results::digest_of;
 
-use super::archive::entries_below;
 use super::error::{ExactError, error_at};
 use super::host::{Workshop, cache_dir, output_of};
 use crate::{backend, install};
@@ -71,7 +71,7 @@ pub fn fetch() -> Result<PathBuf, ExactError> {
 }
 
 fn extract_files(packages: &Path, to: &Path) -> io::Result<()> {
-    let all = entries_below(packages)?;
+    let all = files_below(packages)?;
     let find = |is_it: &dyn Fn(&str) -> bool| {
         let mut all = all.iter();
         let found = all.find(|path| {
