@@ -620,6 +620,12 @@ pub enum ImageWhat {
         /// or stable.
         #[arg(long, value_name = "CODENAME")]
         release: Option<String>,
+        /// Consent to including this key or hidden file, which the system's commands name; may be repeated.
+        #[arg(long, value_name = "PATH")]
+        include: Vec<PathBuf>,
+        /// List what the image would contain, and neither install nor build anything.
+        #[arg(long)]
+        dry_run: bool,
     },
 }
 

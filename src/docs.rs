@@ -124,6 +124,11 @@ pub static PAGES: &[Page] = &[
         "nights",
         "nightly runs, shards, shrinking, known violations and trends"
     ),
+    written!(
+        "guides",
+        "sharing",
+        "what bundles, images and published searches contain"
+    ),
     written!("guides", "publishing", "reports that others can verify"),
     written!(
         "deploy",

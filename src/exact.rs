@@ -10,7 +10,7 @@
 //! ```
 //!
 //! `runner.rs` makes runs, `capture.rs` searches for one with a violation, `replay.rs` repeats one,
-//! and `bundle.rs` moves it to another host.
+//! and `bundle.rs` moves it to another host, once the user has seen what `disclosure.rs` lists.
 //!
 //! A replay boots the executable that made the run. So later releases must keep only what
 //! [`record::FORMAT`] covers: QEMU's options, the mailbox and the names of the guest's output.
@@ -21,8 +21,10 @@ pub mod capture;
 pub mod checkpoint;
 mod conffiles;
 mod contents;
+mod disclosure;
 pub mod error;
 pub mod guest;
+mod heartbeat;
 pub mod host;
 mod image;
 mod job;

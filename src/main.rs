@@ -30,6 +30,7 @@ mod preflight;
 mod progress;
 mod run;
 mod schema;
+mod sharing;
 mod shrink;
 mod suite;
 mod summary;

@@ -8,7 +8,9 @@ use super::{CustomCheckerArgs, evidence_path_parser};
 
 /// Arguments of `schism replay`.
 #[derive(Debug, Args)]
-#[command(after_help = "`schism docs exact` describes exact runs and their limits.")]
+#[command(
+    after_help = "`schism docs exact` describes exact runs and their limits, and `schism docs sharing` their bundles."
+)]
 pub struct ReplayArgs {
     /// The directory of a run of `--exact` or `capture`, or a bundle.
     pub run: PathBuf,
@@ -24,6 +26,12 @@ pub struct ReplayArgs {
     /// Instead of replaying, write a bundle with everything that a replay on another host needs.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["at", "out", "any_qemu"])]
     pub export: Option<PathBuf>,
+    /// Consent to exporting this file or directory of the run, which is not a program; may be repeated.
+    #[arg(long, value_name = "PATH", requires = "export", conflicts_with_all = ["at", "out", "any_qemu"])]
+    pub include: Vec<PathBuf>,
+    /// List what the bundle would contain, and do not write it.
+    #[arg(long, requires = "export", conflicts_with_all = ["at", "out", "any_qemu"])]
+    pub dry_run: bool,
     /// Try another build of QEMU than the recorded one. The history is still compared.
     #[arg(long)]
     pub any_qemu: bool,

@@ -83,10 +83,23 @@ async fn capture_run(args: &CaptureArgs, interrupt: &Interrupt) -> Result<PathBu
         exact: Some(Arc::new(exact.capturing(capture.clone()))),
         ..Options::without_follow_up(args.results.clone())
     };
-    let ended = run_suite(&suite, &options, interrupt, Progress::new(), None).await?;
+    // The violation is what was asked for, so the verdict of a suite would mislead.
+    let ended = run_suite(
+        &suite,
+        &options,
+        interrupt,
+        Progress::without_summary(),
+        None,
+    )
+    .await?;
     let mut runs = ended.night.runs.iter();
     if let Some(run) = runs.find(|run| capture.is_shown_by(&run.result)) {
-        return Ok(ended.dir.join(&run.dir));
+        let dir = ended.dir.join(&run.dir);
+        output::eprintln(format_args!(
+            "report: {}",
+            dir.join("report.html").display()
+        ));
+        return Ok(dir);
     }
     if let Some(exit) = interrupt
         .borrow()

@@ -2,6 +2,7 @@
 //! registry.
 
 mod archive;
+mod contents;
 
 use std::fs;
 use std::io::{Seek, Write};
@@ -11,10 +12,9 @@ use std::process::Stdio;
 
 use cluster::GuestImage;
 use report::result::Exit;
-use systems::System;
-use systems::software::IN_IMAGES;
 use tokio::process::Command;
 
+use self::contents::Contents;
 use super::{CommandResult, harness_error, usage_error};
 use crate::backend::{KERNEL, KUBERNETES, VM, default_image_name, default_vm_image};
 use crate::cli::{ImageArgs, ImageWhat};
@@ -42,6 +42,8 @@ pub async fn image(args: ImageArgs) -> CommandResult {
         system,
         backend,
         release,
+        include,
+        dry_run,
     } = args.what;
     let is_codename =
         |name: &&String| !name.is_empty() && name.chars().all(|c| c.is_ascii_lowercase());
@@ -50,11 +52,18 @@ pub async fn image(args: ImageArgs) -> CommandResult {
             "--release: expected a Debian codename such as bookworm or trixie, found `{name}`"
         )));
     }
+    let install = format!("schism install {}", shell_words::quote(&system));
     let system = super::load_system(&system)?;
     if let Some(selected) = system
         .installation(system.defaults())
         .map_err(super::spec_error)?
     {
+        if dry_run && !selected.is_installed() {
+            return Err(usage_error(format_args!(
+                "{} is not installed, so its files cannot be listed\nhint: {install}",
+                selected.label
+            )));
+        }
         super::install::install_or_report(&system, &selected)?;
     }
     let suffix = |separator: char| match &release {
@@ -74,19 +83,30 @@ pub async fn image(args: ImageArgs) -> CommandResult {
     let release = release
         .or_else(host_debian_codename)
         .unwrap_or_else(|| "stable".to_owned());
-    let versions = system.installations().into_iter().map(|it| it.label);
-    let contents = Vec::from_iter(system.packages().iter().cloned().chain(versions));
-    let packages = match &contents[..] {
-        [] => String::new(),
-        packages => format!(" with {}", packages.join(", ")),
+    let contents = Contents::of(&system).map_err(harness_error)?;
+    let tools = match backend.as_str() {
+        VM => ", with its kernel",
+        KUBERNETES => ", with nftables, iproute2 and schism",
+        _ => "",
     };
-    output::eprintln(format_args!(
-        "{name}: Debian {release}{packages}; this takes about a minute"
-    ));
+    let listing = format!(
+        "contents of {name}:\n  Debian {release}{tools}\n{}",
+        contents.describe()
+    );
+    let listing = report::printable(listing.trim_end());
+    match dry_run {
+        true => output::line(listing),
+        false => output::eprintln(listing),
+    }
+    contents.check_consent(&include).map_err(usage_error)?;
+    if dry_run {
+        return Ok(Exit::Passed);
+    }
+    output::eprintln("building the image takes about a minute");
     let built = match &guests {
-        Some(image) => build_vm_image(image, &release, &system).await,
-        None if backend == KUBERNETES => build_agent_image(&name, &release, &system).await,
-        None => build_container_image(&name, &release, &system, &backend).await,
+        Some(image) => build_vm_image(image, &release, &contents).await,
+        None if backend == KUBERNETES => build_agent_image(&name, &release, &contents).await,
+        None => build_container_image(&name, &release, &contents, &backend).await,
     };
     built.map_err(harness_error)?;
     output::line(name);
@@ -113,7 +133,7 @@ find etc/apt -type f \( -name '*.list' -o -name '*.sources' \) -exec sed -Ei 's#
 async fn build_vm_image(
     image: &GuestImage,
     release: &str,
-    system: &System,
+    contents: &Contents,
 ) -> Result<(), ImageError> {
     if !nix::unistd::geteuid().is_root() {
         return Err(ImageError::NotRoot);
@@ -123,7 +143,7 @@ async fn build_vm_image(
     // Build in a temporary directory, so that no partial file is ever visible.
     let new = tempfile::TempDir::new_in(&image.folder).map_err(failed)?;
     let settings = tempfile::tempdir().map_err(failed)?;
-    let make = mmdebstrap_command(system, &[KERNEL], settings.path()).await;
+    let make = mmdebstrap_command(contents, &[KERNEL], settings.path()).await;
     let mut make = make.map_err(failed)?;
     make.arg("--format=null")
         .arg(format!("--customize-hook={MAKE_DISK}"));
@@ -142,13 +162,13 @@ async fn build_vm_image(
 }
 
 /// The `mmdebstrap` command for a system's packages and installed versions, without its release and
-/// output arguments. It reads APT's options from a file in `dir`.
+/// output arguments. It reads APT's options and the installations from `dir`.
 async fn mmdebstrap_command(
-    system: &System,
+    contents: &Contents,
     tools: &[&str],
     dir: &Path,
 ) -> std::io::Result<Command> {
-    let packages = system.packages().iter().map(String::as_str);
+    let packages = contents.packages.iter().map(String::as_str);
     let packages = Vec::from_iter(packages.chain(tools.iter().copied()));
     let mut make = kill_on_drop_command(MMDEBSTRAP);
     make.args(["--variant=minbase", "--quiet"]);
@@ -162,14 +182,8 @@ async fn mmdebstrap_command(
     if !packages.is_empty() {
         make.arg(format!("--include={}", packages.join(",")));
     }
-    for installation in system.installations() {
-        let (from, to) = (
-            installation.dir(),
-            format!("{IN_IMAGES}/{}", installation.key),
-        );
-        let from = shell_words::quote(&from.to_string_lossy()).into_owned();
-        make.arg(format!(r#"--customize-hook=mkdir -p "$1{to}""#));
-        make.arg(format!("--customize-hook=sync-in {from} {to}"));
+    for hook in contents.stage_in(&dir.join("software"))? {
+        make.arg(format!("--customize-hook={hook}"));
     }
     Ok(make)
 }
@@ -187,26 +201,30 @@ async fn run_to_success(command: &mut Command, hint: &'static str) -> Result<(),
 async fn build_container_image(
     image: &str,
     release: &str,
-    system: &System,
+    contents: &Contents,
     engine: &str,
 ) -> Result<(), ImageError> {
     let mut version = kill_on_drop_command(engine);
     run_to_success(version.arg("version").stdout(Stdio::null()), "").await?;
-    let archive = build_root_archive(release, system, &[]).await?;
+    let archive = build_root_archive(release, contents, &[]).await?;
     let mut import = kill_on_drop_command(engine);
     import.args(["import", "-", image]).stdin(archive);
     run_to_success(import.stdout(Stdio::null()), "").await
 }
 
 /// Builds the image of the agents' pods as an archive at `path`, which must not exist.
-async fn build_agent_image(path: &str, release: &str, system: &System) -> Result<(), ImageError> {
+async fn build_agent_image(
+    path: &str,
+    release: &str,
+    contents: &Contents,
+) -> Result<(), ImageError> {
     let failed = |error| ImageError::Write(path.to_owned(), error);
     if Path::new(path).exists() {
         return Err(failed(std::io::Error::other("it exists; remove it first")));
     }
     let executable = cluster::executable_path_in_image().await;
     let executable = executable.map_err(|error| failed(std::io::Error::other(error)))?;
-    let root = build_root_archive(release, system, &["nftables", "iproute2"]).await?;
+    let root = build_root_archive(release, contents, &["nftables", "iproute2"]).await?;
     let image = format!(
         "localhost/{}:latest",
         path.trim_end_matches(".tar").to_lowercase()
@@ -218,14 +236,14 @@ async fn build_agent_image(path: &str, release: &str, system: &System) -> Result
 /// A Debian root file system for a system, as a tar file.
 async fn build_root_archive(
     release: &str,
-    system: &System,
+    contents: &Contents,
     tools: &[&str],
 ) -> Result<fs::File, ImageError> {
     let failed = |error| ImageError::Write(std::env::temp_dir().display().to_string(), error);
     let dir = tempfile::tempdir().map_err(failed)?;
     // With a pipe, a failed build would replace the image with an empty one.
     let mut archive = tempfile::tempfile().map_err(failed)?;
-    let make = mmdebstrap_command(system, tools, dir.path()).await;
+    let make = mmdebstrap_command(contents, tools, dir.path()).await;
     let mut make = make.map_err(failed)?;
     make.args([release, "-"])
         .args(write_apt_sources(release, dir.path()).map_err(failed)?);

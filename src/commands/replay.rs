@@ -37,12 +37,21 @@ fn replay_or_export(args: &ReplayArgs, is_cancelled: &dyn Fn() -> bool) -> Resul
         }
     }
     let run = match args.run.is_file() {
-        true => bundle::import(&args.run)?,
+        true => bundle::read(&args.run, is_cancelled)?,
         false => ExactRun::read(&args.run)?,
     };
+    let import_image = || match args.run.is_file() {
+        true => bundle::import_image(&args.run, &run.record.image, is_cancelled),
+        false => Ok(()),
+    };
     if let Some(file) = &args.export {
-        let contents = bundle::export(&run, file)?;
-        output::line(format_args!("{}: {contents}", file.display()));
+        import_image()?;
+        bundle::review(&run, &args.run, &args.include)?;
+        let outcome = match args.dry_run {
+            true => "not written, because this is a dry run".to_owned(),
+            false => format!("{} MiB", bundle::export(&run, file)?),
+        };
+        output::line(format_args!("{}: {outcome}", file.display()));
         return Ok(0);
     }
     let installed = host::qemu_version()?;
@@ -53,6 +62,7 @@ fn replay_or_export(args: &ReplayArgs, is_cancelled: &dyn Fn() -> bool) -> Resul
             installed,
         });
     }
+    import_image()?;
     let replay = Replay::new(&run, is_cancelled)?;
     match &args.at {
         Some(at) => inspect(&replay, at, args),

@@ -1,12 +1,15 @@
 //! `schism verify` and `schism publish` for a search.
 
 use std::collections::BTreeSet;
+use std::error::Error;
+use std::fs;
 use std::path::{Component, Path, PathBuf};
 
 use report::night::folders;
 use report::result::Exit;
 use report::results::{self, PUBLISHED};
 use report::{plural, printable, published};
+use tempfile::TempDir;
 
 use super::recheck::{RecheckError, recheck};
 use super::{harness_error, usage_error};
@@ -18,6 +21,8 @@ use crate::explore::runner::{KEPT, summarize};
 use crate::explore::store::{self, Store};
 use crate::explore::{merge, publish};
 use crate::output;
+use crate::sharing::host_paths::HostPaths;
+use crate::sharing::runs::{self, Changes};
 
 pub(super) fn is_search(dir: &Path) -> bool {
     dir.join(store::SEARCH).is_file()
@@ -134,7 +139,7 @@ fn check_table(dir: &Path, search: &Search) -> Vec<String> {
         ("summary.md", indented),
     ];
     let changed = pages.into_iter().filter_map(|(name, table): (_, String)| {
-        let page = std::fs::read_to_string(dir.join(name)).unwrap_or_default();
+        let page = fs::read_to_string(dir.join(name)).unwrap_or_default();
         (!page.contains(&table)).then(|| format!("{name}: its table differs from the trials"))
     });
     unproven.chain(changed).collect()
@@ -157,12 +162,12 @@ fn unlisted_violations(dir: &Path, search: &Search) -> Vec<String> {
         .collect()
 }
 
-/// Copies a search that verifies, without the path of its system, into a new directory.
+/// Copies a search that verifies, without the paths of this host, into a new directory.
 pub(super) async fn publish(args: &PublishArgs) -> Exit {
     let [dir] = &args.dirs[..] else {
         return usage_error("a search is published alone: combine its shards with `schism merge`");
     };
-    let mut search = match store::read(dir) {
+    let search = match store::read(dir) {
         Ok(search) => search,
         Err(why) => return harness_error(printable(&why)),
     };
@@ -187,18 +192,78 @@ pub(super) async fn publish(args: &PublishArgs) -> Exit {
         output::error("the search was not published, because its runs do not confirm it");
         return Exit::Inconclusive;
     }
-    search.system_dir = None;
-    let copied = Store::create_in(&out, &search).and_then(|_| {
-        merge::copy_tree(&dir.join(KEPT), &out.join(KEPT))
-            .map_err(|error| format!("{}: {error}", out.display()))
-    });
-    if let Err(why) = copied {
-        return harness_error(why);
+    let (staged, changes) = match stage(dir, search) {
+        Ok(staged) => staged,
+        Err(why) => return harness_error(format_args!("cannot copy {}: {why}", dir.display())),
+    };
+    if changes.has_changed_history {
+        output::eprintln(
+            "paths of this host were removed from histories, so the copy is checked too",
+        );
+        if verify(staged.path(), args.custom.permission()).await != Exit::Passed {
+            output::error(
+                "the search was not published, because its verdicts depend on paths of this host\n\
+                 hint: keep such paths out of keys, values and custom checkers",
+            );
+            return Exit::Inconclusive;
+        }
     }
-    publish::write_pages(&out, &search);
+    if let Err(error) = merge::copy_tree(staged.path(), &out) {
+        return harness_error(format_args!("{}: {error}", out.display()));
+    }
+    for (names, what) in [
+        (
+            changes.definitions,
+            "named a path of this host; readers must fill in their own to run the plans",
+        ),
+        (
+            changes.left_out,
+            "is left out, because it has a key, or is binary and has a path of this host",
+        ),
+    ] {
+        for name in names {
+            output::eprintln(printable(&format!("warning: {} {what}", name.display())));
+        }
+    }
     output::eprintln(
         "the kept runs include logs and the system's files; check that they hold no credentials",
     );
     output::line(out.display());
     Exit::Passed
+}
+
+/// Writes the public copy of the search in `dir` to a temporary directory.
+fn stage(dir: &Path, mut search: Search) -> Result<(TempDir, Changes), Box<dyn Error>> {
+    let kept = Vec::from_iter(
+        folders(&dir.join(KEPT))
+            .iter()
+            .map(|it| Path::new(KEPT).join(it)),
+    );
+    // The shards of a search may have run in different directories.
+    let sources = kept
+        .iter()
+        .filter_map(|run| fs::read_to_string(dir.join(run).join(published::SYSTEM_SOURCE)).ok());
+    let systems = Vec::from_iter(sources.chain(search.system_dir.take()).map(PathBuf::from));
+    let own = [
+        dir.canonicalize().ok(),
+        std::env::home_dir(),
+        Some(systems::software::cache_home()),
+    ];
+    let paths = HostPaths::new(&systems, &Vec::from_iter(own.into_iter().flatten()))?;
+    let (staged, mut changes) = (TempDir::new()?, Changes::default());
+    Store::create_in(staged.path(), &search)?;
+    for name in report::inventory::files_below(staged.path())? {
+        let path = staged.path().join(name);
+        fs::write(&path, paths.remove_from(&fs::read(&path)?))?;
+    }
+    for run in kept.iter().filter(|run| !dir.join(run).is_symlink()) {
+        runs::copy(
+            &dir.join(run),
+            &staged.path().join(run),
+            &paths,
+            &mut changes,
+        )?;
+    }
+    publish::write_pages(staged.path(), &store::read(staged.path())?);
+    Ok((staged, changes))
 }

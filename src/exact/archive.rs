@@ -41,7 +41,7 @@ pub fn append(
 
 /// The path, mode and content of each regular file. A guest from a bundle may return anything, so
 /// links and paths that leave the directory are ignored.
-fn files(archive: &[u8]) -> io::Result<Vec<(PathBuf, u32, &[u8])>> {
+pub fn files(archive: &[u8]) -> io::Result<Vec<(PathBuf, u32, &[u8])>> {
     let mut files = Vec::new();
     for entry in tar::Archive::new(archive).entries()? {
         let entry = entry?;

@@ -9,9 +9,10 @@ use params::format_ns;
 use report::result::RunResult;
 
 use super::error::{ExactError, error_at};
+use super::heartbeat;
 use super::image::Image;
 use super::job::{PackedJob, Task};
-use super::machine::{Launch, Order, Output};
+use super::machine::{Launch, Order, Output, Status};
 use super::mailbox::{Branch, NEVER};
 use super::snapshot::Snapshot;
 use crate::output;
@@ -43,6 +44,8 @@ struct Search<'a> {
     clock: Clock,
     runs: AtomicU64,
     attempts: AtomicU64,
+    /// The latest time of a history since an attempt ended.
+    reached_ns: AtomicU64,
     is_over: AtomicBool,
     /// The attempt with the violation, or else the latest.
     best: Mutex<Option<Attempt>>,
@@ -64,13 +67,17 @@ impl Capture {
             clock: Clock::start(),
             runs: AtomicU64::new(0),
             attempts: AtomicU64::new(0),
+            reached_ns: AtomicU64::new(0),
             is_over: AtomicBool::new(false),
             best: Mutex::new(None),
         };
-        let errors = std::thread::scope(|scope| {
-            let workers =
-                Vec::from_iter((0..self.jobs).map(|_| scope.spawn(|| search.work_until_error())));
-            Vec::from_iter(workers.into_iter().filter_map(|worker| worker.join().ok()))
+        let errors = heartbeat::during(&|| search.status(), || {
+            std::thread::scope(|scope| {
+                let workers = Vec::from_iter(
+                    (0..self.jobs).map(|_| scope.spawn(|| search.work_until_error())),
+                );
+                Vec::from_iter(workers.into_iter().filter_map(|worker| worker.join().ok()))
+            })
         });
         let failure = errors
             .into_iter()
@@ -95,6 +102,23 @@ impl Search<'_> {
                 return error;
             }
         }
+    }
+
+    fn status(&self) -> String {
+        let number = self.attempts.load(Relaxed) + 1;
+        match self.reached_ns.load(Relaxed) {
+            0 => format!("attempt {number} is starting its cluster"),
+            ns => format!(
+                "attempt {number} is at {:.1}s of its history",
+                ns as f64 / 1e9
+            ),
+        }
+    }
+
+    fn watch(&self, status: &Status) -> Order {
+        self.reached_ns
+            .fetch_max(status.now_ns.unwrap_or(0), Relaxed);
+        self.order()
     }
 
     fn order(&self) -> Order {
@@ -123,7 +147,7 @@ impl Search<'_> {
         let output = launch.run(|status| {
             match save_at_ns.take_if(|at_ns| status.now_ns >= Some(*at_ns)) {
                 Some(_) => Order::Save(dir.path().to_owned()),
-                None => self.order(),
+                None => self.watch(status),
             }
         })?;
         self.report(&launch, output)?;
@@ -138,7 +162,7 @@ impl Search<'_> {
                     from: Some(&snapshot),
                     ..launch
                 };
-                self.report(&launch, launch.run(|_| self.order())?)?;
+                self.report(&launch, launch.run(|status| self.watch(status))?)?;
             }
         }
         Ok(())
@@ -147,6 +171,7 @@ impl Search<'_> {
     /// Prints an attempt's outcome and keeps it. Fails with [`ExactError::Cancelled`] after a hit.
     fn report(&self, launch: &Launch<'_>, output: Output) -> Result<(), ExactError> {
         let result = output.result()?;
+        self.reached_ns.store(0, Relaxed);
         let mut best = self.best.lock().map_err(|_| ExactError::Cancelled)?;
         if !self
             .is_over

@@ -1,5 +1,6 @@
 //! Lists the files of an image: the host's copies of the declared packages with their dependencies,
-//! installed versions, and files that parameters name. The host's configuration is left out.
+//! what a run needs of installed versions, and files that parameters name.
+//! The host's configuration is left out.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -13,6 +14,9 @@ use super::conffiles;
 use super::error::{ExactError, error_at};
 use super::host::output_of;
 use super::needs::Needs;
+use crate::sharing::installation::{Selection, Summary};
+use crate::sharing::kind::{Kind, is_hidden, is_version_control};
+use crate::sharing::staging::Entry;
 
 /// The path of this executable in the guest.
 pub const EXECUTABLE: &str = "/usr/local/bin/schism";
@@ -24,15 +28,6 @@ const BASE_PACKAGES: &str = "base-files bash coreutils dash findutils grep mawk 
 const DOCUMENTATION: [&str; 5] = ["doc", "info", "lintian", "locale", "man"];
 /// The size limit of a directory that a parameter names.
 const PATH_BYTES_MAX: u64 = 1 << 30;
-const KEY_BYTES_MAX: u64 = 64 << 10;
-
-#[derive(Debug)]
-pub enum Entry {
-    /// A copy of this file of the host.
-    Copy(PathBuf),
-    Link(PathBuf),
-    Text(String),
-}
 
 /// Describes an image to those who export it.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -42,6 +37,17 @@ pub struct Manifest {
     pub paths: BTreeSet<PathBuf>,
     /// The files among `paths` that contain a private key.
     pub private_keys: BTreeSet<PathBuf>,
+    /// `None` for an image of schism 0.3.0, which has whole installations.
+    pub files: Option<OwnFiles>,
+}
+
+/// The files of an image that no Debian package provides.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub struct OwnFiles {
+    /// By the key of the installation.
+    pub installed: BTreeMap<String, Summary>,
+    /// By the path that a parameter names.
+    pub named: BTreeMap<PathBuf, BTreeMap<String, Kind>>,
 }
 
 #[derive(Debug, Default)]
@@ -59,11 +65,18 @@ impl Contents {
         let own = PathBuf::from(format!("/proc/{}/exe", std::process::id()));
         let mut programs = vec![own.clone()];
         contents.entries.insert(EXECUTABLE.into(), Entry::Copy(own));
-        for (key, dir) in &needs.installations {
-            for name in files_below(dir).map_err(error_at(dir))? {
-                contents.add(&dir.join(&name), Path::new(IN_IMAGES).join(key).join(&name));
-                programs.extend(name.starts_with("bin").then(|| dir.join(name)));
+        let files = contents.manifest.files.insert(OwnFiles::default());
+        for (key, (dir, usage)) in &needs.installations {
+            let selection = Selection::of(dir, usage).map_err(error_at(dir))?;
+            for (name, entry) in selection.entries {
+                let is_on_path = name.starts_with("bin")
+                    || (name.starts_with("build") && name.extension().is_none());
+                programs.extend(is_on_path.then(|| dir.join(&name)));
+                contents
+                    .entries
+                    .insert(Path::new(IN_IMAGES).join(key).join(name), entry);
             }
+            files.installed.insert(key.clone(), selection.summary);
             contents.manifest.installations.insert(key.clone());
         }
         for path in &needs.paths {
@@ -190,37 +203,45 @@ impl Contents {
         }
     }
 
+    /// Whether the image has this host's copy of a file, and not the original of an edited one.
+    fn has_copy_of(&self, file: &Path) -> bool {
+        matches!(self.entries.get(file), Some(Entry::Copy(from)) if from == file)
+    }
+
     /// Adds a file, or a directory without its hidden entries, and returns the executables.
     fn add_declared_path(&mut self, path: &Path) -> Result<Vec<PathBuf>, ExactError> {
         let real = path.canonicalize().map_err(error_at(path))?;
-        let is_packaged = self.entries.contains_key(&real);
+        let is_listed = self.has_copy_of(&real);
         self.add_resolved(path);
-        if is_packaged {
+        if is_listed {
             return Ok(Vec::new());
         }
         let mut files = vec![real.clone()];
         if real.is_dir() {
             self.entries.remove(&real);
-            let is_visible = |name: &PathBuf| {
-                !name
-                    .iter()
-                    .any(|it| it.as_encoded_bytes().starts_with(b"."))
-            };
+            let is_visible =
+                |name: &PathBuf| !is_hidden(name) && !name.iter().any(is_version_control);
             let names = files_below(&real).map_err(error_at(path))?.into_iter();
             files = names
                 .filter(is_visible)
                 .map(|name| real.join(name))
+                .filter(|file| !self.has_copy_of(file))
                 .collect();
         }
         let (mut bytes, mut programs) = (0, Vec::new());
         for file in files {
             let metadata = file.symlink_metadata().map_err(error_at(&file))?;
             bytes += metadata.len();
-            let is_small = metadata.is_file() && metadata.len() <= KEY_BYTES_MAX;
-            if is_small
-                && fs::read_to_string(&file).is_ok_and(|text| text.contains("PRIVATE KEY-----"))
-            {
-                self.manifest.private_keys.insert(file.clone());
+            if metadata.is_file() {
+                let kind = Kind::of_file(&file);
+                let named = &mut self.manifest.files.get_or_insert_default().named;
+                named
+                    .entry(path.to_owned())
+                    .or_default()
+                    .insert(file.display().to_string(), kind);
+                self.manifest
+                    .private_keys
+                    .extend((kind == Kind::Key).then(|| file.clone()));
             }
             self.add_in_place(&file);
             programs.extend(
@@ -349,6 +370,21 @@ fn with_dependencies(table: &str, wanted: impl Iterator<Item = String>) -> BTree
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_named_file_is_listed_unless_it_is_as_packaged() {
+        let dir = tempfile::tempdir().unwrap();
+        let (dir, mut contents) = (dir.path().canonicalize().unwrap(), Contents::default());
+        for (name, packaged) in [("kept", "kept"), ("edited", "original")] {
+            fs::write(dir.join(name), "").unwrap();
+            contents
+                .entries
+                .insert(dir.join(name), Entry::Copy(dir.join(packaged)));
+            contents.add_declared_path(&dir.join(name)).unwrap();
+        }
+        let named = contents.manifest.files.unwrap().named;
+        assert_eq!(Vec::from_iter(named.into_keys()), [dir.join("edited")]);
+    }
 
     #[test]
     fn dependencies_follow_alternatives_and_virtual_packages() {

@@ -9,19 +9,63 @@ use std::process::{Command, Stdio};
 use cluster::vm::{EMULATOR, MKE2FS, find_program};
 
 use super::error::{ExactError, error_at};
+use crate::backend::KERNEL;
+
+const ON_DEBIAN: &str =
+    "make the run on Debian, for example in a container; its bundle then replays with QEMU alone";
 
 /// Checks that this host can build images and run them, and returns the version of QEMU.
 pub fn check_prerequisites() -> Result<String, ExactError> {
     let qemu = qemu_version()?;
-    let debian = "make the run on Debian; its bundle then replays with QEMU alone";
     for (program, remedy) in [
-        (MKE2FS, "apt install e2fsprogs"),
-        ("dpkg-query", debian),
-        ("apt-get", debian),
+        ("dpkg-query", ON_DEBIAN),
+        ("apt-get", ON_DEBIAN),
+        ("apt-cache", ON_DEBIAN),
     ] {
         require(program, remedy)?;
     }
+    if !fs::read_dir(cache_path("kernels")).is_ok_and(|mut all| all.next().is_some()) {
+        kernel_package()?;
+    }
+    require(MKE2FS, "apt install e2fsprogs")?;
     Ok(qemu)
+}
+
+/// The package of the current version of Debian's kernel. Other distributions have apt, but not that.
+pub(super) fn kernel_package() -> Result<String, ExactError> {
+    if let Some(package) = kernel_parts(KERNEL)?.into_iter().next() {
+        return Ok(package);
+    }
+    // Any package that apt knows shows that its lists are there.
+    let has_lists = output_of("apt-cache", ["madison", "dpkg"])?.contains('|');
+    let release = fs::read_to_string("/etc/os-release").unwrap_or_default();
+    let is_debian = release.lines().any(|line| line == "ID=debian");
+    Err(ExactError::Prerequisite {
+        missing: format!(
+            "making an exact run needs Debian's package {KERNEL}, which apt does not know"
+        ),
+        remedy: if is_debian && !has_lists {
+            "apt-get update"
+        } else {
+            ON_DEBIAN
+        },
+    })
+}
+
+/// Those dependencies of a package that may have the kernel or its modules.
+pub(super) fn kernel_parts(package: &str) -> Result<Vec<String>, ExactError> {
+    output_of("apt-cache", ["depends", package]).map(|text| kernel_parts_in(&text))
+}
+
+fn kernel_parts_in(dependencies: &str) -> Vec<String> {
+    let names = dependencies
+        .lines()
+        .filter_map(|line| line.trim().strip_prefix("Depends: "));
+    let prefixes = ["linux-image-", "linux-binary-", "linux-modules-"];
+    let parts = prefixes
+        .into_iter()
+        .flat_map(|prefix| names.clone().filter(move |it| it.starts_with(prefix)));
+    parts.map(str::to_owned).collect()
 }
 
 fn require(program: &str, remedy: &'static str) -> Result<PathBuf, ExactError> {
@@ -62,10 +106,17 @@ pub(super) fn output_of(
     Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
+/// The path of a directory of the cache, which need not exist.
+pub(super) fn cache_path(name: &str) -> PathBuf {
+    systems::software::cache_home()
+        .join("schism/exact")
+        .join(name)
+}
+
 /// Creates a directory of the cache. Only this user can read it, because snapshots may hold secrets.
 pub(super) fn cache_dir(name: &str) -> Result<PathBuf, ExactError> {
     let parent = systems::software::cache_home().join("schism");
-    let dir = parent.join("exact").join(name);
+    let dir = cache_path(name);
     let created = fs::create_dir_all(parent)
         .and_then(|()| DirBuilder::new().recursive(true).mode(0o700).create(&dir));
     created.map_err(error_at(&dir))?;
@@ -107,4 +158,17 @@ impl Drop for Workshop {
 /// Whether a text is a digest or an id, and so safe as the name of a file in the cache.
 pub(super) fn is_plain_name(text: &str) -> bool {
     !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_alphanumeric())
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn the_kernel_may_be_split_into_several_packages() {
+        let text = "linux-image-7\n  Depends: linux-base-7\n  Depends: linux-modules-7\n  \
+                    Depends: linux-binary-7\n  Conflicts: linux-image-7-unsigned\n";
+        assert_eq!(
+            super::kernel_parts_in(text),
+            ["linux-binary-7", "linux-modules-7"]
+        );
+    }
 }

@@ -1,20 +1,21 @@
 //! Builds, caches and verifies images. An image has everything that the guest executes, and is named
 //! after the digest of its files, because a second build would not give the same bytes.
 
-use std::fs::{self, File, Permissions};
-use std::io;
-use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
+use std::fs::{self, Permissions};
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use cluster::vm::{EMULATOR, create_disk_image};
 use report::results::{digest, digest_of};
 
-use super::contents::{Contents, Entry, Manifest};
+use super::contents::{Contents, Manifest};
 use super::error::{ExactError, error_at};
-use super::host::{Workshop, cache_dir, output_of};
+use super::heartbeat;
+use super::host::{Workshop, cache_dir, cache_path, output_of};
 use super::kernel::{self, BUSYBOX, INITRD, KERNEL};
 use super::needs::Needs;
 use crate::output;
+use crate::sharing::staging::{Entry, create_dirs, stage};
 
 pub const DISK: &str = "root.img";
 const MANIFEST: &str = "manifest.json";
@@ -47,7 +48,7 @@ pub struct Image {
 impl Image {
     /// The cached image with this id.
     pub fn open(id: &str) -> Result<Image, ExactError> {
-        let dir = cache_dir("images")?.join(id);
+        let dir = cache_path("images").join(id);
         match FILES
             .iter()
             .map(|name| dir.join(name))
@@ -65,8 +66,20 @@ impl Image {
         }
     }
 
+    /// The image that was added to the cache last.
+    pub fn latest() -> Option<Image> {
+        let entries = fs::read_dir(cache_path("images")).ok()?.flatten();
+        let images = entries.filter_map(|it| Image::open(it.file_name().to_str()?).ok());
+        images.max_by_key(|it| it.dir.metadata().and_then(|it| it.modified()).ok())
+    }
+
     /// The image for a cell, which is built unless the cache has one with the same sources.
     pub fn for_needs(needs: &Needs, label: &str) -> Result<Image, ExactError> {
+        let status = || format!("still preparing the image for {label}");
+        heartbeat::during(&status, || Image::find_or_build(needs, label))
+    }
+
+    fn find_or_build(needs: &Needs, label: &str) -> Result<Image, ExactError> {
         let kernel = kernel::fetch()?;
         let contents = Contents::list(needs, &kernel.join(BUSYBOX))?;
         let index = cache_dir("sources")?.join(digest_of_sources(&contents));
@@ -87,14 +100,13 @@ impl Image {
         }
         let new = workshop.dir.join("new");
         build(&contents, &kernel, &workshop.dir.join("root"), &new)?;
-        let image = Image::add_to_cache(&new)?;
+        let image = Image::add_to_cache(&new, id_of(&new)?)?;
         fs::write(&index, &image.id).map_err(error_at(&index))?;
         Ok(image)
     }
 
     /// Moves a directory of the [`Workshop`] into the cache.
-    pub fn add_to_cache(new: &Path) -> Result<Image, ExactError> {
-        let id = id_of(new)?;
+    pub fn add_to_cache(new: &Path, id: String) -> Result<Image, ExactError> {
         let dir = cache_dir("images")?.join(&id);
         // An earlier copy is incomplete.
         let _ = fs::remove_dir_all(&dir);
@@ -123,7 +135,12 @@ fn id_of(dir: &Path) -> Result<String, ExactError> {
     let digests = FILES
         .iter()
         .map(|name| digest(&dir.join(name)).map_err(error_at(&dir.join(name))));
-    Ok(digest_of(digests.collect::<Result<String, _>>()?.as_bytes())[..32].to_owned())
+    Ok(id_from(&digests.collect::<Result<String, _>>()?))
+}
+
+/// The id of an image, from the concatenated digests of its [`FILES`].
+pub fn id_from(digests: &str) -> String {
+    digest_of(digests.as_bytes())[..32].to_owned()
 }
 
 /// A digest that changes when a file of the image is added or modified on the host.
@@ -138,7 +155,7 @@ fn digest_of_sources(contents: &Contents) -> String {
         }
         other => format!("{path:?} {other:?}\n"),
     });
-    digest_of(String::from_iter(lines).as_bytes())
+    digest_of(format!("{}{:?}", String::from_iter(lines), contents.manifest.paths).as_bytes())
 }
 
 fn build(contents: &Contents, kernel: &Path, root: &Path, to: &Path) -> Result<(), ExactError> {
@@ -169,41 +186,4 @@ fn build(contents: &Contents, kernel: &Path, root: &Path, to: &Path) -> Result<(
     }
     let manifest = serde_json::to_vec_pretty(&contents.manifest).map_err(error_at(to))?;
     fs::write(to.join(MANIFEST), manifest).map_err(error_at(to))
-}
-
-/// Writes an entry, and returns its size.
-fn stage(entry: &Entry, to: &Path) -> io::Result<u64> {
-    create_dirs(to.parent().unwrap_or(to))?;
-    match entry {
-        Entry::Link(_) if to.is_dir() => Ok(0),
-        Entry::Link(target) => symlink(target, to).map(|()| 0),
-        Entry::Text(text) => {
-            fs::write(to, text)?;
-            fs::set_permissions(to, Permissions::from_mode(0o644)).map(|()| text.len() as u64)
-        }
-        // A native run of this user could not read it either.
-        Entry::Copy(from) if File::open(from).is_err() => Ok(0),
-        Entry::Copy(from) => {
-            let (bytes, metadata) = (fs::copy(from, to)?, from.metadata()?);
-            // Python compares this time with that of the compiled module.
-            File::open(to)?.set_modified(metadata.modified()?)?;
-            // A service may run as another user than the file's owner.
-            let mode = if metadata.mode() & 0o100 == 0 {
-                0o644
-            } else {
-                0o755
-            };
-            fs::set_permissions(to, Permissions::from_mode(mode)).map(|()| bytes)
-        }
-    }
-}
-
-/// Creates a directory and its parents for all users of the guest, whatever the umask is.
-fn create_dirs(dir: &Path) -> io::Result<()> {
-    if dir.is_dir() {
-        return Ok(());
-    }
-    create_dirs(dir.parent().unwrap_or(dir))?;
-    fs::create_dir(dir)?;
-    fs::set_permissions(dir, Permissions::from_mode(0o755))
 }

@@ -1,5 +1,6 @@
 //! A job: everything that a guest gets besides its image. The executable that wrote a job also reads
-//! it, so its format may change between releases.
+//! it, so its format may change between releases. That of [`Task::Stress`] may not, because it also
+//! runs in the images of bundles.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -20,8 +21,8 @@ use crate::suite::{self, Cell, Derivations, Suite};
 
 /// The directory of the job's files in the guest.
 pub const JOB_DIR: &str = "/run/job";
-const SETTINGS: &str = ".job.json";
-const PLAN: &str = "plan.toml";
+pub const SETTINGS: &str = ".job.json";
+pub const PLAN: &str = "plan.toml";
 
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Job {
@@ -148,6 +149,20 @@ impl CellJob {
         }
         Ok(suite)
     }
+}
+
+/// The names of the variables whose values a job's public archive has.
+pub fn variables_in(job: &[u8]) -> Vec<String> {
+    let settings = archive::find(job, SETTINGS).unwrap_or_default();
+    let settings: serde_json::Value = serde_json::from_slice(settings).unwrap_or_default();
+    let tables = settings["task"]["Run"]["variables"]
+        .as_array()
+        .into_iter()
+        .flatten();
+    tables
+        .filter_map(|it| it.as_object())
+        .flat_map(|it| it.keys().cloned())
+        .collect()
 }
 
 fn with_temporary_dir(

@@ -8,8 +8,8 @@ use report::inventory::files_below;
 use report::results::digest_of;
 
 use super::error::{ExactError, error_at};
-use super::host::{Workshop, cache_dir, output_of};
-use crate::{backend, install};
+use super::host::{Workshop, cache_dir, kernel_package, kernel_parts};
+use crate::install;
 
 /// The files that [`fetch`] provides.
 pub const KERNEL: &str = "kernel";
@@ -51,16 +51,10 @@ pub fn fetch() -> Result<PathBuf, ExactError> {
     }
     let workshop = Workshop::enter()?;
     if !dir.exists() {
-        let depends = output_of("apt-cache", ["depends", backend::KERNEL])?;
-        let mut names = depends
-            .lines()
-            .filter_map(|line| line.trim().strip_prefix("Depends: "));
-        let package = names.find(|name| name.starts_with("linux-image-"));
-        let package = package.ok_or_else(|| ExactError::Prerequisite {
-            missing: format!("apt does not know Debian's package {}", backend::KERNEL),
-            remedy: "apt-get update",
-        })?;
-        let packages = [package, "busybox-static"].map(str::to_owned);
+        // From Debian 14 on, this package is empty, and its dependencies have the files.
+        let package = kernel_package()?;
+        let mut packages = kernel_parts(&package)?;
+        packages.extend([package, "busybox-static".to_owned()]);
         install::unpack_debian("exact", &workshop.dir, &workshop.lock, &packages)?;
         let new = workshop.dir.join("new");
         let made = extract_files(&workshop.dir.join("debian"), &new);
@@ -71,7 +65,8 @@ pub fn fetch() -> Result<PathBuf, ExactError> {
 }
 
 fn extract_files(packages: &Path, to: &Path) -> io::Result<()> {
-    let all = files_below(packages)?;
+    let mut all = files_below(packages)?;
+    all.retain(|path| !packages.join(path).is_symlink());
     let find = |is_it: &dyn Fn(&str) -> bool| {
         let mut all = all.iter();
         let found = all.find(|path| {
@@ -84,7 +79,7 @@ fn extract_files(packages: &Path, to: &Path) -> io::Result<()> {
         found.map(|path| packages.join(path))
     };
     let missing = |what: &str| io::Error::other(format!("the packages have no {what}"));
-    let kernel = find(&|name| name.starts_with("vmlinuz-")).ok_or_else(|| missing(KERNEL))?;
+    let kernel = find(&|name| name.starts_with("vmlinuz")).ok_or_else(|| missing(KERNEL))?;
     let busybox = find(&|name| name == BUSYBOX).ok_or_else(|| missing(BUSYBOX))?;
     let mut files = vec![
         ("init".to_owned(), INIT.into()),

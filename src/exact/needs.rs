@@ -5,10 +5,10 @@ use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 
 use regex::Regex;
-use toml::{Table, Value};
 
 use crate::preflight::system_configurations;
 use crate::run::systems_with_copy_dirs;
+use crate::sharing::installation::{Usage, texts_for_nodes};
 use crate::suite::Cell;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -19,8 +19,8 @@ pub struct Needs {
     pub programs: BTreeSet<String>,
     /// The files and directories that parameters name.
     pub paths: BTreeSet<PathBuf>,
-    /// The directories of installed versions, by their keys.
-    pub installations: BTreeMap<String, PathBuf>,
+    /// The directories of installed versions and their use, by their keys.
+    pub installations: BTreeMap<String, (PathBuf, Usage)>,
     /// The lines of `/etc/passwd` for the service accounts that the system mentions.
     pub users: BTreeSet<String>,
 }
@@ -31,10 +31,11 @@ impl Needs {
         let passwd = std::fs::read_to_string("/etc/passwd").unwrap_or_default();
         for (system, _) in systems_with_copy_dirs(cell) {
             needs.packages.extend(system.packages().iter().cloned());
-            let mut definition: Table = system.definition_text().1.parse().unwrap_or_default();
-            // These commands run on the host.
-            definition.retain(|key, _| !["software", "secrets", "environment"].contains(&key));
-            needs.add_programs_in(&definition.into());
+            needs.programs.extend(
+                texts_for_nodes(system)
+                    .iter()
+                    .flat_map(|it| programs_in(it)),
+            );
             needs.users.extend(passwd.lines().filter_map(|line| {
                 let [name, _, uid, gid, ..] = Vec::from_iter(line.split(':'))[..] else {
                     return None;
@@ -49,28 +50,29 @@ impl Needs {
         }
         for (system, params) in system_configurations(cell) {
             let installation = system.installation(&params).ok().flatten();
-            needs
-                .installations
-                .extend(installation.map(|it| (it.key.clone(), it.dir())));
+            let mut installed = installation.map(|it| {
+                let entry = needs.installations.entry(it.key.clone());
+                entry.or_insert_with(|| (it.dir(), Usage::of(system)))
+            });
             for text in params.iter().filter_map(|(_, value)| value.as_str()) {
                 needs.programs.extend(programs_in(text));
-                let words = [text].into_iter().chain(text.split([':', ' ', ',', '=']));
-                needs
-                    .paths
-                    .extend(words.map(PathBuf::from).filter(|path| is_own_path(path)));
+                needs.paths.extend(
+                    words_of(text)
+                        .map(PathBuf::from)
+                        .filter(|path| is_own_path(path)),
+                );
+                if let Some((_, usage)) = &mut installed {
+                    usage.text.extend(["\n", text]);
+                }
             }
         }
         needs
     }
+}
 
-    fn add_programs_in(&mut self, value: &Value) {
-        match value {
-            Value::String(text) => self.programs.extend(programs_in(text)),
-            Value::Array(all) => all.iter().for_each(|it| self.add_programs_in(it)),
-            Value::Table(all) => all.values().for_each(|it| self.add_programs_in(it)),
-            _ => {}
-        }
-    }
+/// The parts of a parameter's value that may be paths.
+pub fn words_of(text: &str) -> impl Iterator<Item = &str> {
+    [text].into_iter().chain(text.split([':', ' ', ',', '=']))
 }
 
 /// The words of a script that stand where a command would, and the programs that it names by path.

@@ -8,6 +8,7 @@ use report::result::Exit;
 use report::results::digest_of;
 
 use super::error::{ExactError, error_at};
+use super::heartbeat;
 use super::host::cache_dir;
 use super::image::Image;
 use super::job::{CellJob, PackedJob, Task};
@@ -74,8 +75,10 @@ fn check_together(
         Task::Probe(job)
     };
     let job = PackedJob::of_cell(cell, cell.seed.unwrap_or_else(fresh_seed), with_faults)?;
-    let output =
-        Launch::new(image, &job).run(|_| Order::cancel_if(interrupt.borrow().is_some()))?;
+    let status = || format!("still checking {} in the guest", cell.system.name());
+    let output = heartbeat::during(&status, || {
+        Launch::new(image, &job).run(|_| Order::cancel_if(interrupt.borrow().is_some()))
+    })?;
     match output.text(EXIT_CODE).parse::<u8>() {
         Ok(0) => fs::write(&passed, "").map_err(error_at(&passed)),
         Ok(code) if code == Exit::Usage as u8 => Err(ExactError::Refused(format!(

@@ -193,7 +193,8 @@ pub(super) fn history_in(output: &Output) -> Vec<u8> {
     }
 }
 
-fn run_dir_in(dir: &Path) -> Result<PathBuf, ExactError> {
+/// The directory of the exact run at or in `dir`.
+pub(super) fn run_dir_in(dir: &Path) -> Result<PathBuf, ExactError> {
     if dir.join(RECORD).exists() {
         return Ok(dir.to_owned());
     }

@@ -18,11 +18,17 @@ pub const GUESTS: usize = 3;
 
 /// Runs the same job in one guest, and then in the others at once. Returns the version of QEMU.
 pub fn run(is_cancelled: &(dyn Fn() -> bool + Sync)) -> Result<String, ExactError> {
-    let qemu = host::check_prerequisites()?;
-    let (image, job) = (
-        Image::for_needs(&Needs::default(), "the test")?,
-        PackedJob::of_task(Task::Stress)?,
-    );
+    let qemu = host::qemu_version()?;
+    let image = match host::check_prerequisites() {
+        Ok(_) => Image::for_needs(&Needs::default(), "the test")?,
+        // A host that cannot build an image may have one from a bundle.
+        Err(error) => Image::latest().ok_or_else(|| {
+            ExactError::Guest(format!(
+                "{error}\nhint: after the replay of a bundle, this test uses the bundle's image"
+            ))
+        })?,
+    };
+    let job = PackedJob::of_task(Task::Stress)?;
     let measure = || {
         let output = Launch::new(&image, &job).run(|_| Order::cancel_if(is_cancelled()))?;
         let lengths = output.text(STDOUT);

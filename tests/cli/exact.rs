@@ -1,5 +1,7 @@
 //! Exact runs: capturing, replaying, inspecting and exporting them.
 
+mod sharing;
+
 use std::fs;
 use std::os::unix::fs::chown;
 use std::os::unix::process::CommandExt;
@@ -88,12 +90,33 @@ fn what_cannot_be_exact_is_refused_before_anything_is_built() {
         ("replay nowhere", "not the directory of a run"),
         ("replay s.toml", "not a complete bundle"),
         ("replay . --export s.toml", "s.toml exists"),
+        ("replay . --dry-run", "--export <FILE>"),
         ("capture . --within 0s", "needs time"),
     ] {
         schism(dir.path(), line, 2, &[text]);
     }
     assert!(!dir.path().join("cache").exists());
     assert_exit_and_output(&dir, "exact-guest init", 2, "internal command");
+}
+
+#[test]
+#[cfg(target_arch = "x86_64")]
+fn a_distribution_without_debians_kernel_is_not_told_to_update() {
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    for name in ["qemu-system-x86_64", "apt-get", "dpkg-query"] {
+        crate::files::install_mock_program(dir, name, "");
+    }
+    let path = crate::files::install_mock_program(
+        dir,
+        "apt-cache",
+        "[ $1 = madison ] && echo 'dpkg | 1ubuntu6 | noble'",
+    );
+    expect(
+        with_cache(dir, &["doctor", "--exact"]).env("PATH", path),
+        4,
+        &["make the run on Debian"],
+    );
 }
 
 #[test]
@@ -109,12 +132,13 @@ fn a_violation_is_captured_inspected_and_replayed_by_another_user() {
         2,
         &["not an exact run", "schism capture"],
     );
-    schism(
+    let captured = schism(
         dir,
         "capture results/t/latest/ids -j1",
         0,
         &["captured: schism replay"],
     );
+    assert_eq!(captured.stdout.lines().count(), 1, "{}", captured.stdout);
     fs::rename(
         suite_run_dir(dir, "t-captured").join("ids"),
         dir.join("run"),

@@ -1,0 +1,128 @@
+//! Copies a run for a published search: the files that the run wrote, without the author's paths.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::{fs, io};
+
+use regex::bytes::Regex;
+use report::inventory;
+use report::published::{CLAIMS, HISTORY, SYSTEM_SOURCE};
+use report::results::digest_of;
+
+use super::host_paths::HostPaths;
+use super::kind::{Kind, has_extension, is_hidden};
+
+/// The files that have the digests of the others.
+const WITH_DIGESTS: [&str; 3] = ["result.json", "report.html", "report.md"];
+
+/// How the copies differ from their runs, beyond logs and reports.
+#[derive(Debug, Default)]
+pub struct Changes {
+    pub has_changed_history: bool,
+    /// The plans and definitions in which a path was replaced.
+    pub definitions: BTreeSet<PathBuf>,
+    /// Keys, and binary files with a path.
+    pub left_out: BTreeSet<PathBuf>,
+}
+
+pub fn copy(from: &Path, to: &Path, paths: &HostPaths, changes: &mut Changes) -> io::Result<()> {
+    let mut names = inventory::generated_files(from)?;
+    names.retain(|name| {
+        let is_private = |part: &std::ffi::OsStr| {
+            [SYSTEM_SOURCE, CLAIMS, "__pycache__"]
+                .iter()
+                .any(|it| part == *it)
+        };
+        let is_file = from
+            .join(name)
+            .symlink_metadata()
+            .is_ok_and(|it| it.is_file());
+        is_file && !is_hidden(name) && !name.iter().any(is_private)
+    });
+    let has_digests = |name: &Path| WITH_DIGESTS.iter().any(|it| name == Path::new(it));
+    names.sort_by_key(|name| has_digests(name));
+    let mut digests: Vec<(Regex, String)> = Vec::new();
+    fs::create_dir_all(to)?;
+    for name in names {
+        let (source, copy) = (from.join(&name), to.join(&name));
+        let is_packed = name.to_string_lossy().ends_with(".jsonl.zst");
+        let original = if is_packed {
+            history::read_unpacked(&source)?
+        } else {
+            fs::read(&source)?
+        };
+        let mut text = paths.remove_from(&original).into_owned();
+        let is_binary = original.contains(&0) && !has_extension(&name, "log");
+        let is_key = name.iter().count() > 1 && Kind::of(&name, 0, &original) == Kind::Key;
+        if is_key || (is_binary && text != original) {
+            changes.left_out.insert(name);
+            continue;
+        }
+        if has_digests(&name) {
+            for (old, new) in &digests {
+                text = old.replace_all(&text, new.as_bytes()).into_owned();
+            }
+        } else if text != original {
+            digests.push((
+                Regex::new(&digest_of(&original)).map_err(io::Error::other)?,
+                digest_of(&text),
+            ));
+            changes.has_changed_history |= name.to_string_lossy().starts_with(HISTORY);
+            if !is_packed && !has_extension(&name, "log txt json jsonl") {
+                changes.definitions.insert(name);
+            }
+        }
+        fs::create_dir_all(copy.parent().unwrap_or(to))?;
+        fs::write(
+            &copy,
+            if is_packed {
+                zstd::encode_all(&*text, 0)?
+            } else {
+                text
+            },
+        )?;
+        fs::set_permissions(copy, source.metadata()?.permissions())?;
+    }
+    inventory::record(to).map_err(io::Error::other)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_copy_has_the_runs_own_files_and_the_digest_of_its_changed_history() {
+        let (from, to) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let (from, to, text) = (from.path(), to.path(), b"at /home/ann/db/client.py");
+        fs::create_dir(from.join("db")).unwrap();
+        for name in [
+            "client.log",
+            SYSTEM_SOURCE,
+            "db/.schism-hidden.json",
+            "db/store.p12",
+        ] {
+            fs::write(from.join(name), text).unwrap();
+        }
+        fs::write(from.join("db/client"), "\0/home/ann/db").unwrap();
+        fs::write(from.join("history.jsonl.zst"), history::pack(text)).unwrap();
+        fs::write(from.join("result.json"), digest_of(text)).unwrap();
+        inventory::record(from).unwrap();
+        fs::write(from.join("notes.md"), "mine").unwrap();
+        let mut changes = Changes::default();
+        copy(from, to, &HostPaths::new(&[], &[]).unwrap(), &mut changes).unwrap();
+        let expected = [
+            "client.log",
+            "files.json",
+            "history.jsonl.zst",
+            "result.json",
+        ];
+        assert_eq!(inventory::files_below(to).unwrap(), expected.map(Path::new));
+        let history = history::read_unpacked(&to.join("history.jsonl.zst")).unwrap();
+        assert_eq!(history, b"at .../client.py");
+        assert_eq!(
+            fs::read_to_string(to.join("result.json")).unwrap(),
+            digest_of(&history)
+        );
+        assert!(changes.has_changed_history);
+    }
+}
