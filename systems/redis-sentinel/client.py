@@ -46,6 +46,7 @@ class Client:
 
     def _do(self, op, *command):
         """Asks the sentinel of its node for the primary each time. What fails before that answers has sent nothing."""
+        op.served_by()  # op.node is only the sentinel
         options = {"socket_timeout": op.timeout, "retry": ONCE}
         try:
             own = {**options, "password": PASSWORDS["sentinel"]}
@@ -91,6 +92,11 @@ class Client:
                 connect(op, kind, self._hosts[op.node], port).execute_command(*command)
             except (redis.AuthenticationError, redis.ResponseError) as error:
                 raise schism.Fail(f"unauthorized: check `{kind}-password`: {error}")
+        try:
+            connect(op, "redis", self._hosts[op.node], self._port).info()
+            connect(op, "sentinel", self._hosts[op.node], 26379).sentinel_master(self._primary_name(op))
+        except redis.ResponseError as error:
+            raise schism.Fail(f"unauthorized: finding the primary needs INFO, SENTINEL and the right `primary-name`: {error}")
 
     def replica_state(self, op: schism.Op) -> dict[str, object]:
         """Locks are left out, because each server expires them by its own clock."""

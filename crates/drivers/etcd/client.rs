@@ -354,17 +354,35 @@ impl MemberConnections {
         Ok(self.put(op, key, &Value::Null, timeout).await?.into())
     }
 
-    /// Reads a key under this run's prefix, which a user needs a permission for.
+    /// Tries the requests that a run needs permissions for, without changing any data.
     async fn check_access(&mut self, op: &Op, timeout: &mut OpTimeout) -> Result<Value, Failure> {
-        match self.read(op, false, timeout).await {
-            Err(failure) if failure.is_definite_with_code("unauthorized") => {
-                Err(Failure::definite(
-                    "unauthorized: `etcd-password`, and `etcd-user` unless it is root, must name a user \
-                 who may read and write the key prefix",
-                ))
+        const KEYS: &str = "`etcd-password`, and `etcd-user` unless it is root, must name a user \
+            who may read and write the key prefix";
+        const STATUS: &str = "this version of etcd reports its status only to the role root, and \
+            schism needs it to find the leader; grant that role to `etcd-user`, or upgrade etcd";
+        let explain = |remedy: &'static str| {
+            move |failure: Failure| match failure.text() {
+                "unauthorized" => Failure::definite(format!("unauthorized: {remedy}")),
+                _ => failure,
             }
-            read => read,
-        }
+        };
+        let value = self.read(op, false, timeout).await.map_err(explain(KEYS))?;
+        // etcd checks the permission for a write even if its condition is false.
+        let never = Compare::Create {
+            key: self.register_key(op),
+            create_revision: i64::MAX.to_string(),
+        };
+        let write = Operation::RequestPut(put_request(self.register_key(op), &value));
+        self.send_txn(op, never, write, timeout)
+            .await
+            .map_err(explain(KEYS))?;
+        self.query_status(op, timeout)
+            .await
+            .map_err(explain(STATUS))?;
+        self.member_names(op, timeout)
+            .await
+            .map_err(explain(STATUS))?;
+        Ok(value)
     }
 
     /// Deletes all keys of this run, and returns their number.

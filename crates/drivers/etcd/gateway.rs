@@ -301,11 +301,31 @@ pub(crate) static ERRORS: &[ErrorClass] = &[
     ),
 ];
 
+/// Classifies a response that is not the gateway's JSON. etcd's HTTP server refuses some requests in
+/// plain text before the gateway sees them (`server/embed/serve.go`).
+fn classify_plain_response(response: &Answer) -> Failure {
+    let text = String::from_utf8_lossy(&response.body);
+    match (response.status, text.trim()) {
+        (400, text) if text.starts_with("CommonName of client") => Failure::definite(
+            "unauthorized: with authentication enabled, etcd's JSON gateway refuses a client \
+             certificate that has a common name; give `tls-cert` one without, and set `etcd-password`",
+        ),
+        (404, "404 page not found") => Failure::definite(
+            "unavailable: this port has no JSON gateway; etcd needs `enable-grpc-gateway`",
+        ),
+        (status, "") => Failure::indefinite(format!("bad-answer: status {status}")),
+        (status, text) => {
+            let text = crate::secrets::excerpt(text, 200);
+            Failure::indefinite(format!("bad-answer: status {status}: {text}"))
+        }
+    }
+}
+
 /// Parses a gateway response, classifying errors by [`ERRORS`].
 pub(super) fn parse_response<'a, R: Deserialize<'a>>(
     http_response: &'a Answer,
 ) -> Result<R, Failure> {
-    let unparsable = || Failure::indefinite(format!("bad-answer: status {}", http_response.status));
+    let unparsable = || classify_plain_response(http_response);
     if http_response.status == 200
         && let Ok(response) = serde_json::from_slice(&http_response.body)
     {
@@ -365,6 +385,18 @@ mod tests {
         ] {
             let read = parse_response::<Done>(&http_response(status, body));
             assert!(matches!(read, Err(Failure::Indefinite(_))), "{body}");
+        }
+    }
+
+    #[test]
+    fn a_plain_text_refusal_keeps_its_reason() {
+        for (status, body, expected) in [
+            (400, "CommonName of client sending a request", "common name"),
+            (404, "404 page not found\n", "enable-grpc-gateway"),
+            (421, "unknown Host\n", "status 421: unknown Host"),
+        ] {
+            let failure = parse_response::<Done>(&http_response(status, body)).unwrap_err();
+            assert!(failure.text().contains(expected), "{failure:?}");
         }
     }
 
