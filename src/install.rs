@@ -7,6 +7,7 @@
 mod debian;
 mod digests;
 mod error;
+mod go_version;
 mod registries;
 mod tools;
 
@@ -46,6 +47,10 @@ pub fn install(system: &System, installation: &Installation) -> Result<(), Vec<I
             Ok(()) => return Ok(()),
             Err(error) => errors.push(error),
         }
+        errors.extend(go_version::too_old(
+            &workspace.dir.join("build"),
+            &source.go,
+        ));
         // The next attempt removes what remains.
         let _ = fs::remove_dir_all(&workspace.dir);
     }

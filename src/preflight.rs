@@ -304,6 +304,9 @@ pub async fn probe_systems(suite: &Suite) -> SystemProblems {
             }
         }
     }
+    // Cells with different parameters usually fail alike.
+    let mut seen = BTreeSet::new();
+    problems.refusals.retain(|it| seen.insert(it.clone()));
     problems
 }
 

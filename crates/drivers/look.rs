@@ -35,7 +35,7 @@ pub enum LookError {
     /// A secret cannot be fetched.
     #[error(transparent)]
     Secret(#[from] SecretError),
-    /// The version command printed no version, probably because the system is not installed.
+    /// The selected version is not installed, or the version command printed no version.
     #[error("{}{}", describe_version_failure(.line, .said), install_hint(.install))]
     Version {
         /// The version command.
@@ -55,6 +55,14 @@ pub enum LookError {
     },
 }
 
+impl LookError {
+    /// Whether `schism install` has yet to install the selected version.
+    #[doc(hidden)]
+    pub fn needs_install_command(&self) -> bool {
+        matches!(self, LookError::Version { said, .. } if said.starts_with(NOT_INSTALLED))
+    }
+}
+
 fn describe_version_failure(line: &str, said: &str) -> String {
     match said.starts_with(NOT_INSTALLED) {
         true => said.to_owned(),
@@ -69,10 +77,21 @@ fn install_hint(install: &str) -> String {
     }
 }
 
+/// Whether there are packages, and this host's dpkg has installed all of them.
+fn has_debian_packages(packages: &[String]) -> bool {
+    let status = std::fs::read_to_string("/var/lib/dpkg/status").unwrap_or_default();
+    let installed = status
+        .split("\n\n")
+        .filter(|it| it.contains(" ok installed\n"));
+    let names =
+        Vec::from_iter(installed.filter_map(|it| it.lines().next()?.strip_prefix("Package: ")));
+    !packages.is_empty() && packages.iter().all(|it| names.contains(&it.as_str()))
+}
+
 /// A system's version and its client's capabilities.
 #[derive(Debug, Clone)]
 pub struct SystemInfo {
-    /// The system's version; `unknown` if it has no version command.
+    /// The system's version. Without a version command it is the selected one, or `unknown`.
     pub version: String,
     /// The client program's handshake response.
     pub client: ClientHello,
@@ -136,7 +155,32 @@ impl System {
         if let Some(line) = self.status_line(params, schism)? {
             add_functions(&mut client, self.probe_client(&line, timeout, shell).await?);
         }
+        let version = self.implied_version(params).unwrap_or(version);
         Ok(SystemInfo { version, client })
+    }
+
+    /// The version that `[software]` selects, if the system has no command that reports one.
+    #[doc(hidden)]
+    pub fn implied_version(&self, params: &Params) -> Option<String> {
+        let selected = self.selected_version(params)?;
+        matches!(self.version_line(params, "schism"), Ok(None)).then(|| selected.to_owned())
+    }
+
+    /// Explains why the client command `line` did not complete its handshake.
+    fn handshake_error(&self, line: &str, error: crate::Error) -> LookError {
+        let text = error.to_string();
+        if let Some(at) = text.find(&format!("{NOT_INSTALLED} run `schism install ")) {
+            return LookError::Version {
+                line: line.to_owned(),
+                said: text[at..].trim_end().to_owned(),
+                install: String::new(),
+            };
+        }
+        let install = match has_debian_packages(self.packages()) {
+            true => String::new(),
+            false => self.install(),
+        };
+        LookError::Client { error, install }
     }
 
     /// Creates a temporary copy of the system's directory, and the argv of a shell that runs in it.
@@ -154,7 +198,8 @@ impl System {
     /// Starts a client command and returns its handshake.
     ///
     /// # Errors
-    /// [`LookError::Client`] if the handshake fails.
+    /// [`LookError::Version`] if the selected version is not installed, and [`LookError::Client`] if
+    /// the handshake fails for another reason.
     pub async fn probe_client(
         &self,
         line: &str,
@@ -198,10 +243,7 @@ impl System {
         secrets: &Secrets,
     ) -> Result<ClientHello, LookError> {
         let (copy, shell) = self.prepare_temporary_copy(shell, secrets)?;
-        let failed = |error| LookError::Client {
-            error,
-            install: self.install(),
-        };
+        let failed = |error| self.handshake_error(line, error);
         let (child, mut events) =
             Child::start(&shell, line, copy.path(), secrets.env(), Errors::Kept).map_err(failed)?;
         // Avoid the system's port, where an unrelated server may listen.

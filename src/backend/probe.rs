@@ -88,8 +88,11 @@ pub async fn probe_system(
         system.probe_client(&client_line, within, &shell),
     );
     let version = version.map_err(|error| with_image_hint(error, engine))?;
+    let version = system.implied_version(params).unwrap_or(version);
     let in_image = match client {
-        Err(LookError::Client { error, .. }) => error,
+        Err(LookError::Client { error, .. }) => error.to_string(),
+        // The host may have the installation that the image lacks.
+        Err(LookError::Version { said, .. }) => said,
         client => {
             let mut client = client?;
             if let Some(line) = &status_line {
@@ -102,10 +105,7 @@ pub async fn probe_system(
         }
     };
     // A slow host must not change which client library is tested.
-    if in_image
-        .to_string()
-        .contains(&TransportError::HandshakeTimeout(within).to_string())
-    {
+    if in_image.contains(&TransportError::HandshakeTimeout(within).to_string()) {
         return Err(client_error(format!(
             "in the image {}: {in_image}",
             engine.image

@@ -91,7 +91,8 @@ pub(super) fn install_or_report(system: &System, installation: &Installation) ->
         output::error(format_args!("{}: {error}", installation.label));
     }
     let is_download = |error: &InstallError| matches!(error, InstallError::Step { .. });
-    if errors.iter().any(is_download) {
+    let is_cause = |error: &InstallError| matches!(error, InstallError::OldGo { .. });
+    if errors.iter().any(is_download) && !errors.iter().any(is_cause) {
         output::eprintln(
             "hint: check that the version exists, and that the package manager reaches its registry",
         );

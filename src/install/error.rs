@@ -13,6 +13,10 @@ pub enum InstallError {
     /// The failure of the system's own `build` script.
     #[error(transparent)]
     Build(Box<InstallError>),
+    #[error(
+        "its modules need Go {needed} or later, but `go` on the PATH is {found}: install a newer one (https://go.dev/dl)"
+    )]
+    OldGo { needed: String, found: String },
     #[error("Debian has no {package}; it has: {known}")]
     NotInDebian { package: String, known: String },
     #[error("no downloaded package has the digest {0}, which `sha256` requires")]

@@ -119,7 +119,8 @@ impl SystemFacts {
         let script = format!("(\n{line}\n)\necho '{SEPARATOR}'\n(\n{packages}\n){DIGESTS}");
         let output = run_on_first_server(run, cluster, &script).await;
         let (version, programs) = output.split_once(SEPARATOR).unwrap_or((&output, ""));
-        if let Some(version) = systems::look::version_in(version) {
+        let implied = run.cell.system.implied_version(&run.cell.system_params);
+        if let Some(version) = implied.or_else(|| systems::look::version_in(version)) {
             self.version = version;
         }
         self.programs.extend(parse_digests(programs));

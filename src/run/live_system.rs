@@ -509,6 +509,7 @@ impl Deployment for LiveSystem {
         }
         let params = self.node_params(node);
         let version = self.query_version(node, &params).await;
+        let version = version.or_else(|| self.cell.system.implied_version(&params));
         let version = version.unwrap_or_else(|| "unknown version".to_owned());
         self.cell.system.check_version(&params, &version)?;
         Ok(version)

@@ -87,7 +87,8 @@ pub(super) async fn start(
             checked.map_err(|why| Abort::Failed("system", why))?;
         }
     }
-    if cell.is_bug_fixed_in(&facts.version) {
+    // A selected commit has no order.
+    if systems::look::version_in(&facts.version).is_some_and(|it| cell.is_bug_fixed_in(&it)) {
         run.cell.drop_expectation();
         journal.notes.push(format!(
             "no violation is expected: version {} has the fix",

@@ -284,3 +284,53 @@ fn a_built_in_system_wins_over_a_plain_directory_of_its_name() {
         "has nothing to install",
     );
 }
+
+#[test]
+fn a_system_without_a_version_command_has_the_selected_version() {
+    let dir = project();
+    let system = SYSTEM.replace("version = \"db-version\"", "packages = ['no-such-package']");
+    write(&dir, "db/system.toml", &system);
+    let run = "run --system db --nodes 1 --workload register --time-limit 2s";
+    for command in [run, "client-test db", "explore db"] {
+        let said = exits(2, &dir, command).stderr;
+        assert_eq!(
+            said.matches("not installed: run `schism install").count(),
+            1,
+            "{said}"
+        );
+        assert!(
+            !said.contains("apt install") && !said.contains("exit status"),
+            "{said}"
+        );
+    }
+    exits(0, &dir, "install db");
+    write(
+        &dir,
+        "s.toml",
+        "name = 's'\n[[cell]]\nid = 'a'\nsystem = 'db'\nnodes = 1\nworkload = 'register'\ntime-limit = '2s'",
+    );
+    run_to_exit(&mut schism_in(&dir, "run s.toml"));
+    assert_contains(
+        &read(suite_run_dir(dir.path(), "s").join("a/report.html")),
+        &["db 1.0"],
+    );
+}
+
+#[test]
+fn a_failed_build_names_the_go_version_that_its_modules_need() {
+    let dir = project();
+    write(
+        &dir,
+        "db/system.toml",
+        &SYSTEM.replace("chmod +x db-version", "go build"),
+    );
+    write(&dir, "db/go.mod", "module db\n\ngo 1.9\n");
+    for (found, is_too_old) in [("1.19.8", true), ("1.24.0", false)] {
+        let go = format!(
+            "#!/bin/sh\ncase $1 in env) echo go{found};; list) echo 1.24;; *) exit 1;; esac"
+        );
+        write_executable(dir.path(), "tools/go", &go);
+        let said = exits(2, &dir, "install db").stderr;
+        assert_eq!(said.contains("need Go 1.24 or later"), is_too_old, "{said}");
+    }
+}
