@@ -24,6 +24,8 @@ class Jobs {
     const [host, port] = address.split(":");
     const connection = { host, port: Number(port) };
     const options = { connection, concurrency: 500, lockDuration: lockMs, stalledInterval: lockMs / 2, maxStalledCount: UNLIMITED };
+    // ioredis resends unanswered commands. That stays on here: the queue promises only at-least-once delivery,
+    // and no error of the library is reported as a definite failure.
     this.queue = new Queue("jobs", { connection });
     this.worker = new Worker("jobs", (job) => this.offer(job.data), options);
     this.queue.on("error", (error) => console.error(`queue: ${error}`));

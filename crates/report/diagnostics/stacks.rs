@@ -13,6 +13,8 @@ const GO_RUNTIME: &[&str] = &[
 ];
 const GO_BLOCKED: &[&str] = &["sync.Mutex", "sync.RWMutex", "semacquire", "chan send"];
 const JVM_RUNTIME: &[&str] = &["java.", "jdk.", "sun."];
+/// The frame in which the Java module calls a client. A copy of the module may be in any package.
+const JVM_OPERATION: &str = "Schism$Worker.lambda$call$";
 const PYTHON_RUNTIME: &[&str] = &["/threading.py", "/concurrent/futures/", "/schism.py"];
 
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -74,7 +76,7 @@ fn parse_jvm(block: &str) -> Option<Stack> {
     Some(Stack {
         is_blocked: state.starts_with("BLOCKED")
             || block.contains("Lock.lock")
-            || block.contains(".invoke(") && block.contains("at Schism$Worker."),
+            || block.contains(JVM_OPERATION),
         state: state.to_owned(),
         frames: frames.map(str::to_owned).collect(),
     })
@@ -133,6 +135,19 @@ mod tests {
                 "1 main.idle  /a.go:54"
             ]
         );
+    }
+
+    #[test]
+    fn a_java_operation_is_blocked_in_any_package() {
+        for (frame, is_blocked) in [
+            ("Schism$Worker.lambda$call$3", true),
+            ("schism.Schism$Worker.lambda$call$5", true),
+            ("schism.Schism$Worker.call", false),
+        ] {
+            let dump =
+                format!("java.lang.Thread.State: TIMED_WAITING\n\tat {frame}(Schism.java:8)\n");
+            assert_eq!(summarize(&dump)[0].0.is_blocked, is_blocked, "{frame}");
+        }
     }
 
     #[test]

@@ -4,6 +4,7 @@
 
 mod clocks;
 mod hammer;
+#[cfg(target_arch = "x86_64")]
 mod inside;
 mod lifecycle;
 mod network;
@@ -73,5 +74,8 @@ fn main() -> ExitCode {
     if programs::run_requested_program() {
         return ExitCode::SUCCESS;
     }
-    support::main(TESTS)
+    // Only x86-64 has per-process clocks.
+    let is_supported =
+        |test: &Test| cfg!(target_arch = "x86_64") || !test.0.starts_with("clocks::");
+    support::main(Vec::from_iter(TESTS.iter().copied().filter(is_supported)).leak())
 }

@@ -28,6 +28,7 @@ pub(crate) fn run_requested_program() -> bool {
         ["send", to, bytes] => send_random_bytes(to, number(bytes) as usize),
         ["receive"] => print_digest_of_tcp_stream(),
         ["hammer"] => crate::hammer::run_clock_reader(),
+        #[cfg(target_arch = "x86_64")]
         ["inside", how] => crate::inside::suspend_child_in_vdso_prologue(how),
         ["tamper"] => crate::hammer::tamper_with_vdso(),
         ["lines", count] => print_then_count_input_lines(number(count)),
