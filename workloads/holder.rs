@@ -34,6 +34,11 @@ pub const CLIENT_EXITED: &str = "client-exited";
 /// fault's id.
 pub const FAULT_ENDED: &str = "fault-ended";
 
+/// The function name of the unsolicited update with the result of an `acquire` that was granted
+/// after it had timed out. The thread then releases that lock.
+#[doc(hidden)]
+pub const LATE_GRANT: &str = "late-grant";
+
 /// The time between the end of a fault and the handover after it, in nanoseconds.
 pub const HANDOVER_DELAY_NS: u64 = 1_000_000_000;
 
@@ -72,7 +77,8 @@ before it resigns, the second releases at once, the third renews at once, and th
 **A client that is killed** forgets its locks. After a restart, its threads begin with `acquire`.
 
 **An indeterminate `acquire`** may have been granted. The thread does not know the token and writes
-nothing under it; it retries, and the unknown lease is expected to expire.
+nothing under it; it retries, and the unknown lease is expected to expire. If the grant is reported
+after all, the thread releases it.
 
 **After an indeterminate `put`** the next holder begins with a `get`, unless `get-ratio` is 0. That
 shows whether the write was accepted, before it is overwritten.
@@ -203,6 +209,8 @@ struct Holder {
     state: State,
     /// The open operation and its invocation time.
     open: Option<(HolderOp, u64)>,
+    /// The token of a [`LATE_GRANT`], until no operation is open.
+    late_token: Option<Value>,
 }
 
 #[derive(Debug, Clone)]
@@ -307,6 +315,7 @@ impl Holders {
                 },
                 random,
                 open: None,
+                late_token: None,
             }
         });
         Holders {
@@ -466,6 +475,13 @@ impl Generator for Holders {
                     hold.keep_until = update.time.saturating_add(hold.ttl.saturating_mul(2));
                 }
             }
+            Outcome::Unasked if update.f == LATE_GRANT => {
+                let holder = self.holders.get_mut(update.thread);
+                if let Some(holder) = holder.filter(|holder| holder.key == *update.key) {
+                    holder.late_token = Some(update.value["token"].clone());
+                    holder.release_late_grant(update.time);
+                }
+            }
             Outcome::Unasked if update.f == CLIENT_EXITED => {
                 if let Some(holder) = self.holders.get_mut(update.thread) {
                     holder.delay_next_acquire(update.time, &self.config);
@@ -490,6 +506,7 @@ impl Generator for Holders {
                     && let Some((action, since)) = holder.open.take()
                 {
                     holder.on_completion(action, since, update, &self.config);
+                    holder.release_late_grant(update.time);
                     self.adjust_release_time(action, since, update);
                     self.read_indeterminate_write(action, update);
                 }
@@ -626,6 +643,20 @@ impl Holder {
         }
         // After an indeterminate operation, write next instead of reading.
         hold.reads_next &= update.outcome != Outcome::Info;
+    }
+
+    /// Schedules the release of a late grant, unless a newer grant has replaced it.
+    fn release_late_grant(&mut self, now: u64) {
+        if self.open.is_none()
+            && let Some(token) = self.late_token.take()
+            && matches!(self.state, State::Idle { .. })
+        {
+            self.state = State::Unlocking {
+                at: now,
+                token,
+                renews_first: false,
+            };
+        }
     }
 
     /// Stops writing, and schedules the release.

@@ -46,6 +46,8 @@ pub use declaration::Declaration;
 pub use driver::{Driver, Step};
 pub use error::Error;
 pub use generator::Generator;
+#[doc(hidden)]
+pub use holder::LATE_GRANT;
 pub use holder::{CLIENT_EXITED, FAULT_ENDED, HANDOVER_DELAY_NS, TARGETED, is_grant, is_loss};
 pub use names::intern;
 pub use random;

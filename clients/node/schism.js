@@ -42,7 +42,7 @@ const { version } = require("./package.json");
 
 /** @typedef {{id: number, process: number, thread?: number, f: string, node?: string, key?: string | number, value?: unknown, timeout_ms: number}} Invocation */
 
-/** These have no effect, so their errors are definite failures. */
+/** These have no effect, so their errors are definite failures. The handshake may have another list. */
 const READS = ["read", "read-serializable", "final-read", "get", "status"];
 /** A library that honors its timeout answers within this much more. */
 const GRACE_MS = 500;
@@ -134,7 +134,7 @@ class Worker {
   queue = Promise.resolve();
 
   /**
-   * @param {{can: string[], names: string[], make: () => Client | Promise<Client>}} setup
+   * @param {{can: string[], names: string[], reads: string[], releasesLate: boolean, make: () => Client | Promise<Client>}} setup
    * @param {boolean} keep
    * @param {number} thread
    */
@@ -146,16 +146,26 @@ class Worker {
 
   /**
    * @param {Invocation} request
-   * @returns {Promise<void>}
+   * @returns {{op: Op, countdown: Countdown, reply: object, chosen: {node?: string}}} `chosen` has the node that this
+   *   worker chose, once the client has read it.
    */
-  async handle(request) {
-    const { can, names } = this.setup;
+  prepare(request) {
+    const { names } = this.setup;
     const countdown = new Countdown(request.timeout_ms);
     const reply = { id: request.id };
+    /** @type {{node?: string}} */
+    const chosen = {};
+    let node = request.node ?? names[this.nextNode % names.length];
     /** @type {Op} */
     const op = {
       f: request.f,
-      node: request.node ?? names[this.nextNode % names.length],
+      get node() {
+        if (!request.node && names.includes(node)) chosen.node = node;
+        return node;
+      },
+      set node(name) {
+        node = name;
+      },
       key: String(request.key ?? "default"),
       value: request.value ?? null,
       process: request.process,
@@ -166,15 +176,26 @@ class Worker {
       servedBy: (node, group) => void Object.assign(reply, { node, group }),
       tell: (f, value) => send({ x: "event", f, process: op.process, key: op.key, value }),
     };
+    return { op, countdown, reply, chosen };
+  }
+
+  /**
+   * @param {Invocation} request
+   * @returns {Promise<void>}
+   */
+  async handle(request) {
+    const { can, reads, releasesLate } = this.setup;
+    const { op, countdown, reply, chosen } = this.prepare(request);
     let sent = false;
     try {
       if (!can.includes(op.f)) throw new Fail(`unknown-function: ${op.f}`);
       const client = await this.idleClient(op, countdown);
       this.keep ||= op.f === "acquire";
-      sent = !READS.includes(op.f);
+      sent = !reads.includes(op.f);
       const value = await this.call(op, countdown, async () => client.invoke(op));
-      send({ x: "ok", ...reply, value });
+      send({ x: "ok", ...chosen, ...reply, value });
     } catch (error) {
+      if (this.blocked && sent && op.f === "acquire" && releasesLate) this.releaseLateGrant(this.blocked, { ...request, node: op.node });
       this.nextNode++;
       if (error instanceof Fail) return send({ x: "fail", ...reply, error: error.message || "unavailable" });
       // During a fault, every operation may throw from the same place.
@@ -184,6 +205,28 @@ class Worker {
       const code = errorCode(error) ?? (sent ? "unknown" : "unavailable");
       send({ x: sent ? "info" : "fail", ...reply, error: `${code}: ${error}` });
     }
+  }
+
+  /**
+   * The harness does not know of a grant after the timeout, so the library would renew it forever.
+   * @param {Promise<any>} acquire
+   * @param {Invocation} request
+   * @returns {void}
+   */
+  releaseLateGrant(acquire, request) {
+    /** @type {(grant: any) => unknown} */
+    const release = (grant) => {
+      if (grant === false) return undefined;
+      const { op, countdown } = this.prepare({ ...request, f: "release", value: { token: grant?.token ?? null } });
+      console.error(`release of process ${op.process}: releasing a lock that was granted too late`);
+      const result = Promise.resolve(this.client?.invoke(op));
+      countdown.wait(result, 0); // aborts the operation's signal in time
+      return result;
+    };
+    this.blocked = acquire
+      .then(release, () => {})
+      .catch(console.error)
+      .finally(() => (this.blocked = undefined));
   }
 
   /**
@@ -239,7 +282,8 @@ function serve(can, make, { renews, release, keepBlocked = false } = {}) {
     const hello = { params: {}, ...parse(first) };
     if (hello.protocol !== 1) throw new Error(`expected protocol 1, found ${hello.protocol}`);
     const nodes = Object.fromEntries(hello.nodes.map((node) => [node.id, node.addr]));
-    const setup = { can, names: Object.keys(nodes), make: () => make(nodes, hello) };
+    const reads = hello.params.read_only_functions ?? READS;
+    const setup = { can, names: Object.keys(nodes), reads, releasesLate: Boolean(renews && hello.vault), make: () => make(nodes, hello) };
     send({ x: "hello", client: `node ${version}`, can, max_in_flight: 64, renews, release });
     input.on("line", (line) => {
       /** @type {Invocation} */

@@ -55,6 +55,7 @@ func (c client) ask(op schism.Op, path string, body any) (answer answer, err err
 	if response.StatusCode != http.StatusOK {
 		return answer, errors.New(response.Status + " " + answer.Error)
 	}
+	op.ServedBy(op.Node, "") // reports then name the server that answered
 	return answer, err
 }
 

@@ -30,7 +30,11 @@ impl Conclave {
             .1
             .parse()?;
         match answer["error"].as_str() {
-            None => Ok(answer),
+            None => {
+                // Reports then name the server that answered.
+                op.served_by(Some(&op.node), None);
+                Ok(answer)
+            }
             Some("no-session" | "not-holder") if op.f != "acquire" => {
                 Err(Error::Fail("not-held".into()))
             }

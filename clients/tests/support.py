@@ -32,7 +32,7 @@ Routes = dict[str, tuple[int, Any]]
 class Program:
     """A client program that has answered the hello."""
 
-    def __init__(self, argv: list[str], addr: str, directory: Path, workload: str) -> None:
+    def __init__(self, argv: list[str], addr: str, directory: Path, workload: str, **more: Any) -> None:
         env = {**os.environ, "PYTHONPATH": str(ROOT / "clients/python"), "PYTHONDONTWRITEBYTECODE": "1"}
         env.update(PASSWORD="password", TOKEN="token", no_proxy="*")
         self.log = directory / "client.log"
@@ -43,7 +43,7 @@ class Program:
         self._id = 0
         threading.Thread(target=self._read, daemon=True).start()
         nodes = [{"id": "n1", "addr": addr}, {"id": "n2", "addr": addr}]
-        self._write(x="hello", protocol=1, system="test", nodes=nodes, workload=workload, seed=0, vault={"addr": addr})
+        self._write(x="hello", protocol=1, system="test", nodes=nodes, workload=workload, seed=0, vault={"addr": addr}, **more)
         assert self.reply()[0] == "hello"
 
     def _read(self) -> None:
@@ -93,8 +93,8 @@ class Case(unittest.TestCase):
         self.addCleanup(directory.cleanup)
         return Path(directory.name)
 
-    def start(self, argv: list[str], addr: str = "127.0.0.1:0", workload: str = "lock") -> Program:
-        program = Program(argv, addr, self.directory(), workload)
+    def start(self, argv: list[str], addr: str = "127.0.0.1:0", workload: str = "lock", **more: Any) -> Program:
+        program = Program(argv, addr, self.directory(), workload, **more)
         self.addCleanup(program.close)
         return program
 

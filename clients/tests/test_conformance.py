@@ -102,6 +102,9 @@ class Module(Case):
         self.assertEqual(program.ask("describe", key='"a"'), ("ok", ["lock", "127.0.0.1:0", '"a"', "n1"]))
         program.ask("get")
         self.assertEqual(program.ask("describe", key=4), ("ok", ["lock", "127.0.0.1:0", "4", "n2"]))
+        self.assertEqual(program.last["node"], "n2")
+        program.ask("generate")
+        self.assertNotIn("node", program.last)
 
     def test_only_refusals_and_reads_fail_definitely(self) -> None:
         program = self.probe()
@@ -109,6 +112,21 @@ class Module(Case):
         self.assertEqual(program.ask("get"), ("fail", "unavailable"))
         self.assertEqual(program.ask("read-and-add"), ("info", "unknown"))
         self.assertEqual(program.ask("write"), ("fail", "unknown-function"))
+
+    def test_the_workload_declares_what_is_a_read(self) -> None:
+        program = self.start([*self.command, "unused"], params={"read_only_functions": ["read-and-add"]})
+        self.assertEqual(program.ask("get"), ("info", "unknown"))
+        self.assertEqual(program.ask("read-and-add"), ("fail", "unavailable"))
+
+    def test_a_late_grant_is_released_if_the_library_would_renew_it(self) -> None:
+        for grant in {"token": 7}, False:
+            program = self.probe("renews")
+            self.assertEqual(program.ask("generate"), ("ok", 1))
+            self.assertEqual(program.ask("acquire", grant, timeout_ms=1, key="late"), ("info", "timeout"))
+            self.unblocked.touch()
+            if grant:
+                self.assertEqual(program.reply(), ("event", grant))
+            self.assertEqual(program.ask("acquire"), ("ok", 2))
 
     def blocked_after(self, f: str, *options: str) -> Program:
         program = self.probe(*options)

@@ -11,7 +11,8 @@ class Client {
 
   /** @param {string} address */
   constructor(address) {
-    this.redis = new Redis(address);
+    // By default ioredis resends an unanswered command, and a repeated acquisition would meet its own lock.
+    this.redis = new Redis(address, { maxRetriesPerRequest: 0, autoResendUnfulfilledCommands: false });
     this.redis.on("error", (error) => console.error(`${error}`));
   }
 
@@ -38,11 +39,6 @@ class Client {
     const onLockLost = () => op.tell("lost");
     const mutex = new Mutex(this.redis, op.key, { lockTimeout: op.value.ttl_ms, acquireAttemptsLimit: 1, onLockLost });
     if (!(await mutex.tryAcquire())) throw new schism.Fail("held");
-    if (op.signal.aborted) {
-      // Nobody would ever release a grant that is reported as a timeout.
-      await mutex.release();
-      throw op.signal.reason;
-    }
     this.mutexes.set(op.key, mutex);
     return null;
   }

@@ -82,10 +82,15 @@ pub async fn client_test(mut args: ClientTestArgs) -> CommandResult {
         // Dropping the test destroys its cluster and files.
         _ = interrupt.changed() => return Err(interrupt.borrow().unwrap_or(Exit::Interrupted)),
     };
-    let checks = match tested {
-        Ok(checks) => checks,
-        Err(error) => return Err(harness_error(cell.system.secrets().hide(error.to_string()))),
-    };
+    let checks = tested.map_err(|error| {
+        let why = cell.system.secrets().hide(error.to_string());
+        match error.downcast_ref::<systems::look::LookError>() {
+            Some(error) if error.needs_install_command() => {
+                usage_error(format!("{}: {why}", cell.system.name()))
+            }
+            _ => harness_error(why),
+        }
+    })?;
     if checks.is_empty() {
         output::error(format_args!(
             "the client of {} supports none of the requested workloads",
@@ -536,11 +541,16 @@ fn build_hello(cell: &Cell, layout: &Layout, cluster: &Cluster, workload: &str) 
         seed: 1,
         params: suite::workloads_of(&cell.system)
             .find(|one| one.name() == workload)
-            .map(default_hello_params)
+            .map(|one| deploy::hello_params(&cell.system, &with_defaults(one)))
             .unwrap_or_default(),
         vault: None,
         ..hello
     }
+}
+
+fn with_defaults(workload: &'static dyn Workload) -> suite::CellWorkload {
+    let params = params::Params::resolve(workload.params(), []).expect("defaults are valid");
+    suite::CellWorkload { workload, params }
 }
 
 /// The handshake parameters of a run with default settings.

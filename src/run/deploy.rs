@@ -4,6 +4,7 @@ mod definition;
 mod diagnostics;
 mod layout;
 mod programs;
+mod read_only;
 mod readiness;
 mod startup;
 
@@ -15,5 +16,6 @@ pub use programs::{
     observer_script, own_executable, own_executable_on_nodes, programs_by_node, service_names,
     shell_service,
 };
+pub use read_only::hello_params;
 pub use readiness::{Observers, check_recovery, has_leader};
 pub use startup::start;

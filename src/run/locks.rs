@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use history::{Event, Header, Meaning};
+use history::{Event, Header, Kind, Meaning};
 use nemeses::Effect;
 use serde_json::{Value, json};
 use systems::holder::{BARRIER_CHECK, BARRIER_PUT};
@@ -79,6 +79,13 @@ impl Interceptor for LockInterceptor {
         // Aim at the middle of the holder's sleep: any earlier, it may not have checked its lease yet.
         fault.start(node, Duration::from_nanos(self.write_pause_ns / 2));
         Delivery::Targeted
+    }
+
+    fn late_update(&self, completion: &Event) -> Option<&'static str> {
+        let is_grant = completion.kind == Kind::Ok
+            && self.header.meaning(&completion.f) == Meaning::Acquire
+            && workloads::is_grant(&completion.value);
+        is_grant.then_some(workloads::LATE_GRANT)
     }
 
     /// Numbers a grant without a fencing token, so that stale writes can be identified.

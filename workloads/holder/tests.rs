@@ -471,3 +471,34 @@ fn a_handover_follows_the_end_of_a_fault_only_on_request() {
     assert_eq!(releases("2s"), [2]);
     assert_eq!(releases("2s, after-faults"), [2, 10]);
 }
+
+#[test]
+fn a_late_grant_is_released_unless_the_next_acquire_succeeds() {
+    let (key, late, newer) = (json!("L0"), json!({"token": 7}), json!({"token": 8}));
+    for (next, expected, token) in [
+        (None, "release", 7),
+        (Some(Outcome::Fail), "release", 7),
+        (Some(Outcome::Ok), "put", 8),
+    ] {
+        let mut holders = new_holders(json!({}), 1, 1);
+        let update = Update {
+            thread: 0,
+            key: &key,
+            ..Update::unasked(S, LATE_GRANT, &late)
+        };
+        if next.is_some() {
+            holders.accept();
+        }
+        holders.update(&update);
+        if let Some(outcome) = next {
+            holders.update(&Update {
+                f: "acquire",
+                value: &newer,
+                outcome,
+                ..update
+            });
+        }
+        let op = holders.invocation(0, holders.holders[0].next_op_and_time().1);
+        assert_eq!((op.f, &op.value["token"]), (expected, &json!(token)));
+    }
+}

@@ -15,6 +15,9 @@ pub use protocol::{Client, Error, Nodes, Op};
 pub use serde_json::{self, json, Value};
 use worker::{Setup, Worker};
 
+/// These have no effect, so their errors are definite failures. The handshake may have another list.
+const READS: [&str; 5] = ["read", "read-serializable", "final-read", "get", "status"];
+
 /// Changes the behavior of [`serve`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
@@ -62,6 +65,10 @@ pub fn serve<C: Client + 'static>(
     let setup = Arc::new(Setup {
         can: can.iter().map(ToString::to_string).collect(),
         names: nodes.keys().cloned().collect(),
+        reads: serde_json::from_value(hello["params"]["read_only_functions"].clone())
+            .unwrap_or_else(|_| READS.map(str::to_owned).into()),
+        releases_late: options.contains(&ServeOption::RenewsInBackground)
+            && hello["vault"].is_object(),
         keeps_blocked: options.contains(&ServeOption::KeepBlocked),
         make: Box::new(move || Ok(Box::new(make(&nodes, &hello)?))),
     });

@@ -9,8 +9,6 @@ use serde_json::{json, Value};
 
 use crate::protocol::{error_code, send, wait, Client, Error, Op};
 
-/// These have no effect, so their errors are definite failures.
-const READS: &[&str] = &["read", "read-serializable", "final-read", "get", "status"];
 /// A library that honors its timeout answers within this much more.
 const GRACE: Duration = Duration::from_millis(500);
 
@@ -20,13 +18,33 @@ type Make = dyn Fn() -> Result<Box<dyn Client>, Error> + Send + Sync;
 pub(crate) struct Setup {
     pub can: Vec<String>,
     pub names: Vec<String>,
+    pub reads: Vec<String>,
+    pub releases_late: bool,
     pub keeps_blocked: bool,
     pub make: Box<Make>,
 }
 
+enum Call {
+    Invoke(Op),
+    /// Follows this `acquire` after its timeout, and has no outcome.
+    ReleaseLateGrant(Op),
+}
+
+/// Releases a lock that the harness does not know of, and that the library would renew forever.
+fn release_late_grant(client: &mut dyn Client, mut op: Op, token: Value) {
+    (op.f, op.value) = ("release".to_owned(), json!({ "token": token }));
+    eprintln!(
+        "release of process {}: releasing a lock that was granted too late",
+        op.process
+    );
+    if let Err(error) = client.invoke(&op) {
+        eprintln!("release of process {}: {error:?}", op.process);
+    }
+}
+
 /// The thread of one client. Its first outcome is that of creating the client.
 struct Caller {
-    calls: Sender<Op>,
+    calls: Sender<Call>,
     outcomes: Receiver<Outcome>,
     is_created: bool,
     /// Whether the outcome of a call that timed out is still to come.
@@ -39,7 +57,25 @@ impl Caller {
         std::thread::spawn(move || match (setup.make)() {
             Ok(mut client) => {
                 done.send(Ok(Value::Null))?;
-                ops.iter().try_for_each(|op| done.send(client.invoke(&op)))
+                let mut token = None;
+                for call in ops {
+                    match (call, token.take()) {
+                        (Call::Invoke(op), _) => {
+                            let outcome = client.invoke(&op);
+                            let grant = outcome
+                                .as_ref()
+                                .ok()
+                                .filter(|it| it.as_bool() != Some(false));
+                            token = grant.map(|grant| grant["token"].clone());
+                            done.send(outcome)?;
+                        }
+                        (Call::ReleaseLateGrant(op), Some(token)) => {
+                            release_late_grant(&mut *client, op, token)
+                        }
+                        (Call::ReleaseLateGrant(_), None) => {}
+                    }
+                }
+                Ok(())
             }
             Err(error) => done.send(Err(error)),
         });
@@ -96,9 +132,10 @@ impl Worker {
             timeout: Duration::from_millis(request["timeout_ms"].as_u64().expect("a timeout")),
             reply: Arc::new(Mutex::new(json!({"id": request["id"]}))),
         };
+        let limit = op.timeout;
         let prepared = self.prepare(&mut op);
-        let is_sent = prepared.is_ok() && !READS.contains(&&*op.f);
-        let outcome = prepared.and_then(|()| self.call(&mut op));
+        let is_sent = prepared.is_ok() && !self.setup.reads.contains(&op.f);
+        let outcome = prepared.and_then(|()| self.call(&mut op, limit));
         self.next_node += u64::from(outcome.is_err());
         let (kind, field, content) = match outcome {
             Ok(value) => ("ok", "value", value),
@@ -159,13 +196,18 @@ impl Worker {
         Ok(())
     }
 
-    fn call(&mut self, op: &mut Op) -> Outcome {
+    /// `limit` is the operation's whole timeout.
+    fn call(&mut self, op: &mut Op, limit: Duration) -> Outcome {
         self.keeps_blocked |= op.f == "acquire";
         op.timeout = op.timeout.max(Duration::from_millis(1));
         let caller = self.caller.as_mut().expect("a prepared client");
-        caller.calls.send(op.clone())?;
+        caller.calls.send(Call::Invoke(op.clone()))?;
         let outcome = caller.wait(&mut (op.timeout + GRACE));
         caller.is_blocked = outcome.is_none();
+        if caller.is_blocked && self.setup.releases_late && op.f == "acquire" {
+            op.timeout = limit;
+            caller.calls.send(Call::ReleaseLateGrant(op.clone()))?;
+        }
         outcome.ok_or_else(timeout)?
     }
 }

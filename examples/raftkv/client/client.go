@@ -49,6 +49,7 @@ func (c client) ask(op Op, method, path string, body object) (a answer, err erro
 	}
 	switch response.StatusCode {
 	case http.StatusOK:
+		op.ServedBy(op.Node, "")
 		return a, nil
 	case http.StatusConflict:
 		return a, Fail(strings.Replace(a.Error, "not-holder", "not-held", 1))

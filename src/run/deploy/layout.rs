@@ -5,6 +5,7 @@ use report::result::NodeInfo;
 use systems::Server;
 use systems::protocol::{Hello, NodeAddr, PROTOCOL, VaultAddr};
 
+use super::read_only::hello_params;
 use crate::run::error::StageError;
 use crate::suite::{Cell, VAULT};
 
@@ -113,7 +114,7 @@ impl Layout {
             nodes: nodes.collect(),
             workload: cell.workload.name().to_owned(),
             seed: 0,
-            params: cell.workload.header_params(&cell.workload_params),
+            params: hello_params(&cell.system, &cell.workloads()[0]),
             vault: resource.map(|addr| VaultAddr { addr }),
         }
     }
@@ -122,11 +123,11 @@ impl Layout {
 /// The handshake request of each workload, given that of the first. What the deployment has added
 /// stays, such as the key prefix of an attached cluster.
 pub fn hello_of_each_workload(cell: &Cell, first: &Hello) -> Vec<Hello> {
-    let of_first = cell.workload.header_params(&cell.workload_params);
+    let of_first = hello_params(&cell.system, &cell.workloads()[0]);
     let further = cell.further_workloads.iter().map(|one| {
         let mut hello = first.clone();
         hello.params.retain(|name, _| !of_first.contains_key(name));
-        hello.params.extend(one.workload.header_params(&one.params));
+        hello.params.extend(hello_params(&cell.system, one));
         (hello.workload, hello.vault) = (one.name().to_owned(), None);
         hello
     });

@@ -22,6 +22,12 @@ pub trait Interceptor: Send {
     /// # Errors
     /// A protocol error of the client. The result is still recorded.
     fn on_success(&mut self, f: &str, result: &mut Value) -> Result<(), &'static str>;
+
+    /// The name of an update for the generator, if it must learn of this completion although the
+    /// operation has timed out.
+    fn late_update(&self, _completion: &Event) -> Option<&'static str> {
+        None
+    }
 }
 
 /// How an operation is sent. The generator is notified when a fault targets it.

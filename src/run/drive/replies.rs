@@ -119,12 +119,24 @@ impl Driver {
                 &format!("the `node` of a reply is `{node}`, but must be one of {servers}"),
             );
         }
+        if let Some(open) = self.pending_op(id) {
+            open.served_by = served_by;
+        }
+    }
+
+    /// The open or overdue operation of a request.
+    fn pending_op(&mut self, id: u64) -> Option<&mut PendingOp> {
         let index = (id % self.threads.len() as u64) as usize;
         let open = self.threads[index].open.as_mut();
         let open = open.filter(|open| open.id == Some(id));
-        if let Some(open) = open.or_else(|| Some(&mut self.overdue.get_mut(&id)?.0)) {
-            open.served_by = served_by;
-        }
+        open.or_else(|| Some(&mut self.overdue.get_mut(&id)?.0))
+    }
+
+    fn is_doubtful_failure(&mut self, id: u64, error: &str) -> bool {
+        let op = self.pending_op(id).map(|open| (open.op.thread, open.op.f));
+        op.is_some_and(|(thread, f)| {
+            self.names[self.threads[thread].client].is_doubtful_failure(f, error)
+        })
     }
 
     fn handle_response(
@@ -135,6 +147,9 @@ impl Driver {
     ) {
         let (kind, value, error) = match result {
             Ok(value) => (Kind::Ok, Some(value), None),
+            Err(Failure::Definite(error)) if self.is_doubtful_failure(id, &error) => {
+                (Kind::Info, None, Some(error))
+            }
             Err(Failure::Definite(error)) => (Kind::Fail, None, Some(error)),
             Err(Failure::Indefinite(error)) => (Kind::Info, None, Some(error)),
         };
@@ -164,6 +179,16 @@ impl Driver {
                 self.record_completion(&open, Kind::Fail, None, Some("client-blocked"));
             } else {
                 self.record_completion(&open, kind, value, error.as_deref());
+                if let (Some(interceptor), Some(generator_driver)) =
+                    (&self.interceptor, generator_driver)
+                    && let Some(f) = interceptor.late_update(&self.event)
+                {
+                    generator_driver.report(&Update {
+                        f,
+                        value: &self.event.value,
+                        ..outcome_update_for_generator(&open.op, self.event.time, Outcome::Unasked)
+                    });
+                }
             }
         }
     }

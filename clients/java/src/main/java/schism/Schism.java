@@ -7,11 +7,12 @@ import java.net.SocketException;
 import java.nio.charset.StandardCharsets;
 import java.util.*;
 import java.util.concurrent.*;
+import java.util.function.Consumer;
 import java.util.function.Function;
 
 /** The client protocol of schism, for clients in Java (`schism docs client-protocol`). */
 public final class Schism {
-    /** These have no effect, so their errors are definite failures. */
+    /** These have no effect, so their errors are definite failures. The handshake may have another list. */
     private static final Set<String> READS = Set.of("read", "read-serializable", "final-read", "get", "status");
     /** A library that honors its timeout answers within this much more. */
     private static final long GRACE_MS = 500;
@@ -19,6 +20,8 @@ public final class Schism {
     private static final long SLICE_MS = 100;
     private static final PrintStream OUT =
         new PrintStream(new FileOutputStream(FileDescriptor.out), true, StandardCharsets.UTF_8);
+    /** The entry of `Op.served` that says whether the client relies on `node()`. It is not sent. */
+    private static final String USES_NODE = "uses-node";
     private static final Set<Object> LOGGED = ConcurrentHashMap.newKeySet();
 
     /** The harness's handshake, with `workload`, `params` and `vault`. It is set before any client is created. */
@@ -46,18 +49,27 @@ public final class Schism {
             this(f, node, key, value, 0, new Countdown(timeoutMs));
         }
 
+        /** The server to contact. Once it is read, a success names it, unless `servedBy` is called. */
+        @Override
+        public String node() {
+            served.putIfAbsent(USES_NODE, true);
+            return node;
+        }
+
         /**
          * Names the server and the consensus group or shard that serve the operation; either may be null. Call it before
          * sending, so that a failure names them too.
          */
         public void servedBy(String server, String group) {
             served.clear();
+            served.put(USES_NODE, false);
             if (server != null) served.put("node", server);
             if (group != null) served.put("group", group);
         }
 
         private Map<String, Object> reply(Map<String, ?> fields) {
             var message = new HashMap<String, Object>(served);
+            message.remove(USES_NODE);
             message.putAll(fields);
             return message;
         }
@@ -122,11 +134,12 @@ public final class Schism {
         if (options.contains(Option.RELEASE_CHECKS_OWNER)) reply.put("release", "checks-owner");
         send(reply);
         var keep = options.contains(Option.KEEP_BLOCKED);
+        var releasesLate = options.contains(Option.RENEWS_IN_BACKGROUND) && hello.containsKey("vault");
         var workers = new HashMap<Long, Worker>();
         for (String line; (line = in.readLine()) != null; ) {
             var request = (Map<?, ?>) read(line);
             var thread = ((Number) request.get(request.containsKey("thread") ? "thread" : "process")).longValue();
-            var worker = workers.computeIfAbsent(thread, t -> new Worker(can, make, nodes, keep, t));
+            var worker = workers.computeIfAbsent(thread, t -> new Worker(can, make, nodes, keep, releasesLate, t));
             worker.queue.execute(() -> worker.handle(request));
         }
         for (var worker : workers.values()) worker.queue.submit(() -> {}).get();
@@ -137,6 +150,9 @@ public final class Schism {
         final ExecutorService queue = Executors.newSingleThreadExecutor();
         private final List<String> can, names;
         private final Callable<Client> make;
+        private final boolean releasesLate;
+        private final Collection<?> reads = hello.get("params") instanceof Map<?, ?> params
+            && params.get("read_only_functions") instanceof List<?> declared ? declared : READS;
         private ExecutorService caller = Executors.newSingleThreadExecutor();
         private CountDownLatch returned = new CountDownLatch(0);
         private volatile Client client;
@@ -144,7 +160,8 @@ public final class Schism {
         private long nextNode;
 
         Worker(List<String> can, Function<Map<String, String>, Client> make, Map<String, String> nodes, boolean keep,
-                long thread) {
+                boolean releasesLate, long thread) {
+            this.releasesLate = releasesLate;
             this.can = can;
             this.names = List.copyOf(nodes.keySet());
             this.make = () -> make.apply(nodes);
@@ -163,8 +180,9 @@ public final class Schism {
                 if (!can.contains(op.f())) throw new Fail("unknown-function: " + op.f());
                 var idle = idleClient(op);
                 keep |= op.f().equals("acquire");
-                sent = !READS.contains(op.f());
-                var result = call(op, () -> idle.invoke(op));
+                sent = !reads.contains(op.f());
+                var result = call(op, () -> idle.invoke(op), late -> releaseLateGrant(op, late));
+                if (request.get("node") == null && Boolean.TRUE.equals(op.served().get(USES_NODE))) op.servedBy(node, null);
                 send(op.reply(Map.of("x", "ok", "id", request.get("id"))), result);
                 return;
             } catch (Fail fail) {
@@ -190,12 +208,25 @@ public final class Schism {
                 } else if (!op.await(returned::await))
                     throw new Fail("client-blocked: an earlier call has not returned; pass op.timeoutMs() to the library");
             }
-            if (client == null) call(op, () -> client = make.call());
+            if (client == null) call(op, () -> client = make.call(), late -> {});
             return client;
         }
 
-        /** Runs the user's code, which continues after a timeout. */
-        private Object call(Op op, Callable<?> function) throws Throwable {
+        /** The harness does not know of a grant after the timeout, so the library would renew it forever. */
+        private void releaseLateGrant(Op op, Object grant) {
+            if (!releasesLate || !op.f().equals("acquire") || Boolean.FALSE.equals(grant)) return;
+            var value = Collections.singletonMap("token", grant instanceof Map<?, ?> map ? read(write(map.get("token"))) : null);
+            var release = new Op("release", op.node(), op.key(), value, op.process(), new Countdown(op.countdown().limitMs));
+            log(release, "releasing a lock that was granted too late");
+            try {
+                client.invoke(release);
+            } catch (Exception error) {
+                logOnce(error);
+            }
+        }
+
+        /** Runs the user's code, which continues after a timeout. `onLate` then gets its result, on the same thread. */
+        private Object call(Op op, Callable<?> function, Consumer<Object> onLate) throws Throwable {
             var done = returned = new CountDownLatch(1);
             var result = new CompletableFuture<Object>();
             caller.execute(() -> {
@@ -211,6 +242,11 @@ public final class Schism {
                     log(op, (error == null ? "returned " + value : "threw " + error) + " after its timeout");
                     if (error != null && !(error instanceof Fail)) logOnce(error);
                 });
+                var idle = returned = new CountDownLatch(1);
+                caller.execute(() -> {
+                    result.thenAccept(onLate);
+                    idle.countDown();
+                });
                 throw new TimeoutException();
             }
             try {
@@ -223,9 +259,13 @@ public final class Schism {
 
     /** An operation's remaining time. It runs only while a worker polls it, and so not during a pause. */
     private static final class Countdown {
+        final long limitMs;
         private long leftNs, readAtNs = System.nanoTime();
 
-        Countdown(long timeoutMs) { leftNs = timeoutMs * 1_000_000; }
+        Countdown(long timeoutMs) {
+            limitMs = timeoutMs;
+            leftNs = timeoutMs * 1_000_000;
+        }
 
         synchronized long remainingMs() {
             long elapsedNs = System.nanoTime() - readAtNs;
