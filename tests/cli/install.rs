@@ -307,7 +307,7 @@ fn a_system_without_a_version_command_has_the_selected_version() {
     write(
         &dir,
         "s.toml",
-        "name = 's'\n[[cell]]\nid = 'a'\nsystem = 'db'\nnodes = 1\nworkload = 'register'\ntime-limit = '2s'",
+        "name = 's'\n[[cell]]\nid = 'a'\nsystem = './db'\nnodes = 1\nworkload = 'register'\ntime-limit = '2s'",
     );
     run_to_exit(&mut schism_in(&dir, "run s.toml"));
     assert_contains(
