@@ -301,7 +301,7 @@ fn check_gaps(history: &History, analysis: &AvailabilityAnalysis<'_>, host: &Hos
             Findings::valid()
         }
         None => not_applicable(
-            "there is no bound: declare `election-timeout` in system.toml, or set `availability_bound_ms`",
+            "there is no bound: declare `election-timeout` in system.toml, or set `availability-bound`",
         ),
     };
     let requests = GapRequestCounts::of(history, gap);

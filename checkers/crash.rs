@@ -27,7 +27,8 @@ pub(crate) static CRASH: Property = Property {
      processes explains one exit of each of its `services` (all by default) on its target nodes, \
      if the exit is one of its `exits` (`signal 9` by default) and is recorded during the fault \
      or within a second of its end. A service that exits again when it is restarted has crashed. \
-     A fault that degrades processes explains one exit in the same way, if it lists `exits`.\n\n\
+     A fault that degrades processes explains one exit in the same way, if it lists `exits`. \
+     Once it is healed and the next fault on that service has begun, its `any` explains nothing.\n\n\
      The exit `any` excludes crash signals (SIGSEGV, SIGABRT, SIGBUS, SIGILL, SIGFPE, SIGTRAP, \
      SIGSYS, or 128 plus one of them as a status), which only disk errors explain. While a node's \
      data is damaged, no exit on that node is a crash. A crash signal after a server accepted \
@@ -393,5 +394,23 @@ mod tests {
         let all = CRASH.violations(&script::history("register", text), &Budget::unlimited());
         assert_eq!(all.len(), 2);
         assert!(all[1].summary.starts_with("Unexpected exit of proxy"));
+    }
+
+    #[test]
+    fn a_healed_fault_excuses_no_exit_after_the_next_fault_began() {
+        let text = r#"0 observer start - {"service":"db"} @n1
+            10 nemesis disk-slow - {"id":1,"phase":"begin","target":"n1","programs":"degraded","exits":["any"]}
+            20 nemesis disk-slow - {"id":1,"phase":"end","target":"n1"}
+            30 nemesis disk-error - {"id":2,"phase":"begin","target":"n1","programs":"degraded","exits":["any","crash"]}
+            40 observer exit - {"service":"db","how":"exit status 1"} @n1
+            50 nemesis disk-error - {"id":2,"phase":"end","target":"n1"}"#;
+        let once = check_script(text);
+        assert_valid(&once);
+        assert!(once.blind_spots().any(|it| it.ends_with("`disk-error`")));
+        let failed_restart = r#"60 observer exit - {"service":"db","how":"exit status 1"} @n1"#;
+        let mut history = script::history("register", &format!("{text}\n{failed_restart}"));
+        assert_invalid(&CRASH.check(&history, &Budget::unlimited()));
+        history.header.extra.insert("rules".into(), 5.into());
+        assert_valid(&CRASH.check(&history, &Budget::unlimited()));
     }
 }

@@ -76,11 +76,11 @@ pub(crate) static LEASE_EARLY: Property = Property {
         ),
         Metric::number(
             "survived_outage",
-            "with `survives_outages`: leases renewed after an outage that outlasted them",
+            "with `survives-outages`: leases renewed after an outage that outlasted them",
         ),
         Metric::number(
             "lost_in_outage",
-            "with `survives_outages`: leases lost before their extended deadline",
+            "with `survives-outages`: leases lost before their extended deadline",
         ),
     ],
     evidence: &[Evidence::of(&["leases"], 1)],

@@ -155,7 +155,7 @@ fn check_refusals(history: &History, host: &Host) -> Findings {
         ),
         (None, Some((by, key))) => Findings::unknown(Reason::Coverage(format!(
             "the lock{} was still refused {} after its lease expired, but the history ends within \
-             the default slack; lengthen the fault and `time-limit`, or set `slack_ms`",
+             the default slack; lengthen the fault and `time-limit`, or set `slack`",
             words::on_key(history, key),
             words::span(by)
         ))),

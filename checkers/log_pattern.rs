@@ -11,7 +11,7 @@ use verdict::params::{Param, Takes};
 use crate::shared::fields::{list_items, param_names};
 use crate::shared::host;
 use crate::shared::unknown::not_applicable;
-use crate::words::Story;
+use crate::words::{Story, counted};
 use crate::{
     BlindSpot, BlindSpotKind, Budget, Checked, Checker, Counterexample, Declaration, Evidence,
     Example, Findings, Functions, Law, Metric, Reason, Scope, Subject, Violation, ViolationKind,
@@ -401,7 +401,11 @@ impl<'h> Log<'h> {
 fn explain_missing_pattern(node: &str, pattern: &str, own: &[&Log<'_>]) -> Violation {
     let mut story = Story::default();
     for log in own {
-        let note = format!("{} of {node}: {} lines, none matches", log.file, log.lines);
+        let note = format!(
+            "{} of {node}: {}, none matches",
+            log.file,
+            counted(log.lines, "line", "lines")
+        );
         story.add(log.event, note);
     }
     let summary = format!("{REQUIRED_PATTERN} `{pattern}` not found in the logs of {node}");

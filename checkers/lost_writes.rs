@@ -5,7 +5,7 @@
 
 use std::collections::hash_map::Entry;
 
-use history::{EventRef, History, NONE, Op, Outcome, ValueRef};
+use history::{EventRef, History, NONE, Op, Outcome, Rule, ValueRef};
 use rustc_hash::{FxHashMap, FxHashSet};
 use verdict::params;
 
@@ -155,9 +155,9 @@ fn check_anomalies(history: &History, only: Option<Anomaly>) -> Findings {
         None => Findings::valid(),
         // A write that another node has may still be replicating.
         Some(loss) if found.lost == 0 && (found.unexpected == 0 || only == Some(Anomaly::Lost)) => {
-            host::downgrade_if_nodes_lagged(history, explain_anomaly(history, loss))
+            host::downgrade_if_nodes_lagged(history, explain_anomaly(history, loss, &reads))
         }
-        Some(loss) => explain_anomaly(history, loss),
+        Some(loss) => explain_anomaly(history, loss, &reads),
     };
     result
         .count("acknowledged", acknowledged as u64)
@@ -480,7 +480,31 @@ fn check_final_register_read<'h>(
     }
 }
 
-fn explain_anomaly(history: &History, loss: &Loss<'_>) -> Findings {
+/// The nodes whose final read shows a loss, and those whose read differs.
+fn nodes_by_loss<'h>(loss: &Loss<'h>, write: EventRef<'h>, reads: &[Op<'h>]) -> [Vec<&'h str>; 2] {
+    let shown = loss.read.partner().unwrap_or(loss.read).op();
+    let mut nodes = [Vec::from_iter(loss.read.node()), Vec::new()];
+    for read in reads {
+        if let (Some(node), Some(output)) = (read.node(), read.output())
+            && Some(node) != loss.read.node()
+            && read.key_id() == shown.key_id()
+            && read.invoke.index() > write.index()
+        {
+            let differs = match output.as_list().filter(|_| loss.instead.is_none()) {
+                Some(mut items) => items.any(|item| Ident::of(item) == Ident::of(loss.value)),
+                None => output.to_json() != loss.read.value().to_json(),
+            };
+            nodes[usize::from(differs)].push(node);
+        }
+    }
+    nodes.map(|mut names| {
+        names.sort_unstable();
+        names.dedup();
+        names
+    })
+}
+
+fn explain_anomaly<'h>(history: &History, loss: &Loss<'h>, reads: &[Op<'h>]) -> Findings {
     let mut story = Story::default();
     let on = loss
         .read
@@ -497,21 +521,35 @@ fn explain_anomaly(history: &History, loss: &Loss<'_>) -> Findings {
         story.add(invoked, format!("{who} invokes {} {value}", invoked.f()));
     }
     story.add(write, format!("it is acknowledged to {who}"));
+    let [alike, differing] = match history.header.follows(Rule::LOSS_EXTENT) {
+        true => nodes_by_loss(loss, write, reads),
+        false => Default::default(),
+    };
+    // The summary gains only names, because a search recognizes a violation by its words.
+    let on_all = match &alike[..] {
+        [] | [_] => on.clone(),
+        [others @ .., last] => format!(" on {} and {last}", others.join(", ")),
+    };
+    let extent = match (alike.len(), &differing[..]) {
+        (0 | 1, []) => String::new(),
+        (_, []) => ", as on every server that was read".to_owned(),
+        (_, others) => format!(", unlike on {}", others.join(", ")),
+    };
     let (note, summary) = match loss.instead.map(words::value) {
         Some(instead) => (
             format!("the final read{on} returns {instead}"),
             format!(
-                "{LOST_WRITE}: {value} was acknowledged to {who}, and the final read{on} returned the older {instead}"
+                "{LOST_WRITE}: {value} was acknowledged to {who}, and the final read{on_all} returned the older {instead}"
             ),
         ),
         None => (
             format!("the final read{on} lacks {value}"),
             format!(
-                "{LOST_WRITE}: {value} was acknowledged to {who} and is missing from the final read{on}"
+                "{LOST_WRITE}: {value} was acknowledged to {who} and is missing from the final read{on_all}"
             ),
         ),
     };
-    story.add(loss.read, note);
+    story.add(loss.read, note + &extent);
     story.add_faults(history, 0..write.index());
     Findings::invalid(story.violation(LOST_WRITE, Subject::Value(value), summary))
 }

@@ -19,6 +19,7 @@ use verdict::params;
 use crate::shared::deliveries::DELIVERY;
 use crate::shared::property::Property;
 use crate::shared::unknown::not_applicable;
+use crate::words::counted;
 use crate::{
     Budget, Declaration, Evidence, Example, Findings, Functions, Law, Metric, Reason, Situation,
     Violation,
@@ -181,28 +182,48 @@ fn verdict_without_anomalies(history: &History, logs: &Logs<'_>) -> Findings {
     let unknown = |why: String| Findings::unknown(Reason::Coverage(why));
     if found.missing > 0 {
         return unknown(format!(
-            "{} acknowledged messages are missing; {} indeterminate polls may have consumed them",
-            found.missing, logs.unanswered_polls
+            "{} missing, which {} may have consumed",
+            counted(
+                found.missing,
+                "acknowledged message is",
+                "acknowledged messages are"
+            ),
+            counted(
+                logs.unanswered_polls,
+                "indeterminate poll",
+                "indeterminate polls"
+            )
         ));
     }
     if found.unexpected > 0 {
         return unknown(format!(
-            "{} delivered messages have no recorded send: they predate this history or are \
-             spurious",
-            found.unexpected
+            "{} no recorded send: such messages predate this history or are spurious",
+            counted(
+                found.unexpected,
+                "delivered message has",
+                "delivered messages have"
+            )
         ));
     }
     // A run reads every log to its end. Other histories may stop anywhere.
     if history.header.is_of_run() && found.unread > 0 {
         return unknown(format!(
-            "{} acknowledged messages were never polled: no consumer reached the end of their log",
-            found.unread
+            "{} never polled: no consumer reached the end of the log",
+            counted(
+                found.unread,
+                "acknowledged message was",
+                "acknowledged messages were"
+            )
         ));
     }
     if history.header.is_of_run() && found.unconsumed > 0 {
         return unknown(format!(
-            "the consumer group never reached the last {} acknowledged messages",
-            found.unconsumed
+            "the consumer group never reached the last {}",
+            counted(
+                found.unconsumed,
+                "acknowledged message",
+                "acknowledged messages"
+            )
         ));
     }
     Findings::valid()

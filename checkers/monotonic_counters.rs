@@ -247,7 +247,10 @@ impl<'h> CounterObservations<'h> {
         if reasons.len() > REASONS_MAX {
             let more = reasons.len() - REASONS_MAX;
             reasons.truncate(REASONS_MAX);
-            reasons.push(format!("{more} more dependencies close the cycle"));
+            reasons.push(format!(
+                "{} the cycle",
+                words::counted(more, "more dependency closes", "more dependencies close")
+            ));
         }
         story.add_faults_within(history);
         let summary = format!("{NO_ORDER}: {}", reasons.join(", but "));

@@ -294,14 +294,14 @@ fn verdict_without_violation(
     let mut reasons = Vec::new();
     if guarantees.no_loss && sums.unaccounted > 0 {
         reasons.push(format!(
-            "{} elements are missing, which a crashed dequeue or drain may have taken",
-            sums.unaccounted
+            "{} missing, which a crashed dequeue or drain may have taken",
+            words::counted(sums.unaccounted, "element is", "elements are")
         ));
     }
     if guarantees.no_loss && sums.undrained > 0 {
         reasons.push(format!(
-            "{} elements are missing, and the queue was not found empty after they were acknowledged",
-            sums.undrained
+            "{} missing, and the queue was not found empty after the acknowledgement",
+            words::counted(sums.undrained, "element is", "elements are")
         ));
     }
     match reasons.is_empty() {

@@ -98,7 +98,7 @@ fn check(history: &History, _budget: &Budget) -> Findings {
             explain_excess_wake_ups(token, woken, limit)
         }
         _ if candidates <= limit => Findings::unknown(Reason::Coverage(format!(
-            "too few candidates waited ({candidates}) to exceed `max_wake_ups` ({limit}); lower \
+            "too few candidates waited ({candidates}) to exceed `max-wake-ups` ({limit}); lower \
              it, or use more `processes`"
         ))),
         _ => Findings::valid(),

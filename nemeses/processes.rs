@@ -151,7 +151,7 @@ impl ServiceTermination {
         let live_processes: Vec<Result<_, String>> = join_all(live_processes).await;
         combine_service_results(live_processes, |_| {
             let ended: usize = self.before.iter().map(Vec::len).sum();
-            format!("all {ended} processes exited")
+            format!("all processes exited: {ended}")
         })
     }
 
@@ -169,7 +169,7 @@ impl ServiceTermination {
         let started: Vec<Result<_, String>> = join_all(started).await;
         combine_service_results(started, |done| {
             let started = done.iter().filter(|service| service["started"] == true);
-            format!("{} services started", started.count())
+            format!("services started: {}", started.count())
         })
     }
 

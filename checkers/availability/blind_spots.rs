@@ -40,7 +40,7 @@ pub(super) fn add_blind_spots(
             property(),
             format!(
                 "{}, while servers were starting; set \
-             `availability_bound_ms` to limit that time",
+             `availability-bound` to limit that time",
                 span(measured.starting_ns)
             ),
         ));
@@ -48,7 +48,7 @@ pub(super) fn add_blind_spots(
     if hidden > far {
         doubt = Some(Reason::Coverage(format!(
             "no write completed for {} while slow links or degraded servers suspended the default \
-             bound: set `availability_bound_ms` to the longest gap that you accept",
+             bound: set `availability-bound` to the longest gap that you accept",
             span(hidden)
         )));
     }
@@ -80,7 +80,7 @@ pub(super) fn add_blind_spots(
     if doubt.is_none() && unchecked > measured.run_ns / 2 {
         doubt = Some(Reason::NotApplicable(format!(
             "its bound was suspended for {} of {run}: leave more time without these faults, or set \
-             `availability_bound_ms`",
+             `availability-bound`",
             span(unchecked)
         )));
     }

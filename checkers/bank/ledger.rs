@@ -145,7 +145,12 @@ impl<'h> Ledger<'h> {
         let mut story = Story::default();
         if let Some(last) = last {
             let note = format!(
-                "the last of {acknowledged} acknowledged transfers leaves {}",
+                "the last of {} leaves {}",
+                words::counted(
+                    acknowledged,
+                    "acknowledged transfer",
+                    "acknowledged transfers"
+                ),
                 list(&expected)
             );
             story.add(last, note);

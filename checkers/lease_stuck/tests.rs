@@ -83,7 +83,7 @@ fn a_history_that_ends_within_the_default_slack_is_undecided() {
         check_script(&text)
             .verdict
             .describe()
-            .contains("set `slack_ms`")
+            .contains("set `slack`")
     );
     let freed = format!("{text}\n20200-20300 B acquire L null -> null");
     assert_valid(&check_script(&freed));

@@ -108,3 +108,36 @@ fn lost_and_unexpected_values_are_both_listed() {
     assert!(all[0].summary.starts_with("Lost write: 2"));
     assert!(all[1].summary.starts_with("Final read on n2 returned 9"));
 }
+
+#[test]
+fn a_lost_write_names_the_servers_that_lack_it() {
+    let register = "0-1 A write x 1 -> 1
+        2-3 A write x 2 -> 2
+        4-5 R final-read x null -> 1 @n1
+        6-7 R final-read x null -> 1 @n2";
+    for (text, rules, summary, note) in [
+        (
+            SET.replace("1,2", "1"),
+            6,
+            "on n1 and n2",
+            "server that was read",
+        ),
+        (SET.replace("1,2", "1"), 5, "on n1", "lacks 2"),
+        (SET.replace("[1,2]", "[1]"), 6, "on n2", "unlike on n1"),
+        (
+            register.to_owned(),
+            6,
+            "n1 and n2 returned the older 1",
+            "was read",
+        ),
+    ] {
+        let mut history = script::history("set", &text);
+        history.header.extra.insert("rules".into(), rules.into());
+        let shown = LOST_WRITES
+            .check(&history, &Budget::unlimited())
+            .counterexample
+            .unwrap();
+        assert!(shown.summary.ends_with(summary), "{shown:?}");
+        assert!(shown.rows.last().unwrap().note.ends_with(note), "{shown:?}");
+    }
+}

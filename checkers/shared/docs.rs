@@ -44,7 +44,7 @@ fn render_overview(link: fn(&str) -> String) -> String {
          counterexample, or `unknown` with a reason, such as an exhausted budget or a history that \
          does not exercise the property.\n\n\
          Set a parameter with `checker-params = { availability-bound = \"6s\" }` in a suite, or with \
-         `schism check --param availability-bound=6s`. Histories and verdicts spell it with underscores, \
+         `schism check --param availability-bound=6s`. Histories and stored results spell it with underscores, \
          and a duration in milliseconds: `availability_bound_ms = 6000`. That works in suites too. In a header, \
          `threads` and `clients` map processes to threads and threads to nodes. A header key that \
          looks like a misspelled parameter is rejected.\n\n\

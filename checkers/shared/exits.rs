@@ -147,15 +147,28 @@ fn attribute_exits_to_faults(history: &History) -> Vec<(EventRef<'_>, Cause<'_>)
             };
             let how = text_field(event, "how");
             let is_crash = is_crash_signal(how) && history.header.follows(Rule::NARROW_EXCUSES);
+            let begun = &of_node.faults[..of_node.first_begins.partition_point(|&at| at <= time)];
+            let latest = begun.iter().rfind(|fault| {
+                fault.begin_time() <= time
+                    && fault.targets_service(service)
+                    && (fault.may_kill(node) || fault.permits_exit(how))
+            });
+            // Healing waits for the exits that a fault merely allows, so they precede the next fault.
+            let is_superseded = |fault: &Fault<'_>| {
+                history.header.follows(Rule::SUPERSEDED_EXCUSES)
+                    && fault.degrades_processes()
+                    && !fault_declares_exit(fault, how)
+                    && latest.is_some_and(|next| fault.end_time() < next.begin_time())
+            };
             let explains = |fault: &Fault<'_>| {
                 fault.begin_time() <= time
                     && is_recent(fault.end_time())
                     && fault.targets_service(service)
                     && fault.permits_exit(how)
+                    && !is_superseded(fault)
                     // The `end` follows the last disk error by more than the recording delay.
                     && (!is_crash || fault_declares_exit(fault, how) || fault_declares_exit(fault, CRASH) && time <= fault.end_time())
             };
-            let begun = &of_node.faults[..of_node.first_begins.partition_point(|&at| at <= time)];
             // A fault without an end lasts until the next one on the same service.
             let Some(last) = begun.iter().rposition(|fault| explains(fault)) else {
                 return (event, Cause::Unexplained);

@@ -129,6 +129,7 @@ fn recheck_violation(
         other.header.params.insert(name.to_owned(), value.clone());
         if is_valid(&other) {
             let value = value.as_str().map_or(value.to_string(), str::to_owned);
+            let name = name.replace('_', "-");
             return found.open(format!(
                 "the verdict depends on a parameter that this history does not set: there is no \
                  violation with --param {name}={value}; pass that, or --param {name}={default}"
@@ -316,7 +317,7 @@ mod tests {
         assert_eq!(check_edn(&history_edn, &[]), Verdict::Invalid);
         assert_unknown_with(
             &check_edn(&marked(&history_edn), &[]),
-            "--param lagging_reads=allowed",
+            "--param lagging-reads=allowed",
         );
         let allowed = &[("lagging_reads", "allowed".into())][..];
         assert_eq!(check_edn(&marked(&history_edn), allowed), Verdict::Valid);
@@ -375,7 +376,7 @@ mod tests {
             {:process 0 :type :invoke :f :cas :value ["b" 80 2]} {:process 0 :type :ok :f :cas :value ["b" 80 2]}
             {:process 0 :type :invoke :f :read :value ["b" nil]} {:process 0 :type :ok :f :read :value ["b" 2]}"#;
         let not_empty = [("starts_empty", false.into())];
-        assert_unknown_with(&check_edn(leftover, &[]), "--param starts_empty=false");
+        assert_unknown_with(&check_edn(leftover, &[]), "--param starts-empty=false");
         assert_eq!(check_edn(leftover, &not_empty), Verdict::Valid);
         assert_eq!(
             check_edn(leftover, &[("initial", Value::Null)]),

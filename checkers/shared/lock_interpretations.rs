@@ -258,7 +258,7 @@ fn describe_expiry_ambiguity(history: &History, budget: &Budget) -> Option<Strin
         let params = &mut leased.header.params;
         params.insert("ttl_ms".to_owned(), UNSTATED_TTL_MS.into());
         let why =
-            "holds overlap unless leases expire: use --param ttl_ms=N if they do, or --model mutex";
+            "holds overlap unless leases expire: use --param ttl=DURATION if they do, or --model mutex";
         Some((leased, why.to_owned()))
     })?;
     (!has_overlapping_holds(&leased, budget)).then_some(why)

@@ -68,6 +68,13 @@ pub fn number(number: Option<i128>) -> String {
     number.map_or_else(String::new, |number| format!(" {number}"))
 }
 
+/// Formats a count with the words that agree with it: `1 element is`, `2 elements are`.
+#[doc(hidden)]
+pub fn counted(count: impl std::fmt::Display, one: &str, many: &str) -> String {
+    let count = count.to_string();
+    format!("{count} {}", if count == "1" { one } else { many })
+}
+
 /// Joins operations as `a and b`, or gives only their number if there are many.
 pub fn all_of<T: AsRef<str>>(operations: &[T]) -> String {
     const NAMED_MAX: usize = 4;

@@ -46,7 +46,11 @@ pub(crate) fn describe_workload_stalls(
         named.push(format!("{} more", stalls.len() - NAMED_MAX));
     }
     Some(format!(
-        "the workload did not recover ({}): {}",
+        "the workload {} ({}): {}",
+        match evidence.faults.is_empty() {
+            true => "stalled without any fault",
+            false => "did not recover",
+        },
         named.join("; "),
         match history.header.follows(Rule::EXPERIMENTS) {
             true => stalls[0].remedy(),

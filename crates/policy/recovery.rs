@@ -21,16 +21,20 @@ const FAILED_UPDATES_MIN: usize = 20;
 const NO_REPLY: &[&str] = &["no answer", "client died", "client is dead"];
 
 pub(crate) fn unmet_obligations(evidence: &Evidence<'_>) -> Vec<String> {
+    let failed = match evidence.faults.is_empty() {
+        true => "was not ready at the end",
+        false => "did not recover",
+    };
     let servers = match &evidence.recovery {
         None => Some("the run ended before recovery was checked".to_owned()),
         Some(Recovery::NoQuorum) => None,
         Some(Recovery::Failed(why)) => Some(match unready_servers(evidence.history).first() {
             Some(one) => format!(
-                "the cluster did not recover ({}): {}",
+                "the cluster {failed} ({}): {}",
                 one.description,
                 one.remedy()
             ),
-            None => format!("the cluster did not recover ({why}): see its logs, or raise `settle`"),
+            None => format!("the cluster {failed} ({why}): see its logs, or raise `settle`"),
         }),
         Some(Recovery::Ready) if leaders::has_only_leader_reports(evidence.history) => {
             leaders::unmet_obligation(evidence, final_period_start_ns(evidence))

@@ -41,10 +41,7 @@ impl Nemesis {
             due_ns += (missed + 1) * every.period_ns.max(1);
         }
         if let Some(why) = &series.last_skip_reason {
-            let says = format!(
-                "{} occurrences were skipped; the last: {why}",
-                series.skipped
-            );
+            let says = format!("skipped occurrences: {}; the last: {why}", series.skipped);
             run.write_ledger(Some(id), Step::NotLanded, &Err(Evidence::says(says)));
         }
         run.update_outcome(id, |outcome| series.summarize(planned, every, outcome));

@@ -124,7 +124,7 @@ impl Injection for RollingInjection {
             strike.release_claim();
             due_ns = strike.now() + strike.params().duration_ns(INTERVAL.name);
         }
-        Ok(format!("{} servers restarted", self.restarted.len()).into())
+        Ok(format!("servers restarted: {}", self.restarted.len()).into())
     }
 
     async fn verify(&mut self) -> Proof {

@@ -114,8 +114,8 @@ fn close_history(
 ) -> Result<(), CloseError> {
     if stats.late > 0 {
         journal.notes.push(format!(
-            "{} responses arrived after `op-timeout`; they are recorded in the history",
-            stats.late
+            "the history records {} that arrived after `op-timeout`",
+            report::plural(stats.late, "response")
         ));
     }
     let write_error = recorder.write_error().map(ToString::to_string);

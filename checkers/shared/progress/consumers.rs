@@ -9,6 +9,7 @@ use super::streak::Streak;
 use crate::shared::error_codes::error_code;
 use crate::shared::log_operations::{LogOp, polled_messages, sends_and_polls};
 use crate::shared::suspicions::suspicion::Symptom;
+use crate::words::counted;
 
 /// What has happened to a queue or to a workload's logs since the last delivery.
 #[derive(Default)]
@@ -80,7 +81,10 @@ pub(super) fn empty_deliveries<'h>(
         Some(Streak {
             symptom: Symptom::StalledConsumers,
             subject: Subject::Function(f.to_owned()),
-            what: format!("{waiting} messages were acknowledged, but {f} returned nothing"),
+            what: format!(
+                "{} had been acknowledged, but {f} returned nothing",
+                counted(waiting, "message", "messages")
+            ),
             cause: (
                 *backlog.acknowledged.get(backlog.maybe_taken)?,
                 "a message is acknowledged after the last delivery",

@@ -58,7 +58,7 @@ fn an_indeterminate_drain_makes_missing_elements_unknown() {
     let found = check("total-queue", text);
     assert_eq!(
         found.verdict.describe(),
-        "unknown(1 elements are missing, which a crashed dequeue or drain may have taken)"
+        "unknown(1 element is missing, which a crashed dequeue or drain may have taken)"
     );
     assert_eq!(found.counted("lost"), Some(0));
     let all = check("total-queue", &text.replace("[2]", "[1,2]"));
