@@ -82,6 +82,14 @@ fn write_run_details(out: &mut String, run: &RunResult) -> fmt::Result {
     for (name, value) in rows.into_iter().chain(facts) {
         writeln!(out, "| {name} | {} |", escape_table_cell(&value))?;
     }
+    let changed = crate::settings::describe_changed(run).join(", ");
+    if !changed.is_empty() {
+        writeln!(
+            out,
+            "| changed settings | {} |",
+            escape_table_cell(&changed)
+        )?;
+    }
     if let Some(expect) = &run.expect {
         let label = Label::of(run);
         writeln!(out, "| expected | {}: {label} |", escape_table_cell(expect))?;

@@ -25,6 +25,11 @@ pub const PLANNED_TIME_LIMIT: &str = "planned time limit";
 /// The key in [`RunResult::environment`] that describes the guest of a run that replays exactly.
 pub const EXACT: &str = "exact";
 
+/// The key in [`RunResult::environment`] for the plan's parameters that are not at their defaults, as
+/// dotted keys with `, ` between them.
+#[doc(hidden)]
+pub const CHANGED_SETTINGS: &str = "changed settings";
+
 /// The stage in which a cell's command runs without faults. Its failure is a usage error.
 pub const BASELINE: &str = "baseline";
 

@@ -78,13 +78,14 @@ fn describe_violation(mut violated: Vec<&Property>) -> String {
             first.name
         ),
     };
-    let others: Vec<&str> = violated[1..]
-        .iter()
-        .map(|property| match &property.fingerprint {
-            Some(kind) if property.name == first.name => kind.as_str(),
-            _ => property.name.as_str(),
-        })
-        .collect();
+    let others = distinct(
+        violated[1..]
+            .iter()
+            .map(|property| match &property.fingerprint {
+                Some(kind) if property.name == first.name => kind.as_str(),
+                _ => property.name.as_str(),
+            }),
+    );
     if others.is_empty() {
         return told;
     }
@@ -106,12 +107,12 @@ fn describe_known_violations(properties: &[Property]) -> String {
 }
 
 fn describe_pass(run: &RunResult) -> String {
-    let others: Vec<&str> = run
-        .properties
-        .iter()
-        .filter(|property| !property.asserted && property.checked.verdict == Verdict::Invalid)
-        .map(|property| property.name.as_str())
-        .collect();
+    let others = distinct(
+        run.properties
+            .iter()
+            .filter(|property| !property.asserted && property.checked.verdict == Verdict::Invalid)
+            .map(|property| property.name.as_str()),
+    );
     let found = format!("No violation found in {}.", describe_evidence(run));
     if others.is_empty() {
         return found;
@@ -167,6 +168,12 @@ fn describe_harness_failure(harness: &[Stage]) -> String {
     }
 }
 
+/// Each name once. A property has an entry for each of its violations.
+fn distinct<'a>(names: impl Iterator<Item = &'a str>) -> Vec<&'a str> {
+    let mut seen = std::collections::BTreeSet::new();
+    names.filter(|name| seen.insert(*name)).collect()
+}
+
 fn with_full_stop(text: &str) -> String {
     let text = text.trim_end();
     if text.ends_with(['.', '!', '?']) {
@@ -216,5 +223,14 @@ mod tests {
         );
         run.outcome = Outcome::Interrupted;
         assert!(sentence(&run).contains("it has no verdict"));
+    }
+
+    #[test]
+    fn a_property_with_several_violations_is_named_once() {
+        let first = fixtures::stale_write_run().0.properties.remove(0);
+        let mut other = first.clone();
+        other.name = "linearizable".to_owned();
+        let told = describe_violation(vec![&first, &other, &other]);
+        assert!(told.ends_with("Also violated: linearizable."), "{told}");
     }
 }

@@ -4,6 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use toml::Value;
 
+use crate::result::{CHANGED_SETTINGS, RunResult};
+
 /// The maximum number of changed settings that are listed; the rest are only counted.
 const NAMED_MAX: usize = 6;
 
@@ -16,6 +18,22 @@ pub(crate) fn parse_settings(plan: &str) -> BTreeMap<String, String> {
     }
     settings.retain(|name, _| name != "seed" && name != "id" && !name.ends_with("].hit"));
     settings
+}
+
+/// The parameters of a run that are not at their defaults: `compact-every = 65`.
+pub(crate) fn describe_changed(run: &RunResult) -> Vec<String> {
+    let (all, keys) = (
+        parse_settings(&run.plan),
+        run.environment.get(CHANGED_SETTINGS),
+    );
+    let describe = |key: &str| {
+        let value = crate::text::truncate_long(all.get(key)?);
+        Some(format!("{} = {value}", key.split_once('.')?.1))
+    };
+    keys.iter()
+        .flat_map(|keys| keys.split(", "))
+        .filter_map(describe)
+        .collect()
 }
 
 fn flatten_toml(name: &str, value: &Value, settings: &mut BTreeMap<String, String>) {

@@ -1,8 +1,9 @@
 //! Presents a counterexample as a table of at most ten rows.
 //!
 //! The checker selects and annotates the events. This module adds times, descriptions and context:
-//! each node's view of the leader, the active faults and, if there is room, the faults that began
-//! or ended in between.
+//! each node's view of the leader, the active faults, and the faults and exits near the events.
+
+mod context;
 
 use checkers::{Counterexample, Row, TransactionFinding};
 use history::{EventRef, History, Kind, Meaning, Outcome, ValueRef};
@@ -10,7 +11,7 @@ use history::{EventRef, History, Kind, Meaning, Outcome, ValueRef};
 use super::timeline::Timeline;
 use super::{text, transactions};
 
-/// The most rows that a counterexample shows, besides the checker's context rows.
+/// The most rows that a counterexample shows, besides exits and the checker's context rows.
 const ROWS_MAX: usize = 10;
 /// The text in the result column of an invocation whose completion has its own row.
 const INVOKED: &str = "invoked";
@@ -23,6 +24,8 @@ pub struct CounterexampleView {
     pub rows: Vec<CounterexampleRow>,
     /// How many of the checker's events are omitted.
     pub left_out: usize,
+    /// How many faults between the rows have no row.
+    pub faults_left_out: usize,
     /// The time of the violating event, in ns.
     pub violated_at: Option<u64>,
     /// The anomaly and its cycle, if the events are transactions.
@@ -30,9 +33,9 @@ pub struct CounterexampleView {
 }
 
 /// One event of a counterexample.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct CounterexampleRow {
-    /// The event's index in the history; `None` for a fault that was added as context.
+    /// The event's index in the history; `None` for a fault or an exit that was added as context.
     pub event: Option<usize>,
     /// The event's time, in ns.
     pub at: u64,
@@ -92,13 +95,13 @@ impl CounterexampleView {
             rows.insert(at, event_row(history, row, false, timeline));
         }
         let has_transactions = rows.iter().any(|row| !row.contents.is_empty());
-        if let Some(timeline) = timeline {
-            insert_fault_rows(&mut rows, history, timeline);
-        }
+        let faults_left_out =
+            timeline.map_or(0, |it| context::insert_rows(&mut rows, history, &it.bands));
         CounterexampleView {
             summary: text::capitalised(&counterexample.summary),
             rows,
             left_out,
+            faults_left_out,
             violated_at,
             finding: TransactionFinding::of(counterexample).filter(|_| has_transactions),
         }
@@ -284,54 +287,4 @@ fn drop_middle_rows(rows: &mut Vec<CounterexampleRow>) -> usize {
         rows.drain(head..head + left_out);
     }
     left_out
-}
-
-/// Adds rows for faults that began or ended between the first and last row, up to the row limit.
-fn insert_fault_rows(rows: &mut Vec<CounterexampleRow>, history: &History, timeline: &Timeline) {
-    let (Some(first), Some(last)) = (
-        rows.first().map(|row| row.at),
-        rows.last().map(|row| row.at),
-    ) else {
-        return;
-    };
-    let listed: Vec<(Option<u64>, &str)> = rows
-        .iter()
-        .filter_map(|row| Some(history.event(row.event?)))
-        .filter(|event| event.is_nemesis())
-        .map(|event| {
-            let value = event.value();
-            let phase = value
-                .get("phase")
-                .and_then(ValueRef::as_str)
-                .unwrap_or_default();
-            (value.get("id").and_then(ValueRef::as_u64), phase)
-        })
-        .collect();
-    for band in timeline.bands.iter().filter(|band| band.landed) {
-        let end = band.end.map(|end| (end, "end", "is healed"));
-        for (at, phase, word) in [Some((band.begin, "begin", "begins")), end]
-            .into_iter()
-            .flatten()
-        {
-            let is_listed = listed.contains(&(Some(band.id), phase));
-            if rows.len() >= ROWS_MAX || at < first || at > last || is_listed {
-                continue;
-            }
-            rows.push(CounterexampleRow {
-                event: None,
-                at,
-                actor: "harness".to_owned(),
-                operation: format!("{} of {} {word}", band.fault, band.target),
-                result: "verified".to_owned(),
-                leader: String::new(),
-                fault: format!("#{}", band.id),
-                note: String::new(),
-                is_violation: false,
-                is_context: false,
-                transaction: None,
-                contents: Vec::new(),
-            });
-        }
-    }
-    rows.sort_by_key(|row| row.at);
 }

@@ -211,7 +211,10 @@ fn describe_environment(
             params::exact_ns(planned_ns),
         )
     });
-    facts.chain(planned).chain(image).collect()
+    let changed = crate::shrink::settings::changed_keys(&run.cell).join(", ");
+    let changed =
+        (!changed.is_empty()).then(|| (report::result::CHANGED_SETTINGS.to_owned(), changed));
+    facts.chain(planned).chain(changed).chain(image).collect()
 }
 
 /// Writes `plan.toml` with the resolved fault targets, and returns its text.

@@ -59,14 +59,11 @@ pub fn changed_settings(cell: &Cell, pinned: &[String]) -> Vec<ChangedSetting> {
     let of_system = ranged
         .filter(|(name, _)| varies(name))
         .map(|(name, default)| (SYSTEM_PARAMS, &cell.system_params, name, default.clone()));
-    let ns = |value: &Value| params::parse_duration(value.as_str()?).ok();
     let changed = of_workload
         .chain(of_system)
         .filter_map(|(table, params, name, default)| {
             let (_, value) = params.iter().find(|(other, _)| *other == name)?;
-            let is_default =
-                *value == default || (ns(value).is_some() && ns(value) == ns(&default));
-            (!is_default).then(|| ChangedSetting {
+            (!is_same_value(value, &default)).then(|| ChangedSetting {
                 table,
                 name: name.to_owned(),
                 value: value.clone(),
@@ -76,4 +73,34 @@ pub fn changed_settings(cell: &Cell, pinned: &[String]) -> Vec<ChangedSetting> {
     changed
         .filter(|setting| !pinned.contains(&setting.key()))
         .collect()
+}
+
+fn is_same_value(a: &Value, b: &Value) -> bool {
+    let ns = |value: &Value| params::parse_duration(value.as_str()?).ok();
+    a == b || (ns(a).is_some() && ns(a) == ns(b))
+}
+
+/// The dotted keys of all parameters of a cell's system and workloads that are not at their defaults,
+/// except the workloads' derived ones.
+pub fn changed_keys(cell: &Cell) -> Vec<String> {
+    let differs = |params: &Params, name: &str, default: &Value| {
+        params
+            .iter()
+            .any(|(other, value)| other == name && !is_same_value(value, default))
+    };
+    let defaults = cell.system.defaults().iter();
+    let of_system = defaults.filter(|(name, default)| differs(&cell.system_params, name, default));
+    let mut keys = Vec::from_iter(of_system.map(|(name, _)| format!("{SYSTEM_PARAMS}.{name}")));
+    for (index, one) in cell.workloads().iter().enumerate() {
+        let changed = one.workload.params().iter().filter(|param| {
+            !CLIENTS.contains(&param.name)
+                && !matches!(param.kind, ParamKind::Text(_))
+                && differs(&one.params, param.name, &param.default())
+        });
+        keys.extend(changed.map(|param| match index {
+            0 => format!("{WORKLOAD_PARAMS}.{}", param.name),
+            _ => format!("{WORKLOAD_PARAMS}.{}.{}", one.name(), param.name),
+        }));
+    }
+    keys
 }

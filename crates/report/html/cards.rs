@@ -1,5 +1,5 @@
-//! The summary cards at the top of a report: evidence, trend, injected faults, replay command and
-//! run details.
+//! The summary cards at the top of a report: evidence, trend, injected faults, replay command, run
+//! details and changed settings.
 
 use maud::{Markup, html};
 
@@ -8,7 +8,7 @@ use crate::label::Label;
 use crate::night::Night;
 use crate::result::{HOST, Outcome};
 use crate::trends::{self, ViolationTrend};
-use crate::{counts, link, text};
+use crate::{counts, link, settings, text};
 
 /// The maximum number of faults on the summary card; the fault table lists all.
 const FAULTS_MAX: usize = 4;
@@ -17,6 +17,7 @@ const TRENDS_MAX: usize = 3;
 
 impl Page<'_> {
     pub(super) fn summary_cards(&self) -> Markup {
+        let changed = settings::describe_changed(self.run);
         html! {
             div.cards {
                 (self.evidence_card())
@@ -24,6 +25,12 @@ impl Page<'_> {
                 (self.faults_card())
                 (self.replay_card())
                 (self.details_card())
+                @if !changed.is_empty() {
+                    div.settings {
+                        h2 { "Changed settings" }
+                        @for setting in &changed { code { (setting) } " " }
+                    }
+                }
             }
         }
     }

@@ -74,6 +74,9 @@ impl Page<'_> {
             @if story.left_out > 0 {
                 p.muted { (text::plural(story.left_out as u64, "row")) " in between omitted." }
             }
+            @if story.faults_left_out > 0 {
+                p.muted { a href="#faults" { (text::plural(story.faults_left_out as u64, "more fault")) } " in between omitted." }
+            }
             (self.replay_commands(story))
         }
     }

@@ -283,7 +283,10 @@ fn format_errors(reasons: &[(String, u64)]) -> String {
         formatted.map(|(code, number)| format!("{code} {}", text::format_thousands(*number)));
     let mut formatted: Vec<String> = formatted.collect();
     if reasons.len() > REASONS_MAX {
-        formatted.push(format!("{} other reasons", reasons.len() - REASONS_MAX));
+        formatted.push(text::plural(
+            (reasons.len() - REASONS_MAX) as u64,
+            "other reason",
+        ));
     }
     formatted.join(", ")
 }

@@ -523,3 +523,14 @@ fn a_triggered_membership_change_is_shown_from_its_start() {
         assert!(page.contains(part), "{part}");
     }
 }
+
+#[test]
+fn the_changed_settings_have_a_card() {
+    let (mut run, history) = fixtures::stale_write_run();
+    assert!(!render(&run, &history, None).contains("Changed settings"));
+    run.plan = "[[cell]]\nsystem-params = { batch = 1, compact-every = 65 }".to_owned();
+    let keys = "system-params.compact-every".to_owned();
+    run.environment
+        .insert(crate::result::CHANGED_SETTINGS.to_owned(), keys);
+    assert!(render(&run, &history, None).contains("settings</h2><code>compact-every = 65</code>"));
+}
