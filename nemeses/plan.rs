@@ -397,20 +397,56 @@ impl Plan {
         if self.faults.is_empty() {
             return vec!["the plan has no fault".to_owned()];
         }
-        let longest = self
+        let disruptive = self
             .faults
             .iter()
-            .map(PlannedFault::unresponsive_ns)
-            .max()
-            .unwrap_or_default();
-        let missed = timing
-            .timeouts_with_descriptions()
-            .filter(|&(_, ns)| longest <= ns);
-        let note = |(what, ns)| {
-            let (longest, ns) = (format_ns(longest), format_ns(ns));
-            format!("no fault outlasts {ns}, {what}: the longest outage is {longest}")
-        };
-        missed.map(note).collect()
+            .filter(|it| it.effect() != Effect::Transparent);
+        let missed =
+            disruptive.map(|it| Some((it.unresponsive_ns(), self.missed_timeout(it, timing)?)));
+        let longest = missed
+            .collect::<Option<Vec<_>>>()
+            .and_then(|all| all.into_iter().max());
+        Vec::from_iter(longest.map(|(for_ns, (timeout_ns, what))| {
+            let length = match for_ns == timeout_ns {
+                true => "ends just then".to_owned(),
+                false => format!("is {}", format_ns(for_ns)),
+            };
+            let timeout = format_ns(timeout_ns);
+            format!("no fault outlasts {timeout}, {what}: the longest outage {length}; raise `for`")
+        }))
+    }
+
+    /// The first timeout that would detect a single pause or partition, if the fault ends before it.
+    /// Any other fault tests something however short it is, such as a recovery.
+    fn missed_timeout(
+        &self,
+        planned: &PlannedFault,
+        timing: &Timing,
+    ) -> Option<(u64, &'static str)> {
+        let is_silence = matches!(planned.effect(), Effect::Frozen | Effect::Cut);
+        if !is_silence || planned.every.is_some() || planned.is_flapping() {
+            return None;
+        }
+        let may_elect = self.roster.servers.len() > 1
+            && !planned.is_aimed_at_clients(&self.roster)
+            && !planned.needs_holder(&self.roster);
+        let election_ns = timing.election_timeout_ns.filter(|_| may_elect);
+        let for_ns = planned.unresponsive_ns();
+        // Followers time out by the election timeout at the latest, but a lease only after its TTL.
+        if election_ns.is_some_and(|ns| for_ns >= ns) || timing.ttl_ns.is_some_and(|ns| for_ns > ns)
+        {
+            return None;
+        }
+        let lease = timing
+            .ttl_ns
+            .map(|ns| (ns, "after which a lease has expired"));
+        let election = election_ns.map(|ns| {
+            (
+                ns,
+                "twice `election-timeout`, after which every follower starts an election",
+            )
+        });
+        lease.into_iter().chain(election).min()
     }
 
     fn check_max_harmed(&self, max: usize) -> Result<(), Error> {
@@ -734,15 +770,22 @@ mod tests {
                 .notes(&timing)
         };
         assert_eq!(
-            notes("freeze", "leader", "2s"),
-            ["no fault outlasts 3s, after which a lease has expired: the longest outage is 2s"]
+            notes("freeze", "holder", "2s"),
+            [
+                "no fault outlasts 3s, after which a lease has expired: the longest outage is 2s; raise `for`"
+            ]
         );
-        assert_eq!(
-            notes("cut", "flapping", "60s").len(),
-            1,
-            "it is down for 2s at a time"
-        );
-        assert_eq!(notes("slow", "isolate", "60s").len(), 2);
-        assert_eq!(notes("cut", "isolate", "4s"), Vec::<String>::new());
+        assert!(notes("freeze", "holder", "3s")[0].contains("ends just then"));
+        assert!(notes("cut", "isolate", "500ms")[0].contains("outlasts 1s, twice"));
+        for (fault, target, lasts) in [
+            ("freeze", "leader", "1s"),
+            ("cut", "flapping", "60s"),
+            ("slow", "isolate", "60s"),
+            ("lossy", "isolate", "500ms"),
+            ("kill", "all", "500ms"),
+            ("cut", "isolate", "4s"),
+        ] {
+            assert_eq!(notes(fault, target, lasts), [""; 0], "{fault} {target}");
+        }
     }
 }

@@ -20,16 +20,4 @@ impl Timing {
             .max(self.election_timeout_ns)
             .unwrap_or(5_000_000_000)
     }
-
-    /// The timeouts that a fault must outlast to be noticed, each with a description.
-    pub(crate) fn timeouts_with_descriptions(&self) -> impl Iterator<Item = (&'static str, u64)> {
-        let all = [
-            ("after which a lease has expired", self.ttl_ns),
-            (
-                "twice `election-timeout`, after which every follower starts an election",
-                self.election_timeout_ns,
-            ),
-        ];
-        all.into_iter().filter_map(|(name, ns)| Some((name, ns?)))
-    }
 }
