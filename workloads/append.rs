@@ -26,7 +26,9 @@ pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {
     client_checks: Some(|| {
         let steps = transactions::client_test_steps("append", 3, json!([]), json!([1, 2]));
         let update = |number| call(TXN, json!([["append", 1, number]]));
-        ClientChecks::new(steps, update).preparing_updates()
+        ClientChecks::new(steps, update)
+            .preparing_updates()
+            .recognized_by(|_, steps| transactions::has_read(steps, |list| list.get(0).is_some()))
     }),
     checkers: |_| vec!["append", "split-brain", "coverage"],
     header_params: |params| transactions::header_params(params, &[TXN]),

@@ -26,6 +26,10 @@ pub struct ClientChecks {
     /// Another workload that may use the same function names with different semantics. If a client
     /// supports both, failed steps show only that it was not written for this workload.
     pub resembles: Option<&'static str>,
+    /// Whether a function's result shows that the client implements this workload, and not only
+    /// another with the same function names. A wrong result of the right form shows it too.
+    #[doc(hidden)]
+    pub is_own_reply: Option<fn(&str, &Value) -> bool>,
 }
 
 impl ClientChecks {
@@ -38,6 +42,7 @@ impl ClientChecks {
             update_prepares: false,
             read_back: None,
             resembles: None,
+            is_own_reply: None,
         }
     }
 
@@ -45,6 +50,11 @@ impl ClientChecks {
     #[must_use]
     pub fn preparing_updates(mut self) -> ClientChecks {
         self.update_prepares = true;
+        self
+    }
+
+    pub(crate) fn recognized_by(mut self, is_own_reply: fn(&str, &Value) -> bool) -> ClientChecks {
+        self.is_own_reply = Some(is_own_reply);
         self
     }
 

@@ -77,7 +77,7 @@ fn client_checks() -> ClientChecks {
     ];
     let mut checks = ClientChecks::new(steps, |number| call(ADD, number));
     checks.resembles = Some("set");
-    checks
+    checks.recognized_by(|f, sum| f == READ && sum.as_i64().is_some_and(|sum| sum != 0))
 }
 
 fn generator(params: &Params, setup: &Setup) -> Box<dyn Generator> {

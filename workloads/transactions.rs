@@ -308,6 +308,12 @@ impl Generator for Transactions {
     }
 }
 
+/// Whether a completed transaction has read a value that `is_wanted` accepts.
+pub(crate) fn has_read(steps: &Value, is_wanted: fn(&Value) -> bool) -> bool {
+    let mut steps = steps.as_array().into_iter().flatten();
+    steps.any(|step| step[0] == "r" && is_wanted(&step[2]))
+}
+
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeSet;

@@ -27,7 +27,9 @@ pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {
     client_checks: Some(|| {
         let steps = transactions::client_test_steps("w", 4, Value::Null, json!(2));
         let update = |number| call(TXN, json!([["w", 2, number]]));
-        ClientChecks::new(steps, update).preparing_updates()
+        ClientChecks::new(steps, update)
+            .preparing_updates()
+            .recognized_by(|_, steps| transactions::has_read(steps, Value::is_number))
     }),
     checkers: |params| {
         let mut names = vec!["wr", "split-brain", "coverage"];

@@ -52,7 +52,7 @@ pub async fn explore(args: ExploreArgs) -> CommandResult {
             new,
         ),
     };
-    let first_run = match first_run::calibrate(&mut space, &store.dir, &interrupt).await {
+    let first_run = match first_run::calibrate(&mut space, &args, &store.dir, &interrupt).await {
         Ok((run, left_out)) => {
             other_scenarios.extend(space.remove_inapplicable_scenarios());
             search.describe_space(&space, left_out, other_scenarios);

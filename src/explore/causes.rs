@@ -38,6 +38,16 @@ impl Finding {
         &self.evidence.effects - &BTreeSet::from([Effect::Maintenance])
     }
 
+    /// Whether a plan with these effects may have its cause, for all that is known before minimizing.
+    pub(super) fn has_effects_like(&self, effects: &BTreeSet<Effect>) -> bool {
+        let mut differing = self.evidence.effects.symmetric_difference(effects);
+        !differing.any(|it| it.is_distinctive())
+            && are_related(
+                &self.failures(),
+                &(effects - &BTreeSet::from([Effect::Maintenance])),
+            )
+    }
+
     fn distinctive_effects(&self) -> BTreeSet<Effect> {
         let effects = self.evidence.effects.iter().copied();
         effects.filter(|it| it.is_distinctive()).collect()
@@ -86,14 +96,13 @@ fn have_same_cause(a: &Finding, b: &Finding) -> bool {
     }
 }
 
-/// Whether a finding that was not minimized had everything that a minimized one needs.
+/// Whether a finding that was not minimized had everything that a minimized one needs, and no fault
+/// that suggests another cause.
 fn may_be_caused_by(open: &Finding, minimized: &Finding) -> bool {
     let needed = minimized.failures();
     (minimized.shows(open) || open.shows(minimized))
-        && minimized
-            .distinctive_effects()
-            .is_subset(&open.evidence.effects)
-        && (needed.is_empty() || !needed.is_disjoint(&open.evidence.effects))
+        && (needed.is_empty()
+            || minimized.has_effects_like(&open.evidence.effects) && !open.failures().is_empty())
         && (minimized.settings().is_empty() || !minimized.settings().is_disjoint(&open.settings()))
 }
 
@@ -117,7 +126,10 @@ pub(super) fn group(findings: &[Finding]) -> Vec<Finding> {
                 have_same_cause(finding, other)
             }
             (false, true) => may_be_caused_by(finding, other),
-            _ => finding.shows(other) || other.shows(finding),
+            _ => {
+                (finding.shows(other) || other.shows(finding))
+                    && finding.has_effects_like(&other.evidence.effects)
+            }
         };
         let mut joined = Vec::from_iter((0..groups.len()).filter(|&at| {
             // A finding that is not minimized links nothing: its plan has needless parts.
@@ -278,5 +290,23 @@ mod tests {
             Vec::from_iter(read.findings.iter().map(|it| it.number)),
             [1, 2, 3, 4]
         );
+    }
+
+    #[test]
+    fn a_power_loss_is_another_cause_than_a_restart_at_every_stage() {
+        let stages = [
+            Stage::Found,
+            Stage::NotReproduced,
+            Stage::PartlyMinimized,
+            Stage::Minimized,
+        ];
+        let mut findings = vec![
+            finding("lost/a", &[], &[Restart]),
+            finding("lost/a", &[], &[LostUnsyncedData, Restart]),
+        ];
+        for pair in stages.iter().flat_map(|&a| stages.map(|b| (a, b))) {
+            (findings[0].stage, findings[1].stage) = pair;
+            assert_eq!(groups(findings.clone()), [[1], [2]], "{pair:?}");
+        }
     }
 }

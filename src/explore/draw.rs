@@ -1,6 +1,7 @@
 //! Draws the cell of a trial: a scenario, or a random plan. Each has only a few features, because
 //! features suppress each other (Groce et al., Swarm Testing, ISSTA 2012).
 
+mod exhausted;
 mod faults;
 mod settings;
 #[cfg(test)]
@@ -14,6 +15,7 @@ use nemeses::Fault;
 use random::{Dice, Seed};
 use toml::{Table, Value};
 
+use self::exhausted::Exhausted;
 use self::settings::Ranges;
 use super::record::{Search, Trial};
 use super::space::{Side, Space, WorkloadChoice, combine_workloads, table_of_workload};
@@ -39,6 +41,8 @@ const RANDOM_WORKLOADS: &[usize] = &[1, 1, 2];
 const CLIENT_NODES_MAX: usize = 11;
 const THREADS_MAX: usize = 128;
 const ATTEMPTS: usize = 200;
+/// After this many attempts, a trial that may repeat a finding will do.
+const AVOIDING_ATTEMPTS: usize = 80;
 /// After this many attempts, a random plan takes the place of a scenario.
 const SCENARIO_ATTEMPTS: usize = 40;
 /// The number of attempts with the same servers and faults. If every attempt drew them again, faults
@@ -168,10 +172,14 @@ pub(super) fn draw_trial(
     let mut dice = stream.at(index).dice("trial");
     let mut purpose = purpose_of(space, search, stream, index);
     let may_repeat = dice.below(UNRESTRICTED_EVERY) == 0 || matches!(purpose, Purpose::Opening(..));
-    let mut fallback = Err(String::new());
+    let exhausted = Exhausted::of(space, search);
+    // The first of the trials that are least likely to repeat a finding.
+    let mut fallback: Result<(usize, DrawnTrial), String> = Err(String::new());
     for attempt in 0..ATTEMPTS {
         if attempt == SCENARIO_ATTEMPTS {
             purpose = Purpose::Random(None);
+        } else if attempt >= AVOIDING_ATTEMPTS && fallback.is_ok() {
+            break;
         }
         let attempt = Attempt {
             space,
@@ -184,16 +192,20 @@ pub(super) fn draw_trial(
             dice: &mut dice,
         };
         match attempt.draw(number) {
-            Ok(trial)
-                if !may_repeat && search.avoids(&trial.cell.workload_names(), &trial.features) =>
-            {
-                fallback = Ok(trial);
+            Ok(trial) => {
+                let workloads = trial.cell.workload_names();
+                let risk = exhausted.count(&workloads, &trial.features)
+                    + usize::from(!may_repeat && search.avoids(&workloads, &trial.features));
+                if risk == 0 {
+                    return trial.with_failover(space);
+                } else if !fallback.as_ref().is_ok_and(|(least, _)| *least <= risk) {
+                    fallback = Ok((risk, trial));
+                }
             }
-            Ok(trial) => return trial.with_failover(space),
             Err(why) => fallback = fallback.or(Err(why)),
         }
     }
-    fallback?.with_failover(space)
+    fallback?.1.with_failover(space)
 }
 
 impl DrawnTrial {
@@ -433,6 +445,7 @@ impl<'s> Attempt<'s> {
     fn resolve_short(&self, table: Table, expansion: &Expansion) -> Result<Cell, String> {
         let mut cell = self.space.resolve(table)?;
         cell.prepare_for_dense_plan();
+        cell.schedule.lacks_syncs = self.space.lacks_syncs;
         cell.schedule.startup_ns = self.space.startup_ns;
         // An optional trigger extends the time limit only once it fires.
         let end_ns = expansion.end_ns(&cell).next_multiple_of(SECOND);

@@ -1,8 +1,9 @@
 //! Groups the violations of a search into findings, by anomaly and smallest plan.
 //!
 //! A minimized finding explains a violation that has its anomaly, in a trial that has all features
-//! of its plan. Any other violation joins a finding with its anomaly that is yet to be minimized, or
-//! opens one. So a finding never absorbs a violation that happened without its cause.
+//! of its plan. Any other violation joins a finding that is yet to be minimized and has its anomaly and
+//! similar faults, or opens one. So a finding never absorbs a violation that happened without its
+//! cause.
 
 use std::collections::BTreeSet;
 
@@ -68,7 +69,9 @@ impl Finding {
             _ if self.known.is_some() || other.known.is_some() => self.known == other.known,
             (true, true) if ours == theirs => true,
             (true, true) => same_anomaly && (ours.is_subset(theirs) || theirs.is_subset(ours)),
-            (false, false) => self.anomaly == other.anomaly,
+            (false, false) => {
+                self.anomaly == other.anomaly && self.has_effects_like(&other.evidence.effects)
+            }
             _ => false,
         }
     }
@@ -168,6 +171,7 @@ impl Search {
                     finding.known.is_none()
                         && !finding.is_minimized()
                         && finding.anomaly == violation.anomaly
+                        && finding.has_effects_like(&trial.effects)
                 }
                 None => finding.explains(trial, &violation.anomaly),
             };
@@ -442,5 +446,25 @@ pub(super) mod tests {
         let mut first = finding(1, &["rate", "keys"]);
         first.absorb(finding(2, &["rate"]));
         assert_eq!(first.evidence.cell, "id = \"finding-1\"\nseed = 2");
+    }
+
+    #[test]
+    fn unminimized_violations_under_unlike_faults_keep_a_plan_each() {
+        use crate::explore::record::Effect::{Delay, LostUnsyncedData, Restart};
+        let (mut source, mut search) = (Search::default(), Search::default());
+        for effects in [
+            &[Restart][..],
+            &[Restart, LostUnsyncedData],
+            &[Delay],
+            &[Restart, Delay],
+        ] {
+            add_trial(&mut source, &[], &["lost/a"]);
+            let trial = source.trials.last_mut().unwrap();
+            trial.effects.extend(effects);
+            search.assign_violations(trial);
+        }
+        assert_eq!(trials_by_finding(&search), [vec![1, 4], vec![2], vec![3]]);
+        assert!(!search.findings[0].is_same_as(&search.findings[1]));
+        assert_eq!(search.causes().len(), 3);
     }
 }

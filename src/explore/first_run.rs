@@ -1,6 +1,9 @@
 //! A short run without faults before the trials. It shows a mistake in the system's definition at
 //! once, and what the system offers: a leader, fencing tokens, and links between its servers.
 
+mod shared_functions;
+mod syncs;
+
 use std::convert::Infallible;
 use std::path::Path;
 
@@ -11,6 +14,7 @@ use toml::Table;
 
 use super::runner::{Observation, Runner};
 use super::space::{Space, WorkloadChoice, set_param};
+use crate::cli::ExploreArgs;
 use crate::interrupt::Interrupt;
 use crate::progress::display_path;
 use crate::shrink::settings::WORKLOAD_PARAMS;
@@ -43,7 +47,10 @@ impl WorkloadChoice {
 fn first_cell(space: &Space, faults: &[Table]) -> Result<Cell, String> {
     let mut all = space.workloads.iter();
     let with_locks = all.find(|it| it.declaration().without_tokens.is_some());
-    let chosen = with_locks.unwrap_or(&space.workloads[0]);
+    short_cell(space, with_locks.unwrap_or(&space.workloads[0]), faults)
+}
+
+fn short_cell(space: &Space, chosen: &WorkloadChoice, faults: &[Table]) -> Result<Cell, String> {
     let mut choice = WorkloadChoice {
         workload: chosen.workload,
         fixed: chosen.fixed.clone(),
@@ -89,20 +96,25 @@ async fn has_independent_servers(space: &Space, runner: &Runner) -> bool {
 /// The exit code and the reason, if no trial could reach a verdict.
 pub async fn calibrate(
     space: &mut Space,
+    args: &ExploreArgs,
     dir: &Path,
     interrupt: &Interrupt,
 ) -> Result<(Observation, Vec<String>), (Exit, String)> {
-    let cell = first_cell(space, &[]).map_err(|why| (Exit::Usage, why))?;
     let (stop, runner) = Runner::new(dir, Clock::start());
     let mut interrupt = interrupt.clone();
-    let mut stop_at_signal = std::pin::pin!(async {
+    let stop_at_signal = async {
         stop.send_replace(interrupt.wait_for(Option::is_some).await.is_ok());
         std::future::pending::<Infallible>().await
-    });
-    let run = tokio::select! {
-        run = runner.run(&cell) => run.map_err(|why| (Exit::Harness, why))?,
-        never = &mut stop_at_signal => match never {},
     };
+    tokio::select! {
+        result = narrow_space(space, args, &runner) => result,
+        never = stop_at_signal => match never {},
+    }
+}
+
+/// Runs a cell without faults, and refuses a system in which nothing works.
+async fn run_first(cell: &Cell, runner: &Runner) -> Result<Observation, (Exit, String)> {
+    let run = runner.run(cell).await.map_err(|why| (Exit::Harness, why))?;
     let is_idle = !run.has_success && !cell.function_names().is_empty() && !cell.is_observed();
     let failure = match run.trial.outcome {
         Outcome::HarnessFailed => Some((Exit::Harness, "failed")),
@@ -114,7 +126,7 @@ pub async fn calibrate(
     if let Some((exit, what)) = failure {
         let kept = runner
             .keep(&run, "first-run")
-            .map(|run| dir.join(run).join("report.html"));
+            .map(|run| runner.dir.join(run).join("report.html"));
         let see = kept.map_or(String::new(), |path| {
             format!("\nsee {}", display_path(&path))
         });
@@ -125,15 +137,34 @@ pub async fn calibrate(
             format!("a first run of `{name}` without faults {what}. {why}{details}{see}"),
         ));
     }
+    Ok(run)
+}
+
+async fn narrow_space(
+    space: &mut Space,
+    args: &ExploreArgs,
+    runner: &Runner,
+) -> Result<(Observation, Vec<String>), (Exit, String)> {
+    let plain_cell = |space: &Space| first_cell(space, &[]).map_err(|why| (Exit::Usage, why));
+    let (mut cell, mut left_out) = (plain_cell(space)?, Vec::new());
+    // The first run finds a broken definition soonest, but it needs a workload that the client has.
+    let early_run = match shared_functions::confirmation(space, cell.workload) {
+        None => Some(run_first(&cell, runner).await?),
+        Some(_) => None,
+    };
+    if args.workload.is_empty() {
+        left_out.extend(shared_functions::remove_unimplemented(space, runner).await);
+        cell = plain_cell(space)?;
+    }
+    let run = match early_run {
+        Some(run) => run,
+        None => run_first(&cell, runner).await?,
+    };
     space.has_leader = run.trial.had_leader || cell.is_observed();
     space.startup_ns = run.first_success_ns.unwrap_or(0) / SECOND * SECOND;
-    let mut left_out = Vec::new();
     // Servers that agree on a leader talk to each other.
     if cell.cluster.nodes > 1 && (cell.is_observed() || !run.trial.had_leader) {
-        space.has_independent_servers = tokio::select! {
-            is_independent = has_independent_servers(space, &runner) => is_independent,
-            never = stop_at_signal => match never {},
-        };
+        space.has_independent_servers = has_independent_servers(space, runner).await;
     }
     if space.has_independent_servers {
         left_out.push("faults between servers, which send each other nothing".to_owned());
@@ -152,5 +183,6 @@ pub async fn calibrate(
             }
         }
     }
+    left_out.extend(syncs::fit_disk_faults(space, runner, &args.fault).await);
     Ok((run, left_out))
 }

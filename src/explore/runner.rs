@@ -3,14 +3,14 @@
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
-use std::io::{BufRead, BufReader, Read};
+use std::io::{BufRead, BufReader, Read, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
 
 use checkers::leaders::{self, Leaders};
 use checkers::progress::{self, Window};
 use checkers::{Counterexample, Reason, Subject, Verdict, log_pattern, suspicions};
-use history::History;
 use history::clock::Clock;
+use history::{History, ValueRef};
 use params::Params;
 use regex::RegexSet;
 use report::night::folders;
@@ -64,6 +64,19 @@ pub struct Observation {
     pub failure_details: Vec<String>,
     was_starved: bool,
     scratch: ScratchDir,
+}
+
+impl Observation {
+    /// Whether an operation succeeded with a function and a result that `is_wanted` accepts.
+    pub(super) fn has_reply(&self, is_wanted: fn(&str, &serde_json::Value) -> bool) -> bool {
+        history::read_path(&self.scratch.0.join("history.jsonl")).is_ok_and(|read| {
+            let mut ops = read.history.ops().filter(|op| op.is_ok());
+            ops.any(|op| {
+                op.output()
+                    .is_some_and(|it| is_wanted(op.f(), &it.to_json()))
+            })
+        })
+    }
 }
 
 struct ScratchDir(PathBuf);
@@ -161,7 +174,9 @@ fn observe(
     let mut trial = summarize(result, history, &scratch.0);
     let patterns = RegexSet::new(milestones.values()).unwrap_or_default();
     let (mut behaviours, names) = (BTreeSet::new(), Vec::from_iter(milestones.keys()));
-    for line in log_lines(&scratch.0.join("nodes")) {
+    for line in history.map_or_else(Vec::new, |it| {
+        workload_log_lines(&scratch.0.join("nodes"), it)
+    }) {
         let reached = patterns.matches(&line).into_iter();
         trial
             .milestones
@@ -369,17 +384,48 @@ fn template(line: &str) -> String {
     Vec::from_iter(words.split('-').take(TEMPLATE_WORDS)).join("-")
 }
 
-/// The lines of the nodes' logs.
-fn log_lines(nodes: &Path) -> impl Iterator<Item = String> {
-    let dirs = folders(nodes).into_iter();
-    let entries = dirs.filter_map(|node| fs::read_dir(nodes.join(node)).ok());
-    let files = entries.flatten().flatten().map(|entry| entry.path());
-    let logs = files.filter(|path| path.extension().is_some_and(|extension| extension == "log"));
-    let logs = logs.filter_map(|path| File::open(path).ok());
-    logs.flat_map(|log| {
-        let lines = BufReader::new(log.take(LOG_BYTES_MAX)).lines();
-        lines.map_while(Result::ok)
-    })
+/// The lines that the nodes logged since the workload began. A cluster that forms runs code which is
+/// rare afterwards, such as a replica's full synchronization.
+fn workload_log_lines(nodes: &Path, history: &History) -> Vec<String> {
+    let events = history.events();
+    let lengths =
+        Vec::from_iter(events.filter(|it| it.is_observer() && it.f() == run::LOG_LENGTHS));
+    let mut lines = Vec::new();
+    for node in folders(nodes) {
+        let (dir, lengths) = (
+            nodes.join(&node),
+            lengths.iter().find(|it| it.node() == Some(&node)),
+        );
+        let entries = fs::read_dir(&dir).into_iter().flatten().flatten();
+        let names = Vec::from_iter(entries.filter_map(|it| it.file_name().into_string().ok()));
+        for name in names.iter().filter(|name| name.ends_with(".log")) {
+            let is_rotated = names
+                .iter()
+                .any(|it| cluster::rotated_from(it) == Some(name));
+            let start = lengths
+                .and_then(|it| it.value().get(name))
+                .and_then(ValueRef::as_u64);
+            let start = start.filter(|_| !is_rotated).unwrap_or(0);
+            lines.extend(lines_from(&dir.join(name), start).unwrap_or_default());
+        }
+    }
+    lines
+}
+
+/// The lines of a log after an offset, or from its start if it has been truncated.
+fn lines_from(path: &Path, offset: u64) -> std::io::Result<Vec<String>> {
+    let mut log = File::open(path)?;
+    if offset <= log.metadata()?.len() {
+        log.seek(SeekFrom::Start(offset))?;
+    }
+    let lines = BufReader::new(log.take(LOG_BYTES_MAX)).split(b'\n');
+    lines
+        .map(|line| {
+            Ok(String::from_utf8_lossy(&line?)
+                .trim_end_matches('\r')
+                .to_owned())
+        })
+        .collect()
 }
 
 #[cfg(test)]
@@ -404,5 +450,23 @@ mod tests {
         assert_eq!(of("given to c3"), of("given to process 0 on c1"));
         assert_eq!(of("acquire failed"), of("add failed"));
         assert_ne!(of("n1 lost 1 write"), of("n1 repeated 1 write"));
+    }
+
+    #[test]
+    fn the_lines_of_the_startup_are_skipped_unless_the_log_was_replaced() {
+        let dir = tempfile::tempdir().unwrap();
+        fs::create_dir(dir.path().join("n1")).unwrap();
+        let history =
+            testing::script::history("set", r#"0 observer log-lengths - {"db.log":6} @n1"#);
+        let lines_after = |name: &str, text: &[u8]| {
+            fs::write(dir.path().join("n1").join(name), text).unwrap();
+            workload_log_lines(dir.path(), &history)
+        };
+        assert_eq!(lines_after("db.log", b"new\n"), ["new"]);
+        assert_eq!(
+            lines_after("db.log", b"start\n\xff\nload\n"),
+            ["\u{fffd}", "load"]
+        );
+        assert_eq!(lines_after("db.log.1", b"").len(), 3);
     }
 }

@@ -51,6 +51,8 @@ pub struct Space {
     pub has_leader: bool,
     /// Whether the servers send each other nothing.
     pub has_independent_servers: bool,
+    /// Whether the servers do not sync their data.
+    pub lacks_syncs: bool,
     /// How long a new client takes to complete its first operation, in whole seconds.
     pub startup_ns: u64,
     /// Whether faults can start at calls on the data directory.

@@ -37,6 +37,33 @@ const CHUNK_BYTES: usize = 1 << 20;
 /// The overlap between chunks, so that a match across their boundary is found.
 const OVERLAP_BYTES: usize = 4 << 10;
 
+/// The observer event with the length of each log of a node when the workload begins.
+pub const LOG_LENGTHS: &str = "log-lengths";
+
+/// The events that tell the lines of the startup from those that may mark a milestone.
+pub async fn lengths_before_workload(
+    cluster: &Cluster,
+    cell: &Cell,
+    layout: &Layout,
+) -> Vec<Event> {
+    if cell.system.milestones().is_empty() {
+        return Vec::new();
+    }
+    let mut events = Vec::new();
+    for node in layout.system_nodes().filter_map(|name| cluster.node(name)) {
+        let sizes = files::sizes(node, cell.system_on_node(node.name()));
+        // The scan at the end reports a node whose logs cannot be read.
+        if let Ok(Ok(sizes)) = tokio::time::timeout(READ_WITHIN, sizes).await {
+            events.push(observer_event(
+                LOG_LENGTHS,
+                node.name(),
+                Value::from_iter(sizes),
+            ));
+        }
+    }
+    events
+}
+
 pub struct LogPatterns {
     texts: Vec<String>,
     set: RegexSet,

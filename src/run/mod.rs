@@ -70,6 +70,7 @@ use identify::SystemFacts;
 pub use journal::Abort;
 use journal::{Journal, abort_in_stage};
 pub use keep_up::keep_up;
+pub use logs::LOG_LENGTHS;
 use recording::Recording;
 use testbed::Testbed;
 pub use testbed::systems_with_copy_dirs;

@@ -22,6 +22,7 @@ use super::host::HostMonitor;
 use super::journal::{Abort, Journal, abort_in_stage};
 use super::live_system::LiveSystem;
 use super::locks::LockInterceptor;
+use super::logs::lengths_before_workload;
 use super::observed::{ObservedApplication, ObservedLog};
 use super::recorder::Recorder;
 use super::state::RunState;
@@ -99,6 +100,7 @@ impl<'a> Recording<'a> {
             started = ObservedApplication::start(&run.cell, cluster, exits, testbed.pods.clone()) => started.map_err(abort_in_stage("events"))?,
             () = run.until_cancelled() => return Err(Abort::Interrupted),
         };
+        let log_lengths = lengths_before_workload(cluster, &run.cell, &run.layout).await;
         let clock = Clock::start();
         journal.clock_zero = Some(results::wall_clock());
         let placement = run.cell.placement();
@@ -134,6 +136,10 @@ impl<'a> Recording<'a> {
             log.begin_history(clock, shared.state.clone(), shared.ok.clone());
         }
         exits.start_recording(shared.sink.clone(), shared.programs.clone());
+        for event in log_lengths {
+            // The receiver is still here.
+            let _ = shared.sink.send(event);
+        }
         let mut host_monitor = HostMonitor::start(
             cluster,
             &[&run.layout.servers[..], &run.layout.roles].concat(),

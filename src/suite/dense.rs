@@ -11,6 +11,9 @@ pub(super) const DENSE: usize = 4;
 /// The `version` whose dense plans also target clients.
 pub const DENSE_WITH_CLIENTS: usize = 5;
 
+/// The parameter that selects the calls which a disk fault affects.
+const OPERATIONS: &str = "operations";
+
 const SECOND: u64 = 1_000_000_000;
 /// The shortest derived time limit.
 const TIME_LIMIT_MIN_NS: u64 = 6 * SECOND;
@@ -98,6 +101,16 @@ impl Cell {
         self.schedule.has_independent_servers && fault.is_between_servers(&self.roster())
     }
 
+    /// Makes the faults on syncs affect all calls, if the system is known not to sync.
+    pub(super) fn widen_faults_on_absent_syncs(&mut self) {
+        for planned in &mut self.nemesis.faults {
+            if self.schedule.lacks_syncs && affects_only_syncs(planned.fault, &planned.params) {
+                let all = Params::from_iter([(OPERATIONS.to_owned(), "all".into())]);
+                planned.params = planned.params.merged(&all);
+            }
+        }
+    }
+
     /// Raises a derived `settle` to the time for which TCP may back off after a drawn plan.
     pub(super) fn extend_settle_for_retransmissions(&mut self) {
         if self.schedule.dense.is_some() && self.schedule.derives_settle {
@@ -124,6 +137,14 @@ impl Cell {
 pub fn uses_disk_layer(fault: &dyn Fault) -> bool {
     let defaults = Params::resolve(&nemeses::declared(fault), []).unwrap_or_default();
     matches!(fault.action(&defaults), Some(Action::Disk(_)))
+}
+
+/// Whether a fault with these parameters leaves a system that does not sync untouched.
+pub fn affects_only_syncs(fault: &dyn Fault, params: &Params) -> bool {
+    params
+        .iter()
+        .any(|(name, value)| name == OPERATIONS && value == "sync")
+        && uses_disk_layer(fault)
 }
 
 #[cfg(test)]

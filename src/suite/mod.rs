@@ -25,6 +25,7 @@ mod faults;
 mod fields;
 mod known_file;
 mod lifetime;
+mod misplaced;
 mod names;
 mod obligations;
 mod origin;
@@ -56,7 +57,7 @@ pub use cell::{Cell, Checks, ClusterSetup, NemesisPlan, Times, VAULT};
 pub use command::UserCommand;
 use context::SuiteResolver;
 pub use custom_checkers::model_checker;
-pub use dense::{DENSE_WITH_CLIENTS, uses_disk_layer};
+pub use dense::{DENSE_WITH_CLIENTS, affects_only_syncs, uses_disk_layer};
 pub use derivations::Derivations;
 pub use error::{print_error, render};
 pub use fault_catalog::{default_params, needs_own_host, needs_pods};
@@ -167,8 +168,8 @@ fn resolve_suite(
 ) -> Result<Suite, SpecError> {
     let mut context = SuiteResolver::new(path, source);
     context.overrides = overrides.clone();
-    let mut raw: RawSuite = toml::from_str(source)
-        .map_err(|error| SpecError::grammar(path, source, error.span(), error.message()))?;
+    let mut raw: RawSuite =
+        toml::from_str(source).map_err(|error| misplaced::grammar_error(path, source, &error))?;
     raw.cell_tables()
         .try_for_each(|cell| context.respell_checker_params(&mut cell.checker_params))?;
     let name = raw.name.get_ref().clone();

@@ -120,8 +120,13 @@ fn parse_fault(table: &Table, span: Range<usize>) -> Result<Spanned<RawFault>, S
     fn at<T>(span: &Range<usize>, value: Spanned<T>) -> Spanned<T> {
         Spanned::new(span.clone(), value.into_inner())
     }
-    let raw: RawFault =
-        toml::from_str(&table.to_string()).map_err(|error| error.message().to_owned())?;
+    let raw: RawFault = toml::from_str(&table.to_string()).map_err(|error| {
+        let message = error.message().trim();
+        super::misplaced::advice(message).map_or_else(
+            || message.to_owned(),
+            |advice| format!("{message}; {advice}"),
+        )
+    })?;
     let text = |text: Option<Spanned<String>>| text.map(|it| at(&span, it));
     let params = |params: RawParams| {
         let entries = params.into_iter();

@@ -57,6 +57,8 @@ pub struct Schedule {
     pub(super) generator: Option<usize>,
     /// Whether a search has found that the servers send each other nothing.
     pub(crate) has_independent_servers: bool,
+    /// Whether a search has found that the servers do not sync their data.
+    pub(crate) lacks_syncs: bool,
     /// The options of a dense plan, which also shortens the time after its faults.
     pub dense: Option<DenseOptions>,
     /// The `rate` of `random-faults`.
@@ -112,6 +114,7 @@ impl Cell {
             fault.at_ns += delay_ns;
         }
         cell.nemesis.faults.extend(self.random_plan(seed)?);
+        cell.widen_faults_on_absent_syncs();
         let startup_ns = std::mem::take(&mut cell.schedule.startup_ns);
         for fault in &mut cell.nemesis.faults {
             fault.at_ns += startup_ns;
@@ -203,7 +206,14 @@ impl Cell {
     /// Warnings about a plan that is valid, but whose faults may have no effect.
     pub(super) fn warnings(&self) -> Vec<String> {
         let mut warnings = Vec::new();
+        // A scenario chooses its durations on purpose.
+        let mut names = self
+            .nemesis
+            .faults
+            .iter()
+            .filter_map(|it| it.name.as_deref());
         if !self.nemesis.faults.is_empty()
+            && names.all(|name| super::scenarios::scenario_of_fault(name).is_none())
             && let Ok(plan) = Plan::new(
                 self.roster(),
                 0,

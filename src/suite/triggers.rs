@@ -22,7 +22,15 @@ impl SuiteResolver<'_> {
         let Some(written) = &raw.on else {
             if let Some(delay) = &raw.delay {
                 let error = self.error_at(delay.span(), "`delay` needs `on`");
-                return Err(error.help("add `on`, or set `at`"));
+                let declared = cell.find_fault(raw.fault.get_ref()).map(nemeses::declared);
+                return Err(error.help(
+                    match declared.iter().flatten().any(|it| it.name == "delay") {
+                        true => {
+                            "for the delay that this fault adds, write `params = { delay = ... }`"
+                        }
+                        false => "add `on`, or set `at`",
+                    },
+                ));
             }
             if let (Some(repeat), None) = (&raw.repeat, &raw.every) {
                 let error = self.error_at(repeat.span(), "repetitions need `on` or `every`");

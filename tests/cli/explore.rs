@@ -1,5 +1,6 @@
 //! `schism explore`: findings, resuming, shards and options.
 
+use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::process::Stdio;
 
@@ -157,6 +158,55 @@ fn a_lock_without_tokens_is_searched_for_all_but_stale_writes() {
     let line = "explore db --workload lock --nodes 1 --fault none --seed 1 --jobs 1 --within 1s";
     let out = assert_exits(0, dir, &split_args(line));
     assert_contains(&out.stdout, &["the locks have no fencing tokens"]);
+}
+
+#[test]
+#[ignore = "needs python3 and /dev/fuse: ./test all"]
+fn the_first_runs_tell_a_set_from_a_counter_and_notice_that_nothing_is_synced() {
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    assert_exits(0, dir, &["init", "db"]);
+    let with_set = "class Client:
+    def add(self, op: schism.Op) -> object:
+        self._ask(op, '/kv/put', key=f'element-{op.value}', value=op.value)
+        return op.value
+
+    def final_read(self, op: schism.Op) -> object:
+        return [int(key.removeprefix('element-')) for key in self._ask(op, '/dump')['kv']]
+";
+    let client = read(dir.join("db/client.py")).replace("class Client:", with_set);
+    write(
+        dir,
+        "db/client.py",
+        client.replace("key=op.key", "key=str(op.key)"),
+    );
+    let definition = read(dir.join("db/system.toml"));
+    write(
+        dir,
+        "db/system.toml",
+        definition.replace("conclave serve", "conclave serve --no-fsync"),
+    );
+    let line = "explore db --nodes 1 --fault disk-slow --jobs 1";
+    let mut search = command(dir, &split_args(line));
+    let mut search = search
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn()
+        .unwrap();
+    let mut lines = BufReader::new(search.stderr.as_mut().unwrap())
+        .lines()
+        .map(Result::unwrap);
+    let workloads = lines.find(|line| line.contains("workloads:")).unwrap();
+    kill(Pid::from_raw(search.id() as i32), Signal::SIGINT).unwrap();
+    let out = search.wait_with_output().unwrap();
+    assert!(
+        workloads.contains("set") && !workloads.contains("counter"),
+        "{workloads}"
+    );
+    assert_contains(
+        &String::from_utf8_lossy(&out.stdout),
+        &["function names, but for set", "no server synced"],
+    );
 }
 
 #[test]

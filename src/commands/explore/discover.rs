@@ -113,6 +113,7 @@ pub(super) async fn discover(args: &ExploreArgs) -> Result<(Space, Vec<String>),
         nodes: nodes.into_iter().collect(),
         has_leader: true,
         has_independent_servers: false,
+        lacks_syncs: false,
         startup_ns: 0,
         has_disk_layer: false,
         pinned: [

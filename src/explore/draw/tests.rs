@@ -29,6 +29,7 @@ fn space_of(system: &str, workloads: &[&str], faults: &[&str], nodes: &[usize]) 
         has_disk_layer: false,
         has_leader: true,
         has_independent_servers: false,
+        lacks_syncs: false,
         startup_ns: 0,
         attacher: None,
         pinned: Vec::new(),
@@ -220,6 +221,57 @@ fn no_fault_begins_before_slow_clients_have_started() {
         assert_eq!(
             first_ns(&stored.with_drawn_plan(0).unwrap()),
             first_ns(&drawn)
+        );
+    }
+}
+
+#[test]
+fn a_workload_that_always_fails_without_faults_gets_no_more_trials_unless_it_is_alone() {
+    let mut search = Search::default();
+    add_trial(&mut search, &[], &["counter:wrong-count/a"]);
+    search.trials[0].further_workloads = vec!["counter".to_owned(), "ids".to_owned()];
+    crate::explore::findings::tests::minimize(&mut search, 1, &[]);
+    let rate = &mut search.findings[0].evidence.rate;
+    (rate.hits, rate.runs) = (5, 5);
+    for trial in draw_trials(&space(&["counter", "ids"], &["kill"], &[3]), &search, 12) {
+        assert_eq!(trial.cell.workload_names(), ["ids"]);
+    }
+    draw_trials(&space(&["counter"], &["kill"], &[3]), &search, 1);
+}
+
+#[test]
+fn repeats_of_a_known_or_unminimized_finding_get_about_a_third_of_the_trials() {
+    let mut space = space(&["register"], &["kill", "cut", "freeze", "slow"], &[3]);
+    space.scenarios = crate::suite::scenarios::built_in().to_vec();
+    space.remove_inapplicable_scenarios();
+    let mut search = Search::default();
+    for index in 0..18 {
+        let features = draw_trial(&space, &search, 1, index).unwrap().features;
+        let fails = features.contains("fault kill") || features.contains("fault cut");
+        let features = Vec::from_iter(features.iter().map(String::as_str));
+        add_trial(
+            &mut search,
+            &features,
+            if fails { &["known/a"] } else { &[] },
+        );
+        "register".clone_into(&mut search.trials[index].workload);
+    }
+    let shown = search.findings[0].trials.len();
+    assert!((4..=8).contains(&shown), "{shown}");
+}
+
+#[test]
+fn no_fault_waits_for_the_syncs_of_a_system_that_makes_none() {
+    let mut space = space(&["register"], &["disk-slow", "disk-error"], &[3]);
+    space.scenarios = crate::suite::scenarios::built_in().to_vec();
+    space.remove_inapplicable_scenarios();
+    for lacks_syncs in [false, true] {
+        space.lacks_syncs = lacks_syncs;
+        let trials = draw_trials(&space, &Search::default(), 10).into_iter();
+        let mut faults = trials.flat_map(|it| it.cell.with_drawn_plan(1).unwrap().nemesis.faults);
+        assert_ne!(
+            faults.any(|it| it.params.text("operations") == "sync"),
+            lacks_syncs
         );
     }
 }

@@ -51,8 +51,13 @@ pub(super) fn weights(
 ) -> Vec<u64> {
     let checkers = Vec::from_iter(space.workloads.iter().map(WorkloadChoice::own_checkers));
     let alike = search.trials.iter().filter(|trial| is_alike(trial));
-    let decided =
-        BTreeSet::from_iter(alike.flat_map(|trial| trial.held.iter().map(String::as_str)));
+    let decided = BTreeSet::from_iter(alike.flat_map(|trial| {
+        let violated = trial
+            .violations
+            .iter()
+            .filter_map(|it| it.anomaly.fingerprint.split(':').next());
+        trial.held.iter().map(String::as_str).chain(violated)
+    }));
     let (mut shares, causes) = (shares(&checkers), search.causes());
     let names = Vec::from_iter(space.workloads.iter().map(|it| it.workload.name()));
     for (share, &name) in shares.iter_mut().zip(&names) {
