@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Prints a Rust program that uses the public API of every library crate, and only has to compile.
+"""Writes uses.rs, which uses the public API of every library crate, and only has to compile.
 
 Usage: api.py RELEASE DIRECTORY, where the directory holds rustdoc's JSON for that release.
 CONTRIBUTING.md has the commands. Items that cannot be used from outside are listed on stderr.
@@ -222,10 +222,10 @@ class Crate:
                 body = "async { panic!() }" if output.startswith(" -> impl ::std::future") else "panic!()"
                 members.append(f"{'async ' * inner['header']['is_async']}fn {item['name']}{parameters}({inputs})"
                                f"{output}{clause} {{ {body} }}")
-        supertraits = [bound["trait_bound"]["trait"] for bound in inner["bounds"] if "trait_bound" in bound]
+        supertraits = [bound["trait_bound"]["trait"] for bound in trait["bounds"] if "trait_bound" in bound]
         targets = [self.type(it["args"]["angle_bracketed"]["args"][0]["type"]) for it in supertraits if it["path"].endswith("Into")]
-        conversions = "".join(f" impl From<crate::Own> for {it} {{ fn from(_: crate::Own) -> Self {{ panic!() }} }}" for it in targets)
-        return f"impl {path} for crate::Own {{ {' '.join(members)} }}{conversions}"
+        conversions = "".join(f" impl From<super::Own> for {it} {{ fn from(_: super::Own) -> Self {{ panic!() }} }}" for it in targets)
+        return f"impl {path} for super::Own {{ {' '.join(members)} }}{conversions}"
 
     def members(self, inner: Json) -> Iterator[Any]:
         """Uses of the methods, constants and traits of a type, each as a function that renders it."""
@@ -251,8 +251,8 @@ class Crate:
         return f"const _: {self.type(inner['type'])} = {path};"
 
     def method(self, trait: str, item: Json) -> str:
-        self.self_type = "crate::Own"
-        return self.call(f"<crate::Own as {trait}>::{item['name']}", item["inner"]["function"])
+        self.self_type = "super::Own"
+        return self.call(f"<super::Own as {trait}>::{item['name']}", item["inner"]["function"])
 
     def uses(self, path: str, item: Json) -> Iterator[Any]:
         kind, inner = parts(item["inner"])
@@ -287,14 +287,18 @@ class Crate:
 
 def main() -> None:
     release, files = sys.argv[1], sorted(Path(sys.argv[2]).glob("*.json"))
+    if not files:
+        sys.exit(f"{sys.argv[2]} has no JSON files of rustdoc; see CONTRIBUTING.md")
     public: dict[tuple[str, ...], str] = {}
     crates = [Crate(file, public, {file.stem for file in files}) for file in files]
-    print(f"//! Uses the Rust API of release {release}. `api.py` wrote it. Never edit it to follow a change:")
-    print("//! if it no longer compiles, the change breaks users.")
-    print('#![allow(warnings, clippy::all, clippy::undocumented_unsafe_blocks, reason = "generated")]\n')
-    print("/// A user's type, which implements every trait.\n#[derive(Clone, Debug)]\nstruct Own;")
+    lines = [f"//! Uses the Rust API of release {release}. `api.py` wrote it. Never edit it to follow a change:",
+             "//! if it no longer compiles, the change breaks users.",
+             '#![allow(warnings, clippy::all, clippy::undocumented_unsafe_blocks, reason = "generated")]',
+             "\n/// A user's type, which implements every trait.\n#[derive(Clone, Debug)]\nstruct Own;"]
     for crate in crates:
-        print(f"\n#[rustfmt::skip]\nmod of_{crate.name} {{", *crate.lines(), "}", sep="\n")
+        lines += [f"\nmod of_{crate.name} {{", *crate.lines(), "}"]
+    # The file is written last, so that an error cannot leave a shorter one that still compiles.
+    Path(__file__).with_name("uses.rs").write_text("\n".join(lines) + "\n")
 
 
 if __name__ == "__main__":
