@@ -1,0 +1,120 @@
+//! The corpus in `tests/corpus`: one stored run of each cell, reduced to what `schism check` reads.
+//! It tests a change to the verdict rules on real histories, without a cluster.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use history::Header;
+use regex::Regex;
+use serde_json::{Value, json};
+
+use crate::cell::{Cell, ROOT};
+use crate::details::Run;
+use crate::support::schism;
+
+const HISTORY: &str = "history.jsonl.zst";
+const RESULT: &str = "result.json";
+
+fn corpus_dir() -> PathBuf {
+    Path::new(ROOT).join("tests/corpus")
+}
+
+fn dir_of(cell: &Cell) -> PathBuf {
+    corpus_dir().join(&cell.suite).join(&cell.id)
+}
+
+/// Asserts that a stored run has its cell's outcome and its recorded violations, under the rules
+/// that it recorded and under the newest ones.
+pub fn judge(cell: &Cell) {
+    let stored = dir_of(cell);
+    assert!(
+        stored.is_dir(),
+        "record this cell: SCHISM_BLESS=1 cargo test --test cells -- --include-ignored run::{}::{}",
+        cell.suite,
+        cell.id
+    );
+    let recorded = violations(&fs::read_to_string(stored.join(RESULT)).unwrap());
+    let newest = with_newest_rules(&stored);
+    for (rules, dir) in [("recorded", stored.as_path()), ("newest", newest.path())] {
+        let out = schism(dir, &["check", "--json", "."]);
+        assert_eq!(
+            (out.code, &violations(&out.stdout)),
+            (cell.exit_code(), &recorded),
+            "under the {rules} rules: {}{}",
+            schism(dir, &["check", "."]).stdout,
+            out.stderr
+        );
+    }
+}
+
+/// The fingerprints of the asserted properties in a result, or in the output of `check --json`.
+fn violations(json: &str) -> BTreeSet<String> {
+    let result: Value = serde_json::from_str(json).unwrap();
+    let properties = result["properties"].as_array().unwrap().iter();
+    let asserted = properties.filter(|it| it["asserted"] == true);
+    asserted
+        .filter_map(|it| Some(it["fingerprint"].as_str()?.to_owned()))
+        .collect()
+}
+
+/// A copy of a stored run whose header names the newest rules.
+fn with_newest_rules(stored: &Path) -> tempfile::TempDir {
+    let text = String::from_utf8(history::read_unpacked(&stored.join(HISTORY)).unwrap()).unwrap();
+    let (header, events) = text.split_once('\n').unwrap();
+    let header = serde_json::from_str::<Header>(header).unwrap().with_rules();
+    let header = serde_json::to_string(&header).unwrap();
+    let copy = tempfile::tempdir().unwrap();
+    fs::write(
+        copy.path().join("history.jsonl"),
+        format!("{header}\n{events}"),
+    )
+    .unwrap();
+    fs::copy(stored.join(RESULT), copy.path().join(RESULT)).unwrap();
+    copy
+}
+
+/// Stores a run. An existing one is kept, because old histories also test compatibility.
+pub fn record_if_missing(cell: &Cell, run: &Run) {
+    let dir = dir_of(cell);
+    if dir.exists() {
+        return;
+    }
+    let mut result = json!(run.result);
+    let blank = json!({
+        "faults": [], "nodes": [], "environment": {}, "argv": [], "replay": "", "plan": "",
+        "digests": {}, "notes": [],
+    });
+    for (field, value) in blank.as_object().unwrap() {
+        result[field] = value.clone();
+    }
+    let properties = result["properties"].as_array_mut().unwrap();
+    properties.retain(|it| it["fingerprint"].is_string());
+    let history = without_host_paths(&run.read("history.jsonl"));
+    fs::create_dir_all(&dir).unwrap();
+    fs::write(
+        dir.join(HISTORY),
+        zstd::bulk::compress(history.as_bytes(), 15).unwrap(),
+    )
+    .unwrap();
+    fs::write(dir.join(RESULT), without_host_paths(&format!("{result}\n"))).unwrap();
+}
+
+fn without_host_paths(text: &str) -> String {
+    let temporary = regex::escape(std::env::temp_dir().to_str().unwrap());
+    let paths = Regex::new(&format!(r"{}|{temporary}/[\w.-]+", regex::escape(ROOT)));
+    paths.unwrap().replace_all(text, ".").into_owned()
+}
+
+/// Asserts that every stored run belongs to a cell, so that none goes unjudged.
+pub fn assert_no_strays(cells: &[Cell]) {
+    let known: BTreeSet<PathBuf> = cells.iter().map(dir_of).collect();
+    let below = |dir: PathBuf| {
+        fs::read_dir(dir)
+            .unwrap()
+            .map(|entry| entry.unwrap().path())
+    };
+    for dir in below(corpus_dir()).flat_map(below).flat_map(below) {
+        assert!(known.contains(&dir), "{} has no cell", dir.display());
+    }
+}
