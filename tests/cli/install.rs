@@ -322,7 +322,7 @@ fn a_failed_build_names_the_go_version_that_its_modules_need() {
     write(
         &dir,
         "db/system.toml",
-        &SYSTEM.replace("chmod +x db-version", "go build"),
+        SYSTEM.replace("chmod +x db-version", "go build"),
     );
     write(&dir, "db/go.mod", "module db\n\ngo 1.9\n");
     for (found, is_too_old) in [("1.19.8", true), ("1.24.0", false)] {
