@@ -3,6 +3,7 @@
 
 mod docs;
 mod expand;
+mod fault_names;
 #[cfg(test)]
 mod tests;
 
@@ -16,7 +17,8 @@ use systems::System;
 use toml::{Spanned, Table, Value};
 
 pub use self::docs::markdown;
-pub use self::expand::{Choices, Expansion, scenario_of_fault};
+pub use self::expand::{Choices, Expansion};
+pub use self::fault_names::scenario_of_fault;
 use super::Cell;
 use super::context::{SuiteResolver, is_valid_name};
 use super::raw::{Names, RawCell, RawFault, RawParams};

@@ -52,13 +52,6 @@ pub struct Expansion {
     end: ScaledDuration,
 }
 
-/// The scenario that a planned fault with this name is a necessary part of, with its position in the
-/// chain.
-pub fn scenario_of_fault(name: &str) -> Option<(&str, usize)> {
-    let mut parts = name.split('/');
-    Some((parts.next()?, parts.next()?.parse().ok()?))
-}
-
 /// Every combination of the alternatives in a table, with the first of each list first.
 pub(super) fn alternatives(table: &Table) -> Result<Vec<Table>, String> {
     let mut all = vec![Table::new()];
