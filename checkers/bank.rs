@@ -12,12 +12,12 @@ use verdict::params::{Param, Takes};
 use crate::ident::integer;
 use crate::shared::elements::{entry_mut, key_index, op_key_id};
 use crate::shared::property::Property;
-use crate::shared::unknown::not_applicable;
 use crate::words::{self, Story};
 use crate::{
     Budget, Declaration, Evidence, Example, Findings, Functions, Law, Metric, Reason, Situation,
     Subject, ViolationKind,
 };
+use analysis::unknown::not_applicable;
 
 const WRONG_BALANCES: ViolationKind = ViolationKind::new("wrong-balances", "Wrong balances");
 

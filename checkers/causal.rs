@@ -7,11 +7,11 @@ use crate::shared::causality::{self, Level, Sessions};
 use crate::shared::property::Property;
 use crate::shared::registers::{self, Registers};
 use crate::shared::sessions;
-use crate::shared::unknown::not_applicable;
 use crate::{
     Budget, Declaration, Evidence, Example, Findings, Functions, Metric, Reason, Situation,
     Violation,
 };
+use analysis::unknown::not_applicable;
 
 const LEVEL: Param = Param {
     name: "causal",

@@ -5,14 +5,14 @@ use rustc_hash::FxHashMap;
 use verdict::params;
 
 use crate::ident::Ident;
-use crate::shared::fields::param_names;
 use crate::shared::property::Property;
-use crate::shared::unknown::not_applicable;
 use crate::ties::{self, Ties};
 use crate::words::{self, Story};
 use crate::{
     Budget, Declaration, Evidence, Example, Findings, Functions, Law, Metric, Reason, Subject,
 };
+use analysis::fields::param_names;
+use analysis::unknown::not_applicable;
 
 const WRITES: &[&str] = &["write", "insert", "add"];
 

@@ -4,14 +4,14 @@ use history::{History, Op, Outcome};
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use crate::shared::executions::Execution;
-use crate::shared::faults::faults;
 use crate::shared::property::Property;
-use crate::shared::unknown::not_applicable;
 use crate::words::{self, Story};
 use crate::{
     BlindSpot, BlindSpotKind, Budget, Declaration, Evidence, Example, Findings, Functions, Law,
     Metric, Reason, Subject, Violation, ViolationKind,
 };
+use analysis::faults::faults;
+use analysis::unknown::not_applicable;
 
 const COMMAND_FAILED: ViolationKind =
     ViolationKind::new("the-command-failed", "The command failed");

@@ -5,18 +5,19 @@ use rustc_hash::FxHashMap;
 use verdict::params::{Param, Takes};
 
 use crate::ident::Ident;
-use crate::shared::faults::faults;
-use crate::shared::leaders::views;
-use crate::shared::membership::Membership;
 use crate::shared::property::Property;
-use crate::shared::suspicions::final_reads::require_confirmation;
-use crate::shared::unknown::not_applicable;
-use crate::shared::{exits, host};
 use crate::words::{self, Story};
 use crate::{
     Budget, Declaration, Evidence, Example, Findings, Functions, Metric, Reason, Situation,
     Subject, ViolationKind,
 };
+use analysis::exits;
+use analysis::faults::faults;
+use analysis::host;
+use analysis::leaders::views;
+use analysis::membership::Membership;
+use analysis::unknown::not_applicable;
+use liveness::final_reads::require_confirmation;
 
 const FINAL_READS: ViolationKind = ViolationKind::new("final-reads", "Final reads");
 

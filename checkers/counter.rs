@@ -16,13 +16,13 @@ use self::subset_sum::has_subset_sum;
 use crate::ident::integer;
 use crate::shared::elements::{entry_mut, key_index, op_key_id};
 use crate::shared::property::Property;
-use crate::shared::unknown::not_applicable;
 use crate::ties::{self, CLOCK_ERROR, TIES};
 use crate::words::{self, Story};
 use crate::{
     Budget, Declaration, Evidence, Example, Exhausted, Findings, Functions, Law, Metric, Reason,
     Situation, Subject, ViolationKind,
 };
+use analysis::unknown::not_applicable;
 
 const WRONG_COUNT: ViolationKind = ViolationKind::new("wrong-count", "Wrong count");
 

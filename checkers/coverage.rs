@@ -12,16 +12,16 @@ use verdict::params::{self, Param, Takes};
 
 use crate::ident::Ident;
 use crate::shared::condensed::{condensed, condensed_by_function};
-use crate::shared::error_codes::{error_code, is_assumed_refusal};
-use crate::shared::faults::{Fault, faults};
-use crate::shared::fields::{bool_field, param_names};
-use crate::shared::leaders::{Leaders, views};
 use crate::shared::property::Property;
-use crate::shared::spans::{Spans, join};
 use crate::{
     BlindSpot, BlindSpotKind, Budget, Count, Declaration, Evidence, Example, Findings, Functions,
     Metric, Reason, Subject,
 };
+use analysis::error_codes::{error_code, is_assumed_refusal};
+use analysis::faults::{Fault, faults};
+use analysis::fields::{bool_field, param_names};
+use analysis::leaders::{Leaders, views};
+use analysis::spans::{Spans, join};
 
 /// A function that never succeeded in this many attempts counts as untested.
 const FAILED_ATTEMPTS_MIN: u64 = 20;

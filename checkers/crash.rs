@@ -6,17 +6,17 @@ use history::{EventRef, History, Rule};
 use rustc_hash::FxHashSet;
 use serde_json::Value;
 
-use crate::shared::exits::{
-    Cause, UNEXPECTED_EXIT, classify_exits, describe_exit, text_field, unexplained_exits,
-};
-use crate::shared::host;
 use crate::shared::property::Property;
-use crate::shared::unknown::not_applicable;
 use crate::words::{self, Story};
 use crate::{
     BlindSpot, BlindSpotKind, Budget, Declaration, Evidence, Example, Findings, Functions, Metric,
     Reason, Scope, Subject, Violation,
 };
+use analysis::exits::{
+    Cause, UNEXPECTED_EXIT, classify_exits, describe_exit, text_field, unexplained_exits,
+};
+use analysis::host;
+use analysis::unknown::not_applicable;
 
 pub(crate) static CRASH: Property = Property {
     name: "crash",

@@ -3,15 +3,15 @@
 use history::{EventRef, History};
 use verdict::params::{Param, Takes};
 
-use crate::shared::host::{self, Host};
-use crate::shared::leaders::{Leaders, View, views};
 use crate::shared::property::Property;
-use crate::shared::unknown::not_applicable;
 use crate::words::{self, Story};
 use crate::{
     Budget, Declaration, Evidence, Example, Findings, Functions, Metric, Scope, Subject,
     ViolationKind,
 };
+use analysis::host::{self, Host};
+use analysis::leaders::{Leaders, View, views};
+use analysis::unknown::not_applicable;
 
 const TOO_MANY_ELECTIONS: ViolationKind =
     ViolationKind::new("too-many-elections", "Too many elections");

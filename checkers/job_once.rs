@@ -5,12 +5,12 @@ use rustc_hash::FxHashMap;
 
 use crate::ident::Ident;
 use crate::shared::property::Property;
-use crate::shared::unknown::not_applicable;
 use crate::words::{self, Story};
 use crate::{
     Budget, Declaration, Evidence, Example, Findings, Functions, Law, Metric, Situation, Subject,
     ViolationKind,
 };
+use analysis::unknown::not_applicable;
 
 const DUPLICATE_RUN: ViolationKind = ViolationKind::new("duplicate-run", "Duplicate run");
 

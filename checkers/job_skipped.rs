@@ -6,12 +6,12 @@ use history::{History, NONE, Op, Outcome};
 
 use crate::job_once::{firing_time, job_name};
 use crate::shared::property::Property;
-use crate::shared::unknown::not_applicable;
 use crate::words::{self, Story};
 use crate::{
     Budget, Declaration, Evidence, Example, Findings, Functions, Law, Metric, Situation, Subject,
     ViolationKind,
 };
+use analysis::unknown::not_applicable;
 
 const SKIPPED_FIRING: ViolationKind = ViolationKind::new("skipped-firing", "Skipped firing");
 

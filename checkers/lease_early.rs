@@ -11,7 +11,6 @@ use verdict::params::Param;
 
 use self::outages::{LeaseSurvival, SURVIVES_OUTAGES};
 use crate::gravity::{InForce, gravest};
-use crate::shared::holds::{self, ClockError, Drift, Hold, Holds, Renewal};
 use crate::shared::property::Property;
 use crate::ties::CLOCK_ERROR;
 use crate::words::{self, Story};
@@ -19,6 +18,7 @@ use crate::{
     Budget, Count, Declaration, Evidence, Example, Findings, Functions, Law, Metric, Subject,
     ViolationKind, actors,
 };
+use analysis::holds::{self, ClockError, Drift, Hold, Holds, Renewal};
 
 const EARLY_EXPIRY: ViolationKind = ViolationKind::new("lease", "Lease");
 

@@ -11,20 +11,21 @@ use verdict::params::{Param, Takes};
 
 use crate::actors::{self, Actors};
 use crate::gravity::{Gravity, InForce};
-use crate::shared::faults::{faults, periods_without_majority};
-use crate::shared::holds::{self, ClockError, RENEWS, is_refused_as_held, ttl_of};
-use crate::shared::host::{self, Host};
-use crate::shared::leaders::Leaders;
 use crate::shared::progress;
 use crate::shared::property::Property;
-use crate::shared::spans::{Spans, join};
-use crate::shared::unknown::not_applicable;
+use crate::shared::rules::Rules;
 use crate::ties::{self, CLOCK_ERROR, TIES};
 use crate::words::{self, Story};
 use crate::{
     Budget, Count, Declaration, Evidence, Example, Findings, Functions, Law, Metric, Reason,
     Subject, ViolationKind,
 };
+use analysis::faults::faults;
+use analysis::holds::{self, ClockError, RENEWS, is_refused_as_held, ttl_of};
+use analysis::host::{self, Host};
+use analysis::leaders::Leaders;
+use analysis::spans::{Spans, join};
+use analysis::unknown::not_applicable;
 
 const SLACK_DEFAULT: u64 = 10_000_000_000;
 /// The minimum default slack: services scan for expired leases periodically, whatever the TTL.
@@ -104,7 +105,7 @@ pub(crate) static LEASE_STUCK: Property = Property {
     check,
     violations: Some(
         |history, _| match history.header.has_known_violation(LEASE_STUCK.name) {
-            true => progress::violations_for(LEASE_STUCK.name, history, &Host::default()),
+            true => progress::violations_for(LEASE_STUCK.name, history),
             false => Vec::new(),
         },
     ),
@@ -114,7 +115,7 @@ fn check(history: &History, budget: &Budget) -> Findings {
     let checked = host::check_time_bounds(history, |host| {
         ties::check(history, budget, |history| check_refusals(history, host))
     });
-    let orphans = || progress::violations_for(LEASE_STUCK.name, history, &Host::default()).pop();
+    let orphans = || progress::violations_for(LEASE_STUCK.name, history).pop();
     match checked.counterexample.is_none().then(orphans).flatten() {
         Some(orphan) => Findings {
             counts: checked.counts,
@@ -238,8 +239,10 @@ impl<'h> LockSweep<'h> {
             .iter()
             .filter(|fault| !fault.is_non_disruptive())
             .map(|fault| (fault.begin_time(), fault.end_time()));
-        let mut outages =
-            extend_outages_to_next_response(history, periods_without_majority(&faults));
+        let mut outages = extend_outages_to_next_response(
+            history,
+            (Rules::of(history).possible_quorum_losses)(history),
+        );
         // A degraded leader may be unable to commit an expiry.
         let degrading = faults
             .iter()

@@ -52,6 +52,10 @@ use testing::script;
 use verdict::{actors, gravity, ident, shrink, ties, words};
 
 pub use ::linearizable;
+pub use analysis::groups::SERVED_BY_GROUP;
+pub use analysis::leaders;
+pub use analysis::membership::{Membership, ROLE_NODES, role_nodes, servers};
+pub use analysis::unread_keys::unread_writes;
 pub use command::EXECUTE;
 pub use coverage::{BLIND_SPOT, handovers};
 pub use crash::client_crashes;
@@ -60,14 +64,11 @@ pub use shared::assumed_reads::ASSUMED_READS;
 pub use shared::autodetect::suited;
 pub use shared::condensed::CONDENSED;
 pub use shared::executions::Execution;
-pub use shared::groups::SERVED_BY_GROUP;
 pub use shared::hints::mapping_hint;
 pub use shared::interpretations::{findings_beside, run, run_beside};
-pub use shared::membership::{Membership, ROLE_NODES, role_nodes, servers};
 pub use shared::registry::{CHECKERS, declaration, find, needs};
-pub use shared::unread_keys::unread_writes;
 pub use shared::vocabulary::functions;
-pub use shared::{docs, leaders, params, progress, prose, suspicions};
+pub use shared::{docs, params, progress, prose, suspicions};
 pub use split_brain::rivals::rival_leaders_limit;
 pub use transactions::{Edge as TransactionEdge, Finding as TransactionFinding};
 pub use verdict::actors::{Actors, node as node_of_process};
@@ -76,3 +77,13 @@ pub use verdict::{
     Declaration, Evidence, Example, Exhausted, Findings, Functions, Law, Metric, Param, Reason,
     Row, Scope, Setting, Situation, Subject, Unit, Verdict, Violation, ViolationKind, Witness,
 };
+
+/// The account of availability, for schism's own crates.
+#[doc(hidden)]
+pub mod account {
+    pub use liveness::availability::NOTE;
+    pub use liveness::params::{ELECTION_TIMEOUT_MIN, ROLE_QUORUMS};
+    pub use liveness::{Account, Excuse, Part, Reason};
+
+    pub use crate::shared::rules::{KeptMajority, accounts, kept_majority};
+}

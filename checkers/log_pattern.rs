@@ -8,14 +8,14 @@ use rustc_hash::FxHashSet;
 
 use verdict::params::{Param, Takes};
 
-use crate::shared::fields::{list_items, param_names};
-use crate::shared::host;
-use crate::shared::unknown::not_applicable;
 use crate::words::{Story, counted};
 use crate::{
     BlindSpot, BlindSpotKind, Budget, Checked, Checker, Counterexample, Declaration, Evidence,
     Example, Findings, Functions, Law, Metric, Reason, Scope, Subject, Violation, ViolationKind,
 };
+use analysis::fields::{list_items, param_names};
+use analysis::host;
+use analysis::unknown::not_applicable;
 
 const FORBIDDEN_PATTERN: ViolationKind =
     ViolationKind::new("forbidden-pattern", "Forbidden pattern");

@@ -9,14 +9,14 @@ use verdict::numbers::{NULL, Numbers};
 use verdict::params::{self, Param, Takes};
 
 use crate::shared::elements;
-use crate::shared::fields::list_items;
 use crate::shared::property::Property;
-use crate::shared::unknown::not_applicable;
 use crate::words::{self, Story};
 use crate::{
     Budget, Declaration, Evidence, Example, Findings, Functions, Law, Metric, Reason, Subject,
     ViolationKind,
 };
+use analysis::fields::list_items;
+use analysis::unknown::not_applicable;
 
 const FORK: ViolationKind = ViolationKind::new("long-fork", "Long fork");
 

@@ -7,16 +7,16 @@ use history::{EventRef, History, Kind};
 use verdict::params::{Param, Takes};
 
 use crate::gravity::{InForce, gravest};
-use crate::shared::holds::{self, ClockError, Drift, End, Hold, Holds};
-use crate::shared::host::{self, Host};
 use crate::shared::property::Property;
-use crate::shared::unknown::not_applicable;
 use crate::ties::CLOCK_ERROR;
 use crate::words::{self, Story};
 use crate::{
     Budget, Count, Declaration, Evidence, Example, Findings, Functions, Metric, Subject,
     ViolationKind, actors,
 };
+use analysis::holds::{self, ClockError, Drift, End, Hold, Holds};
+use analysis::host::{self, Host};
+use analysis::unknown::not_applicable;
 
 const LOST_LOCK: ViolationKind = ViolationKind::new("lost-lock", "Lost lock");
 

@@ -11,18 +11,18 @@ use verdict::params;
 
 use crate::ident::Ident;
 use crate::shared::elements::{self, event_index};
-use crate::shared::host;
-use crate::shared::membership::undisturbed_member_reads;
 use crate::shared::property::Property;
 use crate::shared::sets::{Removals, Sets, last_read_per_node};
-use crate::shared::suspicions::final_reads::require_confirmation;
-use crate::shared::unknown::not_applicable;
 use crate::ties::{self, CLOCK_ERROR, TIES, Ties};
 use crate::words::{self, Story};
 use crate::{
     Budget, Declaration, Evidence, Example, Findings, Functions, Law, Metric, Reason, Situation,
     Subject, Violation, ViolationKind,
 };
+use analysis::host;
+use analysis::membership::undisturbed_member_reads;
+use analysis::unknown::not_applicable;
+use liveness::final_reads::require_confirmation;
 
 const UNWRITTEN_VALUE: ViolationKind = ViolationKind::new("final-read", "Final read");
 const LOST_WRITE: ViolationKind = ViolationKind::new("lost-write", "Lost write");

@@ -18,14 +18,14 @@ use verdict::params;
 
 use crate::shared::deliveries::DELIVERY;
 use crate::shared::property::Property;
-use crate::shared::unknown::not_applicable;
 use crate::words::counted;
 use crate::{
     Budget, Declaration, Evidence, Example, Findings, Functions, Law, Metric, Reason, Situation,
     Violation,
 };
+use analysis::unknown::not_applicable;
 
-use crate::shared::log_operations::{FUNCTIONS, ISOLATION, OFFSETS, sends_and_polls};
+use analysis::log_operations::{FUNCTIONS, ISOLATION, OFFSETS, sends_and_polls};
 use log::Logs;
 
 pub(crate) static MESSAGE_LOG: Property = Property {

@@ -15,12 +15,12 @@ use verdict::params::{Param, Takes};
 use crate::ident::integer;
 use crate::shared::constraints::{Before, Constraints};
 use crate::shared::property::Property;
-use crate::shared::unknown::not_applicable;
 use crate::words::{self, Story};
 use crate::{
     Budget, Declaration, Evidence, Example, Findings, Functions, Law, Metric, Reason, Subject,
     ViolationKind,
 };
+use analysis::unknown::not_applicable;
 
 const NO_ORDER: ViolationKind = ViolationKind::new(
     "counters-grow-in-no-one-order",

@@ -5,6 +5,7 @@
 //! process definitely holds it.
 
 mod former_owners;
+mod unknown_leases;
 
 use std::cmp::Reverse;
 
@@ -12,8 +13,6 @@ use history::{History, NONE, Op, ValueRef};
 use rustc_hash::FxHashMap;
 
 use crate::gravity::{Gravity, InForce};
-use crate::shared::holds::{self, ClockError, Drift, End, Hold, Holds};
-use crate::shared::intervals::{Interval, LatestIntervals, measure_overlap, overlapping_pairs};
 use crate::shared::property::Property;
 use crate::ties::CLOCK_ERROR;
 use crate::words::{self, Story};
@@ -21,6 +20,8 @@ use crate::{
     Budget, Count, Declaration, Evidence, Example, Findings, Functions, Law, Metric, Reason,
     Situation, Subject, Violation, ViolationKind, actors,
 };
+use analysis::holds::{self, ClockError, Drift, End, Hold, Holds};
+use analysis::intervals::{Interval, LatestIntervals, measure_overlap, overlapping_pairs};
 
 const TWO_HOLDERS: ViolationKind =
     ViolationKind::new("two-holders-of-the-lock", "Two holders of the lock");
@@ -39,7 +40,9 @@ pub(crate) static MUTUAL_EXCLUSION: Property = Property {
      indeterminate acquire holds nothing; an indeterminate release ends the hold at its \
      invocation. After another's hold, a former owner must not renew, nor release if its client \
      declares that a release checks the owner. If drift consumes every lease, or it depends on when exactly an observed hold \
-     ended, the verdict is `unknown`. Sort and sweep: O(n \
+     ended, the verdict is `unknown`. If an observed application reports no TTL and the cell does not \
+     name this checker, a former holder must have claimed the lock for longer than faults explain. \
+     Sort and sweep: O(n \
      log n), plus O(n) per waiting process. Source: the cores of Knossos' owner-aware mutex; \
      Gray and Cheriton, Leases (1989).",
     declaration: Declaration::reading(Functions::Locks).needing(&[Situation::Contention]),
@@ -83,7 +86,10 @@ fn check(history: &History, _budget: &Budget) -> Findings {
     check_selected_violations(history, |_| true)
 }
 
-fn violations(history: &History, _budget: &Budget) -> Vec<Violation> {
+fn violations(history: &History, budget: &Budget) -> Vec<Violation> {
+    if unknown_leases::applies(history) {
+        return Vec::from_iter(check(history, budget).counterexample);
+    }
     let kinds = [
         check_selected_violations(history, |found| matches!(found, Conflict::Holds(..))),
         check_selected_violations(history, |found| matches!(found, Conflict::Act(..))),
@@ -100,6 +106,11 @@ fn check_selected_violations(history: &History, is_wanted: fn(&Conflict<'_>) -> 
     let acts = guarded_ops_by_key(&holds.acts);
     if holds.holds.is_empty() {
         return holds::verdict_without_grants(history, "no lock was granted");
+    }
+    if unknown_leases::applies(history) {
+        return unknown_leases::check(history, &holds)
+            .count("grants", holds.holds.len() as u64)
+            .count("acts", holds.acts.len() as u64);
     }
     let drift = Drift::of_header(history);
     let clocks = ClockError::of_header(history);

@@ -9,13 +9,13 @@ use verdict::params;
 use crate::shared::deliveries::{self, Anomaly, DELIVERY, DeliveryGuarantees, FUNCTIONS};
 use crate::shared::elements::{self, Elements};
 use crate::shared::property::Property;
-use crate::shared::unknown::not_applicable;
 use crate::ties::{self, CLOCK_ERROR, TIES};
 use crate::words::{self, Story};
 use crate::{
     Budget, Declaration, Evidence, Example, Findings, Functions, Law, Metric, Reason, Subject,
     Violation, ViolationKind,
 };
+use analysis::unknown::not_applicable;
 
 const UNEXPECTED_ELEMENT: ViolationKind =
     ViolationKind::new("unexpected-element", "Unexpected element");

@@ -9,16 +9,16 @@ use history::{EventRef, History};
 
 pub use self::lag::lagging_replicas;
 use self::replica::{IDLE_NS, Replica, answers, group_of, number};
-use crate::shared::damaged_nodes::DamagedNodes;
-use crate::shared::host;
 use crate::shared::property::Property;
-use crate::shared::suspicions::suspicion::{Experiment, Symptom};
-use crate::shared::unknown::not_applicable;
 use crate::words::{self, Story};
 use crate::{
     BlindSpot, BlindSpotKind, Budget, Declaration, Evidence, Example, Findings, Functions, Metric,
     Reason, Scope, Situation, Subject, Violation, ViolationKind,
 };
+use analysis::damaged_nodes::DamagedNodes;
+use analysis::host;
+use analysis::unknown::not_applicable;
+use liveness::suspicion::{Experiment, Symptom};
 
 const DIVERGENCE: ViolationKind = ViolationKind::new("replicas-differ", "Replicas differ");
 
@@ -29,7 +29,8 @@ pub(crate) static REPLICAS: Property = Property {
     method: "Compares the last `replica-state` of the servers of each group. Different states are a \
      violation if they were read at the same log position or, in a system without positions, if \
      neither changed throughout the experiment after healing. So is a replica that lacks data and \
-     does not advance in that time. The verdict is `unknown` if a server could not be read or was \
+     does not advance in that time, even if it keeps starting over, and one that stays behind while \
+     it keeps logging a milestone, such as the installation of a snapshot. The verdict is `unknown` if a server could not be read or was \
      still catching up, unless it is down or its data was damaged; the property is not checked if \
      the data never stopped changing. A run of several servers uses this checker \
      with every workload, if its client has the function. O(n log n) for each pair of servers.",
@@ -356,6 +357,32 @@ mod tests {
         };
         assert_eq!(summary(3), "invalid");
         assert!(summary(0).contains("n2 was not compared"));
+    }
+
+    #[test]
+    fn a_replica_in_a_loop_is_stuck() {
+        let began = r#"0 observer recovery-bounds - {"settle_ns":9,"stuck_ns":9000000000,"start_ns":9}
+            1 observer replica-state - {"position":9,"state":{}} @n1
+            10000 observer replica-state - {"position":4,"state":{}} @n2"#;
+        let check = |more: &str, own: &Value| {
+            check_after(
+                &format!("{began}\n{more}"),
+                &[answer(9, 1, LONG_NS), own.clone()],
+            )
+        };
+        let mut own = answer(4, 0, 0);
+        assert_unknown(&check("", &own));
+        own["stalled_ns"] = LONG_NS.into();
+        assert_invalid(&check("", &own));
+        let readable = format!("19500 observer replica-state - {own} @n2");
+        assert_invalid(&check(&readable, &json!("loading")));
+
+        let starved = r#"19000 observer host - {"why":"starved","from_ns":0,"until_ns":19000000000,"waited_ns":18000000000} @n2"#;
+        assert_unknown(&check(starved, &own));
+        own["milestones"] = json!({"snapshot-restored": 415});
+        own["state"]["key a"] = 1.into();
+        let found = check(starved, &own);
+        assert!(violation_summary(&found).contains("n2 logged `snapshot-restored` 415 times"));
     }
 
     #[test]

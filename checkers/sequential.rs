@@ -13,13 +13,13 @@ use crate::shared::causality::{self, Level, Sessions};
 use crate::shared::property::Property;
 use crate::shared::registers::{self, Registers};
 use crate::shared::sessions;
-use crate::shared::unknown::not_applicable;
 use crate::shrink::ddmin;
 use crate::words::{self, ROWS_MAX, Story};
 use crate::{
     Budget, Checker, Declaration, Evidence, Example, Exhausted, Findings, Functions, Metric,
     Reason, Situation, Subject, Verdict, Violation, ViolationKind,
 };
+use analysis::unknown::not_applicable;
 
 const NO_ORDER: ViolationKind = ViolationKind::new("no-order-of-these", "No order of these");
 

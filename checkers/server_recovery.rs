@@ -3,11 +3,12 @@
 use history::History;
 
 use crate::shared::property::Property;
-use crate::shared::suspicions::readiness::{rounds, unready_servers};
-use crate::shared::unknown::not_applicable;
+use crate::shared::suspicions::unready_servers;
 use crate::{
     Budget, Declaration, Evidence, Example, Findings, Functions, Metric, Scope, Violation,
 };
+use analysis::unknown::not_applicable;
+use liveness::readiness::rounds;
 
 pub(crate) static SERVER_RECOVERY: Property = Property {
     name: "server-recovery",

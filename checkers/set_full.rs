@@ -9,16 +9,16 @@ use rustc_hash::FxHashMap;
 use verdict::params::{self, Param, Takes};
 
 use crate::shared::elements::entry_mut;
-use crate::shared::fields::list_items;
 use crate::shared::property::Property;
 use crate::shared::sets::{Removals, Sets, last_read_per_node};
-use crate::shared::unknown::not_applicable;
 use crate::ties::{self, CLOCK_ERROR, TIES, Ties};
 use crate::words::{self, Story};
 use crate::{
     Budget, Count, Declaration, Evidence, Example, Findings, Functions, Law, Metric, Reason,
     Situation, Subject, Violation, ViolationKind,
 };
+use analysis::fields::list_items;
+use analysis::unknown::not_applicable;
 
 const DUPLICATE_ELEMENT: ViolationKind =
     ViolationKind::new("duplicate-element", "Duplicate element");

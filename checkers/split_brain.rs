@@ -20,18 +20,18 @@ use verdict::params::{Param, Takes};
 use self::rivals::ClaimOverlaps;
 use self::term_regression::TermRegression;
 use crate::ident::Ident;
-use crate::shared::damaged_nodes::DamagedNodes;
-use crate::shared::faults::ELECTION_TIMEOUT;
-use crate::shared::holds::{Hold, Holds};
-use crate::shared::intervals::{Interval, Overlap, measure_overlap};
-use crate::shared::leaders::{Claim, LeaderProofFilter, View, claims, views};
 use crate::shared::property::Property;
-use crate::shared::unknown::not_applicable;
 use crate::words::{self, Story};
 use crate::{
     Budget, Count, Declaration, Evidence, Example, Findings, Functions, Law, Metric, Reason, Scope,
     Subject, Violation, ViolationKind, actors,
 };
+use analysis::damaged_nodes::DamagedNodes;
+use analysis::faults::ELECTION_TIMEOUT;
+use analysis::holds::{Hold, Holds};
+use analysis::intervals::{Interval, Overlap, measure_overlap};
+use analysis::leaders::{Claim, LeaderProofFilter, View, claims, views};
+use analysis::unknown::not_applicable;
 
 const SHARED_TERM: ViolationKind = ViolationKind::new("two-leaders-in", "Two leaders in");
 const LEADERS_AT_ONCE: ViolationKind =
@@ -465,5 +465,7 @@ fn holder_overlap(history: &History, holds: &Holds<'_>) -> Overlap {
     total
 }
 
+#[cfg(test)]
+mod group_tests;
 #[cfg(test)]
 mod tests;

@@ -19,15 +19,15 @@ use self::fencing::{FENCING, TokenKinds};
 use self::sequence::Sequences;
 use self::writes::{StaleWrite, Writes};
 use crate::gravity::{InForce, gravest};
-use crate::shared::holds::{self, Hold, Holds};
 use crate::shared::property::Property;
-use crate::shared::unknown::not_applicable;
 use crate::ties::{self, CLOCK_ERROR, TIES, Ties};
 use crate::words::{self, Story};
 use crate::{
     Budget, Count, Declaration, Evidence, Example, Findings, Functions, Law, Metric, Reason,
     Situation, Subject, Violation, ViolationKind, actors,
 };
+use analysis::holds::{self, Hold, Holds};
+use analysis::unknown::not_applicable;
 
 const STALE: ViolationKind = ViolationKind::new("stale", "Stale");
 const TOKEN_REUSED: ViolationKind = ViolationKind::new("fencing-token", "Fencing token");

@@ -5,12 +5,12 @@ use rustc_hash::{FxHashMap, FxHashSet};
 
 use crate::ident::Ident;
 use crate::shared::property::Property;
-use crate::shared::unknown::not_applicable;
 use crate::words::{self, Story};
 use crate::{
     Budget, Declaration, Evidence, Example, Findings, Functions, Law, Metric, Subject,
     ViolationKind,
 };
+use analysis::unknown::not_applicable;
 
 const DUPLICATE_ID: ViolationKind = ViolationKind::new("duplicate-id", "Duplicate ID");
 

@@ -7,12 +7,12 @@ use verdict::params::{Param, Takes};
 
 use crate::actors::{Actors, THREADS};
 use crate::shared::property::Property;
-use crate::shared::unknown::not_applicable;
 use crate::words::{self, Story};
 use crate::{
     Budget, Declaration, Evidence, Example, Findings, Functions, Law, Metric, Reason, Subject,
     ViolationKind,
 };
+use analysis::unknown::not_applicable;
 
 const HERD_EFFECT: ViolationKind = ViolationKind::new("herd-effect", "Herd effect");
 

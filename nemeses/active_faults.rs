@@ -9,10 +9,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use cluster::{LinkPolicy, service_and_program};
+use quorum::{Conditions, Group, Kind, Leader, Role, Timeouts, largest_clique};
 
 use crate::effect::Effect;
-use crate::limits::LinkTolerance;
-use crate::majority::Connectivity;
 use crate::target::Roster;
 
 /// The processes and links that one fault affects, and its effect on them.
@@ -28,6 +27,35 @@ pub(crate) struct FaultImpact {
 }
 
 impl FaultImpact {
+    /// The effect as the history records it; `None` if the fault affects nothing.
+    pub(crate) fn recorded_effect(&self) -> Option<quorum::Effect> {
+        let policy = self.effect.link_policy();
+        let (kind, ahead_ns) = match self.effect {
+            _ if self.processes.is_empty() && self.links.is_empty() => return None,
+            Effect::Transparent => return None,
+            Effect::Frozen => (Kind::Paused, None),
+            Effect::Ended { .. } => (Kind::Killed, None),
+            Effect::Degraded { .. } => (Kind::Degraded, None),
+            Effect::Outage => (Kind::Outage, None),
+            Effect::ClockMoved { ahead_ns } | Effect::MachineClockMoved { ahead_ns } => {
+                (Kind::Clock, Some(ahead_ns))
+            }
+            Effect::Impaired(_) if !policy.drop => (Kind::Impaired, None),
+            Effect::Cut | Effect::Impaired(_) => (Kind::Cut, None),
+        };
+        let delay = policy.delay + policy.jitter + policy.reorder_delay;
+        Some(quorum::Effect {
+            links: self.links.iter().cloned().collect(),
+            ports: policy.ports.listed().collect(),
+            flap_ns: self.flaps_every_ns,
+            delay_ns: u64::try_from(delay.as_nanos()).ok().filter(|&ns| ns > 0),
+            loss: (policy.loss > 0.0).then_some(policy.loss),
+            bits_per_second: policy.bits_per_second.map(u64::from),
+            ahead_ns,
+            ..quorum::Effect::on(kind, self.processes.iter().map(|(node, _)| node.as_str()))
+        })
+    }
+
     /// Whether the fault affects this process. Two programs of one service count as the same,
     /// because killing one may terminate the other.
     fn affects_process(&self, (node, process): &(String, String)) -> bool {
@@ -73,12 +101,12 @@ pub(crate) struct ActiveFaults {
     /// The ids of planned faults that may send requests to the agent of any node.
     pub(crate) need_agents: BTreeSet<u64>,
     /// The nodes of each non-server role, and that role's quorum size.
-    pub(crate) roles: Vec<(Vec<String>, usize)>,
+    pub(crate) roles: Vec<Role>,
     /// Faults whose target processes are never restarted.
     permanent: Vec<FaultImpact>,
     clients: Vec<String>,
     max_harmed: Option<usize>,
-    limits: LinkTolerance,
+    timeouts: Timeouts,
     faults: BTreeMap<u64, ActiveFault>,
 }
 
@@ -92,7 +120,7 @@ impl ActiveFaults {
     pub(crate) fn new(
         roster: &Roster,
         max_harmed: Option<usize>,
-        limits: LinkTolerance,
+        timeouts: Timeouts,
     ) -> ActiveFaults {
         ActiveFaults {
             servers: roster.servers.clone(),
@@ -107,7 +135,7 @@ impl ActiveFaults {
             permanent: Vec::new(),
             clients: roster.clients.clone(),
             max_harmed,
-            limits,
+            timeouts,
             faults: BTreeMap::new(),
         }
     }
@@ -233,93 +261,30 @@ impl ActiveFaults {
         active.is_none_or(|active| active.majority_throughout)
     }
 
-    /// Whether a majority of healthy servers, each reachable from some client, can communicate with
-    /// a possible leader within the timeouts. Servers that no client reaches cannot be expected to
-    /// serve requests.
-    ///
-    /// A server with a skewed clock is not healthy: each jump pauses it briefly, and some systems
-    /// deliberately stop when clocks disagree.
+    /// Whether clients can reach a connected majority, whichever server leads.
     pub(crate) fn has_majority(&self) -> bool {
-        let mut flapping = self.impacts().filter_map(|impact| impact.flaps_every_ns);
-        if flapping.any(|every_ns| !self.limits.can_elect_between_flaps(every_ns)) {
-            return false;
-        }
-        if self.impacts().any(|impact| impact.effect == Effect::Outage) {
-            return false;
-        }
-        // A cut of some ports may stop all work while heartbeats keep the leader in place.
-        if self
+        let mut conditions = self.conditions(None);
+        conditions.add(
+            None,
+            &quorum::Effect::on(Kind::Damaged, self.damaged.iter().map(String::as_str)),
+        );
+        let [servers, clients] = [&self.servers, &self.clients]
+            .map(|all| Vec::from_iter(all.iter().map(String::as_str)));
+        conditions
+            .quorum_for(&clients, Group::of(&servers, &self.roles), Leader::Unknown)
+            .is_connected()
+    }
+
+    fn conditions(&self, candidate: Option<&FaultImpact>) -> Conditions {
+        let mut conditions = Conditions::new(self.timeouts);
+        for effect in self
             .impacts()
-            .any(|impact| matches!(impact.effect, Effect::Impaired(policy) if policy.drop))
+            .chain(candidate)
+            .filter_map(FaultImpact::recorded_effect)
         {
-            return false;
+            conditions.add(None, &effect);
         }
-        let links = self.combined_link_policies();
-        let between = |a: &str, b: &str| {
-            let link = |from, to| links.get(&(from, to)).copied().unwrap_or_default();
-            (link(a, b), link(b, a))
-        };
-        let is_up = |node: &String| {
-            !self.affects_node(node, Effect::excludes_from_majority) && !self.damaged.contains(node)
-        };
-        let reaches = |from: &String, to: &String| {
-            let (there, back) = between(from, to);
-            is_up(to)
-                && !there.drop
-                && !back.drop
-                && self.limits.can_elect_leader_over(&there, &back)
-        };
-        // A server needs a quorum of each other role, whose nodes reach a quorum themselves.
-        let has_roles = |server: &String| {
-            self.roles.iter().all(|(nodes, quorum)| {
-                let is_quorate =
-                    |node| nodes.iter().filter(|peer| reaches(node, peer)).count() >= *quorum;
-                nodes
-                    .iter()
-                    .filter(|&node| reaches(server, node) && is_quorate(node))
-                    .count()
-                    >= *quorum
-            })
-        };
-        let mut graph = Connectivity::fully_connected(self.servers.len());
-        for (at, server) in self.servers.iter().enumerate() {
-            let is_reachable = |client: &String| {
-                let (there, back) = between(client, server);
-                !self.affects_node(client, Effect::stops)
-                    && self.limits.can_serve_client(&there, &back)
-            };
-            let is_reachable = self.clients.is_empty() || self.clients.iter().any(is_reachable);
-            if !is_up(server) || !is_reachable || !has_roles(server) {
-                graph.mark_server_down(at);
-            }
-            for (other, peer) in self.servers[..at].iter().enumerate() {
-                let (there, back) = between(server, peer);
-                if there.drop || back.drop {
-                    graph.mark_link_blocked(at, other);
-                } else if !self.limits.can_elect_leader_over(&there, &back) {
-                    graph.mark_link_slow(at, other);
-                }
-            }
-        }
-        graph.has_majority()
-    }
-
-    /// The combined policy of all faults on each affected link, ignoring port restrictions.
-    fn combined_link_policies(&self) -> BTreeMap<(&str, &str), LinkPolicy> {
-        let mut links: BTreeMap<_, LinkPolicy> = BTreeMap::new();
-        for impact in self.impacts() {
-            for (from, to) in &impact.links {
-                let link = links.entry((from.as_str(), to.as_str())).or_default();
-                *link = link.combined(&impact.effect.link_policy());
-            }
-        }
-        links
-    }
-
-    /// Whether a fault whose effect satisfies `predicate` affects a process on this node.
-    fn affects_node(&self, node: &str, predicate: impl Fn(Effect) -> bool) -> bool {
-        let mut counting = self.impacts().filter(|impact| predicate(impact.effect));
-        counting.any(|impact| impact.processes.iter().any(|(other, _)| other == node))
+        conditions
     }
 
     fn impacts(&self) -> impl Iterator<Item = &FaultImpact> {
@@ -329,23 +294,10 @@ impl ActiveFaults {
     /// The number of servers affected by the active faults and `candidate`. Every affected link
     /// counts as cut.
     fn count_affected_servers(&self, candidate: Option<&FaultImpact>) -> usize {
-        let mut graph = Connectivity::fully_connected(self.servers.len());
-        let at = |name: &str| self.servers.iter().position(|server| server == name);
-        for impact in self
-            .impacts()
-            .chain(candidate)
-            .filter(|impact| impact.effect != Effect::Transparent)
-        {
-            for server in impact.processes.iter().filter_map(|(node, _)| at(node)) {
-                graph.mark_server_down(server);
-            }
-            for (from, to) in &impact.links {
-                if let (Some(from), Some(to)) = (at(from), at(to)) {
-                    graph.mark_link_blocked(from, to);
-                }
-            }
-        }
-        graph.count_affected_servers()
+        let conditions = self.conditions(candidate);
+        let servers = self.servers.iter().map(String::as_str);
+        let healthy = Vec::from_iter(servers.filter(|server| conditions.node(server).is_none()));
+        self.servers.len() - largest_clique(&healthy, &|a, b| conditions.link(a, b).is_none())
     }
 }
 
@@ -354,7 +306,7 @@ pub(crate) fn count_servers_affected_by<'a>(
     roster: &Roster,
     impacts: impl IntoIterator<Item = &'a FaultImpact>,
 ) -> usize {
-    let mut all = ActiveFaults::new(roster, None, LinkTolerance::default());
+    let mut all = ActiveFaults::new(roster, None, Timeouts::default());
     for (id, impact) in (1..).zip(impacts) {
         let (impact, majority_throughout) = (impact.clone(), true);
         all.faults.insert(
@@ -390,7 +342,7 @@ mod tests {
             election_timeout_ns_min: Some(second / 2),
             op_timeout_ns: Some(5 * second),
         };
-        ActiveFaults::new(roster, max_harmed, LinkTolerance::new(timing))
+        ActiveFaults::new(roster, max_harmed, timing.link_timeouts())
     }
 
     fn partition_impact(pairs: &[(&str, &str)]) -> FaultImpact {
@@ -550,15 +502,15 @@ mod tests {
     }
 
     #[test]
-    fn links_that_flap_faster_than_leaders_are_elected_leave_no_majority() {
-        let flapping = |ms: u64| FaultImpact {
-            flaps_every_ns: Some(ms * 1_000_000),
-            ..partition_impact(&[("n1", "n2")])
+    fn flapping_links_leave_a_majority_if_no_server_needs_them() {
+        let flapping = |peer| FaultImpact {
+            flaps_every_ns: Some(1_000_000_000),
+            ..partition_impact(&[("n1", peer)])
         };
         let mut active = empty_active_faults(&Roster::with_size(3, 0), None);
-        active.register(1, flapping(3_000)).unwrap();
+        active.register(1, flapping("n2")).unwrap();
         assert!(active.has_majority());
-        active.register(2, flapping(1_500)).unwrap();
+        active.register(2, flapping("n3")).unwrap();
         assert!(!active.has_majority());
     }
 }

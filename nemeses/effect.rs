@@ -65,11 +65,6 @@ impl Effect {
         matches!(self, Effect::Degraded { exits } if exits.contains(&CRASH))
     }
 
-    /// Whether the target servers do not count toward a majority.
-    pub(crate) fn excludes_from_majority(self) -> bool {
-        self.hits_programs() && self != Effect::Transparent
-    }
-
     /// Whether the effect applies to processes rather than links.
     pub fn hits_programs(self) -> bool {
         !matches!(self, Effect::Cut | Effect::Impaired(_))

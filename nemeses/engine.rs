@@ -27,7 +27,6 @@ use crate::evidence::{Evidence, Proof};
 use crate::fault::Injection;
 use crate::installed::Unhealed;
 use crate::ledger::{FaultOutcome, Ledger, Step};
-use crate::limits::LinkTolerance;
 use crate::plan::{Plan, PlannedFault};
 use crate::run::{Clock, FaultRecord, FaultRecords, OnEvent, RunState, Takeover};
 use crate::strike::Strike;
@@ -101,8 +100,7 @@ impl Nemesis {
         });
         let faults = faults.collect();
         let records = FaultRecords { ledger, faults };
-        let mut active =
-            ActiveFaults::new(&plan.roster, plan.max_harmed, LinkTolerance::new(timing));
+        let mut active = ActiveFaults::new(&plan.roster, plan.max_harmed, timing.link_timeouts());
         for (id, planned) in plan.faults_with_ids() {
             active.describe(id, planned);
         }
@@ -133,7 +131,10 @@ impl Nemesis {
         deployment: Arc<dyn Deployment>,
         occurrences: Occurrences,
     ) -> Nemesis {
-        self.run.active_faults().roles = deployment.roles();
+        let roles = deployment.roles().into_iter();
+        self.run.active_faults().roles = roles
+            .map(|(nodes, quorum)| quorum::Role { nodes, quorum })
+            .collect();
         self.deployment = Some(deployment);
         self.with_occurrences(occurrences)
     }

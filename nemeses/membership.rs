@@ -121,6 +121,9 @@ impl Injection for MembershipInjection {
         strike
             .run
             .update_outcome(strike.id(), |outcome| outcome.resolved = nodes.join(","));
+        // A new member may take any time to catch up.
+        let effect = quorum::Effect::on(quorum::Kind::Degraded, nodes);
+        strike.record_effects(|all| all.push(effect));
         for (change, node) in changes {
             in_use.insert(node.clone());
             self.attempted.push((change, node.clone()));

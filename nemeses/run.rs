@@ -48,6 +48,8 @@ pub(crate) struct FaultRecords {
 /// The current state of one planned fault.
 pub(crate) struct FaultRecord {
     name: &'static str,
+    /// What the current injection has done so far.
+    pub(crate) effects: Vec<quorum::Effect>,
     effect: Effect,
     pub(crate) outcome: FaultOutcome,
     /// Whether the fault's `begin` event was reported and its `end` event was not.
@@ -108,6 +110,7 @@ impl FaultRecord {
             awaits_condition: false,
             takeover: Takeover::None,
             is_repeating: false,
+            effects: Vec::new(),
         }
     }
 

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use params::Params;
+use quorum::Kind;
 
 use crate::access::Targets;
 use crate::active_faults::FaultImpact;
@@ -80,6 +81,17 @@ impl Strike {
         self.targets.annotate(self.id, field, value.into());
     }
 
+    /// Changes the `effects` of the history events that this fault records from now on.
+    pub(crate) fn record_effects(&self, change: impl FnOnce(&mut Vec<quorum::Effect>)) {
+        let recorded = {
+            let mut records = self.run.records();
+            let effects = &mut records.get_mut(self.id).effects;
+            change(effects);
+            serde_json::json!(effects)
+        };
+        self.annotate("effects", recorded);
+    }
+
     /// Whether another fault may keep a server from catching up.
     pub(crate) fn other_fault_may_delay_catch_up(&self) -> bool {
         let has_majority = self.run.active_faults().has_majority();
@@ -94,6 +106,7 @@ impl Strike {
     /// Records that the target nodes lose synced data.
     pub(crate) fn mark_data_damaged(&self) {
         self.annotate("data", "damaged");
+        self.record_effects(|all| all.push(quorum::Effect::on(Kind::Damaged, self.nodes())));
         self.run
             .active_faults()
             .damaged
@@ -110,6 +123,9 @@ impl Strike {
             let changed = self.run.ended.notified();
             let impact = narrowed.impact.clone();
             if self.run.active_faults().register(self.id, impact).is_ok() {
+                let mut effect = quorum::Effect::on(Kind::Changing, [node]);
+                effect.from_ns = Some(self.now());
+                self.record_effects(|all| all.push(effect));
                 return narrowed;
             }
             changed.await;
@@ -132,6 +148,11 @@ impl Strike {
     }
 
     pub(crate) fn release_claim(&self) {
+        self.record_effects(|all| {
+            for effect in all.iter_mut().filter(|it| it.kind == Kind::Changing) {
+                effect.until_ns.get_or_insert(self.now());
+            }
+        });
         self.run.active_faults().release_process_claims(self.id);
         self.run.ended.notify_waiters();
     }

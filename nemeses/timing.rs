@@ -14,6 +14,15 @@ pub struct Timing {
 }
 
 impl Timing {
+    /// The timeouts that links must meet.
+    pub(crate) fn link_timeouts(&self) -> quorum::Timeouts {
+        quorum::Timeouts::new(
+            self.election_timeout_ns_min,
+            self.election_timeout_ns,
+            self.op_timeout_ns,
+        )
+    }
+
     /// The longer of the lease TTL and the election timeout; 5 s if neither is known.
     pub fn longest_ns(&self) -> u64 {
         self.ttl_ns

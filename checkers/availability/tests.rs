@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use super::*;
 use crate::shared::assertions::*;
-use crate::{Checked, Checker, Verdict, script};
+use crate::{Budget, Checked, Checker, Verdict, script};
 
 fn check_script(text: &str) -> Checked {
     AVAILABILITY.check(&script::history("register", text), &Budget::unlimited())

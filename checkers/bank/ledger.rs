@@ -10,12 +10,12 @@ use history::{EventRef, History, Kind, MemberRead, Op, Outcome, Rule};
 use rustc_hash::FxHashSet;
 
 use crate::ident::integer_at;
-use crate::shared::host;
-use crate::shared::host_problems::workload_stop_event;
-use crate::shared::membership::undisturbed_member_reads;
-use crate::shared::suspicions::final_reads::require_confirmation;
 use crate::words::{self, Story};
 use crate::{Findings, Reason, Subject, ViolationKind};
+use analysis::host;
+use analysis::host_problems::workload_stop_event;
+use analysis::membership::undisturbed_member_reads;
+use liveness::final_reads::require_confirmation;
 
 const WRONG_TRANSFERS: ViolationKind =
     ViolationKind::new("lost-or-repeated-transfers", "Lost or repeated transfers");

@@ -18,11 +18,11 @@ use verdict::params::{Param, Takes};
 use super::quorum_loss;
 use crate::actors::Actors;
 use crate::lease_stuck::{EXPIRY_FACTOR, scale_ttl};
-use crate::shared::holds::{ClockError, Drift, Hold, Holds};
-use crate::shared::host_problems;
-use crate::shared::spans::{Spans, complement, covered_ns, join, within};
 use crate::words::{self, Story};
 use crate::{Findings, Reason, Subject, Verdict, Violation, ViolationKind};
+use analysis::holds::{ClockError, Drift, Hold, Holds};
+use analysis::host_problems;
+use analysis::spans::{Spans, complement, covered_ns, join, within};
 
 const LOST_IN_OUTAGE: ViolationKind =
     ViolationKind::new("lease-lost-in-an-outage", "Lease lost in an outage");

@@ -5,7 +5,7 @@ use rustc_hash::FxHashMap;
 
 use super::log::{Anomaly, Logs};
 use crate::shared::elements;
-use crate::shared::log_operations::{
+use analysis::log_operations::{
     FUNCTIONS, LogOp, TRANSACTIONS, polled_messages, polls_subscription, sends_and_polls,
 };
 

@@ -5,7 +5,7 @@ use history::{EventRef, History, Op};
 use rustc_hash::FxHashMap;
 
 use super::log::{Anomaly, Logs};
-use crate::shared::log_operations::{LogOp, TRANSACTIONS, polled_messages, sends_and_polls};
+use analysis::log_operations::{LogOp, TRANSACTIONS, polled_messages, sends_and_polls};
 
 #[derive(Clone, Copy, PartialEq)]
 enum Visit {

@@ -8,7 +8,7 @@ use verdict::numbers::Numbers;
 use verdict::params;
 
 use crate::shared::deliveries::DELIVERY;
-use crate::shared::log_operations::{
+use analysis::log_operations::{
     FUNCTIONS, ISOLATION, LogOp, OFFSETS, TRANSACTIONS, polled_messages, sends_and_polls,
 };
 

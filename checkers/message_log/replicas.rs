@@ -7,13 +7,13 @@ use std::collections::BTreeMap;
 use history::{EventRef, History, Op};
 
 use super::log::Logs;
-use crate::shared::host_problems;
-use crate::shared::log_operations::{LogOp, polled_messages, sends_and_polls};
-use crate::shared::membership::undisturbed_member_reads;
-use crate::shared::spans::covered_ns;
-use crate::shared::suspicions::final_reads::require_confirmation;
 use crate::words::{self, Story};
 use crate::{Findings, Reason, Subject, ViolationKind};
+use analysis::host_problems;
+use analysis::log_operations::{LogOp, polled_messages, sends_and_polls};
+use analysis::membership::undisturbed_member_reads;
+use analysis::spans::covered_ns;
+use liveness::final_reads::require_confirmation;
 
 const INCOMPLETE_REPLICA: ViolationKind =
     ViolationKind::new("incomplete-replica", "Incomplete replica");

@@ -5,9 +5,9 @@ use rustc_hash::{FxHashMap, FxHashSet};
 use verdict::params::{Param, Takes};
 
 use crate::actors::Actors;
-use crate::shared::holds::{ClockError, End, Hold, Holds};
 use crate::words::{self, Story};
 use crate::{Subject, Violation, ViolationKind};
+use analysis::holds::{ClockError, End, Hold, Holds};
 
 const FORMER_OWNER: ViolationKind =
     ViolationKind::new("former-owner-accepted", "Former owner accepted");

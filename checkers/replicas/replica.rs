@@ -9,6 +9,9 @@ use crate::ident::{Ident, integer_at};
 /// How long a replica's answer must have stayed the same for it to count as idle.
 pub(super) const IDLE_NS: u64 = 3_000_000_000;
 
+/// The field of an answer for [`Replica::stalled_ns`]. Runs of schism 0.3 and earlier lack it.
+pub(super) const STALLED: &str = "stalled_ns";
+
 /// An answer of a server that stores data.
 pub(super) struct Replica<'h> {
     pub(super) event: EventRef<'h>,
@@ -17,6 +20,8 @@ pub(super) struct Replica<'h> {
     pub(super) state: BTreeMap<&'h str, ValueRef<'h>>,
     /// For how long the server had given this answer.
     pub(super) unchanged_ns: u64,
+    /// For how long the server had not advanced, although it may have started over or been unreadable.
+    pub(super) stalled_ns: u64,
 }
 
 impl<'h> Replica<'h> {
@@ -28,6 +33,7 @@ impl<'h> Replica<'h> {
             position: integer_at(value, "position"),
             state: value.get("state")?.as_map()?.collect(),
             unchanged_ns: number(event, "unchanged_ns"),
+            stalled_ns: number(event, STALLED).max(number(event, "unchanged_ns")),
         })
     }
 

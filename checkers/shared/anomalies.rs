@@ -13,9 +13,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use history::{History, Op, Outcome, Rule, ValueRef};
 
-use crate::shared::fields::param_names;
 use crate::words::{self, Story};
 use crate::{Counterexample, Subject, Violation, ViolationKind};
+use analysis::fields::param_names;
 
 const LOST_WRITE: ViolationKind = ViolationKind::new("lost-write", "Lost write");
 const REPEATED_WRITE: ViolationKind = ViolationKind::new("repeated-write", "Repeated write");

@@ -7,7 +7,7 @@ use verdict::params::READS;
 
 use crate::Findings;
 use crate::ident::Ident;
-use crate::shared::fields::param_names;
+use analysis::fields::param_names;
 
 /// The header parameter that lists those of `reads` which the user did not name.
 pub const ASSUMED_READS: &str = "assumed_reads";

@@ -7,8 +7,8 @@ use rustc_hash::FxHashSet;
 
 use crate::ident::{Ident, token};
 use crate::message_log::has_log_operations;
-use crate::shared::fields::list_items;
 use crate::{Checker, find};
+use analysis::fields::list_items;
 
 /// A pattern of operations, and the checkers that apply to a history that matches it.
 struct Rule {
@@ -71,7 +71,7 @@ const RULES: &[Rule] = &[
     Rule {
         functions: &[],
         needed: &[],
-        shape: |history| crate::shared::leaders::views(history).next().is_some(),
+        shape: |history| analysis::leaders::views(history).next().is_some(),
         checkers: &["split-brain"],
     },
     Rule {

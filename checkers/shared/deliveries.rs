@@ -4,9 +4,9 @@ use history::{EventRef, Header, History, Kind, NONE, Outcome, ValueRef};
 use verdict::params::{self, Param, Takes};
 
 use crate::shared::elements::{self, Elements};
-use crate::shared::fields::list_items;
 use crate::words::{self, Story};
 use crate::{Budget, Findings, Violation, ties};
+use analysis::fields::list_items;
 
 pub(crate) const FUNCTIONS: &[&str] = &["enqueue", "dequeue", "drain"];
 

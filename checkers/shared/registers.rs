@@ -22,9 +22,9 @@ use verdict::params::{self, Param, Takes};
 
 use crate::actors::{self, Actors};
 use crate::ident::Ident;
-use crate::shared::faults::{ClientFaults, faults};
-use crate::shared::fields::param_names;
 use crate::{Budget, Findings, Reason, words};
+use analysis::faults::{ClientFaults, faults};
+use analysis::fields::param_names;
 
 /// Identifies a write, and the reads that observed it. Writes are numbered from 1 in order of
 /// invocation.

@@ -22,10 +22,10 @@ use verdict::params::{Param, Takes};
 
 use crate::shared::constraints::{Before, Constraints};
 use crate::shared::registers::{self, Access, INITIAL, Registers};
-use crate::shared::unknown::not_applicable;
 use crate::ties::{self, Ties};
 use crate::words::{self, Story};
 use crate::{Budget, Checker, Evidence, Exhausted, Findings, Metric, Reason, Subject, Violation};
+use analysis::unknown::not_applicable;
 
 /// The parameter that says which order of writes may be assumed.
 pub(crate) const WRITE_ORDER: Param = Param {

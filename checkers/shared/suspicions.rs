@@ -4,11 +4,20 @@
 //! run repeats that area's requests while one is open, and the checkers later call the same
 //! functions, so they agree with the run.
 
-pub(crate) mod final_reads;
-pub(crate) mod readiness;
-pub(crate) mod suspicion;
+use history::History;
+pub use liveness::final_reads::missing_data;
+pub use liveness::readiness::{Unready, crashed_nodes, readiness_event};
+pub use liveness::suspicion::{Bounds, Suspicion, Symptom};
 
-pub use self::final_reads::{missing_data, refused_final_reads};
-pub use self::readiness::{Unready, crashed_nodes, readiness_event, unready_servers};
-pub use self::suspicion::{Bounds, Suspicion, Symptom};
 pub use crate::replicas::lagging_replicas;
+use crate::shared::rules::Rules;
+
+/// The final reads that no server has answered.
+pub fn refused_final_reads(history: &History) -> Vec<Suspicion> {
+    liveness::final_reads::refused_final_reads(history, Rules::of(history).final_state)
+}
+
+/// The suspicions of the last round of readiness checks, one for each node.
+pub fn unready_servers(history: &History) -> Vec<Suspicion> {
+    liveness::readiness::unready_servers(history, Rules::of(history).final_state)
+}

@@ -8,10 +8,10 @@ use rustc_hash::FxHashSet;
 
 use verdict::params::{FAILS, READS};
 
-use crate::shared::fields::param_names;
 use crate::shared::hints;
 use crate::shared::registry::CHECKERS;
 use crate::{Checker, Findings, Functions, Reason, Verdict};
+use analysis::fields::param_names;
 
 /// The lock functions that checkers understand without a declaration in the header.
 const LOCKS: &[&str] = &[

@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 
 use history::{EventRef, History};
 
-use crate::shared::damaged_nodes::DamagedNodes;
-use crate::shared::faults::{Fault, faults};
-use crate::shared::host::{self, AFTERMATH};
-use crate::shared::leaders::{MALFORMED_STATUS, views};
-use crate::shared::membership::Membership;
-use crate::shared::spans::{Spans, covered_ns, join};
 use crate::words;
+use analysis::damaged_nodes::DamagedNodes;
+use analysis::faults::{Fault, faults};
+use analysis::host::{self, AFTERMATH};
+use analysis::leaders::{MALFORMED_STATUS, views};
+use analysis::membership::Membership;
+use analysis::spans::{Spans, covered_ns, join};
 
 /// A node that fails status polls for this long without a cause prevents a pass. Nanoseconds.
 const SILENCE_MAX: u64 = 2_000_000_000;
@@ -39,6 +39,7 @@ pub(super) fn describe_unreadable_node(history: &History) -> Option<String> {
     let nodes = polls_by_node(history);
     let mut faults = faults(history);
     faults.retain(Fault::affects_servers);
+    let kept_majority = crate::shared::rules::kept_majority(history);
     let stalls = host::disturbed_periods(history);
     let is_never_readable = nodes.values().all(|polls| polls.last_readable.is_none());
     let (membership, damaged) = (Membership::of(history), DamagedNodes::of(history));
@@ -50,8 +51,10 @@ pub(super) fn describe_unreadable_node(history: &History) -> Option<String> {
             let excuses = if silence.is_malformed || is_never_readable {
                 Spans::new()
             } else {
+                // Some systems report no status during an election, so any fault explains a temporary silence.
                 let recovered = polls.last_readable > Some(silence.last.index());
-                let by_faults = faults.iter().filter_map(|fault| excused_silence_period(fault, node, silence.from, recovered));
+                let by_faults = faults.iter().filter(|fault| recovered || !kept_majority(fault) || fault.involves(node));
+                let by_faults = by_faults.filter_map(|fault| excused_silence_period(fault, silence.from));
                 join(by_faults.chain(expected.iter().copied()).collect())
             };
             let (from, to) = (silence.from, silence.last.time());
@@ -73,16 +76,9 @@ pub(super) fn describe_unreadable_node(history: &History) -> Option<String> {
     })
 }
 
-/// The period in which this fault explains a silence that starts at `from`. Some systems report
-/// no status during an election, so a fault on other nodes explains a temporary silence too.
-fn excused_silence_period(
-    fault: &Fault<'_>,
-    node: &str,
-    from: u64,
-    recovered: bool,
-) -> Option<(u64, u64)> {
-    let applies = from <= fault.end_time().saturating_add(AFTERMATH)
-        && (recovered || fault.majority == Some(false) || fault.involves(node));
+/// The period in which this fault explains a silence that starts at `from`.
+fn excused_silence_period(fault: &Fault<'_>, from: u64) -> Option<(u64, u64)> {
+    let applies = from <= fault.end_time().saturating_add(AFTERMATH);
     applies.then(|| {
         (
             fault.begin_time(),

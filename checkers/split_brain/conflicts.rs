@@ -4,8 +4,8 @@ use history::{EventRef, History};
 use rustc_hash::FxHashMap;
 
 use crate::ident::Ident;
-use crate::shared::damaged_nodes::DamagedNodes;
-use crate::shared::leaders::views;
+use analysis::damaged_nodes::DamagedNodes;
+use analysis::leaders::views;
 
 /// Describes a term for which nodes named two leaders, if neither name can be a follower's stale
 /// report from another term.

@@ -9,13 +9,13 @@ use history::History;
 use rustc_hash::FxHashMap;
 
 use super::LEADERS_BOUND;
-use crate::shared::faults::{ELECTION_TIMEOUT, faults};
-use crate::shared::host::{self, AFTERMATH};
-use crate::shared::host_problems;
-use crate::shared::leaders::{Claim, View, views};
-use crate::shared::spans::{Spans, covered_ns, join};
 use crate::words::{self, Story};
 use crate::{Subject, Violation, ViolationKind};
+use analysis::faults::{ELECTION_TIMEOUT, faults};
+use analysis::host::{self, AFTERMATH};
+use analysis::host_problems;
+use analysis::leaders::{Claim, View, views};
+use analysis::spans::{Spans, covered_ns, join};
 
 const TWO_LEADERS_PERSIST: ViolationKind =
     ViolationKind::new("two-leaders-persist", "Two leaders persist");

@@ -5,12 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use history::{EventRef, History, Rule, ValueRef};
 use rustc_hash::{FxHashMap, FxHashSet};
 
-use crate::shared::damaged_nodes::DamagedNodes;
-use crate::shared::faults::{Fault, faults};
-use crate::shared::leaders::{LeaderProofFilter, View, views};
-use crate::shared::membership::Membership;
 use crate::words::{self, Story};
 use crate::{Subject, Violation, ViolationKind};
+use analysis::damaged_nodes::DamagedNodes;
+use analysis::faults::{Fault, faults};
+use analysis::leaders::{LeaderProofFilter, View, views};
+use analysis::membership::Membership;
 
 const FORGOTTEN_TERM: ViolationKind =
     ViolationKind::new("a-term-was-forgotten", "A term was forgotten");

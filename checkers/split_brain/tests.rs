@@ -5,8 +5,8 @@ use serde_json::Value;
 
 use super::*;
 use crate::shared::assertions::*;
-use crate::shared::leaders::MALFORMED_STATUS;
 use crate::{Checked, Checker, Verdict, script};
+use analysis::leaders::MALFORMED_STATUS;
 
 fn check_script(workload: &str, text: &str) -> Checked {
     SPLIT_BRAIN.check(&script::history(workload, text), &Budget::unlimited())
@@ -194,7 +194,7 @@ fn a_follower_may_pair_a_leader_with_the_wrong_term() {
         ];
         assert_eq!(verdict("", &polls), "valid");
         let history = history_with_polls("", &polls);
-        assert!(!crate::shared::leaders::Leaders::of(&history).is_split(2, u64::MAX));
+        assert!(!analysis::leaders::Leaders::of(&history).is_split(2, u64::MAX));
     }
     let unexplained = [("n1", 0..1000, N1_IN_1), ("n3", 0..1000, N2_IN_1)];
     assert_eq!(verdict("", &unexplained), "inconclusive");

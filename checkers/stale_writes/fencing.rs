@@ -10,8 +10,8 @@ use rustc_hash::{FxHashMap, FxHashSet};
 use serde_json::Value;
 use verdict::params::{Param, Takes};
 
-use crate::shared::holds::Hold;
 use crate::words;
+use analysis::holds::Hold;
 
 /// The parameter that says whether tokens must increase.
 pub(crate) const FENCING: Param = Param {

@@ -8,11 +8,11 @@ use history::{EventRef, History, Kind, Meaning, NONE, NUMBERED};
 
 use super::sequence::{Sequence, Sequences};
 use super::writes::{SuspectWrite, Write};
-use crate::shared::faults::faults;
-use crate::shared::holds::Holds;
-use crate::shared::host_problems::workload_end_time;
-use crate::shared::spans::{Spans, join};
 use crate::words;
+use analysis::faults::faults;
+use analysis::holds::Holds;
+use analysis::host_problems::workload_end_time;
+use analysis::spans::{Spans, join};
 
 /// The writes that are not proven to precede all writes of their key with a newer token.
 pub(super) fn possibly_stale_writes<'h>(

@@ -4,10 +4,10 @@
 use history::{History, NONE};
 
 use super::writes::Write;
-use crate::shared::fields::bool_field;
-use crate::shared::holds::Hold;
 use crate::words::{self, Story};
 use crate::{Findings, Reason, Subject, ViolationKind};
+use analysis::fields::bool_field;
+use analysis::holds::Hold;
 
 const UNGRANTED_WRITE: ViolationKind = ViolationKind::new(
     "write-accepted-without-the-lock",

@@ -6,7 +6,7 @@ use history::{EventRef, History, Kind, Meaning, NONE, Op, Outcome, ValueRef};
 use rustc_hash::FxHashMap;
 
 use crate::ident::{Ident, integer_at, token};
-use crate::shared::error_codes::error_code;
+use analysis::error_codes::error_code;
 
 /// A guarded operation, whatever its outcome.
 pub(super) struct Write<'h> {

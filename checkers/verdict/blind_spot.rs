@@ -23,6 +23,7 @@ const LEADS: &[(BlindSpotKind, Lead)] = &[
     (BlindSpotKind::UncheckedProperty, ("", Some(property), " was not checked: ")),
     (BlindSpotKind::SuspendedBound,    ("the ", Some(property), " bound was suspended for ")),
     (BlindSpotKind::SlowStart,         ("the ", Some(property), " bound did not apply for ")),
+    (BlindSpotKind::ExcusedTime,       ("the ", Some(property), " account excused ")),
     (BlindSpotKind::UnknownQuorum,     ("", Some(property), " was not checked for ")),
     (BlindSpotKind::UncomparedReplica, ("", Some(node), " was not compared: ")),
     (BlindSpotKind::ForcedRestart,     ("", Some(node), " stayed unready after ")),
@@ -82,6 +83,8 @@ pub enum BlindSpotKind {
     ExcusedExit,
     /// Any other limit that a checker, a workload or the policy states.
     Other,
+    /// Gaps were longer than a property's bound, but not all of their time counted.
+    ExcusedTime,
 }
 
 /// A limit of a verdict. It is displayed as the sentence for

@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 use history::{History, Op, Outcome};
 
 use crate::ident::{integer, integer_at};
-use crate::shared::error_codes::error_code;
 use crate::words;
+use analysis::error_codes::error_code;
 
 /// An open watch that has not delivered the run's final write.
 struct PendingWatch<'h> {

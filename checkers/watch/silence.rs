@@ -8,12 +8,12 @@ use verdict::params::{Param, Takes};
 use super::end_marker::{ends_watch, last_revision};
 use super::missed_write::kind_of_write;
 use crate::ident::integer_at;
-use crate::shared::damaged_nodes::DamagedNodes;
-use crate::shared::faults::{Effect, faults};
-use crate::shared::host_problems;
-use crate::shared::spans::{Spans, covered_ns, join};
 use crate::words::{self, Story};
 use crate::{Subject, Violation, ViolationKind};
+use analysis::damaged_nodes::DamagedNodes;
+use analysis::faults::faults;
+use analysis::host_problems;
+use analysis::spans::{Spans, covered_ns, join};
 
 const SILENT_WATCH: ViolationKind = ViolationKind::new("silent-watch", "Silent watch");
 
@@ -163,8 +163,10 @@ fn excused_periods(history: &History) -> Spans {
         .filter(|fault| !fault.is_non_disruptive())
     {
         let (begin, end) = (fault.begin_time(), fault.end_time());
-        let is_on_links = (fault.effects())
-            .any(|effect| matches!(effect, Effect::Cut(..) | Effect::Impaired(..)));
+        let is_on_links = fault
+            .effects()
+            .iter()
+            .any(|effect| !effect.links.is_empty());
         let backoff = end.saturating_sub(begin) * u64::from(is_on_links);
         spans.push((begin, end.saturating_add(backoff)));
     }

@@ -4,7 +4,7 @@
 //! version. A change that would alter a stored verdict gets an entry here.
 
 /// The version that new runs record.
-pub(crate) const LATEST: u64 = 6;
+pub(crate) const LATEST: u64 = 7;
 
 /// A verdict rule; see [`Header::follows`](crate::Header::follows).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -59,4 +59,5 @@ rules! {
     5 DEGRADED_CLIENTS       "A write that fails while a fault degrades its client is no demand."
     6 SUPERSEDED_EXCUSES     "A healed fault excuses no exit once the next one on that service has begun."
     6 LOSS_EXTENT            "A lost write names every server that lacks it."
+    7 ACCOUNTED_TIME         "Liveness follows from one timeline of quorums, and one account of each gap."
 }

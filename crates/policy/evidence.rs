@@ -1,5 +1,7 @@
 //! Reads a run's obligations, and the recorded facts that must satisfy them, from its history.
 
+use analysis::faults::Fault;
+use checkers::account::{KeptMajority, kept_majority};
 use history::{EventRef, History, Kind, Meaning, Process, RecordedFault, ValueRef};
 
 use crate::faults::optional::OptionalFaults;
@@ -18,12 +20,15 @@ pub(crate) struct Evidence<'h> {
     /// When the workload stopped, in ns since the run began.
     pub(crate) stopped_ns: u64,
     pub(crate) faults: Vec<RecordedFault<'h>>,
+    pub(crate) kept_majority: KeptMajority,
 }
 
 /// A fault as the nemesis recorded it.
 pub(crate) struct Injection<'h> {
-    /// The targeted nodes or links, separated by commas.
-    pub(crate) target: &'h str,
+    /// The targets of a fault on nodes.
+    pub(crate) nodes: Vec<&'h str>,
+    /// The targets of a fault on links, each as sender and receiver.
+    pub(crate) links: Vec<(String, String)>,
     pub(crate) begin_ns: u64,
     pub(crate) end_ns: u64,
     /// Whether the fault was verified both after injection and before healing.
@@ -43,17 +48,23 @@ pub(crate) struct Injection<'h> {
 impl Injection<'_> {
     /// Whether the fault is on the link between two nodes, in both directions.
     pub(crate) fn separates(&self, a: &str, b: &str) -> bool {
-        let mut links = self
-            .target
-            .split(',')
-            .filter_map(|link| link.split_once('-'));
-        links.any(|ends| ends == (a, b) || ends == (b, a))
+        let has = |a, b| self.links.iter().any(|(from, to)| from == a && to == b);
+        has(a, b) && has(b, a)
     }
 
     /// Whether the fault is on a node, or on its links to most servers.
     pub(crate) fn silences(&self, node: &str, servers: &[&str]) -> bool {
         let lost = servers.iter().filter(|server| self.separates(node, server));
-        self.target.split(',').any(|it| it == node) || lost.count() * 2 > servers.len()
+        self.nodes.contains(&node) || lost.count() >= quorum::majority(servers.len())
+    }
+
+    /// Whether the fault is on this node alone, or only on links of this node.
+    pub(crate) fn is_only_on(&self, node: &str) -> bool {
+        self.nodes.iter().all(|it| *it == node)
+            && self
+                .links
+                .iter()
+                .all(|(from, to)| from == node || to == node)
     }
 }
 
@@ -78,6 +89,7 @@ impl<'h> Evidence<'h> {
                 .and_then(|event| u64_field(event, "until_ns"))
                 .unwrap_or(0),
             faults: history.faults(),
+            kept_majority: kept_majority(history),
         }))
     }
 
@@ -101,14 +113,21 @@ impl<'h> Evidence<'h> {
             let is_killed = end_field(recorded, "ended_by").is_some();
             let downtime_ns = self.downtime_ns(recorded);
             let is_undone = downtime_ns.is_some_and(|ns| ns < fault.effective_ns);
+            recorded.text("target")?;
+            let effects = Fault::of(*recorded).effects().into_iter();
+            let links = Vec::from_iter(effects.flat_map(|effect| effect.links));
             Some(Injection {
-                target: recorded.text("target")?,
+                nodes: if links.is_empty() {
+                    recorded.targets()
+                } else {
+                    Vec::new()
+                },
+                links,
                 begin_ns: recorded.begin_time(),
                 end_ns: recorded.end_time().min(self.history.end()),
                 verified: recorded.held(),
                 downtime_ns,
-                has_majority: end_field(recorded, "majority").and_then(ValueRef::as_bool)
-                    != Some(false),
+                has_majority: (self.kept_majority)(recorded),
                 is_at_barrier: recorded
                     .begin
                     .value()

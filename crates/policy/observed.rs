@@ -206,12 +206,11 @@ fn last_work_before_failover<'h>(
     injection: &Injection<'_>,
 ) -> Option<EventRef<'h>> {
     // A partitioned holder is an end of every link that was cut.
-    let is_victim = |node: &str| {
-        injection
-            .target
-            .split(',')
-            .all(|link| link.split('-').any(|end| end == node))
-    };
+    let is_two_way = injection
+        .links
+        .iter()
+        .all(|(a, b)| injection.separates(a, b));
+    let is_victim = |node: &str| is_two_way && injection.is_only_on(node);
     let (before, after): (Vec<_>, Vec<_>) = application_work_events(evidence.history)
         .into_iter()
         .partition(|event| event.time() <= injection.begin_ns);

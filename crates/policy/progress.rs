@@ -2,7 +2,7 @@
 //! workload made progress after healing.
 
 use checkers::progress::{self, Window};
-use history::{Operations, RecordedFault, Rule, ValueRef};
+use history::{Operations, RecordedFault, Rule};
 use params::format_ns;
 
 use crate::Property;
@@ -74,15 +74,10 @@ fn long_faults_with_late_request_flag<'h>(
     let judge = |fault: &RecordedFault<'h>| {
         let from = fault.begin.time();
         let to = fault.end_time().min(evidence.stopped_ns);
-        let majority = fault
-            .end?
-            .value()
-            .get("majority")
-            .and_then(ValueRef::as_bool);
         let lasted_ns = to.checked_sub(from).filter(|&ns| ns > reaction_ns)?;
         let next = starts.partition_point(|&start| start < from + lasted_ns / 2);
         let is_tested = starts.get(next).is_some_and(|&start| start < to);
-        (fault.held() && majority != Some(false)).then_some((*fault, is_tested))
+        (fault.held() && (evidence.kept_majority)(fault)).then_some((*fault, is_tested))
     };
     evidence.faults.iter().filter_map(judge).collect()
 }

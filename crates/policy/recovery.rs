@@ -6,17 +6,13 @@ use std::collections::BTreeMap;
 
 use checkers::progress::Window;
 use checkers::suspicions::unready_servers;
-use history::{History, Meaning, Op};
-use params::format_ns;
+use history::{History, Meaning, Op, Rule};
 
 use crate::evidence::Evidence;
 use crate::{Observation, Recovery, RefusedHeal};
 
 /// The system must have served a request this close to the end of the workload, or later.
 const RECENT_NS: u64 = 3_000_000_000;
-/// The minimum number of failed updates that indicates an outage; fewer may all have gone to
-/// followers.
-const FAILED_UPDATES_MIN: usize = 20;
 /// Errors that the harness records when a client program does not reply.
 const NO_REPLY: &[&str] = &["no answer", "client died", "client is dead"];
 
@@ -43,8 +39,17 @@ pub(crate) fn unmet_obligations(evidence: &Evidence<'_>) -> Vec<String> {
             "the system served no request at the end of the run: see its logs, or raise `settle`"
                 .to_owned(),
         ),
-        Some(Recovery::Ready) if Window::of(evidence.history).is_some() => None,
-        Some(Recovery::Ready) => describe_update_outage(evidence),
+        Some(Recovery::Ready)
+            if Window::of(evidence.history).is_some()
+                || evidence.history.header.follows(Rule::ACCOUNTED_TIME) =>
+        {
+            None
+        }
+        Some(Recovery::Ready) => legacy::describe_update_outage(
+            evidence.history,
+            last_fault_change_ns(evidence),
+            evidence.obligations.election_ns.unwrap_or(0),
+        ),
     };
     servers
         .into_iter()
@@ -60,7 +65,8 @@ pub(crate) fn unmet_beside_known_failure(evidence: &Evidence<'_>) -> Vec<String>
     };
     let crashed = checkers::suspicions::crashed_nodes(evidence.history);
     let mut unready = unready_servers(evidence.history);
-    let has_majority = unready.len() * 2 < checkers::servers(evidence.history).len();
+    let servers = checkers::servers(evidence.history).len();
+    let has_majority = servers.saturating_sub(unready.len()) >= quorum::majority(servers);
     unready.retain(|one| one.violation.is_none() && !crashed.contains(&one.subject));
     let servers = match unready.first() {
         _ if !has_majority => Some("a known violation left no majority, so the rest of the run checked nothing: use more `nodes`, or `expect` it in a cell of its own".to_owned()),
@@ -122,30 +128,6 @@ fn served_request_after_faults(evidence: &Evidence<'_>) -> bool {
     recent.any(|op| targets_system(op) && (op.is_ok() || is_held(op)))
 }
 
-/// Detects a system or resource that serves reads but no longer accepts updates. Applies only to
-/// runs of schism 0.1, which recorded no progress window.
-fn describe_update_outage(evidence: &Evidence<'_>) -> Option<String> {
-    let since_ns = last_fault_change_ns(evidence);
-    let is_update = |op: &Op<'_>| {
-        use Meaning::{Add, CompareAndSet, Guarded, Write};
-        matches!(op.invoke.meaning(), Write | CompareAndSet | Add | Guarded)
-    };
-    let updates = evidence.history.ops().rev().filter(is_update);
-    let failed = updates.take_while(|op| !op.is_ok() && op.start() >= since_ns);
-    let failed: Vec<u64> = failed.map(Op::start).collect();
-    let span_ns = failed.first()?.saturating_sub(*failed.last()?);
-    let election_ns = evidence.obligations.election_ns.unwrap_or(0);
-    let is_outage = span_ns > RECENT_NS.max(election_ns.saturating_mul(3));
-    (is_outage && failed.len() >= FAILED_UPDATES_MIN).then(|| {
-        format!(
-            "none of the last {} updates succeeded, for {} without a new fault: see the logs, or \
-             raise `time-limit` if recovery takes longer",
-            failed.len(),
-            format_ns(span_ns)
-        )
-    })
-}
-
 /// When a fault last restarted the programs of each node.
 fn last_restart_ns_by_node<'h>(evidence: &Evidence<'h>) -> BTreeMap<&'h str, u64> {
     let mut restarts = BTreeMap::new();
@@ -166,7 +148,7 @@ fn describe_unresponsive_clients(evidence: &Evidence<'_>) -> Vec<String> {
     let killed: Vec<&str> = faults
         .filter(|fault| fault.permanent)
         .filter_map(|fault| evidence.injection(fault))
-        .flat_map(|injection| injection.target.split(','))
+        .flat_map(|injection| injection.nodes)
         .collect();
     let mut last_ops: BTreeMap<u64, Op<'_>> = BTreeMap::new();
     for op in evidence.history.ops() {

@@ -80,19 +80,17 @@ fn all_pauses_missed_write_barrier(evidence: &Evidence<'_>) -> bool {
 }
 
 fn had_lock_takeover_during_fault(evidence: &Evidence<'_>, injection: &Injection<'_>) -> bool {
+    let ends = injection
+        .links
+        .iter()
+        .flat_map(|(from, to)| [from.as_str(), to]);
     let (mut victims, servers) = (
-        Vec::from_iter(injection.target.split([',', '-', '>'])),
+        Vec::from_iter(injection.nodes.iter().copied().chain(ends)),
         checkers::servers(evidence.history),
     );
     // The partition of a zone also cuts every other client's links to that zone.
     if evidence.exposure.is_some() {
-        victims.retain(|node| {
-            injection.silences(node, &servers)
-                || injection
-                    .target
-                    .split(',')
-                    .all(|link| link.split(['-', '>']).any(|end| end == *node))
-        });
+        victims.retain(|node| injection.silences(node, &servers) || injection.is_only_on(node));
     }
     let is_victim = |event| {
         evidence
@@ -118,7 +116,7 @@ fn had_lock_takeover_during_fault(evidence: &Evidence<'_>, injection: &Injection
 }
 
 fn was_isolated_server_read(evidence: &Evidence<'_>, injection: &Injection<'_>) -> bool {
-    let isolated = isolated_servers(&checkers::servers(evidence.history), injection.target);
+    let isolated = isolated_servers(&checkers::servers(evidence.history), injection);
     let half_ns = injection.end_ns.saturating_sub(injection.begin_ns) / 2;
     let failover_ns = evidence
         .obligations
@@ -150,12 +148,11 @@ fn was_isolated_server_read(evidence: &Evidence<'_>, injection: &Injection<'_>) 
 }
 
 /// The smaller side of a partition: the servers that lost the most links to other servers.
-fn isolated_servers<'a>(servers: &[&str], links: &'a str) -> Vec<&'a str> {
+fn isolated_servers<'a>(servers: &[&str], injection: &'a Injection<'_>) -> Vec<&'a str> {
     let mut lost: BTreeMap<&str, usize> = BTreeMap::new();
-    for (a, b) in links.split(',').filter_map(|link| link.split_once('-')) {
-        if [a, b].iter().all(|end| servers.contains(end)) {
+    for (a, b) in &injection.links {
+        if injection.separates(a, b) && [a, b].iter().all(|end| servers.contains(&end.as_str())) {
             *lost.entry(a).or_default() += 1;
-            *lost.entry(b).or_default() += 1;
         }
     }
     let most = lost.values().copied().max();

@@ -189,10 +189,11 @@ impl Nemesis {
                     if planned.fault.is_gradual() {
                         claimed.processes.clear();
                     }
+                    let effect = claimed.recorded_effect();
                     let Err(wait) = run.active_faults().register(id, claimed) else {
                         run.update_outcome(id, |outcome| outcome.resolved = resolved.to_string());
                         self.targets.chosen(id, &impact.processes);
-                        return Ok(Strike {
+                        let strike = Strike {
                             id,
                             params: planned.params.clone(),
                             impact,
@@ -200,7 +201,9 @@ impl Nemesis {
                             run: Arc::clone(run),
                             targets: Arc::clone(&self.targets),
                             deployment: self.deployment.clone(),
-                        });
+                        };
+                        strike.record_effects(|all| *all = Vec::from_iter(effect));
+                        return Ok(strike);
                     };
                     if !claim.waits {
                         return Err(wait.to_string());

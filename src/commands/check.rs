@@ -416,6 +416,8 @@ fn non_checker_params(history: &History) -> Option<Vec<String>> {
         policy::ASSERTS_ALL,
         policy::EVENT_SOURCES,
         checkers::ROLE_NODES,
+        checkers::account::ROLE_QUORUMS,
+        checkers::account::ELECTION_TIMEOUT_MIN,
         history::FUNCTIONS,
     ];
     let mut names = own.map(str::to_owned).to_vec();

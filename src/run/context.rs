@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use cluster::actions::Action;
+use quorum::{Conditions, Group, Leader, Role};
 use random::Seed;
 use tokio::sync::watch;
 
@@ -69,9 +70,21 @@ impl RunContext {
 
     /// Whether the servers and each role have a quorum while these nodes are down.
     pub fn has_quorum_without(&self, down: &[String]) -> bool {
-        let up = |nodes: &[String]| nodes.iter().filter(|node| !down.contains(node)).count();
-        let (servers, roles) = (&self.layout.servers, self.cell.system.roles());
-        up(servers) > servers.len() / 2 && roles.iter().all(|role| up(&role.nodes) >= role.quorum)
+        let servers = Vec::from_iter(self.layout.servers.iter().map(String::as_str));
+        let conditions = Conditions::without(down.iter().map(String::as_str));
+        conditions
+            .quorum(Group::of(&servers, &self.roles()), Leader::Unknown)
+            .is_connected()
+    }
+
+    pub fn roles(&self) -> Vec<Role> {
+        let roles = self.cell.system.roles().iter();
+        roles
+            .map(|role| Role {
+                nodes: role.nodes.clone(),
+                quorum: role.quorum,
+            })
+            .collect()
     }
 
     pub fn history_path(&self) -> PathBuf {

@@ -4,7 +4,7 @@
 use std::sync::Once;
 use std::time::Duration;
 
-use checkers::suspicions::{Bounds, Suspicion};
+use checkers::suspicions::{Bounds, Suspicion, Symptom};
 use history::History;
 use history::clock::Clock;
 
@@ -73,13 +73,23 @@ impl Experiment<'_> {
         self.clock.now()
     }
 
-    /// Whether a suspicion is confirmed, and the cell does not list it as known.
+    /// Whether a suspicion is confirmed, and the cell does not list it as known. A server that
+    /// is expected to stay down decides nothing either, because the others must still work.
     pub fn is_new_violation(&self, suspicion: &Suspicion) -> bool {
         let is_known = self.run.cell.checks.known.iter().any(|known| {
             let found = suspicion.fingerprint(known.property());
             found.is_some_and(|it| known.covers_fingerprint(&it))
         });
-        suspicion.violation.is_some() && !is_known
+        let mut expected = self
+            .run
+            .cell
+            .checks
+            .expect
+            .iter()
+            .flat_map(|it| it.violations());
+        let is_expected = matches!(suspicion.symptom, Symptom::NotReady | Symptom::CrashLoop)
+            && expected.any(|name| name == "server-recovery");
+        suspicion.violation.is_some() && !is_known && !is_expected
     }
 
     /// Whether a suspicion is open, and none has already decided the run. Explains a long wait once.

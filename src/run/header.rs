@@ -45,6 +45,12 @@ pub(super) fn history_header(
     }
     let mut set = |name: &str, value: Value| map.insert(name.to_owned(), value);
     set("op_timeout_ms", json!(cell.times.op_timeout / 1_000_000));
+    if let Some(ns) = cell.effective_timing().election_timeout_ns_min {
+        set(
+            checkers::account::ELECTION_TIMEOUT_MIN,
+            json!(ns / 1_000_000),
+        );
+    }
     if let Some(ns) = cell.declared_recovery_ns() {
         set("recovery_time_ms", json!(ns / 1_000_000));
     }
@@ -56,6 +62,7 @@ pub(super) fn history_header(
     }
     if !run.layout.roles.is_empty() {
         set(checkers::ROLE_NODES, json!(run.layout.roles));
+        set(checkers::account::ROLE_QUORUMS, json!(run.roles()));
     }
     if let Some(release) = client.and_then(|client| client.transport.release()) {
         set("release", json!(release));

@@ -2,7 +2,7 @@
 //!
 //! The harness runs its own heartbeat and polls each agent for the state of its node. Problems
 //! become `host` events in the history, so that checkers do not blame the system for its host; see
-//! `checkers/shared/host.rs` for their effect. This module never stops a run.
+//! `checkers/analysis/host.rs` for their effect. This module never stops a run.
 
 mod disk;
 

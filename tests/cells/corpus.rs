@@ -48,6 +48,28 @@ pub fn judge(cell: &Cell) {
     }
 }
 
+/// Edits outages into every stored history that has writes.
+pub fn assert_outages_are_reported() {
+    let (mut histories, mut edits, mut missed) = (0, 0, Vec::new());
+    for cell in Cell::all() {
+        let edit = || {
+            let history = history::read_path(&dir_of(&cell).join(HISTORY))
+                .unwrap()
+                .history;
+            history::each_workload(&history, |_, own| {
+                vec![crate::outages::assert_reported(own)]
+            })
+        };
+        match std::panic::catch_unwind(edit).map(|all| all.iter().sum::<usize>()) {
+            Ok(0) => println!("{} has no write with an intact quorum", cell.id),
+            Ok(count) => (histories, edits) = (histories + 1, edits + count),
+            Err(_) => missed.push(cell.id),
+        }
+    }
+    println!("{edits} outages in {histories} histories were reported");
+    assert!(missed.is_empty() && histories > 100, "{missed:?}");
+}
+
 /// The fingerprints of the asserted properties in a result, or in the output of `check --json`.
 fn violations(json: &str) -> BTreeSet<String> {
     let result: Value = serde_json::from_str(json).unwrap();

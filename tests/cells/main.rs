@@ -6,6 +6,7 @@
 mod cell;
 mod corpus;
 mod details;
+mod outages;
 #[path = "../cli/support.rs"]
 mod support;
 
@@ -24,6 +25,10 @@ fn main() {
         }
         corpus::assert_no_strays(&cells);
     })];
+    trials.push(trial(
+        "corpus::an_edited_outage_is_a_violation",
+        corpus::assert_outages_are_reported,
+    ));
     for cell in Cell::all() {
         let name = format!("{}::{}", cell.suite, cell.id);
         let (stored, is_ignored) = (cell.clone(), cell.needs_packages());

@@ -6,7 +6,7 @@ mod uses;
 use serde_json::Value;
 
 /// The library crates that no release has offered to users.
-const UNRELEASED: &[&str] = &["benches"];
+const UNRELEASED: &[&str] = &["analysis", "benches", "legacy", "liveness", "quorum"];
 
 #[test]
 fn every_library_crate_is_guarded() {

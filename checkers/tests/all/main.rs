@@ -1,6 +1,7 @@
 //! Tests of all checkers through the public API: known verdicts, bugs reported in other checkers,
 //! naive oracles, and malformed histories.
 
+mod account;
 mod cases;
 mod determinism;
 mod evidence;

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use checkers::leaders::views;
 use history::{Kind, Meaning, Rule};
+use quorum::{Conditions, Effect, Group};
 
 use crate::evidence::{Evidence, Injection, is_grant};
 use crate::obligations::Exposure;
@@ -74,12 +75,22 @@ fn isolated_leader(evidence: &Evidence<'_>, injection: &Injection<'_>) -> bool {
         .into_iter()
         .filter(|it| it.1)
         .map(|((node, _), _)| node);
-    leaders.any(|leader| {
-        let reached = servers
+    let mut cut = Effect::on(quorum::Kind::Cut, []);
+    cut.links.extend(
+        injection
+            .links
             .iter()
-            .filter(|peer| !injection.separates(leader, peer));
+            .filter(|(a, b)| injection.separates(a, b))
+            .cloned(),
+    );
+    let mut conditions = Conditions::default();
+    conditions.add(None, &cut);
+    leaders.any(|leader| {
         let mut clients = history.ops().filter_map(|op| evidence.client_of(op.invoke));
-        reached.count() * 2 <= servers.len() && clients.any(|it| !injection.separates(it, leader))
+        conditions
+            .of_leader(Group::of(&servers, &[]), leader)
+            .is_some()
+            && clients.any(|it| !injection.separates(it, leader))
     })
 }
 

@@ -114,6 +114,9 @@ impl StatusReport {
             all.push((Some(group), status.to_value()));
         }
         for (group, value) in &mut all {
+            if self.node.ready == Some(false) {
+                value["ready"] = json!(false);
+            }
             if let Some(voters) = self.voters.get(group) {
                 value["voters"] = json!(voters);
             }

@@ -60,8 +60,8 @@ fn history_with_faults(steps: &[Step], faults: &[Fault], params: Value) -> Histo
 }
 
 /// The longest time, in ms, in which clients tried to write but none succeeded, although a majority
-/// was available. Clients count as trying while a write is pending, and during three or more
-/// consecutive failures of one process.
+/// was available. Clients count as trying while a write is pending that no outage may have lost, and
+/// during three or more refusals.
 fn longest_write_outage_ms(history: &History, faults: &[Fault]) -> u64 {
     let writes: Vec<_> = history.ops().filter(|op| op.f() == "write").collect();
     let ms = |time: u64| time / 1_000_000;
@@ -78,31 +78,29 @@ fn longest_write_outage_ms(history: &History, faults: &[Fault]) -> u64 {
     let end = |op: &Op<'_>| ms(op.completion.expect("a completed operation").time());
     let succeeds = |instant: u64| writes.iter().any(|op| op.is_ok() && end(op) == instant);
     let changes = |instant: u64| {
-        faults
-            .iter()
-            .any(|&(at, length, ..)| instant == at || instant == at + length)
+        let mut outages = faults.iter().filter(|it| !it.2 && it.1 > 0);
+        outages.any(|&(at, length, ..)| instant == at || instant == at + length)
     };
     // All timeouts here are too short to count.
     let counted = || writes.iter().filter(|op| op.error() != Some("timeout"));
-    let failed = || counted().filter(|op| !op.is_ok());
-    let is_streak = |first: &Op<'_>, last: &Op<'_>, instant: u64| {
-        let process = first.invoke.process();
-        let own = failed().filter(|op| op.invoke.process() == process);
-        last.invoke.process() == process
-            && own
-                .filter(|op| (start(first)..=start(last)).contains(&start(op)))
-                .count()
-                >= 3
-            && (start(first)..start(last)).contains(&instant)
-            && !(start(first) + 1..=start(last)).any(|at| succeeds(at) || changes(at))
-    };
     let has_demand = |instant: u64| {
-        counted().any(|op| (start(op)..end(op)).contains(&instant))
-            || failed().any(|first| failed().any(|last| is_streak(first, last, instant)))
+        let streak = Vec::from_iter(counted().filter(|op| {
+            let is_in_gap = !(end(op)..=instant)
+                .chain(instant + 1..start(op))
+                .any(succeeds);
+            !op.is_ok()
+                && is_in_gap
+                && !(start(op).min(instant) + 1..=start(op).max(instant)).any(changes)
+        }));
+        counted()
+            .any(|op| (start(op)..end(op)).contains(&instant) && !(start(op)..instant).any(out))
+            || streak.len() >= 3
+                && start(streak[0]) <= instant
+                && streak[2..].iter().any(|op| instant < end(op))
     };
     let (mut longest, mut run) = (0, 0);
     for instant in first..last {
-        if out(instant) || succeeds(instant) {
+        if succeeds(instant) {
             run = 0;
         }
         if !out(instant) && has_demand(instant) {
@@ -164,11 +162,11 @@ fn longest_leaderless_ms(history: &History, faults: &[Fault]) -> u64 {
     let out = |instant| lacks_majority_at(faults, instant);
     let (mut longest, mut run) = (0, 0);
     for instant in first..last {
-        if !out(instant) && !led(instant) {
-            run += 1;
+        run = if led(instant) {
+            0
         } else {
-            run = 0;
-        }
+            run + u64::from(!out(instant))
+        };
         longest = longest.max(run);
     }
     longest

@@ -1,0 +1,425 @@
+//! The verdict of `availability`: compares the account of every gap with its bound.
+
+use std::collections::BTreeMap;
+
+use analysis::error_codes::has_own_code;
+use analysis::groups::GroupNames;
+use analysis::host_problems::workload_end_time;
+use analysis::leaders::Leaders;
+use analysis::spans::{join, within};
+use analysis::unknown::not_applicable;
+use history::History;
+use verdict::words::{ms, span};
+use verdict::{
+    BlindSpot, BlindSpotKind, Count, Findings, Reason as Undecided, Subject, Violation,
+    ViolationKind,
+};
+
+use crate::account::{Account, describe_totals, totals};
+use crate::demand::Demand;
+use crate::detector::{Bound, Detector};
+use crate::explain::{
+    GROUP_GAP, LEADERLESS, OUTAGE, PARTIAL_OUTAGE, WRITE_GAP, gap_story, leaderless_story,
+};
+use crate::params::{
+    AVAILABILITY_BOUND, BOUND, ELECTION_TIMEOUT, LEADERLESS_BOUND, OUTAGE_BOUND, SECOND,
+};
+use crate::reason::{Reason, Strictness};
+use crate::requests::{HANG, Reply, Request};
+use crate::stalls::{Recovery, detector_at};
+use crate::suspicion::reported_by;
+use crate::units::{Scope, Unit};
+use crate::window::Window;
+use crate::writes::{add_gap_counts, add_write_counts};
+
+/// The start of the note with the account of the worst gap.
+pub const NOTE: &str = "account: ";
+const PROPERTY: &str = "availability";
+/// How often one function must fail, while others are served, to rule out lost races.
+const FAILURES_MIN: usize = 10;
+
+pub fn check(history: &History) -> Findings {
+    let audit = Audit::of(history);
+    let has_bound = [AVAILABILITY_BOUND, BOUND, LEADERLESS_BOUND, OUTAGE_BOUND]
+        .iter()
+        .any(|it| history.header.param_ms(it).is_some());
+    let result = match (audit.violations.first(), &audit.doubt) {
+        (Some(violation), _) => Findings::invalid(violation.clone()),
+        (None, Some(doubt)) => Findings::unknown(doubt.clone()),
+        _ if !audit.has_writes => return not_applicable("nothing was written"),
+        _ if has_bound => Findings::valid(),
+        _ => not_applicable(
+            "there is no bound: declare `election-timeout` in system.toml, or set `availability-bound`",
+        ),
+    };
+    audit.describe(add_write_counts(result, history), history)
+}
+
+pub fn violations(history: &History) -> Vec<Violation> {
+    Audit::of(history).violations
+}
+
+/// The accounts of the gaps that were longer than their bound, and of the worst one.
+pub fn accounts(history: &History) -> Vec<Account> {
+    let audit = Audit::of(history);
+    [audit.gaps, audit.others].concat()
+}
+
+/// The bound on write gaps. A run derives its default from the lease and the election timeout.
+fn write_bound(history: &History) -> Bound {
+    let ms = |name| history.header.param_ms(name);
+    let derived = ms(ELECTION_TIMEOUT).and_then(|ns| ns.checked_add(ms("ttl_ms").unwrap_or(ns)));
+    match (ms(AVAILABILITY_BOUND), ms(BOUND)) {
+        (None, Some(ns)) if derived == Some(ns) => Bound::derived(ns),
+        (explicit, other) => Bound {
+            ns: explicit.or(other),
+            strictness: Strictness::Explicit,
+        },
+    }
+}
+
+#[derive(Default)]
+struct Audit {
+    has_writes: bool,
+    /// The long gaps between the writes of the system and of its groups, and the worst one.
+    gaps: Vec<Account>,
+    /// The accounts of the other violations.
+    others: Vec<Account>,
+    violations: Vec<Violation>,
+    /// Why the property cannot pass, although no bound was exceeded.
+    doubt: Option<Undecided>,
+    blind_spot: Option<String>,
+    longest_leaderless: u64,
+    /// The most time in one gap that counts if a slow quorum is no excuse.
+    suspended: Option<u64>,
+}
+
+impl Audit {
+    fn of(history: &History) -> Audit {
+        let window = Window::of(history);
+        let now = window
+            .map(|it| it.until_ns)
+            .or_else(|| workload_end_time(history));
+        let detector = &detector_at(history, now.unwrap_or(history.end()));
+        let (mut audit, bound) = (Audit::default(), write_bound(history));
+        let writes = Unit::of_writes("write", Scope::Anywhere, &detector.requests.all);
+        audit.has_writes = detector.requests.all.iter().any(|it| it.is_write);
+        audit.gaps = detector.gaps(&writes, bound, bound.ns.unwrap_or(HANG), true);
+        audit.judge_writes(detector, &writes, &audit.gaps.clone(), WRITE_GAP);
+        audit.judge_groups(detector, &writes, bound);
+        audit.judge_functions(detector, &writes, bound);
+        if let Some(ns) = history.header.param_ms(OUTAGE_BOUND) {
+            let gaps = detector.gaps(
+                &writes,
+                Bound {
+                    ns: Some(ns),
+                    strictness: Strictness::Outage,
+                },
+                ns,
+                false,
+            );
+            audit.judge(detector, &writes, &gaps, OUTAGE, "`outage-bound`");
+        }
+        if let Some(recovery) = window.and_then(|window| Recovery::of(detector, window)) {
+            let (stalls, accounts) = recovery.stalls();
+            let stuck = reported_by(PROPERTY, history, &stalls);
+            for (unit, gaps) in recovery
+                .past_outages()
+                .into_iter()
+                .filter(|_| stuck.is_empty())
+            {
+                audit.judge(
+                    detector,
+                    unit,
+                    &gaps,
+                    PARTIAL_OUTAGE,
+                    "the system's `recovery-time`",
+                );
+            }
+            audit.others.extend(accounts);
+            audit.violations.extend(stuck);
+        }
+        audit.judge_leaders(detector, &writes);
+        audit
+    }
+
+    /// Reports the worst of these gaps, unless a wider unit has already shown an outage.
+    fn judge(
+        &mut self,
+        detector: &Detector<'_>,
+        unit: &Unit<'_, '_>,
+        gaps: &[Account],
+        kind: ViolationKind,
+        setting: &str,
+    ) {
+        let Some(gap) = self
+            .worst_excess(detector, gaps)
+            .filter(|_| self.violations.is_empty())
+        else {
+            return;
+        };
+        let (subject, account) = (unit.subject(), gap.to_string());
+        let (subject, summary) = match account.strip_prefix("no write for") {
+            Some(rest) if kind == WRITE_GAP => (Subject::System, format!("{kind} for{rest}")),
+            _ if kind == OUTAGE => (Subject::System, format!("{kind}: {account}")),
+            _ => (subject, format!("{kind}: {account}")),
+        };
+        let story = gap_story(detector.cluster.history, unit, gap);
+        self.violations.push(story.violation(
+            kind,
+            subject,
+            format!("{summary}, which {setting} can raise"),
+        ));
+        self.others
+            .extend((!self.gaps.contains(gap)).then(|| gap.clone()));
+    }
+
+    /// The gap that exceeds its bound the most. Notes a doubt if only a busy host keeps one within it.
+    fn worst_excess<'g>(
+        &mut self,
+        detector: &Detector<'_>,
+        gaps: &'g [Account],
+    ) -> Option<&'g Account> {
+        if let Some(gap) = gaps
+            .iter()
+            .find(|it| it.bound.is_some_and(|ns| it.counted_at_most() > ns))
+        {
+            self.doubt.get_or_insert_with(|| {
+                Undecided::Host(format!("{gap}; {}", detector.host.description))
+            });
+        }
+        gaps.iter()
+            .filter(|it| it.is_exceeded())
+            .max_by_key(|it| it.counted())
+    }
+
+    /// A quorum that is only slow may fail for a while, but a gap far beyond the bound cannot pass.
+    fn judge_writes<'h>(
+        &mut self,
+        detector: &Detector<'h>,
+        unit: &Unit<'_, 'h>,
+        gaps: &[Account],
+        kind: ViolationKind,
+    ) {
+        self.judge(detector, unit, gaps, kind, "`availability-bound`");
+        for gap in gaps {
+            let mut reasons = gap.parts.iter().filter_map(|part| part.excuse);
+            if reasons.all(|it| it.reason.is_accepted_by(Strictness::Doubt)) {
+                continue;
+            }
+            let far = Bound {
+                ns: gap.bound.map(|ns| ns.saturating_add(detector.far_margin())),
+                strictness: Strictness::Doubt,
+            };
+            let strict = [detector.account(
+                unit,
+                &unit.requests_in(gap.from, gap.to),
+                (gap.from, gap.to),
+                far,
+            )];
+            self.suspended = self.suspended.max(Some(strict[0].counted_at_most()));
+            if self.worst_excess(detector, &strict).is_some() {
+                self.doubt = Some(Undecided::Coverage(format!(
+                    "{gap}, and slowness may not explain a gap this long: set `availability-bound` to the longest one that you accept"
+                )));
+            }
+        }
+    }
+
+    fn judge_groups<'h>(&mut self, detector: &Detector<'h>, writes: &Unit<'_, 'h>, bound: Bound) {
+        let (names, is_sharded) = (
+            GroupNames::of(detector.cluster.history),
+            detector.cluster.groups.len() > 1,
+        );
+        let Some(ns) = bound.ns.filter(|_| is_sharded || !names.names.is_empty()) else {
+            return;
+        };
+        for (name, requests) in split(writes, |it| names.group_of(it.op)) {
+            if let Some(name) = name {
+                let unit = Unit::of_writes("write", Scope::Group(name), requests);
+                let gaps = detector.gaps(&unit, bound, ns, false);
+                self.gaps.extend(gaps.iter().cloned());
+                self.judge_writes(detector, &unit, &gaps, GROUP_GAP);
+            } else if is_sharded {
+                self.judge_ungrouped(detector, requests, bound);
+            }
+        }
+    }
+
+    /// If replies name no group, a dead one shows only as writes that keep failing among others.
+    fn judge_ungrouped<'h>(
+        &mut self,
+        detector: &Detector<'h>,
+        requests: Vec<&Request<'h>>,
+        bound: Bound,
+    ) {
+        let failed = requests
+            .into_iter()
+            .filter(|it| matches!(it.reply, Reply::Refused | Reply::TimedOut));
+        let mut unit = Unit::of_writes("write", Scope::Anywhere, failed);
+        unit.needs_leader = unit.requests.iter().all(|it| it.op.node().is_none());
+        let episodes = join(
+            unit.requests
+                .iter()
+                .map(|it| (it.start, it.end.saturating_add(SECOND)))
+                .collect(),
+        );
+        let accounts = episodes.iter().map(|&(from, to)| {
+            detector.account(&unit, &unit.requests_in(from, to), (from, to), bound)
+        });
+        let Some(longest @ 1..) = accounts.map(|it| it.counted_at_most()).max() else {
+            return;
+        };
+        let failing = span(longest);
+        self.blind_spot = Some(format!(
+            "writes whose replies name no `group` were not checked per group; some kept failing for up to {failing}"
+        ));
+        if bound
+            .ns
+            .is_some_and(|ns| longest > ns.saturating_add(detector.far_margin()))
+        {
+            self.doubt = Some(Undecided::Coverage(format!(
+                "some writes kept failing for {failing}, and replies do not say in which group: name the `group` in each reply"
+            )));
+        }
+    }
+
+    /// "Empty" and "mismatch" are service, so they must not hide that another kind of write is down.
+    fn judge_functions<'h>(
+        &mut self,
+        detector: &Detector<'h>,
+        writes: &Unit<'_, 'h>,
+        bound: Bound,
+    ) {
+        let Some(ns) = bound
+            .ns
+            .filter(|_| writes.requests.iter().any(|it| !it.is_served()))
+        else {
+            return;
+        };
+        for (function, mut requests) in split(writes, |it| it.op.invoke.f_id() as usize) {
+            // A code of the client's own may be a normal answer that the workload did not declare.
+            requests.retain(|it| it.is_write && (it.is_served() || !has_own_code(&it.op)));
+            let is_steady = detector.requests.declared[function].is_some_and(|it| it.steady);
+            let Some(first) = requests.iter().find(|it| is_steady && it.is_served()) else {
+                continue;
+            };
+            let unit = Unit::of_writes(&format!("`{}`", first.op.f()), Scope::Anywhere, requests);
+            let mut gaps = detector.gaps(&unit, bound, ns, false);
+            // A gap that never ends is a stall.
+            gaps.retain(|gap| {
+                gap.counted_at_most() > ns
+                    && unit.last_served(gap.to).is_some_and(|it| it.end == gap.to)
+            });
+            gaps.retain(|gap| unit.requests_in(gap.from, gap.to).len() > FAILURES_MIN);
+            self.judge(detector, &unit, &gaps, WRITE_GAP, "`availability-bound`");
+        }
+    }
+
+    fn judge_leaders(&mut self, detector: &Detector<'_>, writes: &Unit<'_, '_>) {
+        let history = detector.cluster.history;
+        let bound = Bound {
+            ns: history.header.param_ms(LEADERLESS_BOUND),
+            strictness: Strictness::Explicit,
+        };
+        let ends = writes
+            .requests
+            .first()
+            .zip(writes.requests.iter().map(|it| it.end).max());
+        let Some((first, last)) = ends else { return };
+        let groups = Leaders::per_group(history);
+        let spans = groups
+            .iter()
+            .flat_map(|it| within(&it.leaderless, first.start, last));
+        let gaps = Vec::from_iter(
+            spans.map(|gap| detector.account_of("no leader", gap, &Demand::constant(), bound)),
+        );
+        self.longest_leaderless = gaps.iter().map(Account::counted_at_most).max().unwrap_or(0);
+        if let Some(gap) = self.worst_excess(detector, &gaps) {
+            let summary = format!("{LEADERLESS}: {gap}, which `leaderless-bound` can raise");
+            self.violations
+                .push(leaderless_story(history, gap.from, gap.to).violation(
+                    LEADERLESS,
+                    Subject::System,
+                    summary,
+                ));
+            self.others.push(gap.clone());
+        }
+    }
+
+    /// Adds the account of the worst gap, and the totals of all excused time.
+    fn describe(&self, mut result: Findings, history: &History) -> Findings {
+        let longest = self
+            .gaps
+            .iter()
+            .max_by_key(|it| it.counted_at_most())
+            .cloned()
+            .unwrap_or_default();
+        result = result.with(Count::ms("longest_gap", ms(longest.counted_at_most())));
+        let optional = [
+            ("suspended_gap", self.suspended),
+            ("gap_bound", write_bound(history).ns),
+        ];
+        result.counts.extend(
+            optional
+                .iter()
+                .filter_map(|(name, ns)| Some(Count::ms(name, ms((*ns)?)))),
+        );
+        result = add_gap_counts(result, history, longest.from, longest.to)
+            .with(Count::ms("longest_leaderless", ms(self.longest_leaderless)));
+
+        let is_idle =
+            |part: &&crate::Part| part.excuse.is_some_and(|it| it.reason == Reason::NoDemand);
+        let waited = |gap: &Account| {
+            gap.parts
+                .iter()
+                .filter(|it| !is_idle(it))
+                .map(|it| it.to - it.from)
+                .sum::<u64>()
+        };
+        let all = self.others.iter().chain(&self.gaps);
+        if let Some(gap) = all.max_by_key(|it| (it.is_exceeded().then(|| it.counted()), waited(it)))
+        {
+            let parts = totals(&gap.parts)
+                .into_iter()
+                .map(|(it, ns)| (it.reason.id(), ns));
+            let parts = parts.chain([("counted", gap.counted())]);
+            result
+                .counts
+                .extend(parts.map(|(id, ns)| Count::ms("gap_part", ms(ns)).of(id)));
+            result.notes.extend(
+                (self.violations.is_empty() && self.doubt.is_none())
+                    .then(|| format!("{NOTE}{gap}")),
+            );
+        }
+        let long = self
+            .gaps
+            .iter()
+            .filter(|it| !it.is_exceeded() && it.bound.is_some_and(|ns| it.length() > ns));
+        let excused = totals(long.flat_map(|it| &it.parts));
+        result.counts.extend(
+            excused
+                .iter()
+                .map(|(it, ns)| Count::ms("excused", ms(*ns)).of(it.reason.id())),
+        );
+        if !excused.is_empty() {
+            let (subject, text) = (
+                Subject::Property(PROPERTY.to_owned()),
+                describe_totals(&excused).join(", "),
+            );
+            result = result.blind_spot(BlindSpot::new(BlindSpotKind::ExcusedTime, subject, text));
+        }
+        self.blind_spot.iter().fold(result, Findings::blind_spot)
+    }
+}
+
+fn split<'a, 'h, K: Ord>(
+    unit: &Unit<'a, 'h>,
+    key: impl Fn(&Request<'h>) -> K,
+) -> BTreeMap<K, Vec<&'a Request<'h>>> {
+    let mut parts: BTreeMap<K, Vec<_>> = BTreeMap::new();
+    for &request in &unit.requests {
+        parts.entry(key(request)).or_default().push(request);
+    }
+    parts
+}

@@ -1,0 +1,23 @@
+//! The state of the cluster at the end of a run, after all healable faults were healed.
+
+use history::History;
+
+/// Finds the state of the cluster at a time.
+pub type FinalStateAt = fn(&History, u64) -> FinalState<'_>;
+
+/// The cluster after healing. Times are in nanoseconds.
+pub struct FinalState<'h> {
+    /// When the first fault began; `u64::MAX` without one.
+    pub first_fault_ns: u64,
+    /// When the last fault was healed, or the last permanent one began.
+    pub healed_ns: u64,
+    /// The servers that are permanently down, removed or damaged.
+    pub down: Vec<&'h str>,
+    /// Whether no fault has a lasting effect on any node or link.
+    pub is_intact: bool,
+    /// Whether every group has a quorum, and no other node that the workload may need is down.
+    pub can_serve: bool,
+    /// Whether the system must stay available despite the servers that are down.
+    pub must_serve: bool,
+    pub retired_groups: Vec<&'h str>,
+}

@@ -1,0 +1,17 @@
+//! The header parameters that liveness depends on.
+
+pub use analysis::faults::ELECTION_TIMEOUT;
+
+pub const AVAILABILITY_BOUND: &str = "availability_bound_ms";
+pub const BOUND: &str = "bound_ms";
+pub const ELECTION_TIMEOUT_MIN: &str = "election_timeout_min_ms";
+pub const LEADERLESS_BOUND: &str = "leaderless_bound_ms";
+pub const MAJORITY_CONNECTED: &str = "majority_connected_ms";
+pub const OP_TIMEOUT: &str = "op_timeout_ms";
+pub const OUTAGE_BOUND: &str = "outage_bound_ms";
+pub const RECOVERY_TIME: &str = "recovery_time_ms";
+pub const REDIRECTS: &str = "redirects";
+/// The `nodes` and the `quorum` of each role.
+pub const ROLE_QUORUMS: &str = "role_quorums";
+
+pub(crate) const SECOND: u64 = 1_000_000_000;
