@@ -1,26 +1,24 @@
-//! Chooses the target of a defect from the history so far, among the keys, groups and servers with
-//! successful operations.
+//! Chooses the target of a defect from the history so far, among the keys, groups, servers and
+//! clients with successful operations.
 
 use history::{History, Op};
+use nemeses::Entry;
 
 use crate::error::Result;
 use crate::order::{Instruction, RefusalTarget, Request};
 use crate::pairs::Defect;
 use crate::run::Case;
 
-/// Builds the instruction that makes the client proxy inject a case's defect. `target` is the
-/// fault's resolved target from the ledger.
-pub fn defect_instruction(case: &Case, history: &History, target: &str) -> Result<Instruction> {
+/// Builds the instruction that makes the client proxy inject a case's defect. `fault` is the
+/// ledger entry that verified the pair's fault.
+pub fn defect_instruction(case: &Case, history: &History, fault: &Entry) -> Result<Instruction> {
+    let target = fault.resolved.as_deref().unwrap_or_default();
     let profile = &case.pair.profile;
     let is_target = |node: &str| {
         let mut names = target.split(|c: char| !c.is_alphanumeric());
         names.any(|name| name == node)
     };
-    let mut faults = history.faults().into_iter();
-    let fault = faults
-        .find(|it| it.begin.f() == case.pair.fault.name())
-        .map(|it| it.begin_time());
-    let before_fault = |op: &Op<'_>| fault.is_none_or(|fault| op.end() < Some(fault));
+    let before_fault = |op: &Op<'_>| op.end() < Some(fault.t);
     // Newest first.
     let served: Vec<Op<'_>> = (history.ops().rev().filter(before_fault))
         .filter(|op| op.is_ok() && profile.functions().any(|(f, _)| f == op.f()))
@@ -47,6 +45,15 @@ pub fn defect_instruction(case: &Case, history: &History, target: &str) -> Resul
             .map(|group| Instruction::Refuse(RefusalTarget::Group(group.to_owned()))),
         Defect::RefuseServer => {
             server.map(|server| Instruction::Refuse(RefusalTarget::Server(server)))
+        }
+        Defect::RefuseClient => {
+            // `client-faults` hits the first clients, and so cannot explain the failures of the last.
+            let clients = history
+                .ops()
+                .filter(|op| profile.functions().any(|(f, _)| f == op.f()))
+                .filter_map(|op| checkers::node_of_process(history, op.invoke.process()));
+            let client = clients.map(|(node, _)| node.to_owned()).max();
+            client.map(|client| Instruction::Refuse(RefusalTarget::Client(client)))
         }
         Defect::FrozenServer => server.map(|server| Instruction::Freeze {
             server,

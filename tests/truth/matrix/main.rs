@@ -49,13 +49,28 @@ struct Options {
     /// Run the pairs under these transformations
     #[arg(long, value_delimiter = ',', conflicts_with_all = ["sample", "transformed"])]
     with: Vec<transform::Transformation>,
+    /// Run the pairs under each of these transformations, one at a time
+    #[arg(long, value_delimiter = ',', conflicts_with_all = ["sample", "transformed", "with"])]
+    each: Vec<transform::Transformation>,
+    /// Run only the defects that leave requests unserved: `outage` and `refuse-*`
+    #[arg(long)]
+    liveness: bool,
+    /// Run this many of the selected pairs, spread evenly over defects and transformations
+    #[arg(long)]
+    count: Option<NonZeroUsize>,
+    /// Leave out the runs without a defect
+    #[arg(long)]
+    no_twins: bool,
+    /// Only write the suites and check that `schism plan` accepts them
+    #[arg(long)]
+    dry_run: bool,
     /// Print the pairs and the exclusions, and run nothing
     #[arg(long)]
     list: bool,
     /// How many clusters run at once
     #[arg(long, short, default_value = "4")]
     jobs: NonZeroUsize,
-    /// The seed of every run, and of `--transformed`
+    /// The seed of every run, and of `--transformed` and `--count`
     #[arg(long, default_value_t = 1)]
     seed: u64,
     /// The binary under test
@@ -97,13 +112,21 @@ async fn run_campaign(options: &Options) -> Result<ExitCode> {
         matrix = matrix.into_ci_sample().with_one_transformation_each();
     }
     matrix.retain_matching(&options.patterns)?;
+    if options.liveness {
+        matrix.pairs.retain(|pair| pair.defect.denies_service());
+    }
     if let Some(count) = options.transformed {
         matrix = matrix.into_transformed(count, options.seed);
     } else if !options.with.is_empty() {
         matrix = matrix.with_transformations(&options.with);
+    } else if !options.each.is_empty() {
+        matrix = matrix.with_each_transformation(&options.each);
+    }
+    if let Some(count) = options.count {
+        matrix = matrix.into_even_sample(count.get(), options.seed);
     }
     if matrix.pairs.is_empty() {
-        return Err("the transformations apply to none of the pairs".into());
+        return Err("no pair fits all of the options; `--list` alone shows the pairs".into());
     }
     if options.list {
         print!("{matrix}");
@@ -116,10 +139,24 @@ async fn run_campaign(options: &Options) -> Result<ExitCode> {
     let runner = Runner {
         schism: copy_program(&options.schism, &copies.path().join("schism"))?,
         saboteur: copy_program(&std::env::current_exe()?, &copies.path().join("saboteur"))?,
-        out,
+        // A dry run must not replace a stored run.
+        out: if options.dry_run {
+            out.join("plans")
+        } else {
+            out
+        },
         seed: options.seed,
+        dry_run: options.dry_run,
     };
-    let cases = shuffled_cases(&matrix.pairs)?;
+    let mut cases = shuffled_cases(&matrix.pairs)?;
+    cases.retain(|case| !(case.is_twin && options.no_twins));
+    if options.dry_run {
+        return Ok(resolve_suites(&runner, &cases).await);
+    }
+    if options.sample {
+        // A long run that starts last would run alone.
+        cases.sort_by_key(|case| std::cmp::Reverse(case.expected_seconds()));
+    }
     let mut running = stream::iter(&cases)
         .map(|case| runner.run(case))
         .buffer_unordered(options.jobs.get());
@@ -142,6 +179,22 @@ async fn run_campaign(options: &Options) -> Result<ExitCode> {
     Ok(ExitCode::from(u8::from(
         !summary.failure_reasons().is_empty(),
     )))
+}
+
+/// Prints the suites that `schism plan` rejects. A defect run has the same suite as its twin.
+async fn resolve_suites(runner: &Runner, cases: &[Case]) -> ExitCode {
+    let twins = cases.iter().map(Case::control_case);
+    let twins = BTreeMap::from_iter(twins.map(|twin| (twin.id.clone(), twin)));
+    let mut rejected = 0;
+    for twin in twins.values() {
+        let report = runner.run(twin).await;
+        if report.exit != Some(0) {
+            println!("{}: {}", report.dir.display(), report.sentence);
+            rejected += 1;
+        }
+    }
+    println!("{} suites, {rejected} rejected", twins.len());
+    ExitCode::from(u8::from(rejected > 0))
 }
 
 fn copy_program(from: &Path, to: &Path) -> Result<PathBuf> {

@@ -49,7 +49,7 @@ pub enum Instruction {
     Crash { node: String, services: Vec<String> },
 }
 
-/// The operation kind, key, group or server whose operations are refused.
+/// The operation kind, key, group, server or client node whose operations are refused.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum RefusalTarget {
@@ -57,6 +57,7 @@ pub enum RefusalTarget {
     Key(Value),
     Group(String),
     Server(String),
+    Client(String),
 }
 
 /// The part of an invocation that determines its result.

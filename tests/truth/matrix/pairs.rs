@@ -44,6 +44,7 @@ pub enum Defect {
     RefuseKey,
     RefuseGroup,
     RefuseServer,
+    RefuseClient,
     DropWrites,
     DuplicateWrites,
     FrozenServer,
@@ -62,6 +63,7 @@ impl Defect {
             Defect::RefuseKey,
             Defect::RefuseGroup,
             Defect::RefuseServer,
+            Defect::RefuseClient,
             Defect::DropWrites,
             Defect::DuplicateWrites,
             Defect::FrozenServer,
@@ -69,6 +71,15 @@ impl Defect {
             Defect::Outage,
             Defect::Crash,
         ])
+    }
+
+    /// Whether the defect leaves requests unserved.
+    pub fn denies_service(&self) -> bool {
+        use Defect::{Outage, RefuseClient, RefuseGroup, RefuseKey, RefuseKind, RefuseServer};
+        matches!(
+            self,
+            RefuseKind(_) | RefuseKey | RefuseGroup | RefuseServer | RefuseClient | Outage
+        )
     }
 
     /// Whether the defect affects only the clients of one server.
@@ -117,6 +128,7 @@ impl fmt::Display for Defect {
             Defect::RefuseKey => "refuse-key",
             Defect::RefuseGroup => "refuse-group",
             Defect::RefuseServer => "refuse-server",
+            Defect::RefuseClient => "refuse-client",
             Defect::DropWrites => "drop-writes",
             Defect::DuplicateWrites => "duplicate-writes",
             Defect::FrozenServer => "frozen-server",
@@ -210,6 +222,7 @@ impl DefectFaultPair {
             | Defect::RefuseKey
             | Defect::RefuseGroup
             | Defect::RefuseServer
+            | Defect::RefuseClient
             | Defect::Outage => liveness,
             Defect::DropWrites | Defect::DuplicateWrites | Defect::FrozenServer => safety,
             Defect::SilentWatches => [safety, liveness].concat(),

@@ -53,16 +53,33 @@ impl Case {
     /// The control run without the defect. Its id names all its inputs, so that pairs can share it.
     pub fn control_case(&self) -> Case {
         let (workload, fault) = (self.pair.profile.name(), self.pair.fault.name());
-        let sharded = if self.is_sharded() { "sharded-" } else { "" };
+        let variant = match self.pair.defect {
+            Defect::RefuseGroup => "sharded-",
+            Defect::RefuseClient => "unrouted-",
+            _ => "",
+        };
         Case {
             id: format!(
-                "twin/{workload}-{fault}-{sharded}{}{}",
+                "twin/{workload}-{fault}-{variant}{}{}",
                 self.testbed.name,
                 self.pair.id_suffix()
             ),
             is_twin: true,
             ..self.clone()
         }
+    }
+
+    /// A rough duration, in seconds. A lasting defect is a violation only after its bound.
+    pub fn expected_seconds(&self) -> u64 {
+        let bound = match &self.pair.defect {
+            _ if self.is_twin => 0,
+            Defect::RefuseClient | Defect::FrozenServer | Defect::SilentWatches => 30,
+            Defect::Outage => 0,
+            defect if defect.denies_service() => 15,
+            // The run stops at the violation.
+            _ => return 10,
+        };
+        bound + 20 * (1 + u64::from(self.pair.has(Transformation::Repeat)))
     }
 
     fn is_sharded(&self) -> bool {
@@ -76,6 +93,8 @@ pub struct Runner {
     pub saboteur: PathBuf,
     pub out: PathBuf,
     pub seed: u64,
+    /// Whether suites are only resolved.
+    pub dry_run: bool,
 }
 
 impl Runner {
@@ -123,7 +142,9 @@ impl Runner {
     /// Runs the case's commands, and returns the status of the last.
     async fn run_suite(&self, case: &Case, dir: &Path) -> Result<ExitStatus> {
         let run = |options| format!("run suite.toml --seed {} {options}", self.seed);
-        let lines = if case.pair.has(Transformation::Shard) {
+        let lines = if self.dry_run {
+            vec!["plan suite.toml".to_owned()]
+        } else if case.pair.has(Transformation::Shard) {
             vec![
                 run("--run-id r --shard 1/2"),
                 run("--run-id r --shard 2/2"),
@@ -188,6 +209,10 @@ impl Runner {
             "workload-params": case.pair.profile.settings(),
             "faults": [{"fault": case.pair.fault.name()}],
         });
+        // With a fixed route, a stuck client would look like a stuck server.
+        if case.pair.defect == Defect::RefuseClient {
+            cell["workload-params"]["route"] = json!("any");
+        }
         // A short run may append too little to need a new block.
         if case
             .pair
@@ -224,11 +249,15 @@ fn shell_quote(path: &Path) -> String {
 /// Activates the defect on schedule, and ends it after the outage or the run. Never returns if the
 /// fault does not reach the awaited step.
 async fn inject_defect(case: &Case, dir: &Path) -> Result<()> {
-    let (run, fault) = wait_for_ledger_entry(case, dir, Step::Verified).await;
+    let (run, fault) = wait_for_ledger_entry(case, dir, Step::Verified, 0).await;
     if case.pair.defect_start() == DefectStart::DuringFault {
         tokio::time::sleep(INTO_FAULT).await;
     } else {
-        wait_for_ledger_entry(case, dir, Step::VerifiedHealed).await;
+        wait_for_ledger_entry(case, dir, Step::VerifiedHealed, 0).await;
+        // A further occurrence may make the workload replace a silent watch.
+        if case.pair.defect == Defect::SilentWatches {
+            wait_for_last_healing(case, dir, &fault).await;
+        }
         tokio::time::sleep(AFTER_HEALING).await;
     }
     let mut history = history::read_path(&run.join("history.jsonl"))?.history;
@@ -236,13 +265,12 @@ async fn inject_defect(case: &Case, dir: &Path) -> Result<()> {
     if let Some(part) = parts.iter().find(|it| it.name == case.pair.workload_name()) {
         history = part.history(&history)?.0;
     }
-    let target = fault.resolved.unwrap_or_default();
     order::write_json_atomically(
         &dir.join(ORDER),
-        &aim::defect_instruction(case, &history, &target)?,
+        &aim::defect_instruction(case, &history, &fault)?,
     )?;
     if case.pair.defect == Defect::Outage {
-        wait_for_ledger_entry(case, dir, Step::VerifiedHealed).await;
+        wait_for_last_healing(case, dir, &fault).await;
         tokio::time::sleep(outage_duration_after_healing(&history.header)?).await;
     } else {
         // A repetition has no defect.
@@ -264,18 +292,38 @@ fn outage_duration_after_healing(header: &Header) -> Result<Duration> {
     Ok(Duration::from_nanos(bound_ns) + Duration::from_secs(1))
 }
 
-/// Waits for a step of the fault, and returns the run's directory and the ledger entry.
-async fn wait_for_ledger_entry(case: &Case, dir: &Path, step: Step) -> (PathBuf, Entry) {
+/// Waits until the pair's fault, which `verified` began, has ended for the last time.
+async fn wait_for_last_healing(case: &Case, dir: &Path, verified: &Entry) {
+    let (_, healed) = wait_for_ledger_entry(case, dir, Step::VerifiedHealed, 0).await;
+    if case.pair.has(Transformation::Twice) {
+        // The ledger omits the healing of a repetition, which lasts as long as the first fault.
+        wait_for_ledger_entry(case, dir, Step::Verified, 1).await;
+        tokio::time::sleep(Duration::from_nanos(healed.t - verified.t)).await;
+    }
+}
+
+/// Waits for a step of the `nth` occurrence of the pair's fault, counted from zero, and returns the
+/// run's directory and the ledger entry.
+async fn wait_for_ledger_entry(
+    case: &Case,
+    dir: &Path,
+    step: Step,
+    nth: usize,
+) -> (PathBuf, Entry) {
+    let transformations = case.pair.transformations.iter();
+    let added = Vec::from_iter(transformations.flat_map(|it| it.added_faults(case.testbed)));
+    let is_awaited = |entry: &Entry| {
+        entry.step == step
+            && entry.fault.as_deref() == Some(case.pair.fault.name())
+            && added
+                .iter()
+                .all(|it| it["target"].as_str() != entry.target.as_deref())
+    };
     let find = || {
         let run = run_dir(dir)?;
         let ledger = fs::read_to_string(run.join("faults.jsonl")).ok()?;
-        let mut entries = nemeses::read_ledger(&ledger).ok()?.into_iter();
-        Some((
-            run,
-            entries.find(|entry| {
-                entry.step == step && entry.fault.as_deref() == Some(case.pair.fault.name())
-            })?,
-        ))
+        let entries = nemeses::read_ledger(&ledger).ok()?.into_iter();
+        Some((run, entries.filter(is_awaited).nth(nth)?))
     };
     loop {
         if let Some(found) = find() {

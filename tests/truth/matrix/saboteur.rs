@@ -32,6 +32,7 @@ pub async fn run_client_proxy(dir: &Path) -> Result<ExitCode> {
         order::read_json_if_exists(&dir.join(SETUP))?.ok_or("the setup file is missing")?;
     let workload = workloads::find(&setup.workload).ok_or("unknown workload")?;
     let mut proxy = Proxy::new(WorkloadProfile::for_workload(workload), setup.is_sharded);
+    proxy.node_dir = std::env::var_os("NODE_DIR").unwrap_or_default().into();
     #[expect(clippy::disallowed_methods, reason = "starts the wrapped client")]
     let mut client = tokio::process::Command::new("/bin/sh")
         .args(["-c", &setup.client])

@@ -1,5 +1,8 @@
 //! Chooses the transformations of the pairs.
 
+use std::collections::HashMap;
+use std::mem::discriminant;
+
 use random::Seed;
 
 use crate::pairs::{DefectFaultPair, Matrix};
@@ -26,6 +29,40 @@ impl Matrix {
         Matrix {
             pairs: pairs.collect(),
             ..self
+        }
+    }
+
+    /// Every pair under each of these transformations that applies to it, one at a time.
+    pub fn with_each_transformation(self, list: &[Transformation]) -> Matrix {
+        let pairs = self
+            .pairs
+            .iter()
+            .flat_map(|pair| list.iter().filter_map(|&one| transformed(pair, &[one])));
+        Matrix {
+            pairs: pairs.collect(),
+            ..self
+        }
+    }
+
+    /// Up to `count` random pairs. Every combination of a kind of defect and its transformations is
+    /// drawn once before any is drawn again.
+    pub fn into_even_sample(self, count: usize, seed: u64) -> Matrix {
+        let (mut drawn, mut rounds) = (HashMap::new(), Vec::new());
+        for pair in Seed::new(seed).dice("sample").shuffled(&self.pairs) {
+            let round = drawn
+                .entry((discriminant(&pair.defect), pair.id_suffix()))
+                .or_insert(0);
+            *round += 1;
+            rounds.push((*round, pair));
+        }
+        rounds.sort_by_key(|(round, _)| *round);
+        Matrix {
+            pairs: rounds
+                .into_iter()
+                .map(|(_, pair)| pair)
+                .take(count)
+                .collect(),
+            exclusions: Vec::new(),
         }
     }
 

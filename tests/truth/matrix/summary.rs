@@ -121,6 +121,25 @@ impl Summary {
         defects.count() - self.count_with_grade(Grade::NeverFired)
     }
 
+    /// Counts the exit codes of all runs, including those whose defect never fired.
+    fn write_exit_codes(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        for (label, is_twin) in [("defect runs", false), ("twins", true)] {
+            let runs = || {
+                self.reports
+                    .iter()
+                    .filter(|it| it.expected.is_none() == is_twin)
+            };
+            let [zero, one, three] =
+                [0, 1, 3].map(|exit| runs().filter(|it| it.exit == Some(exit)).count());
+            let other = runs().count() - zero - one - three;
+            writeln!(
+                f,
+                "all {label}: exit 0: {zero}; exit 1: {one}; exit 3: {three}; other: {other}"
+            )?;
+        }
+        Ok(())
+    }
+
     /// Why the matrix fails; empty if it passes.
     pub fn failure_reasons(&self) -> Vec<String> {
         let failed = self.reports.iter().filter(|one| one.grade().is_failure());
@@ -174,6 +193,7 @@ impl fmt::Display for Summary {
         let passed = self.count_with_grade(Grade::TwinPassed);
         let twins = passed + self.count_with_grade(Grade::TwinFailed);
         writeln!(f, "twins that passed: {passed} of {twins}")?;
+        self.write_exit_codes(f)?;
         for failure in self.failure_reasons() {
             writeln!(f, "FAILED: {failure}")?;
         }

@@ -39,6 +39,11 @@ pub enum Transformation {
     CheckDuringRun,
     Repeat,
     Shard,
+    RepeatedFaults,
+    OverlappingFault,
+    PortFault,
+    ClientFaults,
+    Roles,
 }
 
 use Transformation::*;
@@ -52,6 +57,17 @@ const EXCLUSIVE: &[&[Transformation]] = &[
     &[Phase, Scenario],
     &[Command, Scenario],
     &[Repeat, Shard],
+    // Together they would leave no quorum, or servers without a zone.
+    &[
+        RepeatedFaults,
+        OverlappingFault,
+        PortFault,
+        PeriodicFault,
+        Zone,
+    ],
+    // A phase starts before the follower is chosen, which could then be the defect's victim.
+    &[OverlappingFault, PortFault, Phase],
+    &[Command, ClientFaults],
 ];
 
 pub fn are_compatible(all: &[Transformation]) -> bool {
@@ -83,33 +99,55 @@ impl Transformation {
         let needs_cas = *defect == Defect::RefuseKind("cas".to_owned());
         match self {
             Table | Generator => restatement(workload).is_some() && !needs_cas,
-            // The command uses each key briefly, and tolerates errors that end.
+            // The command uses each key briefly, tolerates errors that end, and has no client nodes.
             Command => {
                 workload == "register"
+                    && pair.fault.default_target() != "clients"
                     && !needs_cas
                     && !matches!(
                         defect,
                         Defect::RefuseKey
                             | Defect::RefuseGroup
+                            | Defect::RefuseClient
                             | Defect::DuplicateWrites
                             | Defect::Outage
                     )
             }
             SecondWorkload => second_workload(pair, testbed).is_some(),
-            Phase | Until => is_held,
-            // The second fault would explain an outage, and revive a process or a watch.
-            Twice => {
-                is_held
-                    && !matches!(
-                        defect,
-                        Defect::Outage | Defect::Crash | Defect::SilentWatches
-                    )
-            }
-            Zone => is_held && testbed.nodes == 3,
+            Phase | Until | Twice | ClientFaults | Roles => is_held,
+            Zone | RepeatedFaults | OverlappingFault | PortFault => is_held && testbed.nodes == 3,
             PeriodicFault => testbed.nodes == 3 && pair.fault.name() != PERIODIC_FAULT && is_held,
             Scenario => is_held,
             CheckDuringRun => workload == "register",
             Known | FixedBug | CustomChecker | Compress | Repeat | Shard => true,
+        }
+    }
+
+    /// The faults that it adds to the pair's. They begin before it, and go on until the time limit.
+    pub fn added_faults(self, testbed: &Testbed) -> Vec<Value> {
+        let lasting = |fault: &str, target: &str, params: Value| json!({"fault": fault, "target": target, "at": "1s", "for": "end", "params": params});
+        let repeated = |fault: &str, target: &str| json!({"fault": fault, "target": target, "at": "1500ms", "every": "2s", "for": "800ms", "optional": true});
+        match self {
+            PeriodicFault => vec![json!({
+                "fault": PERIODIC_FAULT, "target": "follower", "at": "700ms", "every": "800ms", "for": "50ms", "optional": true,
+            })],
+            RepeatedFaults => vec![repeated("kill", "follower")],
+            OverlappingFault => vec![lasting("freeze", "follower", json!({}))],
+            PortFault => {
+                let system = testbed.system();
+                let peer_port = system.ports().find(|&port| port != system.port());
+                let port = peer_port.expect("replicas have a peer port").to_string();
+                vec![lasting("cut", "follower", json!({"port": port}))]
+            }
+            ClientFaults => vec![
+                repeated("freeze", "c1"),
+                lasting("lose-reply", "c2", json!({})),
+            ],
+            Roles => vec![
+                lasting("kill", "store1", json!({"restart": false})),
+                repeated("kill", "store2"),
+            ],
+            _ => Vec::new(),
         }
     }
 
@@ -121,6 +159,9 @@ impl Transformation {
         cell: &mut Value,
         system: &mut Value,
     ) {
+        for fault in self.added_faults(testbed) {
+            push(&mut cell["faults"], fault);
+        }
         match self {
             Table | Generator => {
                 let (keys, write, read) = restatement(pair.profile.name()).expect("it applies");
@@ -149,8 +190,12 @@ impl Transformation {
             }
             SecondWorkload => {
                 let (own, other) = (cell["workload"].take(), second_workload(pair, testbed));
-                // The defective workload comes second wherever it may.
-                cell["workload"] = if pair.profile.has_resource() {
+                // The defective workload comes second wherever it may. Plain parameters and the first
+                // client nodes belong to the first.
+                let is_first = pair.profile.has_resource()
+                    || pair.has(ClientFaults)
+                    || pair.defect == Defect::RefuseClient;
+                cell["workload"] = if is_first {
                     json!([own, other])
                 } else {
                     json!([other, own])
@@ -169,12 +214,6 @@ impl Transformation {
                 cell["zones"] = json!({"a": ["n1"], "b": ["n2"], "c": ["n3"]});
                 cell["faults"][0]["target"] = json!("leader's zone");
             }
-            PeriodicFault => push(
-                &mut cell["faults"],
-                json!({
-                    "fault": PERIODIC_FAULT, "target": "follower", "at": "700ms", "every": "800ms", "for": "50ms", "optional": true,
-                }),
-            ),
             Scenario => {
                 let faults = std::mem::replace(&mut cell["faults"], json!([]));
                 system["scenarios"][RESTATED] =
@@ -201,7 +240,19 @@ impl Transformation {
             CheckDuringRun => {
                 (cell["check-memory"], cell["workload-params"]["rate"]) = (json!(2), json!(300))
             }
-            Repeat | Shard => {}
+            // A quorum survives the loss of the leader and a follower.
+            RepeatedFaults | OverlappingFault | PortFault => cell["nodes"] = json!(5),
+            // With a fixed route, each of four clients addresses several servers.
+            ClientFaults => cell["workload-params"]["clients"] = json!(4),
+            Roles => {
+                let start = system.as_object_mut().and_then(|it| it.remove("start"));
+                system["services"] = json!({
+                    testbed.name: {"start": start},
+                    "store": {"on": "store", "start": "exec sleep 3600"},
+                });
+                system["roles"] = json!({"store": {"nodes": 3, "quorum": 1}});
+            }
+            PeriodicFault | Repeat | Shard => {}
         }
     }
 }
@@ -240,6 +291,24 @@ fn second_workload(pair: &DefectFaultPair, testbed: &Testbed) -> Option<&'static
 mod tests {
     use super::*;
     use crate::pairs::Matrix;
+
+    #[test]
+    fn every_defect_of_every_workload_is_combined_with_further_faults() {
+        let pairs = Matrix::generate().pairs;
+        for pair in pairs.iter().filter(|it| it.fault.name() == "kill") {
+            let testbed = Testbed::for_pair(pair).unwrap();
+            for one in [
+                Twice,
+                RepeatedFaults,
+                OverlappingFault,
+                PortFault,
+                ClientFaults,
+                Roles,
+            ] {
+                assert!(one.applies_to(pair, testbed), "{}+{}", pair.id, one.name());
+            }
+        }
+    }
 
     #[test]
     fn every_transformation_is_sampled_and_the_listed_keys_are_set() {

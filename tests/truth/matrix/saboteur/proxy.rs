@@ -3,6 +3,7 @@
 //! Messages stay untyped JSON, so that the fields that a defect does not concern pass unchanged.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use serde::Deserialize as _;
@@ -40,6 +41,8 @@ enum RequestPurpose {
 }
 
 pub struct Proxy {
+    /// The directory of the node on which the proxy runs, which is named after that node.
+    pub node_dir: PathBuf,
     profile: WorkloadProfile,
     is_sharded: bool,
     instruction: Option<Instruction>,
@@ -47,6 +50,8 @@ pub struct Proxy {
     pending: BTreeMap<u64, (RequestPurpose, Value)>,
     next_own_id: u64,
     examples: WriteExamples,
+    /// The latest `write` of each key since writes are duplicated.
+    latest_writes: BTreeMap<String, Value>,
     /// The server that each thread addressed last, which also serves its watch.
     servers: BTreeMap<u64, String>,
     /// The threads whose last operation waited for notifications.
@@ -75,12 +80,14 @@ fn is_workload_invoke(message: &Value) -> bool {
 impl Proxy {
     pub fn new(profile: WorkloadProfile, is_sharded: bool) -> Proxy {
         Proxy {
+            node_dir: PathBuf::new(),
             profile,
             is_sharded,
             instruction: None,
             pending: BTreeMap::new(),
             next_own_id: FIRST_OWN_ID,
             examples: WriteExamples::default(),
+            latest_writes: BTreeMap::new(),
             servers: BTreeMap::new(),
             watching: BTreeSet::new(),
             silenced: BTreeSet::new(),
@@ -204,6 +211,7 @@ impl Proxy {
             RefusalTarget::Key(key) => self.profile.operation_key(request) == Some(key),
             RefusalTarget::Group(group) => self.profile.shard_group(request) == Some(group),
             RefusalTarget::Server(server) => self.is_addressed_to(invoke, server),
+            RefusalTarget::Client(client) => self.node_dir.ends_with(client),
         }
     }
 
@@ -239,6 +247,14 @@ impl Proxy {
         Output::ToClient(invoke, delay)
     }
 
+    /// Repeats the `write` that this one has replaced. A duplicate is visible only after another
+    /// write of its key, and on a slow host none may fall within [`REPEAT_AFTER`].
+    fn repeat_overwritten_write(&mut self, invoke: &Value, request: &Request) -> Option<Output> {
+        let key = (request.f == "write").then(|| request.key.to_string())?;
+        let overwritten = self.latest_writes.insert(key, invoke.clone())?;
+        Some(self.send_proxy_request(RequestPurpose::Repetition, overwritten, NOW))
+    }
+
     /// Passes on the reply to an operation, changed by the defect.
     fn forward_reply(
         &mut self,
@@ -272,6 +288,7 @@ impl Proxy {
                     invoke.clone(),
                     REPEAT_AFTER,
                 ));
+                outputs.extend(self.repeat_overwritten_write(invoke, request));
             }
         } else if let Some(is_in_snapshot) = frozen
             && is_ok

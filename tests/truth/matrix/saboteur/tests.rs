@@ -117,6 +117,33 @@ fn only_writes_are_applied_twice() {
 }
 
 #[test]
+fn a_write_is_repeated_after_the_next_write_of_its_key_however_late_that_is() {
+    let mut proxy = Proxy::new(profile("register"), false);
+    proxy.set_instruction(Some(Instruction::Duplicate));
+    for (key, value, expected) in [(0, 1, &[1, 1][..]), (1, 2, &[2, 2]), (0, 3, &[3, 3, 1])] {
+        let write = json!({"f": "write", "key": key, "value": value});
+        let sent = invoke_through_proxy(&mut proxy, write, &json!(value)).sent;
+        assert_eq!(
+            Value::from_iter(sent.iter().map(|it| it["value"].clone())),
+            json!(expected)
+        );
+    }
+}
+
+#[test]
+fn only_the_targeted_client_is_refused() {
+    for node in ["c1", "c3"] {
+        let mut proxy = Proxy::new(profile("ids"), false);
+        proxy.node_dir = format!("nodes/{node}").into();
+        proxy.set_instruction(Some(Instruction::Refuse(RefusalTarget::Client(
+            "c3".to_owned(),
+        ))));
+        let exchange = invoke_through_proxy(&mut proxy, json!({"f": "generate"}), &json!(1));
+        assert_eq!(exchange.fired, node == "c3");
+    }
+}
+
+#[test]
 fn only_the_targeted_server_returns_stale_state() {
     let mut proxy = Proxy::new(profile("set"), false);
     proxy.set_instruction(Some(Instruction::Freeze {
