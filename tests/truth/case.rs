@@ -35,8 +35,8 @@ impl Case {
     }
 
     pub fn testbed(&self) -> &'static Testbed {
-        let mut real = testbed::REAL.iter();
-        real.find(|testbed| self.cell["system"] == testbed.name)
+        testbed::all()
+            .find(|testbed| self.cell["system"] == testbed.name)
             .unwrap_or(testbed::CONCLAVE)
     }
 
@@ -114,6 +114,14 @@ impl fmt::Display for Case {
             let words = ["fault", "target", "for"].map(|key| fault[key].as_str());
             let words: Vec<&str> = words.into_iter().flatten().collect();
             write!(f, "; {}", words.join(" "))?;
+            for (label, value) in [
+                ("every", &fault["every"]),
+                ("port", &fault["params"]["port"]),
+            ] {
+                if let Some(value) = value.as_str() {
+                    write!(f, " {label} {value}")?;
+                }
+            }
         }
         if self.cell["random-faults"].is_object() {
             f.write_str("; random faults")?;

@@ -1,8 +1,10 @@
 //! Turns a seed into a valid suite that a reasonable user might write, with most keys left at their
 //! defaults. This file draws the cell; `plan` adds its faults and `layout` spreads it over files.
+//! `short` is a separate generator, of correct suites only.
 
 mod layout;
 mod plan;
+pub mod short;
 #[cfg(test)]
 mod tests;
 mod values;
@@ -225,10 +227,7 @@ fn draw_testbed(dice: &mut Dice, case: &mut Case) -> Option<&'static dyn Fault> 
             )
         })
     };
-    case.cell["system"] = testbed.name.into();
-    for &(name, value) in testbed.params {
-        case.cell["system-params"][name] = value.into();
-    }
+    testbed.configure(&mut case.cell);
     fault
 }
 

@@ -11,6 +11,7 @@ mod summary;
 mod testbed;
 mod timeline;
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::num::NonZeroUsize;
 use std::path::PathBuf;
@@ -38,7 +39,11 @@ struct Options {
     /// false positive
     #[arg(long)]
     correct_only: bool,
-    /// How many suites run at once
+    /// Generate short suites with default bounds and assertions, a third of them on etcd,
+    /// ZooKeeper, Redis and Kafka
+    #[arg(long, requires = "correct_only")]
+    short: bool,
+    /// How many suites run at once; those on Kafka run last, and alone
     #[arg(long, short, default_value = "8")]
     jobs: NonZeroUsize,
     /// The binary under test
@@ -71,17 +76,24 @@ async fn main() -> ExitCode {
 
 /// The cases to run, and the cases skipped because their system is not installed.
 async fn select_cases(options: &Options, runner: &Runner) -> (Vec<Case>, Vec<Case>) {
-    let mut missing = Vec::new();
-    for testbed in testbed::REAL.iter().filter(|_| !options.dry_run) {
-        if let Some(why) = runner.system_probe_error(testbed).await {
-            println!("leaving out {}: {why}", testbed.name);
-            missing.push(testbed);
-        }
-    }
+    let generate = if options.short {
+        generate::short::generate_case
+    } else {
+        generate::generate_case
+    };
+    let mut is_missing = BTreeMap::from([(testbed::CONCLAVE.name, false)]);
     let (mut cases, mut left_out) = (Vec::new(), Vec::new());
-    let all = (u64::from(options.from)..).map(generate::generate_case);
+    let all = (u64::from(options.from)..).map(generate);
     for case in all.filter(|case| case.is_correct_system() || !options.correct_only) {
-        match missing.contains(&case.testbed()) {
+        let testbed = case.testbed();
+        if !options.dry_run && !is_missing.contains_key(testbed.name) {
+            let error = runner.system_probe_error(testbed).await;
+            if let Some(why) = &error {
+                println!("leaving out {}: {why}", testbed.name);
+            }
+            is_missing.insert(testbed.name, error.is_some());
+        }
+        match is_missing.get(testbed.name) == Some(&true) {
             true => left_out.push(case),
             false => cases.push(case),
         }
@@ -109,9 +121,15 @@ async fn run_campaign(options: &Options) -> Result<ExitCode> {
         dry_run: options.dry_run,
     };
     let (cases, left_out) = select_cases(options, &runner).await;
-    let mut running = stream::iter(cases)
-        .map(|case| runner.run(case))
-        .buffer_unordered(options.jobs.get());
+    let (alone, together) = cases
+        .into_iter()
+        .partition(|case| case.testbed().runs_alone);
+    let run = |cases: Vec<Case>, jobs| {
+        stream::iter(cases)
+            .map(|case| runner.run(case))
+            .buffer_unordered(jobs)
+    };
+    let mut running = run(together, options.jobs.get()).chain(run(alone, 1));
     let mut reports = Vec::new();
     while let Some(report) = running.next().await {
         println!("[{}/{}] {report}", reports.len() + 1, options.count);

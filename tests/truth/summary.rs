@@ -104,6 +104,37 @@ impl Summary {
             .filter(|report| report.exit == Some(3) && report.case.is_correct_system())
     }
 
+    /// Counts the outcomes of the correct-system suites, by system.
+    fn write_outcomes_by_system(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut systems: BTreeMap<&str, [usize; 4]> = BTreeMap::new();
+        for report in self.reports.iter().filter(|it| it.case.is_correct_system()) {
+            let column = match report.exit {
+                Some(0) => 0,
+                Some(3) => 1,
+                _ if report
+                    .findings
+                    .iter()
+                    .any(|it| it.0 == FindingKind::FalsePositive) =>
+                {
+                    2
+                }
+                _ => 3,
+            };
+            systems.entry(report.case.testbed().name).or_default()[column] += 1;
+        }
+        writeln!(
+            f,
+            "correct system  pass  inconclusive  false positive  other"
+        )?;
+        for (name, [pass, inconclusive, wrong, other]) in systems {
+            writeln!(
+                f,
+                "{name:<14}{pass:>6}{inconclusive:>14}{wrong:>16}{other:>7}"
+            )?;
+        }
+        Ok(())
+    }
+
     fn inconclusive_percent(&self) -> f64 {
         let correct = self.count_reports(|report| report.case.is_correct_system());
         100.0 * self.inconclusive_reports().count() as f64 / correct.max(1) as f64
@@ -154,6 +185,7 @@ impl fmt::Display for Summary {
             f,
             reasons.map(|one| (normalize_reason(&one.sentence), one.case.seed)),
         )?;
+        self.write_outcomes_by_system(f)?;
         let run = workload_and_fault_names(self.reports.iter().map(|report| &report.case));
         if !self.left_out.is_empty() {
             let systems = BTreeSet::from_iter(self.left_out.iter().map(|case| case.testbed().name));
@@ -273,6 +305,11 @@ mod tests {
             ..Case::default()
         });
         let text = summary.to_string();
+        let row = ["conclave", "1", "0", "1", "0"];
+        assert!(
+            text.lines().any(|line| line.split_whitespace().eq(row)),
+            "{text}"
+        );
         assert!(
             text.contains("1 false positives\n    1  crash Seeds: [1]"),
             "{text}"

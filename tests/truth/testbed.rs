@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use nemeses::{Fault, Requirement};
 use params::Params;
+use serde_json::Value;
 use systems::System;
 use workloads::Workload;
 
@@ -21,6 +22,8 @@ pub struct Testbed {
     pub breaks_leases_under: &'static [&'static str],
     /// Crashes that no configuration avoids: part of the fatal log line, and the upstream issue.
     pub crashes: &'static [(&'static str, &'static str)],
+    /// Whether the system needs so much CPU that no other cluster may run beside it.
+    pub runs_alone: bool,
 }
 
 /// The preferred testbed: it needs no installation, and has seeded bugs.
@@ -54,6 +57,25 @@ pub const REAL: &[Testbed] = &[
     },
 ];
 
+/// The testbeds that only short suites use.
+const SHORT_ONLY: &[Testbed] = &[
+    Testbed {
+        nodes: Some(3),
+        params: &[("quorum-reads", "true"), ("election-timeout", "1500ms")],
+        ..Testbed::named("zookeeper")
+    },
+    Testbed {
+        nodes: Some(3),
+        syncs: false,
+        runs_alone: true,
+        ..Testbed::named("kafka")
+    },
+];
+
+pub fn all() -> impl Iterator<Item = &'static Testbed> {
+    [CONCLAVE].into_iter().chain(REAL).chain(SHORT_ONLY)
+}
+
 impl Testbed {
     const fn named(name: &'static str) -> Testbed {
         Testbed {
@@ -63,6 +85,15 @@ impl Testbed {
             syncs: true,
             breaks_leases_under: &[],
             crashes: &[],
+            runs_alone: false,
+        }
+    }
+
+    /// Sets the system of a cell, and the parameters that it needs.
+    pub fn configure(&self, cell: &mut Value) {
+        cell["system"] = self.name.into();
+        for &(name, value) in self.params {
+            cell["system-params"][name] = value.parse().map_or(value.into(), Value::Bool);
         }
     }
 

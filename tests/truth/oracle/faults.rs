@@ -45,6 +45,10 @@ pub fn find_fault_deviations(
             str_or_empty(&planned["target"])
         );
         let outcome = reported.faults.iter().find(|outcome| outcome.id == id);
+        if !planned["every"].is_null() {
+            // The result does not give the victim and the time of each occurrence.
+            continue;
+        }
         if planned["fault"] == "rolling-restart" {
             let mut servers = outcome
                 .into_iter()
