@@ -13,7 +13,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::deploy::{log_file, shell_service};
-use crash_loops::{ExitLog, ExpectedExit};
+use crash_loops::{ExitLog, Purpose};
 
 /// The pause between two attempts of a hook.
 pub const RETRY_AFTER: Duration = Duration::from_millis(200);
@@ -37,6 +37,17 @@ pub struct ServicePolicy {
     pub after_start: Option<String>,
 }
 
+impl ServicePolicy {
+    fn purpose(&self) -> Purpose {
+        let (system, node) = (&self.system, self.node.name());
+        let has_clients = system.events().is_none() && system.role_of(node).is_none();
+        match has_clients && system.services_on(node).count() == 1 {
+            true => Purpose::Server,
+            false => Purpose::Unknown,
+        }
+    }
+}
+
 /// Supervises the services of a cluster. Clones share their state.
 #[derive(Clone, Default)]
 pub struct Supervisor(Arc<Mutex<State>>);
@@ -54,8 +65,6 @@ struct State {
     starts: BTreeMap<ServiceKey, Arc<tokio::sync::Mutex<LatestStart>>>,
     /// The reason why each service is not yet fully started.
     pending: BTreeMap<ServiceKey, (Symptom, String)>,
-    /// When each service was last started.
-    started: BTreeMap<ServiceKey, Instant>,
     expected: ExitLog,
     is_set_up: bool,
     keeps_down: Option<KeepsDown>,
@@ -64,19 +73,6 @@ struct State {
 
 fn service_key(node: &str, service: &str) -> ServiceKey {
     (node.to_owned(), service.to_owned())
-}
-
-impl State {
-    fn record_expected_exit(&mut self, key: &ServiceKey, how: &str) {
-        let (at, started) = (Instant::now(), self.started.get(key));
-        self.expected.exits.push(ExpectedExit {
-            node: key.0.clone(),
-            service: key.1.clone(),
-            how: how.to_owned(),
-            at,
-            uptime: started.map_or(Duration::ZERO, |started| at - *started),
-        });
-    }
 }
 
 impl Supervisor {
@@ -140,28 +136,20 @@ impl Supervisor {
     /// The services outside the `down` nodes that may be in a crash loop.
     pub fn unstable_services(&self, down: &[String]) -> Vec<Unready> {
         let (state, now) = (self.state(), Instant::now());
-        let restartable = state.started.iter().filter(|(key, _)| {
-            let policy = state.policies.get(*key);
-            !down.contains(&key.0) && policy.is_some_and(|policy| !policy.expected_exits.is_empty())
-        });
-        restartable
-            .filter_map(|((node, service), started)| {
+        (state.policies.iter())
+            .filter(|(key, policy)| !down.contains(&key.0) && !policy.expected_exits.is_empty())
+            .filter_map(|(key, it)| {
                 state
                     .expected
-                    .instability_reason((node, service), *started, now)
+                    .instability_reason(key, it.purpose(), down, now)
             })
             .collect()
     }
 
     /// One sentence for each service that may be in a restart loop.
     pub fn restart_loop_notes(&self) -> Vec<String> {
-        let mut counts: BTreeMap<ServiceKey, usize> = BTreeMap::new();
-        for exit in &self.state().expected.exits {
-            *counts
-                .entry(service_key(&exit.node, &exit.service))
-                .or_default() += 1;
-        }
-        let looping = counts.iter().filter(|(_, count)| **count >= LOOP_EXITS);
+        let state = self.state();
+        let looping = (state.expected.exit_counts()).filter(|(_, count)| *count >= LOOP_EXITS);
         looping.map(|((node, service), count)| format!("{service} on {node} exited {count} times, as `restart` allows: see nodes/{node}/{}", log_file(service))).collect()
     }
 
@@ -197,7 +185,7 @@ impl Supervisor {
             return false;
         };
         let node = policy.node.clone();
-        state.record_expected_exit(&key, how);
+        state.expected.record_exit(&key, how, Instant::now());
         while state.tasks.try_join_next().is_some() {}
         state
             .tasks
@@ -208,14 +196,14 @@ impl Supervisor {
     pub fn note_start_by_kubernetes(&self, node: &str, service: &str) {
         let (key, mut state) = (service_key(node, service), self.state());
         state.pending.remove(&key);
-        state.started.insert(key, Instant::now());
+        state.expected.record_start(&key, Instant::now());
     }
 
     /// Notes that Kubernetes has to restart a service, and its exit status if `restart` lists it.
     pub fn note_exit_in_pod(&self, node: &str, service: &str, expected: Option<&str>) {
         let (key, mut state) = (service_key(node, service), self.state());
         if let Some(how) = expected {
-            state.record_expected_exit(&key, how);
+            state.expected.record_exit(&key, how, Instant::now());
         }
         state.pending.insert(
             key,
@@ -257,7 +245,7 @@ impl Supervisor {
         let policy = policy
             .ok_or_else(|| cluster::Error::Spec(format!("{} has no service `{}`", key.0, key.1)))?;
         let spec = shell_service(&policy.name, &policy.script, policy.system.secrets());
-        self.state().started.insert(key.clone(), Instant::now());
+        self.state().expected.record_start(key, Instant::now());
         let pid = policy.node.start(&spec).await?;
         *latest = Some((pid, Instant::now()));
         if let Some(script) = policy.after_start.clone() {
