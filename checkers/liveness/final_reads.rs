@@ -105,11 +105,16 @@ pub fn missing_data(history: &History) -> Option<Suspicion> {
         .iter()
         .map(|(&(f, key, _), &(digest, _))| (f, key, digest));
     let keys = latest.keys().map(|&(f, key, _)| (f, key));
-    let is_behind = BTreeSet::from_iter(answers).len() > BTreeSet::from_iter(keys).len()
-        && !latest.values().any(|&(_, read)| has_hole(history, read));
-    let (symptom, bound_ns) = match is_behind || has_short_log {
-        true => (Symptom::Behind, experiment.bounds.stuck_ns),
-        false => (Symptom::MissingData, experiment.bounds.settle_ns),
+    let differs = BTreeSet::from_iter(answers).len() > BTreeSet::from_iter(keys).len();
+    let mut reads = Vec::from_iter(latest.values().map(|&(_, read)| read));
+    reads.sort_by_key(|read| read.key_id());
+    let is_behind = differs && !reads.chunks(1).any(|read| has_hole(history, read));
+    // Servers that accept writes independently get them in any order.
+    let mut by_key = reads.chunk_by(|a, b| a.key_id() == b.key_id());
+    let (symptom, bound_ns) = match experiment.bounds.spread_ns {
+        _ if is_behind || has_short_log => (Symptom::Behind, experiment.bounds.stuck_ns),
+        Some(ns) if differs && !by_key.any(|all| has_hole(history, all)) => (Symptom::Behind, ns),
+        _ => (Symptom::MissingData, experiment.bounds.settle_ns),
     };
     let until_ns = final_ops(history).last()?.start();
     let unchanged = words::span(until_ns.saturating_sub(changed_ns));
@@ -161,13 +166,15 @@ fn digest_of(value: ValueRef<'_>) -> u64 {
     }
 }
 
-/// Whether a read of a set lacks an element, and has one that was added after its acknowledgement.
-fn has_hole(history: &History, read: Op<'_>) -> bool {
-    let items = read.output().and_then(ValueRef::as_list);
-    let present: FxHashSet<Ident> = items.into_iter().flatten().map(Ident::of).collect();
+/// Whether these reads of one set all lack an element, although one of them has an element that was
+/// added after its acknowledgement.
+fn has_hole(history: &History, reads: &[Op<'_>]) -> bool {
+    let items = reads.iter().filter_map(|read| read.output()?.as_list());
+    let present: FxHashSet<Ident> = items.flatten().map(Ident::of).collect();
+    let key = reads.first().and_then(|read| read.key_id());
     let mut missing_ns = u64::MAX;
     let adds = history.ops_of(&["add"]);
-    adds.filter(|add| add.key_id() == read.key_id()).any(|add| {
+    adds.filter(|add| add.key_id() == key).any(|add| {
         let is_present = present.contains(&Ident::of(add.input()));
         if !is_present && add.is_ok() {
             missing_ns = missing_ns.min(add.end().unwrap_or(u64::MAX));

@@ -26,6 +26,10 @@ pub struct Bounds {
     pub stuck_ns: u64,
     /// For a server to become ready.
     pub start_ns: u64,
+    /// For a write that one server has to reach another that has later ones; by default `settle_ns`.
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub spread_ns: Option<u64>,
 }
 
 impl Bounds {

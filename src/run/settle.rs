@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use checkers::suspicions::{self, Suspicion};
+use checkers::suspicions::{self, Suspicion, Symptom};
 use checkers::{Budget, Reason, Situation, Verdict};
 use history::History;
 use history::clock::Clock;
@@ -144,6 +144,8 @@ async fn await_recovery(
         let check =
             deploy::check_recovery(cell, observers, leaders, shared.exits, &healed.events.down);
         let mut reasons = driver.record_events_until(check).await;
+        // A leader may resign while no request arrives. The final reads show whether service goes on.
+        reasons.retain(|reason| reason.symptom != Symptom::NoLeader || !healed.was_led);
         if let Some(application) = application.filter(|_| reasons.is_empty()) {
             let deposed = application.await_deposed_holder(cell, healed_ms);
             let due_ns = *work_due_ns.get_or_insert(driver.record_events_until(deposed).await);
@@ -275,6 +277,28 @@ fn suspect_final_reads(history: &History, checkers: &[&str]) -> Vec<Suspicion> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_write_that_another_server_has_gets_time_to_spread() {
+        let is_lost = |other: &str, ms: u64| {
+            let text = format!(
+                r#"0-1 A add - 1 -> 1
+                2-3 A add - 2 -> 2
+                4-5 A add - 3 -> 3
+                6 observer recovery-bounds - {{"settle_ns":9,"stuck_ns":9,"start_ns":9,"spread_ns":30000000}}
+                6 observer asked - {{"until_ns":6000000}}
+                7-8 A final-read - null -> {other} @n1
+                7-8 B final-read - null -> [3] @n2
+                {ms}-{ms} B final-read - null -> [3] @n2"#
+            );
+            let history = testing::script::history("set", &text);
+            let found = suspect_final_reads(&history, &["lost-writes"]);
+            found[0].violation.is_some()
+        };
+        assert!(!is_lost("[1,2]", 20));
+        assert!(is_lost("[1,2]", 40));
+        assert!(is_lost("[1]", 20));
+    }
 
     #[test]
     fn lagging_node_is_suspected_until_it_has_caught_up() {

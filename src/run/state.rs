@@ -73,8 +73,11 @@ impl RunState {
         };
         self.occurrences
             .record_operation(&event.f, kind, event.time, event.node.as_deref());
-        if kind == OpType::Ok && self.is_write(event) {
-            self.occurrences.record_write(event.time);
+        if self.is_write(event) {
+            self.leaders.set_serving(kind == OpType::Ok);
+            if kind == OpType::Ok {
+                self.occurrences.record_write(event.time);
+            }
         }
         if let Some(successes) = &self.successes
             && kind == OpType::Ok
@@ -101,6 +104,9 @@ impl RunState {
         if event.kind == Kind::Invoke {
             self.named_invocation.notify_waiters();
         }
+        if event.process == Process::nemesis() {
+            self.leaders.set_serving(false);
+        }
         if event.kind != Kind::Info || event.process != Process::observer() {
             return;
         }
@@ -123,6 +129,38 @@ impl RunState {
             }
             "exit" => self.holders.forget_client(node),
             _ => {}
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use history::Operation;
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    #[test]
+    fn a_served_write_stands_in_for_a_leader_until_the_next_write_or_fault() {
+        let mut operations = Operations::default();
+        let write = ("write".to_owned(), Operation::steady(Access::Write));
+        operations.functions.extend([write]);
+        let state = RunState {
+            operations: Arc::new(operations),
+            ..RunState::default()
+        };
+        for leader in [json!("n1"), Value::Null] {
+            (state.leaders).update_view("n1", None, &json!({ "leader": leader }));
+        }
+        for (process, kind, f, lacks_leader) in [
+            (Process::Number(0), Kind::Ok, "read", true),
+            (Process::Number(0), Kind::Ok, "write", false),
+            (Process::Number(0), Kind::Fail, "write", true),
+            (Process::Number(0), Kind::Ok, "write", false),
+            (Process::nemesis(), Kind::Info, "kill", true),
+        ] {
+            state.observe(&Event::new(0, process, kind, f, Value::Null));
+            assert_eq!(state.leaders.lacks_leader(&[]), lacks_leader, "{f}");
         }
     }
 }

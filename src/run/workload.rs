@@ -42,6 +42,8 @@ pub(super) struct Healed {
     pub events: FaultEvents,
     /// Whether the workload was shown to be stuck afterwards.
     pub is_stuck: bool,
+    /// Whether no consensus group lacked a leader when the clients stopped.
+    pub was_led: bool,
 }
 
 /// Runs the workload and shows its progress. The returned nemesis must be passed to [`heal`].
@@ -281,6 +283,7 @@ pub(super) async fn heal(
         outcomes,
         events,
         is_stuck: nemesis.is_stuck,
+        was_led: nemesis.was_led,
     }
 }
 

@@ -37,6 +37,7 @@ impl Cell {
         bounds.settle_ns = self.times.settle.max(declared_ns.unwrap_or(0));
         let stuck_ns = self.times.settle.max(declared_ns.unwrap_or(STUCK_NS));
         bounds.stuck_ns = stuck_ns.max(self.retransmission_ns()) + timer_ns;
+        bounds.spread_ns = Some(bounds.stuck_ns);
         bounds.start_ns = bounds
             .stuck_ns
             .max(declared_ns.unwrap_or(self.times.start_within));

@@ -19,6 +19,9 @@ struct GroupViews {
     by_node: BTreeMap<String, Option<(String, u64)>>,
     /// The most recent leader. Not every system has one.
     last: Option<String>,
+    /// Whether the latest write was served, and no fault has begun or ended since. A system may
+    /// have a leader only while requests arrive.
+    is_serving: bool,
 }
 
 impl GroupViews {
@@ -66,10 +69,21 @@ impl LeaderTracker {
     }
 
     /// Whether a consensus group has lost its leader, or its leader is one of the `down` nodes.
+    /// A group that serves writes needs none.
     pub fn lacks_leader(&self, down: &[String]) -> bool {
-        self.lock().values().any(|group| {
-            group.expects_leader() && group.leader().is_none_or(|leader| down.contains(&leader))
+        let groups = self.lock();
+        groups.values().any(|group| {
+            group.expects_leader()
+                && !(group.is_serving && groups.len() == 1)
+                && group.leader().is_none_or(|leader| down.contains(&leader))
         })
+    }
+
+    /// Notes whether the system serves writes. That says nothing about one of several groups.
+    pub fn set_serving(&self, is_serving: bool) {
+        if let Some(mut only) = self.lock().first_entry() {
+            only.get_mut().is_serving = is_serving;
+        }
     }
 
     /// Whether two nodes claim to lead one group, with no terms to order them.

@@ -34,10 +34,13 @@ pub struct RecoveryPhase {
     pub window: Option<Window>,
     /// Whether the workload was shown to be stuck.
     pub is_stuck: bool,
+    /// Whether no consensus group lacked a leader when the clients stopped.
+    pub was_led: bool,
 }
 
 impl RecoveryPhase {
-    /// Heals the faults, and returns when every stall is cleared or one is confirmed.
+    /// Heals the faults, and returns when every stall is cleared or one is confirmed. It also
+    /// waits for a leader, because a system may elect one only when a request arrives.
     pub async fn heal_and_await_progress(&mut self, run: &RunContext, shared: &SharedState<'_>) {
         let healed = self.finish_healing().await;
         let down = self.healed.insert(healed).events.down.clone();
@@ -57,12 +60,18 @@ impl RecoveryPhase {
             let (found, took) = experiment
                 .analyze(move |history| find_stalls(history, now_ns))
                 .await;
+            let leaders = &shared.state.leaders;
+            let is_led = !leaders.lacks_leader(&down);
             let (window, is_open) = match found.flatten() {
-                Some((window, stalls)) => {
+                Some((window, mut stalls, unready)) => {
+                    let may_elect =
+                        run.has_quorum_without(&down) && unready.iter().all(|it| it.is_open);
+                    stalls.extend(unready.into_iter().filter(|it| it.violation.is_some()));
                     self.is_stuck = stalls
                         .iter()
                         .any(|stall| experiment.is_new_violation(stall));
-                    (window, experiment.is_undecided(&stalls))
+                    let awaits_leader = !is_led && may_elect && !self.is_stuck;
+                    (window, experiment.is_undecided(&stalls) || awaits_leader)
                 }
                 None => {
                     unwritten_rounds += 1;
@@ -73,11 +82,10 @@ impl RecoveryPhase {
                 }
             };
             if !is_open || !experiment.pause(took).await {
-                self.window = Some(window);
+                (self.window, self.was_led) = (Some(window), is_led && !self.is_stuck);
                 return;
             }
             // A server that is still starting explains a stall.
-            let leaders = &shared.state.leaders;
             let reasons = check_recovery(&run.cell, &observers, leaders, shared.exits, &down).await;
             let _ = shared.sink.send(readiness_event(&reasons));
         }
@@ -113,12 +121,11 @@ impl RecoveryPhase {
     }
 }
 
-/// The progress window up to now, and its stalls. `None` if the history does not show the healing yet.
-fn find_stalls(history: &History, now_ns: u64) -> Option<(Window, Vec<Suspicion>)> {
+/// The progress window up to now, its stalls, and the unready servers. `None` if the history does
+/// not show the healing yet.
+fn find_stalls(history: &History, now_ns: u64) -> Option<(Window, Vec<Suspicion>, Vec<Suspicion>)> {
     let until_ns = history.end().max(now_ns.saturating_sub(QUIET_AFTER));
     let window = Window::new(until_ns, Window::of(history)?.within_ns);
-    let mut stalls = history::each_workload(history, |_, own| progress::stalls(own, window));
-    let servers = unready_servers(history).into_iter();
-    stalls.extend(servers.filter(|server| server.violation.is_some()));
-    Some((window, stalls))
+    let stalls = history::each_workload(history, |_, own| progress::stalls(own, window));
+    Some((window, stalls, unready_servers(history)))
 }
