@@ -4,6 +4,8 @@
 //! answers can be compared. The answers are recorded, without the entries on which all
 //! servers agree.
 
+mod progress;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -15,6 +17,7 @@ use serde_json::{Value, json};
 use systems::protocol::REPLICA_STATE;
 use tokio::sync::Mutex;
 
+use self::progress::{MilestoneCounter, Progress};
 use super::client_session::{Request, Response};
 use super::context::RunContext;
 use super::drive::{Driver, FunctionNames};
@@ -27,6 +30,8 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 const RESPONSE_SLACK: Duration = Duration::from_millis(500);
 /// How many differing entries are recorded for each pair of servers.
 const DIFFERENCES_MAX: usize = 20;
+/// Most replicas catch up within this time, so the logs are followed only afterwards.
+const COUNT_MILESTONES_AFTER_NS: u64 = 1_000_000_000;
 
 /// The result of `replica-state`.
 #[derive(Debug, PartialEq, Deserialize)]
@@ -56,6 +61,9 @@ struct Reading {
     since_ns: u64,
     /// When the server was last asked.
     asked_ns: u64,
+    progress: Progress,
+    /// How often the server has logged each milestone during the reads.
+    milestones: BTreeMap<String, u64>,
 }
 
 type Readings = BTreeMap<String, Reading>;
@@ -109,19 +117,31 @@ async fn read_workload(
         driver.record_external_event(qualify(event(node, Value::Null).with_error("down")));
     }
     let (experiment, mut readings) = (Experiment::start(run), Readings::new());
+    let mut counter = None;
     loop {
         let asked_ns = experiment.elapsed_ns();
+        if counter.is_none() && asked_ns > COUNT_MILESTONES_AFTER_NS {
+            let nodes = (members.iter()).map(|(_, it)| async { it.lock().await.node().clone() });
+            let nodes = driver.record_events_until(join_all(nodes)).await;
+            counter = Some(MilestoneCounter::start(run.cell.system.clone(), nodes));
+        }
         let requests = members
             .iter()
             .map(|(node, observer)| ask(node, observer, workload));
         let answers = driver.record_events_until(join_all(requests)).await;
         for ((node, _), answer) in members.iter().zip(answers) {
-            let same = readings.get(node).filter(|last| last.answer == answer);
-            let reading = Reading {
-                since_ns: same.map_or(experiment.elapsed_ns(), |last| last.since_ns),
+            let (last, now_ns) = (readings.remove(node), experiment.elapsed_ns());
+            let same = last.as_ref().filter(|last| last.answer == answer);
+            let mut reading = Reading {
+                since_ns: same.map_or(now_ns, |last| last.since_ns),
+                progress: last.map(|last| last.progress).unwrap_or_default(),
+                milestones: (counter.as_mut().map(|it| it.counts(node))).unwrap_or_default(),
                 answer,
                 asked_ns,
             };
+            if let Ok(Some(state)) = &reading.answer {
+                reading.progress.observe(state, now_ns);
+            }
             readings.insert(node.clone(), reading);
         }
         if run.is_cancelled() {
@@ -192,13 +212,17 @@ fn to_events(readings: &Readings) -> Vec<Event> {
             let state: BTreeMap<_, _> = (differing.iter())
                 .filter_map(|&name| replica.state.get_key_value(name))
                 .collect();
-            let value = json!({
+            let mut value = json!({
                 "position": replica.position,
                 "group": replica.group,
                 "entries": replica.state.len(),
                 "state": state,
                 "unchanged_ns": reading.asked_ns.saturating_sub(reading.since_ns),
+                "stalled_ns": reading.asked_ns.saturating_sub(reading.progress.advanced_ns),
             });
+            if !reading.milestones.is_empty() {
+                value["milestones"] = json!(reading.milestones);
+            }
             event(node, value)
         }
         Ok(None) => event(node, Value::Null),
@@ -221,6 +245,8 @@ mod tests {
                 answer: ReplicaState::parse(result),
                 since_ns: 1,
                 asked_ns: 3,
+                progress: Progress::default(),
+                milestones: BTreeMap::new(),
             };
             (format!("n{node}"), reading)
         };
