@@ -112,11 +112,19 @@ fn describe_holder_node<'a>(cell: &'a Cell, node: &'a str) -> HolderNode<'a> {
 /// Drops the default checkers for operations that the application does not report.
 fn drop_inapplicable_checkers(cell: &mut Cell, operations: &[Operation], header: &mut Header) {
     let has = |f| operations.iter().any(|op| op.f == f);
-    // Without `ttl_ms`, an expired lease would count as still held.
     let has_leases = operations.iter().any(|op| op.ttl_ms.is_some());
+    let has_grants = (operations.iter()).any(|op| op.f == Function::Acquire && op.kind == Kind::Ok);
+    // An expected stale write implies a holder that outstayed its lease.
+    let expects_violation = (cell.checks.expect.iter()).any(|it| !it.violations().is_empty());
+    let has_unknown_leases =
+        has_grants && !has_leases && cell.checks.asserts_all && !expects_violation;
+    if has_unknown_leases {
+        // An expired lease would otherwise count as still held.
+        header.params.insert("leases".to_owned(), "unknown".into());
+    }
     let applicable = [
         ("stale-writes", has(Function::Put) || has(Function::Act)),
-        ("mutual-exclusion", has_leases),
+        ("mutual-exclusion", has_leases || has_unknown_leases),
         ("job-once", has(Function::Run)),
     ];
 
