@@ -85,5 +85,5 @@ pub mod account {
     pub use liveness::params::{ELECTION_TIMEOUT_MIN, ROLE_QUORUMS};
     pub use liveness::{Account, Excuse, Part, Reason};
 
-    pub use crate::shared::rules::{KeptMajority, accounts, kept_majority};
+    pub use crate::shared::rules::{KeptMajority, accounts, is_served, kept_majority};
 }

@@ -35,10 +35,10 @@ fn stalled_time_is_excluded_from_a_gap() {
     assert_invalid(&check_gap_with(""));
     let found = check_gap_with(&host_event("stopped", 1200, 5000));
     assert_valid(&found);
-    assert_invalid(&check_gap_with(&host_event("stopped", 1200, 2500)));
-    // The parts before and after the stall are each within the bound, but their sum is not.
+    assert_invalid(&check_gap_with(&host_event("stopped", 3900, 5200)));
+    // The system may need time to recover from a stall.
     assert!(is_blamed_on_host(&check_gap_with(&host_event(
-        "stopped", 3000, 3400
+        "stopped", 1200, 2500
     ))));
     assert_eq!(
         check_gap_with(&host_event("stopped", 3000, 3200)).verdict,

@@ -99,7 +99,6 @@ fn an_unproven_stall_is_not_a_violation() {
     assert!(unproven("unavailable", |i| i > 500).contains("failed for the last"));
     assert!(unproven("unavailable", |i| i % 7 == 0).contains("far more than before"));
     assert!(unproven("mismatch", |_| true).contains("has not succeeded since"));
-    assert!(unproven("not-leader", |_| true).contains("has not succeeded since"));
 }
 
 #[test]
@@ -149,7 +148,8 @@ fn a_holder_must_write_after_the_time_limit() {
 #[test]
 fn redirects_from_a_deposed_leader_are_not_a_stall() {
     for error in ["not-leader", "read-only"] {
-        let stalls = stalls_with_requests(PAUSE, |i, healed| {
+        let leader = |ms| Some(if ms > 4000 { "n2" } else { "n1" });
+        let stalls = stalls_with_leader(leader, PAUSE, |i, healed| {
             register_op_line(i, (i % 3 != u64::from(healed)).then_some(error))
         });
         assert!(stalls.is_empty(), "{error}: {stalls:?}");
@@ -206,10 +206,10 @@ fn cpu_waits_of_all_nodes_excuse_timeouts_but_not_refusals() {
             register_op_line(i, (healed && i % 2 == 1).then_some(error))
         })
     };
-    assert!(violation_title(&refusing("unavailable", 400)).is_some());
+    assert!(violation_title(&refusing("unavailable", 550)).is_some());
     assert_eq!(violation_title(&refusing("unavailable", 700)), None);
     assert!(violation_title(&refusing("timeout", 100)).is_some());
-    assert_eq!(violation_title(&refusing("timeout", 400)), None);
+    assert_eq!(violation_title(&refusing("timeout", 550)), None);
 }
 
 #[test]
@@ -235,4 +235,55 @@ fn a_missing_leader_explains_refusals_only_in_a_system_with_leaders() {
         violation_title(&refusing(|ms| (ms < 2000).then_some("n1"))),
         None
     );
+}
+
+#[test]
+fn the_habit_of_one_server_hides_no_other_failure() {
+    let title = |error: fn(u64, bool) -> Option<&'static str>| {
+        let stalls = stalls_with_requests(PAUSE, |i, healed| register_op_line(i, error(i, healed)));
+        violation_title(&stalls).unwrap_or_default().to_owned()
+    };
+    let warms_up = title(|i, healed| (i % 3 == 2 && (healed || i < 20)).then_some("unavailable"));
+    assert_eq!(warms_up, "A server never recovered: read at n3");
+    let stops_forwarding = title(|i, healed| (i % 3 == 2 && healed).then_some("not-leader"));
+    assert_eq!(stops_forwarding, "A server never recovered: read at n3");
+    let followers_decline =
+        title(|i, healed| (i % 3 > 0 || healed && i % 5 == 4).then_some("unavailable"));
+    assert!(
+        followers_decline.starts_with("A key never recovered"),
+        "{followers_decline}"
+    );
+    let all_redirect = title(|i, healed| (i % 3 > 0 || healed).then_some("not-leader"));
+    assert_eq!(all_redirect, "A function never recovered: read");
+}
+
+#[test]
+fn every_client_must_recover() {
+    let clients = format!(
+        "{PAUSE}\nparam threads 7\nparam clients {}",
+        json!({"0": "c1", "1": "c2"})
+    );
+    let stalls = stalls_with_requests(&clients, |i, healed| {
+        register_op_line(i, (healed && i % 7 == 1).then_some("timeout"))
+    });
+    assert_eq!(
+        violation_title(&stalls),
+        Some("A client never recovered: every request of a thread on c2")
+    );
+}
+
+#[test]
+fn a_role_excuses_a_stall_only_without_its_quorum() {
+    let has_stall = |quorum: u64| {
+        let faults = format!(
+            "\nparam role_quorums {}\n4000 nemesis kill - {}",
+            json!([{"nodes": ["s1", "s2"], "quorum": quorum}]),
+            json!({"id": 1, "phase": "begin", "effects": [{"kind": "killed", "nodes": ["s1"]}]})
+        );
+        let stalls = stalls_with_requests(&faults, |i, after| {
+            register_op_line(i, (after && i % 5 == 4).then_some("unavailable"))
+        });
+        violation_title(&stalls).is_some()
+    };
+    assert!(has_stall(1) && !has_stall(2));
 }

@@ -45,7 +45,7 @@ fn a_majority_outage_excuses_a_gap() {
            5000 nemesis cut - {"id":1,"phase":"end"}"#
     );
     assert_valid(&check_script(&text));
-    assert_eq!(check_script(&text).counted("longest_gap"), Some(4_000));
+    assert_eq!(check_script(&text).counted("longest_gap"), Some(4_050));
     assert_invalid(&check_script(&text.replace("false", "true")));
 }
 
@@ -246,6 +246,11 @@ fn a_client_that_takes_the_servers_in_turn_may_be_waiting_for_a_paused_follower(
     };
     assert!(!has_outage_after(2));
     assert!(has_outage_after(15));
+    let timeouts =
+        [1, 4, 7].map(|it| format!("{it}100-{}000 {it} write x 1 -> info timeout", it + 3));
+    let paused = fault_events(1000..12_000, "freeze", "n2");
+    assert!(has_outage(&[&paused, &timeouts.join("\n")]));
+    assert!(!has_outage(&[&paused, &timeouts[..2].join("\n")]));
 }
 
 #[test]
@@ -290,16 +295,16 @@ fn the_default_bound_allows_for_repeated_elections() {
     let split_votes: String = (2..9)
         .map(|term| status_reports(term * 900, "- - -", term))
         .collect();
-    for cause in [split_votes, fault_events(3000..3500, "kill", "n3")] {
+    for cause in [split_votes, fault_events(3000..3500, "kill", "n1")] {
         assert!(!has_outage(&[&leaderless(5500), &cause]));
         assert!(has_outage(&[&leaderless(9000), &cause]));
-        for bound in ["param availability_bound_ms 2000", "param bound_ms 4000"] {
+        for bound in ["param availability_bound_ms 2000", "param bound_ms 3500"] {
             assert!(has_outage(&[&leaderless(5500), &cause, bound]));
         }
     }
     assert!(has_outage(&[
         &leaderless(5500),
-        &fault_events(3000..3500, "kill", "vault")
+        &fault_events(3000..3500, "kill", "n3")
     ]));
 }
 
@@ -353,7 +358,7 @@ fn write_gaps_and_leaderless_gaps_are_both_listed() {
 fn a_suspended_bound_is_reported_and_does_not_hide_a_long_outage() {
     let checked = |outage: Range<u64>, slow: Range<u64>| {
         let slow = fault_events(slow, "slow", "n1-n2,n1-n3");
-        let refused = repeated_writes(outage, 1, "fail unavailable @n1");
+        let refused = repeated_writes(outage, 200, "info timeout @n1");
         check_script(&format!(
             "{RUN}\n{}{refused}{slow}",
             status_reports(0, "n1 n1 n1", 1)
@@ -361,21 +366,21 @@ fn a_suspended_bound_is_reported_and_does_not_hide_a_long_outage() {
     };
     let brief = checked(2000..5000, 1000..6000);
     assert_valid(&brief);
-    assert_eq!(brief.counted("suspended_gap"), Some(2751));
+    assert_eq!(brief.counted("suspended_gap"), Some(1952));
     assert_eq!(brief.blind_spots().count(), 1);
-    assert_inconclusive(&checked(1100..10_500, 1000..10_900));
-    assert_not_applicable(&checked(2000..5000, 1000..19_000));
+    assert_inconclusive(&checked(1100..12_500, 1000..12_900));
+    assert_valid(&checked(2000..5000, 1000..19_000));
 }
 
 #[test]
 fn cpu_starvation_does_not_turn_a_long_outage_under_a_suspended_bound_into_a_pass() {
     let starved =
         r#"9000 observer host - {"why":"starved","from_ns":2000000000,"until_ns":9000000000}"#;
-    for slow_until in [10_900, 19_000] {
+    for slow_until in [12_900, 19_000] {
         let checked = check_script(&format!(
             "{RUN}\n{}{}{}\n{starved}",
             status_reports(0, "n1 n1 n1", 1),
-            repeated_writes(1100..10_500, 1, "fail unavailable @n1"),
+            repeated_writes(1100..12_500, 200, "info timeout @n1"),
             fault_events(1000..slow_until, "slow", "n1-n2,n1-n3")
         ));
         let is_blamed_on_host = matches!(checked.verdict, Verdict::Unknown(crate::Reason::Host(_)));
@@ -384,7 +389,7 @@ fn cpu_starvation_does_not_turn_a_long_outage_under_a_suspended_bound_into_a_pas
 }
 
 #[test]
-fn an_instant_fault_excuses_one_election_timeout() {
+fn an_instant_fault_lasts_one_election_timeout() {
     let reset = |instant: bool| {
         format!(
             r#"1000 nemesis reset - {{"id":1,"phase":"begin","target":"n1","programs":"degraded","instant":{instant}}}
@@ -392,9 +397,9 @@ fn an_instant_fault_excuses_one_election_timeout() {
         )
     };
     let refused = |until| repeated_writes(1000..until, 1, "fail unavailable @n1");
-    assert!(has_outage(&[&refused(5000), &reset(true)]));
+    assert!(has_outage(&[&refused(7000), &reset(true)]));
     assert!(!has_outage(&[&refused(3500), &reset(true)]));
-    assert!(!has_outage(&[&refused(5000), &reset(false)]));
+    assert!(!has_outage(&[&refused(7000), &reset(false)]));
 }
 
 /// Group `a` on n1 and n3 always serves. Group `b` on n2 and n4 refuses from 2 s to 12 s.
@@ -441,18 +446,75 @@ fn reads_that_time_out_count_toward_the_gap_of_their_group() {
         "read - null -> info timeout",
     );
     let checked = check_script(&format!("param operations {functions}\n{text}"));
-    assert!(violation_summary(&checked).starts_with("One group completed no write: b"));
+    assert!(
+        violation_summary(&checked)
+            .starts_with("One group completed no write: no write in group b")
+    );
 }
 
 #[test]
 fn each_group_must_serve_while_its_voters_have_a_majority() {
     let voters = Some(["n1", "n2", "n5"]);
     let summary = violation_summary(&check_two_groups("n2", voters, true));
-    assert!(summary.starts_with("One group completed no write: b"));
+    assert!(summary.starts_with("One group completed no write: no write in group b"));
     assert_valid(&check_two_groups("n2,n5", voters, true));
     assert_valid(&check_two_groups("n2,n4", voters, true));
     assert_inconclusive(&check_two_groups("n2", voters, false));
     let guessed = check_two_groups("n2", None, true);
     assert_ne!(guessed.verdict, Verdict::Invalid);
     assert!(guessed.blind_spots().any(|spot| spot.contains("`voters`")));
+}
+
+#[test]
+fn a_group_without_a_leader_is_down_whichever_server_its_clients_choose() {
+    let text = two_groups("n2", Some(["n1", "n2", "n5"]), true);
+    let history = script::history("register", &text);
+    let events = history.events().map(|event| match event.kind() {
+        history::Kind::Fail => event.to_event().with_node("n2"),
+        _ => event.to_event(),
+    });
+    let history = testing::made::build(history.header.clone(), Vec::from_iter(events));
+    assert_invalid(&AVAILABILITY.check(&history, &Budget::unlimited()));
+}
+
+#[test]
+fn an_empty_queue_is_service_but_hides_no_failing_producer() {
+    let steady = serde_json::json!({"access": "write", "steady": true});
+    let functions =
+        serde_json::json!({"keys": "none", "functions": {"write": steady, "dequeue": steady}});
+    let empty = repeated_writes(1001..9000, 1, "fail no-message @n1").replace("write", "dequeue");
+    let with = |more: &str| has_outage(&[&format!("param operations {functions}"), &empty, more]);
+    assert!(!with(""));
+    assert!(with(&repeated_writes(
+        1000..9000,
+        1,
+        "fail unavailable @n1"
+    )));
+}
+
+#[test]
+fn waiting_for_a_held_lock_is_no_demand() {
+    let verdict = |more: &str| {
+        let text = format!(
+            "param bound_ms 2000\n0-1 A acquire L null -> 1\n10-5000 B acquire L null -> info timeout\n{more}"
+        );
+        AVAILABILITY
+            .check(&script::history("lock", &text), &Budget::unlimited())
+            .verdict
+    };
+    assert_eq!(verdict(""), Verdict::Valid);
+    assert_eq!(
+        verdict("100-101 A release L null -> null"),
+        Verdict::Invalid
+    );
+}
+
+#[test]
+fn a_client_that_is_blocked_in_a_call_is_still_waiting() {
+    let call = "param op_timeout_ms 500\n1000-1500 3 write x 1 -> info timeout @n1";
+    assert!(!has_outage(&[call]));
+    assert!(has_outage(&[
+        call,
+        &repeated_writes(1500..5000, 1, "fail client-blocked @n1")
+    ]));
 }

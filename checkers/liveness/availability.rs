@@ -6,7 +6,7 @@ use analysis::error_codes::has_own_code;
 use analysis::groups::GroupNames;
 use analysis::host_problems::workload_end_time;
 use analysis::leaders::Leaders;
-use analysis::spans::{join, within};
+use analysis::spans::{Spans, join, within};
 use analysis::unknown::not_applicable;
 use history::History;
 use verdict::words::{ms, span};
@@ -37,6 +37,8 @@ pub const NOTE: &str = "account: ";
 const PROPERTY: &str = "availability";
 /// How often one function must fail, while others are served, to rule out lost races.
 const FAILURES_MIN: usize = 10;
+/// Smaller totals are only the pauses between requests.
+const BLIND_SPOT_MIN: u64 = SECOND / 4;
 
 pub fn check(history: &History) -> Findings {
     let audit = Audit::of(history);
@@ -86,6 +88,8 @@ struct Audit {
     /// The accounts of the other violations.
     others: Vec<Account>,
     violations: Vec<Violation>,
+    /// The gaps that have exceeded their bound.
+    reported: Spans,
     /// Why the property cannot pass, although no bound was exceeded.
     doubt: Option<Undecided>,
     blind_spot: Option<String>,
@@ -122,12 +126,12 @@ impl Audit {
         }
         if let Some(recovery) = window.and_then(|window| Recovery::of(detector, window)) {
             let (stalls, accounts) = recovery.stalls();
-            let stuck = reported_by(PROPERTY, history, &stalls);
-            for (unit, gaps) in recovery
-                .past_outages()
-                .into_iter()
-                .filter(|_| stuck.is_empty())
-            {
+            audit
+                .violations
+                .extend(reported_by(PROPERTY, history, &stalls));
+            audit.mark_reported(accounts.as_slice());
+            audit.others.extend(accounts);
+            for (unit, gaps) in recovery.past_outages() {
                 audit.judge(
                     detector,
                     unit,
@@ -136,14 +140,12 @@ impl Audit {
                     "the system's `recovery-time`",
                 );
             }
-            audit.others.extend(accounts);
-            audit.violations.extend(stuck);
         }
         audit.judge_leaders(detector, &writes);
         audit
     }
 
-    /// Reports the worst of these gaps, unless a wider unit has already shown an outage.
+    /// Reports the worst of these gaps, unless a wider unit has already shown an outage at that time.
     fn judge(
         &mut self,
         detector: &Detector<'_>,
@@ -152,10 +154,14 @@ impl Audit {
         kind: ViolationKind,
         setting: &str,
     ) {
-        let Some(gap) = self
-            .worst_excess(detector, gaps)
-            .filter(|_| self.violations.is_empty())
-        else {
+        let mut gaps = gaps.to_vec();
+        gaps.retain(|it| within(&self.reported, it.from, it.to).next().is_none());
+        self.mark_reported(&gaps);
+        let is_new = self
+            .violations
+            .iter()
+            .all(|it| it.kind.as_ref() != Some(&kind));
+        let Some(gap) = self.worst_excess(detector, &gaps).filter(|_| is_new) else {
             return;
         };
         let (subject, account) = (unit.subject(), gap.to_string());
@@ -172,6 +178,15 @@ impl Audit {
         ));
         self.others
             .extend((!self.gaps.contains(gap)).then(|| gap.clone()));
+    }
+
+    fn mark_reported(&mut self, gaps: &[Account]) {
+        self.reported.extend(
+            gaps.iter()
+                .filter(|it| it.is_exceeded())
+                .map(|it| (it.from, it.to)),
+        );
+        self.reported = join(std::mem::take(&mut self.reported));
     }
 
     /// The gap that exceeds its bound the most. Notes a doubt if only a busy host keeps one within it.
@@ -396,12 +411,13 @@ impl Audit {
             .gaps
             .iter()
             .filter(|it| !it.is_exceeded() && it.bound.is_some_and(|ns| it.length() > ns));
-        let excused = totals(long.flat_map(|it| &it.parts));
+        let mut excused = totals(long.flat_map(|it| &it.parts));
         result.counts.extend(
             excused
                 .iter()
                 .map(|(it, ns)| Count::ms("excused", ms(*ns)).of(it.reason.id())),
         );
+        excused.retain(|it| it.1 >= BLIND_SPOT_MIN);
         if !excused.is_empty() {
             let (subject, text) = (
                 Subject::Property(PROPERTY.to_owned()),

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use analysis::spans::{Spans, difference, join};
-use quorum::{Cause, Conditions, Impairment, Leader};
+use quorum::{Cause, Conditions, Impairment, Leader, majority};
 
 use crate::cluster::Period;
 use crate::detector::Detector;
@@ -41,6 +41,24 @@ impl Demand {
         Demand {
             clear: vec![(0, u64::MAX)],
             ..Demand::default()
+        }
+    }
+}
+
+/// Failures in a row.
+struct Failures {
+    /// The start of the time that they have not yet been shown to cover.
+    since: u64,
+    length: usize,
+    timeouts: usize,
+}
+
+impl Failures {
+    fn since(since: u64) -> Failures {
+        Failures {
+            since,
+            length: 0,
+            timeouts: 0,
         }
     }
 }
@@ -95,22 +113,27 @@ impl<'a, 'h> Paths<'a, 'h> {
                 is_per_thread.then_some(request.thread),
                 self.unit.needs_leader && request.is_write,
             );
-            let (since, length) = streaks.entry(key).or_insert((request.start, 0));
-            if self.unit.needs_leader && !request.is_write && request.follows_service {
-                (*since, *length) = (request.start, 0);
+            let streak = streaks.entry(key).or_insert(Failures::since(request.start));
+            if is_per_thread
+                && self.unit.scope == Scope::Anywhere
+                && !request.is_write
+                && request.follows_service
+            {
+                *streak = Failures::since(request.start);
             }
-            *length += 1;
-            if self.is_conclusive(request, first, *length, &asked) {
+            streak.length += 1;
+            streak.timeouts += usize::from(request.gave_up);
+            if self.is_conclusive(request, first, streak, &asked) {
                 for it in self
                     .timeline
-                    .between(*since, request.end)
+                    .between(streak.since, request.end)
                     .iter()
                     .filter(|it| it.epoch == epoch)
                 {
-                    let span = (it.from.max(*since), it.to.min(request.end));
+                    let span = (it.from.max(streak.since), it.to.min(request.end));
                     self.add(&mut demand, request, span, self.obstacle(request, it));
                 }
-                *since = request.start;
+                streak.since = request.start;
             }
         }
         for spans in [&mut demand.clear, &mut demand.refused]
@@ -137,7 +160,7 @@ impl<'a, 'h> Paths<'a, 'h> {
         }
         let mut clear = vec![span];
         if !self.unit.needs_leader {
-            clear = difference(&clear, self.detector.unready(request.op.node()));
+            clear = difference(&clear, self.detector.unready(request.op.invoke.node()));
             demand
                 .hindered
                 .entry(Reason::Starting.by(None))
@@ -158,9 +181,10 @@ impl<'a, 'h> Paths<'a, 'h> {
         for it in intervals {
             let obstacle = self.obstacle(request, it);
             let is_astray = it.leader != intervals[0].leader && it.leader != Leader::Unknown
-                || it
-                    .excuse
-                    .is_some_and(|it| it.reason <= Reason::UnstableLinks)
+                || self.detector.election > 0
+                    && it
+                        .excuse
+                        .is_some_and(|it| it.reason <= Reason::UnstableLinks)
                 || self.may_be_astray(request, it);
             lost = lost
                 .or(obstacle)
@@ -197,7 +221,7 @@ impl<'a, 'h> Paths<'a, 'h> {
         };
         let is_proven =
             request.proven_at > period.from.max(interval.epoch) && !self.servers().any(is_flaky);
-        request.op.node().is_none()
+        self.server(request, interval).is_none()
             && !is_proven
             && (interval.has_straggler
                 || self.servers().any(|server| {
@@ -215,7 +239,7 @@ impl<'a, 'h> Paths<'a, 'h> {
                 .map(|it| Reason::ClientFault.by(it.fault))
                 .or_else(|| self.of_server(request, server, interval))
         };
-        let of_path = match (request.op.node(), interval.leader) {
+        let of_path = match (self.server(request, interval), interval.leader) {
             (Some(server), _) => via(server),
             (None, Leader::Missing | Leader::Stale) => self.servers().map(via).min().flatten(),
             // A key, a group or a client may be bound to the server that has a fault.
@@ -357,7 +381,9 @@ impl<'a, 'h> Paths<'a, 'h> {
         &self,
         request: &Request<'h>,
         interval: &Interval<'h>,
-        length: usize,
+        &Failures {
+            length, timeouts, ..
+        }: &Failures,
         asked: &BTreeSet<&str>,
     ) -> bool {
         let is_ruled_out =
@@ -367,11 +393,29 @@ impl<'a, 'h> Paths<'a, 'h> {
             _ if !self.unit.needs_leader && request.reply != Reply::Redirected => {
                 length >= STREAK_MIN
             }
-            // The client may have to try every server to find the leader.
-            (None, _) => length >= STREAK_MIN + self.servers().count(),
+            // The client may have to try every server to find the leader, but only a minority may hang.
+            (None, _) => {
+                let (servers, conditions) =
+                    (self.servers().count(), &self.period(interval).conditions);
+                let reaches_all = || {
+                    self.servers()
+                        .all(|it| self.of_client(request, it, conditions).is_none())
+                };
+                length >= STREAK_MIN + servers
+                    || timeouts >= STREAK_MIN.max(majority(servers)) && reaches_all()
+            }
             // A server that no client tried may be the leader.
             (Some(_), Leader::Unknown) => length >= STREAK_MIN && self.servers().all(is_ruled_out),
             (Some(_), _) => length >= STREAK_MIN,
+        }
+    }
+
+    /// The server that a request was bound to. A client that chose one itself must find another if a part
+    /// stays down, and had no better choice if there was no leader.
+    fn server(&self, request: &Request<'h>, interval: &Interval<'h>) -> Option<&'h str> {
+        match self.unit.needs_leader && !interval.is_leaderless() {
+            true => request.op.node(),
+            false => request.op.invoke.node(),
         }
     }
 

@@ -30,7 +30,7 @@ const RECOVERY_ELECTIONS: u64 = 2;
 /// split, but not forever.
 const ELECTIONS_MAX: usize = 3;
 /// A margin over a bound, in election timeouts, that slowness alone does not explain.
-const FAR_ELECTIONS: u64 = 6;
+const FAR_ELECTIONS: u64 = 4;
 
 #[derive(Clone, Copy)]
 pub(crate) struct Bound {
@@ -360,12 +360,12 @@ impl<'h> Detector<'h> {
                 .filter(|at| !is_covered(at))
                 .take(elections_max),
         );
-        allowances.extend(elections.into_iter().map(|at| {
-            (
-                (at, at.saturating_add(self.election)),
-                Reason::Election.by(None),
-            )
-        }));
+        let mut until = from;
+        for at in elections {
+            let begin = at.max(until);
+            until = begin.saturating_add(self.election);
+            allowances.push(((begin, until), Reason::Election.by(None)));
+        }
         allowances
     }
 
@@ -423,7 +423,7 @@ fn dispel_doubts<'h>(
         let disrupted = timeline
             .last_disruption(interval.from)
             .map_or(0, |it| it.at);
-        let delay = election.saturating_mul(FAR_ELECTIONS);
+        let delay = election.saturating_mul(RECOVERY_ELECTIONS + FAR_ELECTIONS);
         let doubt = interval.excuse.and_then(|it| match it.reason {
             Reason::Starting | Reason::DamagedQuorum => Some((it.reason, disrupted)),
             Reason::SkewedClocks if election > 0 => {

@@ -218,11 +218,15 @@ impl<'h> Timeline<'h> {
                 || changes_leader && matches!(last.leader, Leader::Node(_));
             let is_brief = it.to - it.from < election / 2
                 && !matches!(it.effect.kind, Kind::Killed | Kind::Changing);
+            let is_mild = matches!(
+                it.effect.kind,
+                Kind::Impaired | Kind::Clock | Kind::Degraded
+            ) && self.terms.last().is_none_or(|&at| at < it.from);
             if is_certain || changes_leader || may_hit_leader {
                 self.disruptions.push(Disruption {
                     at: period.from,
                     episode,
-                    is_doubtful: !is_certain || is_brief,
+                    is_doubtful: !is_certain || is_brief || is_mild,
                 });
             }
         }

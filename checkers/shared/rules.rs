@@ -3,7 +3,7 @@
 
 use analysis::faults::faults;
 use analysis::spans::{Spans, covered_ns};
-use history::{History, RecordedFault, Rule};
+use history::{History, Op, RecordedFault, Rule};
 use liveness::suspicion::Suspicion;
 use liveness::{Account, FinalState, Window};
 
@@ -21,6 +21,7 @@ pub(crate) struct Rules {
     pub(crate) certain_quorum_losses: fn(&History) -> Spans,
     kept_majority: fn(&History) -> KeptMajority,
     accounts: fn(&History) -> Vec<Account>,
+    is_served: fn(&Op<'_>) -> bool,
 }
 
 static CURRENT: Rules = Rules {
@@ -41,6 +42,7 @@ static CURRENT: Rules = Rules {
         })
     },
     accounts: liveness::availability::accounts,
+    is_served: analysis::error_codes::is_answered,
 };
 
 static LEGACY: Rules = Rules {
@@ -52,6 +54,7 @@ static LEGACY: Rules = Rules {
     certain_quorum_losses: legacy::certain_quorum_losses,
     kept_majority: |_| Box::new(|fault| !legacy::lost_majority(fault)),
     accounts: |_| Vec::new(),
+    is_served: |op| op.is_ok() || op.error().is_some_and(|error| error.starts_with("held")),
 };
 
 impl Rules {
@@ -61,6 +64,11 @@ impl Rules {
             false => &LEGACY,
         }
     }
+}
+
+/// Whether a reply shows that the system works.
+pub fn is_served(op: &Op<'_>) -> bool {
+    (Rules::of(op.invoke.history()).is_served)(op)
 }
 
 /// Tells which faults of a history left a majority.

@@ -41,7 +41,8 @@ pub(crate) fn unmet_obligations(evidence: &Evidence<'_>) -> Vec<String> {
         ),
         Some(Recovery::Ready)
             if Window::of(evidence.history).is_some()
-                || evidence.history.header.follows(Rule::ACCOUNTED_TIME) =>
+                || evidence.history.header.is_of_run()
+                    && evidence.history.header.follows(Rule::ACCOUNTED_TIME) =>
         {
             None
         }
@@ -122,10 +123,10 @@ fn served_request_after_faults(evidence: &Evidence<'_>) -> bool {
                 Meaning::Acquire | Meaning::Renew | Meaning::Release
             )
     };
-    let is_held = |op: Op<'_>| op.error().is_some_and(|error| error.starts_with("held"));
+
     let newest_first = evidence.history.ops().rev();
     let mut recent = newest_first.take_while(|op| op.start() >= since_ns);
-    recent.any(|op| targets_system(op) && (op.is_ok() || is_held(op)))
+    recent.any(|op| targets_system(op) && checkers::account::is_served(&op))
 }
 
 /// When a fault last restarted the programs of each node.

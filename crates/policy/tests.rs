@@ -106,7 +106,12 @@ impl TestRun {
             if self.has_until {
                 value["until"] = json!({"met": true});
             }
-            events.push(fault_event(self.fault_ms[at], "freeze", value));
+            let name = if self.target.contains('-') {
+                "cut"
+            } else {
+                "freeze"
+            };
+            events.push(fault_event(self.fault_ms[at], name, value));
         }
         events.push(workload_stop_event(self.stopped_ms));
         events.extend([self.obligations.to_event(), self.recovery.to_event()]);

@@ -122,7 +122,7 @@ fn a_second_workload_fills_no_gap() {
 }
 
 #[test]
-fn a_periodic_fault_restarts_the_bound_only_if_it_hits_the_leader() {
+fn a_periodic_fault_grants_recoveries_only_if_it_stops_the_leader() {
     for (mut run, verdict) in runs() {
         for (effect, target, expected) in [
             (r#""programs":"frozen""#, "n3", &verdict),
@@ -142,7 +142,7 @@ fn a_periodic_fault_restarts_the_bound_only_if_it_hits_the_leader() {
                 )
             };
             run.extra = lines(800, |at| {
-                event(at, "begin") + "\n" + &event(at + run.every_ms as u64, "end")
+                event(at, "begin") + "\n" + &event(at + 600, "end")
             });
             assert_eq!(
                 &run.verdict(),

@@ -182,7 +182,7 @@ fn a_verdict_prints_its_account() {
     assert_eq!(
         summary,
         "No write completed for 14.1 s: 8.0 s without a quorum (fault 1), 2.0 s for recovery (fault 1), \
-         0.1 s between retries, 4.0 s counted; the bound is 2.0 s, which `availability-bound` can raise"
+         99 ms between retries, 4.0 s counted; the bound is 2.0 s, which `availability-bound` can raise"
     );
     run.outage.1 = 15_000;
     let passed = run.check("");

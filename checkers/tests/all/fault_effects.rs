@@ -134,7 +134,7 @@ fn the_default_availability_bound_needs_a_reliable_leader_and_quorum() {
     );
     assert_eq!(with("n1", RUNNING, ""), Invalid);
     assert_eq!(with("n2", DEGRADED, ""), Invalid);
-    assert!(is_undecided(with("n2,n3", DEGRADED, "")));
+    assert_eq!(with("n2,n3", DEGRADED, ""), Valid);
     assert_eq!(
         with("n2,n3", &format!(r#"{DEGRADED},"members":["n1"]"#), ""),
         Invalid

@@ -72,7 +72,10 @@ fn every_violation_has_the_kind_and_detail_that_its_summary_suggests() {
         let (name, example) = (checker.name(), checker.example());
         let compare = |history: &History| {
             for violation in violations(checker, history) {
-                let text = violation.clone().into();
+                let mut text: checkers::Counterexample = violation.clone().into();
+                // Earlier releases named no setting.
+                text.summary
+                    .truncate(text.summary.find(", which `").unwrap_or(usize::MAX));
                 let suggested = prose::kind(&text, history).fingerprint(name);
                 let found = violation.kind.map(|kind| kind.fingerprint(name));
                 prop_assert_eq!(found, Some(suggested), "{}", text.summary);

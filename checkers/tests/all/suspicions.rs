@@ -302,7 +302,7 @@ fn fault(id: u64, fields: &str, from_ms: u64, to_ms: u64) -> String {
 }
 
 #[test]
-fn a_suspension_is_a_share_of_the_elapsed_time_and_hides_no_far_outage() {
+fn slow_links_are_no_blind_spot_while_writes_are_served() {
     let slow = r#""target":"n1-n2","links":"impaired""#;
     let busy = [
         host("waited", 0, 10_000, 5000),
@@ -311,13 +311,10 @@ fn a_suspension_is_a_share_of_the_elapsed_time_and_hides_no_far_outage() {
     ];
     let brief = outage(0, "", &busy.join("\n"));
     assert_eq!(brief.verdict, Verdict::Valid);
-    assert!(
-        brief.notes[0].contains("suspended for 1.0 s of 9.9 s"),
-        "{brief:?}"
-    );
+    assert_eq!(brief.blind_spots().count(), 0);
     let periodic = each_second(0..10, |ms| fault(ms + 1, slow, ms, ms + 900));
     let hidden = outage(9000, "unavailable", &periodic).verdict.describe();
-    assert!(hidden.starts_with("unknown(no write completed"), "{hidden}");
+    assert!(hidden.starts_with("unknown(no write for"), "{hidden}");
 }
 
 #[test]
@@ -339,4 +336,25 @@ fn a_slow_start_is_no_outage_but_a_running_server_that_refuses_is() {
         outage(8000, "unavailable", &declared).verdict,
         Verdict::Valid
     );
+}
+
+#[test]
+fn one_consumer_must_get_some_of_the_waiting_messages() {
+    let with = |receiver: fn(u64) -> u64| {
+        confirmed_stall(&[&each_second(0..50, |ms| {
+            let (missed, taken) = (ms + 10, ms + 20);
+            format!(
+                "{ms}-{ms} A enqueue - {ms} -> {ms}
+                {missed}-{missed} B dequeue - null -> fail no-message @n2
+                {taken}-{taken} C dequeue - null -> {ms} @n{}",
+                receiver(ms / 1000)
+            )
+        })])
+    };
+    assert_eq!(
+        with(|turn| 1 + turn % 2 * 2),
+        Some(Symptom::StalledConsumers)
+    );
+    assert_eq!(with(|turn| 1 + turn % 3), None);
+    assert_eq!(with(|_| 1), None, "a queue may have one active consumer");
 }

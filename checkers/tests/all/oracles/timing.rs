@@ -60,7 +60,7 @@ fn history_with_faults(steps: &[Step], faults: &[Fault], params: Value) -> Histo
 }
 
 /// The longest time, in ms, in which clients tried to write but none succeeded, although a majority
-/// was available. Clients count as trying while a write is pending that no outage may have lost, and
+/// was available. Clients count as trying while a write is pending, and
 /// during three or more refusals.
 fn longest_write_outage_ms(history: &History, faults: &[Fault]) -> u64 {
     let writes: Vec<_> = history.ops().filter(|op| op.f() == "write").collect();
@@ -92,8 +92,7 @@ fn longest_write_outage_ms(history: &History, faults: &[Fault]) -> u64 {
                 && is_in_gap
                 && !(start(op).min(instant) + 1..=start(op).max(instant)).any(changes)
         }));
-        counted()
-            .any(|op| (start(op)..end(op)).contains(&instant) && !(start(op)..instant).any(out))
+        counted().any(|op| (start(op)..end(op)).contains(&instant))
             || streak.len() >= 3
                 && start(streak[0]) <= instant
                 && streak[2..].iter().any(|op| instant < end(op))
