@@ -287,3 +287,14 @@ fn a_role_excuses_a_stall_only_without_its_quorum() {
     };
     assert!(has_stall(1) && !has_stall(2));
 }
+
+#[test]
+fn an_unrelated_fault_until_the_end_hides_no_stall() {
+    let stalls = stalls_with_requests(&PAUSE.replace("4000", "29990"), |i, late| {
+        register_op_line(i, (late && i % 5 == 4).then_some("unavailable"))
+    });
+    assert_eq!(
+        violation_title(&stalls),
+        Some("A key never recovered: read on key k4")
+    );
+}

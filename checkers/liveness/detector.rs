@@ -254,8 +254,14 @@ impl<'h> Detector<'h> {
             .filter(|_| self.declared_outages.is_none())
         {
             let span = vec![(it.from, it.to)];
+            let conditions = &self.cluster.periods[it.period].conditions;
+            let has_sound_leader =
+                matches!(it.leader, Leader::Node(node) if conditions.node(node).is_none());
             match it.excuse {
-                Some(why) if why.reason == Reason::SlowLinks => {
+                Some(why)
+                    if why.reason == Reason::SlowLinks
+                        || why.reason == Reason::SkewedClocks && has_sound_leader =>
+                {
                     excuse(&difference(&span, &demand.refused), why)
                 }
                 Some(why) => excuse(&span, why),

@@ -225,16 +225,20 @@ impl<'a, 'h> Recovery<'a, 'h> {
         let served = unit.last_served(now)?.end;
         let requests = unit.requests_in(served, now);
         let mut failures = requests.clone();
+        let is_after_healing = |it: &&Request<'_>| {
+            it.op
+                .completion
+                .is_none_or(|reply| reply.time() > state.healed_ns)
+        };
+        // The healing of an unrelated fault must not clear a suspicion.
         failures.retain(|it| {
-            let end = it.op.completion.map_or(now, |reply| reply.time());
-            end > state.healed_ns
-                && it
-                    .op
-                    .invoke
-                    .node()
-                    .is_none_or(|node| !state.down.contains(&node))
+            let server = it.op.invoke.node();
+            let is_explained = self.detector.timeline.at(it.start).excuse.is_some()
+                || server.is_some_and(|node| self.detector.was_hit(node, it.start, it.end));
+            (is_after_healing(it) || !is_explained)
+                && server.is_none_or(|node| !state.down.contains(&node))
         });
-        let since = failures.first()?.start.max(served).max(state.healed_ns);
+        let since = failures.first()?.start.max(served);
         let bound = self.bound_for(unit, &failures);
         let gap = self
             .detector
@@ -247,10 +251,14 @@ impl<'a, 'h> Recovery<'a, 'h> {
         let is_stalled = match unit.scope {
             // The next call may be far away.
             Scope::Anywhere if !unit.is_steady && self.is_refused_selectively(&failures) => true,
-            Scope::Server(_) | Scope::Group(_) if unit.is_steady && served < state.healed_ns => {
+            Scope::Server(_) | Scope::Group(_)
+                if unit.is_steady
+                    && served < state.healed_ns
+                    && failures.iter().any(is_after_healing) =>
+            {
                 true
             }
-            Scope::Client(..) => is_in_use && gap.counted_at_most() >= SECOND,
+            Scope::Client(..) if gap.counted_at_most() >= SECOND => is_in_use,
             _ => is_in_use && is_sustained && now.saturating_sub(since) >= SECOND,
         };
         if !is_stalled {

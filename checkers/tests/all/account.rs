@@ -221,6 +221,7 @@ fn faults_near_an_outage_do_not_hide_it() {
             (5000, 15_000, on("killed", &["n5"])),
         ],
         vec![(1000, 20_000, slow.clone())],
+        vec![(4000, 20_000, on("clock", &["n2", "n3", "n4"]))],
         vec![(1000, 20_000, on("degraded", &["c1", "c2", "c3"]))],
         vec![(1000, 10, on("damaged", &["n2", "n3", "n4"]))],
     ] {
