@@ -67,8 +67,10 @@ fn normalize_custom_message(message: &str, history: &History) -> String {
 
 /// The kind of violation: the summary's words before the first one that varies between runs.
 fn violation_kind(summary: &str, history: &History) -> String {
-    // A quoted pattern comes from the configuration, so it is the same in every run.
+    // A quoted pattern comes from the configuration, so it is the same in every run. An account
+    // quotes a setting, but only after its numbers.
     if let Some((title, rest)) = summary.split_once(" `")
+        && !title.contains(" counted; the bound is ")
         && let Some((pattern, _)) = rest.split_once('`')
     {
         return slug(&format!("{title} {pattern}"));

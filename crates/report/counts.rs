@@ -96,7 +96,8 @@ pub fn format_all(counts: &[Count]) -> String {
                 .last()
                 .is_some_and(|last| is_episode_count_of(count, last)),
         };
-        if is_listed {
+        // The account states its parts in words.
+        if is_listed || count.name == "gap_part" {
             continue;
         }
         let episodes = counts

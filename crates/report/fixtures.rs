@@ -130,7 +130,7 @@ impl HistoryScript {
     }
 
     fn finish(mut self) -> History {
-        self.events.sort_by_key(|event| event.time);
+        self.events.sort_by_cached_key(|event| event.time);
         let mut builder = HistoryBuilder::new(self.header);
         for event in &self.events {
             builder
@@ -317,6 +317,41 @@ fn register_run_asserting(cell: &str, asserted: &[&str]) -> (RunResult, History)
         })
         .collect();
     run_checkers(&mut run, &history, asserted, &["election-churn"]);
+    (run, history)
+}
+
+/// A run of 30 s in which two of three servers are paused from 5 s to 12 s. Writes are refused from
+/// the start of the pause until `recovery_s`.
+pub fn lost_quorum_run(recovery_s: u64) -> (RunResult, History) {
+    let mut script = HistoryScript::new("register", 3);
+    script.header = script.header.with_rules();
+    let params = &mut script.header.params;
+    params.insert("election_timeout_ms".to_owned(), json!(1000));
+    for n in 0..300 {
+        let from = n * 100 * MS;
+        let event = |at, kind| {
+            Event::new(at, Process::Number(0), kind, "write", json!(n))
+                .with_key("x")
+                .with_node("n1")
+        };
+        let mut completion = event(from + MS, Kind::Ok);
+        if (5 * S..recovery_s * S).contains(&from) {
+            completion = event(from + MS, Kind::Fail);
+            completion.error = Some("unavailable".to_owned());
+        }
+        script.push(event(from, Kind::Invoke));
+        script.push(completion);
+    }
+    for (at, phase) in [(5 * S, "begin"), (12 * S, "end")] {
+        let value = json!({"id": 1, "phase": phase, "target": ["n2", "n3"], "verified": true, "programs": "frozen"});
+        script.push_fault(at, "freeze", value);
+    }
+    script.poll_leaders(30 * S, |node, at| {
+        (node == "n1" || !(5 * S..12 * S).contains(&at)).then_some((Some("n1"), 1))
+    });
+    let history = script.finish();
+    let mut run = base_run_result("register/lost-quorum", "register", &history);
+    run_checkers(&mut run, &history, &["availability"], &[]);
     (run, history)
 }
 

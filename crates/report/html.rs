@@ -206,6 +206,7 @@ impl Page<'_> {
                         (run.system.name) " " (run.system.version)
                         @if let Some(violation_age) = self.first_seen_label() { " · " b { (violation_age) } } }
                     p { (text::truncate_long(&run.sentence)) }
+                    @for account in run.account_lines() { p.more { (account) } }
                     @for spot in run.blind_spot_lines() { p { (spot) } }
                     @if matches!(run.outcome, Outcome::Violation | Outcome::KnownViolation | Outcome::Passed) { (self.verdict_caveats()) }
                 }

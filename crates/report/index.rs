@@ -156,12 +156,17 @@ pub fn markdown(night: &Night, exit: Exit) -> String {
     }
     sections.push("\n\n| cell | result | evidence | took |\n|---|---|---|--:|\n".to_owned());
     sections.extend(not_passed.iter().chain(&passed).map(|cell| {
-        let power = cell.run.power.iter();
-        let power: String = power
-            .map(|power| format!("; {}", markdown::text(power)))
+        let remarks = cell
+            .run
+            .power
+            .iter()
+            .cloned()
+            .chain(cell.run.account_lines());
+        let remarks: String = remarks
+            .map(|remark| format!("; {}", markdown::text(&remark)))
             .collect();
         format!(
-            "| {} | {} | {}{power} | {} |\n",
+            "| {} | {} | {}{remarks} | {} |\n",
             markdown::text(&cell.run.cell),
             Label::of(cell.run),
             sentence::describe_evidence(cell.run),
@@ -245,6 +250,7 @@ fn cell_row(cell: &Cell<'_>, night: &Night) -> Markup {
             td.any {
                 (text::truncate_long(&run.sentence))
                 @for fingerprint in violation_fingerprints(run) { br; small { "fingerprint " code { (fingerprint) } } }
+                @for account in run.account_lines() { br; small { (account) } }
                 @for spot in run.blind_spot_lines() { br; small { (spot) } }
                 @for known in run.not_seen() { br; b { (describe_unreproduced_violation(known)) } }
             }
@@ -379,8 +385,8 @@ mod tests {
             cell,
             ..run.clone()
         };
-        let mut runs: Vec<RunResult> = (0..20_000)
-            .map(|n| named(&passed, format!("cell-{n}")))
+        let mut runs: Vec<RunResult> = (0..4_000)
+            .map(|n| named(&passed, format!("cell-{n:0>250}")))
             .collect();
         runs.push(named(&fixtures::stale_write_run().0, "red".to_owned()));
         let night = fixtures::suite_run_of(runs);

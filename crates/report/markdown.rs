@@ -27,8 +27,12 @@ fn write_report(out: &mut String, run: &RunResult) -> fmt::Result {
         text(&run.cell)
     )?;
     writeln!(out, "{}\n", text(&text::truncate_long(&run.sentence)))?;
-    for spot in run.blind_spot_lines().take(ROWS_MAX) {
-        writeln!(out, "> {}\n", text(&spot))?;
+    for line in run
+        .account_lines()
+        .chain(run.blind_spot_lines())
+        .take(ROWS_MAX)
+    {
+        writeln!(out, "> {}\n", text(&line))?;
     }
     write_run_details(out, run)?;
     write_properties(out, &run.properties)?;

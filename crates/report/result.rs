@@ -8,10 +8,15 @@ mod migration;
 
 use std::collections::BTreeMap;
 
-use checkers::{BlindSpot, Checked};
+use checkers::{BlindSpot, Checked, account};
 use chrono::{DateTime, TimeDelta, Utc};
 pub use policy::{Exit, Known, Outcome, Property, Stage};
 use serde::{Deserialize, Serialize};
+
+use crate::text;
+
+/// The checker that accounts for gaps in service.
+const AVAILABILITY: &str = "availability";
 
 /// Version of `result.json`.
 pub const RESULT_SCHEMA: u32 = 2;
@@ -152,7 +157,38 @@ impl RunResult {
     /// The blind spots, each as a line for a report.
     pub(crate) fn blind_spot_lines(&self) -> impl Iterator<Item = String> {
         let spots = self.blind_spots().into_iter();
-        spots.map(|spot| format!("blind spot: {}", crate::text::truncate_long(spot)))
+        spots.map(|spot| format!("blind spot: {}", text::truncate_long(spot)))
+    }
+
+    /// The results of `availability`: one, or one for each violation.
+    pub(crate) fn availability(&self) -> impl Iterator<Item = &Checked> {
+        let all = self.properties.iter();
+        all.filter(|it| it.name == AVAILABILITY)
+            .map(|it| &it.checked)
+    }
+
+    /// Whether this property's violations have accounts in their summaries, unlike older results.
+    #[doc(hidden)]
+    pub fn has_accounts(&self, property: &str) -> bool {
+        let mut counts = self.availability().flat_map(|checked| &checked.counts);
+        property == AVAILABILITY && counts.any(|count| count.name == "gap_part")
+    }
+
+    /// The accounts of `availability`, each as a line for a report, except one that the run's
+    /// sentence shows in full.
+    pub(crate) fn account_lines(&self) -> impl Iterator<Item = String> {
+        let shown = text::truncate_long(&self.sentence);
+        let violations = self
+            .availability()
+            .filter(|_| self.has_accounts(AVAILABILITY))
+            .filter_map(|checked| Some(&checked.counterexample.as_ref()?.summary))
+            .filter(move |summary| !shown.contains(&text::capitalised(summary)))
+            .map(|summary| format!("{}{summary}", account::NOTE));
+        let notes = self.availability().flat_map(|checked| &checked.notes);
+        let notes = notes.filter(|note| note.starts_with(account::NOTE));
+        violations
+            .chain(notes.cloned())
+            .map(|line| text::truncate_account(&line))
     }
 
     /// The notes of `coverage` that are not blind spots.

@@ -123,7 +123,7 @@ pub fn suite(cells: &[Cell<'_>], width: usize) -> String {
     out
 }
 
-/// Like [`suite`], but a passing cell gets one line, followed only by its caveats.
+/// Like [`suite`], but a passing cell gets one line, followed only by its accounts and caveats.
 pub fn brief_suite(cells: &[Cell<'_>], width: usize) -> String {
     let (mut out, mut others) = (String::new(), Vec::new());
     for &Cell { run, dir } in cells {
@@ -136,8 +136,8 @@ pub fn brief_suite(cells: &[Cell<'_>], width: usize) -> String {
             sentence::describe_evidence_briefly(run),
         );
         out.push_str(&format!("{}  {id}: {evidence}\n", outcome_label(run)));
-        for caveat in caveat_lines(run) {
-            out.push_str(&wrap_indented(&text::printable(&caveat), width));
+        for line in run.account_lines().chain(caveat_lines(run)) {
+            out.push_str(&wrap_indented(&text::printable(&line), width));
         }
     }
     if !others.is_empty() {
@@ -261,6 +261,7 @@ fn describe_evidence(cell: &Cell<'_>, with_dir: bool) -> String {
     }
     lines.push(sentence::describe_evidence_briefly(run));
     lines.extend(main_assertion_counts(run));
+    lines.extend(run.account_lines());
     lines.extend(caveat_lines(run));
     if with_dir {
         lines.push(cell.dir.to_owned());
@@ -334,7 +335,7 @@ pub fn properties(rows: &[(&str, bool, &Checked)], width: usize) -> String {
 
 /// A checker's finding, counts, notes and parameters, one per line.
 fn checker_details(checked: &Checked) -> String {
-    let notes = checked.notes.iter().map(|note| text::truncate_long(note));
+    let notes = checked.notes.iter().map(|note| text::truncate_note(note));
     let lines: Vec<String> = counterexample_or_unknown_reason(checked)
         .into_iter()
         .chain([counts::format_all(&checked.counts)])

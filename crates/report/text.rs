@@ -91,6 +91,19 @@ pub fn truncate_long(text: &str) -> String {
     truncate_chars(text, TEXT_CHARS_MAX)
 }
 
+/// Like [`truncate_long`], but with room for every reason that an account may list.
+pub fn truncate_account(account: &str) -> String {
+    truncate_chars(account, 4 * TEXT_CHARS_MAX)
+}
+
+/// Truncates a checker's note.
+pub fn truncate_note(note: &str) -> String {
+    match note.starts_with(checkers::account::NOTE) {
+        true => truncate_account(note),
+        false => truncate_long(note),
+    }
+}
+
 fn truncate_chars(text: &str, chars_max: usize) -> String {
     match text.char_indices().nth(chars_max) {
         Some((end, _)) => format!("{}… ({} bytes in total)", &text[..end], text.len()),

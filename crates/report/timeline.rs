@@ -1,9 +1,10 @@
-//! Computes the timeline of a run: lanes, fault bands, elections and the gaps between leaders.
+//! Computes the timeline of a run: lanes, fault bands, elections and gaps in leadership and service.
 //!
 //! Each part takes one pass over the history. An interval without observations has its own state
 //! ([`State::Unseen`]) and never inherits the previous one. Charts are drawn in `plot/`, and only
 //! checkers decide what is a violation.
 
+mod accounts;
 mod bands;
 mod holders;
 mod leaders;
@@ -14,6 +15,7 @@ use history::{History, Meaning};
 
 use crate::result::RunResult;
 
+pub use accounts::ServiceGaps;
 pub use bands::FaultBand;
 pub use leaders::{LeaderGap, Leadership, describe_gaps};
 
@@ -29,6 +31,8 @@ pub struct Timeline {
     pub holders: Vec<Lane>,
     /// The number of lock holder lanes omitted from the chart.
     pub holders_left_out: usize,
+    /// The gaps in service, if `availability` accounted for them.
+    pub service: ServiceGaps,
     /// The observed leaderships, in time order.
     pub leaderships: Vec<Leadership>,
     /// The gaps between leaderships.
@@ -38,9 +42,9 @@ pub struct Timeline {
     views: Vec<leaders::ReportedLeaders>,
 }
 
-/// One row of the timeline chart, for a server or a lock holder.
+/// One row of the timeline chart, for a server, a lock holder or a unit of service.
 pub struct Lane {
-    /// The node, or the client and its lock.
+    /// The node, the client and its lock, or what was not served.
     pub name: String,
     /// The lane's states, in order and without overlaps.
     pub segments: Vec<Segment>,
@@ -69,7 +73,7 @@ pub struct Segment {
     pub label: String,
 }
 
-/// The state of a node or client, in ascending order of significance.
+/// The state of a node, a client or a gap in service, in ascending order of significance.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum State {
     /// The node was not polled recently.
@@ -92,11 +96,17 @@ pub enum State {
     StaleLeader,
     /// The node claimed leadership of a term that another node leads too.
     Split,
+    /// Nothing was served, for a reason that excuses it.
+    Excused,
+    /// Nothing was served, and the time counts toward the bound.
+    Counted,
+    /// Counted time in a gap that exceeds its bound.
+    OverBound,
 }
 
 impl State {
     /// All states.
-    pub const ALL: [State; 10] = [
+    pub const ALL: [State; 13] = [
         State::Unseen,
         State::Follower,
         State::NoLeader,
@@ -107,6 +117,9 @@ impl State {
         State::StaleHolder,
         State::StaleLeader,
         State::Split,
+        State::Excused,
+        State::Counted,
+        State::OverBound,
     ];
 
     /// The state's name, for the legend and for screen readers.
@@ -122,6 +135,9 @@ impl State {
             State::StaleHolder => "stale holder",
             State::StaleLeader => "stale leader",
             State::Split => "two leaders in one term",
+            State::Excused => "excused",
+            State::Counted => "counted",
+            State::OverBound => "counted, over the bound",
         }
     }
 }
@@ -154,6 +170,10 @@ impl Timeline {
             views: seen.views,
             holders: Vec::from_iter(holders.lanes.into_iter().filter(Lane::has_observations)),
             holders_left_out: holders.left_out,
+            service: match run.availability().next() {
+                Some(_) => ServiceGaps::of(history),
+                None => ServiceGaps::default(),
+            },
             bands,
         }
     }

@@ -1,7 +1,10 @@
 //! Gives each checker only the operations of its own workload, if a run had several.
 
-use checkers::{BlindSpot, Count, Findings, Reason, Scope, Verdict};
+use checkers::{BlindSpot, BlindSpotKind, Count, Findings, Reason, Scope, Verdict, account};
 use history::{History, Rule, WorkloadPart};
+
+/// The counts of an account, whose subjects are the same in every workload.
+const COUNTS_BY_REASON: [&str; 2] = ["gap_part", "excused"];
 
 fn scope_of(checker: &str) -> Option<Scope> {
     checkers::declaration(checker).map(|declared| declared.scope)
@@ -70,14 +73,36 @@ fn excuse_inapplicable(checker: &str, results: &mut [(&str, Findings)]) {
     }
 }
 
+/// Names the workload in its counts and its account, which are merged with those of others.
+fn attribute_to_workload(checked: &mut Findings, workload: &str) {
+    for count in &mut checked.counts {
+        match &mut count.of {
+            None => count.of = Some(workload.to_owned()),
+            Some(reason) if COUNTS_BY_REASON.contains(&&*count.name) => {
+                *reason = format!("{workload}/{reason}");
+            }
+            Some(_) => {}
+        }
+    }
+    for note in &mut checked.notes {
+        if let Some(gap) = note.strip_prefix(account::NOTE) {
+            *note = format!("{}in the workload {workload}, {gap}", account::NOTE);
+        } else if let Some((_, spot)) = note.split_once(": ")
+            && BlindSpot::from_stored(spot).kind == BlindSpotKind::ExcusedTime
+        {
+            *note += &format!(", in the workload {workload}");
+        }
+    }
+}
+
 fn combine_results(results: Vec<(&str, Findings)>, keeps_undecided: bool) -> Vec<Findings> {
     let (mut all, mut counts, mut notes): (_, Vec<Count>, _) = (Vec::new(), Vec::new(), Vec::new());
     let is_shared = results.iter().any(|(name, _)| *name != results[0].0);
     for (workload, mut checked) in results {
-        counts.extend(checked.counts.drain(..).map(|count| match is_shared {
-            true if count.of.is_none() => count.of(workload),
-            _ => count,
-        }));
+        if is_shared {
+            attribute_to_workload(&mut checked, workload);
+        }
+        counts.append(&mut checked.counts);
         checked.notes.retain(|note| !notes.contains(note));
         notes.append(&mut checked.notes);
         all.push(checked);
@@ -96,4 +121,29 @@ fn combine_results(results: Vec<(&str, Findings)>, keeps_undecided: bool) -> Vec
         (first.counts, first.notes) = (counts, notes);
     }
     all
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn equal_accounts_of_two_workloads_stay_apart() {
+        let results = ["set", "ids"].map(|workload| {
+            let mut checked = Findings::valid();
+            checked.notes.push("account: no write".to_owned());
+            checked.counts.push(Count::ms("gap_part", 7).of("counted"));
+            (workload, checked)
+        });
+        let merged = combine_results(results.into(), false).remove(0);
+        assert_eq!(
+            merged.notes,
+            [
+                "account: in the workload set, no write",
+                "account: in the workload ids, no write"
+            ]
+        );
+        let subjects = Vec::from_iter(merged.counts.into_iter().filter_map(|it| it.of));
+        assert_eq!(subjects, ["set/counted", "ids/counted"]);
+    }
 }

@@ -298,6 +298,10 @@ fn violations(result: &RunResult, dir: &Path) -> Vec<Violation> {
     let describe = |property: &report::result::Property| {
         let counterexample = property.checked.counterexample.as_ref();
         let fingerprint = property.fingerprint.as_ref().unwrap_or(&property.name);
+        let wording = match result.has_accounts(&property.name) {
+            true => wording_of_gap,
+            false => wording,
+        };
         Violation {
             anomaly: Anomaly {
                 fingerprint: fingerprint.clone(),
@@ -327,6 +331,16 @@ fn wording(counterexample: &Counterexample) -> String {
     // Shorter words are mostly units and names.
     let words = BTreeSet::from_iter(words.filter(|word| word.len() > 2));
     digest_of(Vec::from_iter(words).join(" ").as_bytes())[..8].to_owned()
+}
+
+/// The [`wording`] of what was not served. The rest of an account varies with the faults that
+/// happened to overlap the gap.
+fn wording_of_gap(counterexample: &Counterexample) -> String {
+    let gap = counterexample.summary.split([':', ';']).next();
+    wording(&Counterexample {
+        summary: gap.unwrap_or_default().to_owned(),
+        rows: Vec::new(),
+    })
 }
 
 fn is_function_name(word: &str) -> bool {
@@ -450,6 +464,21 @@ mod tests {
         assert_eq!(of("given to c3"), of("given to process 0 on c1"));
         assert_eq!(of("acquire failed"), of("add failed"));
         assert_ne!(of("n1 lost 1 write"), of("n1 repeated 1 write"));
+    }
+
+    #[test]
+    fn the_wording_of_a_gap_ignores_its_excuses() {
+        let [plain, excused, of_key] = [
+            "No write for 9.0 s: 9.0 s counted; the bound is 4.0 s",
+            "No write for 12.0 s: 4.0 s for an election, 8.0 s counted; the bound is 4.0 s",
+            "No write on key 3 for 9.0 s: 9.0 s counted; the bound is 4.0 s",
+        ]
+        .map(|summary| {
+            let (summary, rows) = (summary.to_owned(), Vec::new());
+            wording_of_gap(&Counterexample { summary, rows })
+        });
+        assert_eq!(plain, excused);
+        assert_ne!(plain, of_key);
     }
 
     #[test]

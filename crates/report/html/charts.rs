@@ -10,6 +10,8 @@ use crate::timeline::{FaultBand, State};
 
 /// With more faults than this, the legend lists fault kinds instead of single faults.
 const FAULTS_NAMED_MAX: usize = 9;
+/// The maximum number of gaps in service whose accounts are listed.
+const ACCOUNTS_MAX: usize = 8;
 
 impl Page<'_> {
     pub(super) fn charts_section(&self) -> Markup {
@@ -22,8 +24,10 @@ impl Page<'_> {
         let axis = Axis::new(&self.timeline, &self.violations);
         let timeline = &self.timeline;
         // Without lanes, the chart still numbers the faults.
-        let is_empty =
-            timeline.servers.is_empty() && timeline.holders.is_empty() && timeline.bands.is_empty();
+        let is_empty = timeline.servers.is_empty()
+            && timeline.holders.is_empty()
+            && timeline.bands.is_empty()
+            && timeline.service.lanes.is_empty();
         html! {
             h2 id="timeline" { "Timeline" }
             // The script adds the zoom buttons here.
@@ -44,6 +48,7 @@ impl Page<'_> {
                 }
                 @if !is_empty { div.scroll { (plot::draw_lane_chart(&axis)) } }
             }
+            (self.accounts_table())
             h3 { "Latency" small { "log scale, by invocation time" } }
             figure {
                 figcaption { (latency_legend(&self.samples)) }
@@ -63,6 +68,34 @@ impl Page<'_> {
         }
     }
 
+    /// The accounts of the gaps as text, for readers without a pointer and for lanes without labels.
+    fn accounts_table(&self) -> Markup {
+        let gaps = &self.timeline.service.gaps;
+        html! {
+            @if !gaps.is_empty() {
+                details id="gaps" open[gaps[0].account.is_exceeded()] {
+                    summary { (text::plural(gaps.len() as u64, "gap")) " in service" }
+                    table.wide {
+                        thead { tr { th { "time" } th { "account" } } }
+                        tbody { @for gap in gaps.iter().take(ACCOUNTS_MAX) {
+                            tr {
+                                td.t { (text::format_seconds(gap.account.from)) "–" (text::format_seconds(gap.account.to)) " s" }
+                                td.any {
+                                    @if gap.account.is_exceeded() { b { "Over the bound: " } }
+                                    @if let Some(workload) = &gap.workload { "in the workload " (workload) ", " }
+                                    (text::truncate_account(&gap.account.to_string()))
+                                }
+                            }
+                        } }
+                    }
+                    @if gaps.len() > ACCOUNTS_MAX {
+                        p.muted { (text::plural((gaps.len() - ACCOUNTS_MAX) as u64, "more gap")) " not listed." }
+                    }
+                }
+            }
+        }
+    }
+
     fn lanes_caption(&self) -> String {
         let timeline = &self.timeline;
         let mut caption = if timeline.sampling == 0 {
@@ -78,6 +111,13 @@ impl Page<'_> {
         }
         if timeline.holders_left_out > 0 {
             let omitted = text::plural(timeline.holders_left_out as u64, "more holder");
+            caption.push_str(&format!(" {omitted} not shown."));
+        }
+        if !timeline.service.lanes.is_empty() {
+            caption.push_str(" Each gap in service is split into counted and excused time.");
+        }
+        if timeline.service.left_out > 0 {
+            let omitted = text::plural(timeline.service.left_out as u64, "more gap");
             caption.push_str(&format!(" {omitted} not shown."));
         }
         caption

@@ -221,7 +221,7 @@ fn property_row(property: &Property) -> Markup {
             }
             td.any {
                 (counts::format_all(&property.checked.counts))
-                @for note in &property.checked.notes { br; small { (text::truncate_long(note)) } }
+                @for note in &property.checked.notes { br; small { (text::truncate_note(note)) } }
                 @let parameters = text::format_all_parameters(&property.checked.checked_with);
                 @if !parameters.is_empty() { br; small { (parameters) } }
             }

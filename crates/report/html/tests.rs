@@ -78,6 +78,59 @@ fn a_pass_shows_counts_and_claims_no_proof() {
     assert!(page.contains("two leaders"));
 }
 
+#[test]
+fn a_gap_is_drawn_with_its_counted_and_excused_time_unless_the_run_is_older() {
+    for (recovery_s, is_violation) in [(12, false), (28, true)] {
+        let (run, mut history) = fixtures::lost_quorum_run(recovery_s);
+        let page = render(&run, &history, None);
+        for part in ["<title>without a quorum (fault 1): 5.00–", "</svg>excused"] {
+            assert!(page.contains(part), "{part}");
+        }
+        for part in ["class=\"seg counted over\"", "Over the bound: "] {
+            assert_eq!(page.contains(part), is_violation, "{part}");
+        }
+        history.header.extra.insert("rules".to_owned(), 6.into());
+        assert!(!render(&run, &history, None).contains("in service"));
+    }
+}
+
+#[test]
+fn every_summary_of_a_run_has_its_account_once() {
+    let (passed, history) = fixtures::lost_quorum_run(12);
+    let (violated, _) = fixtures::lost_quorum_run(28);
+    assert_eq!(
+        [passed.outcome, violated.outcome],
+        [Outcome::Passed, Outcome::Violation]
+    );
+    let [mut second, mut long] = [violated.clone(), violated.clone()];
+    second.sentence = "A crash. Also violated: availability.".to_owned();
+    let violation = long.properties[0].checked.counterexample.as_mut();
+    violation
+        .unwrap()
+        .summary
+        .insert_str(0, &"<img> ".repeat(100));
+    long.sentence = crate::sentence(&long);
+    for run in [passed, violated, second, long] {
+        let before = |text: String, end| text.split(end).next().unwrap().to_owned();
+        let night = fixtures::suite_run_of(vec![run.clone()]);
+        let trends = crate::trends::Trends::default();
+        let pages = [
+            before(render(&run, &history, None), "</header>"),
+            before(crate::markdown::render(&run), "### Properties"),
+            crate::index::render(&night, night.exit(), &trends, None),
+            crate::index::markdown(&night, night.exit()),
+        ];
+        assert!(!pages.concat().contains("<img"));
+        let tables = [crate::terminal::suite, crate::terminal::brief_suite];
+        for text in pages
+            .into_iter()
+            .chain(tables.map(|it| it(&night.cells(), 2000)))
+        {
+            assert_eq!(text.matches("; the bound is ").count(), 1, "{text}");
+        }
+    }
+}
+
 /// Uses four suite runs of one cell, with a violation in the second and the last.
 #[test]
 fn a_report_shows_first_occurrence_frequency_and_log_links() {
@@ -333,46 +386,43 @@ fn write_temporary_page(page: &str) -> (tempfile::TempDir, String) {
     (dir, format!("file://{}", file.display()))
 }
 
-fn assert_screenshot_is_not_blank(browser: &Path, page: &str) {
-    let (dir, url) = write_temporary_page(page);
-    let image = dir.path().join("page.png");
-    let screenshot = format!("--screenshot={}", image.display());
-    let args = ["--window-size=1280,1600", &screenshot, &url];
-    run_browser(browser, dir.path(), &args);
-    let size = std::fs::metadata(&image).map_or(0, |file| file.len());
-    assert!(size > 20_000, "a screenshot of {size} bytes");
-}
+/// A script that appends the banners of the framed pages to the page.
+const BANNERS_SCRIPT: &str = r"
+addEventListener('load', () => document.querySelectorAll('iframe').forEach((frame) =>
+  document.body.append(frame.contentDocument.querySelector('header').textContent)));
+";
 
-fn assert_loads_without_errors(browser: &Path, name: &str, run: &RunResult, page: &str) {
-    let (dir, url) = write_temporary_page(page);
-    let (dom, log) = run_browser(browser, dir.path(), &["--dump-dom", &url]);
-    assert!(
-        dom.contains(&run.sentence),
-        "{name}: no banner in {} bytes:\n{log}",
-        dom.len()
-    );
-    let console_errors: Vec<&str> = log
-        .lines()
-        .filter(|line| line.contains("CONSOLE"))
-        .collect();
-    assert!(console_errors.is_empty(), "{name}: {console_errors:?}");
-    if let Some(keep) = std::env::var_os("SCHISM_KEEP_REPORTS") {
-        std::fs::write(Path::new(&keep).join(format!("{name}.html")), page)
-            .expect("SCHISM_KEEP_REPORTS is a writable directory");
-    }
-}
-
+/// The pages share one browser, which takes longer to start than to draw them all.
 #[test]
 #[ignore = "needs chromium"]
 fn a_real_browser_draws_the_pages() {
     let browser = find_chromium().expect("chromium is installed");
-    let (run, history) = fixtures::stale_write_run();
-    assert_screenshot_is_not_blank(&browser, &render(&run, &history, None));
-    for (name, (run, history)) in ["violation", "passed", "inconclusive", "failed"]
-        .into_iter()
-        .zip(fixtures::all_outcomes())
-    {
-        assert_loads_without_errors(&browser, name, &run, &render(&run, &history, None));
+    let mut runs = fixtures::all_outcomes();
+    runs.push(fixtures::lost_quorum_run(28));
+    let pages = Vec::from_iter(runs.iter().map(|(run, history)| render(run, history, None)));
+    if let Some(keep) = std::env::var_os("SCHISM_KEEP_REPORTS") {
+        let names = ["violation", "passed", "inconclusive", "failed", "outage"];
+        for (name, page) in names.iter().zip(&pages) {
+            std::fs::write(Path::new(&keep).join(format!("{name}.html")), page)
+                .expect("SCHISM_KEEP_REPORTS is a writable directory");
+        }
+    }
+    let frames = maud::html! {
+        meta charset="utf-8";
+        script { (maud::PreEscaped(BANNERS_SCRIPT)) }
+        @for page in &pages { iframe width="1260" height="1600" srcdoc=(page) {} }
+    };
+    let (dir, url) = write_temporary_page(&frames.into_string());
+    let image = dir.path().join("page.png");
+    let screenshot = format!("--screenshot={}", image.display());
+    let args = ["--window-size=1280,1600", "--dump-dom", &screenshot, &url];
+    let (dom, log) = run_browser(&browser, dir.path(), &args);
+    let size = std::fs::metadata(&image).map_or(0, |file| file.len());
+    assert!(size > 20_000, "a screenshot of {size} bytes");
+    assert!(!log.contains("CONSOLE"), "{log}");
+    let banners = dom.rsplit("</iframe>").next().unwrap_or_default();
+    for (run, _) in &runs {
+        assert!(banners.contains(&run.sentence), "{}: {banners}", run.cell);
     }
 }
 

@@ -1,4 +1,5 @@
-//! The timeline chart: one lane per server and lock holder, with fault bands and violation marks.
+//! The timeline chart: one lane per server, lock holder and unit of service, with fault bands and
+//! violation marks.
 
 use maud::{Markup, html};
 
@@ -10,6 +11,10 @@ const TOP: f64 = 32.0;
 const LANE: f64 = 18.0;
 const STEP: f64 = 24.0;
 const GROUP_GAP: f64 = 10.0;
+/// The height of the line above a lane of gaps, whose name is too long for the margin.
+const HEADING: f64 = 16.0;
+const NAME_CHARS_MAX: usize = 13;
+const HEADING_CHARS_MAX: usize = 120;
 /// A lane with more segments than this is drawn per pixel, without labels.
 const SEGMENTS_MAX: usize = 120;
 const CHAR_WIDTH: f64 = 6.1;
@@ -22,7 +27,9 @@ pub fn draw_lane_chart(axis: &Axis<'_>) -> Markup {
     } else {
         GROUP_GAP
     };
-    let bottom = TOP + STEP * (servers + timeline.holders.len() as f64) + gap;
+    let service_top = TOP + STEP * (servers + timeline.holders.len() as f64) + gap;
+    let service_y = |at: usize| service_top + (HEADING + STEP) * at as f64;
+    let bottom = service_y(timeline.service.lanes.len());
     let content = html! {
         defs {
             pattern id="hatch" width="6" height="6" patternUnits="userSpaceOnUse"
@@ -31,14 +38,20 @@ pub fn draw_lane_chart(axis: &Axis<'_>) -> Markup {
         (axis.draw_fault_bands(14.0, bottom, true))
         (axis.draw_ticks(14.0, bottom))
         @for (at, lane) in timeline.servers.iter().enumerate() {
-            (draw_lane(axis, lane, TOP + STEP * at as f64))
+            (draw_lane(axis, lane, &lane.name, TOP + STEP * at as f64))
         }
         @if gap > 0.0 && servers > 0.0 {
             @let y = format_decimal(TOP + STEP * servers + gap / 2.0 - 3.0);
             line class="rule" x1="6" x2=(format_decimal(RIGHT)) y1=(y) y2=(y) {}
         }
         @for (at, lane) in timeline.holders.iter().enumerate() {
-            (draw_lane(axis, lane, TOP + STEP * (servers + at as f64) + gap))
+            (draw_lane(axis, lane, &lane.name, TOP + STEP * (servers + at as f64) + gap))
+        }
+        @for (at, lane) in timeline.service.lanes.iter().enumerate() {
+            text class="name heading" x=(format_decimal(LEFT)) y=(format_decimal(service_y(at) + HEADING - 4.0)) {
+                (truncate_name(&lane.name, HEADING_CHARS_MAX))
+            }
+            (draw_lane(axis, lane, "gaps", service_y(at) + HEADING))
         }
         (axis.draw_violation_marks(14.0, bottom, Some(26.0)))
     };
@@ -48,7 +61,13 @@ pub fn draw_lane_chart(axis: &Axis<'_>) -> Markup {
 /// The states that appear on any lane, for the legend. Unobserved time counts only if it is long.
 pub fn legend_states(timeline: &Timeline) -> Vec<State> {
     let is_long = |segment: &Segment| (segment.to - segment.from) >= timeline.end / 100;
-    let lanes = || timeline.servers.iter().chain(&timeline.holders);
+    let lanes = || {
+        timeline
+            .servers
+            .iter()
+            .chain(&timeline.holders)
+            .chain(&timeline.service.lanes)
+    };
     let all = || lanes().flat_map(|lane| &lane.segments);
     State::ALL
         .into_iter()
@@ -79,13 +98,17 @@ fn alt_text(timeline: &Timeline) -> String {
     )
 }
 
-fn draw_lane(axis: &Axis<'_>, lane: &Lane, y: f64) -> Markup {
+fn draw_lane(axis: &Axis<'_>, lane: &Lane, name: &str, y: f64) -> Markup {
+    // The wide parts of an account keep their reasons in a dense lane.
+    let is_wide_part =
+        |it: &&Segment| it.state >= State::Excused && axis.x(it.to) - axis.x(it.from) >= CHAR_WIDTH;
     html! {
-        text class="name" x=(format_decimal(LEFT - 8.0)) y=(format_decimal(y + 13.0)) { (truncate_name(&lane.name)) }
+        text class="name" x=(format_decimal(LEFT - 8.0)) y=(format_decimal(y + 13.0)) { (truncate_name(name, NAME_CHARS_MAX)) }
         rect class="lane" x=(format_decimal(LEFT)) y=(format_decimal(y)) width=(format_decimal(RIGHT - LEFT))
             height=(format_decimal(LANE)) {}
         @if lane.segments.len() > SEGMENTS_MAX {
             (draw_dense_lane(axis, lane, y))
+            @for segment in lane.segments.iter().filter(is_wide_part).take(SEGMENTS_MAX) { (draw_segment(axis, segment, y)) }
         } @else {
             @for segment in &lane.segments { (draw_segment(axis, segment, y)) }
         }
@@ -187,6 +210,9 @@ pub fn state_css_class(state: State) -> &'static str {
         State::Leader => "leader",
         State::StaleHolder | State::StaleLeader => "stale",
         State::Split => "split",
+        State::Excused => "excused",
+        State::Counted => "counted",
+        State::OverBound => "counted over",
     }
 }
 
@@ -194,15 +220,14 @@ pub fn state_css_class(state: State) -> &'static str {
 pub fn is_hatched(state: State) -> bool {
     matches!(
         state,
-        State::StaleHolder | State::StaleLeader | State::Split
+        State::StaleHolder | State::StaleLeader | State::Split | State::OverBound
     )
 }
 
-fn truncate_name(name: &str) -> String {
-    const MAX: usize = 13;
-    if name.chars().count() <= MAX {
+fn truncate_name(name: &str, chars_max: usize) -> String {
+    if name.chars().count() <= chars_max {
         return name.to_owned();
     }
-    let head: String = name.chars().take(MAX - 1).collect();
+    let head: String = name.chars().take(chars_max - 1).collect();
     format!("{head}…")
 }
