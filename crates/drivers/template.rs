@@ -2,12 +2,13 @@
 //!
 //! The syntax is Jinja. An undefined name is an error, never an empty string.
 
-use std::collections::BTreeMap;
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock, Mutex, OnceLock, PoisonError};
 
 use minijinja::value::ValueKind;
-use minijinja::value::{Object, ObjectRepr};
+use minijinja::value::{Enumerator, Object, ObjectRepr};
 use minijinja::{Environment, ErrorKind, UndefinedBehavior, Value, escape_formatter};
 use params::{Params, parse_duration};
 
@@ -45,8 +46,61 @@ pub(crate) fn render(
     text: &str,
     context: TemplateContext<'_>,
     params: &Params,
-    mut names: BTreeMap<String, Value>,
+    names: BTreeMap<String, Value>,
 ) -> Result<String, TemplateError> {
+    let variables = Arc::new(Variables::new(context, params, names));
+    // Jinja strips the final line feed, which a file must keep.
+    let end = if text.ends_with('\n') { "\n" } else { "" };
+    let rendered = compile(text).and_then(|compiled| {
+        let template = compiled.environment.get_template(NAME)?;
+        template.render(Value::from_dyn_object(variables.clone()))
+    });
+    rendered
+        .map(|text| text + end)
+        .map_err(|error| TemplateError {
+            line: error.line(),
+            message: match (error.kind(), error.detail()) {
+                (ErrorKind::UndefinedError, _) => {
+                    let known = Vec::from_iter(variables.names());
+                    let unknown = error.range().and_then(|range| text.get(range));
+                    let unknown =
+                        unknown.map_or_else(String::new, |name| format!(" `{}`", name.trim()));
+                    format!("unknown name{unknown} (known: {})", known.join(", "))
+                }
+                (_, Some(detail)) => detail.to_owned(),
+                (kind, None) => kind.to_string(),
+            },
+        })
+}
+
+/// The name of every template. It has no extension, which would select a kind of escaping.
+const NAME: &str = "<string>";
+
+struct Compiled {
+    /// Owns the template, as [`NAME`].
+    environment: Environment<'static>,
+    variables_read: OnceLock<BTreeSet<String>>,
+}
+
+/// Compiles a text once, because each cell renders all templates of its system for every node.
+fn compile(text: &str) -> Result<Arc<Compiled>, minijinja::Error> {
+    static EMPTY: LazyLock<Environment<'static>> = LazyLock::new(new_environment);
+    static ALL: Mutex<BTreeMap<String, Arc<Compiled>>> = Mutex::new(BTreeMap::new());
+    let mut all = ALL.lock().unwrap_or_else(PoisonError::into_inner);
+    if let Some(compiled) = all.get(text) {
+        return Ok(compiled.clone());
+    }
+    let mut environment = EMPTY.clone();
+    environment.add_template_owned(NAME, text.to_owned())?;
+    let compiled = Arc::new(Compiled {
+        environment,
+        variables_read: OnceLock::new(),
+    });
+    all.insert(text.to_owned(), compiled.clone());
+    Ok(compiled)
+}
+
+fn new_environment() -> Environment<'static> {
     let mut environment = Environment::new();
     environment.set_undefined_behavior(UndefinedBehavior::Strict);
     environment.add_function("refuse", |why: String| -> Result<Value, minijinja::Error> {
@@ -64,31 +118,12 @@ pub(crate) fn render(
             .collect::<Vec<_>>()
             .join(" ")
     });
-    names.extend(context_and_param_variables(context, params));
     environment.set_formatter(|out, state, value| match value.kind() {
         // Lowercase, as in configuration files and shells; Jinja would write `True`.
         ValueKind::Bool => write!(out, "{}", value.is_true()).map_err(minijinja::Error::from),
         _ => escape_formatter(out, state, value),
     });
-    // Jinja strips the final line feed, which a file must keep.
-    let end = if text.ends_with('\n') { "\n" } else { "" };
-    let rendered = environment.render_str(text, Value::from_object(names.clone()));
-    rendered
-        .map(|text| text + end)
-        .map_err(|error| TemplateError {
-            line: error.line(),
-            message: match (error.kind(), error.detail()) {
-                (ErrorKind::UndefinedError, _) => {
-                    let known: Vec<&str> = names.keys().map(String::as_str).collect();
-                    let unknown = error.range().and_then(|range| text.get(range));
-                    let unknown =
-                        unknown.map_or_else(String::new, |name| format!(" `{}`", name.trim()));
-                    format!("unknown name{unknown} (known: {})", known.join(", "))
-                }
-                (_, Some(detail)) => detail.to_owned(),
-                (kind, None) => kind.to_string(),
-            },
-        })
+    environment
 }
 
 /// Quotes text as one shell word. Only a leading `~/` is still expanded.
@@ -124,17 +159,64 @@ pub(crate) fn variable_name_of(parameter: &str) -> String {
 
 /// Whether any branch of a template may read a parameter, by its variable or through `params`.
 pub(crate) fn reads_parameter(text: &str, variable: &str) -> bool {
-    let environment = Environment::new();
-    environment.template_from_str(text).is_ok_and(|template| {
-        let names = template.undeclared_variables(false);
+    compile(text).is_ok_and(|compiled| {
+        let names = compiled.variables_read.get_or_init(|| {
+            let template = compiled.environment.get_template(NAME).into_iter();
+            template
+                .flat_map(|it| it.undeclared_variables(false))
+                .collect()
+        });
         names.contains("params") || (names.contains(variable) && !BUILT_IN.contains(&variable))
     })
 }
 
-fn context_and_param_variables(
-    context: TemplateContext<'_>,
-    params: &Params,
-) -> BTreeMap<String, Value> {
+type Scope = Arc<BTreeMap<String, Value>>;
+
+/// The variables of one rendering. Each scope shadows those after it.
+#[derive(Debug)]
+struct Variables([Scope; 3]);
+
+impl Variables {
+    fn new(
+        context: TemplateContext<'_>,
+        params: &Params,
+        mut others: BTreeMap<String, Value>,
+    ) -> Variables {
+        thread_local! {
+            /// Consecutive templates mostly have the same parameters.
+            static LATEST: RefCell<Option<(Params, Scope)>> = const { RefCell::new(None) };
+        }
+        let of_params = LATEST.with_borrow_mut(|latest| {
+            latest.take_if(|(known, _)| known != params);
+            let convert = || (params.clone(), Arc::new(param_variables(params)));
+            latest.get_or_insert_with(convert).1.clone()
+        });
+        if context.server.is_some() {
+            let joins = node_join_count(params);
+            others.insert("joins".to_owned(), joins.into());
+            others.insert("joining".to_owned(), (joins > 0).into());
+        }
+        Variables([context_variables(context).into(), of_params, others.into()])
+    }
+
+    fn names(&self) -> BTreeSet<&str> {
+        let names = self.0.iter().flat_map(|scope| scope.keys());
+        names.map(String::as_str).collect()
+    }
+}
+
+impl Object for Variables {
+    fn get_value(self: &Arc<Self>, name: &Value) -> Option<Value> {
+        let name = name.as_str()?;
+        self.0.iter().find_map(|scope| scope.get(name)).cloned()
+    }
+
+    fn enumerate(self: &Arc<Self>) -> Enumerator {
+        Enumerator::Values(self.names().into_iter().map(Value::from).collect())
+    }
+}
+
+fn param_variables(params: &Params) -> BTreeMap<String, Value> {
     let all: BTreeMap<String, Value> = params
         .iter()
         .filter(|(name, _)| *name != JOINS)
@@ -145,6 +227,11 @@ fn context_and_param_variables(
         .map(|(name, value)| (variable_name_of(name), value.clone()))
         .collect();
     names.insert("params".to_owned(), Value::from_object(all));
+    names
+}
+
+fn context_variables(context: TemplateContext<'_>) -> BTreeMap<String, Value> {
+    let mut names: BTreeMap<String, Value> = BTreeMap::new();
     names.insert("schism".to_owned(), context.schism.into());
     names.insert(
         "port".to_owned(),
@@ -153,11 +240,6 @@ fn context_and_param_variables(
     let Some(server) = context.server else {
         return names;
     };
-    let joins = node_join_count(params);
-    names.entry("joins".to_owned()).or_insert(joins.into());
-    names
-        .entry("joining".to_owned())
-        .or_insert((joins > 0).into());
     if let Some(member) = context.member {
         names.insert(
             "member".to_owned(),

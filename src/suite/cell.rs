@@ -1,5 +1,6 @@
 //! A cell: one test case of a suite.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use cluster::Backend;
@@ -239,11 +240,12 @@ impl Cell {
     }
 
     /// The system's parameters at the start, and after each rolling restart that changes them.
-    pub fn all_system_params(&self) -> Vec<Params> {
-        let mut all = vec![self.system_params.clone()];
+    fn all_system_params(&self) -> Vec<Cow<'_, Params>> {
+        let mut all = vec![Cow::Borrowed(&self.system_params)];
         for fault in &self.nemesis.faults {
-            all.push(all[all.len() - 1].merged(&fault.system_params));
-            all.dedup();
+            if fault.system_params.iter().next().is_some() {
+                all.push(Cow::Owned(all[all.len() - 1].merged(&fault.system_params)));
+            }
         }
         all
     }

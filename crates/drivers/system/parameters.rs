@@ -99,9 +99,9 @@ fn duration_ns(value: &Value) -> Option<u64> {
 }
 
 fn find_param<'a>(params: &'a Params, variable_name: &str) -> Option<&'a Value> {
-    let found = params
-        .iter()
-        .find(|(name, _)| variable_name_of(name) == variable_name);
+    let found = params.iter().find(|(name, _)| {
+        name.len() == variable_name.len() && variable_name_of(name) == variable_name
+    });
     found.map(|(_, value)| value)
 }
 
