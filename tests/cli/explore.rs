@@ -41,6 +41,23 @@ fn interrupt_when(dir: &Path, line: &str, condition: impl Fn(&Value) -> bool) ->
     search.wait().unwrap().code()
 }
 
+/// Interrupts a search once it has described its space, and returns its standard error.
+fn stderr_before_trials(dir: &Path, line: &str) -> String {
+    let mut search = command(dir, &split_args(line));
+    search.stdout(Stdio::null()).stderr(Stdio::piped());
+    let mut search = search.spawn().unwrap();
+    let mut lines = Vec::new();
+    for line in BufReader::new(search.stderr.take().unwrap()).lines() {
+        let line = line.unwrap();
+        if line.contains("workloads: ") {
+            kill(Pid::from_raw(search.id() as i32), Signal::SIGINT).unwrap();
+        }
+        lines.push(line);
+    }
+    search.wait().unwrap();
+    lines.join("\n")
+}
+
 #[test]
 fn an_interrupted_search_resumes_and_minimizes_its_finding_to_a_cell_that_shows_it() {
     let dir = tempfile::tempdir().unwrap();
@@ -98,7 +115,11 @@ fn shards_of_a_correct_system_pass_only_together_and_keep_only_summaries() {
     };
     let short = assert_exits(3, dir, &split_args(&shard("1/2", "1s")));
     assert_contains(&short.stdout, &["reached a verdict; raise `--within`"]);
-    let extended = assert_exits(0, dir, &split_args(&shard("1/2", "20s")));
+    let mut searches = std::fs::read_dir(dir.join("shards/explore-conclave")).unwrap();
+    let stored = searches.find_map(|it| std::fs::read(it.ok()?.path().join("search.json")).ok());
+    let stored: Value = serde_json::from_slice(&stored.unwrap()).unwrap();
+    let longer = format!("{}ms", stored["spent_ms"].as_u64().unwrap() + 1000);
+    let extended = assert_exits(0, dir, &split_args(&shard("1/2", &longer)));
     assert_contains(&extended.stderr, &["resuming"]);
     let merge = split_args("merge shards --run-id 7");
     assert_contains(
@@ -219,8 +240,7 @@ fn links_between_servers_are_left_out_only_if_they_are_unused() {
         let definition = format!("extends = '{system}'\nstatus = false");
         write(dir, &format!("my-{system}/system.toml"), definition);
         let line = format!("explore ./my-{system} {options}");
-        let out = command(dir, &split_args(&line)).output().unwrap();
-        let text = String::from_utf8_lossy(&out.stderr);
+        let text = stderr_before_trials(dir, &line);
         assert_contains(&text, &["workloads: lock"]);
         assert_eq!(
             text.contains("send each other nothing"),

@@ -1,14 +1,14 @@
 //! A closed pipe, as in `schism ... | head -1`, changes no exit code and prints no error.
 
 use std::path::Path;
+use std::process::Command;
 
 use crate::files::{dir_with_suite, read};
-use crate::support::{ProcessOutput, command, run_to_exit, schism, suite_run_dir};
+use crate::support::{ProcessOutput, command, run_to_exit, suite_run_dir};
 
 /// Runs schism with a closed stdout pipe, and optionally a closed stderr pipe.
-fn run_with_closed_pipes(dir: &Path, args: &[&str], close_stderr: bool) -> ProcessOutput {
+fn run_with_closed_pipes(mut command: Command, close_stderr: bool) -> ProcessOutput {
     let closed = || std::io::pipe().unwrap().1;
-    let mut command = command(dir, args);
     command.stdout(closed());
     if close_stderr {
         command.stderr(closed());
@@ -33,12 +33,22 @@ fn closed_pipes_change_neither_exit_code_nor_stderr() {
         &[&own_client[..], &["client", "--system", "conclave"]].concat(),
         &["--help"],
     ];
+    // With the host's programs, `doctor` would start containers and every installed client.
+    let no_programs = tempfile::tempdir().unwrap();
     for args in commands {
-        let normal = schism(&cases, args);
-        let out = run_with_closed_pipes(&cases, args, false);
+        let schism = || {
+            let mut command = command(&cases, args);
+            if args[0] == "doctor" {
+                command.env("PATH", no_programs.path());
+            }
+            command
+        };
+        let normal = run_to_exit(&mut schism());
+        assert!(!normal.stdout.is_empty(), "{args:?}: {}", normal.stderr);
+        let out = run_with_closed_pipes(schism(), false);
         assert_eq!(out.code, normal.code, "{args:?}");
         assert_eq!(out.stderr, normal.stderr, "{args:?}");
-        let out = run_with_closed_pipes(&cases, args, true);
+        let out = run_with_closed_pipes(schism(), true);
         assert_eq!(out.code, normal.code, "{args:?}");
     }
 }
@@ -56,7 +66,7 @@ time-limit = "2s"
 settle = "2s"
 "#;
     let dir = dir_with_suite(spec);
-    let out = run_with_closed_pipes(dir.path(), &["run", "s.toml"], true);
+    let out = run_with_closed_pipes(command(dir.path(), &["run", "s.toml"]), true);
     let summary = read(suite_run_dir(&dir, "t").join("summary.json"));
     assert!(summary.contains("\"outcome\": \"passed\""), "{summary}");
     assert_eq!(out.code, 0);
