@@ -94,6 +94,16 @@ fn cpu_waits_excuse_only_their_total_length() {
 }
 
 #[test]
+fn clients_do_not_delay_each_other() {
+    let wait = r#"5000 observer host - {"why":"waited","from_ns":1100000000,"until_ns":5000000000,"waited_ns":1500000000}"#;
+    let waits = format!("{wait} @a\n{wait} @b\n");
+    assert!(is_blamed_on_host(&check_gap_with(&waits)));
+    assert_invalid(&check_gap_with(
+        &(waits + r#"param clients {"A":"a","B":"b"}"#),
+    ));
+}
+
+#[test]
 fn a_full_disk_or_an_oom_kill_makes_a_gap_unknown() {
     assert!(is_blamed_on_host(&check_gap_with(&host_event(
         "disk-full",

@@ -5,7 +5,7 @@
 use std::fmt;
 
 use analysis::spans::{Spans, within};
-use verdict::words::span;
+use verdict::words::{ms, span};
 
 use crate::reason::{Excuse, Reason};
 
@@ -143,6 +143,7 @@ pub(crate) fn describe_totals(totals: &[(Excuse, u64)]) -> Vec<String> {
     Vec::from_iter(
         totals
             .iter()
+            .filter(|it| ms(it.1) > 0)
             .map(|(excuse, ns)| format!("{} {excuse}", span(*ns))),
     )
 }

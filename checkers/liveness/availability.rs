@@ -402,10 +402,9 @@ impl Audit {
             result
                 .counts
                 .extend(parts.map(|(id, ns)| Count::ms("gap_part", ms(ns)).of(id)));
-            result.notes.extend(
-                (self.violations.is_empty() && self.doubt.is_none())
-                    .then(|| format!("{NOTE}{gap}")),
-            );
+            result
+                .notes
+                .extend(self.violations.is_empty().then(|| format!("{NOTE}{gap}")));
         }
         let long = self
             .gaps

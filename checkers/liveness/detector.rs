@@ -292,18 +292,29 @@ impl<'h> Detector<'h> {
             &difference(&difference(&gap, &self.host.prompt), &demand.refused),
             busy,
         );
-        let counted = account.counted_spans();
-        let longest = self.host.waits_in(&counted).max().unwrap_or(0);
-        // Each node may have delayed the others.
-        let all = self
-            .host
-            .waits_in(&difference(&counted, &demand.refused))
-            .fold(0, u64::saturating_add);
         account.excuse_total(
-            all.clamp(longest, longest.saturating_add(self.far_margin())),
+            self.cpu_wait(&account.counted_spans(), &demand.refused),
             busy,
         );
         account
+    }
+
+    /// How much of the counted time the nodes may have lost by waiting for a CPU. The waits along a
+    /// request's path add up, which has one client and any of the other nodes.
+    fn cpu_wait(&self, counted: &Spans, refused: &Spans) -> u64 {
+        let longest = self.host.waits_in(counted).into_values().max().unwrap_or(0);
+        let mut waits = self.host.waits_in(&difference(counted, refused));
+        let client = self
+            .cluster
+            .clients
+            .iter()
+            .filter_map(|it| waits.remove(it))
+            .max();
+        let path = waits
+            .into_values()
+            .chain(client)
+            .fold(0, u64::saturating_add);
+        path.clamp(longest, longest.saturating_add(self.far_margin()))
     }
 
     /// The time for recoveries and elections in a gap.

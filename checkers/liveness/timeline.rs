@@ -92,7 +92,19 @@ impl<'h> Timeline<'h> {
                         .extend((term.is_some() && reported > term).then_some(from));
                     term = term.max(reported);
                 }
-                let leader = find_leader(conditions, group, &statuses, name.is_some());
+                let was_leaderless = timeline
+                    .intervals
+                    .last()
+                    .is_some_and(Interval::is_leaderless);
+                let leader = match find_leader(conditions, group, &statuses, name.is_some()) {
+                    // A server that has not answered yet cannot have been elected without the others.
+                    Leader::Unknown
+                        if was_leaderless && statuses.len() >= majority(group.replicas.len()) =>
+                    {
+                        Leader::Missing
+                    }
+                    leader => leader,
+                };
                 if let Leader::Node(node) = leader {
                     serving = Some(node);
                 }

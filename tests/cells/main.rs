@@ -75,6 +75,16 @@ fn run(cell: &Cell) {
         let out = schism(&dir, &args);
         assert_eq!(out.code, code, "{args:?}: {}{}", out.stdout, out.stderr);
     }
+    let history = history::read_path(&dir.join("history.jsonl"))
+        .unwrap()
+        .history;
+    for fault in history.faults().iter().filter(|it| it.is_verified()) {
+        assert!(
+            fault.begin.value().get("effects").is_some(),
+            "{}",
+            fault.begin.f()
+        );
+    }
     let run = Run { dir, result };
     run.assert_details();
     if std::env::var_os("SCHISM_BLESS").is_some() {

@@ -62,11 +62,12 @@ impl RunnableTime {
 
     fn time_in(&self, spans: &Spans, from: u64, to: u64) -> u64 {
         let spans = Spans::from_iter(within(spans, from, to.max(from)));
-        covered_ns(&spans, 0, u64::MAX).saturating_sub(self.waits_in(&spans).max().unwrap_or(0))
+        covered_ns(&spans, 0, u64::MAX)
+            .saturating_sub(self.waits_in(&spans).into_values().max().unwrap_or(0))
     }
 
     /// For each node, how long it may have waited for a CPU within these spans.
-    pub fn waits_in(&self, spans: &Spans) -> impl Iterator<Item = u64> {
+    pub fn waits_in(&self, spans: &Spans) -> BTreeMap<&str, u64> {
         let mut by_node: BTreeMap<&str, u64> = BTreeMap::new();
         for wait in &self.waits {
             let overlap = covered_ns(spans, wait.from, wait.until);
@@ -75,6 +76,6 @@ impl RunnableTime {
                 *total = total.saturating_add(wait.waited.min(overlap));
             }
         }
-        by_node.into_values()
+        by_node
     }
 }

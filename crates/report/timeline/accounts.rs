@@ -5,7 +5,7 @@ use std::cmp::Reverse;
 use checkers::account::{self, Account, Part};
 use history::History;
 
-use super::{Lane, Segment, State};
+use super::lane::{Lane, Segment, State};
 use crate::text;
 
 /// The maximum number of lanes. An outage of many keys or clients would otherwise fill the page.

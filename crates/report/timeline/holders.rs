@@ -9,7 +9,8 @@ use std::collections::{HashMap, HashSet};
 use checkers::Actors;
 use history::{EventRef, History, Kind, Meaning, NONE, ValueRef, is_grant};
 
-use super::{FaultBand, Lane, Segment, State, push_segment};
+use super::bands::FaultBand;
+use super::lane::{Lane, Segment, State, push_segment};
 use crate::text;
 
 /// The most holder lanes that are drawn.

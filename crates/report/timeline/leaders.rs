@@ -9,7 +9,8 @@ use std::collections::{HashMap, HashSet};
 use checkers::leaders::{Leaders, View, sampling, views};
 use history::{History, Kind, Meaning};
 
-use super::{FaultBand, Lane, Segment, State, push_segment};
+use super::bands::FaultBand;
+use super::lane::{Lane, Segment, State, push_segment};
 use crate::text;
 
 /// A leadership: one node in one term.
