@@ -135,7 +135,7 @@ fn attribute_exits_to_faults(history: &History) -> Vec<(EventRef<'_>, Cause<'_>)
     let mut by_node: FxHashMap<&str, NodeFaults<'_, '_>> = FxHashMap::default();
     let mut explained: FxHashSet<(&str, &str, usize)> = FxHashSet::default();
     let exits = history
-        .events()
+        .harness_events()
         .filter(|event| event.is_observer() && event.f() == "exit");
     exits
         .map(|event| {

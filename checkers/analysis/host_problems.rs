@@ -38,7 +38,7 @@ impl<'h> HostProblem<'h> {
 }
 
 pub fn problems(history: &History) -> impl Iterator<Item = HostProblem<'_>> {
-    history.events().filter_map(HostProblem::of)
+    history.harness_events().filter_map(HostProblem::of)
 }
 
 /// When the harness or an agent did not run, so that events were recorded late.
@@ -56,7 +56,7 @@ pub fn suspension_start(event: EventRef<'_>) -> Option<u64> {
 
 /// The last `asked` event, which records that the workload stopped.
 pub fn workload_stop_event(history: &History) -> Option<EventRef<'_>> {
-    let mut events = history.events();
+    let mut events = history.harness_events();
     events.rfind(|event| event.is_observer() && event.f() == "asked")
 }
 

@@ -117,7 +117,7 @@ fn request_time(event: EventRef<'_>) -> u64 {
 
 /// All leader reports of a history, in order of request.
 pub fn views(history: &History) -> impl Iterator<Item = View<'_>> {
-    let seen = history.events();
+    let seen = history.harness_events();
     let seen = seen.filter(|event| event.is_observer() && event.f() == "leader");
     let mut order: Vec<(u64, usize)> = seen
         .map(|event| (request_time(event), event.index()))

@@ -46,7 +46,7 @@ impl<'h> Membership<'h> {
     pub fn of(history: &'h History) -> Membership<'h> {
         let mut servers: Vec<&str> = history.header.nodes.iter().map(String::as_str).collect();
         let mut configurations = vec![(0, servers.clone())];
-        for event in history.events().filter(|event| event.is_nemesis()) {
+        for event in history.harness_events().filter(|event| event.is_nemesis()) {
             let Some(members) = event.value().get("members").and_then(ValueRef::as_list) else {
                 continue;
             };

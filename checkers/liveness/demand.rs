@@ -10,7 +10,7 @@ use quorum::{Cause, Conditions, Impairment, Leader, majority};
 
 use crate::cluster::Period;
 use crate::detector::Detector;
-use crate::params::SECOND;
+use crate::params::{OP_TIMEOUT, SECOND};
 use crate::reason::{Excuse, Reason, Strictness};
 use crate::requests::{Reply, Request};
 use crate::timeline::{Interval, Timeline};
@@ -348,7 +348,15 @@ impl<'a, 'h> Paths<'a, 'h> {
             && interval
                 .excuse
                 .is_some_and(|it| it.reason == Reason::SlowLinks);
-        let is_early = request.end - request.start
+        // A timeout that is reported before `op-timeout` has passed is a failure like any other.
+        let patience = self
+            .detector
+            .cluster
+            .history
+            .header
+            .param_ms(OP_TIMEOUT)
+            .unwrap_or(0);
+        let is_early = patience.max(request.end - request.start)
             < TIMEOUT_MIN.max(usual.saturating_mul(TIMEOUT_LATENCIES_MIN));
         if request.gave_up
             && self.unit.needs_leader

@@ -57,7 +57,7 @@ pub fn readiness_event(reasons: &[Unready]) -> Event {
 
 /// The recorded rounds of readiness checks, in order.
 pub fn rounds(history: &History) -> Vec<(EventRef<'_>, Vec<Unready>)> {
-    let events = history.events();
+    let events = history.harness_events();
     let events = events.filter(|event| event.is_observer() && event.f() == READINESS);
     events
         .filter_map(|event| Some((event, serde_json::from_value(event.value().to_json()).ok()?)))

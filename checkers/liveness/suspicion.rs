@@ -219,7 +219,7 @@ impl<'h> Experiment<'h> {
     /// `None` for a history without experiments, such as an imported one.
     #[doc(hidden)]
     pub fn of(history: &'h History) -> Option<Experiment<'h>> {
-        let mut events = history.events();
+        let mut events = history.harness_events();
         let begin = events.find(|event| event.is_observer() && event.f() == BOUNDS)?;
         Some(Experiment {
             bounds: serde_json::from_value(begin.value().to_json()).ok()?,

@@ -28,7 +28,7 @@ impl Window {
 
     /// The last window that a run recorded, if any.
     pub fn of(history: &History) -> Option<Window> {
-        history.events().rev().find_map(Window::from_event)
+        history.harness_events().rev().find_map(Window::from_event)
     }
 
     /// Whether an event records a window.
@@ -39,7 +39,7 @@ impl Window {
     /// The window that a run recorded at its time limit, before it waited for any stalled unit.
     #[doc(hidden)]
     pub fn first(history: &History) -> Option<Window> {
-        history.events().find_map(Window::from_event)
+        history.harness_events().find_map(Window::from_event)
     }
 
     fn from_event(event: EventRef<'_>) -> Option<Window> {

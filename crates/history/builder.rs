@@ -58,6 +58,7 @@ impl HistoryBuilder {
     pub fn new(header: Header) -> HistoryBuilder {
         HistoryBuilder {
             history: History {
+                harness: Default::default(),
                 header,
                 times: IntColumn::default(),
                 kinds: Vec::new(),

@@ -78,6 +78,7 @@ impl History {
         };
         let recorded = |&at: &usize| self.event(at).recorded() as u32;
         History {
+            harness: Default::default(),
             header: self.header.clone(),
             times: narrow(&self.times),
             kinds: order.iter().map(|&at| self.kinds[at]).collect(),

@@ -82,7 +82,7 @@ impl History {
         let mut faults: Vec<RecordedFault<'_>> = Vec::new();
         let mut open_by_id: FxHashMap<String, usize> = FxHashMap::default();
         let mut open_by_target: FxHashMap<Option<String>, Vec<usize>> = FxHashMap::default();
-        for event in self.events().filter(|event| event.is_nemesis()) {
+        for event in self.harness_events().filter(|event| event.is_nemesis()) {
             let value = event.value();
             let field = |name| {
                 let json = value.get(name)?.to_json();

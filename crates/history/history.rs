@@ -48,6 +48,8 @@ pub struct History {
     pub(crate) damage: Option<Damage>,
     pub(crate) is_imported: bool,
     pub(crate) fields: ExtraFields,
+    /// The indices of the nemesis and observer events, once they have been asked for.
+    pub(crate) harness: std::sync::OnceLock<Vec<u32>>,
 }
 
 impl History {
@@ -89,6 +91,18 @@ impl History {
             history: self,
             index,
         })
+    }
+
+    /// The nemesis and observer events in order. Many analyses read only these few.
+    #[doc(hidden)]
+    pub fn harness_events(&self) -> impl DoubleEndedIterator<Item = EventRef<'_>> {
+        let indices = self.harness.get_or_init(|| {
+            let own = (0..)
+                .zip(self.events())
+                .filter(|(_, it)| it.is_observer() || it.is_nemesis());
+            own.map(|(index, _)| index).collect()
+        });
+        indices.iter().map(|&index| self.event(index as usize))
     }
 
     /// The client operations in invocation order, without faults, observations and unsolicited

@@ -31,7 +31,7 @@ pub struct MemberRead<'h> {
 impl<'h> MemberRead<'h> {
     /// All completed intervals of a history, in order.
     pub fn all(history: &'h History) -> Vec<MemberRead<'h>> {
-        let events = history.events();
+        let events = history.harness_events();
         let events = events.filter(|event| event.is_observer() && event.f() == MEMBER_READ);
         let events: Vec<EventRef<'h>> = events.collect();
         let pairs = events.windows(2).filter_map(|pair| {

@@ -76,7 +76,7 @@ impl<'h> Evidence<'h> {
             return Ok(None);
         };
         let asked = history
-            .events()
+            .harness_events()
             .rfind(|event| event.is_observer() && event.f() == "asked");
         Ok(Some(Evidence {
             history,

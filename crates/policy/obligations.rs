@@ -26,7 +26,7 @@ pub trait Observation: Serialize + DeserializeOwned {
     /// # Errors
     /// If an event has a malformed value.
     fn read(history: &History) -> Result<Vec<Self>, serde_json::Error> {
-        let events = history.events();
+        let events = history.harness_events();
         events
             .filter(|event| event.is_observer() && event.f() == Self::FUNCTION)
             .map(|event| serde_json::from_value(event.value().to_json()))

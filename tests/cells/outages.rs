@@ -36,7 +36,11 @@ pub fn assert_reported(history: &History) -> usize {
         .rev()
         .step_by(moments.len().div_ceil(MOMENTS).max(1))
     {
-        for failure in [(Kind::Fail, "unavailable"), (Kind::Info, "timeout")] {
+        for failure in [
+            (Kind::Fail, "unavailable", 1),
+            (Kind::Info, "timeout", 1),
+            (Kind::Info, "timeout", u64::MAX),
+        ] {
             let edited = with_outage(moment, &writes, failure);
             let checked = checkers::find("availability")
                 .unwrap()
@@ -72,7 +76,11 @@ fn has_intact_quorum(history: &History, write: &Op<'_>) -> bool {
 }
 
 /// The history up to a served write. Every thread then repeats one of its writes at each server, and fails.
-fn with_outage(moment: EventRef<'_>, writes: &[Op<'_>], (kind, error): (Kind, &str)) -> History {
+fn with_outage(
+    moment: EventRef<'_>,
+    writes: &[Op<'_>],
+    (kind, error, latency): (Kind, &str, u64),
+) -> History {
     let history = moment.history();
     let mut header = history.header.clone().with_rules();
     header.params.entry("bound_ms").or_insert(BOUND_MS.into());
@@ -81,7 +89,7 @@ fn with_outage(moment: EventRef<'_>, writes: &[Op<'_>], (kind, error): (Kind, &s
         .or(header.param_ms("bound_ms"))
         .unwrap();
     let (threads, step) = (header.param_u64("threads").unwrap(), bound / 4);
-    let latency = if kind == Kind::Fail { 1_000_000 } else { step };
+    let latency = latency.min(step);
     let by_thread = BTreeMap::from_iter(writes.iter().filter_map(|op| match op.invoke.process() {
         Process::Number(number) => Some((number % threads, op.invoke.to_event())),
         Process::Name(_) => None,

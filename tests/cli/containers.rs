@@ -84,7 +84,7 @@ fn containers_are_removed_when_their_controller_is_killed() {
 #[test]
 #[ignore = "needs Docker and mmdebstrap: ./test all"]
 fn a_missing_image_is_reported_with_a_remedy() {
-    ensure_image();
+    assert!(docker(&["version"]).is_some(), "Docker is not running");
     let dir = dir_with_suite(SPEC);
     let out = assert_exits(4, &dir, &["run", "s.toml", "--image", "schism/nowhere:1"]);
     assert_contains(

@@ -333,6 +333,7 @@ fn convert_to_leader_observation(history: &mut History, invoke: usize) -> Result
     ignore_operation(history, invoke);
     history.rename_function(event, LEADER);
     history.processes.set(event, process as u64);
+    history.harness.take();
     history.set_value(event, &view);
     Ok(())
 }
