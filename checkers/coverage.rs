@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use history::{EventRef, History, Kind, Meaning, Operations, Outcome, Process, Rule, ValueRef};
+use history::{EventRef, History, Kind, Meaning, Operations, Outcome, Rule, ValueRef};
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use verdict::params::{self, Param, Takes};
@@ -18,7 +18,7 @@ use crate::{
     Metric, Reason, Subject,
 };
 use analysis::error_codes::{error_code, is_assumed_refusal};
-use analysis::faults::{Fault, faults};
+use analysis::faults::{ClientFaults, Fault, faults};
 use analysis::fields::{bool_field, param_names};
 use analysis::leaders::{Leaders, views};
 use analysis::spans::{Spans, join};
@@ -396,25 +396,35 @@ impl<'h> CoverageCounts<'h> {
     }
 }
 
-/// How often a lock was granted to a different client thread than its previous holder.
+/// How often a lock was granted to a different client thread than its previous holder. A thread that
+/// was killed since then is a new holder too, if it won the lock against another.
 pub fn handovers(history: &History) -> u64 {
-    let (meanings, threads) = (history.meanings(), history.header.param_u64("threads"));
-    let grants = history.events().filter(|event| {
-        meanings[event.f_id() as usize] == Meaning::Acquire
-            && event.kind() == Kind::Ok
-            && history::is_grant(event.value())
-    });
-    let mut holders = FxHashMap::default();
-    let changes = grants.filter(|grant| {
-        let thread = match (grant.process(), threads) {
-            (Process::Number(process), Some(threads @ 1..)) => process % threads,
-            _ => u64::from(grant.process_id()),
-        };
-        holders
-            .insert(grant.key_id(), thread)
-            .is_some_and(|previous| previous != thread)
-    });
-    changes.count() as u64
+    let (meanings, actors) = (history.meanings(), crate::Actors::of(history));
+    let mut kills = ClientFaults::of(history, &actors, &faults(history)).ended;
+    kills.retain(|_| history.header.follows(Rule::RESTARTED_HOLDERS));
+    // For each lock: its holder, the index of the grant, and whether another thread has asked for it.
+    let mut holders: FxHashMap<_, (u32, usize, bool)> = FxHashMap::default();
+    let mut count = 0;
+    for event in history
+        .events()
+        .filter(|it| meanings[it.f_id() as usize] == Meaning::Acquire)
+    {
+        let (thread, key) = (actors.of_process(event.process_id()), event.key_id());
+        if event.kind() == Kind::Ok && history::is_grant(event.value()) {
+            let was_killed = |since| {
+                kills
+                    .iter()
+                    .any(|it| it.1 == thread && (since..event.index()).contains(&it.0))
+            };
+            let previous = holders.insert(key, (thread, event.index(), false));
+            count += u64::from(previous.is_some_and(|(holder, since, has_rival)| {
+                holder != thread || has_rival && was_killed(since)
+            }));
+        } else if let Some((holder, _, has_rival)) = holders.get_mut(&key) {
+            *has_rival |= *holder != thread;
+        }
+    }
+    count
 }
 
 /// Whether a fault was verified when it began, and still in effect before it was healed.
@@ -470,6 +480,20 @@ mod tests {
     use super::*;
     use crate::shared::assertions::*;
     use crate::{Checked, Checker, Verdict, script};
+
+    #[test]
+    fn a_restarted_holder_that_beats_a_rival_is_a_handover() {
+        let grants = "0-1 A acquire L null -> 1\n8-9 A acquire L null -> 2";
+        let (kill, rival) = (
+            r#"3 nemesis kill - {"target":"A"}"#,
+            "5-6 B acquire L null -> fail held",
+        );
+        let count = |a, b| handovers(&script::history("lock", &[grants, a, b].join("\n")));
+        assert_eq!(
+            [count(kill, rival), count(kill, ""), count(rival, "")],
+            [1, 0, 0]
+        );
+    }
 
     fn check_with_params(params: &str) -> Checked {
         let text = format!(
