@@ -145,11 +145,8 @@ impl<'a, 'h> Recovery<'a, 'h> {
 
     /// The gaps of each unit that ended, but took longer than a recovery may.
     pub(crate) fn past_outages(&self) -> Vec<(&Unit<'a, 'h>, Vec<Account>)> {
-        // A long run keeps samples of each function at each server, but not of each key and client.
-        let is_sampled = self.history.functions().any(|f| f == "condensed");
         let units = self.units.iter().filter(|unit| {
             unit.targets_system
-                && !(is_sampled && matches!(unit.scope, Scope::Key(_) | Scope::Client(..)))
                 && unit
                     .requests
                     .iter()

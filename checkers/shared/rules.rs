@@ -19,6 +19,7 @@ pub(crate) struct Rules {
     pub(crate) final_state: fn(&History, u64) -> FinalState<'_>,
     pub(crate) possible_quorum_losses: fn(&History) -> Spans,
     pub(crate) certain_quorum_losses: fn(&History) -> Spans,
+    pub(crate) counted_silence: fn(&History, &str, (u64, u64)) -> u64,
     kept_majority: fn(&History) -> KeptMajority,
     accounts: fn(&History) -> Vec<Account>,
     is_served: fn(&Op<'_>) -> bool,
@@ -31,6 +32,7 @@ static CURRENT: Rules = Rules {
     final_state: liveness::final_state,
     possible_quorum_losses: liveness::possible_quorum_losses,
     certain_quorum_losses: liveness::certain_quorum_losses,
+    counted_silence: liveness::counted_silence,
     kept_majority: |history| {
         let lost = liveness::possible_quorum_losses(history);
         Box::new(move |fault| {
@@ -52,6 +54,7 @@ static LEGACY: Rules = Rules {
     final_state: legacy::final_state,
     possible_quorum_losses: |history| legacy::periods_without_majority(&faults(history)),
     certain_quorum_losses: legacy::certain_quorum_losses,
+    counted_silence: legacy::counted_silence,
     kept_majority: |_| Box::new(|fault| !legacy::lost_majority(fault)),
     accounts: |_| Vec::new(),
     is_served: |op| op.is_ok() || op.error().is_some_and(|error| error.starts_with("held")),

@@ -8,12 +8,12 @@ use verdict::params::{Param, Takes};
 use super::end_marker::{ends_watch, last_revision};
 use super::missed_write::kind_of_write;
 use crate::ident::integer_at;
+use crate::shared::rules::Rules;
 use crate::words::{self, Story};
 use crate::{Subject, Violation, ViolationKind};
 use analysis::damaged_nodes::DamagedNodes;
 use analysis::faults::faults;
 use analysis::host_problems;
-use analysis::spans::{Spans, covered_ns, join};
 
 const SILENT_WATCH: ViolationKind = ViolationKind::new("silent-watch", "Silent watch");
 
@@ -78,16 +78,19 @@ fn find_silence(history: &History, selects: fn(&Watch<'_>) -> bool) -> Option<Si
         .ops_of(&["write"])
         .filter_map(|op| Some((integer_at(op.output()?, "revision")?, op.completion?)))
         .collect();
-    let (excused, damaged) = (excused_periods(history), DamagedNodes::of(history));
+    let damaged = DamagedNodes::of(history);
     watches(history)
         .into_iter()
         .filter(selects)
         .find_map(|watch| {
             let (poll, (revision, commit)) = (watch.empty?, commits.range(watch.next..).next()?);
             let from_ns = watch.active_ns.max(commit.time());
-            let silent_ns =
-                poll.start().checked_sub(from_ns)? - covered_ns(&excused, from_ns, poll.start());
+            poll.start()
+                .checked_sub(from_ns)
+                .filter(|&ns| ns > bound_ns)?;
             let node = watch.open.node().unwrap_or("its server");
+            let silent_ns =
+                (Rules::of(history).counted_silence)(history, node, (from_ns, poll.start()));
             if silent_ns <= bound_ns
                 || damaged.damaged_since(node).is_some()
                 || was_partitioned(history, &watch)
@@ -152,25 +155,6 @@ fn watches(history: &History) -> Vec<Watch<'_>> {
         }
     }
     all
-}
-
-/// The periods of faults and host stalls. After a network fault, TCP may back off for as long as
-/// the fault lasted.
-fn excused_periods(history: &History) -> Spans {
-    let mut spans = host_problems::stalls(history);
-    for fault in faults(history)
-        .iter()
-        .filter(|fault| !fault.is_non_disruptive())
-    {
-        let (begin, end) = (fault.begin_time(), fault.end_time());
-        let is_on_links = fault
-            .effects()
-            .iter()
-            .any(|effect| !effect.links.is_empty());
-        let backoff = end.saturating_sub(begin) * u64::from(is_on_links);
-        spans.push((begin, end.saturating_add(backoff)));
-    }
-    join(spans)
 }
 
 /// Whether the watcher's own links failed, so that it may have missed the end of its connection.
@@ -238,5 +222,23 @@ mod tests {
             ))
         };
         assert!(with("running") && !with("frozen"));
+    }
+
+    #[test]
+    fn a_fault_on_another_follower_does_not_hide_a_silent_watch() {
+        let with = |node: &str| {
+            let mut history = script::history(
+                "watch",
+                &format!(
+                    r#"param election_timeout_ms 100{SILENT}
+                10 observer status - {{"node":"n2","leader":"n2","term":1}} @n2
+                2000 nemesis f - {{"id":1,"phase":"begin","target":"{node}","programs":"frozen"}}
+                9000 nemesis f - {{"id":1,"phase":"end","target":"{node}"}}"#
+                ),
+            );
+            history.header.nodes = ["n1", "n2", "n3"].map(String::from).to_vec();
+            find_silent_watch(&history).is_some()
+        };
+        assert!(with("n3") && !with("n1"));
     }
 }

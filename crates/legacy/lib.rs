@@ -12,6 +12,7 @@ mod groups;
 mod minor_faults;
 mod progress;
 mod quorum_loss;
+mod silence;
 mod topology;
 mod updates;
 
@@ -20,4 +21,5 @@ pub use faults::{lost_majority, periods_without_majority};
 pub use final_state::final_state;
 pub use progress::stalls;
 pub use quorum_loss::certain_quorum_losses;
+pub use silence::counted_silence;
 pub use updates::describe_update_outage;

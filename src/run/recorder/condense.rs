@@ -6,16 +6,17 @@
 //! indeterminate operation can be removed, or reduced to its first write and any other operations
 //! that are linearizable with it: neither changes whether the history is linearizable. Segments are
 //! reduced to samples, so that every kind of result at every server appears about once in each
-//! period, and every much longer gap or latency is exact.
+//! period, and every much longer gap or latency is exact. So is every gap of a client, and of a key
+//! since its first error.
 
 mod segments;
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 
 use checkers::Budget;
 use checkers::linearizable::{self, models::Register};
 use history::{Event, Header, HistoryBuilder, Kind, Process};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use self::segments::{OpenKeys, Operation, Segmented};
 
@@ -38,6 +39,16 @@ pub(super) struct Condenser {
     carried: usize,
     /// The operations that are open at the start of the batch.
     open: OpenKeys,
+    /// The keys that had an error. Sampling all keys would keep most of a run with many keys.
+    failed_keys: HashSet<Value>,
+}
+
+/// What has samples of its own.
+#[derive(PartialEq, Eq, Hash)]
+enum Unit<'a> {
+    Server(Option<&'a str>),
+    Client(&'a Process),
+    Key(&'a Value),
 }
 
 impl Condenser {
@@ -48,12 +59,20 @@ impl Condenser {
             batch: Vec::new(),
             carried: 0,
             open: OpenKeys::default(),
+            failed_keys: HashSet::new(),
         }
     }
 
     /// Adds an event, and returns the events that are ready for the history.
     pub fn push(&mut self, event: &Event) -> Vec<Event> {
         self.batch.push(event.clone());
+        if event
+            .error
+            .as_deref()
+            .is_some_and(|error| !error.starts_with("mismatch"))
+        {
+            self.failed_keys.extend(event.key.clone());
+        }
         let new = &self.batch[self.carried..];
         if event.process == Process::nemesis() || event.f == history::MEMBER_READ {
             self.take_all()
@@ -136,17 +155,28 @@ impl Condenser {
         for (at, op) in ops.iter().enumerate() {
             let (begin, end) = (&events[op.invoked], &events[op.completed]);
             let code = end.error.as_deref().and_then(|it| it.split(':').next());
-            let kind = (&end.f, &end.node, end.kind, code);
-            let (sampled_ns, previous) = kinds.entry(kind).or_insert((None::<u64>, at));
-            is_sample[*previous] |=
-                end.time - events[ops[*previous].completed].time >= self.period_ns;
-            is_sample[at] = sampled_ns.is_none_or(|ns| end.time - ns >= self.period_ns)
-                || end.time - begin.time >= self.period_ns
+            is_sample[at] = end.time - begin.time >= self.period_ns
                 || !matches!(end.process, Process::Number(_));
-            if is_sample[at] {
-                *sampled_ns = Some(end.time);
+            let key = end
+                .key
+                .as_ref()
+                .filter(|key| self.failed_keys.contains(key));
+            let units = [
+                Unit::Server(end.node.as_deref()),
+                Unit::Client(&end.process),
+            ];
+            for unit in units.into_iter().chain(key.map(Unit::Key)) {
+                let (sampled_ns, previous) = kinds
+                    .entry((&end.f, unit, end.kind, code))
+                    .or_insert((None::<u64>, at));
+                is_sample[*previous] |=
+                    end.time - events[ops[*previous].completed].time >= self.period_ns;
+                is_sample[at] |= sampled_ns.is_none_or(|ns| end.time - ns >= self.period_ns);
+                if is_sample[at] {
+                    *sampled_ns = Some(end.time);
+                }
+                *previous = at;
             }
-            *previous = at;
         }
         for (_, last) in kinds.into_values() {
             is_sample[last] = true;
@@ -170,7 +200,7 @@ impl Condenser {
 #[cfg(test)]
 mod tests {
     use history::History;
-    use serde_json::Value;
+
     use workloads::random::Seed;
 
     use super::*;
@@ -209,6 +239,7 @@ mod tests {
                 (event.kind, event.error) = (Kind::Fail, Some("mismatch".to_owned()));
             } else if random.chance(0.002) {
                 (event.kind, *process) = (Kind::Info, *process + 3);
+                event.error = Some("timeout".to_owned());
                 written.extend(random.chance(0.5).then(|| event.value.clone()));
             } else {
                 written.push(event.value.clone());
@@ -254,6 +285,17 @@ mod tests {
             let expected = long_gaps(ok().map(|event| event.time).collect());
             assert_eq!(expected.len(), 1);
             assert_eq!(long_gaps(kept.map(|it| it.time()).collect()), expected);
+            for key in [0, 1] {
+                let all = ok().filter(|it| it.key == Some(json!(key)));
+                let kept = history.events().filter(|it| {
+                    it.kind() == Kind::Ok && it.key().and_then(|key| key.as_u64()) == Some(key)
+                });
+                assert_eq!(
+                    long_gaps(kept.map(|it| it.time()).collect()),
+                    long_gaps(all.map(|it| it.time).collect()),
+                    "key {key}"
+                );
+            }
         }
     }
 }

@@ -1,0 +1,30 @@
+//! The account of a stream, such as a watch, that waits for one server to send something.
+
+use analysis::spans::{complement, join};
+use history::History;
+
+use crate::demand::Demand;
+use crate::detector::{Bound, Detector};
+
+/// The part of a gap in which `server` had to deliver. Any fault may have hit an unknown server.
+pub fn counted_silence(history: &History, server: &str, gap: (u64, u64)) -> u64 {
+    let detector = Detector::of(history, history.end(), &[]);
+    let is_known = detector.cluster.nodes.contains(&server);
+    let hits = detector
+        .cluster
+        .episodes
+        .iter()
+        .filter(|it| !is_known || it.effect.involves(server));
+    // After a network fault, TCP may back off for as long as the fault lasted.
+    let spans = hits.map(|it| match it.effect.links.is_empty() {
+        true => (it.from, it.to),
+        false => (it.from, it.to.saturating_add(it.to.saturating_sub(it.from))),
+    });
+    let demand = Demand {
+        clear: complement(&join(spans.collect())),
+        ..Demand::constant()
+    };
+    detector
+        .account_of("no event", gap, &demand, Bound::derived(0))
+        .counted()
+}
