@@ -46,6 +46,18 @@ export type Op = {
      * Reports an event about the key, such as "lost", at any time.
      */
     tell: (event: string, value?: unknown) => void;
+    /**
+     * The way of use to test, one of the `variants` of `serve`.
+     */
+    variant: string;
+    /**
+     * How long an acquire waits for the lock before it fails with "held". With 0 it tries once.
+     */
+    waitMs: number;
+    /**
+     * Passes on the library's signal that the lock of this acquire is lost, at any time.
+     */
+    lost: () => void;
 };
 /**
  * Runs one worker's operations sequentially. It must never retry a request.
@@ -69,6 +81,18 @@ export type Options = {
      * Keeps a client that is blocked in a call, even if it never acquired a lock.
      */
     keepBlocked?: boolean | undefined;
+    /**
+     * Declares that an acquire waits for the lock, for up to `op.waitMs`.
+     */
+    acquire?: "waits" | undefined;
+    /**
+     * Declares that the client passes on the library's signal with `op.lost()`, which then decides `renew`.
+     */
+    loss?: "signals" | undefined;
+    /**
+     * Names ways to use the library. The first is the default.
+     */
+    variants?: string[] | undefined;
 };
 export type Invocation = {
     id: number;
@@ -88,7 +112,7 @@ export type Invocation = {
  * @param {Options} [options]
  * @returns {void}
  */
-export function serve(can: string[], make: (nodes: Record<string, string>, hello: Hello) => Client | Promise<Client>, { renews, release, keepBlocked }?: Options): void;
+export function serve(can: string[], make: (nodes: Record<string, string>, hello: Hello) => Client | Promise<Client>, { renews, release, keepBlocked, acquire, loss, variants }?: Options): void;
 /** The operation did not and will not take effect. Any other error means the outcome is unknown. */
 export class Fail extends Error {
 }

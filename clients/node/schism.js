@@ -26,6 +26,9 @@ const { version } = require("./package.json");
  * @property {AbortSignal} signal Aborts when the time is up. Unlike a timer, it does not count a pause of the process.
  * @property {(node?: string, group?: string) => void} servedBy Names the server and the consensus group. Call it before sending.
  * @property {(event: string, value?: unknown) => void} tell Reports an event about the key, such as "lost", at any time.
+ * @property {string} variant The way of use to test, one of the `variants` of `serve`.
+ * @property {number} waitMs How long an acquire waits for the lock before it fails with "held". With 0 it tries once.
+ * @property {() => void} lost Passes on the library's signal that the lock of this acquire is lost, at any time.
  */
 
 /**
@@ -38,6 +41,9 @@ const { version } = require("./package.json");
  * @property {"background"} [renews] Declares that the library keeps leases alive by itself.
  * @property {"checks-owner"} [release] Declares that a release succeeds only if the client still owns the lock.
  * @property {boolean} [keepBlocked] Keeps a client that is blocked in a call, even if it never acquired a lock.
+ * @property {"waits"} [acquire] Declares that an acquire waits for the lock, for up to `op.waitMs`.
+ * @property {"signals"} [loss] Declares that the client passes on the library's signal with `op.lost()`, which then decides `renew`.
+ * @property {string[]} [variants] Names ways to use the library. The first is the default.
  */
 
 /** @typedef {{id: number, process: number, thread?: number, f: string, node?: string, key?: string | number, value?: unknown, timeout_ms: number}} Invocation */
@@ -125,16 +131,51 @@ class Countdown {
   }
 }
 
+/** What the library believes about one acquire. A loss is reported once, between the grant and `end`. */
+class Claim {
+  isLost = false;
+  /** @type {(() => void) | undefined} */
+  report;
+
+  /**
+   * @param {Op} op
+   * @param {any} grant
+   * @returns {void}
+   */
+  grant(op, grant) {
+    const token = grant?.token ?? null;
+    this.report = () => op.tell("lost", token === null ? null : { token });
+    if (this.isLost) this.lose();
+  }
+
+  /** @returns {void} */
+  lose() {
+    this.isLost = true;
+    this.report?.();
+    this.end();
+  }
+
+  /** @returns {void} */
+  end() {
+    this.report = undefined;
+  }
+}
+
 /** Owns one client, and never calls it twice at once. */
 class Worker {
   /** @type {Client | undefined} */
   client;
   /** @type {Promise<unknown> | undefined} The call that outlasted its timeout, until it returns. */
   blocked;
+  /** @type {{key: string, claim: Claim, result: Promise<unknown>, isJoined: boolean} | undefined} That call, if it is an acquire. */
+  pending;
+  /** @type {Map<string, Claim>} The grants, by key. */
+  claims = new Map();
   queue = Promise.resolve();
 
   /**
-   * @param {{can: string[], names: string[], reads: string[], releasesLate: boolean, make: () => Client | Promise<Client>}} setup
+   * @param {{can: string[], names: string[], reads: string[], releasesLate: boolean, waits: boolean, signalsLoss: boolean,
+   *   variant: string, make: () => Client | Promise<Client>}} setup
    * @param {boolean} keep
    * @param {number} thread
    */
@@ -146,11 +187,12 @@ class Worker {
 
   /**
    * @param {Invocation} request
+   * @param {Claim} claim
    * @returns {{op: Op, countdown: Countdown, reply: object, chosen: {node?: string}}} `chosen` has the node that this
    *   worker chose, once the client has read it.
    */
-  prepare(request) {
-    const { names } = this.setup;
+  prepare(request, claim) {
+    const { names, variant } = this.setup;
     const countdown = new Countdown(request.timeout_ms);
     const reply = { id: request.id };
     /** @type {{node?: string}} */
@@ -175,6 +217,9 @@ class Worker {
       signal: countdown.controller.signal,
       servedBy: (node, group) => void Object.assign(reply, { node, group }),
       tell: (f, value) => send({ x: "event", f, process: op.process, key: op.key, value }),
+      variant,
+      waitMs: Number(Object(request.value).wait_ms ?? 0),
+      lost: () => claim.lose(),
     };
     return { op, countdown, reply, chosen };
   }
@@ -184,18 +229,38 @@ class Worker {
    * @returns {Promise<void>}
    */
   async handle(request) {
-    const { can, reads, releasesLate } = this.setup;
-    const { op, countdown, reply, chosen } = this.prepare(request);
+    const { can, reads, waits } = this.setup;
+    let claim = new Claim();
+    const { op, countdown, reply, chosen } = this.prepare(request, claim);
+    const acquires = op.f === "acquire";
+    const joined = waits && acquires && this.pending?.key === op.key ? this.pending : undefined;
+    if (acquires || op.f === "release") {
+      this.claims.get(op.key)?.end();
+      this.claims.delete(op.key);
+    }
     let sent = false;
     try {
-      if (!can.includes(op.f)) throw new Fail(`unknown-function: ${op.f}`);
-      const client = await this.idleClient(op, countdown);
-      this.keep ||= op.f === "acquire";
-      sent = !reads.includes(op.f);
-      const value = await this.call(op, countdown, async () => client.invoke(op));
+      let value;
+      if (joined) {
+        sent = joined.isJoined = true;
+        claim = joined.claim;
+        joined.isJoined = await countdown.wait(joined.result, GRACE_MS);
+        if (!joined.isJoined) throw countdown.controller.signal.reason;
+        value = await joined.result;
+      } else if (!this.answersRenewal(op)) {
+        if (!can.includes(op.f)) throw new Fail(`unknown-function: ${op.f}`);
+        const client = await this.idleClient(op, countdown);
+        this.keep ||= acquires;
+        sent = !reads.includes(op.f);
+        value = await this.call(op, countdown, async () => client.invoke(op));
+      }
       send({ x: "ok", ...chosen, ...reply, value });
+      if (acquires && value !== false) {
+        this.claims.set(op.key, claim);
+        claim.grant(op, value);
+      }
     } catch (error) {
-      if (this.blocked && sent && op.f === "acquire" && releasesLate) this.releaseLateGrant(this.blocked, { ...request, node: op.node });
+      if (this.blocked && sent && acquires && !joined) this.keepPending(this.blocked, { ...request, node: op.node, key: op.key }, claim);
       this.nextNode++;
       if (error instanceof Fail) return send({ x: "fail", ...reply, error: error.message || "unavailable" });
       // During a fault, every operation may throw from the same place.
@@ -208,22 +273,37 @@ class Worker {
   }
 
   /**
-   * The harness does not know of a grant after the timeout, so the library would renew it forever.
+   * Whether this is a `renew` that succeeds without a call of the client.
+   * @param {Op} op
+   * @returns {boolean}
+   */
+  answersRenewal(op) {
+    if (!this.setup.signalsLoss || op.f !== "renew") return false;
+    if (this.claims.get(op.key)?.isLost ?? true) throw new Fail("not-held");
+    return !this.setup.can.includes("renew");
+  }
+
+  /**
+   * Follows an acquire after its timeout. Unless an operation has joined it, the harness does not know of its grant, so
+   * the library would renew it forever.
    * @param {Promise<any>} acquire
-   * @param {Invocation} request
+   * @param {Invocation & {key: string}} request
+   * @param {Claim} claim
    * @returns {void}
    */
-  releaseLateGrant(acquire, request) {
+  keepPending(acquire, request, claim) {
+    const pending = (this.pending = { key: request.key, claim, result: acquire, isJoined: false });
     /** @type {(grant: any) => unknown} */
     const release = (grant) => {
-      if (grant === false) return undefined;
-      const { op, countdown } = this.prepare({ ...request, f: "release", value: { token: grant?.token ?? null } });
+      if (grant === false || pending.isJoined || !this.setup.releasesLate) return undefined;
+      const { op, countdown } = this.prepare({ ...request, f: "release", value: { token: grant?.token ?? null } }, claim);
       console.error(`release of process ${op.process}: releasing a lock that was granted too late`);
       const result = Promise.resolve(this.client?.invoke(op));
       countdown.wait(result, 0); // aborts the operation's signal in time
       return result;
     };
     this.blocked = acquire
+      .finally(() => (this.pending = undefined))
       .then(release, () => {})
       .catch(console.error)
       .finally(() => (this.blocked = undefined));
@@ -272,7 +352,8 @@ class Worker {
  * @param {Options} [options]
  * @returns {void}
  */
-function serve(can, make, { renews, release, keepBlocked = false } = {}) {
+function serve(can, make, { renews, release, keepBlocked = false, acquire, loss, variants } = {}) {
+  if (loss) renews = "background";
   process.stdout.write = process.stderr.write.bind(process.stderr); // all other output goes to the log
   /** @type {Map<number, Worker>} */
   const workers = new Map();
@@ -283,8 +364,20 @@ function serve(can, make, { renews, release, keepBlocked = false } = {}) {
     if (hello.protocol !== 1) throw new Error(`expected protocol 1, found ${hello.protocol}`);
     const nodes = Object.fromEntries(hello.nodes.map((node) => [node.id, node.addr]));
     const reads = hello.params.read_only_functions ?? READS;
-    const setup = { can, names: Object.keys(nodes), reads, releasesLate: Boolean(renews && hello.vault), make: () => make(nodes, hello) };
-    send({ x: "hello", client: `node ${version}`, can, max_in_flight: 64, renews, release });
+    const variant = variants?.length ? hello.params.variant || variants[0] : "";
+    if (variant && !variants?.includes(variant)) throw new Error(`unknown variant "${variant}"; choose one of ${variants?.join(", ")}`);
+    const setup = {
+      can,
+      names: Object.keys(nodes),
+      reads,
+      releasesLate: Boolean(acquire || (renews && (hello.vault || hello.workload === "conversation"))),
+      waits: Boolean(acquire),
+      signalsLoss: Boolean(loss),
+      variant,
+      make: () => make(nodes, hello),
+    };
+    const offered = loss && !can.includes("renew") ? [...can, "renew"] : can;
+    send({ x: "hello", client: `node ${version}`, can: offered, max_in_flight: 64, renews, release, acquire, loss, variants });
     input.on("line", (line) => {
       /** @type {Invocation} */
       const request = parse(line);

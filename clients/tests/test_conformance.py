@@ -90,6 +90,57 @@ class Module(Case):
         hello = self.probe("renews", "owner").last
         self.assertEqual((hello["renews"], hello["release"]), ("background", "checks-owner"))
 
+    def test_the_client_sees_its_variant_and_how_long_to_wait(self) -> None:
+        command = [*self.command, "unused", "variants", "waits"]
+        for variant, value, expected in ("", None, ["a", 0]), ("b", {"wait_ms": 1500}, ["b", 1500]):
+            program = self.start(command, params={"variant": variant})
+            self.assertEqual((program.last["acquire"], program.last["variants"]), ("waits", ["a", "b"]))
+            program.ask("acquire")
+            self.assertEqual([program.ask("lose", value), program.reply()], [("event", None), ("ok", expected)])
+        hello = json.dumps({"x": "hello", "protocol": 1, "nodes": [], "params": {"variant": "c"}})
+        done = subprocess.run(command, input=hello + "\n", capture_output=True, text=True, timeout=HANG_S)
+        self.assertEqual((done.returncode, done.stdout), (1, ""))
+        self.assertRegex(done.stderr, "unknown variant .c.; choose one of .*a.*b")
+
+    def test_a_signal_is_passed_on_once_between_the_grant_and_the_release(self) -> None:
+        program = self.probe("signals")
+        self.assertEqual((program.last["loss"], program.last["renews"]), ("signals", "background"))
+        self.assertIn("renew", program.last["can"])
+        self.assertEqual(program.ask("renew"), ("fail", "not-held"))
+        self.assertEqual(program.ask("acquire"), ("ok", 1))
+        self.assertEqual([program.ask("acquire", key="lost"), program.reply()], [("ok", 2), ("event", None)])
+        self.assertEqual(program.ask("lose"), ("ok", ["", 0]))
+        self.assertEqual([program.ask("renew", key=key) for key in ("lost", "L")], [("fail", "not-held"), ("ok", None)])
+        self.assertEqual(program.ask("acquire"), ("ok", 3))
+        self.assertEqual([program.ask("release", 3), program.reply()], [("event", 3), ("ok", None)])
+        self.assertEqual([program.ask(f) for f in ("renew", "lose")], [("fail", "not-held"), ("ok", ["", 0])])
+
+    def test_a_client_with_a_signal_can_poll_in_its_own_renew(self) -> None:
+        program = self.probe("polls")
+        self.assertEqual([program.ask(f) for f in ("acquire", "renew")], [("ok", 1), ("fail", "not-held")])
+
+    def test_an_acquire_joins_the_pending_one_of_its_key(self) -> None:
+        program = self.probe("waits", "signals")
+        self.assertEqual(program.ask("generate"), ("ok", 1))
+        for token in 7, 8:
+            self.assertEqual(program.ask("acquire", {"token": token}, timeout_ms=1, key="late"), ("info", "timeout"))
+        self.assertEqual(program.ask("acquire", timeout_ms=1), ("fail", "client-blocked"))
+        program.send("acquire", {"token": 9}, key="late", process=6, thread=0)
+        # Joining has no visible effect, so another worker's timeout gives it the time.
+        self.assertEqual(program.ask("block", timeout_ms=100, process=1)[1], "timeout")
+        self.unblocked.touch()
+        self.assertEqual([program.reply(), program.ask("renew", key="late")], [("ok", {"token": 7}), ("ok", None)])
+        program.ask("lose")
+        self.assertEqual(program.last, {"x": "event", "f": "lost", "process": 6, "key": "late", "value": {"token": 7}})
+        program.reply()
+
+        # A grant that nobody waits for is released, and the next acquire is a call of its own.
+        self.unblocked.unlink()
+        self.assertEqual(program.ask("acquire", {"token": 10}, timeout_ms=1, key="late"), ("info", "timeout"))
+        self.unblocked.touch()
+        self.assertEqual((program.reply(), program.last["f"]), (("event", {"token": 10}), "released"))
+        self.assertEqual(program.ask("acquire", {"token": 11}, key="late"), ("ok", {"token": 11}))
+
     def test_a_loss_is_reported_between_operations(self) -> None:
         program = self.probe()
         self.assertEqual(program.ask("watch", {"token": 3}, process=7, thread=1), ("ok", None))

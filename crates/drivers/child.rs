@@ -16,7 +16,7 @@ use tokio::sync::{mpsc, oneshot};
 use crate::client::{Failure, OpTimeout};
 use crate::error::Error;
 use crate::lines::Lines;
-use crate::protocol::{ClientEvent, ClientHello, Hello, Invoke, Release, ServedBy};
+use crate::protocol::{ClientEvent, ClientHello, Hello, HelloExtensions, Invoke, ServedBy};
 use crate::transport::{Message, Transport, TransportError};
 
 const READ_BYTES: usize = 64 << 10;
@@ -168,9 +168,9 @@ impl Child {
         }
     }
 
-    /// The `release` key of the client's handshake.
-    pub(crate) fn release(&self) -> Option<Release> {
-        lock(&self.shared.state).transport.release()
+    /// The further keys of the client's handshake.
+    pub(crate) fn hello_extensions(&self) -> HelloExtensions {
+        lock(&self.shared.state).transport.extensions.clone()
     }
 
     /// Sends an operation with a fresh id and waits for its result.

@@ -25,7 +25,7 @@ use tokio::task::LocalSet;
 use crate::client::{Client, Op, OpTimeout, Program, Setup};
 use crate::error::Error;
 use crate::outbox::{IN_FLIGHT_MAX, Outbox};
-use crate::protocol::{ClientHello, Hello, Release, Request, ServedBy};
+use crate::protocol::{ClientHello, Hello, HelloExtensions, Release, Request, ServedBy};
 
 const READ_BYTES: usize = 64 << 10;
 
@@ -61,7 +61,10 @@ impl Greet for Program {
     async fn greet(&self, hello: Hello, outbox: &Rc<Outbox>) -> Result<Handshake, Error> {
         // conclave compares the session and the token. etcd's client only revokes its lease.
         let checks_owner = self.name == crate::conclave::PROGRAM.name;
-        outbox.declare_release(checks_owner.then_some(Release::ChecksOwner));
+        outbox.declare(HelloExtensions {
+            release: checks_owner.then_some(Release::ChecksOwner),
+            ..HelloExtensions::default()
+        });
         let setup = Rc::new(Setup::new(hello)?);
         let make = self.client;
         Ok(Handshake {

@@ -71,7 +71,7 @@ impl Greet for Holders {
         let nodes: Vec<String> = hello.nodes.iter().map(|node| node.id.clone()).collect();
         let (system, events) = start_client(&self.client)?;
         let client_hello = system.greet(&hello, HANDSHAKE_TIMEOUT).await?;
-        outbox.declare_release(system.release());
+        outbox.declare(system.hello_extensions());
         let system = Rc::new(system);
         forward_events("system", &system, events, outbox);
         let supports_put = client_hello.can.iter().any(|can| can == "put");

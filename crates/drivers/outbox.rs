@@ -8,7 +8,7 @@ use tokio::sync::Notify;
 
 use crate::client::Failure;
 use crate::error::Error;
-use crate::protocol::{ClientEvent, ClientHello, Release, Reply, ServedBy};
+use crate::protocol::{ClientEvent, ClientHello, HelloExtensions, Reply, ServedBy};
 
 /// The maximum number of pending operations in a client process; at the limit it stops reading.
 pub const IN_FLIGHT_MAX: u32 = 4_096;
@@ -21,21 +21,20 @@ pub struct Outbox {
     in_flight: Cell<u32>,
     completed: Notify,
     closed: Cell<bool>,
-    release: Cell<Option<Release>>,
+    extensions: RefCell<HelloExtensions>,
     aborted: RefCell<Option<String>>,
 }
 
 impl Outbox {
-    /// Sets the `release` key of the handshake response.
-    pub(crate) fn declare_release(&self, release: Option<Release>) {
-        self.release.set(release);
+    /// Sets the further keys of the handshake response.
+    pub(crate) fn declare(&self, extensions: HelloExtensions) {
+        self.extensions.replace(extensions);
     }
 
     pub(crate) fn enqueue_hello(&self, hello: ClientHello) {
         self.enqueue_reply(&Reply::Hello(hello));
-        if let Some(release) = self.release.get() {
-            release.add_to_last_hello(&mut self.lines.borrow_mut());
-        }
+        let extensions = self.extensions.borrow();
+        extensions.add_to_last_hello(&mut self.lines.borrow_mut());
     }
 
     fn enqueue_reply(&self, reply: &Reply<'_>) {

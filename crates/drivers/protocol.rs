@@ -10,6 +10,7 @@
 //! key is an error, so a misspelled key is never ignored.
 
 use std::borrow::Cow;
+use std::collections::HashSet;
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
@@ -211,12 +212,55 @@ pub enum Release {
     ChecksOwner,
 }
 
-impl Release {
-    /// Adds `release` to the last line of `out`, which must be a handshake response.
-    pub(crate) fn add_to_last_hello(self, out: &mut Vec<u8>) {
+/// How a client uses its lock library, as its handshake declares.
+#[doc(hidden)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct LockUse {
+    /// `acquire` honors `wait_ms`.
+    pub waits: bool,
+    /// The client passes on the library's signal of a loss, and `renew` says what the library believes.
+    pub signals_loss: bool,
+    /// The ways of use, of which the first is the default.
+    pub variants: Vec<String>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "kebab-case")]
+enum Acquire {
+    Waits,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "kebab-case")]
+enum Loss {
+    Signals,
+}
+
+/// The keys of a client's handshake for which [`ClientHello`] has no field.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct HelloExtensions {
+    pub release: Option<Release>,
+    pub lock_use: LockUse,
+}
+
+impl HelloExtensions {
+    /// Adds the keys to the last line of `out`, which must be a handshake response.
+    pub(crate) fn add_to_last_hello(&self, out: &mut Vec<u8>) {
         out.truncate(out.len() - b"}\n".len());
-        out.extend_from_slice(b",\"release\":");
-        write_json(out, &self);
+        if let Some(release) = &self.release {
+            out.extend_from_slice(b",\"release\":");
+            write_json(out, release);
+        }
+        if self.lock_use.waits {
+            out.extend_from_slice(b",\"acquire\":\"waits\"");
+        }
+        if self.lock_use.signals_loss {
+            out.extend_from_slice(b",\"loss\":\"signals\"");
+        }
+        if !self.lock_use.variants.is_empty() {
+            out.extend_from_slice(b",\"variants\":");
+            write_json(out, &self.lock_use.variants);
+        }
         out.extend_from_slice(b"}\n");
     }
 }
@@ -293,6 +337,9 @@ struct ReplyLine<'a> {
     max_in_flight: Option<u32>,
     renews: Option<Renews>,
     release: Option<Release>,
+    acquire: Option<Acquire>,
+    loss: Option<Loss>,
+    variants: Option<Vec<String>>,
     node: Option<String>,
     group: Option<String>,
 }
@@ -404,19 +451,26 @@ impl<'a> Reply<'a> {
     /// Parses a line, and also returns the keys for which [`Reply`] has no field.
     pub(crate) fn parse_with_extensions(
         line: &'a [u8],
-    ) -> Result<(Reply<'a>, ServedBy, Option<Release>), ProtocolError> {
+    ) -> Result<(Reply<'a>, ServedBy, HelloExtensions), ProtocolError> {
         let parsed: ReplyLine<'a> =
             serde_json::from_slice(line).map_err(|error| ProtocolError::new(error, line))?;
         let served_by = ServedBy {
             node: parsed.node.clone(),
             group: parsed.group.clone(),
         };
-        let release = parsed.release;
+        let extensions = HelloExtensions {
+            release: parsed.release,
+            lock_use: LockUse {
+                waits: parsed.acquire.is_some(),
+                signals_loss: parsed.loss.is_some(),
+                variants: parsed.variants.clone().unwrap_or_default(),
+            },
+        };
         let reply = parsed.into_reply();
         Ok((
             reply.map_err(|problem| ProtocolError::new(problem, line))?,
             served_by,
-            release,
+            extensions,
         ))
     }
 }
@@ -446,6 +500,9 @@ impl<'a> ReplyLine<'a> {
                 ("max_in_flight", !is_hello && self.max_in_flight.is_some()),
                 ("renews", !is_hello && self.renews.is_some()),
                 ("release", !is_hello && self.release.is_some()),
+                ("acquire", !is_hello && self.acquire.is_some()),
+                ("loss", !is_hello && self.loss.is_some()),
+                ("variants", !is_hello && self.variants.is_some()),
                 ("node", (is_hello || is_event) && self.node.is_some()),
                 ("group", (is_hello || is_event) && self.group.is_some()),
             ],
@@ -478,11 +535,20 @@ impl<'a> ReplyLine<'a> {
         if max_in_flight == 0 {
             return Err("`max_in_flight` must be at least 1".to_owned());
         }
+        let mut seen = HashSet::new();
+        for name in self.variants.iter().flatten() {
+            let is_allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_');
+            if name.is_empty() || !name.chars().all(is_allowed) || !seen.insert(name) {
+                return Err(
+                    "`variants` must be distinct names of letters, digits, `-` and `_`".to_owned(),
+                );
+            }
+        }
         Ok(ClientHello {
             client: require_key(self.client, "hello", "client")?,
             can: require_key(self.can, "hello", "can")?,
             max_in_flight,
-            renews: self.renews,
+            renews: self.renews.or(self.loss.map(|_| Renews::Background)),
         })
     }
 }
@@ -722,6 +788,16 @@ mod tests {
             (
                 r#"{"x":"hello","client":"c","can":[],"max_in_flight":0}"#,
                 "must be at least 1",
+            ),
+            (r#"{"x":"hello","acquire":"blocks"}"#, "expected `waits`"),
+            (r#"{"x":"ok","loss":"signals"}"#, "`loss` does not belong"),
+            (
+                r#"{"x":"hello","max_in_flight":1,"variants":["a","a"]}"#,
+                "distinct names",
+            ),
+            (
+                r#"{"x":"hello","max_in_flight":1,"variants":["../a"]}"#,
+                "distinct names",
             ),
             (r#"{"x":"done","id":1}"#, "unknown kind `done`"),
         ] {

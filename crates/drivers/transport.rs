@@ -12,7 +12,8 @@ use serde_json::Value;
 use crate::client::Failure;
 use crate::lines::Lines;
 use crate::protocol::{
-    ClientEvent, ClientHello, Hello, Invoke, ProtocolError, Release, Reply, ServedBy,
+    ClientEvent, ClientHello, Hello, HelloExtensions, Invoke, LockUse, ProtocolError, Release,
+    Reply, ServedBy,
 };
 
 /// How a client violated the protocol.
@@ -53,7 +54,7 @@ pub struct Transport<T> {
     output: Vec<u8>,
     lines: Lines,
     has_hello: bool,
-    release: Option<Release>,
+    pub(crate) extensions: HelloExtensions,
     pending: FxHashMap<u64, T>,
     received: VecDeque<Result<(Message<T>, ServedBy), TransportError>>,
 }
@@ -64,7 +65,7 @@ impl<T> Default for Transport<T> {
             output: Vec::new(),
             lines: Lines::default(),
             has_hello: false,
-            release: None,
+            extensions: HelloExtensions::default(),
             pending: FxHashMap::default(),
             received: VecDeque::new(),
         }
@@ -79,7 +80,13 @@ impl<T> Transport<T> {
 
     /// The `release` key of the client's handshake.
     pub fn release(&self) -> Option<Release> {
-        self.release
+        self.extensions.release
+    }
+
+    /// The `acquire`, `loss` and `variants` keys of the client's handshake.
+    #[doc(hidden)]
+    pub fn lock_use(&self) -> &LockUse {
+        &self.extensions.lock_use
     }
 
     /// Queues a request, whose id must be unique.
@@ -127,9 +134,9 @@ impl<T> Transport<T> {
         &mut self,
         line: Result<&[u8], ProtocolError>,
     ) -> Result<(Message<T>, ServedBy), TransportError> {
-        let (reply, served_by, release) = Reply::parse_with_extensions(line?)?;
+        let (reply, served_by, extensions) = Reply::parse_with_extensions(line?)?;
         if !self.has_hello {
-            self.release = release;
+            self.extensions = extensions;
         }
         Ok((self.handle_reply(reply)?, served_by))
     }
@@ -161,6 +168,29 @@ impl<T> Transport<T> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::protocol::Renews;
+
+    #[test]
+    fn the_use_of_a_lock_survives_forwarding_and_a_signal_implies_background_renewal() {
+        let mut line = br#"{"x":"hello","client":"c","can":[],"max_in_flight":1,"acquire":"waits","loss":"signals","variants":["a","b"]}"#.to_vec();
+        let expected = LockUse {
+            waits: true,
+            signals_loss: true,
+            variants: vec!["a".to_owned(), "b".to_owned()],
+        };
+        for receiver in ["holder", "harness"] {
+            let mut transport = Transport::<()>::default();
+            transport.receive(&std::mem::take(&mut line));
+            transport.receive_eof();
+            let Some(Ok(Message::Hello(hello))) = transport.next_message() else {
+                panic!("the {receiver} got no hello");
+            };
+            assert_eq!(hello.renews, Some(Renews::Background));
+            assert_eq!(transport.lock_use(), &expected);
+            Reply::Hello(hello).write(&mut line);
+            transport.extensions.add_to_last_hello(&mut line);
+        }
+    }
 
     #[test]
     fn only_a_handshake_declares_what_a_release_proves() {

@@ -88,6 +88,11 @@ impl ClientSession {
         &self.connection.hello
     }
 
+    /// Whether the client's `acquire` waits for a lock that is taken.
+    pub fn acquire_waits(&self) -> bool {
+        self.connection.transport.lock_use().waits
+    }
+
     pub fn supports(&self, function: &str) -> bool {
         self.connection.hello.can.iter().any(|can| can == function)
     }

@@ -8,9 +8,10 @@ mod protocol;
 mod worker;
 
 use std::collections::HashMap;
-use std::sync::{mpsc, Arc};
+use std::sync::{mpsc, Arc, Mutex};
 use std::{io, process, thread};
 
+use protocol::lock;
 pub use protocol::{Client, Error, Nodes, Op};
 pub use serde_json::{self, json, Value};
 use worker::{Setup, Worker};
@@ -28,6 +29,56 @@ pub enum ServeOption {
     ReleaseChecksOwner,
     /// Keeps a client that is blocked in a call, even if it never acquired a lock.
     KeepBlocked,
+    /// Declares that `acquire` waits for the lock, for up to [`Op::wait_limit`]. If it outlasts its
+    /// timeout, the worker's next `acquire` of that key joins it.
+    AcquireWaits,
+    /// Declares that the client passes on the library's signal with [`Op::lost`], which then decides
+    /// `renew`. It implies [`ServeOption::RenewsInBackground`].
+    SignalsLoss,
+}
+
+static VARIANTS: Mutex<Vec<String>> = Mutex::new(Vec::new());
+
+/// Names ways to use the library; the first is the default. Call it before [`serve`].
+pub fn declare_variants(names: &[&str]) {
+    *lock(&VARIANTS) = names.iter().map(ToString::to_string).collect();
+}
+
+fn choose_variant(hello: &Value) -> String {
+    let variants = lock(&VARIANTS);
+    let Some(default) = variants.first() else {
+        return String::new();
+    };
+    let named = hello["params"]["variant"].as_str();
+    let chosen = named.filter(|it| !it.is_empty()).unwrap_or(default).into();
+    assert!(
+        variants.contains(&chosen),
+        "unknown variant {chosen:?}; choose one of {variants:?}"
+    );
+    chosen
+}
+
+fn handshake_reply(can: &[&str], options: &[ServeOption]) -> Value {
+    let mut reply = json!({"x": "hello", "client": concat!("rust ", env!("CARGO_PKG_VERSION")), "can": can, "max_in_flight": 64});
+    for (option, key, value) in [
+        (ServeOption::RenewsInBackground, "renews", "background"),
+        (ServeOption::ReleaseChecksOwner, "release", "checks-owner"),
+        (ServeOption::AcquireWaits, "acquire", "waits"),
+        (ServeOption::SignalsLoss, "loss", "signals"),
+        (ServeOption::SignalsLoss, "renews", "background"),
+    ] {
+        if options.contains(&option) {
+            reply[key] = value.into();
+        }
+    }
+    if options.contains(&ServeOption::SignalsLoss) && !can.contains(&"renew") {
+        reply["can"] = [can, &["renew"]].concat().into();
+    }
+    let variants = lock(&VARIANTS);
+    if !variants.is_empty() {
+        reply["variants"] = json!(*variants);
+    }
+    reply
 }
 
 /// Handles requests from the harness until end of input, and then exits. A panic ends the program.
@@ -50,13 +101,8 @@ pub fn serve<C: Client + 'static>(
     let mut input = lines.map(|line| line.parse::<Value>().expect("a line of JSON"));
     let hello = input.next().expect("a handshake");
     assert_eq!(hello["protocol"], 1, "unsupported protocol");
-    let mut reply = json!({"x": "hello", "client": concat!("rust ", env!("CARGO_PKG_VERSION")), "can": can, "max_in_flight": 64});
-    if options.contains(&ServeOption::RenewsInBackground) {
-        reply["renews"] = "background".into();
-    }
-    if options.contains(&ServeOption::ReleaseChecksOwner) {
-        reply["release"] = "checks-owner".into();
-    }
+    let variant = choose_variant(&hello);
+    let reply = handshake_reply(can, options);
     protocol::send(&reply);
     let listed = hello["nodes"].as_array().into_iter().flatten();
     let nodes: Nodes = listed
@@ -67,8 +113,11 @@ pub fn serve<C: Client + 'static>(
         names: nodes.keys().cloned().collect(),
         reads: serde_json::from_value(hello["params"]["read_only_functions"].clone())
             .unwrap_or_else(|_| READS.map(str::to_owned).into()),
-        releases_late: options.contains(&ServeOption::RenewsInBackground)
-            && hello["vault"].is_object(),
+        releases_late: reply["renews"] == "background"
+            && (hello["vault"].is_object() || hello["workload"] == "conversation"),
+        waits: options.contains(&ServeOption::AcquireWaits),
+        signals_loss: options.contains(&ServeOption::SignalsLoss),
+        variant,
         keeps_blocked: options.contains(&ServeOption::KeepBlocked),
         make: Box::new(move || Ok(Box::new(make(&nodes, &hello)?))),
     });

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, ErrorKind, Write};
 use std::os::fd::AsFd;
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::{Duration, Instant};
 
 use serde_json::{json, Value};
@@ -63,24 +63,66 @@ pub struct Op {
     /// The time that remained when the call began; never zero.
     pub timeout: Duration,
     pub(crate) reply: Arc<Mutex<Value>>,
+    pub(crate) claim: Arc<Mutex<Claim>>,
+    pub(crate) variant: String,
+}
+
+/// What the library believes about one `acquire`.
+#[derive(Debug, Default)]
+pub(crate) struct Claim {
+    pub is_lost: bool,
+    /// The report of a loss. It is set from the grant until the loss, the release or the next `acquire`.
+    pub event: Option<Value>,
+}
+
+impl Claim {
+    pub fn report_if_lost(&mut self) {
+        if let Some(event) = self.event.take_if(|_| self.is_lost) {
+            send(&event);
+        }
+    }
+}
+
+pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().expect("a panic ends the program")
 }
 
 impl Op {
+    /// The way of use to test, one of those given to `declare_variants`.
+    pub fn variant(&self) -> &str {
+        &self.variant
+    }
+
+    /// How long an `acquire` waits for the lock before it fails with `held`. With zero it tries once.
+    pub fn wait_limit(&self) -> Duration {
+        Duration::from_millis(self.value["wait_ms"].as_u64().unwrap_or(0))
+    }
+
+    /// Passes on the library's signal that the lock of this `acquire` is lost. Any thread may call
+    /// it at any time, on a clone of the operation.
+    pub fn lost(&self) {
+        let mut claim = lock(&self.claim);
+        claim.is_lost = true;
+        claim.report_if_lost();
+    }
+
     /// Names the server and the consensus group or shard that serve the operation. Call it before
     /// sending, so that a failure names them too.
     pub fn served_by(&self, node: Option<&str>, group: Option<&str>) {
         for (field, name) in [("node", node), ("group", group)] {
             if let Some(name) = name {
-                self.reply.lock().expect("a panic ends the program")[field] = name.into();
+                lock(&self.reply)[field] = name.into();
             }
         }
     }
 
     /// Reports an event about the key, such as `lost`, at any time and from any thread.
     pub fn tell(&self, event: &str, value: Value) {
-        send(
-            &json!({"x": "event", "f": event, "process": self.process, "key": self.key, "value": value}),
-        );
+        send(&self.event(event, value));
+    }
+
+    pub(crate) fn event(&self, f: &str, value: Value) -> Value {
+        json!({"x": "event", "f": f, "process": self.process, "key": self.key, "value": value})
     }
 
     /// Calls `poll` with a short time limit until it returns a value or `timeout` has passed. A pause
@@ -123,8 +165,7 @@ pub(crate) fn send(message: &Value) {
         assert_eq!(unsafe { dup2(2, 1) }, 1);
         Mutex::new(own.into())
     });
-    let mut output = output.lock().expect("a panic ends the program");
-    output
+    lock(output)
         .write_all(format!("{message}\n").as_bytes())
         .expect("the harness reads the replies");
 }

@@ -1,5 +1,6 @@
 //! One worker: calls its client on another thread, so that it can answer when a call blocks.
 
+use std::collections::HashMap;
 use std::io::ErrorKind;
 use std::sync::mpsc::{self, Receiver, Sender};
 use std::sync::{Arc, Mutex};
@@ -7,7 +8,7 @@ use std::time::Duration;
 
 use serde_json::{json, Value};
 
-use crate::protocol::{error_code, send, wait, Client, Error, Op};
+use crate::protocol::{error_code, lock, send, wait, Claim, Client, Error, Op};
 
 /// A library that honors its timeout answers within this much more.
 const GRACE: Duration = Duration::from_millis(500);
@@ -21,13 +22,23 @@ pub(crate) struct Setup {
     pub reads: Vec<String>,
     pub releases_late: bool,
     pub keeps_blocked: bool,
+    pub waits: bool,
+    pub signals_loss: bool,
+    pub variant: String,
     pub make: Box<Make>,
 }
 
 enum Call {
     Invoke(Op),
     /// Follows this `acquire` after its timeout, and has no outcome.
-    ReleaseLateGrant(Op),
+    Abandon(Arc<Pending>),
+}
+
+/// An `acquire` that outlasted its timeout.
+struct Pending {
+    op: Op,
+    /// Whether it is too late to join. An operation that has joined holds the mutex while it waits.
+    is_taken: Mutex<bool>,
 }
 
 /// Releases a lock that the harness does not know of, and that the library would renew forever.
@@ -69,10 +80,13 @@ impl Caller {
                             token = grant.map(|grant| grant["token"].clone());
                             done.send(outcome)?;
                         }
-                        (Call::ReleaseLateGrant(op), Some(token)) => {
-                            release_late_grant(&mut *client, op, token)
+                        (Call::Abandon(pending), token) => {
+                            let is_joined = std::mem::replace(&mut *lock(&pending.is_taken), true);
+                            let releases = (setup.releases_late || setup.waits) && !is_joined;
+                            if let Some(token) = token.filter(|_| releases) {
+                                release_late_grant(&mut *client, pending.op.clone(), token);
+                            }
                         }
-                        (Call::ReleaseLateGrant(_), None) => {}
                     }
                 }
                 Ok(())
@@ -97,6 +111,9 @@ pub(crate) struct Worker {
     keeps_blocked: bool,
     next_node: u64,
     caller: Option<Caller>,
+    /// The grants, by key.
+    claims: HashMap<String, Arc<Mutex<Claim>>>,
+    pending: Option<Arc<Pending>>,
 }
 
 fn timeout() -> Error {
@@ -110,6 +127,8 @@ impl Worker {
             setup,
             next_node: thread,
             caller: None,
+            claims: HashMap::new(),
+            pending: None,
         }
     }
 
@@ -131,11 +150,10 @@ impl Worker {
             process: request["process"].as_u64().expect("a process"),
             timeout: Duration::from_millis(request["timeout_ms"].as_u64().expect("a timeout")),
             reply: Arc::new(Mutex::new(json!({"id": request["id"]}))),
+            claim: Arc::default(),
+            variant: self.setup.variant.clone(),
         };
-        let limit = op.timeout;
-        let prepared = self.prepare(&mut op);
-        let is_sent = prepared.is_ok() && !self.setup.reads.contains(&op.f);
-        let outcome = prepared.and_then(|()| self.call(&mut op, limit));
+        let (is_sent, outcome) = self.perform(&mut op);
         self.next_node += u64::from(outcome.is_err());
         let (kind, field, content) = match outcome {
             Ok(value) => ("ok", "value", value),
@@ -153,9 +171,63 @@ impl Worker {
                 )
             }
         };
-        let mut reply = op.reply.lock().expect("a panic ends the program");
+        let mut reply = lock(&op.reply);
         (reply["x"], reply[field]) = (kind.into(), content);
         send(&reply);
+        if op.f == "acquire" && kind == "ok" && reply["value"].as_bool() != Some(false) {
+            self.record_grant(&op, &reply["value"]["token"]);
+        }
+    }
+
+    /// Follows the reply to an `acquire`, so that a loss is never reported before its grant.
+    fn record_grant(&mut self, op: &Op, token: &Value) {
+        self.claims.insert(op.key.clone(), op.claim.clone());
+        let value = (!token.is_null()).then(|| json!({ "token": token }));
+        let mut claim = lock(&op.claim);
+        claim.event = Some(op.event("lost", value.into()));
+        claim.report_if_lost();
+    }
+
+    /// Answers from what the library has signalled, from a pending `acquire`, or by calling the
+    /// client. Also returns whether the operation may have had an effect.
+    fn perform(&mut self, op: &mut Op) -> (bool, Outcome) {
+        match &*op.f {
+            "acquire" | "release" => {
+                if let Some(claim) = self.claims.remove(&op.key) {
+                    lock(&claim).event = None;
+                }
+            }
+            "renew" if self.setup.signals_loss => {
+                if self.claims.get(&op.key).is_none_or(|it| lock(it).is_lost) {
+                    return (false, Err(Error::Fail("not-held".to_owned())));
+                } else if !self.setup.can.contains(&op.f) {
+                    return (false, Ok(Value::Null));
+                }
+            }
+            _ => {}
+        }
+        if let Some(outcome) = self.join(op) {
+            return (true, outcome);
+        }
+        let limit = op.timeout;
+        let prepared = self.prepare(op);
+        let is_sent = prepared.is_ok() && !self.setup.reads.contains(&op.f);
+        (is_sent, prepared.and_then(|()| self.call(op, limit)))
+    }
+
+    /// Waits for the pending `acquire`, if the operation repeats it.
+    fn join(&mut self, op: &mut Op) -> Option<Outcome> {
+        let (pending, caller) = (self.pending.as_ref()?, self.caller.as_mut()?);
+        let mut is_taken = lock(&pending.is_taken);
+        if *is_taken || op.f != "acquire" || op.key != pending.op.key {
+            return None;
+        }
+        let Some(outcome) = caller.wait(&mut (op.timeout + GRACE)) else {
+            return Some(Err(timeout()));
+        };
+        (*is_taken, caller.is_blocked) = (true, false);
+        op.claim = pending.op.claim.clone();
+        Some(outcome)
     }
 
     /// Ensures that there is an idle client for the operation.
@@ -204,9 +276,14 @@ impl Worker {
         caller.calls.send(Call::Invoke(op.clone()))?;
         let outcome = caller.wait(&mut (op.timeout + GRACE));
         caller.is_blocked = outcome.is_none();
-        if caller.is_blocked && self.setup.releases_late && op.f == "acquire" {
+        if caller.is_blocked && op.f == "acquire" {
             op.timeout = limit;
-            caller.calls.send(Call::ReleaseLateGrant(op.clone()))?;
+            let pending = Arc::new(Pending {
+                op: op.clone(),
+                is_taken: Mutex::new(false),
+            });
+            self.pending = self.setup.waits.then(|| pending.clone());
+            caller.calls.send(Call::Abandon(pending))?;
         }
         outcome.ok_or_else(timeout)?
     }

@@ -119,6 +119,7 @@ impl CheckSession<'_> {
     /// Repeats a request until its reply is as expected. After `within`, describes the last reply.
     async fn run_step(&mut self, step: &Step, within: Duration) -> Option<String> {
         let (request, started) = (&step.request, Instant::now());
+        let may_block = request.f == "acquire" && self.client.acquire_waits();
         let mut collected = Vec::new();
         loop {
             let derived = step.argument.map(|derive| derive(&self.results));
@@ -142,6 +143,10 @@ impl CheckSession<'_> {
                 }
                 (Some(_), _) => "`ok`".to_owned(),
                 (None, Ok(Response::Fail(_))) => return None,
+                // A library that can only block cannot refuse a lock.
+                (None, Ok(Response::Info(error))) if may_block && error.starts_with("timeout") => {
+                    return None;
+                }
                 (None, _) => "`fail`".to_owned(),
             };
             if started.elapsed() >= within {

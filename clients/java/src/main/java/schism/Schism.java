@@ -5,9 +5,9 @@ import java.net.ConnectException;
 import java.net.NoRouteToHostException;
 import java.net.SocketException;
 import java.nio.charset.StandardCharsets;
+import java.time.Duration;
 import java.util.*;
 import java.util.concurrent.*;
-import java.util.function.Consumer;
 import java.util.function.Function;
 
 /** The client protocol of schism, for clients in Java (`schism docs client-protocol`). */
@@ -22,7 +22,11 @@ public final class Schism {
         new PrintStream(new FileOutputStream(FileDescriptor.out), true, StandardCharsets.UTF_8);
     /** The entry of `Op.served` that says whether the client relies on `node()`. It is not sent. */
     private static final String USES_NODE = "uses-node";
+    /** The entry of `Op.served` with the `Claim` of an acquire. It is not sent. */
+    private static final String CLAIM = "claim";
     private static final Set<Object> LOGGED = ConcurrentHashMap.newKeySet();
+    private static List<String> variants = List.of();
+    private static String variant = "";
 
     /** The harness's handshake, with `workload`, `params` and `vault`. It is set before any client is created. */
     public static Map<?, ?> hello = Map.of();
@@ -37,6 +41,16 @@ public final class Schism {
         KEEP_BLOCKED,
         /** Declares that a release succeeds only if the client still owns the lock. */
         RELEASE_CHECKS_OWNER,
+        /**
+         * Declares that an acquire waits for the lock, for up to `op.waitLimit()`. If it outlasts its timeout, the
+         * worker's next acquire of that key joins it.
+         */
+        ACQUIRE_WAITS,
+        /**
+         * Declares that the client passes on the library's signal with `op.lost()`, which then decides `renew`. It
+         * implies `RENEWS_IN_BACKGROUND`.
+         */
+        SIGNALS_LOSS,
     }
 
     /** An operation: run `f` on `node` with `key` and `value`, within `timeoutMs()`. */
@@ -61,7 +75,7 @@ public final class Schism {
          * sending, so that a failure names them too.
          */
         public void servedBy(String server, String group) {
-            served.clear();
+            served.keySet().retainAll(Set.of(CLAIM));
             served.put(USES_NODE, false);
             if (server != null) served.put("node", server);
             if (group != null) served.put("group", group);
@@ -70,9 +84,23 @@ public final class Schism {
         private Map<String, Object> reply(Map<String, ?> fields) {
             var message = new HashMap<String, Object>(served);
             message.remove(USES_NODE);
+            message.remove(CLAIM);
             message.putAll(fields);
             return message;
         }
+
+        /** The way of use to test, one of those given to `declareVariants`. */
+        public String variant() { return variant; }
+
+        /** How long an acquire waits for the lock before it fails with "held". With zero it tries once. */
+        public Duration waitLimit() {
+            return Duration.ofMillis(value instanceof Map<?, ?> map && map.get("wait_ms") instanceof Number ms ? ms.longValue() : 0);
+        }
+
+        /** Passes on the library's signal that the lock of this acquire is lost. Any thread may call it at any time. */
+        public void lost() { claim().lose(); }
+
+        private Claim claim() { return (Claim) served.computeIfAbsent(CLAIM, name -> new Claim()); }
 
         /** The remaining time, at least 1. Time during which the process is paused does not count. */
         public long timeoutMs() { return Math.max(countdown.remainingMs(), 1); }
@@ -106,6 +134,9 @@ public final class Schism {
         Object invoke(Op op) throws Exception;
     }
 
+    /** Names ways to use the library; the first is the default. Call it before `serve`. */
+    public static void declareVariants(String... names) { variants = List.of(names); }
+
     /**
      * Handles requests from the harness until end of input. `can` lists the supported functions;
      * `make` creates the client for one worker, given the address of each node.
@@ -130,19 +161,85 @@ public final class Schism {
         for (var node : (List<?>) hello.get("nodes"))
             nodes.put((String) ((Map<?, ?>) node).get("id"), (String) ((Map<?, ?>) node).get("addr"));
         var reply = new HashMap<String, Object>(Map.of("x", "hello", "client", "java 0.3.0", "can", can, "max_in_flight", 64));
-        if (options.contains(Option.RENEWS_IN_BACKGROUND)) reply.put("renews", "background");
+        var renews = options.contains(Option.RENEWS_IN_BACKGROUND) || options.contains(Option.SIGNALS_LOSS);
+        if (renews) reply.put("renews", "background");
         if (options.contains(Option.RELEASE_CHECKS_OWNER)) reply.put("release", "checks-owner");
+        if (options.contains(Option.ACQUIRE_WAITS)) reply.put("acquire", "waits");
+        if (options.contains(Option.SIGNALS_LOSS)) {
+            var offered = new LinkedHashSet<>(can);
+            offered.add("renew");
+            reply.putAll(Map.of("loss", "signals", "can", offered));
+        }
+        if (!variants.isEmpty()) {
+            variant = hello.get("params") instanceof Map<?, ?> params && params.get("variant") instanceof String chosen
+                && !chosen.isEmpty() ? chosen : variants.get(0);
+            if (!variants.contains(variant)) throw new Exception("unknown variant " + write(variant) + "; choose one of " + variants);
+            reply.put("variants", variants);
+        }
         send(reply);
-        var keep = options.contains(Option.KEEP_BLOCKED);
-        var releasesLate = options.contains(Option.RENEWS_IN_BACKGROUND) && hello.containsKey("vault");
+        var releasesLate = renews && (hello.containsKey("vault") || "conversation".equals(hello.get("workload")));
         var workers = new HashMap<Long, Worker>();
         for (String line; (line = in.readLine()) != null; ) {
             var request = (Map<?, ?>) read(line);
             var thread = ((Number) request.get(request.containsKey("thread") ? "thread" : "process")).longValue();
-            var worker = workers.computeIfAbsent(thread, t -> new Worker(can, make, nodes, keep, releasesLate, t));
+            var worker = workers.computeIfAbsent(thread, t -> new Worker(can, make, nodes, options, releasesLate, t));
             worker.queue.execute(() -> worker.handle(request));
         }
         for (var worker : workers.values()) worker.queue.submit(() -> {}).get();
+    }
+
+    /** What the library believes about one acquire. A loss is reported once, between the grant and `end`. */
+    private static final class Claim {
+        volatile boolean isLost;
+        private Runnable report;
+
+        synchronized void grant(Op op, Object grant) {
+            var token = grant instanceof Map<?, ?> map ? map.get("token") : null;
+            report = () -> op.tell("lost", token == null ? null : Map.of("token", token));
+            if (isLost) lose();
+        }
+
+        synchronized void lose() {
+            isLost = true;
+            if (report != null) report.run();
+            end();
+        }
+
+        synchronized void end() { report = null; }
+    }
+
+    /** A call of the user's code. An operation that joins it holds its monitor while it waits. */
+    private static final class Call {
+        final Op op;
+        final CountDownLatch done = new CountDownLatch(1);
+        final CompletableFuture<Object> result = new CompletableFuture<>();
+        private boolean isTaken;
+
+        Call(Op op) { this.op = op; }
+
+        /** Waits for an acquire that outlasted its timeout, and returns whether its result belongs to `next`. */
+        synchronized boolean join(Op next) throws Exception {
+            if (isTaken || !next.f().equals("acquire") || !next.key().equals(op.key())) return false;
+            if (!next.countdown().await(done::await, GRACE_MS)) throw new TimeoutException();
+            next.served().put(CLAIM, op.claim());
+            isTaken = true;
+            return true;
+        }
+
+        /** Takes the result of the finished call, unless an operation has joined it. */
+        synchronized boolean abandon() {
+            var wasTaken = isTaken;
+            isTaken = true;
+            return !wasTaken;
+        }
+
+        Object get() throws Throwable {
+            try {
+                return result.get();
+            } catch (ExecutionException failure) {
+                throw failure.getCause();
+            }
+        }
     }
 
     /** Owns one client, and the thread on which it is created and called. */
@@ -150,22 +247,28 @@ public final class Schism {
         final ExecutorService queue = Executors.newSingleThreadExecutor();
         private final List<String> can, names;
         private final Callable<Client> make;
-        private final boolean releasesLate;
+        private final boolean releasesLate, waits, signalsLoss;
+        /** The grants, by key. */
+        private final Map<String, Claim> claims = new HashMap<>();
         private final Collection<?> reads = hello.get("params") instanceof Map<?, ?> params
             && params.get("read_only_functions") instanceof List<?> declared ? declared : READS;
         private ExecutorService caller = Executors.newSingleThreadExecutor();
         private CountDownLatch returned = new CountDownLatch(0);
         private volatile Client client;
+        /** The last acquire that outlasted its timeout. */
+        private Call pending;
         private boolean keep;
         private long nextNode;
 
-        Worker(List<String> can, Function<Map<String, String>, Client> make, Map<String, String> nodes, boolean keep,
+        Worker(List<String> can, Function<Map<String, String>, Client> make, Map<String, String> nodes, List<Option> options,
                 boolean releasesLate, long thread) {
             this.releasesLate = releasesLate;
             this.can = can;
             this.names = List.copyOf(nodes.keySet());
             this.make = () -> make.apply(nodes);
-            this.keep = keep;
+            this.keep = options.contains(Option.KEEP_BLOCKED);
+            this.waits = options.contains(Option.ACQUIRE_WAITS);
+            this.signalsLoss = options.contains(Option.SIGNALS_LOSS);
             this.nextNode = thread;
         }
 
@@ -174,16 +277,28 @@ public final class Schism {
             var op = new Op((String) request.get("f"), node, Objects.toString(request.get("key"), "default"),
                 request.get("value"), ((Number) request.get("process")).longValue(),
                 new Countdown(((Number) request.get("timeout_ms")).longValue()));
-            boolean sent = false;
+            var acquires = op.f().equals("acquire");
+            if ((acquires || op.f().equals("release")) && claims.containsKey(op.key())) claims.remove(op.key()).end();
+            boolean sent = true; // a joined call was sent earlier
             String why;
             try {
-                if (!can.contains(op.f())) throw new Fail("unknown-function: " + op.f());
-                var idle = idleClient(op);
-                keep |= op.f().equals("acquire");
-                sent = !reads.contains(op.f());
-                var result = call(op, () -> idle.invoke(op), late -> releaseLateGrant(op, late));
+                Object result;
+                if (answersRenewal(op)) result = null;
+                else if (waits && pending != null && pending.join(op)) result = pending.get();
+                else {
+                    sent = false;
+                    if (!can.contains(op.f())) throw new Fail("unknown-function: " + op.f());
+                    var idle = idleClient(op);
+                    keep |= acquires;
+                    sent = !reads.contains(op.f());
+                    result = call(op, () -> idle.invoke(op));
+                }
                 if (request.get("node") == null && Boolean.TRUE.equals(op.served().get(USES_NODE))) op.servedBy(node, null);
                 send(op.reply(Map.of("x", "ok", "id", request.get("id"))), result);
+                if (acquires && !Boolean.FALSE.equals(result)) {
+                    claims.put(op.key(), op.claim());
+                    op.claim().grant(op, result);
+                }
                 return;
             } catch (Fail fail) {
                 sent = false;
@@ -198,6 +313,13 @@ public final class Schism {
             send(op.reply(Map.of("x", sent ? "info" : "fail", "id", request.get("id"), "error", why)));
         }
 
+        /** Whether this is a `renew` that succeeds without a call of the client. */
+        private boolean answersRenewal(Op op) throws Fail {
+            if (!signalsLoss || !op.f().equals("renew")) return false;
+            if (!claims.containsKey(op.key()) || claims.get(op.key()).isLost) throw new Fail("not-held");
+            return !can.contains("renew");
+        }
+
         private Client idleClient(Op op) throws Throwable {
             if (returned.getCount() > 0) {
                 if (!keep && client != null) {
@@ -208,13 +330,13 @@ public final class Schism {
                 } else if (!op.await(returned::await))
                     throw new Fail("client-blocked: an earlier call has not returned; pass op.timeoutMs() to the library");
             }
-            if (client == null) call(op, () -> client = make.call(), late -> {});
+            if (client == null) call(op, () -> client = make.call());
             return client;
         }
 
         /** The harness does not know of a grant after the timeout, so the library would renew it forever. */
         private void releaseLateGrant(Op op, Object grant) {
-            if (!releasesLate || !op.f().equals("acquire") || Boolean.FALSE.equals(grant)) return;
+            if (!(releasesLate || waits) || Boolean.FALSE.equals(grant)) return;
             var value = Collections.singletonMap("token", grant instanceof Map<?, ?> map ? read(write(map.get("token"))) : null);
             var release = new Op("release", op.node(), op.key(), value, op.process(), new Countdown(op.countdown().limitMs));
             log(release, "releasing a lock that was granted too late");
@@ -225,10 +347,12 @@ public final class Schism {
             }
         }
 
-        /** Runs the user's code, which continues after a timeout. `onLate` then gets its result, on the same thread. */
-        private Object call(Op op, Callable<?> function, Consumer<Object> onLate) throws Throwable {
-            var done = returned = new CountDownLatch(1);
-            var result = new CompletableFuture<Object>();
+        /** Runs the user's code, which continues after a timeout. */
+        private Object call(Op op, Callable<?> function) throws Throwable {
+            var acquires = client != null && op.f().equals("acquire"); // without a client, the call creates one
+            var call = new Call(op);
+            var done = returned = call.done;
+            var result = call.result;
             caller.execute(() -> {
                 try {
                     result.complete(function.call());
@@ -242,18 +366,15 @@ public final class Schism {
                     log(op, (error == null ? "returned " + value : "threw " + error) + " after its timeout");
                     if (error != null && !(error instanceof Fail)) logOnce(error);
                 });
+                if (acquires) pending = call;
                 var idle = returned = new CountDownLatch(1);
                 caller.execute(() -> {
-                    result.thenAccept(onLate);
+                    if (acquires && call.abandon()) result.thenAccept(grant -> releaseLateGrant(op, grant));
                     idle.countDown();
                 });
                 throw new TimeoutException();
             }
-            try {
-                return result.get();
-            } catch (ExecutionException error) {
-                throw error.getCause();
-            }
+            return call.get();
         }
     }
 
