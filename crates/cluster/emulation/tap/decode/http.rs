@@ -1,0 +1,165 @@
+//! HTTP/1 (RFC 9112). A request and its response are named by the method and the beginning of the path.
+
+use std::collections::VecDeque;
+
+use httparse::{EMPTY_HEADER, Header, Status};
+
+use super::parser::{
+    Command, PENDING_MAX, Parser, Rank, Segment, Stop, identifier, line, mentions, require,
+};
+
+pub(super) const OPENINGS: &[&[u8]] = &[
+    b"GET /",
+    b"PUT /",
+    b"POST /",
+    b"HEAD /",
+    b"PATCH /",
+    b"DELETE /",
+    b"OPTIONS /",
+];
+
+/// Parts of the names of headers and query parameters that carry a secret.
+pub(super) const SECRET_FIELDS: &[&str] =
+    &["authorization", "cookie", "token", "password", "api-key"];
+/// Parts of the paths whose bodies carry a secret.
+pub(super) const SECRET_PATHS: &[&str] = &["auth", "login", "token", "secret"];
+
+const HEADERS_MAX: usize = 128;
+
+#[derive(Default)]
+pub(super) struct Http {
+    next: [Part; 2],
+    has_credentials: [bool; 2],
+    asked: VecDeque<Command>,
+}
+
+#[derive(Default, Clone, Copy, PartialEq)]
+enum Part {
+    #[default]
+    Head,
+    Chunk {
+        follows_line: bool,
+    },
+    /// The last byte of a chunk, and CR LF.
+    ChunkEnd,
+    Trailer,
+}
+
+impl Parser for Http {
+    fn read(
+        &mut self,
+        is_request: bool,
+        input: &[u8],
+        segment: &mut Segment,
+    ) -> Result<usize, Stop> {
+        let side = usize::from(is_request);
+        segment.has_credentials |= self.next[side] != Part::Head && self.has_credentials[side];
+        let (length, next) = match self.next[side] {
+            Part::Head => {
+                let end = input.windows(4).position(|it| it == b"\r\n\r\n");
+                let head = &input[..end.unwrap_or(input.len())];
+                segment.has_credentials |= mentions(head, SECRET_FIELDS);
+                let read = match is_request {
+                    true => self.request(input, segment)?,
+                    false => self.response(input, segment)?,
+                };
+                self.has_credentials[side] = segment.has_credentials;
+                read
+            }
+            Part::Chunk { follows_line } => match complete(httparse::parse_chunk_size(input))? {
+                (length, 0) => (length, Part::Trailer),
+                (length, size) => {
+                    // The watches of etcd and Kubernetes are responses with one line for each event.
+                    if follows_line && !is_request {
+                        segment.add(&Command::new("event", Rank::Unsolicited));
+                    }
+                    (length.saturating_add(size as usize) - 1, Part::ChunkEnd)
+                }
+            },
+            Part::ChunkEnd => {
+                require(input.get(1..3).ok_or(Stop::Incomplete)? == b"\r\n")?;
+                let follows_line = input[0] == b'\n';
+                (3, Part::Chunk { follows_line })
+            }
+            Part::Trailer => match line(input)?.len() {
+                0 => (2, Part::Head),
+                length => (length + 2, Part::Trailer),
+            },
+        };
+        self.next[side] = next;
+        Ok(length)
+    }
+}
+
+impl Http {
+    fn request(&mut self, input: &[u8], segment: &mut Segment) -> Result<(usize, Part), Stop> {
+        let mut headers = [EMPTY_HEADER; HEADERS_MAX];
+        let mut request = httparse::Request::new(&mut headers);
+        let length = complete(request.parse(input))?;
+        let method = request.method.and_then(|it| identifier(it.as_bytes()));
+        let command = command(method.ok_or(Stop::Unknown)?, request.path.unwrap_or("/"));
+        require(self.asked.len() < PENDING_MAX)?;
+        segment.add(&command);
+        self.asked.push_back(command);
+        Ok(with_body(length, request.headers).unwrap_or((length, Part::Head)))
+    }
+
+    fn response(&mut self, input: &[u8], segment: &mut Segment) -> Result<(usize, Part), Stop> {
+        let mut headers = [EMPTY_HEADER; HEADERS_MAX];
+        let mut response = httparse::Response::new(&mut headers);
+        let length = complete(response.parse(input))?;
+        // 101 switches to another protocol, and the other interim responses precede the real one.
+        require(response.code != Some(101))?;
+        if response.code < Some(200) {
+            return Ok((length, Part::Head));
+        }
+        let command = self.asked.pop_front().ok_or(Stop::Unknown)?;
+        segment.add(&command);
+        if command.name.starts_with("HEAD ") || matches!(response.code, Some(204 | 304)) {
+            return Ok((length, Part::Head));
+        }
+        // A body without a length ends with the connection.
+        Ok(with_body(length, response.headers).unwrap_or((usize::MAX, Part::Head)))
+    }
+}
+
+fn complete<T, E>(parsed: Result<Status<T>, E>) -> Result<T, Stop> {
+    match parsed {
+        Ok(Status::Complete(value)) => Ok(value),
+        Ok(Status::Partial) => Err(Stop::Incomplete),
+        Err(_) => Err(Stop::Unknown),
+    }
+}
+
+/// How much to skip from the start of a head, and what follows, if the headers announce a body.
+fn with_body(head_bytes: usize, headers: &[Header<'_>]) -> Option<(usize, Part)> {
+    let find = |name| headers.iter().find(|it| it.name.eq_ignore_ascii_case(name));
+    if find("transfer-encoding").is_some_and(|it| mentions(it.value, &["chunked"])) {
+        return Some((
+            head_bytes,
+            Part::Chunk {
+                follows_line: false,
+            },
+        ));
+    }
+    let length = str::from_utf8(find("content-length")?.value).ok()?;
+    Some((head_bytes.saturating_add(length.parse().ok()?), Part::Head))
+}
+
+fn command(method: &str, target: &str) -> Command {
+    let is_fixed = |part: &&str| {
+        let is_version = part
+            .strip_prefix('v')
+            .is_some_and(|it| it.parse::<u8>().is_ok());
+        let is_word = part.bytes().all(|it| it.is_ascii_lowercase());
+        identifier(part.as_bytes()).is_some() && (is_word || is_version)
+    };
+    let path = target.split('?').next().unwrap_or_default();
+    let parts = Vec::from_iter(path.split('/').skip(1).take(3).take_while(is_fixed));
+    let rank = match parts.last() {
+        Some(&"keepalive" | &"ping") => Rank::KeepAlive,
+        _ => Rank::Ordinary,
+    };
+    Command::new(&format!("{method} /{}", parts.join("/")), rank)
+        .with_credentials_if(mentions(path.as_bytes(), SECRET_PATHS))
+}
