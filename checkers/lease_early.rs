@@ -11,6 +11,7 @@ use verdict::params::Param;
 
 use self::outages::{LeaseSurvival, SURVIVES_OUTAGES};
 use crate::gravity::{InForce, gravest};
+use crate::shared::claims;
 use crate::shared::property::Property;
 use crate::ties::CLOCK_ERROR;
 use crate::words::{self, Story};
@@ -101,6 +102,9 @@ pub(crate) static LEASE_EARLY: Property = Property {
 };
 
 fn check(history: &History, _budget: &Budget) -> Findings {
+    if claims::applies(history) {
+        return claims::check_healthy_holders(history);
+    }
     let holds = Holds::of(history);
     let drift = Drift::of_header(history);
     let leases = holds.holds.iter().filter(|hold| hold.ttl.is_some()).count();

@@ -11,6 +11,7 @@ use verdict::params::{Param, Takes};
 
 use crate::actors::{self, Actors};
 use crate::gravity::{Gravity, InForce};
+use crate::shared::claims;
 use crate::shared::progress;
 use crate::shared::property::Property;
 use crate::shared::rules::Rules;
@@ -112,6 +113,9 @@ pub(crate) static LEASE_STUCK: Property = Property {
 };
 
 fn check(history: &History, budget: &Budget) -> Findings {
+    if let Some(found) = claims::check_standstills(history) {
+        return found;
+    }
     let checked = host::check_time_bounds(history, |host| {
         ties::check(history, budget, |history| check_refusals(history, host))
     });

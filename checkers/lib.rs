@@ -62,6 +62,8 @@ pub use crash::client_crashes;
 pub use shared::anomalies::{register_anomalies, register_violations};
 pub use shared::assumed_reads::ASSUMED_READS;
 pub use shared::autodetect::suited;
+#[doc(hidden)]
+pub use shared::claims::{MESSAGE, SCRIPT_ENDED};
 pub use shared::condensed::CONDENSED;
 pub use shared::executions::Execution;
 pub use shared::hints::mapping_hint;

@@ -7,6 +7,7 @@ use history::{EventRef, History, Kind};
 use verdict::params::{Param, Takes};
 
 use crate::gravity::{InForce, gravest};
+use crate::shared::claims;
 use crate::shared::property::Property;
 use crate::ties::CLOCK_ERROR;
 use crate::words::{self, Story};
@@ -52,6 +53,13 @@ pub(crate) static LOSS_NOTICE: Property = Property {
             default: "none",
             about: "see `loss_bound_ms`",
         },
+        Param {
+            name: "evidence",
+            takes: Takes::Word(&["operations", "claims"]),
+            default: "operations",
+            about: "with `claims`, the lock checkers judge what a library claims, and a cell that sets \
+                    it runs this checker; a run takes it from the client's handshake",
+        },
         holds::TTL,
         holds::RENEWS,
         Drift::PARAM,
@@ -82,6 +90,9 @@ pub(crate) static LOSS_NOTICE: Property = Property {
 };
 
 fn check(history: &History, _budget: &Budget) -> Findings {
+    if claims::applies(history) {
+        return claims::check_signals(history);
+    }
     host::check_time_bounds(history, |host| check_by_holder_kind(history, host))
 }
 

@@ -13,6 +13,7 @@ use history::{History, NONE, Op, ValueRef};
 use rustc_hash::FxHashMap;
 
 use crate::gravity::{Gravity, InForce};
+use crate::shared::claims;
 use crate::shared::property::Property;
 use crate::ties::CLOCK_ERROR;
 use crate::words::{self, Story};
@@ -70,6 +71,10 @@ pub(crate) static MUTUAL_EXCLUSION: Property = Property {
             "releases_not_owned",
             "releases acknowledged to a process that held nothing",
         ),
+        Metric::number(
+            "lease_limits",
+            "when a library's claims are judged: overlaps that every lease allows",
+        ),
     ],
     evidence: &[Evidence::of(&["grants"], 1)],
     example: Example {
@@ -83,11 +88,14 @@ pub(crate) static MUTUAL_EXCLUSION: Property = Property {
 };
 
 fn check(history: &History, _budget: &Budget) -> Findings {
+    if claims::applies(history) {
+        return claims::check_exclusion(history);
+    }
     check_selected_violations(history, |_| true)
 }
 
 fn violations(history: &History, budget: &Budget) -> Vec<Violation> {
-    if unknown_leases::applies(history) {
+    if unknown_leases::applies(history) || claims::applies(history) {
         return Vec::from_iter(check(history, budget).counterexample);
     }
     let kinds = [

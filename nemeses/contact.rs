@@ -59,6 +59,9 @@ impl Contact {
                     }
                 },
             },
+            (_, Some(Action::Message(_))) => {
+                Contact::Direct("its message is one of the client's own")
+            }
             (_, Some(Action::Reset(_))) => Contact::Reported {
                 fact: "connections",
                 unit: "connections",

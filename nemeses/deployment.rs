@@ -99,6 +99,8 @@ pub enum Requirement {
     Servers,
     /// The servers must be Kubernetes pods.
     Pods,
+    /// A step trigger must hold a message for the fault.
+    Step,
 }
 
 /// A way to remove a Kubernetes pod.

@@ -17,6 +17,7 @@ mod kill;
 mod lose_reply;
 mod lossy;
 mod machine_clock;
+mod message;
 mod power_loss;
 mod remove_member;
 mod reorder;
@@ -63,6 +64,7 @@ pub static FAULTS: &[&dyn Fault] = &[
     &rollback::FAULT,
     &delete_pod::FAULT,
     &evict::FAULT,
+    &message::FAULT,
 ];
 
 /// The parameters that every fault takes.

@@ -262,6 +262,9 @@ impl ClusterAccess for OnCluster {
         let node = self.node(node)?;
         match (&call.action, self.guests.get(node.index())) {
             (Action::Suspend, Some(guest)) => guest.suspend(call.stage).await,
+            (Action::StepTrigger(_) | Action::Message(_), _) => {
+                self.network.tap(node.index())?.act(call).await
+            }
             _ => node.act(call).await,
         }
     }

@@ -40,16 +40,20 @@ impl PlannedFault {
     /// Whether the call that triggers the fault is held until the fault is installed.
     pub(crate) fn holds_call(&self) -> bool {
         let Some(Trigger {
-            on: TriggerEvent::File(trigger),
-            delay_ns: 0,
-            ..
+            on, delay_ns: 0, ..
         }) = &self.trigger
         else {
             return false;
         };
         // The kernel locks the directory during these calls, and a fault under which services may
         // exit first looks for their logs there.
-        let locks_directory = matches!(trigger.call, FileCall::Rename | FileCall::Unlink);
+        let locks_directory = match on {
+            TriggerEvent::File(trigger) => {
+                matches!(trigger.call, FileCall::Rename | FileCall::Unlink)
+            }
+            TriggerEvent::Step(_) => false,
+            _ => return false,
+        };
         let reads_directory =
             matches!(self.effect(), Effect::Degraded { exits } if exits.contains(&ANY_EXIT));
         self.fault.installs_at_once(&self.params) && !(locks_directory && reads_directory)

@@ -417,7 +417,11 @@ mod tests {
 
     fn all_fault_choices(seconds: u64, max_harmed: Option<usize>) -> Choices {
         Choices {
-            faults: FAULTS.iter().map(|fault| (*fault, Vec::new())).collect(),
+            faults: FAULTS
+                .iter()
+                .filter(|fault| !fault.requirements().contains(&Requirement::Step))
+                .map(|fault| (*fault, Vec::new()))
+                .collect(),
             holders: true,
             from_ns: 5_000_000_000,
             until_ns: seconds * 1_000_000_000,

@@ -4,6 +4,7 @@ use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use cluster::actions::file_trigger::FileTrigger;
+use cluster::actions::step::StepTrigger;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{oneshot, watch};
 
@@ -34,6 +35,10 @@ pub enum TriggerEvent {
     /// A client operation was invoked or completed.
     #[serde(untagged)]
     Op(OpTrigger),
+    /// A message between a client and a server is on its way.
+    #[serde(untagged)]
+    #[doc(hidden)]
+    Step(StepTrigger),
 }
 
 /// The `nth` history event of one function and type.
@@ -94,6 +99,7 @@ impl fmt::Display for TriggerEvent {
         match self {
             TriggerEvent::LeaderChange => f.write_str("a leader change"),
             TriggerEvent::Grant => f.write_str("a grant"),
+            TriggerEvent::Step(step) => write!(f, "{step}"),
             TriggerEvent::Log(pattern) => write!(f, "a log line that matches `{pattern}`"),
             TriggerEvent::Start(name) => write!(f, "the start of `{name}`"),
             TriggerEvent::End(name) => write!(f, "the end of `{name}`"),

@@ -4,6 +4,7 @@ mod cluster;
 mod exact;
 mod explore;
 mod help;
+mod sweep;
 
 use std::path::PathBuf;
 
@@ -15,6 +16,7 @@ use report::night::Shard;
 pub use self::cluster::{BackendArgs, CellArgs, ControlArgs, ExecArgs, UpArgs};
 pub use self::exact::{CaptureArgs, ReplayArgs};
 pub use self::explore::ExploreArgs;
+pub use self::sweep::SweepArgs;
 use crate::check::custom::Permission;
 use crate::completion;
 
@@ -47,6 +49,8 @@ pub enum Command {
     Run(Box<RunArgs>),
     /// Search a system for bugs, with random workloads, settings and faults; needs no suite.
     Explore(Box<ExploreArgs>),
+    /// Test a lock library with one fault at every request and reply; needs no suite.
+    Sweep(Box<SweepArgs>),
     /// Start a system's cluster and keep it running until Ctrl-C.
     Up(UpArgs),
     /// Run a command on a node of the cluster that `schism up` started.
@@ -357,7 +361,8 @@ pub struct PruneArgs {
 /// Arguments of `schism publish`.
 #[derive(Debug, Args)]
 pub struct PublishArgs {
-    /// The directories of suite runs, single runs or published reports, or that of one search.
+    /// The directories of suite runs, single runs or published reports; of one search; or of
+    /// sweeps, several of which become a census.
     #[arg(required = true, value_name = "DIR")]
     #[arg(value_parser = evidence_path_parser())]
     pub dirs: Vec<PathBuf>,
@@ -378,7 +383,7 @@ pub struct PublishArgs {
 /// Arguments of `schism verify`.
 #[derive(Debug, Args)]
 pub struct VerifyArgs {
-    /// The directory of a published report, or of a search.
+    /// The directory of a published report, a search, a sweep or a census.
     pub report: PathBuf,
     #[command(flatten)]
     pub custom: CustomCheckerArgs,
@@ -637,6 +642,9 @@ pub struct InstallArgs {
     /// suite's `.toml` file, for all versions that it needs.
     #[arg(required = true, value_name = "SYSTEM[@VERSION]", add = ArgValueCandidates::new(completion::systems))]
     pub systems: Vec<String>,
+    /// Set a parameter of the named systems, such as `patch=NAME`; may be repeated.
+    #[arg(long, value_name = "NAME=VALUE")]
+    pub system_param: Vec<String>,
     /// Only for the suite's cells whose id contains this text; may be repeated.
     #[arg(long, value_name = "TEXT")]
     pub cell: Vec<String>,

@@ -66,6 +66,11 @@ pub static PAGES: &[Page] = &[
     ),
     written!("guides", "raft-service", "test your own Raft service"),
     written!("guides", "lock-library", "test a lock library"),
+    written!(
+        "guides",
+        "sweep",
+        "try a fault at every request and reply of a lock client"
+    ),
     written!("guides", "diagnose", "from a failed run to its cause"),
     written!(
         "guides",

@@ -11,6 +11,7 @@
 //!
 //! `scheduler` drives this loop, with as many runs as `capacity` admits. All state is in a
 //! [`record::Search`], which `store` writes after every step, and which `merge` combines.
+//! For a lock library, `opening_sweep` precedes the loop. `set_aside` labels violations that are no bugs.
 
 mod capacity;
 mod causes;
@@ -22,6 +23,7 @@ mod follow_up;
 pub mod guarantees;
 mod known;
 pub mod merge;
+pub mod opening_sweep;
 mod page;
 mod progress;
 pub mod publish;
@@ -29,7 +31,8 @@ pub mod record;
 mod repeats;
 pub mod runner;
 pub mod scheduler;
+pub mod set_aside;
 pub mod space;
 pub mod store;
 mod summary;
-mod text;
+pub mod text;

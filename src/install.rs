@@ -5,9 +5,11 @@
 //! attempt left, and is removed by the next.
 
 mod debian;
+mod diff;
 mod digests;
 mod error;
 mod go_version;
+mod patches;
 mod registries;
 mod tools;
 
@@ -16,10 +18,11 @@ use std::io;
 use std::path::Path;
 
 use systems::System;
+use systems::software::patches::{Patch, SUFFIX, VARIABLE};
 use systems::software::{DIGESTS, ENVIRONMENT, Installation, Source};
 
 use crate::output;
-use digests::Digests;
+use digests::{Digests, sha256};
 pub use error::InstallError;
 use error::io_error_at;
 use tools::Workspace;
@@ -43,7 +46,7 @@ pub fn install(system: &System, installation: &Installation) -> Result<(), Vec<I
             lock: &lock,
             python: python_in(&client),
         };
-        match install_from(source, system, &workspace) {
+        match install_from(source, &installation.patches, system, &workspace) {
             Ok(()) => return Ok(()),
             Err(error) => errors.push(error),
         }
@@ -110,9 +113,14 @@ fn lock(installation: &Installation) -> Result<File, InstallError> {
 
 fn install_from(
     source: &Source,
+    selected: &[Patch],
     system: &System,
     workspace: &Workspace,
 ) -> Result<(), InstallError> {
+    let diffs = match source.applies_patches_itself() {
+        true => Vec::new(),
+        false => patches::parse(selected)?,
+    };
     let dir = &workspace.dir;
     if dir.exists() {
         fs::remove_dir_all(dir).map_err(io_error_at(dir))?;
@@ -148,8 +156,18 @@ fn install_from(
     if let Some(pinned) = source.sha256.iter().find(is_absent) {
         return Err(InstallError::Digest(pinned.clone()));
     }
+    patches::apply(workspace, source, &diffs)?;
+    for Patch { name, text } in selected {
+        digests.insert(format!("{name}{SUFFIX}"), sha256(text.as_bytes()));
+    }
     if let Some(script) = &source.build {
         let mut shell = tools::find(&["sh"], "install a POSIX shell")?;
+        if source.applies_patches_itself() {
+            let path = dir.join("selected.patch");
+            let text = String::from_iter(selected.iter().map(|it| it.text.as_str()));
+            fs::write(&path, text).map_err(io_error_at(&path))?;
+            shell.env(VARIABLE, path);
+        }
         shell.args(["-ec", &format!("{ENVIRONMENT}; {script}")]);
         workspace
             .run("`build`", shell.current_dir(&build).env("SOFTWARE", dir))

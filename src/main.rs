@@ -34,6 +34,7 @@ mod sharing;
 mod shrink;
 mod suite;
 mod summary;
+mod sweep;
 mod up;
 
 use std::convert::identity;
@@ -74,6 +75,7 @@ fn main() -> ExitCode {
     let exit = match cli.command {
         Command::Run(args) => with_runtime_fallible(commands::run::run(*args)),
         Command::Explore(args) => with_runtime_fallible(commands::explore::explore(*args)),
+        Command::Sweep(args) => with_runtime_fallible(commands::sweep::sweep(*args)),
         Command::Up(args) => with_runtime_fallible(commands::up::up(&args)),
         Command::Exec(args) => {
             return block_on(commands::exec::exec(args))

@@ -70,6 +70,18 @@ pub async fn unsupported_faults(suite: &Suite) -> Vec<String> {
                 .map(|name| format!("{}: cannot inject `{name}` here: {NEEDS_PODS}", cell.id)),
         );
     }
+    let is_remote = |cell: &&Cell| matches!(cell.cluster.backend, Backend::Machines(_));
+    let tapped = suite
+        .cells
+        .iter()
+        .filter(is_remote)
+        .filter(|cell| !cell.tapped_clients().is_empty());
+    refusals.extend(tapped.map(|cell| {
+        format!(
+            "{}: steps and conversations need the emulated network: use the local backend",
+            cell.id
+        )
+    }));
     refusals.extend(faults_unsupported_locally(suite).await);
     refusals.extend(faults_unsupported_over_ssh(suite).await);
     if refusals.is_empty() {

@@ -20,6 +20,9 @@ pub struct Declaration {
     /// Whether the workload reads from the servers while faults are active. A suite then reserves
     /// one thread per server for reads.
     pub reads_servers: bool,
+    /// Whether it follows a script, whose end ends the run. Its own checkers then judge its progress.
+    #[doc(hidden)]
+    pub is_scripted: bool,
     /// Whether its final reads remove the data that they read.
     pub has_consuming_reads: bool,
     /// Whether it may observe the data of other workloads, so that a search runs it alone.
@@ -163,6 +166,10 @@ mod tests {
             let name = workload.name();
             let params = Params::resolve(workload.params(), []).unwrap();
             let declaration = workload.declaration(&params).expect(name);
+            if declaration.is_scripted {
+                assert!(declaration.operations.functions.is_empty(), "{name}");
+                continue;
+            }
             let (functions, declared) = (
                 workload.functions(&params),
                 &declaration.operations.functions,

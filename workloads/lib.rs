@@ -17,6 +17,7 @@ mod bank;
 mod clients;
 mod combine;
 mod command;
+mod conversation;
 mod counter;
 mod declaration;
 mod error;
@@ -42,6 +43,8 @@ mod workload;
 mod wr;
 
 pub use combine::{Combined, PHASE, combine, combined_placement};
+#[doc(hidden)]
+pub use conversation::{CONVERSATION, FAULT_BEGAN, SCRIPTS};
 pub use declaration::Declaration;
 pub use driver::{Driver, Step};
 pub use error::Error;
@@ -73,14 +76,15 @@ pub static WORKLOADS: &[&dyn Workload] = &[
     &observed::WORKLOAD,
     &status::WORKLOAD,
     &command::WORKLOAD,
+    &conversation::WORKLOAD,
 ];
 
-/// The workloads that send requests through a client.
+/// The workloads that send requests through a client until a time limit.
 pub fn driven() -> impl Iterator<Item = &'static dyn Workload> {
     WORKLOADS
         .iter()
         .copied()
-        .filter(|workload| ![OBSERVED, STATUS, COMMAND].contains(&workload.name()))
+        .filter(|workload| ![OBSERVED, STATUS, COMMAND, CONVERSATION].contains(&workload.name()))
 }
 
 /// The workload with this name.

@@ -184,14 +184,16 @@ impl<'h> Cluster<'h> {
         let changes = attempted
             .flat_map(|it| [it.begin_time(), it.end_time()])
             .filter(|&at| at <= now);
+        let must_serve =
+            conditions.is_intact() || history.header.param_ms(ELECTION_TIMEOUT).is_some();
         FinalState {
             first_fault_ns: changes.clone().min().unwrap_or(u64::MAX),
             healed_ns: changes.max().unwrap_or(0),
             down,
             is_intact: conditions.is_intact(),
             can_serve,
-            must_serve: conditions.is_intact()
-                || history.header.param_ms(ELECTION_TIMEOUT).is_some(),
+            must_serve,
+            must_be_readable: conditions.is_intact() || can_serve && must_serve,
             retired_groups: Groups::snapshots_at(history, [now].into_iter())[0].retired_groups(),
         }
     }

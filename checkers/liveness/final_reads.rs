@@ -44,7 +44,7 @@ pub fn refused_final_reads(history: &History, final_state: FinalStateAt) -> Vec<
     let working = BTreeSet::from_iter(answered.map(|((f, _), _)| *f));
     by_key.retain(|_, ops| !ops.iter().any(is_answered));
     let is_ready = || rounds(history).last().is_some_and(|last| last.1.is_empty());
-    if by_key.is_empty() || !is_ready() || !final_state(history, history.end()).is_intact {
+    if by_key.is_empty() || !is_ready() || !final_state(history, history.end()).must_be_readable {
         return Vec::new();
     }
     let stored = stored_keys(history, &declared);

@@ -15,6 +15,8 @@ pub struct FinalState<'h> {
     pub down: Vec<&'h str>,
     /// Whether no fault has a lasting effect on any node or link.
     pub is_intact: bool,
+    /// Whether some server must answer the final read of every key.
+    pub must_be_readable: bool,
     /// Whether every group has a quorum, and no other node that the workload may need is down.
     pub can_serve: bool,
     /// Whether the system must stay available despite the servers that are down.

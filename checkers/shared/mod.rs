@@ -10,6 +10,7 @@ pub(crate) mod assertions;
 pub(crate) mod assumed_reads;
 pub(crate) mod autodetect;
 pub(crate) mod causality;
+pub(crate) mod claims;
 pub(crate) mod condensed;
 pub(crate) mod constraints;
 pub(crate) mod deliveries;

@@ -6,6 +6,8 @@ pub mod disk;
 pub mod file_trigger;
 pub mod reset;
 pub mod script;
+#[doc(hidden)]
+pub mod step;
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -31,6 +33,12 @@ pub enum Action {
     Damage(damage::Damage),
     /// A trigger that holds a call on the data directory. It is not a fault itself.
     FileTrigger(file_trigger::FileTrigger),
+    /// A trigger that holds a client's message in the switch. It is not a fault itself.
+    #[doc(hidden)]
+    StepTrigger(step::StepTrigger),
+    /// A fault on the message that a step trigger holds, which the switch performs.
+    #[doc(hidden)]
+    Message(step::MessageFault),
 }
 
 impl Action {

@@ -45,6 +45,11 @@ pub(crate) trait Nodes: Debug + Send + Sync {
 /// A backend's network, which enforces a link matrix.
 #[async_trait]
 pub(crate) trait Fabric: Debug + Send + Sync {
+    /// The channel to the switch, if the network is emulated.
+    fn switch(&self) -> Option<&std::sync::Arc<crate::channel::Peer>> {
+        None
+    }
+
     async fn apply(&self, matrix: &LinkMatrix) -> Result<Applied, Error>;
 
     async fn counters(&self) -> Result<LinkCounters, Error>;

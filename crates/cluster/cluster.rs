@@ -49,7 +49,10 @@ pub struct Cluster {
     nodes: Vec<Node>,
     network: Network,
     pub(crate) subscribers: Subscribers,
-    made: Box<dyn Nodes>,
+    /// `None` in a [part](Cluster::part), which owns nothing.
+    made: Option<Box<dyn Nodes>>,
+    /// In a part, the name of each node in the whole cluster and its name here.
+    renamed: Option<Arc<[(String, String)]>>,
     pub(crate) guests: Vec<Guest>,
 }
 
@@ -71,12 +74,32 @@ impl Cluster {
             network: Network::new(backend.fabric(&nodes), names),
             nodes,
             subscribers,
-            made: backend,
+            made: Some(backend),
+            renamed: None,
             guests: Vec::new(),
         };
         futures_util::future::try_join_all(ready).await?;
-        cluster.made.on_agents_ready(&cluster.nodes);
+        if let Some(made) = &cluster.made {
+            made.on_agents_ready(&cluster.nodes);
+        }
         Ok(cluster)
+    }
+
+    /// Some nodes of a local cluster, each with its name here and its new name, for one of several runs
+    /// that share servers. The link matrix remains that of the whole cluster.
+    #[doc(hidden)]
+    pub fn part(&self, names: Vec<(String, String)>) -> Cluster {
+        let nodes = names
+            .iter()
+            .filter_map(|(old, new)| Some(self.node(old)?.renamed(new)));
+        Cluster {
+            nodes: nodes.collect(),
+            network: self.network.clone(),
+            subscribers: self.subscribers.clone(),
+            made: None,
+            renamed: Some(names.into()),
+            guests: Vec::new(),
+        }
     }
 
     /// All nodes, in the order of the spec.
@@ -100,19 +123,22 @@ impl Cluster {
     /// The image of the nodes, if they are containers.
     #[must_use]
     pub fn image(&self) -> Option<&crate::Image> {
-        self.made.image()
+        self.made.as_ref()?.image()
     }
 
     /// A node's container image and the engine options for its privileges, if it is a container.
     #[must_use]
     pub fn container(&self, node: &str) -> Option<(&crate::Image, Vec<&'static str>)> {
-        self.made.container(node)
+        self.made.as_ref()?.container(node)
     }
 
     /// The record of the periods in which an agent could not be reached.
     #[must_use]
     pub fn interruptions(&self) -> crate::Interruptions {
-        self.made.interruptions()
+        self.made
+            .as_ref()
+            .map(|made| made.interruptions())
+            .unwrap_or_default()
     }
 
     /// The network between the nodes.
@@ -125,7 +151,9 @@ impl Cluster {
     /// [shared](crate::ClusterSpec::shared) directory, to its path on the nodes.
     #[must_use]
     pub fn seen(&self, path: &Path) -> PathBuf {
-        self.made.seen(path)
+        self.made
+            .as_ref()
+            .map_or_else(|| path.to_owned(), |made| made.seen(path))
     }
 
     /// Copies the files with the suffix `ending` from each remote node to `dir/NODE/` on the
@@ -148,7 +176,10 @@ impl Cluster {
     pub fn events(&self) -> Events {
         let (sender, receiver) = mpsc::unbounded_channel();
         lock(&self.subscribers.0).push(sender);
-        Events { receiver }
+        Events {
+            receiver,
+            renamed: self.renamed.clone(),
+        }
     }
 
     /// Destroys the cluster and waits until its processes have exited. Local files are kept.
@@ -156,13 +187,16 @@ impl Cluster {
     /// # Errors
     /// [`Error::Sandbox`], or the backend's own error, if the shutdown cannot be confirmed.
     pub async fn destroy(mut self) -> Result<(), Error> {
-        self.made.destroy().await
+        match &mut self.made {
+            Some(made) => made.destroy().await,
+            None => Ok(()),
+        }
     }
 }
 
 impl Drop for Cluster {
     fn drop(&mut self) {
-        for node in &self.nodes {
+        for node in self.nodes.iter().filter(|_| self.made.is_some()) {
             node.close();
         }
     }
@@ -172,12 +206,24 @@ impl Drop for Cluster {
 #[derive(Debug)]
 pub struct Events {
     receiver: mpsc::UnboundedReceiver<NodeEvent>,
+    renamed: Option<Arc<[(String, String)]>>,
 }
 
 impl Events {
     /// The next event; `None` when the cluster is gone.
     pub async fn next(&mut self) -> Option<NodeEvent> {
-        self.receiver.recv().await
+        loop {
+            let event = self.receiver.recv().await?;
+            let Some(names) = &self.renamed else {
+                return Some(event);
+            };
+            if let Some((_, new)) = names.iter().find(|(old, _)| *old == event.node) {
+                return Some(NodeEvent {
+                    node: new.clone(),
+                    ..event
+                });
+            }
+        }
     }
 }
 

@@ -40,6 +40,7 @@ mod remedy;
 mod rhythm;
 mod spec;
 mod static_link;
+mod tap;
 mod traffic;
 mod vitals;
 
@@ -79,6 +80,8 @@ pub use protocol::{
 pub use remedy::Remedy;
 pub use rhythm::{BEAT, Rhythm, on_each_beat};
 pub use spec::{Backend, ClusterSpec, Engine, Machine, NodeNeeds, Role};
+#[doc(hidden)]
+pub use tap::Tap;
 pub use traffic::{LinkTraffic, Traffic};
 pub use vitals::{Gap, Vitals};
 

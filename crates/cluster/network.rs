@@ -85,6 +85,14 @@ impl Network {
         }
     }
 
+    /// The tap on the node with this index. Only the emulated network has taps.
+    #[doc(hidden)]
+    pub fn tap(&self, node: usize) -> Result<crate::tap::Tap, Error> {
+        let missing = || Error::Spec("steps need the emulated network".to_owned());
+        let switch = self.fabric.switch().ok_or_else(missing)?.clone();
+        Ok(crate::tap::Tap { switch, node })
+    }
+
     /// Reads the counters of all links.
     ///
     /// # Errors

@@ -132,6 +132,32 @@ impl Node {
         }
     }
 
+    /// The same node under another name.
+    pub(crate) fn renamed(&self, name: &str) -> Node {
+        let Inner {
+            index,
+            addr,
+            dir,
+            copies,
+            peer,
+            clock,
+            ..
+        } = &*self.inner;
+        let inner = Inner {
+            name: name.to_owned(),
+            index: *index,
+            addr: *addr,
+            dir: dir.clone(),
+            copies: copies.clone(),
+            peer: peer.clone(),
+            clock: clock.clone(),
+            pod: Mutex::new(self.pod()),
+        };
+        Node {
+            inner: Arc::new(inner),
+        }
+    }
+
     /// The node's name, which is also its host name.
     #[must_use]
     pub fn name(&self) -> &str {

@@ -106,6 +106,9 @@ fn fault_doc_comment(system: &System, fault: &str) -> String {
 impl System {
     /// The comment that follows a parameter's default in `system.toml`.
     pub fn describe_param(&self, name: &str) -> Option<String> {
+        if let Some(about) = self.describe_patch_param(name) {
+            return Some(about);
+        }
         if name == crate::software::VERSION && self.is_installable() {
             return Some("the installed version to use; empty for the host's programs".to_owned());
         }

@@ -220,13 +220,16 @@ impl Folder {
     }
 
     /// A digest of the files that a build may read. It is the same for a copy.
-    pub(crate) fn digest_of_sources(&self) -> String {
+    pub(crate) fn digest_of_sources(&self, is_unused: impl Fn(&Path) -> bool) -> String {
         let mut sources = Folder::built_in(&Vec::from_iter(self.missing_modules()));
         let is_source = |name: &Path| {
             let extension = name.extension().and_then(|it| it.to_str());
             !matches!(extension, Some("toml" | "md" | "py")) || name.ends_with("Cargo.toml")
         };
-        let own = self.files.iter().filter(|(name, _)| is_source(name));
+        let own = self
+            .files
+            .iter()
+            .filter(|(name, _)| is_source(name) && !is_unused(name));
         sources
             .files
             .extend(own.map(|(name, entry)| (name.clone(), entry.clone())));

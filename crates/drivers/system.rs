@@ -1,6 +1,7 @@
 //! A system definition: a directory with `system.toml`, and usually a client
 //! in any language. `guide.md` documents the keys.
 
+mod documented;
 mod extension;
 mod functions;
 pub mod hooks;
@@ -67,6 +68,9 @@ pub struct System {
     status: Option<Spanned<String>>,
     functions: Option<Spanned<Vec<String>>>,
     software: Option<Spanned<RawSoftware>>,
+    /// The patches that the parameter `patch` can select.
+    patches: Vec<software::patches::Patch>,
+    documented: Vec<schema::Documented>,
     logs: Option<Vec<glob::Pattern>>,
     services: Vec<(String, ServiceDefinition)>,
     roles: Vec<Role>,

@@ -49,6 +49,7 @@ pub fn final_state(history: &History, now: u64) -> FinalState<'_> {
         first_fault_ns: begins.min().unwrap_or(u64::MAX),
         healed_ns,
         is_intact: topology.is_intact(),
+        must_be_readable: topology.is_intact(),
         can_serve,
         must_serve: topology.is_intact() || history.header.param_ms(ELECTION_TIMEOUT).is_some(),
         down,

@@ -19,6 +19,7 @@ use std::path::Path;
 use history::History;
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 
+use crate::conversation::Conversation;
 use crate::diagnostics::DiagnosticFile;
 use crate::label::Label;
 use crate::logs::{self, Logs};
@@ -41,6 +42,7 @@ struct Page<'a> {
     run: &'a RunResult,
     history: &'a History,
     timeline: Timeline,
+    conversation: Option<Conversation>,
     samples: Samples,
     stories: Vec<(&'a Property, CounterexampleView)>,
     /// The times at which asserted properties were violated, in ns and in order.
@@ -88,6 +90,7 @@ pub fn render(run: &RunResult, history: &History, dir: Option<&Path>) -> String 
         run,
         history,
         timeline,
+        conversation: Conversation::of(run, history, dir),
         samples,
         stories,
         violations,
@@ -175,6 +178,10 @@ impl Page<'_> {
             main {
                 (self.summary_cards())
                 (self.counterexample_sections())
+                @if let Some(conversation) = &self.conversation {
+                    h2 id="conversation" { "Conversation" small { "calls, faults and messages on the wire" } }
+                    (conversation.as_html())
+                }
                 (self.diagnostics_section())
                 (self.charts_section())
                 (self.logs_section())
@@ -241,6 +248,7 @@ impl Page<'_> {
         html! {
             nav aria-label="contents" {
                 @if !self.stories.is_empty() { a href="#happened" { "What happened" } }
+                @if self.conversation.is_some() { a href="#conversation" { "Conversation" } }
                 @if !self.diagnostics.is_empty() { a href="#processes" { "Processes" } }
                 a href="#timeline" { "Timeline" }
                 @if self.focus.is_some() && !self.logs.logs.is_empty() { a href="#logs" { "Logs" } }

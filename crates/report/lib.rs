@@ -32,6 +32,8 @@
 //! report can be regenerated from its files on any host.
 
 pub mod compare;
+#[doc(hidden)]
+pub mod conversation;
 mod counts;
 pub mod diagnostics;
 mod fingerprint;
@@ -64,6 +66,8 @@ mod fixtures;
 
 pub use fingerprint::{fingerprint, precise_fingerprint, violation_fingerprint};
 pub use label::Label;
+#[doc(hidden)]
+pub use link::to_path as link_to;
 pub use sentence::sentence;
 pub use text::{format_thousands, plural, printable};
 pub use transactions::most_basic_first;

@@ -43,8 +43,12 @@ use checkers::Verdict;
 pub use facts::{About, Claim, Facts, Finding, Setting};
 pub use files::{FileStatus, compare_sums, foreign_file, forget_others, keep, kept, write_sums};
 pub use layout::{ABOUT, CLAIMS, EVIDENCE, HISTORY, PAGES, RUNS, SUMS, SYSTEM_SOURCE, history_of};
+#[doc(hidden)]
+pub use manifest::page_difference;
 pub use manifest::{MANIFEST, Manifest, cited_runs};
 pub use replay::Definitions;
+#[doc(hidden)]
+pub use replay::rewrite_definition_paths;
 pub use report::{NO_RESULT, OTHER_SHARD, PublishedRun, Report};
 
 use crate::night::Night;

@@ -92,6 +92,13 @@ fn wrap_options(width: usize) -> textwrap::Options<'static> {
     textwrap::Options::new(width).word_splitter(textwrap::WordSplitter::NoHyphenation)
 }
 
+/// Wraps a paragraph, and indents all its lines but the first. Paths and URLs stay whole.
+#[doc(hidden)]
+pub fn wrap_hanging(text: &str, width: usize) -> String {
+    let options = wrap_options(width).subsequent_indent("  ");
+    format!("{}\n", textwrap::fill(text, options.break_words(false)))
+}
+
 fn wrap_indented(text: &str, width: usize) -> String {
     let indent = wrap_options(width)
         .initial_indent("  ")

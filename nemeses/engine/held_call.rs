@@ -1,9 +1,9 @@
-//! File triggers: has every server count its calls, and keeps the first held call waiting until
-//! the fault has been installed.
+//! File and step triggers: has each node count its calls or messages, and keeps the first held one
+//! waiting until the fault has been installed.
 
 use std::sync::Arc;
 
-use cluster::actions::file_trigger::{FileTrigger, HOLD_MAX, Hold, HoldEnd};
+use cluster::actions::file_trigger::{HOLD_MAX, Hold, HoldEnd};
 use cluster::actions::{Action, ActionCall, Stage};
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use serde_json::json;
@@ -14,14 +14,14 @@ use crate::effect::Effect;
 use crate::evidence::{Evidence, Proof};
 use crate::trigger::{Occurrence, TriggerEvent};
 
-/// A trigger on one server. Dropping it stops the count there, and releases any held call.
-struct ServerTrigger {
+/// A trigger on one node. Dropping it stops the count there, and releases any held call.
+struct NodeTrigger {
     access: Arc<dyn ClusterAccess>,
     node: String,
     release: ActionCall,
 }
 
-impl Drop for ServerTrigger {
+impl Drop for NodeTrigger {
     fn drop(&mut self) {
         let (access, node) = (Arc::clone(&self.access), self.node.clone());
         let release = self.release.clone();
@@ -35,9 +35,11 @@ impl Drop for ServerTrigger {
 
 /// A call that a server is waiting for. Dropping it releases the call.
 pub(super) struct HeldCall {
-    trigger: ServerTrigger,
+    trigger: NodeTrigger,
     /// The file, relative to the data directory.
-    pub(super) path: String,
+    pub(super) path: Option<String>,
+    /// What is held, if it is a message.
+    message: String,
     pub(super) occurrence: Occurrence,
 }
 
@@ -49,12 +51,15 @@ impl HeldCall {
     /// Releases the call once a fault with this effect is installed. Fails if the call had gone
     /// ahead before.
     pub(super) async fn release(self, effect: Effect) -> Proof {
-        let ServerTrigger {
+        let NodeTrigger {
             access,
             node,
             release,
         } = &self.trigger;
-        let call = format!("the call on {} of {node}", self.path);
+        let call = match &self.path {
+            Some(path) => format!("the call on {path} of {node}"),
+            None => format!("{node}'s {}", self.message),
+        };
         let report = access.act(node, release).await;
         let facts = report.map_err(|error| format!("{call}: {error}"))?.facts;
         let hold: Hold = serde_json::from_value(facts.clone())
@@ -79,22 +84,23 @@ impl HeldCall {
 }
 
 impl Nemesis {
-    /// Waits until a server holds the trigger's call, and releases those of all other servers.
-    pub(super) async fn wait_for_file_call(
+    /// Waits until one node holds the trigger's call, and releases those of the others.
+    pub(super) async fn wait_for_held_call(
         &self,
         id: u64,
-        trigger: &FileTrigger,
-    ) -> Result<HeldCall, String> {
+        event: &TriggerEvent,
+        trigger: Action,
+        nodes: Vec<String>,
+    ) -> Result<(Occurrence, Option<HeldCall>), String> {
         let call = |stage| ActionCall {
             fault: id,
             stage,
-            action: Action::FileTrigger(trigger.clone()),
+            action: trigger.clone(),
             services: Vec::new(),
             data_dir: None,
         };
-        let servers = self.run.active_faults().servers.clone();
-        let waits = servers.into_iter().map(async |node| {
-            let server = ServerTrigger {
+        let waits = nodes.into_iter().map(async |node| {
+            let server = NodeTrigger {
                 access: Arc::clone(&self.run.installed.access),
                 node,
                 release: call(Stage::Heal),
@@ -108,15 +114,18 @@ impl Nemesis {
             match fired {
                 Err(error) => errors.push(error.to_string()),
                 Ok(report) => {
-                    return Ok(HeldCall {
-                        path: report.facts["path"].as_str().unwrap_or_default().to_owned(),
-                        occurrence: Occurrence {
-                            event: TriggerEvent::File(trigger.clone()),
-                            at_ns: self.run.now(),
-                            nodes: vec![server.node.clone()],
-                        },
+                    let occurrence = Occurrence {
+                        event: event.clone(),
+                        at_ns: self.run.now(),
+                        nodes: vec![server.node.clone()],
+                    };
+                    let held = HeldCall {
+                        path: report.facts["path"].as_str().map(str::to_owned),
+                        message: report.summary,
+                        occurrence: occurrence.clone(),
                         trigger: server,
-                    });
+                    };
+                    return Ok((occurrence, Some(held)));
                 }
             }
         }

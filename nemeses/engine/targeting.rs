@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use cluster::actions::Action;
 use params::{Param, Params};
 use random::Seed;
 use tokio::time::timeout;
@@ -73,7 +74,10 @@ impl Nemesis {
         let fired = tokio::select! {
             biased;
             _ = run.wait_until(None) => {
-                Err(format!("the run ended while it was waiting for {}", trigger.on))
+                Err(match &trigger.on {
+                    TriggerEvent::Step(step) => format!("its step was not reached: {step}"),
+                    on => format!("the run ended while it was waiting for {on}"),
+                })
             }
             fired = self.wait_for_trigger(id, planned, trigger) => fired,
         };
@@ -81,8 +85,8 @@ impl Nemesis {
             .map_err(|why| run.update_outcome(id, |outcome| outcome.evidence = why))
             .ok()?;
         let mut described = serde_json::json!(occurrence);
-        if let Some(held) = &held {
-            described["path"] = held.path.clone().into();
+        if let Some(path) = held.as_ref().and_then(|held| held.path.clone()) {
+            described["path"] = path.into();
         }
         self.targets.annotate(id, "trigger", described);
         held = held.filter(|_| planned.holds_call());
@@ -118,8 +122,19 @@ impl Nemesis {
         }
         let occurrence = match &trigger.on {
             TriggerEvent::File(file) => {
-                let held = self.wait_for_file_call(id, file).await?;
-                return Ok((held.occurrence.clone(), Some(held)));
+                let servers = self.run.active_faults().servers.clone();
+                return self
+                    .wait_for_held_call(id, &trigger.on, Action::FileTrigger(file.clone()), servers)
+                    .await;
+            }
+            TriggerEvent::Step(step) => {
+                let clients = step
+                    .client
+                    .clone()
+                    .map_or_else(|| self.plan.roster.clients.clone(), |one| vec![one]);
+                return self
+                    .wait_for_held_call(id, &trigger.on, Action::StepTrigger(step.clone()), clients)
+                    .await;
             }
             TriggerEvent::Op(op) => {
                 let needs_node = planned.needs_trigger(&self.plan.roster);

@@ -10,7 +10,7 @@ const GROUPS: &[(&str, &[&str])] = &[
     (
         "Run tests",
         &[
-            "explore", "run", "plan", "shrink", "power", "render", "merge",
+            "explore", "sweep", "run", "plan", "shrink", "power", "render", "merge",
         ],
     ),
     (

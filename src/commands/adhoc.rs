@@ -62,6 +62,24 @@ pub(super) fn suite_for_run(system: &str, args: &CellArgs) -> Result<Suite, Spec
     Ok(suite)
 }
 
+/// Builds the quiet conversation on which `schism sweep` bases its cases.
+pub(super) fn suite_for_sweep(args: &crate::cli::SweepArgs) -> Result<Suite, SpecError> {
+    let mut draft = SuiteBuilder::new("sweep");
+    draft.add_cluster_settings("sweep", &args.system, args.nodes, &args.system_param)?;
+    draft.toml += &format!("workload = '{}'\n", workloads::CONVERSATION);
+    if let Some(ttl) = &args.ttl {
+        draft.add_flag(
+            "--ttl",
+            ttl,
+            Ok(format!(
+                "workload-params.ttl = {}",
+                Value::from(ttl.as_str())
+            )),
+        )?;
+    }
+    draft.build()
+}
+
 fn command_table(run: &str, artifacts: &[String]) -> Value {
     let entries = [
         ("run", run.into()),

@@ -32,7 +32,7 @@ pub(super) async fn capture_findings(
     interrupt: &Interrupt,
 ) {
     let mut lines = Vec::new();
-    for finding in search.causes().iter().filter(|it| it.known.is_none()) {
+    for finding in search.causes().iter().filter(|it| it.is_new()) {
         let run = finding.evidence.run.as_ref();
         let Some(run) = run.filter(|_| interrupt.borrow().is_none()) else {
             continue;

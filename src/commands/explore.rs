@@ -3,12 +3,14 @@
 mod discover;
 
 use std::path::Path;
+use std::time::Duration;
 
 use cluster::Backend;
 use random::Seed;
 use report::result::Exit;
 use report::results::{short_id, wall_clock};
 
+pub(in crate::commands) use self::discover::control_cell;
 use super::prepare::HINT;
 use super::{CommandResult, capture, exact_error, harness_error, parse_duration_flag, usage_error};
 use crate::cli::ExploreArgs;
@@ -16,7 +18,7 @@ use crate::explore::record::{SCHEMA, Search, Settings};
 use crate::explore::scheduler::{self, Limits};
 use crate::explore::space::Space;
 use crate::explore::store::{self, Store};
-use crate::explore::{first_run, publish};
+use crate::explore::{first_run, opening_sweep, publish};
 use crate::{exact, interrupt, output};
 
 /// Runs or resumes a search, and prints its findings.
@@ -74,6 +76,9 @@ pub async fn explore(args: ExploreArgs) -> CommandResult {
             return Err(exit);
         }
     };
+    let within = Duration::from_nanos(within_ns);
+    let swept =
+        opening_sweep::run(&space, (&mut search, &store), (&args, within), &interrupt).await;
     // Each run needs exclusive use of the SSH hosts, or of this host for its VMs.
     let is_exclusive = matches!(
         space.base.cluster.backend,
@@ -96,7 +101,7 @@ pub async fn explore(args: ExploreArgs) -> CommandResult {
     if let Some(within) = &args.capture {
         capture::capture_findings(&search, &store.dir, within, &args.results, &interrupt).await;
     }
-    let failure = result.err().map(harness_error);
+    let failure = swept.and(result).err().map(harness_error);
     if failure.is_some() {
         output::eprintln(HINT);
     }

@@ -8,7 +8,7 @@ use report::result::Exit;
 use systems::System;
 use systems::software::Installation;
 
-use super::{CommandResult, load_system, read_suite, spec_error, usage_error};
+use super::{CommandResult, load_system, parse_params, read_suite, spec_error, usage_error};
 use crate::cli::InstallArgs;
 use crate::install::{self, InstallError};
 use crate::{output, preflight};
@@ -22,11 +22,17 @@ pub fn install(args: &InstallArgs) -> CommandResult {
             "--cell selects cells of a suite: name its `.toml` file",
         ));
     }
+    if !args.system_param.is_empty() && args.systems.iter().any(is_suite) {
+        return Err(usage_error(
+            "--system-param does not apply to a suite: set `system-params` in its cells",
+        ));
+    }
+    let given = parse_params(&args.system_param, "--system-param")?;
     let mut wanted: Vec<(Arc<System>, Installation)> = Vec::new();
     for name in &args.systems {
         let configurations = match is_suite(name) {
             true => configurations_of_suite(Path::new(name), &args.cell)?,
-            false => vec![configuration_of_system(name)?],
+            false => vec![configuration_of_system(name, &given)?],
         };
         for (system, params) in configurations {
             if let Some(installation) = system.installation(&params).map_err(spec_error)?
@@ -49,10 +55,21 @@ pub fn install(args: &InstallArgs) -> CommandResult {
     Ok(exit)
 }
 
-fn configuration_of_system(name: &str) -> Result<(Arc<System>, Params), Exit> {
+fn configuration_of_system(name: &str, given: &Params) -> Result<(Arc<System>, Params), Exit> {
     let system = load_system(name)?;
-    if system.selected_version(system.defaults()).is_some() {
-        return Ok((system.clone(), system.defaults().clone()));
+    let params = system
+        .params(
+            given
+                .iter()
+                .map(|(name, value)| (name.to_owned(), value.clone())),
+        )
+        .map_err(|error| usage_error(format_args!("--system-param for {name}: {error}")))?;
+    if system.selected_version(&params).is_some() {
+        return Ok((system, params));
+    } else if system.selected_version(system.defaults()).is_some() {
+        return Err(usage_error(format_args!(
+            "with these parameters, {name} uses the host's programs: there is nothing to install"
+        )));
     }
     output::error(match system.is_installable() {
         true => format!("{name} has no default version: write {name}@VERSION"),

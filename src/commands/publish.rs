@@ -46,6 +46,10 @@ pub async fn publish(args: PublishArgs) -> Exit {
     if args.dirs.iter().any(|dir| super::searches::is_search(dir)) {
         return super::searches::publish(&args).await;
     }
+    if args.dirs.iter().any(|dir| super::sweeps::has_sweeps(dir)) {
+        let published = super::sweeps::publish(&args).await;
+        return published.unwrap_or_else(|exit| exit);
+    }
     match write_report(&args).await {
         Ok(dir) => {
             output::line(dir.display());

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use checkers::Verdict;
 use policy::Property;
 use report::published::{self, HISTORY, PublishedRun};
-use report::result::RunResult;
+use report::result::{Exit, RunResult};
 use report::results;
 
 use crate::check::custom::{self, Permission};
@@ -56,6 +56,32 @@ fn fall_back_to_recorded_result(
     let is_confirmed =
         permission == Permission::Run && matches!(stored.checked.verdict, Verdict::Unknown(_));
     (!is_confirmed).then_some(why)
+}
+
+/// Why a stored run does not verify, with the exit code for that.
+pub(super) type Problem = (Exit, String);
+
+/// The stored and the recomputed result of the run in `dir`, if every checker gave a verdict again.
+pub(super) async fn read_and_recheck(
+    dir: &Path,
+    permission: Permission,
+) -> Result<(RunResult, RunResult), Problem> {
+    let Ok(Some(stored)) = results::read_result(dir) else {
+        return Err((
+            Exit::Violation,
+            "its result is missing or unreadable".to_owned(),
+        ));
+    };
+    let rechecked = recheck(dir, &stored, permission)
+        .await
+        .map_err(|error| match error {
+            RecheckError::Missing(_) => (Exit::Inconclusive, error.to_string()),
+            _ => (Exit::Violation, error.to_string()),
+        })?;
+    match rechecked.unconfirmed.into_iter().next() {
+        Some(why) => Err((Exit::Inconclusive, why)),
+        None => Ok((stored, rechecked.kept.run)),
+    }
 }
 
 /// Recomputes a run's verdicts, counts and counterexamples from its history.

@@ -3,25 +3,24 @@
 use std::collections::BTreeSet;
 use std::error::Error;
 use std::fs;
-use std::path::{Component, Path, PathBuf};
+use std::path::{Component, Path};
 
 use report::night::folders;
 use report::result::Exit;
-use report::results::{self, PUBLISHED};
+use report::results;
 use report::{plural, printable, published};
 use tempfile::TempDir;
 
-use super::recheck::{RecheckError, recheck};
-use super::{harness_error, usage_error};
+use super::recheck::{Problem, read_and_recheck};
+use super::{harness_error, public_copy, usage_error};
 use crate::check::custom::Permission;
 use crate::cli::PublishArgs;
 use crate::explore::guarantees::Status;
+use crate::explore::publish;
 use crate::explore::record::{Search, Trial};
 use crate::explore::runner::{KEPT, summarize};
 use crate::explore::store::{self, Store};
-use crate::explore::{merge, publish};
 use crate::output;
-use crate::sharing::host_paths::HostPaths;
 use crate::sharing::runs::{self, Changes};
 
 pub(super) fn is_search(dir: &Path) -> bool {
@@ -73,32 +72,19 @@ async fn check_trial(
     search: &Search,
     trial: &Trial,
     permission: Permission,
-) -> Result<(), (Exit, String)> {
+) -> Result<(), Problem> {
     let mismatch = |why: &str| (Exit::Violation, why.to_owned());
     let run = Path::new(trial.run.as_deref().unwrap_or_default());
     let is_inside = run
         .components()
         .all(|it| matches!(it, Component::Normal(_)));
     let run = dir.join(run);
-    let stored = is_inside
-        .then(|| results::read_result(&run).ok().flatten())
-        .flatten();
-    let stored = stored.ok_or_else(|| mismatch("its result is missing or unreadable"))?;
-    let rechecked = recheck(&run, &stored, permission)
-        .await
-        .map_err(|error| match error {
-            RecheckError::Missing(_) => (Exit::Inconclusive, error.to_string()),
-            _ => (Exit::Violation, error.to_string()),
-        })?;
-    if let Some(why) = rechecked.unconfirmed.into_iter().next() {
-        return Err((Exit::Inconclusive, why));
+    if !is_inside {
+        return Err(mismatch("its result is missing or unreadable"));
     }
+    let (_, rechecked) = read_and_recheck(&run, permission).await?;
     let history = published::history_of(&run).and_then(|path| history::read_path(&path).ok());
-    let now = summarize(
-        &rechecked.kept.run,
-        history.as_ref().map(|it| &it.history),
-        &run,
-    );
+    let now = summarize(&rechecked, history.as_ref().map(|it| &it.history), &run);
     if now.violations.is_empty() != trial.violations.is_empty()
         || now.has_verdict() != trial.has_verdict()
     {
@@ -171,22 +157,14 @@ pub(super) async fn publish(args: &PublishArgs) -> Exit {
         Ok(search) => search,
         Err(why) => return harness_error(printable(&why)),
     };
-    if search.new_findings().next().is_some() && !args.disclose {
-        return usage_error(
-            "the search has new findings, which may be unreported bugs: publish them with `--disclose`",
-        );
-    }
-    let default = || PathBuf::from_iter(["results", PUBLISHED, &format!("search-{}", search.id)]);
-    let out = args.out.clone().unwrap_or_else(default);
-    if out
-        .read_dir()
-        .is_ok_and(|mut entries| entries.next().is_some())
-    {
-        return usage_error(format_args!(
-            "{} is not empty: choose another directory with --out",
-            out.display()
-        ));
-    }
+    let findings = search
+        .new_findings()
+        .next()
+        .map(|_| "the search has new findings");
+    let out = match public_copy::destination(args, &format!("search-{}", search.id), findings) {
+        Ok(out) => out,
+        Err(exit) => return exit,
+    };
     let exit = verify(dir, args.custom.permission()).await;
     if exit != Exit::Passed {
         output::error("the search was not published, because its runs do not confirm it");
@@ -208,28 +186,7 @@ pub(super) async fn publish(args: &PublishArgs) -> Exit {
             return Exit::Inconclusive;
         }
     }
-    if let Err(error) = merge::copy_tree(staged.path(), &out) {
-        return harness_error(format_args!("{}: {error}", out.display()));
-    }
-    for (names, what) in [
-        (
-            changes.definitions,
-            "named a path of this host; readers must fill in their own to run the plans",
-        ),
-        (
-            changes.left_out,
-            "is left out, because it has a key, or is binary and has a path of this host",
-        ),
-    ] {
-        for name in names {
-            output::eprintln(printable(&format!("warning: {} {what}", name.display())));
-        }
-    }
-    output::eprintln(
-        "the kept runs include logs and the system's files; check that they hold no credentials",
-    );
-    output::line(out.display());
-    Exit::Passed
+    public_copy::deliver(staged.path(), &out, [changes], "logs")
 }
 
 /// Writes the public copy of the search in `dir` to a temporary directory.
@@ -240,16 +197,7 @@ fn stage(dir: &Path, mut search: Search) -> Result<(TempDir, Changes), Box<dyn E
             .map(|it| Path::new(KEPT).join(it)),
     );
     // The shards of a search may have run in different directories.
-    let sources = kept
-        .iter()
-        .filter_map(|run| fs::read_to_string(dir.join(run).join(published::SYSTEM_SOURCE)).ok());
-    let systems = Vec::from_iter(sources.chain(search.system_dir.take()).map(PathBuf::from));
-    let own = [
-        dir.canonicalize().ok(),
-        std::env::home_dir(),
-        Some(systems::software::cache_home()),
-    ];
-    let paths = HostPaths::new(&systems, &Vec::from_iter(own.into_iter().flatten()))?;
+    let paths = public_copy::host_paths(dir, &kept, search.system_dir.take())?;
     let (staged, mut changes) = (TempDir::new()?, Changes::default());
     Store::create_in(staged.path(), &search)?;
     for name in report::inventory::files_below(staged.path())? {

@@ -35,6 +35,9 @@ pub async fn verify(args: VerifyArgs) -> Exit {
     if super::searches::is_search(dir) {
         return super::searches::verify(dir, args.custom.permission()).await;
     }
+    if super::sweeps::has_sweeps(dir) {
+        return super::sweeps::verify(dir, args.custom.permission()).await;
+    }
     let files = match published::compare_sums(dir) {
         Ok(files) => files,
         Err(error) => return usage_error(printable(&format!("not a published report: {error}"))),

@@ -117,7 +117,7 @@ pub(super) fn group(findings: &[Finding]) -> Vec<Finding> {
     let mut groups: Vec<Vec<&Finding>> = Vec::new();
     for finding in sorted {
         let joins = |other: &&Finding| match (finding.is_minimal(), other.is_minimal()) {
-            _ if finding.known.is_some() || other.known.is_some() => false,
+            _ if finding.stands_alone() || other.stands_alone() => false,
             (true, true) => have_same_cause(finding, other),
             // Another kind of anomaly that has survived some minimizing is probably another bug.
             _ if finding.is_minimized()

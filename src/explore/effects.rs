@@ -99,26 +99,44 @@ fn effects_of(recorded: &RecordedFault<'_>, servers: &[&str]) -> Vec<Effect> {
     }
 }
 
-/// The name of each fault of a stored plan, in the order of their ids.
-fn fault_names(plan: &str) -> Vec<String> {
+/// The faults of a stored plan, in the order of their ids.
+fn planned_faults(plan: &str) -> Vec<Value> {
     let cell = table_of_plan(plan).unwrap_or_default();
     let faults = cell
         .get("faults")
         .and_then(Value::as_array)
         .into_iter()
         .flatten();
-    let names = faults.flat_map(|fault| {
+    let repeated = faults.flat_map(|fault| {
         let repeats = fault
             .get("on")
             .and(fault.get("repeat"))
             .and_then(Value::as_integer);
-        let name = fault
+        (0..repeats.unwrap_or(1)).map(|_| fault.clone())
+    });
+    repeated.collect()
+}
+
+fn fault_names(plan: &str) -> Vec<String> {
+    let name = |fault: &Value| {
+        fault
             .get("name")
             .and_then(Value::as_str)
-            .unwrap_or_default();
-        (0..repeats.unwrap_or(1)).map(|_| name.to_owned())
-    });
-    names.collect()
+            .unwrap_or_default()
+            .to_owned()
+    };
+    planned_faults(plan).iter().map(name).collect()
+}
+
+/// Whether a clock fault of this plan jumps back and forth while it lasts.
+pub(super) fn strobes(plan: &str, fault: &RecordedFault<'_>) -> bool {
+    let planned = (1..)
+        .zip(planned_faults(plan))
+        .find(|it| Some(it.0) == fault.id());
+    let every = planned
+        .as_ref()
+        .and_then(|it| it.1.get("params")?.get("every")?.as_str());
+    every.is_some_and(|it| params::parse_duration(it).is_ok_and(|ns| ns > 0))
 }
 
 /// The scenarios in which every fault took effect at least once. A new violation ends a run early,

@@ -52,6 +52,7 @@ impl Finding {
             anomalies: trial
                 .violations
                 .iter()
+                .filter(|it| it.set_aside.is_none())
                 .map(|it| it.anomaly.clone())
                 .collect(),
             run: trial.run.clone(),
@@ -66,7 +67,10 @@ impl Finding {
         match (self.is_minimized(), other.is_minimized()) {
             // The runs of one finding may show another bug too.
             _ if self.anomaly.fingerprint != other.anomaly.fingerprint => false,
-            _ if self.known.is_some() || other.known.is_some() => self.known == other.known,
+            _ if self.sweep_facts.is_some() || other.sweep_facts.is_some() => false,
+            _ if !self.is_new() || !other.is_new() => {
+                self.known == other.known && self.set_aside == other.set_aside
+            }
             (true, true) if ours == theirs => true,
             (true, true) => same_anomaly && (ours.is_subset(theirs) || theirs.is_subset(ours)),
             (false, false) => {
@@ -107,9 +111,9 @@ impl Search {
         self.trials.iter().find(|trial| trial.number == number)
     }
 
-    /// The findings that `known` does not cover.
+    /// The findings that are neither known nor set aside.
     pub fn new_findings(&self) -> impl Iterator<Item = &Finding> {
-        self.findings.iter().filter(|one| one.known.is_none())
+        self.findings.iter().filter(|one| one.is_new())
     }
 
     /// Sets the `--control` arguments. If they differ, the findings are followed up again.
@@ -126,13 +130,13 @@ impl Search {
         self.control = control;
     }
 
-    /// The findings grouped by their causes: new before known, minimized before others, and those of
+    /// The findings grouped by their causes: new ones first, minimized before others, and those of
     /// one fingerprint together.
     pub fn causes(&self) -> Vec<Finding> {
         let mut causes = super::causes::group(&self.findings);
         causes.sort_by_key(|it| {
             (
-                it.known.is_some(),
+                !it.is_new(),
                 !it.is_minimized(),
                 it.anomaly.fingerprint.clone(),
             )
@@ -149,11 +153,11 @@ impl Search {
         })
     }
 
-    /// The first violation of a trial that is neither known nor explained.
+    /// The first violation of a trial that is new and not explained.
     pub(super) fn unexplained<'t>(&self, trial: &'t Trial) -> Option<&'t Violation> {
         trial.violations.iter().find(|violation| {
             let explains = |finding: &Finding| finding.explains(trial, &violation.anomaly);
-            violation.known.is_none() && !self.findings.iter().any(explains)
+            violation.is_new() && !self.findings.iter().any(explains)
         })
     }
 
@@ -162,30 +166,33 @@ impl Search {
         let unexplained = self.unexplained(trial);
         for violation in &trial.violations {
             let is_unexplained = unexplained.is_some_and(|first| std::ptr::eq(first, violation));
-            let takes = |finding: &&mut Finding| match &violation.known {
-                Some(_) => {
+            let takes = |finding: &&mut Finding| match violation.is_new() {
+                _ if finding.sweep_facts.is_some() => false,
+                false => {
                     finding.known == violation.known
+                        && finding.set_aside == violation.set_aside
                         && finding.anomaly.fingerprint == violation.anomaly.fingerprint
                 }
-                None if is_unexplained => {
-                    finding.known.is_none()
+                true if is_unexplained => {
+                    finding.is_new()
                         && !finding.is_minimized()
                         && finding.anomaly == violation.anomaly
                         && finding.has_effects_like(&trial.effects)
                 }
-                None => finding.explains(trial, &violation.anomaly),
+                true => finding.explains(trial, &violation.anomaly),
             };
             if let Some(finding) = self.findings.iter_mut().find(takes) {
                 finding.add_trial(trial);
                 if finding.stage == Stage::NotReproduced && finding.failed_attempts < ATTEMPTS_MAX {
                     finding.start_from(trial, violation);
                 }
-            } else if is_unexplained || violation.known.is_some() {
+            } else if is_unexplained || !violation.is_new() {
                 self.findings_opened += 1;
                 let mut finding = Finding {
                     number: self.findings_opened,
                     anomaly: violation.anomaly.clone(),
                     known: violation.known.clone(),
+                    set_aside: violation.set_aside.clone(),
                     ..Finding::default()
                 };
                 finding.add_trial(trial);
@@ -205,7 +212,7 @@ impl Search {
             all.filter(move |other| other.anomaly.fingerprint == fingerprint)
         };
         self.new_findings()
-            .filter(|finding| finding.stage == Stage::Found)
+            .filter(|finding| finding.stage == Stage::Found && !finding.stands_alone())
             .filter(|finding| {
                 let done = alike(finding).filter(|other| other.is_minimized());
                 let same = done.filter(|other| other.has_anomaly(&finding.anomaly));
@@ -279,6 +286,7 @@ impl Search {
             let origin = self.trial(finding.origin);
             let mut all = self.findings.iter();
             !finding.is_minimized()
+                && !finding.stands_alone()
                 && !in_progress.contains(&finding.number)
                 && origin.is_some_and(|trial| all.any(|one| one.explains(trial, &finding.anomaly)))
         };
@@ -313,6 +321,7 @@ pub(super) mod tests {
                 summary: (*text).to_owned(),
                 after_ms: 1,
                 known: (fingerprint == "known").then(|| "https://issue".to_owned()),
+                set_aside: features.contains(&"limit").then(|| "a limit".to_owned()),
             }
         };
         let trial = Trial {
@@ -414,6 +423,26 @@ pub(super) mod tests {
         let new = search.new_findings().map(|one| &one.anomaly.fingerprint);
         assert_eq!(Vec::from_iter(new), ["gap", "crash"]);
         assert_eq!(search.findings.len(), 3);
+    }
+
+    #[test]
+    fn a_violation_that_is_set_aside_fails_nothing_and_joins_no_other_finding() {
+        let mut search = Search {
+            is_complete: true,
+            ..Search::default()
+        };
+        add_trial(&mut search, &["limit"], &["gap/a"]);
+        assert_eq!(search.verdict().0, report::result::Exit::Passed);
+        assert!(search.next_to_minimize(&[], true).is_none());
+        add_trial(&mut search, &["kill"], &["gap/a"]);
+        minimize(&mut search, 2, &[]);
+        add_trial(&mut search, &["limit", "kill"], &["gap/a"]);
+        search.set_known(Vec::new());
+        assert_eq!(trials_by_finding(&search), [vec![1, 3], vec![2]]);
+        assert_eq!(
+            Vec::from_iter(search.causes().iter().map(Finding::is_new)),
+            [true, false]
+        );
     }
 
     #[test]

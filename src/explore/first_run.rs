@@ -12,8 +12,8 @@ use nemeses::{Contact, Fault};
 use report::result::{Exit, Outcome};
 use toml::Table;
 
-use super::runner::{Observation, Runner};
-use super::space::{Space, WorkloadChoice, set_param};
+use super::runner::{CLAIMS, Observation, Runner};
+use super::space::{CHECKER_PARAMS, Space, WorkloadChoice, set_param};
 use crate::cli::ExploreArgs;
 use crate::interrupt::Interrupt;
 use crate::progress::display_path;
@@ -100,7 +100,7 @@ pub async fn calibrate(
     dir: &Path,
     interrupt: &Interrupt,
 ) -> Result<(Observation, Vec<String>), (Exit, String)> {
-    let (stop, runner) = Runner::new(dir, Clock::start());
+    let (stop, runner) = Runner::new(space, dir, Clock::start());
     let mut interrupt = interrupt.clone();
     let stop_at_signal = async {
         stop.send_replace(interrupt.wait_for(Option::is_some).await.is_ok());
@@ -181,6 +181,12 @@ async fn narrow_space(
                 )),
                 false => space.workloads.push(choice),
             }
+        }
+    }
+    if run.signals_loss {
+        // A plan that states this parameter checks `loss-notice` too.
+        for choice in space.workloads.iter_mut().filter(|it| it.has_leases()) {
+            set_param(&mut choice.fixed, CHECKER_PARAMS, CLAIMS.0, CLAIMS.1);
         }
     }
     left_out.extend(syncs::fit_disk_faults(space, runner, &args.fault).await);

@@ -229,7 +229,9 @@ impl<'s> FollowUp<'s> {
             return None;
         }
         let run = self.runner.run(cell).await;
-        let run = run.map_err(|why| self.error = Some(why)).ok()?;
+        let mut run = run.map_err(|why| self.error = Some(why)).ok()?;
+        // Minimizing must not turn a finding into a violation that is set aside.
+        run.trial.violations.retain(|it| it.set_aside.is_none());
         self.left_ns = self
             .left_ns
             .saturating_sub(run.trial.duration_ms * 1_000_000);

@@ -97,7 +97,8 @@ fn finding_card(search: &Search, finding: &Finding) -> Markup {
     html! {
         section.story id={ "finding-" (finding.number) } {
             h3 {
-                @if finding.known.is_some() { span.v.expected { "known" } } @else { span.v.bad { "new" } }
+                @if finding.set_aside.is_some() { span.v.expected { "set aside" } }
+                @else if finding.known.is_some() { span.v.expected { "known" } } @else { span.v.bad { "new" } }
                 " Finding " (finding.number) ": " code { (finding.anomaly.fingerprint) }
             }
             p {

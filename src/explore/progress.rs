@@ -38,7 +38,7 @@ impl SearchProgress {
         };
         progress.print(&format!(
             "{} {} for {}, results in {}",
-            if search.spent_ms > 0 {
+            if !search.trials.is_empty() {
                 "resuming the search of"
             } else {
                 "exploring"
@@ -107,7 +107,9 @@ impl SearchProgress {
         {
             self.print(&format!(
                 "{}finding {} in trial {}: {}: {}",
-                if finding.known.is_some() {
+                if finding.set_aside.is_some() {
+                    "set aside: "
+                } else if finding.known.is_some() {
                     "known "
                 } else {
                     ""

@@ -77,7 +77,7 @@ pub fn conclude(dir: &Path, search: &Search) -> Exit {
         )),
     }
     if GithubErrors::if_in_github_actions().is_some() {
-        for finding in search.causes().iter().filter(|it| it.known.is_none()) {
+        for finding in search.causes().iter().filter(|it| it.is_new()) {
             let title = format!("finding {}", finding.number);
             output::print_unescaped(&github::error(&title, &finding.evidence.summary));
         }

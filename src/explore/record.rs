@@ -52,6 +52,9 @@ pub struct Search {
     /// The known violations when the search was last resumed. They replace those in its trials.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub known: Option<Vec<Known>>,
+    /// The sweep with which the search of a lock library opened.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sweep: Option<OpeningSweep>,
     /// The absolute path of a user-defined system.
     pub system_dir: Option<String>,
     /// The shards that a merge did not get, or got unfinished.
@@ -63,6 +66,17 @@ pub struct Search {
     pub findings_opened: u64,
     #[serde(skip)]
     pub trials: Vec<Trial>,
+}
+
+/// What a search keeps of its sweep, besides the findings.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct OpeningSweep {
+    /// Its directory, relative to `--results`.
+    pub dir: String,
+    /// Its numbers of findings and cases, as a sentence.
+    pub totals: String,
+    /// What it did not decide.
+    pub gaps: Vec<String>,
 }
 
 /// The settings that define a search. A resumed search and all shards must agree on them.
@@ -178,6 +192,15 @@ pub struct Violation {
     pub after_ms: u64,
     /// The issue of the `known` entry that matches.
     pub known: Option<String>,
+    /// The limit of leases or the documented behaviour that explains it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub set_aside: Option<String>,
+}
+
+impl Violation {
+    pub fn is_new(&self) -> bool {
+        self.known.is_none() && self.set_aside.is_none()
+    }
 }
 
 /// A kind of violation. Different bugs may share a fingerprint, but often not a wording.
@@ -195,6 +218,12 @@ pub struct Finding {
     pub anomaly: Anomaly,
     /// The issue of the `known` entry that matches.
     pub known: Option<String>,
+    /// The limit of leases or the documented behaviour that explains its violations.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub set_aside: Option<String>,
+    /// What the sweep says about it, as pairs of label and text, if it comes from there and has no trials.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sweep_facts: Option<Vec<(String, String)>>,
     pub stage: Stage,
     /// The trials that showed it.
     pub trials: Vec<u64>,
@@ -208,6 +237,18 @@ pub struct Finding {
     /// The other findings with its cause. Only grouped findings have any.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub variants: Vec<Finding>,
+}
+
+impl Finding {
+    /// Whether it fails the search.
+    pub fn is_new(&self) -> bool {
+        self.known.is_none() && self.set_aside.is_none()
+    }
+
+    /// Whether it is neither minimized nor grouped with other findings.
+    pub fn stands_alone(&self) -> bool {
+        !self.is_new() || self.sweep_facts.is_some()
+    }
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,7 +1,7 @@
 //! Runs one cell of a search in a scratch directory, and summarizes the run as a [`Trial`].
 
 use std::cell::RefCell;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader, Read, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
@@ -21,6 +21,8 @@ use tokio::sync::watch;
 use super::capacity::RunLoad;
 use super::effects::{effective_faults, effects_until, has_misplaced_fault, reached_scenarios};
 use super::record::{Anomaly, Trial, Violation};
+use super::set_aside::Circumstances;
+use super::space::Space;
 use crate::events::Events;
 use crate::power::violation_time_ms;
 use crate::run::recorded::{HostCause, HostProblem};
@@ -30,6 +32,8 @@ use crate::suite::Cell;
 /// The directory of the runs in progress, and that of the runs that are kept.
 pub(super) const SCRATCH: &str = ".running";
 pub const KEPT: &str = "runs";
+/// The checker parameter with which a lock is judged by what its library claims.
+pub(super) const CLAIMS: (&str, &str) = ("evidence", "claims");
 /// Only this much of each log is searched for milestones and new templates.
 const LOG_BYTES_MAX: u64 = 2 << 20;
 /// A log template is this many leading words, which leaves out most names and payloads.
@@ -39,6 +43,7 @@ const TEMPLATE_WORDS: usize = 10;
 pub(super) struct Runner {
     /// The search's directory.
     pub dir: PathBuf,
+    is_library: bool,
     cancel: watch::Receiver<bool>,
     /// The time since this session of the search began.
     pub clock: Clock,
@@ -57,6 +62,8 @@ pub struct Observation {
     /// Whether an operation succeeded, and whether a lock was granted without a fencing token.
     pub has_success: bool,
     pub lacks_tokens: bool,
+    /// Whether the client passes on its library's signal for a lost lock.
+    pub signals_loss: bool,
     /// Whether a fault affected nothing, and another target might have.
     pub has_misplaced_fault: bool,
     pub version: String,
@@ -90,10 +97,11 @@ impl Drop for ScratchDir {
 
 impl Runner {
     /// A runner, and the sender that cancels its runs.
-    pub fn new(dir: &Path, clock: Clock) -> (watch::Sender<bool>, Runner) {
+    pub fn new(space: &Space, dir: &Path, clock: Clock) -> (watch::Sender<bool>, Runner) {
         let (stop, cancel) = watch::channel(false);
         let runner = Runner {
             dir: dir.to_owned(),
+            is_library: space.is_library(),
             cancel,
             clock,
             loads: RefCell::default(),
@@ -143,8 +151,9 @@ impl Runner {
         let started_ns = self.clock.now();
         let panicked = |error| format!("the run panicked: {error}");
         let result = tokio::spawn(run::run(spec)).await.map_err(panicked)?;
-        let milestones = cell.system.milestones().clone();
-        let observed = tokio::task::spawn_blocking(move || observe(&result, &milestones, scratch));
+        let (cell, is_library) = (cell.clone(), self.is_library);
+        let observed =
+            tokio::task::spawn_blocking(move || observe(&result, &cell, is_library, scratch));
         let observed = observed.await.map_err(panicked)?;
         self.loads.borrow_mut().push(RunLoad {
             started_ns,
@@ -163,15 +172,19 @@ impl Runner {
     }
 }
 
-fn observe(
-    result: &RunResult,
-    milestones: &BTreeMap<String, String>,
-    scratch: ScratchDir,
-) -> Observation {
+fn observe(result: &RunResult, cell: &Cell, is_library: bool, scratch: ScratchDir) -> Observation {
     let read = history::read_path(&scratch.0.join("history.jsonl"));
     let history = read.ok().map(|read| read.history);
     let history = history.as_ref();
     let mut trial = summarize(result, history, &scratch.0);
+    for (violation, property) in trial.violations.iter_mut().zip(violated_properties(result)) {
+        if let Some((history, shown)) = history.zip(property.checked.counterexample.as_ref()) {
+            let circumstances =
+                Circumstances::of(history, &result.plan, &violation.anomaly.fingerprint, shown);
+            violation.set_aside = circumstances.label(cell, is_library);
+        }
+    }
+    let milestones = cell.system.milestones();
     let patterns = RegexSet::new(milestones.values()).unwrap_or_default();
     let (mut behaviours, names) = (BTreeSet::new(), Vec::from_iter(milestones.keys()));
     for line in history.map_or_else(Vec::new, |it| {
@@ -198,6 +211,7 @@ fn observe(
         first_success_ns: replies().find(|it| !it.is_observer()).map(|it| it.time()),
         has_success: replies().next().is_some(),
         lacks_tokens: replies().any(|reply| reply.value().get(history::NUMBERED).is_some()),
+        signals_loss: history.is_some_and(|it| it.header.param_str(CLAIMS.0) == Some(CLAIMS.1)),
         has_misplaced_fault: history.is_some_and(has_misplaced_fault),
         version: result.system.version.clone(),
         was_starved: history.is_some_and(|history| starved_ns(history) > history.end() / 3),
@@ -279,14 +293,11 @@ fn has_suspicion(history: &History) -> bool {
     !found.is_empty()
 }
 
-/// The violations of a run. One that an earlier one may have caused comes after it: a panic
+/// The violated properties. One that an earlier one may have caused comes after it: a panic
 /// explains a crash, and anything explains unavailability.
-fn violations(result: &RunResult, dir: &Path) -> Vec<Violation> {
+fn violated_properties(result: &RunResult) -> Vec<&report::result::Property> {
     let mut violated = report::most_basic_first(&result.properties);
     violated.retain(|property| property.is_violated());
-    if violated.is_empty() {
-        return Vec::new();
-    }
     violated.sort_by_key(|property| match property.name.as_str() {
         "log-pattern" => 0,
         "crash" => 1,
@@ -294,6 +305,14 @@ fn violations(result: &RunResult, dir: &Path) -> Vec<Violation> {
         "availability" => 4,
         _ => 2,
     });
+    violated
+}
+
+fn violations(result: &RunResult, dir: &Path) -> Vec<Violation> {
+    let violated = violated_properties(result);
+    if violated.is_empty() {
+        return Vec::new();
+    }
     let after_ms = violation_time_ms(dir, result).unwrap_or(result.duration_ms);
     let describe = |property: &report::result::Property| {
         let counterexample = property.checked.counterexample.as_ref();
@@ -312,6 +331,7 @@ fn violations(result: &RunResult, dir: &Path) -> Vec<Violation> {
                 .clone(),
             after_ms,
             known: property.known.as_ref().map(|known| known.issue.clone()),
+            set_aside: None,
         }
     };
     violated.into_iter().map(describe).collect()
@@ -336,7 +356,15 @@ fn wording(counterexample: &Counterexample) -> String {
 /// The [`wording`] of what was not served. The rest of an account varies with the faults that
 /// happened to overlap the gap.
 fn wording_of_gap(counterexample: &Counterexample) -> String {
-    let gap = counterexample.summary.split([':', ';']).next();
+    // The form is `[TITLE: ]WHAT[ (failures: ...)][: EXCUSES, TIME counted]; BOUND`.
+    let gap = counterexample.summary.split(';').next().unwrap_or_default();
+    let with_account = gap
+        .strip_suffix(" counted")
+        .and_then(|it| it.rsplit_once(": "));
+    let gap = with_account
+        .map_or(gap, |it| it.0)
+        .split(" (failures: ")
+        .next();
     wording(&Counterexample {
         summary: gap.unwrap_or_default().to_owned(),
         rows: Vec::new(),
@@ -479,6 +507,23 @@ mod tests {
         });
         assert_eq!(plain, excused);
         assert_ne!(plain, of_key);
+    }
+
+    #[test]
+    fn the_wording_of_a_gap_has_what_follows_its_title() {
+        let [hung, unserved, excused, refused, timed_out] = [
+            "all writes hung 3 times, for 9.0 s: 9.0 s counted",
+            "no write was served for 9.0 s: 9.0 s counted",
+            "no write was served for 11.0 s: 2.0 s for recovery (fault 1), 9.0 s counted",
+            "writes failed for the last 9.0 s (failures: 7, the last: refused): 9.0 s counted",
+            "writes failed for the last 9.0 s (failures: 2, the last: rpc: timeout; retry): 9.0 s counted",
+        ]
+        .map(|what| {
+            let summary = format!("The workload hung: {what}; 4.0 s is allowed");
+            wording_of_gap(&Counterexample { summary, rows: Vec::new() })
+        });
+        assert_eq!([&unserved, &refused], [&excused, &timed_out]);
+        assert_eq!(BTreeSet::from([hung, unserved, refused]).len(), 3);
     }
 
     #[test]

@@ -101,8 +101,8 @@ pub async fn run(
     interrupt: &Interrupt,
 ) -> Result<(), String> {
     let clock = Clock::start();
-    let (stop_trials, runner) = Runner::new(&store.dir, clock);
-    let (stop_follow_ups, follow_up_runner) = Runner::new(&store.dir, clock);
+    let (stop_trials, runner) = Runner::new(space, &store.dir, clock);
+    let (stop_follow_ups, follow_up_runner) = Runner::new(space, &store.dir, clock);
     search.is_complete = false;
     let trials = || search.trials.iter();
     let mut scheduler = Scheduler {
@@ -370,7 +370,9 @@ impl Scheduler<'_> {
             Some(violation) => {
                 let has_anomaly = |one: &&Trial| {
                     let mut violations = one.violations.iter();
-                    violations.any(|other| other.anomaly == violation.anomaly)
+                    violations.any(|other| {
+                        other.anomaly == violation.anomaly && other.set_aside == violation.set_aside
+                    })
                 };
                 let alike = kept.filter(has_anomaly);
                 match unexplained {
@@ -386,10 +388,11 @@ impl Scheduler<'_> {
         }
     }
 
-    /// Gives each finding that no follow-up has reached its original plan as a cell.
+    /// Gives each finding that no follow-up has reached its original plan as a cell, unless it is set aside.
     fn describe_unminimized_findings(&mut self) {
         for finding in &mut self.search.findings {
             if finding.evidence.cell.is_empty()
+                && finding.set_aside.is_none()
                 && let Ok(mut cell) = self.space.resolve_plan(&finding.evidence.plan)
             {
                 cell.id = format!("finding-{}", finding.number);

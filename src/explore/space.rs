@@ -28,6 +28,20 @@ pub const CHECKER_PARAMS: &str = "checker-params";
 const FAILOVER_FAULTS: [&str; 3] = ["kill", "cut", "freeze"];
 const AFTER_FAILOVER_NS: u64 = 1_000_000_000;
 
+/// The functions of a lock, of a holder, and of the program that observes the servers.
+const LIBRARY_FUNCTIONS: [&str; 10] = [
+    "acquire",
+    "renew",
+    "release",
+    "wait",
+    "put",
+    "get",
+    "status",
+    "replica-state",
+    "check-access",
+    "delete-prefix",
+];
+
 pub struct Space {
     /// A cell with the system, the backend and the known violations of all trials.
     pub base: Cell,
@@ -124,6 +138,14 @@ impl WorkloadChoice {
 }
 
 impl Space {
+    /// Whether the system is a lock library: its client offers locks, and nothing else.
+    pub fn is_library(&self) -> bool {
+        let functions = || self.functions.iter().map(String::as_str);
+        !self.base.is_observed()
+            && functions().any(|it| it == "acquire")
+            && functions().all(|it| LIBRARY_FUNCTIONS.contains(&it))
+    }
+
     /// Resolves the table of a cell as a suite would, and puts the cell on the search's backend.
     pub fn resolve(&self, mut table: Table) -> Result<Cell, String> {
         table.insert("system".to_owned(), self.system.as_str().into());

@@ -28,7 +28,7 @@ impl Search {
     /// complete, most trials reached a verdict, and these cover every workload and some fault.
     pub fn verdict(&self) -> (Exit, String) {
         let (new, decided) = (
-            self.causes().iter().filter(|it| it.known.is_none()).count(),
+            self.causes().iter().filter(|it| it.is_new()).count(),
             self.decided().count(),
         );
         let trials = plural(self.trials.len() as u64, "trial");
@@ -36,7 +36,8 @@ impl Search {
         let inconclusive = |why: String| (Exit::Inconclusive, format!("Inconclusive: {why}."));
         if new > 0 {
             let findings = plural(new as u64, "new finding");
-            (Exit::Violation, format!("{findings} in {trials}."))
+            let sweep = self.sweep.as_ref().map_or("", |_| "the sweep and ");
+            (Exit::Violation, format!("{findings} in {sweep}{trials}."))
         } else if !self.missing.is_empty() {
             let missing = self.missing.join("; ");
             (Exit::Harness, format!("Incomplete: {missing}."))
@@ -138,6 +139,14 @@ impl Search {
 
     /// The figures of the search, each as a sentence.
     pub(super) fn figures(&self) -> Vec<String> {
+        let sweep = self
+            .sweep
+            .iter()
+            .map(|it| format!("Sweep ({}): {}", it.dir, it.totals));
+        sweep.chain(self.figures_of_trials()).collect()
+    }
+
+    fn figures_of_trials(&self) -> Vec<String> {
         let counts = Outcome::ALL.iter().filter_map(|&outcome| {
             let count = self.outcome_count(outcome);
             (count > 0).then(|| format!("{} {count}", outcome.word()))
@@ -173,6 +182,8 @@ impl Search {
     pub(super) fn blind_spots(&self) -> Vec<String> {
         let mut spots = self.missing.clone();
         spots.extend(self.left_out.iter().map(|why| format!("left out: {why}")));
+        let gaps = self.sweep.iter().flat_map(|it| &it.gaps);
+        spots.extend(gaps.map(|gap| format!("sweep: {gap}")));
         for (what, names) in [
             ("no verdict for the workloads", self.untested_workloads()),
             (

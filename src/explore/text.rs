@@ -13,7 +13,7 @@ use crate::progress::display_path;
 const REASONS_SHOWN: usize = 3;
 
 /// Formats a time as `45s` or `12m05s`.
-pub(super) fn format_minutes(ms: u64) -> String {
+pub fn format_minutes(ms: u64) -> String {
     match ((ms + 500) / 60_000, (ms + 500) / 1000 % 60) {
         (0, seconds) => format!("{seconds}s"),
         (minutes, 0) => format!("{minutes}m"),
@@ -54,13 +54,22 @@ fn describe_needs(finding: &Finding) -> String {
 }
 
 /// The facts about a finding, as pairs of label and text.
-pub(super) fn finding_facts(search: &Search, finding: &Finding) -> Vec<(&'static str, String)> {
+pub(super) fn finding_facts<'f>(search: &Search, finding: &'f Finding) -> Vec<(&'f str, String)> {
     let evidence = &finding.evidence;
     let workloads = Vec::from_iter(finding.workloads.iter().cloned()).join(", ");
     let trials = plural(finding.trials.len() as u64, "trial");
     let mut facts = vec![("found", format!("in {trials} of {workloads}"))];
-    if let Some(issue) = &finding.known {
-        facts.push(("known", issue.clone()));
+    if let Some(of_sweep) = &finding.sweep_facts {
+        facts = vec![("found", "by the sweep".to_owned())];
+        facts.extend(
+            of_sweep
+                .iter()
+                .map(|(label, fact)| (label.as_str(), fact.clone())),
+        );
+    }
+    facts.extend(finding.known.clone().map(|issue| ("known", issue)));
+    facts.extend(finding.set_aside.clone().map(|why| ("set aside", why)));
+    if finding.stands_alone() {
         return facts;
     }
     let stage = match finding.stage {

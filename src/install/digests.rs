@@ -11,12 +11,16 @@ use super::error::{InstallError, io_error_at};
 /// The digest of each package, by file name.
 pub(super) type Digests = BTreeMap<String, String>;
 
+pub(super) fn sha256(content: &[u8]) -> String {
+    let hash = Sha256::digest(content);
+    hash.iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
 /// The SHA-256 digests of the files in a directory.
 pub(super) fn digests_of_files(dir: &Path) -> Result<Digests, InstallError> {
     let digest = |entry: io::Result<fs::DirEntry>| {
         let entry = entry?;
-        let hash = Sha256::digest(fs::read(entry.path())?);
-        let hex = hash.iter().map(|byte| format!("{byte:02x}")).collect();
+        let hex = sha256(&fs::read(entry.path())?);
         Ok((entry.file_name().to_string_lossy().into_owned(), hex))
     };
     let digests = fs::read_dir(dir).and_then(|entries| entries.map(digest).collect());

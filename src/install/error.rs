@@ -21,6 +21,8 @@ pub enum InstallError {
     NotInDebian { package: String, known: String },
     #[error("no downloaded package has the digest {0}, which `sha256` requires")]
     Digest(String),
+    #[error("patches/{name}.patch does not apply: {why}")]
+    Patch { name: String, why: String },
     #[error("{}: {}", .0.display(), .1)]
     Io(PathBuf, io::Error),
 }

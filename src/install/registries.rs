@@ -165,13 +165,24 @@ pub(super) fn npm(workspace: &Workspace, packages: &[String]) -> Result<Digests,
     Ok(digests.collect())
 }
 
+/// Runs `go` in the client's module, and returns its output.
+pub(super) fn run_go(
+    workspace: &Workspace,
+    step: &str,
+    arguments: &[&str],
+    modules: &[String],
+) -> Result<String, InstallError> {
+    let mut go = tools::find(&["go"], "install Go (https://go.dev/dl)")?;
+    go.current_dir(workspace.dir.join("build"));
+    workspace.run(step, go.args(arguments).args(modules))
+}
+
 /// Adds modules, and whatever else the client imports, to the module in `build`. Their digests are
 /// those of `go.sum`.
 pub(super) fn go(workspace: &Workspace, modules: &[String]) -> Result<Digests, InstallError> {
     let build = workspace.dir.join("build");
     let run = |step: &str, arguments: &[&str], modules: &[String]| {
-        let mut go = tools::find(&["go"], "install Go (https://go.dev/dl)")?;
-        workspace.run(step, go.current_dir(&build).args(arguments).args(modules))
+        run_go(workspace, step, arguments, modules)
     };
     if !build.join("go.mod").exists() {
         run("creating a Go module", &["mod", "init", "client"], &[])?;

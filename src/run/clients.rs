@@ -21,7 +21,7 @@ pub const CLIENT_SERVICE: &str = "client";
 /// The handshake timeout. It is long because some clients must start a JVM first.
 pub const HELLO_WITHIN: Duration = Duration::from_secs(40);
 
-pub type Launchers = BTreeMap<String, tokio::sync::Mutex<ClientLauncher>>;
+pub type Launchers = std::sync::Arc<BTreeMap<String, tokio::sync::Mutex<ClientLauncher>>>;
 
 pub struct Clients {
     pub links: Vec<ClientLink>,
@@ -33,8 +33,8 @@ pub struct Clients {
 
 /// Keeps the client processes running: they exit when their input or output is closed.
 pub struct OpenConnections {
-    pub(super) _links: Vec<ClientLink>,
-    pub(super) _incoming: mpsc::Receiver<(usize, FromClient)>,
+    pub(super) links: Vec<ClientLink>,
+    pub(super) incoming: mpsc::Receiver<(usize, FromClient)>,
 }
 
 /// A message from a client's reader task to the driver.

@@ -58,6 +58,12 @@ pub(super) async fn collect(
         ))
         .await;
     journal.record_result("logs", &logs);
+    match driver.steps.take_messages(&run.cell, shared.clock).await {
+        Ok(messages) => messages
+            .into_iter()
+            .for_each(|it| driver.record_external_event(it)),
+        Err(error) => journal.record_failure("record", error.to_string()),
+    }
     let host_health = driver.record_events_until(host_monitor.finish()).await;
     for event in healed.events.deferred {
         driver.record_external_event(event);

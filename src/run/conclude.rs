@@ -135,8 +135,8 @@ pub(super) async fn conclude(
             result.notes.extend(failure);
         }
     }
-    // The host of an exact run renders them much faster.
-    if !checkpoint::is_in_guest() {
+    // The host of an exact run renders them much faster, and a sweep has a table for its passes.
+    if !checkpoint::is_in_guest() && (!run.shares_servers || outcome != Outcome::Passed) {
         write_reports(&run.dir, &mut result, checked.history.as_deref());
     }
     result

@@ -73,7 +73,7 @@ async fn start_clients(
     Ok(Clients {
         links,
         incoming,
-        launchers,
+        launchers: launchers.into(),
     })
 }
 

@@ -33,6 +33,8 @@ pub(super) struct RunContext {
     /// lease and the observed operations.
     pub cell: Cell,
     pub layout: Layout,
+    /// Whether other runs use the same servers.
+    pub shares_servers: bool,
     pub dir: PathBuf,
     pub seed: u64,
     pub keep_data: bool,
@@ -45,6 +47,7 @@ impl RunContext {
         let cell = spec.cell.with_fresh_definitions();
         RunContext {
             layout: Layout::new(&spec.cell),
+            shares_servers: false,
             suite_cell: cell.clone(),
             cell,
             dir: spec.dir,

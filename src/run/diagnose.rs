@@ -134,14 +134,16 @@ async fn store_dumps(run: &RunContext, node: &Node, service: &str) {
     }
 }
 
-async fn store_hook_output(run: &RunContext, cluster: &Cluster, node: &Node) {
+pub(super) async fn store_hook_output(run: &RunContext, cluster: &Cluster, node: &Node) {
     // Like the other scripts of a definition, the hook is written for nodes that schism set up.
     if let Some(hook) = run.cell.system_on_node(node.name()).diagnose()
         && !run.cell.is_attached(node.name())
     {
         let output = run_hook(run, cluster, node, hook).await;
         let output = output.unwrap_or_else(|error| format!("Not collected: {error}\n"));
-        store(run, node, "diagnose", Content::HookOutput, &output);
+        if !output.is_empty() {
+            store(run, node, "diagnose", Content::HookOutput, &output);
+        }
     }
 }
 
@@ -153,9 +155,19 @@ async fn run_hook(
 ) -> Result<String, Box<dyn Error + Send + Sync>> {
     let definition = NodeDefinition::at_run_start(&run.cell, cluster, node)?;
     let script = definition.render_hook(hook, None)?;
+    let (mut env, mut file) = (
+        definition.system.secrets().env().to_vec(),
+        HOOK_OUTPUT.to_owned(),
+    );
+    if run.cell.is_scripted() {
+        let key = run.cell.workload_params.text("key");
+        env.push(("LOCK_KEY".to_owned(), key.to_owned()));
+        // The cases of a sweep share their servers.
+        file.extend(key.chars().filter(char::is_ascii_alphanumeric));
+    }
     let command = ShellCommand {
-        script: format!("exec >{HOOK_OUTPUT} 2>&1\n{script}"),
-        env: definition.system.secrets().env().to_vec(),
+        script: format!("exec >{file} 2>&1\n{script}"),
+        env,
         timeout: HOOK_WITHIN,
     };
     let failure = match node.run(command).await {
@@ -166,9 +178,9 @@ async fn run_hook(
         }
         Err(error) => return Err(error.into()),
     };
-    let mut output = node.fetch_from(HOOK_OUTPUT, 0).await?;
+    let mut output = node.fetch_from(&file, 0).await?;
     if !node
-        .fetch_from(HOOK_OUTPUT, output.len() as u64)
+        .fetch_from(&file, output.len() as u64)
         .await?
         .is_empty()
     {

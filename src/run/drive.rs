@@ -32,6 +32,7 @@ use workloads::{Driver as GeneratorDriver, Step};
 use super::clients::{ClientLink, FromClient, OpenConnections};
 use super::recorded::{FaultPhase, FaultRecord};
 use super::recorder::Recorder;
+use super::steps::Steps;
 use barrier::Release;
 pub use barrier::{Barrier, BarrierSteps};
 pub use function_names::FunctionNames;
@@ -92,6 +93,9 @@ pub struct Driver {
     /// fault ends.
     pub sends_bursts: bool,
     views: LeaderViews,
+    pub steps: Steps,
+    /// Whether the generator follows a script, and so is told when a fault begins.
+    pub is_scripted: bool,
     event: Event,
     stats: DriveStats,
 }
@@ -164,6 +168,8 @@ impl Driver {
             fault_events: Arc::default(),
             sends_bursts: false,
             views: LeaderViews::default(),
+            steps: Steps::default(),
+            is_scripted: false,
             event: Event::new(0, Process::Number(0), Kind::Info, "", Value::Null),
             stats: DriveStats::default(),
         }
@@ -201,9 +207,23 @@ impl Driver {
         while !self.is_cancelled(cancel) {
             self.expire_operations(Some(&mut generator_driver));
             let wake = self.invoke_due_operations(&mut generator_driver);
+            if self.steps.has_news() {
+                self.steps.announce().await;
+            }
             self.flush_requests();
             self.recorder.flush_if_due();
-            let Some(wake) = wake else { break };
+            let Some(wake) = wake else {
+                if self.is_scripted {
+                    self.record_external_event(Event::new(
+                        0,
+                        Process::observer(),
+                        Kind::Info,
+                        checkers::SCRIPT_ENDED,
+                        Value::Null,
+                    ));
+                }
+                break;
+            };
             let wake = wake
                 .min(self.next_deadline())
                 .min(self.clock.now() + TICK_NS);
@@ -237,6 +257,11 @@ impl Driver {
     pub async fn drain(&mut self, cancel: &watch::Receiver<bool>) {
         self.resume_clients(|_| true);
         self.flush_requests();
+        if self.is_scripted {
+            // A script has waited for as long as it needs.
+            return (0..self.threads.len())
+                .for_each(|index| self.time_out(index, "still waiting", None));
+        }
         while !self.is_cancelled(cancel) {
             self.expire_operations(None);
             let late_until = self
@@ -305,8 +330,8 @@ impl Driver {
             self.record_completion(&open, Kind::Info, None, Some(why));
         }
         let connections = OpenConnections {
-            _links: self.clients,
-            _incoming: self.incoming,
+            links: self.clients,
+            incoming: self.incoming,
         };
         (self.recorder, self.stats, connections)
     }
@@ -345,6 +370,7 @@ impl Driver {
         self.event.error = None;
         let now = self.recorder.record(&mut self.event);
 
+        self.steps.on_invoke(client, &op);
         let link = &self.clients[client];
         let delivery = match &mut self.interceptor {
             Some(interceptor) if !link.is_dead => interceptor.on_invoke(link, &self.event),
@@ -478,6 +504,11 @@ impl Driver {
                 generator_driver.report(&Update { thread, ..update });
             }
         };
+        if self.is_scripted
+            && FaultRecord::of(&event).is_some_and(|it| it.phase == Some(FaultPhase::Begin))
+        {
+            tell_all_threads(Update::unasked(now, workloads::FAULT_BEGAN, &Value::Null));
+        }
         let ended = FaultRecord::of(&event).filter(|it| it.phase == Some(FaultPhase::End));
         if let Some(fault) = &ended {
             tell_all_threads(Update::unasked(

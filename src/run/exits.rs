@@ -176,6 +176,19 @@ impl Exits {
         Some(exited.how.clone())
     }
 
+    /// Describes the exit of a service other than a client, if there was one.
+    pub(super) fn describe_server_exit(&self) -> Option<String> {
+        let state = self.0.lock().ok()?;
+        let exited = state
+            .unexpected
+            .iter()
+            .find(|it| !is_harness_service(it) && it.service != super::clients::CLIENT_SERVICE)?;
+        Some(format!(
+            "{} on {} ended with {}",
+            exited.service, exited.node, exited.how
+        ))
+    }
+
     pub(super) fn first_service_exit(&self) -> Option<ExitRecord> {
         let state = self.0.lock().ok()?;
         state

@@ -46,7 +46,8 @@ impl FailFast {
         };
         let expects_none = matches!(cell.checks.expect, None | Some(Expect::Valid));
         // A required log line may appear late in the run.
-        let needs_the_end = cell.checks.checker_params.contains_key(log_pattern::MUST);
+        let needs_the_end =
+            cell.checks.checker_params.contains_key(log_pattern::MUST) || cell.is_scripted();
         let wanted =
             |name: &&String| !is_known(name) && !cell.checks.custom_checkers.contains_key(*name);
         let checker_names: Vec<String> =

@@ -70,6 +70,10 @@ pub(super) fn history_header(
     if let Some(renews) = client.and_then(|client| client.hello.renews) {
         set("renews", json!(renews));
     }
+    if client.is_some_and(|client| client.transport.lock_use().signals_loss) {
+        set("evidence", json!("claims"));
+        set("renews", json!("background"));
+    }
     if cell.checks.asserts_all {
         set(ASSERTS_ALL, json!(true));
     }

@@ -28,6 +28,7 @@ printf '%s\n' "$exes" "$jars" | sort -u |
     while read -r file; do sha256sum "$file"; done"#;
 
 /// The nodes, version and executables of the system under test, for the result.
+#[derive(Clone)]
 pub(super) struct SystemFacts {
     pub nodes: Vec<NodeInfo>,
     pub version: String,

@@ -86,7 +86,7 @@ async fn serve(
         .map_err(abort_in_stage("cluster"))?;
     let (clock, state) = (Clock::start(), RunState::default());
     let (sink, observed) = mpsc::unbounded_channel();
-    let sources = (&system.observers, BTreeMap::new());
+    let sources = (&system.observers, Default::default());
     let shared = SharedState::new(run, testbed, sources, (clock, state.clone(), sink)).await?;
     let events = EventLog::start(observed, clock, state);
     let health = HealthCheck::new(run, &shared, &system.observers, events, &status.version);

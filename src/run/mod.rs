@@ -45,7 +45,9 @@ mod recording;
 pub mod replicas;
 mod secrets;
 mod settle;
+pub mod shared;
 mod state;
+mod steps;
 pub mod supervisor;
 mod system;
 mod testbed;
@@ -170,6 +172,9 @@ async fn test_system(
     let command = CommandRunner::run_baseline(run, &testbed.cluster, &system, journal).await?;
     let generators = Generators::start(run).await;
     let generators = generators.map_err(abort_in_stage("clients"))?;
+    let steps = steps::Steps::start(&run.cell, &testbed.cluster)
+        .await
+        .map_err(abort_in_stage("clients"))?;
     let clients = connect::connect_clients(run, &testbed.cluster, &system, journal).await?;
     let mut recording = Recording::start(
         run,
@@ -180,6 +185,7 @@ async fn test_system(
         journal,
     )
     .await?;
+    recording.driver.steps = steps;
     let repetition = command.map(|command| command.repeat(recording.shared.sink.clone()));
     let (nemesis, driven) = workload::drive(run, &mut recording, system.lost_node, journal).await;
     let healed = workload::heal(run, &mut recording, nemesis, journal).await;

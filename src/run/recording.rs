@@ -152,6 +152,7 @@ impl<'a> Recording<'a> {
             run.cell.cluster.backend,
             Backend::Local | Backend::Containers(_)
         ) && !checkpoint::is_in_guest()
+            && !run.shares_servers
         {
             host_monitor.watch_disk(&run.dir);
         }
@@ -180,6 +181,7 @@ impl<'a> Recording<'a> {
             .workload_by_client()
             .into_iter()
             .map(|index| all[index].clone());
+        driver.is_scripted = run.cell.is_scripted();
         driver.sends_bursts = run.cell.sends_bursts;
         driver.connect_workloads(
             names.collect(),

@@ -113,7 +113,11 @@ async fn run_workload(
         json!({ "until_ns": driver.stats().generated_until_ns.min(run.cell.times.time_limit) });
     let asked = Event::new(0, Process::observer(), Kind::Info, "asked", asked);
     driver.record_external_event(asked);
-    driver.record_external_event(run.cell.obligations().to_event());
+    let mut obligations = run.cell.obligations();
+    if run.cell.is_scripted() {
+        obligations.workload_ns = 0;
+    }
+    driver.record_external_event(obligations.to_event());
     driver.record_external_event(run.cell.exposure().to_event());
     if let Some(optional) = run.cell.optional_faults() {
         driver.record_external_event(optional.to_event());

@@ -1,4 +1,4 @@
-//! Copies a run for a published search: the files that the run wrote, without the author's paths.
+//! Copies a run for publication: the files that the run wrote, without the author's paths.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -26,7 +26,18 @@ pub struct Changes {
 }
 
 pub fn copy(from: &Path, to: &Path, paths: &HostPaths, changes: &mut Changes) -> io::Result<()> {
-    let mut names = inventory::generated_files(from)?;
+    copy_files(from, to, inventory::generated_files(from)?, paths, changes)?;
+    inventory::record(to).map_err(io::Error::other)
+}
+
+/// Copies those of the named files that exist and are not private.
+pub fn copy_files(
+    from: &Path,
+    to: &Path,
+    mut names: Vec<PathBuf>,
+    paths: &HostPaths,
+    changes: &mut Changes,
+) -> io::Result<()> {
     names.retain(|name| {
         let is_private = |part: &std::ffi::OsStr| {
             [SYSTEM_SOURCE, CLAIMS, "__pycache__"]
@@ -83,7 +94,7 @@ pub fn copy(from: &Path, to: &Path, paths: &HostPaths, changes: &mut Changes) ->
         )?;
         fs::set_permissions(copy, source.metadata()?.permissions())?;
     }
-    inventory::record(to).map_err(io::Error::other)
+    Ok(())
 }
 
 #[cfg(test)]

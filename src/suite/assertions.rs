@@ -51,6 +51,14 @@ impl Cell {
                 names.push(checker.name());
             }
         }
+        // Where claims are the evidence, a library must also signal a lost lock in time.
+        let evidence = self.checks.checker_params.get("evidence");
+        if evidence.is_some_and(|it| it == "claims")
+            && self.has_holders()
+            && !names.contains(&"loss-notice")
+        {
+            names.push("loss-notice");
+        }
         for param in self.checks.checker_params.keys() {
             if !names
                 .iter()

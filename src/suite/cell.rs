@@ -209,6 +209,13 @@ impl Cell {
         self.workload.name() == workloads::OBSERVED
     }
 
+    /// Whether the run ends with its workload's script.
+    pub fn is_scripted(&self) -> bool {
+        self.workload
+            .declaration(&self.workload_params)
+            .is_some_and(|it| it.is_scripted)
+    }
+
     /// Whether faults can target a lock holder.
     pub fn has_holders(&self) -> bool {
         self.has_resource() || self.is_observed()

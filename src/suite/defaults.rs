@@ -41,6 +41,9 @@ impl Cell {
         {
             self.add_threads_per_server(name);
         }
+        if self.is_scripted() {
+            self.derive_script_times(raw);
+        }
         if raw.settle.is_none() {
             let timing = self.timing();
             let election_ns = timing.election_timeout_ns.unwrap_or(0);
@@ -50,10 +53,27 @@ impl Cell {
             self.times.settle = self.times.settle.max(declared_ns);
         }
         self.schedule.derives_settle = raw.settle.is_none();
-        self.schedule.derives_op_timeout = raw.op_timeout.is_none();
+        self.schedule.derives_op_timeout = raw.op_timeout.is_none() && !self.is_scripted();
         self.schedule.derives_time_limit = raw.time_limit.is_none();
         if raw.time_limit.is_none() {
             self.times.time_limit = self.times.time_limit.max(self.time_for_min_ok_ns());
+        }
+    }
+
+    /// A script ends by itself, and a client module's timeout would hide the library's own answer, so
+    /// both limits are far away.
+    fn derive_script_times(&mut self, raw: &RawCell) {
+        const HOUR: u64 = 3_600_000_000_000;
+        let expiry_ns = self.effective_timing().ttl_ns.unwrap_or(0).min(HOUR);
+        if !raw.workload_params.contains_key("expiry") {
+            self.set_workload_param("expiry", exact_ns(expiry_ns));
+        }
+        let far_ns = (20 * expiry_ns).clamp(HOUR / 60, HOUR);
+        if raw.op_timeout.is_none() {
+            self.times.op_timeout = far_ns;
+        }
+        if raw.time_limit.is_none() {
+            self.times.time_limit = 2 * far_ns;
         }
     }
 

@@ -132,6 +132,7 @@ impl Cell {
         };
         alone.prepare_for_dense_plan();
         renders
+            && !fault.requirements().contains(&Requirement::Step)
             && (self.cluster.nodes >= 3 || !needs_three)
             && unmet_requirement(fault, &self.system).is_none()
             && alone.reject_unsuitable_role_faults().is_ok()
@@ -183,6 +184,19 @@ impl Cell {
             .iter()
             .filter_map(|fault| fault.trigger.as_ref());
         triggers.any(|trigger| matches!(trigger.on, TriggerEvent::File(_)))
+    }
+
+    /// The clients whose messages the switch follows: those of step triggers, and a script's subject.
+    pub fn tapped_clients(&self) -> Vec<String> {
+        let is_named = |client: &String| {
+            self.nemesis.faults.iter().filter_map(|fault| fault.trigger.as_ref()).any(|trigger| {
+matches!(&trigger.on, TriggerEvent::Step(step) if step.client.as_ref().is_none_or(|it| it == client)) })
+        };
+        let clients = self.roster().clients.into_iter().enumerate();
+        clients
+            .filter(|(at, client)| *at == 0 && self.is_scripted() || is_named(client))
+            .map(|it| it.1)
+            .collect()
     }
 
     /// The number of spare nodes that the cell's faults can use at once.

@@ -375,6 +375,10 @@ impl SuiteResolver<'_> {
             if let Some((message, remedy)) = unmet_requirement(fault, &cell.system) {
                 return Err(self.error_at(name.span(), message).help(remedy));
             }
+            if fault.requirements().contains(&Requirement::Step) {
+                let error = self.error_at(name.span(), "a random plan cannot choose a step");
+                return Err(error.help("list the fault in `faults`, or use `schism sweep`"));
+            }
             cell.nemesis.random_faults.push(fault.name().to_owned());
         }
         if version.is_some() {

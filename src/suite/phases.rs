@@ -139,7 +139,7 @@ impl SuiteResolver<'_> {
                 Ok(Action::WaitForCommand { command, node })
             }
             _ => match self.resolve_event(written, cell) {
-                Ok(TriggerEvent::File(_) | TriggerEvent::Start(_)) => {
+                Ok(TriggerEvent::File(_) | TriggerEvent::Step(_) | TriggerEvent::Start(_)) => {
                     Err(error("a step cannot wait for this").help(CONDITIONS))
                 }
                 Ok(event) => Ok(Action::WaitFor(event)),

@@ -213,6 +213,7 @@ impl Cell {
             .iter()
             .filter_map(|it| it.name.as_deref());
         if !self.nemesis.faults.is_empty()
+            && self.tapped_clients().is_empty()
             && names.all(|name| super::scenarios::scenario_of_fault(name).is_none())
             && let Ok(plan) = Plan::new(
                 self.roster(),

@@ -1,6 +1,7 @@
 //! Resolves `on`, `delay` and `name` of a fault, and refuses triggers that can never fire.
 
-use nemeses::{FileTrigger, OpTrigger, PlannedFault, Trigger, TriggerEvent};
+use cluster::actions::step::{HANDOVER, StepTrigger};
+use nemeses::{FileTrigger, OpTrigger, PlannedFault, Requirement, Trigger, TriggerEvent};
 use params::{SpecError, did_you_mean};
 use toml::Spanned;
 
@@ -9,7 +10,7 @@ use super::raw::RawFault;
 use super::{Cell, fields};
 
 pub(super) const MILESTONE: &str = "milestone";
-const EVENTS: &str = r#"write "leader-change", "grant", { log = "REGEX" }, { milestone = "NAME" }, { start = "NAME" }, { end = "NAME" }, { op = "FUNCTION" } or { file = "GLOB", call = "sync" }"#;
+const EVENTS: &str = r#"write "leader-change", "grant", { log = "REGEX" }, { milestone = "NAME" }, { start = "NAME" }, { end = "NAME" }, { op = "FUNCTION" }, { step = "FUNCTION", message = "reply" } or { file = "GLOB", call = "sync" }"#;
 
 impl SuiteResolver<'_> {
     /// The trigger of the fault at `index` in the cell's list.
@@ -79,8 +80,11 @@ impl SuiteResolver<'_> {
         cell: &Cell,
     ) -> Result<TriggerEvent, SpecError> {
         let error = |message: String| self.error_at(written.span(), message);
-        let on = parse_event(&self.with_milestone_as_log(written, cell)?)
+        let mut on = parse_event(&self.with_milestone_as_log(written, cell)?)
             .map_err(|why| error(why).help(EVENTS))?;
+        if let TriggerEvent::Step(step) = &mut on {
+            resolve_step(step, cell).map_err(|(why, help)| error(why).help(help))?;
+        }
         match &on {
             TriggerEvent::Log(pattern) => {
                 drop(regex::bytes::Regex::new(pattern).map_err(|why| error(why.to_string()))?)
@@ -90,7 +94,8 @@ impl SuiteResolver<'_> {
                     .help("use the workload `lock` or `leader`"));
             }
             TriggerEvent::File(FileTrigger { nth: 0, .. })
-            | TriggerEvent::Op(OpTrigger { nth: 0, .. }) => {
+            | TriggerEvent::Op(OpTrigger { nth: 0, .. })
+            | TriggerEvent::Step(StepTrigger { nth: 0, .. }) => {
                 return Err(error("`nth` must be at least 1".to_owned()));
             }
             TriggerEvent::File(_) if cell.system.data_dir().is_none() => {
@@ -159,6 +164,22 @@ impl SuiteResolver<'_> {
             {
                 return Err(self.error_at(name.span(), "another fault has this name: rename one"));
             }
+            let holds_message = matches!(
+                &fault.trigger,
+                Some(Trigger {
+                    on: TriggerEvent::Step(_),
+                    delay_ns: 0,
+                    ..
+                })
+            );
+            if fault.fault.requirements().contains(&Requirement::Step)
+                && (!holds_message || fault.every.is_some() || fault.target() != "trigger")
+            {
+                return refuse(format!(
+                    "`{}` acts on the message that its trigger holds: set `on = {{ step = \"FUNCTION\" }}`, and no `target`, `delay` or `every`",
+                    fault.fault.name()
+                ));
+            }
             let needs_trigger = fault.needs_trigger(&cell.roster());
             if needs_trigger && fault.trigger.is_none() {
                 return refuse("the target `trigger` needs `on`".to_owned());
@@ -200,11 +221,42 @@ impl SuiteResolver<'_> {
     }
 }
 
-/// Parses the value of `on`. A table with `file` or `op` gets an error that names the wrong key.
+/// Checks a step's function and client. That of a script is its subject by default.
+fn resolve_step(step: &mut StepTrigger, cell: &Cell) -> Result<(), (String, String)> {
+    let (mut steps, clients) = (cell.function_names(), cell.roster().clients);
+    if steps.is_empty() {
+        return Err((
+            "this workload has no steps".to_owned(),
+            "use one whose clients send requests".to_owned(),
+        ));
+    }
+    if steps.iter().any(|f| f == "release") {
+        steps.push(HANDOVER.to_owned());
+    }
+    if cell.is_scripted() {
+        step.client.get_or_insert_with(|| clients[0].clone());
+    }
+    for (what, name, known) in [
+        ("step", Some(&step.step), steps),
+        ("client", step.client.as_ref(), clients),
+    ] {
+        if let Some(name) = name.filter(|name| !known.contains(name)) {
+            return Err((
+                format!("the cell has no {what} `{name}`"),
+                format!("choose from: {}", known.join(", ")),
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// Parses the value of `on`. A table with `file`, `step` or `op` gets an error that names the wrong key.
 fn parse_event(written: &toml::Value) -> Result<TriggerEvent, String> {
     let json = toml_to_json(written);
     let event = if written.get("file").is_some() {
         serde_json::from_value(json).map(TriggerEvent::File)
+    } else if written.get("step").is_some() {
+        serde_json::from_value(json).map(TriggerEvent::Step)
     } else if written.get("op").is_some() {
         serde_json::from_value(json).map(TriggerEvent::Op)
     } else {

@@ -56,6 +56,7 @@ const REASONS: &[(&str, &str)] = &[
     ("violation/watch-falls-silent", "Silent watch"),
     ("violation/watch-has-wrong-values", "Unwritten event"),
     ("violation/watch-reuses-revisions", "Reused revision"),
+    ("unverified/step-not-reached", "its step was not reached"),
     ("unverified/trigger-never-fires", "waiting for a log line"),
     (
         "unverified/inject-fails",

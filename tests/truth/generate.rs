@@ -23,6 +23,10 @@ use values::{Draw, format_duration};
 /// The documented keys that are never generated, with the reason. A path covers all keys below it.
 const EXCLUDED: &[(&str, &str)] = &[
     ("suite.follow-up", "reruns would share one fault journal"),
+    (
+        "faults.message",
+        "the fault journal does not follow single messages",
+    ),
     ("cell.image", "the fault journal needs the local backend"),
     (
         "cell.checkers",

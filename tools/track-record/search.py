@@ -47,7 +47,8 @@ def load() -> list[Search]:
 
 
 def findings_in(results: Path) -> list[dict[str, Any]]:
-    return [one for path in results.glob("explore-*/search-*/search.json") for one in json.loads(path.read_text())["findings"]]
+    found = [one for path in results.glob("explore-*/search-*/search.json") for one in json.loads(path.read_text())["findings"]]
+    return [one for one in found if "set_aside" not in one]
 
 
 def run_control(search: Search, number: int, schism: str, results: Path, log: IO[str]) -> int:

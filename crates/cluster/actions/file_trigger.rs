@@ -27,7 +27,7 @@ pub struct FileTrigger {
     pub nth: u64,
 }
 
-fn first() -> u64 {
+pub(super) fn first() -> u64 {
     1
 }
 

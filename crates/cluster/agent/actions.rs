@@ -48,6 +48,12 @@ impl Actions {
             Action::Script(script) => script.run_stage(node, call).await,
             Action::ClockDrift(drift) => drift.run_stage(node, call).await,
             Action::Suspend => suspend::run_stage(call),
+            Action::StepTrigger(_) | Action::Message(_) => match call.stage {
+                Stage::Prepare => Ok(ActionReport::default()),
+                _ => Err(Refusal::unsupported(
+                    "only the switch holds messages".to_owned(),
+                )),
+            },
             Action::Reset(reset) => {
                 reset
                     .run_stage(node, call, &self.resets, Moment::AtOnce)

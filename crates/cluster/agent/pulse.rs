@@ -18,8 +18,11 @@ use crate::vitals::Vitals;
 /// The interval between two samples of the services, beside those that the controller asks for.
 const SAMPLE_EVERY: Duration = Duration::from_secs(5);
 
-/// Held while the run queue delays of threads are sampled.
-static SAMPLING: Mutex<()> = Mutex::new(());
+/// Sampling may take this share of the time at most, because every case of a sweep polls the servers.
+const SAMPLING_SHARE: u64 = 50;
+const SAMPLE_AGE_NS_MAX: u64 = 500_000_000;
+/// Held while the run queue delays of threads are sampled, with the earliest time of the next sample.
+static SAMPLING: Mutex<u64> = Mutex::new(0);
 
 pub(super) struct VitalsCollector {
     services: Arc<ServiceTable>,
@@ -87,7 +90,11 @@ impl VitalsCollector {
         let (services, waits) = (Arc::clone(&self.services), Arc::clone(&self.waits));
         run_blocking(move || {
             // Samples that were added out of order would count waits twice.
-            let _sampling = lock(&SAMPLING);
+            let mut due_ns = lock(&SAMPLING);
+            let began_ns = crate::clock::monotonic_ns();
+            if began_ns < *due_ns {
+                return Ok(());
+            }
             for (name, service) in services.started_services() {
                 let processes = service.live_processes()?;
                 let threads = processes
@@ -96,6 +103,8 @@ impl VitalsCollector {
                 let threads = threads.collect();
                 lock(&waits).entry(name).or_default().record_sample(threads);
             }
+            let took_ns = crate::clock::monotonic_ns() - began_ns;
+            *due_ns = began_ns + (SAMPLING_SHARE * took_ns).min(SAMPLE_AGE_NS_MAX);
             Ok(())
         })
         .await

@@ -151,6 +151,10 @@ pub(crate) fn run_switch_loop(
                     SwitchRequest::Apply { links } => {
                         FromPeer::encode_response(id, Ok(switch.apply_policies(&links)))
                     }
+                    SwitchRequest::Tap { node, request } => {
+                        switch.handle_tap_request(id, node, request);
+                        continue;
+                    }
                     SwitchRequest::Counters => FromPeer::encode_response(id, Ok(switch.counters())),
                     SwitchRequest::Traffic => FromPeer::encode_response(id, Ok(switch.traffic())),
                 })?;
@@ -166,6 +170,9 @@ pub(crate) fn run_switch_loop(
             {
                 (extra.act)()?;
             }
+        }
+        for (id, result) in switch.responses.drain(..) {
+            control.send(FromPeer::encode_response(id, result))?;
         }
     }
 }

@@ -5,6 +5,7 @@
 //! switch.rs     frame forwarding
 //! stations.rs   which nodes receive a frame
 //! link.rs       the policies and queues of one link
+//! tap.rs        a client's messages, and faults on one of them
 //! control.rs    control channel and event loop
 //! protocol.rs   requests from the controller
 //! attach.rs     standalone switch for existing nodes, such as containers
@@ -22,6 +23,7 @@ pub(crate) mod protocol;
 mod stations;
 pub(crate) mod step;
 pub(crate) mod switch;
+mod tap;
 
 use std::io;
 use std::net::Ipv4Addr;
@@ -48,6 +50,10 @@ pub(crate) struct Emulated {
 
 #[async_trait]
 impl Fabric for Emulated {
+    fn switch(&self) -> Option<&Arc<Peer>> {
+        Some(&self.peer)
+    }
+
     async fn apply(&self, matrix: &LinkMatrix) -> Result<Applied, Error> {
         let links = matrix.impaired_links()?;
         let request = SwitchRequest::Apply { links };

@@ -15,6 +15,18 @@ pub(crate) enum SwitchRequest {
     Counters,
     /// Returns [`Traffic`](crate::Traffic).
     Traffic,
+    /// A request to the tap on a node. The first one starts the tap.
+    Tap { node: usize, request: TapRequest },
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum TapRequest {
+    /// Begins the step with this name.
+    Step(String),
+    /// Returns the messages so far, and forgets them.
+    TakeMessages,
+    /// Runs a stage of a step trigger or a message fault, and returns its report.
+    Act(Box<crate::actions::ActionCall>),
 }
 
 /// The first request to a standalone switch: the existing nodes to connect. The response follows

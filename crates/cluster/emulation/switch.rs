@@ -29,14 +29,15 @@ use nix::unistd::{read, write};
 use random::Seed;
 
 use super::link::{Delivery, ETHERNET_HEAD_BYTES, Link, Schedule, is_probe, transport_ports};
+use super::protocol::TapRequest;
 use super::stations::MacTable;
+use super::tap::{Response, Tap, VNET_HEAD_BYTES};
+use crate::actions::step::Direction;
 use crate::clock::monotonic_ns;
 use crate::journal::{self, Change};
 use crate::links::{Applied, LinkCounters, LinkPolicy};
 use crate::traffic::Traffic;
 
-/// `struct virtio_net_hdr` without the fields of mergeable buffers.
-const VNET_HEAD_BYTES: usize = 10;
 /// The largest offloaded segment that the kernel delivers, with room to spare.
 const FRAME_BYTES_MAX: usize = 128 << 10;
 /// The maximum number of frames forwarded from one node before other nodes and requests are served.
@@ -59,6 +60,9 @@ pub(crate) struct Switch {
     ports: Vec<OwnedFd>,
     links: Vec<Link>,
     stations: MacTable,
+    taps: Vec<Option<Box<Tap>>>,
+    /// The responses to tap requests that the event loop has yet to send.
+    pub(super) responses: Vec<Response>,
     counters: LinkCounters,
     held: BinaryHeap<Reverse<DelayedFrame>>,
     sequence: u64,
@@ -83,6 +87,8 @@ impl Switch {
             ports,
             links: (0..n * n).map(|_| Link::default()).collect(),
             stations: MacTable::default(),
+            taps: (0..n).map(|_| None).collect(),
+            responses: Vec::new(),
             held: BinaryHeap::new(),
             sequence: 0,
             generation: 0,
@@ -185,7 +191,47 @@ impl Switch {
             .unicast_receiver(from, &frame[VNET_HEAD_BYTES..], n);
         let receivers = receiver.map_or(0..n, |to| to..to + 1);
         for to in receivers.filter(|&to| to != from) {
-            self.send(from, to, frame);
+            if !self.offer_to_tap(from, to, Direction::Request, frame)
+                && !self.offer_to_tap(to, from, Direction::Reply, frame)
+            {
+                self.send(from, to, frame);
+            }
+        }
+    }
+
+    /// Returns whether a tap on `node` has taken the frame.
+    fn offer_to_tap(
+        &mut self,
+        node: usize,
+        peer: usize,
+        direction: Direction,
+        frame: &[u8],
+    ) -> bool {
+        let Some(tap) = &mut self.taps[node] else {
+            return false;
+        };
+        let is_taken = tap.take_frame(direction, (peer, &self.names[peer]), frame, monotonic_ns());
+        self.flush_tap(node);
+        is_taken
+    }
+
+    pub(super) fn handle_tap_request(&mut self, id: u64, node: usize, request: TapRequest) {
+        self.taps[node]
+            .get_or_insert_default()
+            .handle(id, request, monotonic_ns());
+        self.flush_tap(node);
+    }
+
+    fn flush_tap(&mut self, node: usize) {
+        let Some(tap) = &mut self.taps[node] else {
+            return;
+        };
+        self.responses.append(&mut tap.responses);
+        for (peer, direction, frame) in std::mem::take(&mut tap.frames) {
+            match direction {
+                Direction::Request => self.send(node, peer, &frame),
+                Direction::Reply => self.send(peer, node, &frame),
+            }
         }
     }
 

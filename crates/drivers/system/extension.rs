@@ -27,7 +27,7 @@ const MERGED_TABLES: &[&str] = &[
     "services",
     "workloads",
 ];
-const JOINED_LISTS: &[&str] = &["bad-log", "packages"];
+const JOINED_LISTS: &[&str] = &["bad-log", "documented", "packages"];
 /// Keys in which `false` is a value. Elsewhere it removes what would be inherited.
 const WITH_BOOLEANS: &[&str] = &["confined", "params", "ranges"];
 /// The subdirectory in which the base's client runs, if the extension replaces one of its files.
@@ -225,11 +225,12 @@ fn merge(merged: &mut Table, own: &Table) {
             merged.insert(key, Item::Table(table));
         } else if let (true, Some(theirs), Some(mine)) = (
             JOINED_LISTS.contains(&key),
-            inherited.as_array(),
-            item.as_array(),
+            as_list(inherited),
+            as_list(item),
         ) {
-            let is_new =
-                |it: &&toml_edit::Value| mine.iter().all(|own| own.as_str() != it.as_str());
+            let is_new = |it: &&toml_edit::Value| {
+                !it.is_str() || mine.iter().all(|own| own.as_str() != it.as_str())
+            };
             *inherited = value(toml_edit::Array::from_iter(
                 mine.iter().chain(theirs.iter().filter(is_new)),
             ));
@@ -237,6 +238,11 @@ fn merge(merged: &mut Table, own: &Table) {
             insert(merged, own, key);
         }
     }
+}
+
+/// The elements of an array, or of an array of tables.
+fn as_list(item: &Item) -> Option<toml_edit::Array> {
+    item.clone().into_value().ok()?.as_array().cloned()
 }
 
 /// Copies an entry. A value without a comment keeps the description of the one that it replaces.
@@ -266,10 +272,7 @@ fn written_span(
         let (own_key, own_value) = own
             .iter()
             .find(|(other, _)| other.get_ref() == key.get_ref())?;
-        if let (DeValue::Table(merged), DeValue::Table(own)) =
-            (value.get_ref(), own_value.get_ref())
-            && let Some(found) = written_span(merged, own, span)
-        {
+        if let Some(found) = written_span_within(value.get_ref(), own_value.get_ref(), span) {
             return Some(found);
         }
         let pairs = [
@@ -285,6 +288,20 @@ fn written_span(
             false => to,
         })
     })
+}
+
+/// The same within a table, or a list of tables. A joined list begins with the written elements.
+fn written_span_within(
+    merged: &DeValue<'_>,
+    own: &DeValue<'_>,
+    span: &Range<usize>,
+) -> Option<Range<usize>> {
+    match (merged, own) {
+        (DeValue::Table(merged), DeValue::Table(own)) => written_span(merged, own, span),
+        (DeValue::Array(merged), DeValue::Array(own)) => (merged.iter().zip(own.iter()))
+            .find_map(|(merged, own)| written_span_within(merged.get_ref(), own.get_ref(), span)),
+        _ => None,
+    }
 }
 
 #[cfg(test)]

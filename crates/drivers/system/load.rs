@@ -11,6 +11,7 @@ use super::extension::Extension;
 use super::ranges::Ranges;
 use super::schema::{RawDefinition, RawSoftware, Setup};
 use super::shorthand::Shorthand;
+use super::software::patches;
 use super::{CRASH_PATTERNS, System, layout, logs, parameters, roles, services};
 use crate::folder::{DEFINITION_FILE, Folder, FolderError};
 
@@ -117,6 +118,13 @@ impl System {
             Some(software) => RawSoftware::add_version_param(software, &defaults, &at)?,
             None => defaults,
         };
+        // A system with a parameter of that name applies its patches itself.
+        let is_patchable =
+            raw.software.is_some() && defaults.iter().all(|it| it.0 != patches::PATCH);
+        let (patches, defaults) = match patches::read(&folder) {
+            all if is_patchable && !all.is_empty() => (all, defaults.merged(&patches::param(""))),
+            _ => (Vec::new(), defaults),
+        };
         let logs = raw.logs.map(|listed| logs::parse_patterns(listed, &at));
         let ranges = Ranges::parse(&raw.ranges, &defaults, &at)?;
         let roles = roles::resolve_roles(raw.roles, &services, &defaults, &at)?;
@@ -166,6 +174,8 @@ impl System {
             status: raw.status,
             functions: raw.functions,
             software: raw.software,
+            patches,
+            documented: raw.documented,
             logs: logs.transpose()?,
             services,
             roles,
@@ -198,6 +208,7 @@ impl System {
             extension: None,
         };
         system.validate_software()?;
+        system.validate_documented()?;
         system.validate_placement()?;
         system.validate_layout()?;
         system.validate(system.default_nodes().unwrap_or(3), &system.defaults)?;

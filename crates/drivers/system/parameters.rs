@@ -256,6 +256,7 @@ impl System {
         let mut texts = texts.chain(scripts).chain(self.hook_templates());
         [ELECTION_TIMEOUT, RECOVERY_TIME, LOCK_DELAY, EXPIRY_FACTOR].contains(&variable)
             || (variable == super::software::VERSION && self.is_installable())
+            || (variable == super::software::patches::PATCH && !self.patches.is_empty())
             || (variable == LEASE && self.events.is_some())
             || texts.any(|text| template::reads_parameter(text, variable))
     }

@@ -64,6 +64,8 @@ pub(super) struct RawDefinition {
     #[serde(default)]
     pub(super) faults: BTreeMap<Spanned<String>, CustomFault>,
     pub(super) membership: Option<Membership>,
+    #[serde(default)]
+    pub(super) documented: Vec<Documented>,
     /// Merging removes this key. It is declared for the suggestion of a misspelt one.
     #[serde(default, rename = "extends")]
     _extends: de::IgnoredAny,
@@ -102,6 +104,18 @@ pub(super) struct RawSoftware {
     pub(super) build: Option<Spanned<String>>,
     #[serde(default)]
     pub(super) alternatives: Vec<Spanned<RawSoftware>>,
+}
+
+/// One of the tables `[[documented]]`.
+#[derive(Debug, Clone, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Documented {
+    pub(super) fingerprint: Spanned<String>,
+    #[serde(default)]
+    pub(super) faults: Vec<Spanned<String>>,
+    pub(super) params: Option<Spanned<Params>>,
+    pub(super) about: Spanned<String>,
+    pub(super) url: Spanned<String>,
 }
 
 /// Names of nodes or roles: one, or a list.

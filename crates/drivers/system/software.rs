@@ -3,14 +3,18 @@
 //! The version is the ordinary parameter `version`, so plans, upgrades and controls need nothing
 //! else. This module names an installation and finds it on a node; `schism install` creates it.
 
+#[doc(hidden)]
+pub mod patches;
+
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use params::{Params, SpecError};
 use sha2::{Digest as _, Sha256};
 use toml::Spanned;
 
+use self::patches::{PATCH, Patch};
 use super::System;
 use super::schema::RawSoftware;
 use super::services::ErrorAt;
@@ -52,6 +56,22 @@ pub struct Source {
 }
 
 impl Source {
+    /// Whether `build` applies the selected patches, as it must to sources that it fetches itself.
+    #[doc(hidden)]
+    pub fn applies_patches_itself(&self) -> bool {
+        self.build
+            .as_ref()
+            .is_some_and(|it| it.contains(patches::VARIABLE))
+    }
+
+    fn has_source_code(&self) -> bool {
+        [&self.pypi, &self.npm, &self.go]
+            .iter()
+            .any(|it| !it.is_empty())
+            || self.packages().next().is_none()
+            || self.applies_patches_itself()
+    }
+
     fn packages(&self) -> impl Iterator<Item = &String> {
         [
             &self.maven,
@@ -72,11 +92,14 @@ impl Source {
 pub struct Installation {
     /// `NAME@VERSION`.
     pub label: String,
-    /// The directory below a cache, `NAME/VERSION-HASH`. The hash covers the sources and the files
-    /// that they build.
+    /// The directory below a cache, `NAME/VERSION-HASH`. The hash covers the sources, the files
+    /// that they build, and the selected patches.
     pub key: String,
     /// The sources, in the order in which they are tried.
     pub sources: Vec<Source>,
+    /// The selected patches.
+    #[doc(hidden)]
+    pub patches: Vec<Patch>,
 }
 
 impl Installation {
@@ -227,7 +250,7 @@ impl System {
     /// The text names another system or no version.
     pub fn params_for_release(&self, text: &str) -> Result<Params, String> {
         let is_this = |name: &str| {
-            let last = std::path::Path::new(name).file_name();
+            let last = Path::new(name).file_name();
             name == "." || last.is_some_and(|last| *last == *self.name)
         };
         match split_version(text) {
@@ -266,10 +289,21 @@ impl System {
     /// The installation that these parameters need, if any.
     ///
     /// # Errors
-    /// The version is malformed, or `[software]` cannot be rendered for it.
+    /// The version is malformed, `[software]` cannot be rendered for it, or a patch is unknown or has
+    /// no source code to change.
     pub fn installation(&self, params: &Params) -> Result<Option<Installation>, SpecError> {
-        let (Some(table), Some(version)) = (&self.software, self.selected_version(params)) else {
+        let Some(table) = &self.software else {
             return Ok(None);
+        };
+        let patches = patches::select(&self.patches, params)
+            .map_err(|why| self.error_at(table.span(), why))?;
+        let Some(version) = self.selected_version(params) else {
+            let message =
+                "a patch applies only to installed software: select a version, or remove `patch`";
+            return match patches.is_empty() {
+                true => Ok(None),
+                false => Err(self.error_at(table.span(), message)),
+            };
         };
         check_version_syntax(version).map_err(|why| self.error_at(table.span(), why))?;
         let alternatives = table.get_ref().alternatives.iter();
@@ -298,10 +332,34 @@ impl System {
                 "list some in `maven`, `conda`, `pypi`, `npm`, `debian` or `go`, or only write `build`",
             ));
         }
+        sources.retain(|source| patches.is_empty() || source.has_source_code());
+        if sources.is_empty() {
+            let message =
+                "the packages of `maven`, `conda` and `debian` have no source code to patch";
+            return Err(self.error_at(table.span(), message).help(format!(
+                "fetch the sources in `build`, and run `patch -p1 <\"${}\"` there",
+                patches::VARIABLE
+            )));
+        }
+        Ok(Some(Installation {
+            label: format!("{}@{version}", self.name),
+            key: self.installation_key(version, &sources, &patches),
+            sources,
+            patches,
+        }))
+    }
+
+    fn installation_key(&self, version: &str, sources: &[Source], patches: &[Patch]) -> String {
         let mut hash = Sha256::new();
-        hash.update(serde_json::to_vec(&sources).unwrap_or_default());
+        hash.update(serde_json::to_vec(sources).unwrap_or_default());
         if sources.iter().any(|source| source.build.is_some()) {
-            hash.update(self.folder.digest_of_sources());
+            let ignores_patches =
+                !self.patches.is_empty() && !self.builds_from_patch_files(sources);
+            let is_unused = |file: &Path| ignores_patches && patches::name_of(file).is_some();
+            hash.update(self.folder.digest_of_sources(is_unused));
+        }
+        if !patches.is_empty() {
+            hash.update(serde_json::to_vec(patches).unwrap_or_default());
         }
         let hash = hash.finalize();
         let hash: String = hash[..6].iter().map(|it| format!("{it:02x}")).collect();
@@ -310,21 +368,40 @@ impl System {
             false => '-',
         };
         let name: String = self.name.chars().map(plain).collect();
-        Ok(Some(Installation {
-            label: format!("{}@{version}", self.name),
-            key: format!("{name}/{version}-{hash}"),
-            sources,
-        }))
+        format!("{name}/{version}-{hash}")
+    }
+
+    /// Whether a build script names the directory of the patches, and so may read unselected ones.
+    fn builds_from_patch_files(&self, sources: &[Source]) -> bool {
+        let is_script = |file: &Path| file.extension().is_none_or(|it| it == "sh");
+        let files = self.folder.files().filter(|it| is_script(it.0));
+        let files = files.filter_map(|it| str::from_utf8(it.1).ok());
+        let mut scripts = files.chain(sources.iter().filter_map(|it| it.build.as_deref()));
+        scripts.any(|it| it.contains(patches::DIRECTORY))
+    }
+
+    /// The meaning of a parameter, if it is the one that selects patches.
+    pub(crate) fn describe_patch_param(&self, name: &str) -> Option<String> {
+        let names = patches::selection(&self.patches);
+        (name == PATCH && !names.is_empty())
+            .then(|| format!("the patches to apply: `all`, or some of `{names}`"))
     }
 
     /// The installations of the system that this host has, for its current definition.
     pub fn installations(&self) -> Vec<Installation> {
-        let at = |version: &str| self.installation(&version_param(version)).ok().flatten();
-        let parent = at("0").and_then(|any| any.dir().parent()?.read_dir().ok());
+        let at = |version: &str, selection: &str| {
+            let params = version_param(version).merged(&patches::param(selection));
+            self.installation(&params).ok().flatten()
+        };
+        let parent = at("0", "").and_then(|any| any.dir().parent()?.read_dir().ok());
         let found = parent.into_iter().flatten().flatten().filter_map(|entry| {
-            let installation = at(entry.file_name().to_str()?.rsplit_once('-')?.0)?;
-            (installation.dir() == entry.path() && installation.is_installed())
-                .then_some(installation)
+            let digests = std::fs::read_to_string(entry.path().join(DIGESTS)).ok()?;
+            let applied = digests
+                .lines()
+                .filter_map(|it| it.split_once("  ")?.1.strip_suffix(patches::SUFFIX));
+            let selection = Vec::from_iter(applied).join(",");
+            let installation = at(entry.file_name().to_str()?.rsplit_once('-')?.0, &selection)?;
+            (installation.dir() == entry.path()).then_some(installation)
         });
         found.collect()
     }
@@ -416,8 +493,12 @@ impl System {
             Some((dir, version)) => format!("{}@{version}", dir.display()),
             None => installation.label.clone(),
         };
+        let option = match patches::selection(&installation.patches) {
+            none if none.is_empty() => none,
+            names => format!(" --system-param {PATCH}={}", quote(&names)),
+        };
         let message = quote(&format!(
-            "{NOT_INSTALLED} run `schism install {}`",
+            "{NOT_INSTALLED} run `schism install {}{option}`",
             quote(&named)
         ));
         Ok(format!(
@@ -524,6 +605,53 @@ alternatives = [{ pypi = ["{{ 'db==0.9' if version == '0.9' }}"] }]
         };
         assert_eq!(key("a", "a"), key("a", "b"));
         assert_ne!(key("a", "a"), key("b", "a"));
+    }
+
+    /// The key of an installation with a selection from the patches `a` and `b`.
+    fn patched_key(software: &str, text_of_b: &str, selection: &str) -> Result<String, String> {
+        let definition = format!("client = 'c'\nstart = 's'\n[software]\n{software}");
+        let files = [
+            ("system.toml", &*definition),
+            ("patches/a.patch", "a"),
+            ("patches/b.patch", text_of_b),
+        ];
+        let system =
+            System::new("db", "db/system.toml", Folder::built_in(&files), false, &[]).unwrap();
+        let params = system
+            .params([(PATCH.to_owned(), selection.into())])
+            .unwrap();
+        Ok(system
+            .installation(&params)
+            .map_err(|it| it.message)?
+            .unwrap()
+            .key)
+    }
+
+    #[test]
+    fn only_the_patches_that_a_build_uses_count_for_its_key() {
+        let key = |text, selection| {
+            patched_key("version = '1'\nbuild = 'make'", text, selection).unwrap()
+        };
+        assert_eq!(key("1", ""), key("2", ""));
+        assert_eq!(key("1", "a"), key("2", "a"));
+        assert_eq!(key("1", "all"), key("1", "b,a"));
+        assert_ne!(key("1", ""), key("1", "a"));
+        assert_ne!(key("1", "b"), key("2", "b"));
+        let own =
+            |text| patched_key("version = '1'\nbuild = 'git apply patches/*'", text, "").unwrap();
+        assert_ne!(own("1"), own("2"));
+    }
+
+    #[test]
+    fn a_patch_that_would_have_no_effect_is_refused() {
+        for (software, selection, expected) in [
+            ("version = '1'\npypi = ['db']", "a,c", "no patches/c.patch"),
+            ("version = '1'\nconda = ['db']", "a", "no source code"),
+            ("pypi = ['db']", "a", "select a version"),
+        ] {
+            let error = patched_key(software, "b", selection).unwrap_err();
+            assert!(error.contains(expected), "{error}");
+        }
     }
 
     #[test]

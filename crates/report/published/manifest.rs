@@ -146,25 +146,24 @@ impl Manifest {
         let pages = report.pages(archived).into_iter();
         let differences = pages.filter_map(|(name, computed)| {
             let published = std::fs::read_to_string(dir.join(&name)).unwrap_or_default();
-            let [stated, right] =
-                [&published, &computed].map(|page| extract_page_fragments(page, unit));
-            let (stated, right) = stated
-                .iter()
-                .zip(&right)
-                .find(|(stated, right)| stated != right)?;
+            let difference = page_difference(&published, &computed, unit)?;
             let front = PAGES.into_iter().find(|page| *page == name);
             let (place, subject) = front.map_or((DETAILS, &*name), |page| (page, "it"));
-            Some((
-                place,
-                format!(
-                    "{subject} states \"{:.200}\" where the histories give \"{:.200}\"",
-                    stated.trim(),
-                    right.trim()
-                ),
-            ))
+            Some((place, format!("{subject} {difference}")))
         });
         differences.collect()
     }
+}
+
+/// Describes the first match of the regex `unit` in which a published page differs.
+pub fn page_difference(published: &str, computed: &str, unit: &str) -> Option<String> {
+    let [stated, right] = [published, computed].map(|page| extract_page_fragments(page, unit));
+    let (stated, right) = stated.iter().zip(&right).find(|(a, b)| a != b)?;
+    Some(format!(
+        "states \"{:.200}\" where the histories give \"{:.200}\"",
+        stated.trim(),
+        right.trim()
+    ))
 }
 
 /// Extracts the matches of the regex `pattern` from a page, ignoring its style sheet and script.

@@ -98,7 +98,7 @@ pub(super) fn make_paths_relative_to_run(plan: &str) -> String {
 }
 
 /// Changes the paths of a plan's custom system and resource, given without their leading `./`.
-fn rewrite_definition_paths(plan: &str, mut change: impl FnMut(&str) -> String) -> String {
+pub fn rewrite_definition_paths(plan: &str, mut change: impl FnMut(&str) -> String) -> String {
     let mut table = plan.parse::<toml::Table>().unwrap_or_default();
     let Some(cell) = table.get_mut("cell").and_then(|cells| cells.get_mut(0)) else {
         return plan.to_owned();

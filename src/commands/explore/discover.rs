@@ -16,6 +16,7 @@ use crate::cli::{CellArgs, ExploreArgs};
 use crate::commands::adhoc::{parse_setting, suite_for_cluster, suite_for_run, system_key};
 use crate::commands::prepare::{HINT, SuiteSelection, assign_and_check_backends};
 use crate::commands::{harness_error, parse_params, spec_error, usage_error};
+use crate::explore::set_aside::check_documented;
 use crate::explore::space::{CHECKER_PARAMS, Space, WorkloadChoice, set_param};
 use crate::preflight::clients::{
     find_param_avoiding_missing_functions, missing_workload_functions,
@@ -75,12 +76,9 @@ pub(super) async fn discover(args: &ExploreArgs) -> Result<(Space, Vec<String>),
         }
     }
     let control = parse_control(&args.control, &base.system)?;
-    let control_params = base
-        .system
-        .params(control.iter().map(|(k, v)| (k.to_owned(), v.clone())));
-    control_params.map_err(|error| usage_error(format_args!("--control: {error}")))?;
+    check_documented(&base.system).map_err(spec_error)?;
     if !args.control.is_empty() {
-        probe(&base, &base.system_params.merged(&control)).await?;
+        probe(&base, &control_cell(&base, &args.control)?.system_params).await?;
     }
     let keys = |table: &str, given: &[String]| -> Vec<String> {
         let names = given.iter().filter_map(|text| text.split_once('='));
@@ -167,6 +165,9 @@ pub(super) fn choose_scenarios(
     }
     all.retain(|it| named.is_empty() || named.contains(&it.name));
     let own = suite::scenarios::defined_by(system).map_err(spec_error)?;
+    if space.is_library() {
+        all.sort_by_key(|it| !it.is_about_clients() && own.iter().all(|own| own.name != it.name));
+    }
     space.scenarios = all;
     let removed = space.remove_inapplicable_scenarios();
     for (name, why) in &removed {
@@ -197,6 +198,25 @@ pub(super) fn choose_scenarios(
         })?;
     }
     Ok(removed)
+}
+
+/// The cell with the settings of `--control`. It is not checked that their software is installed.
+pub(in crate::commands) fn control_cell(base: &Cell, control: &[String]) -> Result<Cell, Exit> {
+    let settings = parse_control(control, &base.system)?;
+    let given = settings
+        .iter()
+        .map(|(name, value)| (name.to_owned(), value.clone()));
+    base.system
+        .params(given)
+        .map_err(|error| usage_error(format_args!("--control: {error}")))?;
+    let system_params = base.system_params.merged(&settings);
+    base.system
+        .installation(&system_params)
+        .map_err(spec_error)?;
+    Ok(Cell {
+        system_params,
+        ..base.clone()
+    })
 }
 
 /// Parses the values of `--control`: `NAME=VALUE` or `SYSTEM@VERSION`.
@@ -447,9 +467,11 @@ fn possible_faults(space: &Space) -> Result<Vec<(&'static dyn Fault, Cell)>, Str
         match cell {
             Ok(cell) => {
                 for fault in cell.drawable_faults() {
-                    if possible
-                        .iter()
-                        .all(|(other, _)| other.name() != fault.name())
+                    // A fault without random targets has to be aimed, as a sweep does.
+                    if !fault.random_targets().is_empty()
+                        && possible
+                            .iter()
+                            .all(|(other, _)| other.name() != fault.name())
                     {
                         possible.push((fault, cell.clone()));
                     }

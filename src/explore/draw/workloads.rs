@@ -62,7 +62,9 @@ pub(super) fn weights(
     let names = Vec::from_iter(space.workloads.iter().map(|it| it.workload.name()));
     for (share, &name) in shares.iter_mut().zip(&names) {
         // Bugs cluster: where one workload alone has found some, it tends to find more.
-        let own = causes.iter().filter(|it| it.workloads.iter().eq([name]));
+        let own = causes
+            .iter()
+            .filter(|it| it.set_aside.is_none() && it.workloads.iter().eq([name]));
         *share *= 1 + own.take(FINDINGS_COUNTED_MAX).count() as u64;
     }
     let had = |name: &&str| {

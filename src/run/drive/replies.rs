@@ -205,6 +205,7 @@ impl Driver {
             return;
         };
         self.open -= 1;
+        self.steps.on_completion(self.threads[index].client);
         self.record_completion(&open, kind, value, error);
         let outcome = match kind {
             Kind::Ok => Outcome::Ok,

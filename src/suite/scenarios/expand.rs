@@ -274,6 +274,15 @@ impl Scenario {
         on.and_then(|on| on.get(MILESTONE)?.as_str()) == Some(ANY)
     }
 
+    /// Whether it tests holders, waiters or the connections of clients.
+    pub fn is_about_clients(&self) -> bool {
+        let mut targets = self
+            .faults
+            .iter()
+            .filter_map(|it| it.get_ref().get("target")?.as_str());
+        self.needs == Some(Need::Leases) || targets.any(|it| it == "clients")
+    }
+
     fn check_needs(&self, cell: &Cell) -> Result<(), String> {
         match self.needs {
             _ if cell.cluster.nodes < self.servers => {

@@ -1,5 +1,6 @@
 import java.util.List;
 import java.util.Map;
+import java.util.concurrent.TimeUnit;
 import org.redisson.Redisson;
 import org.redisson.api.RLock;
 import org.redisson.api.RedissonClient;
@@ -9,12 +10,15 @@ import org.redisson.config.Config;
 /** Tests the watchdog, which promises to renew a held lock after every third of its lease. */
 final class Client implements Schism.Client {
     private final long ttlMs = ((Number) ((Map<?, ?>) Schism.hello.get("params")).get("ttl_ms")).longValue();
+    private final boolean inConversation = "conversation".equals(Schism.hello.get("workload"));
     private final RedissonClient redisson;
 
     Client(Map<String, String> nodes) {
-        var config = new Config().setLockWatchdogTimeout(ttlMs).setNettyThreads(2).setCodec(StringCodec.INSTANCE);
-        config.useSingleServer().setAddress("redis://" + nodes.get("n1")).setConnectionMinimumIdleSize(2)
-            .setTimeout(1000).setRetryAttempts(0);
+        var config = new Config().setLockWatchdogTimeout(ttlMs).setNettyThreads(2).setThreads(1).setCodec(StringCodec.INSTANCE);
+        var server = config.useSingleServer().setAddress("redis://" + nodes.get("n1")).setConnectionMinimumIdleSize(2);
+        // As with the defaults, a renewal that times out is retried within the lease.
+        if (inConversation) server.setTimeout((int) ttlMs / 4).setRetryInterval((int) ttlMs / 20);
+        else server.setTimeout(1000).setRetryAttempts(0);
         redisson = Redisson.create(config);
     }
 
@@ -22,10 +26,13 @@ final class Client implements Schism.Client {
     public Object invoke(Schism.Op op) throws Exception {
         RLock lock = redisson.getLock(op.key());
         if (op.f().equals("acquire")) {
-            if (!lock.tryLock()) throw new Schism.Fail("held");
+            long waitMs = op.waitLimit().toMillis();
+            if (!(waitMs == 0 ? lock.tryLock() : lock.tryLock(waitMs, TimeUnit.MILLISECONDS))) throw new Schism.Fail("held");
         } else if (op.f().equals("renew")) {
-            if (!lock.isHeldByCurrentThread()) throw new Schism.Fail("not-held");
-            return Map.of("ttl_ms", ttlMs * 2 / 3); // the least that a working watchdog leaves
+            // A working watchdog leaves two thirds of the lease, but a conversation may lose its request.
+            long remainingMs = inConversation ? lock.remainTimeToLive() : ttlMs * 2 / 3;
+            if (remainingMs <= 0 || !lock.isHeldByCurrentThread()) throw new Schism.Fail("not-held");
+            return Map.of("ttl_ms", remainingMs);
         } else {
             try {
                 lock.unlock();
@@ -37,6 +44,7 @@ final class Client implements Schism.Client {
     }
 
     public static void main(String[] args) throws Exception {
-        Schism.serve(List.of("acquire", "renew", "release"), Client::new, Schism.Option.RENEWS_IN_BACKGROUND);
+        Schism.serve(List.of("acquire", "renew", "release"), Client::new, Schism.Option.RENEWS_IN_BACKGROUND,
+            Schism.Option.ACQUIRE_WAITS);
     }
 }

@@ -10,6 +10,7 @@ import org.redisson.config.Config;
 
 /** The watchdog renews a lock. By default, Redisson also waits until the connected replicas have it. */
 final class Client implements Schism.Client {
+    private final boolean inConversation = "conversation".equals(Schism.hello.get("workload"));
     private final RedissonClient redisson;
     private final boolean fenced;
     private boolean mayHold;
@@ -19,7 +20,10 @@ final class Client implements Schism.Client {
         var config = new Config().setLockWatchdogTimeout(ttlMs).setNettyThreads(2).setCodec(StringCodec.INSTANCE);
         var servers = config.useSentinelServers().setMasterName("it").setCheckSentinelsList(nodes.size() > 1)
             .setMasterConnectionMinimumIdleSize(2).setSlaveConnectionMinimumIdleSize(1)
-            .setConnectTimeout(1500).setTimeout(1500).setRetryAttempts(0);
+            .setConnectTimeout(1500);
+        // As with the defaults, a renewal that times out is retried within the lease.
+        if (inConversation) servers.setTimeout((int) ttlMs / 4).setRetryInterval((int) ttlMs / 20);
+        else servers.setTimeout(1500).setRetryAttempts(0);
         nodes.values().forEach(address -> servers.addSentinelAddress("redis://" + address.split(":")[0] + ":26379"));
         this.redisson = Redisson.create(config);
         this.fenced = fenced;
@@ -28,7 +32,7 @@ final class Client implements Schism.Client {
     @Override
     public Object invoke(Schism.Op op) throws Exception {
         RLock lock = fenced ? redisson.getFencedLock(op.key()) : redisson.getLock(op.key());
-        if (op.f().equals("acquire")) return acquire(lock);
+        if (op.f().equals("acquire")) return acquire(lock, op.waitLimit().toMillis());
         if (op.f().equals("renew")) {
             long remainingMs = lock.remainTimeToLive();
             if (remainingMs <= 0 || !lock.isHeldByCurrentThread()) throw new Schism.Fail("not-held");
@@ -38,12 +42,12 @@ final class Client implements Schism.Client {
         return null;
     }
 
-    private Object acquire(RLock lock) throws Schism.Fail {
-        if (mayHold) unlock(lock); // the lock is reentrant, and an unanswered request may have taken it
+    private Object acquire(RLock lock, long waitMs) throws Exception {
+        if (mayHold && !inConversation) unlock(lock); // the lock is reentrant, and an unanswered request may have taken it
         mayHold = true;
         // Without a wait time, `tryLockAndGetToken` blocks until the lock is free.
-        Long token = lock instanceof RFencedLock withToken ? withToken.tryLockAndGetToken(0, TimeUnit.SECONDS) : null;
-        mayHold = fenced ? token != null : lock.tryLock();
+        Long token = lock instanceof RFencedLock withToken ? withToken.tryLockAndGetToken(waitMs, TimeUnit.MILLISECONDS) : null;
+        mayHold = fenced ? token != null : lock.tryLock(waitMs, TimeUnit.MILLISECONDS);
         if (!mayHold) throw new Schism.Fail("held");
         return fenced ? Map.of("token", token) : null;
     }
@@ -61,6 +65,6 @@ final class Client implements Schism.Client {
 
     public static void main(String[] args) throws Exception {
         Schism.serve(List.of("acquire", "renew", "release"), nodes -> new Client(nodes, args[0].equals("true")),
-            Schism.Option.RENEWS_IN_BACKGROUND);
+            Schism.Option.RENEWS_IN_BACKGROUND, Schism.Option.ACQUIRE_WAITS);
     }
 }

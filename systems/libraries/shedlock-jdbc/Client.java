@@ -1,3 +1,4 @@
+import com.zaxxer.hikari.HikariDataSource;
 import java.time.Duration;
 import java.time.Instant;
 import java.util.List;
@@ -7,17 +8,18 @@ import net.javacrumbs.shedlock.core.LockConfiguration;
 import net.javacrumbs.shedlock.core.LockProvider;
 import net.javacrumbs.shedlock.core.SimpleLock;
 import net.javacrumbs.shedlock.provider.jdbctemplate.JdbcTemplateLockProvider;
-import org.postgresql.ds.PGSimpleDataSource;
 import org.springframework.jdbc.core.JdbcTemplate;
 
-/** The lease is `lockAtMostFor`. ShedLock has no fencing token. */
+/** The lease is `lockAtMostFor`. ShedLock never waits for a lock, and has no fencing token. */
 final class Client implements Schism.Client {
     private final LockProvider provider;
     private SimpleLock lock;
 
     Client(String address, boolean dbTime) {
-        var database = new PGSimpleDataSource();
-        database.setUrl("jdbc:postgresql://" + address + "/postgres?user=postgres&sslmode=disable&connectTimeout=2&socketTimeout=2");
+        var database = new HikariDataSource();
+        database.setJdbcUrl("jdbc:postgresql://" + address + "/postgres?user=postgres&sslmode=disable&connectTimeout=2&socketTimeout=2");
+        database.setMaximumPoolSize(1);
+        database.setConnectionTimeout(2000);
         var settings = JdbcTemplateLockProvider.Configuration.builder()
             .withJdbcTemplate(new JdbcTemplate(database))
             .withLockedByValue(UUID.randomUUID().toString()); // the default is the host name, which clients may share
@@ -37,8 +39,8 @@ final class Client implements Schism.Client {
             lock = held.extend(ttl(op), Duration.ZERO).orElse(null); // `held` is invalid now, even if this failed
             if (lock == null) throw new Schism.Fail("not-held");
         } else {
-            lock = null;
             held.unlock(); // it does not report whether the lock was still ours
+            lock = null; // after an exception, the unlock can be repeated
         }
         return null;
     }

@@ -9,7 +9,7 @@ import net.javacrumbs.shedlock.provider.redis.spring.RedisLockProvider;
 import org.springframework.data.redis.connection.RedisStandaloneConfiguration;
 import org.springframework.data.redis.connection.jedis.JedisConnectionFactory;
 
-/** The lease is `lockAtMostFor`. ShedLock has no fencing token. */
+/** The lease is `lockAtMostFor`. ShedLock never waits for a lock, and has no fencing token. */
 final class Client implements Schism.Client {
     private final LockProvider provider;
     private SimpleLock lock;
@@ -17,6 +17,7 @@ final class Client implements Schism.Client {
     Client(String address, boolean safeUpdate) {
         String[] parts = address.split(":");
         var redis = new JedisConnectionFactory(new RedisStandaloneConfiguration(parts[0], Integer.parseInt(parts[1])));
+        redis.getPoolConfig().setJmxEnabled(false); // JMX is slow to load
         redis.afterPropertiesSet();
         provider = new RedisLockProvider.Builder(redis).safeUpdate(safeUpdate).build();
     }
@@ -33,8 +34,8 @@ final class Client implements Schism.Client {
             lock = held.extend(ttl(op), Duration.ZERO).orElse(null); // `held` is invalid now, even if this failed
             if (lock == null) throw new Schism.Fail("not-held");
         } else {
-            lock = null;
             held.unlock(); // it does not report whether the lock was still ours
+            lock = null; // after an exception, the unlock can be repeated
         }
         return null;
     }

@@ -3,6 +3,7 @@ import java.time.Duration;
 import java.util.ConcurrentModificationException;
 import java.util.List;
 import java.util.Map;
+import java.util.concurrent.TimeUnit;
 import java.util.concurrent.locks.Lock;
 import org.springframework.integration.jdbc.lock.DefaultLockRepository;
 import org.springframework.integration.jdbc.lock.JdbcLockRegistry;
@@ -30,9 +31,9 @@ final class Client implements Schism.Client {
     @Override
     public Object invoke(Schism.Op op) throws Exception {
         if (op.f().equals("acquire")) {
-            if (held != null) unlock(); // an earlier grant came too late, and the lock is reentrant
+            if (held != null) unlock(); // the harness never released that grant, and the lock is reentrant
             Lock lock = registry.obtain(op.key());
-            if (!lock.tryLock()) throw new Schism.Fail("held");
+            if (!lock.tryLock(op.waitLimit().toMillis(), TimeUnit.MILLISECONDS)) throw new Schism.Fail("held");
             held = lock;
         } else if (held == null || !(op.f().equals("renew") ? renew(op.key()) : unlock())) {
             throw new Schism.Fail("not-held");
@@ -56,11 +57,11 @@ final class Client implements Schism.Client {
         } catch (ConcurrentModificationException expired) {
             return false;
         } finally {
-            held = null;
+            held = null; // after any exception, the registry refuses another unlock
         }
     }
 
     public static void main(String[] args) throws Exception {
-        Schism.serve(List.of("acquire", "renew", "release"), Client::new);
+        Schism.serve(List.of("acquire", "renew", "release"), Client::new, Schism.Option.ACQUIRE_WAITS);
     }
 }

@@ -78,7 +78,15 @@ fn find_uncovered_registry_entries(ci: &ci::Coverage, matrix: &Matrix) -> Vec<St
     for &workload in WORKLOADS {
         let (name, params) = (workload.name(), default_params(workload));
         let has_client = !workload.functions(&params).is_empty();
-        let has_row = if has_client { &runnable } else { &rows }.contains(name);
+        let is_scripted = workload
+            .declaration(&params)
+            .is_some_and(|it| it.is_scripted);
+        let has_row = if has_client && !is_scripted {
+            &runnable
+        } else {
+            &rows
+        }
+        .contains(name);
         let requirements = [
             ("declaration", workload.declaration(&params).is_some()),
             (

@@ -34,7 +34,11 @@ impl Privileges {
                 Action::ClockDrift(_) | Action::Reset(_) | Action::LoseReply(_) => {
                     self.tracing = true
                 }
-                Action::Script(_) | Action::Suspend | Action::Damage(_) => {}
+                Action::Script(_)
+                | Action::Suspend
+                | Action::StepTrigger(_)
+                | Action::Message(_)
+                | Action::Damage(_) => {}
             }
         }
         self

@@ -1,0 +1,323 @@
+//! The lock properties, judged by what a library claims: for a conversation, and for a client that
+//! passes on its library's signal of a loss.
+//!
+//! A library that renews by itself does not say when it did, so no lease can be dated. Instead, a
+//! holder is *healthy* while no fault has touched it or the servers, and must then keep its lock. Any
+//! other holder may lose it, and must stop claiming it.
+
+mod standstills;
+#[cfg(test)]
+mod tests;
+mod wire;
+
+use analysis::faults::{Fault, ProcessEffect, faults};
+use analysis::holds::{Drift, End, Hold, Holds, RENEWS, verdict_without_grants};
+use analysis::host::downgrade_for_host_problem;
+use analysis::host::runnable::RunnableTime;
+use history::{EventRef, History};
+
+pub use self::standstills::SCRIPT_ENDED;
+pub(crate) use self::standstills::check_standstills;
+pub use self::wire::MESSAGE;
+use crate::words::{self, Story};
+use crate::{Findings, Subject, ViolationKind, actors};
+
+const TWO_HOLDERS: ViolationKind = ViolationKind::new("two-holders", "Two holders");
+const UNNOTICED_LOSS: ViolationKind = ViolationKind::new("unnoticed-loss", "Unnoticed loss");
+const HEALTHY_HOLDER: ViolationKind = ViolationKind::new("healthy-holder", "Healthy holder");
+const LATE_SIGNAL: ViolationKind = ViolationKind::new("late-signal", "Late signal");
+
+/// A signal may follow the successor's grant by this share of the lease, because timers differ.
+const SIGNAL_TOLERANCE: u64 = 10;
+/// A host that takes this share of a lease from a node may cost a healthy holder its lock.
+const HOST_TOLERANCE: u64 = 5;
+
+pub(crate) fn applies(history: &History) -> bool {
+    history.header.param_str("evidence") == Some("claims")
+}
+
+struct Claims<'h> {
+    history: &'h History,
+    holds: Holds<'h>,
+    faults: Vec<Fault<'h>>,
+    host: RunnableTime,
+    renews_itself: bool,
+    ttl: u64,
+}
+
+/// `mutual-exclusion`: no two holders that may both rely on the lock, and no claim that persists.
+pub(crate) fn check_exclusion(history: &History) -> Findings {
+    let claims = Claims::of(history);
+    let overlaps = claims.overlaps();
+    let both = overlaps
+        .iter()
+        .filter_map(|&(first, second)| claims.two_holders(first, second));
+    let unnoticed = claims
+        .losses()
+        .into_iter()
+        .filter_map(|(loser, winner)| claims.unnoticed_loss(loser, winner));
+    let mut result = claims.conclude(both.chain(unnoticed), "grants");
+    if result.counterexample.is_none() && !overlaps.is_empty() {
+        result = result.count("lease_limits", overlaps.len() as u64).blind_spot(
+            "a holder with a fault still claimed the lock when another got it, which only a fencing token makes safe",
+        );
+    }
+    result
+}
+
+/// `lease-early`: a healthy holder keeps its lock.
+pub(crate) fn check_healthy_holders(history: &History) -> Findings {
+    let claims = Claims::of(history);
+    claims.conclude(
+        claims
+            .holds
+            .holds
+            .iter()
+            .filter_map(|hold| claims.loss_without_fault(hold)),
+        "leases",
+    )
+}
+
+/// `loss-notice`: a holder that runs is told of its loss before the successor's grant.
+pub(crate) fn check_signals(history: &History) -> Findings {
+    let claims = Claims::of(history);
+    claims.conclude(
+        claims
+            .losses()
+            .into_iter()
+            .filter_map(|(loser, winner)| claims.late_signal(loser, winner)),
+        "grants",
+    )
+}
+
+impl<'h> Claims<'h> {
+    fn of(history: &'h History) -> Claims<'h> {
+        let mut holds = Holds::of(history);
+        holds
+            .holds
+            .retain(|hold| !standstills::is_warm_up(hold.acquire));
+        let granted = holds.holds.iter().filter_map(|hold| hold.ttl).max();
+        Claims {
+            history,
+            holds,
+            faults: faults(history),
+            host: RunnableTime::of(history),
+            renews_itself: RENEWS.word(&history.header) == "background",
+            ttl: granted
+                .max(history.header.param_ms("ttl_ms"))
+                .unwrap_or(u64::MAX),
+        }
+    }
+
+    /// The first violation, or else the first doubt.
+    fn conclude(&self, found: impl Iterator<Item = Findings>, count: &str) -> Findings {
+        if self.holds.holds.is_empty() {
+            return verdict_without_grants(self.history, "no lock was granted");
+        }
+        let worst = found.min_by_key(|it| it.counterexample.is_none());
+        worst
+            .unwrap_or_else(Findings::valid)
+            .count(count, self.holds.holds.len() as u64)
+    }
+
+    /// The faults that may have touched a hold by this time. A session may be a lease older than its
+    /// acquire.
+    fn faults_on(&self, hold: &Hold<'h>, until: u64) -> impl Iterator<Item = &Fault<'h>> {
+        let (node, from) = (
+            actors::node(self.history, hold.granted.process()),
+            hold.acquire.start(),
+        );
+        self.faults.iter().filter(move |fault| {
+            fault.begin_time() <= until
+                && from <= fault.end_time().saturating_add(self.ttl)
+                && (fault.affects_servers() || node.is_none_or(|(node, _)| fault.involves(node)))
+        })
+    }
+
+    fn is_healthy(&self, hold: &Hold<'h>, until: u64) -> bool {
+        self.faults_on(hold, until).next().is_none()
+    }
+
+    /// Each hold with one that another client was granted before the first had ended for its holder.
+    fn overlaps(&self) -> Vec<(&Hold<'h>, &Hold<'h>)> {
+        let (all, mut pairs) = (&self.holds.holds, Vec::new());
+        for group in self.holds.by_key() {
+            for (at, first) in group.iter().map(|&it| &all[it]).enumerate() {
+                let later = group[at + 1..]
+                    .iter()
+                    .map(|&it| &all[it])
+                    .take_while(|it| it.granted.time() < first.end_time());
+                pairs.extend(
+                    later
+                        .filter(|it| it.owner != first.owner)
+                        .map(|second| (first, second)),
+                );
+            }
+        }
+        pairs
+    }
+
+    /// The overlaps in which the loser is known, as the loser and the winner. A grant may arrive late.
+    fn losses(&self) -> Vec<(&Hold<'h>, &Hold<'h>)> {
+        let order = |(first, second): (_, _)| {
+            let (first, second): (&Hold<'h>, &Hold<'h>) = (first, second);
+            match [first, second].map(|it| self.is_healthy(it, second.granted.time())) {
+                [true, false] => Some((second, first)),
+                [false, true] => Some((first, second)),
+                [false, false] if first.granted.time() < second.acquire.start() => {
+                    Some((first, second))
+                }
+                _ => None,
+            }
+        };
+        self.overlaps()
+            .into_iter()
+            .filter(|_| self.renews_itself)
+            .filter_map(order)
+            .collect()
+    }
+
+    fn two_holders(&self, first: &Hold<'h>, second: &Hold<'h>) -> Option<Findings> {
+        let at = second.granted.time();
+        let may_rely = |hold: &Hold<'h>| match self.renews_itself {
+            true => self.is_healthy(hold, at),
+            false => at < hold.certain_end(Drift::of_header(self.history)),
+        };
+        let why = match may_rely(first).then(|| may_rely(second))? {
+            true => String::new(),
+            false => {
+                let command =
+                    wire::deciding_request_since(self.history, second, first.granted.time())?;
+                format!(", although the server answered {command} during that hold")
+            }
+        };
+        let (old, new) = (words::who(first.granted), words::who(second.granted));
+        let renewals = [first, second].into_iter().filter_map(|hold| {
+            hold.renewals
+                .iter()
+                .find(|it| it.op.start() > at)?
+                .op
+                .completion
+        });
+        let found = self.explain(
+            TWO_HOLDERS,
+            &[first, second],
+            renewals,
+            format!("{new} got the lock while {old} held it{why}"),
+        );
+        Some(self.unless_host(found, self.renews_itself && self.was_delayed(at)))
+    }
+
+    fn unnoticed_loss(&self, loser: &Hold<'h>, winner: &Hold<'h>) -> Option<Findings> {
+        let claimed = loser.renewals.last()?.op.start();
+        let healed = self.faults_on(loser, claimed).map(Fault::end_time).max()?;
+        self.stale_claim(UNNOTICED_LOSS, (loser, winner), healed, self.ttl)
+    }
+
+    /// No library can give a signal while it is paused, or before a grant that arrives late.
+    fn late_signal(&self, loser: &Hold<'h>, winner: &Hold<'h>) -> Option<Findings> {
+        let is_unfair = |fault: &Fault<'_>| {
+            fault.process_effect() == ProcessEffect::Frozen || fault.affects_servers()
+        };
+        if !self.is_healthy(loser, loser.granted.time())
+            || self.faults_on(loser, loser.end_time()).any(is_unfair)
+        {
+            return None;
+        }
+        self.stale_claim(LATE_SIGNAL, (loser, winner), 0, self.ttl / SIGNAL_TOLERANCE)
+    }
+
+    /// A claim that outlasts both grants, and the time `from`, by more than the bound.
+    fn stale_claim(
+        &self,
+        kind: ViolationKind,
+        (loser, winner): (&Hold<'h>, &Hold<'h>),
+        from: u64,
+        bound: u64,
+    ) -> Option<Findings> {
+        let (claim, from) = (
+            loser.renewals.last()?.op,
+            from.max(loser.granted.time()).max(winner.granted.time()),
+        );
+        if claim.start().saturating_sub(from) <= bound {
+            return None;
+        }
+        let (old, new) = (words::who(loser.granted), words::who(winner.granted));
+        let late = words::span(claim.start() - winner.granted.time());
+        let found = self.explain(
+            kind,
+            &[loser, winner],
+            claim.completion,
+            format!("{old} still claimed the lock {late} after {new} had got it"),
+        );
+        Some(self.unless_host(found, self.host.between(from, claim.start()) <= bound))
+    }
+
+    fn loss_without_fault(&self, hold: &Hold<'h>) -> Option<Findings> {
+        let (end, _) = hold
+            .end
+            .filter(|(_, why)| matches!(why, End::Lost | End::RenewRefused))?;
+        // After a wait, the lease is younger than the request.
+        let young = hold
+            .granted
+            .time()
+            .saturating_add(hold.ttl.unwrap_or(0) / 2);
+        let deadline = hold
+            .deadline(Drift::of_header(self.history))
+            .filter(|_| !self.renews_itself);
+        if !self.is_healthy(hold, end.time())
+            || deadline.is_some_and(|it| it.max(young) <= end.time())
+        {
+            return None;
+        }
+        let after = words::span(end.time().saturating_sub(hold.granted.time()));
+        let what = format!(
+            "{} lost the lock {after} after its grant, without a fault of its own",
+            words::who(end)
+        );
+        Some(self.unless_host(
+            self.explain(HEALTHY_HOLDER, &[hold], None, what),
+            self.was_delayed(end.time()),
+        ))
+    }
+
+    /// Whether the host delayed a node much in the lease before this time.
+    fn was_delayed(&self, at: u64) -> bool {
+        let from = at.saturating_sub(self.ttl);
+        (at - from).saturating_sub(self.host.between(from, at)) > self.ttl / HOST_TOLERANCE
+    }
+
+    fn unless_host(&self, found: Findings, is_doubtful: bool) -> Findings {
+        match is_doubtful {
+            true => downgrade_for_host_problem(found, &self.host.description),
+            false => found,
+        }
+    }
+
+    fn explain(
+        &self,
+        kind: ViolationKind,
+        holds: &[&Hold<'h>],
+        renewals: impl IntoIterator<Item = EventRef<'h>>,
+        what: String,
+    ) -> Findings {
+        let mut story = Story::default();
+        for hold in holds {
+            let who = words::who(hold.granted);
+            story.add(hold.acquire.invoke, format!("{who} asks for the lock"));
+            story.add(hold.granted, format!("{who} gets it"));
+            if let Some((end, End::Lost | End::RenewRefused)) = hold.end {
+                story.add(end, format!("{who} learns that it is lost"));
+            }
+        }
+        for renewal in renewals {
+            story.add(
+                renewal,
+                format!("{} is told that it still has the lock", words::who(renewal)),
+            );
+        }
+        story.add_faults_within(self.history);
+        let summary = format!("{kind}: {what}");
+        Findings::invalid(story.violation(kind, Subject::key(self.history, holds[0].key), summary))
+    }
+}

@@ -1,0 +1,108 @@
+use crate::{Budget, Verdict, script};
+
+const HEADER: &str = r#"nodes n1
+    param evidence "claims"
+    param ttl_ms 2000
+    param renews "background"
+    param holder_key "L"
+    param free_within_ms 6000
+    param clients {"A":"c1","B":"c2","C":"c2"}
+    20000 observer script-ended - null"#;
+
+/// The kinds of the violations, and `unknown` for each undecided property.
+fn judge(text: &str) -> Vec<String> {
+    let history = script::history("conversation", &format!("{HEADER}\n{text}"));
+    let names = [
+        "mutual-exclusion",
+        "lease-early",
+        "lease-stuck",
+        "loss-notice",
+    ];
+    let all = names.map(|name| {
+        crate::find(name)
+            .unwrap()
+            .findings(&history, &Budget::unlimited())
+    });
+    let failed = all.into_iter().filter(|it| it.verdict != Verdict::Valid);
+    failed
+        .map(|it| {
+            it.counterexample
+                .map_or("unknown".to_owned(), |it| it.kind.unwrap().id().to_owned())
+        })
+        .collect()
+}
+
+/// A fault on c1 from 1 s to 5 s.
+fn under(effect: &str, text: &str) -> Vec<String> {
+    judge(&format!(
+        r#"{text}
+        1000 nemesis f - {{"id":1,"phase":"begin","target":"c1","programs":"{effect}"}}
+        5000 nemesis f - {{"id":1,"phase":"end","target":"c1"}}"#
+    ))
+}
+
+const BOTH: &str = "0-10 A acquire L null -> null\n1100-3000 B acquire L null -> null";
+
+#[test]
+fn only_a_holder_with_a_fault_may_lose_its_lock() {
+    assert_eq!(judge(BOTH), ["two-holders"]);
+    assert!(under("degraded", BOTH).is_empty());
+    let lost = "0-10 A acquire L null -> null\n3000 A lost L";
+    assert_eq!(judge(lost), ["healthy-holder"]);
+    assert!(under("degraded", lost).is_empty());
+    let stall =
+        r#"3100 observer host - {"why":"stopped","from_ns":1000000000,"until_ns":2900000000} @c1"#;
+    assert_eq!(judge(&format!("{lost}\n{stall}")), ["unknown"]);
+}
+
+#[test]
+fn a_running_holder_must_be_told_at_once_and_a_paused_one_within_a_lease() {
+    let claim_at = |ms: u64| format!("{BOTH}\n{ms}-{ms} A renew L null -> null");
+    assert!(under("degraded", &claim_at(3200)).is_empty());
+    assert_eq!(under("degraded", &claim_at(3201)), ["late-signal"]);
+    assert!(under("frozen", &claim_at(7000)).is_empty());
+    assert_eq!(under("frozen", &claim_at(7001)), ["unnoticed-loss"]);
+    let asked = format!("param renews \"asked\"\n{}", claim_at(5100));
+    assert_eq!(under("frozen", &asked), ["two-holders"]);
+}
+
+#[test]
+fn a_late_grant_is_wrong_only_if_the_server_decided_it_during_another_hold() {
+    let exchange = |command: &str, ms: u64| {
+        let line = |direction| {
+            let value = serde_json::json!({"at_ns": ms * 1_000_000, "delivered_ns": ms * 1_000_000, "connection": 1,
+                "direction": direction, "command": command, "keep_alive": false, "bytes": 9});
+            format!("9000 observer message - {value} @c1\n")
+        };
+        ["request", "reply"].map(line).concat()
+    };
+    let calls = "0-10 A acquire W null -> null\n990-5100 A acquire L null -> null\n1100-3000 B acquire L null -> null";
+    let with = |command, ms| {
+        under(
+            "frozen",
+            &format!("{calls}\n{}{}", exchange("list", 5), exchange(command, ms)),
+        )
+    };
+    assert!(with("list", 995).is_empty() && with("unwatch", 5050).is_empty());
+    assert_eq!(with("list", 5050), ["two-holders"]);
+}
+
+#[test]
+fn a_newcomer_tells_an_orphaned_lock_from_a_sleeping_waiter() {
+    let with = |rest: &str| {
+        under(
+            "degraded",
+            &format!("0-10 A acquire L null -> null\n900-910 A release L null -> null\n{rest}"),
+        )
+    };
+    assert!(with("1100-10900 B acquire L null -> null").is_empty());
+    assert_eq!(
+        with("1100- B acquire L\n13000-13010 C acquire L null -> fail held"),
+        ["orphaned-lock"]
+    );
+    assert_eq!(
+        with("1100- B acquire L\n13000-13010 C acquire L null -> null"),
+        ["sleeping-waiter"]
+    );
+    assert_eq!(with("1100- A release L"), ["stuck-client"]);
+}

@@ -1,0 +1,90 @@
+//! Triggers and faults at one message of a client's conversation. The switch performs them, on the
+//! TCP connections that a tapped node has opened.
+//!
+//! A trigger's `Arm` stage returns when its message is held, with a description as the summary. Its
+//! `Heal` stage releases the message, unless a [`MessageFault`] has taken it over.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+/// The step of a waiting client from the moment at which another one releases the lock.
+pub const HANDOVER: &str = "handover";
+
+/// The `nth` request or reply that a client exchanges with one server during a step.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct StepTrigger {
+    /// The function that the client was last asked to perform, or [`HANDOVER`].
+    pub step: String,
+    #[serde(default)]
+    pub message: Direction,
+    /// Counts only this command. Without one, every message but a keep-alive counts.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub command: String,
+    #[serde(default = "super::file_trigger::first")]
+    pub nth: u64,
+    /// Without a client, the first one that reaches the step fires the trigger.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub client: Option<String>,
+}
+
+impl fmt::Display for StepTrigger {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let message = match self.message {
+            Direction::Request => "request",
+            Direction::Reply => "reply",
+        };
+        if !self.command.is_empty() {
+            write!(f, "`{}` ", self.command)?;
+        }
+        write!(f, "{message} {} of `{}`", self.nth, self.step)
+    }
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Direction {
+    Request,
+    /// Anything that the server sends, also a notification.
+    #[default]
+    Reply,
+}
+
+/// What happens to the message that a trigger holds, until the fault is healed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum MessageFault {
+    /// It is lost, and its connection is silent. Healing resets the connection.
+    Drop,
+    /// It is lost, and its connection is reset at once.
+    Reset,
+    /// It waits, with everything behind it.
+    Delay,
+    /// It waits, and so does everything on the client's other connections.
+    Isolate,
+}
+
+/// A message that the switch has seen. Times are those of `CLOCK_MONOTONIC`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Message {
+    pub at_ns: u64,
+    pub server: String,
+    pub connection: u64,
+    pub direction: Direction,
+    pub step: String,
+    /// Empty if no decoder knows the protocol.
+    pub command: String,
+    /// The `nth` of a trigger with this step and command.
+    pub nth: u64,
+    pub keep_alive: bool,
+    pub bytes: usize,
+    /// The start of the payload; empty if it has credentials.
+    pub text: String,
+    /// `None` if the message was lost.
+    pub delivered_ns: Option<u64>,
+    /// The fault that the message triggered.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub fault: Option<u64>,
+}

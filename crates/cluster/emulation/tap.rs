@@ -1,0 +1,268 @@
+//! The tap on a client node: records the messages of the TCP connections that the node opens, and
+//! holds or loses the one that a trigger names. It does no I/O; see `../actions/step.rs` for its use.
+//!
+//! A held stream keeps the first copy of each segment, and loses the retransmissions. Merely dropping
+//! segments would leave the time of delivery to TCP's backoff. A FIN or RST waits behind held data, so
+//! a late request still arrives after its sender has given up.
+
+mod decode;
+mod flow;
+mod segment;
+#[cfg(test)]
+mod tests;
+mod transcript;
+
+use std::collections::BTreeMap;
+use std::net::SocketAddrV4;
+
+use serde_json::{Value, json};
+
+use self::flow::{Flow, Novelty};
+pub(super) use self::segment::VNET_HEAD_BYTES;
+use self::segment::{ACK, RST, SYN, Segment};
+use self::transcript::Transcript;
+use super::protocol::TapRequest;
+use crate::actions::file_trigger::{Hold, HoldEnd};
+use crate::actions::step::{Direction, MessageFault};
+use crate::actions::{Action, ActionCall, ActionReport, Stage};
+use crate::error::Refusal;
+
+/// The addresses of the client and the server.
+type FlowKey = (SocketAddrV4, SocketAddrV4);
+/// A request's id and its result.
+pub(super) type Response = (u64, Result<Value, Refusal>);
+
+#[derive(Default)]
+pub(super) struct Tap {
+    flows: BTreeMap<FlowKey, Flow>,
+    opened: u64,
+    transcript: Transcript,
+    /// The id of each trigger's unanswered `Arm` request, by fault number.
+    armed: BTreeMap<u64, u64>,
+    blocks: BTreeMap<u64, Block>,
+    queue: Vec<Queued>,
+    /// The frames that the switch must send now, each with its server's port.
+    pub frames: Vec<(usize, Direction, Vec<u8>)>,
+    pub responses: Vec<Response>,
+}
+
+/// The place at which a trigger has stopped a stream.
+struct Block {
+    flow: FlowKey,
+    direction: Direction,
+    since_ns: u64,
+    message: Option<usize>,
+    fault: Option<MessageFault>,
+}
+
+struct Queued {
+    flow: FlowKey,
+    direction: Direction,
+    frame: Vec<u8>,
+    end_seq: u32,
+    message: Option<usize>,
+}
+
+impl Tap {
+    /// Examines a frame between the node and the named `peer`. Returns whether the tap has taken it.
+    pub fn take_frame(
+        &mut self,
+        direction: Direction,
+        peer: (usize, &str),
+        frame: &[u8],
+        now_ns: u64,
+    ) -> bool {
+        let Some(segment) = Segment::parse(frame) else {
+            return false;
+        };
+        let (key, back) = match direction {
+            Direction::Request => ((segment.from.addr, segment.to.addr), Direction::Reply),
+            Direction::Reply => ((segment.to.addr, segment.from.addr), Direction::Request),
+        };
+        let opens = direction == Direction::Request && segment.has(SYN) && !segment.has(ACK);
+        if opens
+            && self
+                .flows
+                .get(&key)
+                .is_none_or(|flow| flow.first_seq != segment.seq)
+        {
+            self.opened += 1;
+            self.flows.insert(
+                key,
+                Flow::open(self.opened, (peer.0, peer.1.to_owned()), &segment),
+            );
+        }
+        let Some(flow) = self.flows.get_mut(&key) else {
+            return false;
+        };
+        if flow.is_reset {
+            let reset = Segment::reset(segment.to, segment.from, segment.ack);
+            self.frames
+                .extend((!segment.has(RST)).then(|| (peer.0, back, reset.to_frame())));
+            return true;
+        }
+        let message = match flow.advance(direction, &segment) {
+            Novelty::Early => return true,
+            Novelty::Retransmission => return self.is_blocked(key, direction),
+            Novelty::Empty if !segment.has(RST) => return false,
+            Novelty::Empty => None,
+            Novelty::New(bytes) => flow.read(direction, bytes, now_ns),
+        };
+        let (message, fired) = message
+            .map(|it| self.transcript.record(it))
+            .unwrap_or_default();
+        for (fault, trigger) in fired {
+            self.blocks.insert(
+                fault,
+                Block {
+                    flow: key,
+                    direction,
+                    since_ns: now_ns,
+                    message,
+                    fault: None,
+                },
+            );
+            let report = json!(ActionReport::from(format!("{trigger} with {}", peer.1)));
+            self.responses
+                .extend(self.armed.remove(&fault).map(|id| (id, Ok(report))));
+        }
+        self.queue.push(Queued {
+            flow: key,
+            direction,
+            frame: frame.to_vec(),
+            end_seq: segment.end(),
+            message,
+        });
+        self.deliver_unblocked(now_ns);
+        true
+    }
+
+    /// Handles a request. A trigger is answered when it fires, and everything else at once.
+    pub fn handle(&mut self, id: u64, request: TapRequest, now_ns: u64) {
+        let result = match request {
+            TapRequest::Step(step) => {
+                self.transcript.begin_step(step);
+                self.flows
+                    .values_mut()
+                    .for_each(|flow| flow.last_data = None);
+                Ok(Value::Null)
+            }
+            TapRequest::TakeMessages => Ok(json!(std::mem::take(&mut self.transcript).messages)),
+            TapRequest::Act(call) => {
+                if let (Action::StepTrigger(trigger), Stage::Arm) = (&call.action, call.stage) {
+                    self.transcript.triggers.insert(call.fault, trigger.clone());
+                    self.armed.insert(call.fault, id);
+                    return;
+                }
+                let report = match call.action {
+                    Action::Message(fault) => {
+                        self.run_stage(fault, &call).map(|it| it.to_owned().into())
+                    }
+                    _ => Ok(self.release_trigger(call.fault, now_ns)),
+                };
+                self.deliver_unblocked(now_ns);
+                report.map(|report: ActionReport| json!(report))
+            }
+        };
+        self.responses.push((id, result));
+    }
+
+    fn release_trigger(&mut self, fault: u64, now_ns: u64) -> ActionReport {
+        self.transcript.triggers.remove(&fault);
+        let missed = Refusal::not_verified("the step was not reached");
+        self.responses
+            .extend(self.armed.remove(&fault).map(|id| (id, Err(missed))));
+        let hold = self.blocks.get(&fault).map(|block| Hold {
+            held_ns: now_ns - block.since_ns,
+            end: HoldEnd::Released,
+        });
+        self.blocks
+            .retain(|&other, block| other != fault || block.fault.is_some());
+        ActionReport {
+            summary: String::new(),
+            facts: json!(hold),
+        }
+    }
+
+    fn run_stage(
+        &mut self,
+        fault: MessageFault,
+        call: &ActionCall,
+    ) -> Result<&'static str, Refusal> {
+        if matches!(call.stage, Stage::Heal | Stage::VerifyHealed) {
+            if let Some(block) = self
+                .blocks
+                .remove(&call.fault)
+                .filter(|_| fault == MessageFault::Drop)
+            {
+                self.reset(block.flow);
+            }
+            return Ok("the fault holds no message");
+        }
+        let block = self
+            .blocks
+            .get_mut(&call.fault)
+            .ok_or_else(|| Refusal::not_verified("no message of this node is held"))?;
+        let message = block
+            .message
+            .and_then(|at| self.transcript.messages.get(at));
+        if message.is_none_or(|it| it.delivered_ns.is_some()) {
+            return Err(Refusal::not_verified("the message was delivered"));
+        }
+        let flow = block.flow;
+        if block.fault.replace(fault).is_none() && fault == MessageFault::Reset {
+            self.reset(flow);
+        }
+        Ok(match fault {
+            MessageFault::Drop => "the message is lost, and its connection is silent",
+            MessageFault::Reset => "the message is lost, and its connection was reset",
+            MessageFault::Delay => "the message waits in the switch",
+            MessageFault::Isolate => "all of the client's messages wait in the switch",
+        })
+    }
+
+    fn is_blocked(&self, flow: FlowKey, direction: Direction) -> bool {
+        self.blocks.values().any(|block| match block.fault {
+            None | Some(MessageFault::Delay) => (block.flow, block.direction) == (flow, direction),
+            Some(MessageFault::Drop) => block.flow == flow,
+            Some(MessageFault::Isolate) => true,
+            Some(MessageFault::Reset) => false,
+        })
+    }
+
+    fn deliver_unblocked(&mut self, now_ns: u64) {
+        for queued in std::mem::take(&mut self.queue) {
+            if self.is_blocked(queued.flow, queued.direction) {
+                self.queue.push(queued);
+            } else if let Some(flow) = self.flows.get_mut(&queued.flow) {
+                flow.delivered[queued.direction as usize] = queued.end_seq;
+                if let Some(message) = queued
+                    .message
+                    .and_then(|at| self.transcript.messages.get_mut(at))
+                {
+                    message.delivered_ns = Some(now_ns);
+                }
+                self.frames
+                    .push((flow.peer.0, queued.direction, queued.frame));
+            }
+        }
+    }
+
+    /// Loses what waits on a connection, and resets both of its ends.
+    fn reset(&mut self, key: FlowKey) {
+        self.queue.retain(|queued| queued.flow != key);
+        let Some(flow) = self.flows.get_mut(&key) else {
+            return;
+        };
+        flow.is_reset = true;
+        for direction in [Direction::Request, Direction::Reply] {
+            let side = direction as usize;
+            let reset = Segment::reset(
+                flow.senders[side],
+                flow.senders[1 - side],
+                flow.delivered[side],
+            );
+            self.frames.push((flow.peer.0, direction, reset.to_frame()));
+        }
+    }
+}

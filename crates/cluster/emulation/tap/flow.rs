@@ -1,0 +1,107 @@
+//! One TCP connection of a tapped node: finds its new bytes, and where its messages begin.
+
+use super::decode::{Decoded, Decoder};
+use super::segment::{Endpoint, Segment};
+use crate::actions::step::{Direction, Message};
+
+/// Without a decoder, a silence of this length also begins a message, as before a notification.
+const SILENCE_NS: u64 = 100_000_000;
+const TEXT_BYTES: usize = 1024;
+
+pub(super) struct Flow {
+    pub number: u64,
+    /// The server's port of the switch, and its name.
+    pub peer: (usize, String),
+    /// The sender of each [`Direction`].
+    pub senders: [Endpoint; 2],
+    pub first_seq: u32,
+    /// For each direction, the sequence number after the last byte that was seen, and delivered.
+    seen: [Option<u32>; 2],
+    pub delivered: [u32; 2],
+    pub is_reset: bool,
+    /// The direction and time of the last data in this step.
+    pub last_data: Option<(Direction, u64)>,
+    decoder: Decoder,
+}
+
+/// How a segment relates to those before it.
+pub(super) enum Novelty<'f> {
+    /// It has no data and no flag that takes a sequence number.
+    Empty,
+    Retransmission,
+    /// An earlier segment is missing, which its sender will repeat.
+    Early,
+    New(&'f [u8]),
+}
+
+impl Flow {
+    pub fn open(number: u64, peer: (usize, String), syn: &Segment<'_>) -> Flow {
+        Flow {
+            number,
+            peer,
+            senders: [syn.from, syn.to],
+            first_seq: syn.seq,
+            seen: [None; 2],
+            delivered: [0; 2],
+            is_reset: false,
+            last_data: None,
+            decoder: Decoder::default(),
+        }
+    }
+
+    pub fn advance<'f>(&mut self, direction: Direction, segment: &Segment<'f>) -> Novelty<'f> {
+        if segment.end() == segment.seq {
+            return Novelty::Empty;
+        }
+        let seen = self.seen[direction as usize].get_or_insert(segment.seq);
+        let Ok(repeated) = usize::try_from(seen.wrapping_sub(segment.seq) as i32) else {
+            return Novelty::Early;
+        };
+        if segment.end().wrapping_sub(*seen) as i32 <= 0 {
+            return Novelty::Retransmission;
+        }
+        *seen = segment.end();
+        Novelty::New(segment.payload.get(repeated..).unwrap_or_default())
+    }
+
+    /// The message that these new bytes begin, if they begin one.
+    pub fn read(&mut self, direction: Direction, bytes: &[u8], now_ns: u64) -> Option<Message> {
+        if bytes.is_empty() {
+            return None;
+        }
+        let (command, keep_alive, has_credentials) =
+            match self.decoder.decode(direction == Direction::Request, bytes) {
+                Decoded::Chatter => return None,
+                Decoded::Message {
+                    command,
+                    is_keep_alive,
+                    has_credentials,
+                } => (command, is_keep_alive, has_credentials),
+                Decoded::Opaque => match self.last_data.replace((direction, now_ns)) {
+                    Some((last, at_ns)) if last == direction && now_ns - at_ns < SILENCE_NS => {
+                        return None;
+                    }
+                    _ => Default::default(),
+                },
+            };
+        let shown = if has_credentials {
+            0
+        } else {
+            bytes.len().min(TEXT_BYTES)
+        };
+        Some(Message {
+            at_ns: now_ns,
+            server: self.peer.1.clone(),
+            connection: self.number,
+            direction,
+            step: String::new(),
+            command,
+            nth: 0,
+            keep_alive,
+            bytes: bytes.len(),
+            text: String::from_utf8_lossy(&bytes[..shown]).into_owned(),
+            delivered_ns: None,
+            fault: None,
+        })
+    }
+}

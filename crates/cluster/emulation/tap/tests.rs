@@ -1,0 +1,132 @@
+use super::segment::{Endpoint, FIN};
+use super::*;
+use Direction::{Reply, Request};
+
+/// The client's sequence numbers wrap around during a test.
+const CLIENT_SEQ: u32 = u32::MAX - 2;
+
+/// Sends a segment at this offset of its stream, and returns what the switch delivers.
+fn send(
+    tap: &mut Tap,
+    direction: Direction,
+    offset: u32,
+    flags: u8,
+    payload: &[u8],
+) -> Vec<(u8, Vec<u8>)> {
+    let ends = ["10.9.0.2:4000", "10.9.0.1:7"].map(|addr| Endpoint {
+        mac: [2; 6],
+        addr: addr.parse().unwrap(),
+    });
+    let side = direction as usize;
+    let seq = [CLIENT_SEQ, 500][side].wrapping_add(offset);
+    let frame = Segment {
+        from: ends[side],
+        to: ends[1 - side],
+        seq,
+        ack: 0,
+        flags,
+        payload,
+    }
+    .to_frame();
+    if !tap.take_frame(direction, (0, "n1"), &frame, 1) {
+        tap.frames.push((0, direction, frame));
+    }
+    delivered(tap)
+}
+
+fn delivered(tap: &mut Tap) -> Vec<(u8, Vec<u8>)> {
+    let frames = tap.frames.drain(..);
+    frames
+        .map(|(.., frame)| {
+            Segment::parse(&frame)
+                .map(|it| (it.flags, it.payload.to_vec()))
+                .unwrap()
+        })
+        .collect()
+}
+
+fn act(tap: &mut Tap, action: Action, stage: Stage) {
+    let call = ActionCall {
+        fault: 1,
+        stage,
+        action,
+        services: Vec::new(),
+        data_dir: None,
+    };
+    tap.handle(9, TapRequest::Act(Box::new(call)), 2);
+}
+
+const DATA: &[u8] = &[0xfe; 40];
+
+/// A connection whose second request of `acquire` is held.
+fn holding() -> (Tap, Action) {
+    let mut tap = Tap::default();
+    let trigger = json!({"step": "acquire", "message": "request", "nth": 2});
+    let trigger = Action::StepTrigger(serde_json::from_value(trigger).unwrap());
+    tap.handle(1, TapRequest::Step("acquire".to_owned()), 0);
+    act(&mut tap, trigger.clone(), Stage::Arm);
+    let earlier = [
+        (Request, 0, SYN, &[][..]),
+        (Reply, 0, SYN | ACK, &[]),
+        (Request, 1, ACK, DATA),
+        (Reply, 1, ACK, DATA),
+        (Request, 1, ACK, DATA),
+    ];
+    for (direction, offset, flags, payload) in earlier {
+        assert_eq!(send(&mut tap, direction, offset, flags, payload).len(), 1);
+    }
+    assert_eq!(tap.responses.len(), 1, "a retransmission fired the trigger");
+    assert_eq!(send(&mut tap, Request, 41, ACK, DATA), []);
+    assert!(matches!(tap.responses[1], (9, Ok(_))));
+    (tap, trigger)
+}
+
+#[test]
+fn a_late_request_arrives_once_and_before_the_end_of_its_stream() {
+    let (mut tap, trigger) = holding();
+    act(
+        &mut tap,
+        Action::Message(MessageFault::Delay),
+        Stage::Install,
+    );
+    act(&mut tap, trigger, Stage::Heal);
+    assert_eq!(send(&mut tap, Request, 41, ACK, DATA), []);
+    assert_eq!(send(&mut tap, Request, 81, FIN, &[]), []);
+    assert_eq!(send(&mut tap, Reply, 41, ACK, DATA).len(), 1);
+    act(&mut tap, Action::Message(MessageFault::Delay), Stage::Heal);
+    assert_eq!(
+        delivered(&mut tap),
+        [(ACK, DATA.to_vec()), (FIN, Vec::new())]
+    );
+}
+
+#[test]
+fn a_lost_request_never_arrives_and_both_ends_get_the_reset_that_they_expect() {
+    for fault in [MessageFault::Reset, MessageFault::Drop] {
+        let (mut tap, _) = holding();
+        act(&mut tap, Action::Message(fault), Stage::Install);
+        assert_eq!(tap.frames.is_empty(), fault == MessageFault::Drop);
+        act(&mut tap, Action::Message(fault), Stage::Heal);
+        let numbers = Vec::from_iter(
+            tap.frames
+                .drain(..)
+                .map(|(.., frame)| Segment::parse(&frame).unwrap().seq),
+        );
+        assert_eq!(numbers, [CLIENT_SEQ.wrapping_add(41), 541]);
+        assert_eq!(send(&mut tap, Request, 41, ACK, DATA), [(RST, Vec::new())]);
+        assert_eq!(tap.transcript.messages[2].delivered_ns, None);
+    }
+}
+
+#[test]
+fn a_fault_on_a_released_message_is_not_verified() {
+    let (mut tap, trigger) = holding();
+    act(&mut tap, trigger, Stage::Heal);
+    assert_eq!(delivered(&mut tap), [(ACK, DATA.to_vec())]);
+    act(
+        &mut tap,
+        Action::Message(MessageFault::Drop),
+        Stage::Install,
+    );
+    assert!(tap.responses.last().unwrap().1.is_err());
+}

@@ -1,0 +1,43 @@
+//! The controller's handle to the switch's tap on one client node; see `actions/step.rs`.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use serde::de::DeserializeOwned;
+
+use crate::actions::step::Message;
+use crate::actions::{ActionCall, ActionReport};
+use crate::channel::Peer;
+use crate::emulation::protocol::{SwitchRequest, TapRequest};
+use crate::error::Error;
+
+/// A tap sees the connections that its node opens after the first request.
+#[doc(hidden)]
+#[derive(Debug, Clone)]
+pub struct Tap {
+    pub(crate) switch: Arc<Peer>,
+    pub(crate) node: usize,
+}
+
+impl Tap {
+    /// Counts the node's messages from 1 again, as those of this step.
+    pub async fn begin_step(&self, step: String) -> Result<(), Error> {
+        self.call(TapRequest::Step(step)).await
+    }
+
+    pub async fn take_messages(&self) -> Result<Vec<Message>, Error> {
+        self.call(TapRequest::TakeMessages).await
+    }
+
+    pub async fn act(&self, call: &ActionCall) -> Result<ActionReport, Error> {
+        self.call(TapRequest::Act(Box::new(call.clone()))).await
+    }
+
+    async fn call<T: DeserializeOwned>(&self, request: TapRequest) -> Result<T, Error> {
+        let request = SwitchRequest::Tap {
+            node: self.node,
+            request,
+        };
+        Ok(self.switch.call(request, Bytes::new()).await?.0)
+    }
+}

@@ -1,0 +1,100 @@
+//! Reads the part of a run's plan that says which case it is.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use cluster::actions::step::{Direction, StepTrigger};
+use params::Params;
+use report::result::RunResult;
+use report::results::digest_of;
+use serde::Deserialize;
+
+use crate::sweep::columns::COLUMNS;
+use crate::sweep::record::{Aim, Case, Step, Sweep};
+
+pub(super) const PLAN: &str = "plan.toml";
+
+#[derive(Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(super) struct Plan {
+    pub system: String,
+    pub system_params: Params,
+    pub workload_params: Script,
+    faults: Vec<Fault>,
+}
+
+#[derive(Deserialize)]
+pub(super) struct Script {
+    pub key: String,
+    script: String,
+    rivals: String,
+    variant: String,
+}
+
+#[derive(Deserialize)]
+struct Fault {
+    fault: String,
+    on: StepTrigger,
+    #[serde(default)]
+    params: toml::Table,
+}
+
+impl Plan {
+    /// Reads the plan of the run in `dir`, unless it was changed.
+    pub fn read(dir: &Path, result: &RunResult) -> Result<Plan, String> {
+        #[derive(Deserialize)]
+        struct Suite {
+            cell: (Plan,),
+        }
+        let text =
+            fs::read_to_string(dir.join(PLAN)).map_err(|error| format!("{PLAN}: {error}"))?;
+        if result.digests.get(PLAN) != Some(&digest_of(text.as_bytes())) {
+            return Err("its plan does not match the recorded digest".to_owned());
+        }
+        let suite = toml::from_str::<Suite>(&text);
+        suite
+            .map(|it| it.cell.0)
+            .map_err(|error| format!("its plan is not that of a case: {}", error.message()))
+    }
+
+    pub fn is_of(&self, case: &Case, sweep: &Sweep) -> bool {
+        let Script {
+            script,
+            rivals,
+            variant,
+            ..
+        } = &self.workload_params;
+        let is_default = |it: &String| it.is_empty() || sweep.variants.first() == Some(it);
+        let has_its_fault = match (&case.aim, &self.faults[..]) {
+            (None, []) => true,
+            (Some(aim), [fault]) => fault.is_at(aim, rivals),
+            _ => false,
+        };
+        has_its_fault
+            && *script == case.script
+            && (*variant == case.variant || is_default(variant) && is_default(&case.variant))
+    }
+}
+
+impl Fault {
+    fn is_at(&self, aim: &Aim, rivals: &str) -> bool {
+        let step = Step {
+            step: self.on.step.clone(),
+            is_request: self.on.message == Direction::Request,
+            command: self.on.command.clone(),
+            nth: self.on.nth,
+        };
+        let action = self.params.get("action").and_then(toml::Value::as_str);
+        let planned = (&*aim.column, &*self.fault, action, rivals);
+        step == aim.step
+            && COLUMNS
+                .iter()
+                .any(|it| (it.name, it.fault, it.action, it.rivals) == planned)
+    }
+}
+
+/// The copy of a user's system that a run's plan names, if it is within the sweep in `root`.
+pub(super) fn system_copy(root: &Path, run: &str, system: &str) -> Option<PathBuf> {
+    let dir = root.join(run).join(system).canonicalize().ok()?;
+    dir.starts_with(root.canonicalize().ok()?).then_some(dir)
+}

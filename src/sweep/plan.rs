@@ -1,0 +1,63 @@
+//! Writes a case as the table of a suite, and resolves it like any other.
+
+use params::{SpecError, exact_ns};
+use serde_json::json;
+
+use super::columns::COLUMNS;
+use super::record::Case;
+use crate::suite::{self, Cell};
+
+/// What the quiet conversations have shown about a client.
+#[derive(Clone, Copy, Default)]
+pub struct Pace {
+    /// `None` for the workload's default.
+    pub ttl_ns: Option<u64>,
+    pub is_persistent: bool,
+}
+
+/// The cell of a case on the system of `base`, with `key` as the name of its lock.
+pub fn cell_of(base: &Cell, case: &Case, key: &str, pace: Pace) -> Result<Cell, SpecError> {
+    let system = match base.system.directory() {
+        Some(dir) => std::path::Path::new(".").join(dir).display().to_string(),
+        None => base.system.name().to_owned(),
+    };
+    let mut cell = json!({
+        "id": key,
+        "system": system,
+        "system-params": base.system_params,
+        "nodes": base.cluster.nodes,
+        "workload": workloads::CONVERSATION,
+        "workload-params": { "script": case.script, "variant": case.variant, "key": key, "persistent": pace.is_persistent },
+    });
+    if let Some(ns) = pace.ttl_ns {
+        cell["workload-params"]["ttl"] = exact_ns(ns).into();
+    }
+    if let Some(aim) = &case.aim
+        && let Some(column) = COLUMNS.iter().find(|it| it.name == aim.column)
+    {
+        let (step, message) = (
+            &aim.step,
+            if aim.step.is_request {
+                "request"
+            } else {
+                "reply"
+            },
+        );
+        let on = json!({ "step": step.step, "message": message, "command": step.command, "nth": step.nth });
+        let mut fault = json!({ "on": on, "fault": column.fault, "target": "trigger" });
+        if let Some(action) = column.action {
+            fault["params"] = json!({ "action": action });
+        }
+        if let Some(ns) = pace.ttl_ns.filter(|_| column.is_brief) {
+            fault["for"] = exact_ns(ns / 10).into();
+        }
+        (cell["faults"], cell["workload-params"]["rivals"]) =
+            (json!([fault]), column.rivals.into());
+    }
+    let table = toml::Table::try_from(cell).expect("resolved settings came from TOML");
+    Ok(
+        suite::parse("sweep", &suite::suite_of_one_cell("sweep", table))?
+            .cells
+            .remove(0),
+    )
+}

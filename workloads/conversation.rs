@@ -1,0 +1,138 @@
+//! `conversation`: one short, scripted use of a lock, for a fault at one of its steps. `script.rs` has
+//! what each client does, and `player.rs` performs it.
+
+mod player;
+mod script;
+#[cfg(test)]
+mod tests;
+
+use history::Meaning;
+use params::{Param, ParamKind};
+use serde_json::{Map, json};
+
+pub use self::player::FAULT_BEGAN;
+use crate::declaration::Declaration;
+use crate::generator::Generator;
+use crate::spec::WorkloadSpec;
+use crate::workload::{HOLDER_KEY, Placement};
+
+/// The name of the workload whose runs are the cases of a sweep.
+pub const CONVERSATION: &str = "conversation";
+/// The values of the parameter `script`.
+pub const SCRIPTS: &[&str] = &["alone", "waits", "gives-up", "waits-long", "contended"];
+
+const PARAMS: &[Param] = &[
+    Param {
+        name: "script",
+        kind: ParamKind::Choice(SCRIPTS),
+        about: "the situation in which c1 asks for the lock",
+    },
+    Param {
+        name: "rivals",
+        kind: ParamKind::Choice(&["stay", "leave", "absent"]),
+        about: "whether a rival that gets the lock during a fault keeps it beyond the fault's end, releases it soon, or none competes",
+    },
+    Param {
+        name: "ttl",
+        kind: ParamKind::Duration {
+            default: "2s",
+            least: "500ms",
+            most: "2m",
+        },
+        about: "the lease, which also sets the pace of the script",
+    },
+    Param {
+        name: "expiry",
+        kind: ParamKind::Duration {
+            default: "0s",
+            least: "0s",
+            most: "1h",
+        },
+        about: "how long an abandoned lock may stay taken, if that is longer than the lease; a suite derives it from the system",
+    },
+    Param {
+        name: "key",
+        kind: ParamKind::Text("L0000"),
+        about: "the name of the lock",
+    },
+    Param {
+        name: "variant",
+        kind: ParamKind::Text(""),
+        about: "one of the ways of use that the client declares; empty for its first",
+    },
+    Param {
+        name: "persistent",
+        kind: ParamKind::Bool(false),
+        about: "whether c1 repeats its acquire until it is granted, for a client that stays in the queue after a refusal",
+    },
+];
+
+const DETAILS: &str = "\
+`schism sweep` runs this workload once for each step and fault. The subject is on `c1`, and its rivals are on `c2`. Each first takes a lock
+of its own, to open its connections. The run ends with the script, and has no protected resource.
+
+| script | what c1 does |
+|---|---|
+| `alone` | takes the free lock, holds it for more than a lease, and releases it |
+| `waits` | waits until a rival releases the lock |
+| `gives-up` | waits briefly while a rival holds the lock, and gives up |
+| `waits-long` | waits for two leases, and then holds the lock for more than one |
+| `contended` | is refused without waiting, while a second rival keeps trying for two leases |
+
+The rivals compete from the start of a fault. After an error c1 stays alive and idle, except that it repeats a release whose outcome is
+unknown. Afterwards a rival must get the lock, and c1 must get it again and keep it for more than a lease.
+";
+
+pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {
+    name: CONVERSATION,
+    about: "One client takes, holds and releases a lock once, under a fault at one step; detects two holders, orphaned locks and late signals of a loss.",
+    details: DETAILS,
+    params: PARAMS,
+    validate: |_| Ok(()),
+    functions: |_| {
+        vec![
+            ("acquire", Meaning::Acquire),
+            ("renew", Meaning::Renew),
+            ("release", Meaning::Release),
+        ]
+    },
+    declaration: |_| {
+        let declaration = Declaration {
+            is_scripted: true,
+            min_ok: Some(1),
+            ..Declaration::default()
+        };
+        declaration.promise(&Vec::from_iter(PARAMS.iter().map(|param| param.name)))
+    },
+    client_checks: Some(crate::client_checks::leases::single_lock_checks),
+    checkers: |_| {
+        vec![
+            "mutual-exclusion",
+            "lease-early",
+            "lease-stuck",
+            "loss-notice",
+            "coverage",
+        ]
+    },
+    header_params: |params| {
+        let entries = [
+            ("ttl_ms", json!(params.duration_ms("ttl"))),
+            ("variant", json!(params.text("variant"))),
+            (HOLDER_KEY, json!(params.text("key"))),
+            ("evidence", json!("claims")),
+            (
+                "free_within_ms",
+                json!(player::free_within_ns(params) / 1_000_000),
+            ),
+        ];
+        Map::from_iter(entries.map(|(name, value)| (name.to_owned(), value)))
+    },
+    placement: |_| Placement {
+        client_nodes: 2,
+        processes_per_node: 3,
+    },
+    vault: None,
+    generator: |params, _| player::Player::new(params).boxed(),
+    final_generator: None,
+    recovery_probe: None,
+};

@@ -1,0 +1,166 @@
+//! What each client of a conversation does. Durations are in leases.
+
+use params::Params;
+
+/// The threads of the subject on c1, of its two rivals on c2, and of a bystander there.
+pub(super) const THREADS: [usize; 4] = [0, 1, 3, 5];
+/// The bystander only tries a lock that nobody else gets, which tells an orphaned lock from a free one.
+pub(super) const BYSTANDER: usize = 3;
+/// Longer than any conversation keeps a client waiting.
+const LONG_WAIT: f64 = 15.0;
+
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub(super) enum Line {
+    /// One acquire that may wait this long.
+    Ask(f64),
+    /// Acquires that may each wait this long, until one is granted.
+    Insist(f64),
+    /// Renews while waiting, if the client has the lock.
+    Wait(Cue),
+    /// Like `Wait`, but ends at once if the client does not have the lock.
+    Hold(Cue),
+    /// Releases a granted lock, even a lost one.
+    Release,
+    Reach(Mark),
+    /// Skips this many lines if no fault has begun.
+    IfFaulted(usize),
+    /// Ends the warm-up, in which each client has its own key.
+    UseSharedKey,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub(super) enum Cue {
+    For(f64),
+    /// This long after the end of the faults; at once if none has begun.
+    Healed(f64),
+    /// Every client whose script has the mark has reached it.
+    All(Mark),
+    /// A fault has begun, or the subject has finished without one.
+    Fault,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Mark {
+    Warm,
+    Ready,
+    SubjectDone,
+    AllDone,
+    FoundFree,
+    SubjectBack,
+}
+
+/// By then the subject has had more than a lease to learn what happened.
+const CALM: f64 = 1.5;
+
+/// The lines of the subject, the two rivals and the bystander.
+pub(super) fn lines(params: &Params) -> [Vec<Line>; 4] {
+    use {Cue::*, Line::*, Mark::*};
+    let (script, rivals) = (params.text("script"), params.text("rivals"));
+    let (wait, hold, rival_holds) = match script {
+        "alone" => (LONG_WAIT, 1.1, None),
+        "waits" => (LONG_WAIT, 0.2, Some(0.6)),
+        "gives-up" => (0.2, 0.2, Some(0.8)),
+        "waits-long" => (LONG_WAIT, 1.1, Some(2.0)),
+        _ => (0.0, 0.2, Some(2.0)),
+    };
+    let stay = Hold(if rivals == "stay" {
+        Healed(CALM + 0.25)
+    } else {
+        For(0.0)
+    });
+    let compete = [
+        Wait(Fault),
+        IfFaulted(4),
+        Insist(LONG_WAIT),
+        Hold(For(0.2)),
+        stay,
+        Release,
+    ];
+    let compete = if rivals == "absent" {
+        &[][..]
+    } else {
+        &compete
+    };
+    // Holding three locks at once shows that the client keeps keys apart, as cases that share a server need.
+    let warm_up = [
+        Insist(LONG_WAIT),
+        Reach(Warm),
+        Wait(All(Warm)),
+        Release,
+        Wait(For(0.05)),
+        UseSharedKey,
+    ];
+    let [mut subject, mut first, mut second] = [(); 3].map(|()| warm_up.to_vec());
+
+    let ask = if params.bool("persistent") {
+        Insist(wait)
+    } else {
+        Ask(wait)
+    };
+    subject.extend([
+        Wait(All(Ready)),
+        ask,
+        Hold(For(hold)),
+        Hold(Healed(CALM)),
+        Release,
+    ]);
+    // Some libraries clean up in the background.
+    subject.extend([
+        Wait(For(0.15)),
+        Reach(SubjectDone),
+        Reach(AllDone),
+        IfFaulted(5),
+        Wait(All(FoundFree)),
+    ]);
+    subject.extend([
+        Insist(LONG_WAIT),
+        Reach(SubjectBack),
+        Hold(For(1.5)),
+        Release,
+        Reach(SubjectBack),
+    ]);
+
+    match rival_holds {
+        Some(leases) => first.extend([
+            Insist(LONG_WAIT),
+            Reach(Ready),
+            Hold(For(leases)),
+            stay,
+            Release,
+        ]),
+        None => first.extend([Reach(Ready)].iter().chain(compete)),
+    }
+    first.extend([
+        Reach(AllDone),
+        Wait(All(SubjectBack)),
+        IfFaulted(2),
+        Insist(LONG_WAIT),
+        Release,
+    ]);
+
+    second.push(Reach(Ready));
+    match script {
+        "contended" => second.extend([
+            Wait(All(Ready)),
+            Wait(For(0.02)),
+            Insist(0.0),
+            Hold(For(0.2)),
+            Release,
+        ]),
+        _ => second.extend(compete),
+    }
+    second.extend([
+        Reach(AllDone),
+        Wait(All(AllDone)),
+        Wait(Healed(CALM)),
+        Insist(LONG_WAIT),
+        Release,
+        Reach(FoundFree),
+    ]);
+    [
+        subject,
+        first,
+        second,
+        vec![UseSharedKey, Insist(0.0), Release],
+    ]
+}

@@ -1,0 +1,67 @@
+use params::Params;
+use serde_json::Value;
+
+use super::*;
+use crate::driver::{Driver, Step};
+use crate::generator::{Outcome, Update};
+use crate::holder::FAULT_ENDED;
+
+const MS: u64 = 1_000_000;
+
+/// The threads that get the lock, and the duration. With `fault`, one lasts from 0.3 s to 4.3 s. With
+/// `leaks`, the subject's release frees nothing.
+fn play(script: &str, fault: bool, leaks: bool) -> (Vec<usize>, u64) {
+    let params = Params::resolve(PARAMS, [("script".to_owned(), json!(script))]).unwrap();
+    let mut driver = Driver::new(player::Player::new(&params).boxed(), 6);
+    let (mut is_held, mut grants) = (false, Vec::new());
+    for ms in 0..60_000 {
+        let event = [(300, FAULT_BEGAN), (4_300, FAULT_ENDED)]
+            .into_iter()
+            .find(|it| fault && it.0 == ms);
+        if let Some((_, f)) = event {
+            driver.report(&Update::unasked(ms * MS, f, &Value::Null));
+        }
+        let op = match driver.step(ms * MS) {
+            Step::Invoke(op) => op,
+            Step::Wait(_) => continue,
+            Step::Done => return (grants, ms),
+        };
+        let mut outcome = Outcome::Ok;
+        match op.f {
+            _ if op.key != "L0000" => {}
+            "acquire" if std::mem::replace(&mut is_held, true) => outcome = Outcome::Fail,
+            "acquire" => grants.push(op.thread),
+            "release" => is_held = leaks && op.thread == 0,
+            _ => {}
+        }
+        driver.report(&Update {
+            thread: op.thread,
+            key: &op.key,
+            outcome,
+            ..Update::unasked(ms * MS, op.f, &Value::Null)
+        });
+    }
+    panic!("`{script}` did not end");
+}
+
+#[test]
+fn a_quiet_conversation_ends_once_a_rival_has_found_the_lock_free() {
+    assert_eq!(play("alone", false, false).0, [0, 3]);
+    assert_eq!(play("gives-up", false, false).0, [1, 3]);
+    assert_eq!(play("contended", false, false).0, [1, 3, 3]);
+}
+
+#[test]
+fn after_a_fault_the_subject_must_get_the_lock_again() {
+    for script in SCRIPTS {
+        let (grants, _) = play(script, true, false);
+        assert!(grants.ends_with(&[3, 0, 1]), "{script}: {grants:?}");
+    }
+}
+
+#[test]
+fn a_standstill_ends_the_conversation_after_its_bound() {
+    let (grants, ms) = play("alone", false, true);
+    assert_eq!(grants, [0]);
+    assert!((12_000..13_000).contains(&ms), "{ms}");
+}
