@@ -26,7 +26,6 @@ final class Client implements Schism.Client {
     private final long ttlMs = ((Number) ((Map<?, ?>) Schism.hello.get("params")).get("ttl_ms")).longValue();
     private final Duration lease = Duration.ofSeconds((ttlMs + 999) / 1000);
     private final Duration renewDeadline = lease.multipliedBy(2).dividedBy(3);
-    private final String identity = UUID.randomUUID().toString();
     private Candidacy term;
 
     /** One run of an elector, which cannot be started again. */
@@ -42,6 +41,8 @@ final class Client implements Schism.Client {
                 op.lost();
                 stopped.countDown();
             };
+            // A released Lease keeps its holder for a second, so one that kept its identity would always win again.
+            var identity = UUID.randomUUID().toString();
             var config = new LeaderElectionConfigBuilder().withName(op.key())
                 .withLock(new LeaseLock("default", op.key().toLowerCase(Locale.ROOT), identity))
                 .withLeaseDuration(lease).withRenewDeadline(renewDeadline).withRetryPeriod(lease.dividedBy(10))
