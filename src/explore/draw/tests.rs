@@ -275,3 +275,19 @@ fn no_fault_waits_for_the_syncs_of_a_system_that_makes_none() {
         );
     }
 }
+
+#[test]
+fn the_trials_of_a_library_with_a_signal_check_it_and_so_do_their_plans() {
+    use crate::explore::runner::CLAIMS;
+    use crate::explore::space::{CHECKER_PARAMS, set_param};
+    let mut space = space(&["lock"], &["kill"], &[1]);
+    assert!(!space.is_library());
+    space.functions.drain(..3);
+    assert!(space.is_library());
+    let fixed = &mut space.workloads[0].fixed;
+    set_param(fixed, CHECKER_PARAMS, CLAIMS.0, CLAIMS.1);
+    let cell = draw_trials(&space, &Search::default(), 1).remove(0).cell;
+    let plan = cell.with_drawn_plan(cell.seed.unwrap()).unwrap();
+    let replayed = space.resolve_plan(&plan.to_toml(0, &[])).unwrap();
+    assert!(cell.is_asserted("loss-notice") && replayed.is_asserted("loss-notice"));
+}
