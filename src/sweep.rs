@@ -9,6 +9,7 @@
 //!
 //! All results are in a [`record::Sweep`], which `store` writes.
 
+mod admission;
 pub mod columns;
 pub mod findings;
 mod lanes;

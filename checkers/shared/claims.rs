@@ -18,6 +18,7 @@ use history::{EventRef, History};
 
 pub use self::standstills::SCRIPT_ENDED;
 pub(crate) use self::standstills::check_standstills;
+use self::standstills::thread_name;
 pub use self::wire::MESSAGE;
 use crate::words::{self, Story};
 use crate::{Findings, Subject, ViolationKind, actors};
@@ -30,7 +31,7 @@ const LATE_SIGNAL: ViolationKind = ViolationKind::new("late-signal", "Late signa
 /// A signal may follow the successor's grant by this share of the lease, because timers differ.
 const SIGNAL_TOLERANCE: u64 = 10;
 /// A host that takes this share of a lease from a node may cost a healthy holder its lock.
-const HOST_TOLERANCE: u64 = 5;
+const HOST_TOLERANCE: u64 = 3;
 
 pub(crate) fn applies(history: &History) -> bool {
     history.header.param_str("evidence") == Some("claims")
@@ -120,12 +121,12 @@ impl<'h> Claims<'h> {
             .count(count, self.holds.holds.len() as u64)
     }
 
-    /// The faults that may have touched a hold by this time. A session may be a lease older than its
-    /// acquire.
+    /// The faults that may have touched a hold by this time. A lease after a fault, the library must
+    /// know what has become of its session.
     fn faults_on(&self, hold: &Hold<'h>, until: u64) -> impl Iterator<Item = &Fault<'h>> {
         let (node, from) = (
             actors::node(self.history, hold.granted.process()),
-            hold.acquire.start(),
+            hold.granted.time(),
         );
         self.faults.iter().filter(move |fault| {
             fault.begin_time() <= until
@@ -191,7 +192,7 @@ impl<'h> Claims<'h> {
                 format!(", although the server answered {command} during that hold")
             }
         };
-        let (old, new) = (words::who(first.granted), words::who(second.granted));
+        let (old, new) = (thread_name(first.granted), thread_name(second.granted));
         let renewals = [first, second].into_iter().filter_map(|hold| {
             hold.renewals
                 .iter()
@@ -205,7 +206,15 @@ impl<'h> Claims<'h> {
             renewals,
             format!("{new} got the lock while {old} held it{why}"),
         );
-        Some(self.unless_host(found, self.renews_itself && self.was_delayed(at)))
+        // A holder whose lease the host had cost it would not go on claiming it for another lease.
+        let is_confirmed = first
+            .renewals
+            .last()
+            .is_some_and(|it| it.op.start().saturating_sub(at) > self.ttl);
+        Some(self.unless_host(
+            found,
+            self.renews_itself && !is_confirmed && self.was_delayed(at),
+        ))
     }
 
     fn unnoticed_loss(&self, loser: &Hold<'h>, winner: &Hold<'h>) -> Option<Findings> {
@@ -242,7 +251,7 @@ impl<'h> Claims<'h> {
         if claim.start().saturating_sub(from) <= bound {
             return None;
         }
-        let (old, new) = (words::who(loser.granted), words::who(winner.granted));
+        let (old, new) = (thread_name(loser.granted), thread_name(winner.granted));
         let late = words::span(claim.start() - winner.granted.time());
         let found = self.explain(
             kind,
@@ -273,7 +282,7 @@ impl<'h> Claims<'h> {
         let after = words::span(end.time().saturating_sub(hold.granted.time()));
         let what = format!(
             "{} lost the lock {after} after its grant, without a fault of its own",
-            words::who(end)
+            thread_name(end)
         );
         Some(self.unless_host(
             self.explain(HEALTHY_HOLDER, &[hold], None, what),
@@ -303,7 +312,7 @@ impl<'h> Claims<'h> {
     ) -> Findings {
         let mut story = Story::default();
         for hold in holds {
-            let who = words::who(hold.granted);
+            let who = thread_name(hold.granted);
             story.add(hold.acquire.invoke, format!("{who} asks for the lock"));
             story.add(hold.granted, format!("{who} gets it"));
             if let Some((end, End::Lost | End::RenewRefused)) = hold.end {
@@ -313,7 +322,10 @@ impl<'h> Claims<'h> {
         for renewal in renewals {
             story.add(
                 renewal,
-                format!("{} is told that it still has the lock", words::who(renewal)),
+                format!(
+                    "{} is told that it still has the lock",
+                    thread_name(renewal)
+                ),
             );
         }
         story.add_faults_within(self.history);

@@ -47,6 +47,8 @@ const RESPONSE_SLACK: u64 = 500_000_000;
 const DEAD_CLIENT_DELAY: u64 = 100_000_000;
 /// The longest that the driver sleeps without checking its clock, in nanoseconds.
 const TICK_NS: u64 = 20_000_000;
+/// Nothing reads a script's history while it grows, and a sweep has dozens of drivers.
+const SCRIPTED_TICK_NS: u64 = 1_000_000_000;
 /// How long to wait for late replies once no other operation is open, in nanoseconds.
 const LATE_WITHIN: u64 = 2_000_000_000;
 
@@ -224,9 +226,14 @@ impl Driver {
                 }
                 break;
             };
-            let wake = wake
-                .min(self.next_deadline())
-                .min(self.clock.now() + TICK_NS);
+            let wake = wake.min(self.next_deadline()).min(
+                self.clock.now()
+                    + if self.is_scripted {
+                        SCRIPTED_TICK_NS
+                    } else {
+                        TICK_NS
+                    },
+            );
             let sleep = tokio::time::sleep_until(self.clock.instant(wake).into());
             tokio::select! {
                 biased;

@@ -258,6 +258,10 @@ impl Cell {
                     };
                     expiry_ns + lease_ns.max(2 * ns("backoff") + ns("check-to-write-pause"))
                 });
+        // A script is about its clients, which need no election.
+        if let Some(ns) = takeover_ns.filter(|_| self.is_scripted()) {
+            return ns;
+        }
         (2 * self.timing().longest_ns()).max(takeover_ns.unwrap_or(0))
             + 2 * self.schedule.command_ns
     }

@@ -8,7 +8,7 @@ pub struct Column {
     pub action: Option<&'static str>,
     /// The parameter `rivals` of the workload.
     pub rivals: &'static str,
-    /// Whether the fault lasts for a tenth of the lease, instead of outlasting it.
+    /// Whether the fault lasts for a third of the lease, instead of outlasting it.
     pub is_brief: bool,
     /// A fault on the whole client at a request would repeat the one at its reply.
     pub at_requests: bool,
@@ -51,7 +51,7 @@ pub const COLUMNS: &[Column] = &[
     },
     Column {
         name: "slow",
-        about: "the reply is a tenth of a lease late, and no rival competes",
+        about: "the reply is a third of a lease late, and no rival competes",
         rivals: "absent",
         is_brief: true,
         at_requests: false,

@@ -9,6 +9,7 @@ use systems::protocol::LockUse;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::task::JoinSet;
 
+use super::admission::{Admission, PACE, has_free_memory};
 use crate::events::Events;
 use crate::run::RunSpec;
 use crate::run::shared::{Lane, SharedServers};
@@ -16,8 +17,6 @@ use crate::suite::{Cell, fresh_seed};
 
 /// A case mostly sleeps, so the number of lanes hardly depends on the cores.
 pub(super) const LANES: usize = 48;
-/// With less free memory, no further clients start while others run.
-const FREE_KIB_MIN: u64 = 1 << 20;
 
 pub(super) struct Job {
     /// The index of its case.
@@ -39,6 +38,7 @@ pub(super) struct Lanes {
     running: JoinSet<(Lane, Job, RunResult)>,
     /// Starting clients must not starve the running ones.
     starting: Arc<Semaphore>,
+    admission: Admission,
 }
 
 fn handshake_of(job: &Job) -> String {
@@ -59,18 +59,6 @@ fn spec_in(dir: PathBuf, cell: &Cell, cancel: &watch::Receiver<bool>) -> Result<
         cancel: cancel.clone(),
         events,
     })
-}
-
-fn has_free_memory() -> bool {
-    let info = std::fs::read_to_string("/proc/meminfo").unwrap_or_default();
-    let free = info.lines().find_map(|line| {
-        line.strip_prefix("MemAvailable:")?
-            .split_whitespace()
-            .next()?
-            .parse::<u64>()
-            .ok()
-    });
-    free.is_none_or(|kib| kib > FREE_KIB_MIN)
 }
 
 impl Lanes {
@@ -102,6 +90,7 @@ impl Lanes {
                 .map(|number| (Lane::new(number), String::new()))
                 .collect(),
             running: JoinSet::new(),
+            admission: Admission::new(),
             starting: Semaphore::new((crate::batch::cores() / 2).max(1)).into(),
         })
     }
@@ -114,29 +103,11 @@ impl Lanes {
     /// Starts jobs until one finishes; `None` if there is none.
     pub async fn next(&mut self) -> Result<Option<(Job, RunResult)>, String> {
         while self.remaining() > 0 {
-            let mut warm = self
-                .idle
-                .iter()
-                .enumerate()
-                .filter(|(_, (lane, _))| lane.is_warm());
-            let fitting = |hello: &String| {
-                self.queue
-                    .iter()
-                    .position(|job| !job.is_fresh && handshake_of(job) == *hello)
-            };
-            if let Some((lane, job)) = warm.find_map(|(at, (_, hello))| Some((at, fitting(hello)?)))
-            {
-                self.launch(lane, job, None)?;
-                continue;
+            if !self.queue.is_empty() && self.admission.admits(self.running.len()) {
+                self.launch_next()?;
             }
-            let may_start = !self.queue.is_empty()
-                && !self.idle.is_empty()
-                && (self.running.is_empty() || has_free_memory());
             tokio::select! {
-                Ok(permit) = self.starting.clone().acquire_owned(), if may_start => {
-                    let cold = self.idle.iter().position(|(lane, _)| !lane.is_warm());
-                    self.launch(cold.unwrap_or(0), 0, Some(permit))?;
-                }
+                () = tokio::time::sleep(PACE), if !self.queue.is_empty() => {}
                 Some(joined) = self.running.join_next() => {
                     let (lane, job, result) = joined.map_err(|error| format!("a run panicked: {error}"))?;
                     self.lock_use = lane.lock_use.clone();
@@ -146,6 +117,31 @@ impl Lanes {
             }
         }
         Ok(None)
+    }
+
+    /// Starts a job on clients that are running already, or else the first job on new ones.
+    fn launch_next(&mut self) -> Result<(), String> {
+        let mut warm = self
+            .idle
+            .iter()
+            .enumerate()
+            .filter(|(_, (lane, _))| lane.is_warm());
+        let fitting = |hello: &String| {
+            self.queue
+                .iter()
+                .position(|job| !job.is_fresh && handshake_of(job) == *hello)
+        };
+        let reuse = warm.find_map(|(at, (_, hello))| Some((at, fitting(hello)?)));
+        let wants_new = reuse.is_none() || self.queue[0].is_fresh;
+        if wants_new
+            && !self.idle.is_empty()
+            && (self.running.is_empty() || has_free_memory())
+            && let Ok(permit) = self.starting.clone().try_acquire_owned()
+        {
+            let cold = self.idle.iter().position(|(lane, _)| !lane.is_warm());
+            return self.launch(cold.unwrap_or(0), 0, Some(permit));
+        }
+        reuse.map_or(Ok(()), |(lane, job)| self.launch(lane, job, None))
     }
 
     fn launch(

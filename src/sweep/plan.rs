@@ -49,7 +49,7 @@ pub fn cell_of(base: &Cell, case: &Case, key: &str, pace: Pace) -> Result<Cell, 
             fault["params"] = json!({ "action": action });
         }
         if let Some(ns) = pace.ttl_ns.filter(|_| column.is_brief) {
-            fault["for"] = exact_ns(ns / 10).into();
+            fault["for"] = exact_ns((ns / 3).next_multiple_of(1_000_000)).into();
         }
         (cell["faults"], cell["workload-params"]["rivals"]) =
             (json!([fault]), column.rivals.into());

@@ -421,7 +421,9 @@ impl Scheduler<'_> {
     fn status_of(&self, job: &Job, result: &RunResult) -> Status {
         let faults = Vec::from_iter(job.cell.nemesis.faults.iter().map(|it| it.fault.name()));
         Status::of(result, |fingerprint| {
-            job.cell.system.documented_behaviour_with(fingerprint, &faults, &job.cell.system_params)
+            job.cell
+                .system
+                .documented_behaviour_with(fingerprint, &faults, &job.cell.system_params)
         })
     }
 

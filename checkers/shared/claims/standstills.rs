@@ -8,7 +8,7 @@ use analysis::host::downgrade_for_host_problem;
 use analysis::host::runnable::RunnableTime;
 use analysis::host_problems::workload_end_time;
 use analysis::spans::{complement, join, within};
-use history::{History, Op, ValueRef, is_grant};
+use history::{EventRef, History, Op, Process, ValueRef, is_grant};
 
 use crate::words::{self, Story};
 use crate::{Actors, Findings, Reason, Subject, Violation, ViolationKind};
@@ -26,6 +26,21 @@ pub(super) fn is_warm_up(op: Op<'_>) -> bool {
     let header = &op.invoke.history().header;
     header.params.contains_key(FREE_WITHIN)
         && op.invoke.key().and_then(ValueRef::as_str) != header.param_str("holder_key")
+}
+
+/// A client as the report's timeline names it. Its process number changes after each unknown outcome.
+pub(super) fn thread_name(event: EventRef<'_>) -> String {
+    let (history, process) = (event.history(), event.process());
+    match (
+        crate::node_of_process(history, process),
+        process,
+        history.header.param_u64("threads"),
+    ) {
+        (Some((node, false)), Process::Number(number), Some(threads @ 1..)) => {
+            format!("{node} thread {}", number % threads)
+        }
+        _ => words::who(event),
+    }
 }
 
 fn is_granted(op: &Op<'_>) -> bool {
@@ -92,7 +107,8 @@ pub(crate) fn check_standstills(history: &History) -> Option<Findings> {
             .find(|op| is_granted(op) && end_of(op) == to);
         let (from, to) = wait(calls);
         let violation = Findings::invalid(explain(history, &ops, calls, served, (from, to)));
-        found.push(match host.between(from, to) > bound {
+        // Part of the bound is the expiry of a lease, which needs no CPU.
+        found.push(match host.between(from, to) > bound / 3 * 2 {
             true => violation,
             false => downgrade_for_host_problem(violation, &host.description),
         });
@@ -134,7 +150,7 @@ fn explain(
     (from, to): (u64, u64),
 ) -> Violation {
     let (call, waited, mut story) = (calls[0], words::span(to - from), Story::default());
-    let who = words::who(call.invoke);
+    let who = thread_name(call.invoke);
     let (kind, what) = match served {
         _ if call.f() != "acquire" => (
             STUCK_CLIENT,
@@ -173,7 +189,7 @@ fn explain(
             };
             story.add(
                 end,
-                format!("the last {} of {} {outcome}", op.f(), words::who(end)),
+                format!("the last {} of {} {outcome}", op.f(), thread_name(end)),
             );
         }
     }

@@ -47,6 +47,14 @@ const BOTH: &str = "0-10 A acquire L null -> null\n1100-3000 B acquire L null ->
 fn only_a_holder_with_a_fault_may_lose_its_lock() {
     assert_eq!(judge(BOTH), ["two-holders"]);
     assert!(under("degraded", BOTH).is_empty());
+    let granted_at = |ms| {
+        under(
+            "frozen",
+            &format!("0-10 B acquire L null -> null\n900-{ms} A acquire L null -> null"),
+        )
+    };
+    assert!(granted_at(7000).is_empty());
+    assert_eq!(granted_at(7001), ["two-holders"]);
     let lost = "0-10 A acquire L null -> null\n3000 A lost L";
     assert_eq!(judge(lost), ["healthy-holder"]);
     assert!(under("degraded", lost).is_empty());

@@ -87,6 +87,12 @@ impl VitalsCollector {
     }
 
     async fn sample_run_queue_delays(&self) -> Result<(), Refusal> {
+        if SAMPLING
+            .try_lock()
+            .is_ok_and(|due_ns| crate::clock::monotonic_ns() < *due_ns)
+        {
+            return Ok(());
+        }
         let (services, waits) = (Arc::clone(&self.services), Arc::clone(&self.waits));
         run_blocking(move || {
             // Samples that were added out of order would count waits twice.

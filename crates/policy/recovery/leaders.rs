@@ -10,6 +10,8 @@ use crate::evidence::Evidence;
 /// Whether the servers' leader reports are the only evidence of availability in this run.
 pub(super) fn has_only_leader_reports(history: &History) -> bool {
     Operations::of(&history.header).is_some_and(|declared| declared.functions.is_empty())
+// A script declares no units of progress, but has requests.
+&& history.ops_of(&["acquire"]).next().is_none()
         && !crate::observed::is_run_of_observed_application(history)
 }
 
