@@ -266,7 +266,10 @@ impl<'h> Claims<'h> {
         let (end, _) = hold
             .end
             .filter(|(_, why)| matches!(why, End::Lost | End::RenewRefused))?;
-        // After a wait, the lease is younger than the request.
+        // After a wait, the lease is younger than the request, unless a fault on another client blocked the server.
+        let was_blocked = self.faults.iter().any(|it| {
+            it.begin_time() <= hold.granted.time() && hold.acquire.start() <= it.end_time()
+        });
         let young = hold
             .granted
             .time()
@@ -275,7 +278,7 @@ impl<'h> Claims<'h> {
             .deadline(Drift::of_header(self.history))
             .filter(|_| !self.renews_itself);
         if !self.is_healthy(hold, end.time())
-            || deadline.is_some_and(|it| it.max(young) <= end.time())
+            || deadline.is_some_and(|it| it <= end.time() && (was_blocked || young <= end.time()))
         {
             return None;
         }

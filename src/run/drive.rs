@@ -96,7 +96,7 @@ pub struct Driver {
     pub sends_bursts: bool,
     views: LeaderViews,
     pub steps: Steps,
-    /// Whether the generator follows a script, and so is told when a fault begins.
+    /// Whether the generator follows a script, whose end ends the run.
     pub is_scripted: bool,
     event: Event,
     stats: DriveStats,
@@ -511,9 +511,7 @@ impl Driver {
                 generator_driver.report(&Update { thread, ..update });
             }
         };
-        if self.is_scripted
-            && FaultRecord::of(&event).is_some_and(|it| it.phase == Some(FaultPhase::Begin))
-        {
+        if is_observed && event.f == workloads::FAULT_BEGAN {
             tell_all_threads(Update::unasked(now, workloads::FAULT_BEGAN, &Value::Null));
         }
         let ended = FaultRecord::of(&event).filter(|it| it.phase == Some(FaultPhase::End));

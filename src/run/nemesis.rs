@@ -104,6 +104,7 @@ pub(super) fn build_nemesis(
         leaders: state.leaders.clone(),
         holder: state.holders.clone(),
         application: shared.application.clone(),
+        script: cell.is_scripted().then(|| shared.sink.clone()),
     };
     let supervisor = system.supervisor().clone();
     let (sink, events) = (shared.sink.clone(), run.events.clone());
@@ -285,6 +286,8 @@ struct LiveTargets {
     leaders: LeaderTracker,
     holder: HolderTracker,
     application: Option<ObservedLog>,
+    /// Tells a script of a fault at once. It might end before the fault has been verified.
+    script: Option<tokio::sync::mpsc::UnboundedSender<history::Event>>,
 }
 
 #[async_trait]
@@ -339,6 +342,17 @@ impl Targets for LiveTargets {
     fn chosen(&self, fault: u64, processes: &[(String, String)]) {
         let mut events = lock_fault_events(&self.fault_events);
         events.victims.insert(fault, processes.to_vec());
+        if let Some(sink) = &self.script {
+            let (process, kind) = (history::Process::observer(), history::Kind::Info);
+            // The recorder is gone only during teardown.
+            let _ = sink.send(history::Event::new(
+                0,
+                process,
+                kind,
+                workloads::FAULT_BEGAN,
+                fault.into(),
+            ));
+        }
     }
 
     fn annotate(&self, fault: u64, field: &str, value: serde_json::Value) {

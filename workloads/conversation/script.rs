@@ -109,8 +109,8 @@ pub(super) fn lines(params: &Params) -> [Vec<Line>; 4] {
         Wait(For(0.15)),
         Reach(SubjectDone),
         Reach(AllDone),
-        IfFaulted(5),
         Wait(All(FoundFree)),
+        IfFaulted(4),
     ]);
     subject.extend([
         Insist(LONG_WAIT),
@@ -152,6 +152,8 @@ pub(super) fn lines(params: &Params) -> [Vec<Line>; 4] {
     second.extend([
         Reach(AllDone),
         Wait(All(AllDone)),
+        // The last release may still send the subject a notification.
+        Wait(For(0.1)),
         Wait(Healed(CALM)),
         Insist(LONG_WAIT),
         Release,

@@ -58,6 +58,9 @@ fn only_a_holder_with_a_fault_may_lose_its_lock() {
     let lost = "0-10 A acquire L null -> null\n3000 A lost L";
     assert_eq!(judge(lost), ["healthy-holder"]);
     assert!(under("degraded", lost).is_empty());
+    let late = "param renews \"asked\"\n0-9 A acquire L null -> fail held\n1100-5000 B acquire L null -> null\n5200-5201 B renew L null -> fail not-held";
+    assert_eq!(judge(late), ["healthy-holder"]);
+    assert!(under("frozen", late).is_empty());
     let stall =
         r#"3100 observer host - {"why":"stopped","from_ns":1000000000,"until_ns":2900000000} @c1"#;
     assert_eq!(judge(&format!("{lost}\n{stall}")), ["unknown"]);
