@@ -46,7 +46,10 @@ pub(super) fn shorter(cell: &Cell, violation_ns: u64) -> Vec<Candidate> {
     shorter.times.time_limit = time_limit;
     let what = format!("time limit {}", format_ns(time_limit));
     // A script that is cut short could not pass after a fix.
-Vec::from_iter((time_limit < cell.times.time_limit && !cell.is_scripted()).then(|| Candidate::single(what, shorter)))
+    Vec::from_iter(
+        (time_limit < cell.times.time_limit && !cell.is_scripted())
+            .then(|| Candidate::single(what, shorter)),
+    )
 }
 
 /// All of `count` items, then their halves, their quarters and so on.
@@ -142,8 +145,8 @@ pub(super) fn with_intact_disks(cell: &Cell) -> Vec<Candidate> {
 
 pub(super) fn more_defaults(cell: &Cell, pinned: &[String]) -> Vec<Candidate> {
     let mut changed = changed_settings(cell, pinned);
-// Those of a script are fitted to its client, which may fail with others.
-changed.retain(|it| !cell.is_scripted() || !it.key().starts_with(WORKLOAD_PARAMS));
+    // Those of a script are fitted to its client, which may fail with others.
+    changed.retain(|it| !cell.is_scripted() || !it.key().starts_with(WORKLOAD_PARAMS));
     let reset = |range: std::ops::Range<usize>| {
         let (mut cell, settings) = (cell.clone(), &changed[range]);
         for setting in settings {
@@ -172,7 +175,8 @@ pub(super) fn fewer_nodes(cell: &Cell) -> Vec<Candidate> {
         let drawable = fewer.drawable_faults();
         let is_possible = |planned: &PlannedFault| {
             let mut names = drawable.iter().map(|fault| fault.name());
-            names.any(|name| name == planned.fault.name()) || planned.fault.requirements().contains(&Requirement::Step)
+            names.any(|name| name == planned.fault.name())
+                || planned.fault.requirements().contains(&Requirement::Step)
         };
         (is_valid(&fewer) && fewer.nemesis.faults.iter().all(is_possible))
             .then(|| Candidate::single(format!("nodes = {nodes}"), fewer))
@@ -277,7 +281,11 @@ fn is_valid(cell: &Cell) -> bool {
     let functions = cell.function_names();
     let still_applies = |fault: &PlannedFault| {
         let can_fire = match fault.trigger.as_ref().map(|trigger| &trigger.on) {
-            Some(TriggerEvent::Op(on)) => functions.contains(&on.op), Some(TriggerEvent::Step(on)) => on.client.iter().all(|it| cell.roster().clients.contains(it)),
+            Some(TriggerEvent::Op(on)) => functions.contains(&on.op),
+            Some(TriggerEvent::Step(on)) => on
+                .client
+                .iter()
+                .all(|it| cell.roster().clients.contains(it)),
             _ => true,
         };
         can_fire && cell.plan_fault(fault.fault, fault.to_raw()).is_ok()

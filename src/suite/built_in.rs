@@ -75,7 +75,14 @@ mod tests {
     use crate::suite;
 
     /// Suites that need directories next to them.
-    const LEFT_OUT: &[&str] = &["examples", "findings", "incidents", "soak", "tls", "track-record"];
+    const LEFT_OUT: &[&str] = &[
+        "examples",
+        "findings",
+        "incidents",
+        "soak",
+        "tls",
+        "track-record",
+    ];
 
     #[test]
     fn built_in_suites_match_their_directory_and_load_by_name() {

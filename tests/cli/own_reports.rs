@@ -158,8 +158,10 @@ fn published_reports_verify_and_have_enough_runs() {
         let warnings = assert_exit_and_output(published, &format!("verify {name}"), 0, "").stderr;
         let is_about_version = |line: &str| line.contains("another version of schism");
         assert!(warnings.lines().all(is_about_version), "{name}: {warnings}");
-        if published.join(&name).join("census.json").exists() { continue; }
-let pages = fs::read_dir(published.join(&name).join("details")).unwrap();
+        if published.join(&name).join("census.json").exists() {
+            continue;
+        }
+        let pages = fs::read_dir(published.join(&name).join("details")).unwrap();
         let page: String = pages.map(|page| read(page.unwrap().path())).collect();
         for flaw in ["weak evidence", "another plan", "not run"] {
             assert!(!page.contains(flaw), "{name}: {flaw}");
@@ -173,5 +175,18 @@ let pages = fs::read_dir(published.join(&name).join("details")).unwrap();
     let sizes = run_to_exit(&mut program_command(published, "find", &files)).stdout;
     assert!(sizes.lines().count() < 250);
     let bytes: u64 = sizes.lines().map(|size| size.parse::<u64>().unwrap()).sum();
-    assert!((1..25_000_000).contains(&bytes), "{bytes}");
+    // The census keeps the wire messages of every case, and has a budget of its own.
+    let census = run_to_exit(&mut program_command(
+        &published.join("census"),
+        "find",
+        &files,
+    ))
+    .stdout;
+    let census: u64 = census
+        .lines()
+        .map(|size| size.parse::<u64>().unwrap())
+        .sum();
+    for part in [census, bytes - census] {
+        assert!((1..25_000_000).contains(&part), "{part}");
+    }
 }
