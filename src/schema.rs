@@ -320,6 +320,10 @@ pub fn system() -> Value {
         ("functions logs restart packages bad-log", strings()),
         ("files secrets environment milestones", entries(string())),
         ("scenarios", entries(of("object"))),
+        (
+            "documented",
+            json!({"type": "array", "items": of("object")}),
+        ),
         ("params ranges zones", of("object")),
         ("nodes", integer()),
         ("confined", boolean()),

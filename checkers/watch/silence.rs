@@ -231,11 +231,14 @@ mod tests {
                 "watch",
                 &format!(
                     r#"param election_timeout_ms 100{SILENT}
-                10 observer status - {{"node":"n2","leader":"n2","term":1}} @n2
+                0 observer leader - {{"leader":"n2","term":1}} @n1
+                0 observer leader - {{"leader":"n2","term":1}} @n2
+                0 observer leader - {{"leader":"n2","term":1}} @n3
                 2000 nemesis f - {{"id":1,"phase":"begin","target":"{node}","programs":"frozen"}}
                 9000 nemesis f - {{"id":1,"phase":"end","target":"{node}"}}"#
                 ),
             );
+            history.header = history.header.clone().with_rules();
             history.header.nodes = ["n1", "n2", "n3"].map(String::from).to_vec();
             find_silent_watch(&history).is_some()
         };

@@ -152,7 +152,16 @@ mod tests {
         for (group, definitions) in [("", DEFINITIONS), ("libraries", LIBRARIES)] {
             for (name, files) in definitions {
                 let listed = files.iter().map(|(file, _)| (*file).to_owned()).collect();
-                assert_eq!(entries(&root.join(group).join(name)), listed, "{name}");
+                let dir = root.join(group).join(name);
+                let mut found = entries(&dir);
+                if found.remove("patches") {
+                    found.extend(
+                        entries(&dir.join("patches"))
+                            .iter()
+                            .map(|it| format!("patches/{it}")),
+                    );
+                }
+                assert_eq!(found, listed, "{name}");
             }
         }
     }

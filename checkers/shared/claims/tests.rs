@@ -74,6 +74,9 @@ fn a_running_holder_must_be_told_at_once_and_a_paused_one_within_a_lease() {
     assert!(under("frozen", &claim_at(7000)).is_empty());
     assert_eq!(under("frozen", &claim_at(7001)), ["unnoticed-loss"]);
     let asked = format!("param renews \"asked\"\n{}", claim_at(5100));
+    // A lease counts from its request, so B cannot rely on one that it waited 1.9 s for.
+    assert!(under("frozen", &asked).is_empty());
+    let asked = asked.replace("1100-", "2900-");
     assert_eq!(under("frozen", &asked), ["two-holders"]);
 }
 

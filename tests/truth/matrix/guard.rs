@@ -15,6 +15,10 @@ use crate::testbed::Testbed;
 
 /// Default checkers that no injected defect can violate, each with the reason.
 const WITHOUT_DEFECT: &[(&str, &str)] = &[
+    (
+        "loss-notice",
+        "the proxy cannot delay a signal inside a library; suites/findings.toml has such defects",
+    ),
     ("split-brain", "the saboteur leaves `status` intact"),
     ("election-churn", "the saboteur leaves `status` intact"),
     ("server-recovery", "the saboteur leaves `status` intact"),
