@@ -177,7 +177,7 @@ fn published_reports_verify_and_have_enough_runs() {
     let bytes: u64 = sizes.lines().map(|size| size.parse::<u64>().unwrap()).sum();
     // The census keeps the wire messages of every case, and has a budget of its own.
     let census = run_to_exit(&mut program_command(
-        &published.join("census"),
+        published.join("census"),
         "find",
         &files,
     ))
