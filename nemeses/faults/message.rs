@@ -10,10 +10,10 @@ use crate::spec::{FaultSpec, Mechanism};
 
 const ACTION: Param = Param {
     name: "action",
-    kind: ParamKind::Choice(&["drop", "reset", "delay", "isolate"]),
+    kind: ParamKind::Choice(&["drop", "reset", "delay", "isolate", "refuse"]),
     about: "`drop` loses the message, keeps its connection silent and resets it at the end; `reset` loses it and \
             resets the connection at once; `delay` delivers it at the end; `isolate` also delays everything on \
-            the client's other connections",
+            the client's other connections; `refuse` loses it, and resets all old and new connections of the client to that server",
 };
 
 pub(super) static FAULT: FaultSpec = FaultSpec {

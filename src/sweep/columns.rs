@@ -49,6 +49,14 @@ pub const COLUMNS: &[Column] = &[
         action: Some("drop"),
         ..DELAY
     },
+    // A library's retries hide a fault on one connection.
+    Column {
+        name: "down",
+        about: "the server refuses the client for longer than the lease, from this request on",
+        action: Some("refuse"),
+        at_replies: false,
+        ..DELAY
+    },
     Column {
         name: "slow",
         about: "the reply is a third of a lease late, and no rival competes",

@@ -64,6 +64,8 @@ pub enum MessageFault {
     Delay,
     /// It waits, and so does everything on the client's other connections.
     Isolate,
+    /// It is lost, and its server resets and refuses all connections of the client.
+    Refuse,
 }
 
 /// A message that the switch has seen. Times are those of `CLOCK_MONOTONIC`.

@@ -82,6 +82,16 @@ impl Tap {
         let opens = direction == Direction::Request && segment.has(SYN) && !segment.has(ACK);
         if opens
             && self
+                .blocks
+                .values()
+                .any(|it| it.fault == Some(MessageFault::Refuse) && it.flow.1 == key.1)
+        {
+            self.frames
+                .push((peer.0, back, segment.refusal().to_frame()));
+            return true;
+        }
+        if opens
+            && self
                 .flows
                 .get(&key)
                 .is_none_or(|flow| flow.first_seq != segment.seq)
@@ -210,13 +220,21 @@ impl Tap {
             return Err(Refusal::not_verified("the message was delivered"));
         }
         let flow = block.flow;
-        if block.fault.replace(fault).is_none() && fault == MessageFault::Reset {
-            self.reset(flow);
+        match (block.fault.replace(fault), fault) {
+            (None, MessageFault::Reset) => self.reset(flow),
+            (None, MessageFault::Refuse) => {
+                for key in Vec::from_iter(self.flows.keys().copied().filter(|key| key.1 == flow.1))
+                {
+                    self.reset(key);
+                }
+            }
+            _ => {}
         }
         Ok(match fault {
             MessageFault::Drop => "the message is lost, and its connection is silent",
             MessageFault::Reset => "the message is lost, and its connection was reset",
             MessageFault::Delay => "the message waits in the switch",
+            MessageFault::Refuse => "the message is lost, and its server refuses the client",
             MessageFault::Isolate => "all of the client's messages wait in the switch",
         })
     }
@@ -226,7 +244,7 @@ impl Tap {
             None | Some(MessageFault::Delay) => (block.flow, block.direction) == (flow, direction),
             Some(MessageFault::Drop) => block.flow == flow,
             Some(MessageFault::Isolate) => true,
-            Some(MessageFault::Reset) => false,
+            Some(MessageFault::Reset | MessageFault::Refuse) => false,
         })
     }
 

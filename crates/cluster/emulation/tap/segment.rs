@@ -74,6 +74,15 @@ impl Segment<'_> {
         }
     }
 
+    /// What a closed port answers to this SYN.
+    pub fn refusal(&self) -> Segment<'static> {
+        Segment {
+            ack: self.end(),
+            flags: RST | ACK,
+            ..Segment::reset(self.to, self.from, 0)
+        }
+    }
+
     pub fn has(&self, flags: u8) -> bool {
         self.flags & flags != 0
     }

@@ -130,3 +130,16 @@ fn a_fault_on_a_released_message_is_not_verified() {
     );
     assert!(tap.responses.last().unwrap().1.is_err());
 }
+
+#[test]
+fn a_refusing_server_accepts_no_connection_until_it_is_healed() {
+    let ((mut tap, _), fault) = (holding(), Action::Message(MessageFault::Refuse));
+    act(&mut tap, fault.clone(), Stage::Install);
+    assert_eq!(delivered(&mut tap), [(RST, Vec::new()), (RST, Vec::new())]);
+    assert_eq!(
+        send(&mut tap, Request, 900, SYN, &[]),
+        [(RST | ACK, Vec::new())]
+    );
+    act(&mut tap, fault, Stage::Heal);
+    assert_eq!(send(&mut tap, Request, 900, SYN, &[]), [(SYN, Vec::new())]);
+}
