@@ -9,6 +9,8 @@
 
 mod shared;
 
+#[doc(hidden)]
+pub mod assertions;
 mod availability;
 mod bank;
 mod causal;

@@ -90,6 +90,8 @@ pub(crate) struct ActiveFaults {
     pub(crate) damaged: BTreeSet<String>,
     /// The ids of faults whose target processes may also be paused or killed by other faults.
     pub(crate) shared: BTreeSet<u64>,
+    /// The ids of planned faults that conflict with no other on their processes.
+    pub(crate) sharing: BTreeSet<u64>,
     /// The ids of active faults that end when one of `triggered_kills` hits their processes.
     pub(crate) killable: BTreeSet<u64>,
     /// The ids of planned faults that kill services at an event.
@@ -126,6 +128,7 @@ impl ActiveFaults {
             servers: roster.servers.clone(),
             damaged: BTreeSet::new(),
             shared: BTreeSet::new(),
+            sharing: BTreeSet::new(),
             killable: BTreeSet::new(),
             triggered_kills: BTreeSet::new(),
             background: BTreeSet::new(),
@@ -188,6 +191,8 @@ impl ActiveFaults {
         // Two maintenance commands on one node may use the same files.
         let is_maintenance = |effect| effect == Effect::Transparent;
         (self.shared.contains(&by) && new.stops())
+            || self.sharing.contains(&id)
+            || self.sharing.contains(&by)
             || (self.killable.contains(&by) && self.triggered_kills.contains(&id))
             || (self.background.contains(&by) && !is_maintenance(new))
             || (self.background.contains(&id) && !is_maintenance(active) && !active.stops())
@@ -220,7 +225,12 @@ impl ActiveFaults {
         except: u64,
     ) -> bool {
         self.faults.iter().any(|(id, active)| {
-            *id != except && !self.background.contains(id) && active.impact.affects_process(process)
+            let restarts_nothing = self.sharing.contains(id)
+                && active.impact.effect == Effect::Degraded { exits: &[] };
+            *id != except
+                && !self.background.contains(id)
+                && !restarts_nothing
+                && active.impact.affects_process(process)
         })
     }
 

@@ -62,6 +62,17 @@ impl Contact {
             (_, Some(Action::Message(_))) => {
                 Contact::Direct("its message is one of the client's own")
             }
+            (_, Some(Action::Park)) => Contact::Direct("its goroutine is one of the program's own"),
+            (_, Some(Action::Names(_))) => Contact::Reported {
+                fact: "lookups",
+                unit: "lookups",
+                remedy: "make the target connect again meanwhile, with `reset` or `kill`; `stale` needs `new-address`",
+            },
+            (_, Some(Action::ConnectionLimit(_))) => Contact::Reported {
+                fact: "attempts",
+                unit: "attempts to connect",
+                remedy: "make other nodes connect again meanwhile, with `reset` or `kill`, or check `port`",
+            },
             (_, Some(Action::Reset(_))) => Contact::Reported {
                 fact: "connections",
                 unit: "connections",

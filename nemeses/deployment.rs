@@ -62,6 +62,12 @@ pub trait Deployment: Send + Sync {
         None
     }
 
+    /// Gives a node's name a new address, and the old one to the heir. Returns a description.
+    #[doc(hidden)]
+    async fn move_address(&self, node: &str, _heir: Option<&str>) -> Result<String, String> {
+        Err(format!("{node} has no host name"))
+    }
+
     /// The nodes that may be added to the cluster.
     fn spares(&self) -> Vec<String>;
 
@@ -101,6 +107,12 @@ pub enum Requirement {
     Pods,
     /// A step trigger must hold a message for the fault.
     Step,
+    /// A function trigger must hold a goroutine for the fault.
+    Function,
+    /// The system must be configured with the names of its nodes.
+    Names,
+    /// The cluster must have the emulated network.
+    Switch,
 }
 
 /// A way to remove a Kubernetes pod.

@@ -169,6 +169,7 @@ faults = [
 | `{ start = "NAME" }`, `{ end = "NAME" }` | the fault with this `name` was verified, or healed |
 | `{ op = "write", type = "ok", nth = 1 }` | the history records the `nth` event of this function and `type`: `invoke`, `ok` (the default), `fail` or `info`. `trigger` is the server that the operation addressed; with that target, only operations whose server is known count |
 | `{ step = "acquire", message = "reply", nth = 1 }` | a client's `nth` `request` or `reply` of that function is on its way; see [faults at a step](sweep.md#faults-at-a-step) |
+| `{ function = "raft.(*Raft).dispatchLogs", nth = 1 }` | a goroutine makes the `nth` call of that function in a Go program; see [code points](code-points.md) |
 | `{ file = "*.wal", call = "sync", nth = 1 }` | a server is about to make its `nth` `write`, `sync`, `rename` or `unlink` on matching files of its data directory |
 
 Events before the fault's `at` are ignored. The event is recorded in the field `trigger` of the

@@ -74,6 +74,8 @@ impl ActiveFaults {
         } else if planned.fault.is_gradual() || !planned.effect().hits_programs() {
             self.need_agents.insert(id);
         }
+        self.sharing
+            .extend(planned.shares_processes().then_some(id));
         self.background
             .extend(planned.is_background().then_some(id));
         self.triggered_kills

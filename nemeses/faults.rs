@@ -4,12 +4,14 @@ mod add_member;
 mod bandwidth;
 mod clock;
 mod clock_drift;
+mod connection_limit;
 mod corrupt;
 mod cut;
 mod delete_pod;
 mod disk_error;
 mod disk_full;
 mod disk_slow;
+mod dns;
 mod duplicate;
 mod evict;
 mod freeze;
@@ -18,6 +20,8 @@ mod lose_reply;
 mod lossy;
 mod machine_clock;
 mod message;
+mod new_address;
+mod park;
 mod power_loss;
 mod remove_member;
 mod reorder;
@@ -65,6 +69,10 @@ pub static FAULTS: &[&dyn Fault] = &[
     &delete_pod::FAULT,
     &evict::FAULT,
     &message::FAULT,
+    &park::FAULT,
+    &dns::FAULT,
+    &new_address::FAULT,
+    &connection_limit::FAULT,
 ];
 
 /// The parameters that every fault takes.

@@ -262,7 +262,7 @@ impl ClusterAccess for OnCluster {
         let node = self.node(node)?;
         match (&call.action, self.guests.get(node.index())) {
             (Action::Suspend, Some(guest)) => guest.suspend(call.stage).await,
-            (Action::StepTrigger(_) | Action::Message(_), _) => {
+            (Action::StepTrigger(_) | Action::Message(_) | Action::ConnectionLimit(_), _) => {
                 self.network.tap(node.index())?.act(call).await
             }
             _ => node.act(call).await,

@@ -2,6 +2,7 @@
 
 use cluster::actions::file_trigger::FileCall;
 
+use crate::deployment::Requirement;
 use crate::effect::{ANY_EXIT, Effect};
 use crate::plan::PlannedFault;
 use crate::trigger::{Trigger, TriggerEvent};
@@ -16,6 +17,17 @@ impl PlannedFault {
     /// Whether the fault repeats until the workload stops, and so must not extend the time limit.
     pub fn repeats_endlessly(&self) -> bool {
         self.every.is_some_and(|every| every.count.is_none())
+    }
+
+    /// Whether the fault leaves its processes running and free for any other fault.
+    pub(crate) fn shares_processes(&self) -> bool {
+        let is_partial = |it: &Requirement| {
+            matches!(
+                it,
+                Requirement::Function | Requirement::Names | Requirement::Switch
+            )
+        };
+        !self.effect().stops() && self.fault.requirements().iter().any(is_partial)
     }
 
     /// Whether the effect is a state of the target processes, which a kill ends.
@@ -51,7 +63,7 @@ impl PlannedFault {
             TriggerEvent::File(trigger) => {
                 matches!(trigger.call, FileCall::Rename | FileCall::Unlink)
             }
-            TriggerEvent::Step(_) => false,
+            TriggerEvent::Step(_) | TriggerEvent::Function(_) => false,
             _ => return false,
         };
         let reads_directory =

@@ -188,12 +188,38 @@ impl PlannedFault {
             Target::Nodes(NodeTarget::Named(names)) => {
                 names.iter().any(|name| roster.clients.contains(name))
             }
-            Target::Nodes(NodeTarget::Trigger) => self
-                .trigger
-                .as_ref()
-                .is_some_and(|trigger| trigger.on == TriggerEvent::Grant),
+            Target::Nodes(NodeTarget::Trigger) => {
+                self.trigger
+                    .as_ref()
+                    .is_some_and(|trigger| trigger.on == TriggerEvent::Grant)
+                    || self
+                        .watched(roster)
+                        .is_some_and(|it| it.is_ok_and(|it| it.is_aimed_at_clients(roster)))
+            }
             Target::Nodes(_) | Target::Links { .. } => false,
         }
+    }
+
+    /// For a fault with a function trigger, a `park` whose target is the nodes on which calls count.
+    #[doc(hidden)]
+    pub fn watched(&self, roster: &Roster) -> Option<Result<PlannedFault, Error>> {
+        let TriggerEvent::Function(on) = &self.trigger.as_ref()?.on else {
+            return None;
+        };
+        let target = Target::parse(
+            on.target.as_deref().unwrap_or("all"),
+            TargetKind::Nodes,
+            "on.target",
+            roster,
+            &Zones::new(),
+        );
+        let fault = crate::faults::find("park")?;
+        Some(target.map(|target| PlannedFault {
+            fault,
+            target,
+            trigger: None,
+            ..self.clone()
+        }))
     }
 
     /// Whether the target has no links but those between servers.

@@ -184,11 +184,15 @@ impl ServiceTermination {
             let in_context = |what: &str| format!("{process} on {node}: {what}");
             // A start script may take a while to reach the program that was killed.
             let (service, _) = service_and_program(process);
-            let may_exit = self
-                .strike
-                .deployment
-                .as_ref()
-                .is_some_and(|system| system.may_exit(node, service));
+            let may_exit =
+                self.strike
+                    .deployment
+                    .as_ref()
+                    .is_some_and(|system| system.may_exit(node, service))
+                    || self.strike.run.active_faults().is_claimed_by_other_fault(
+                        &(node.clone(), process.clone()),
+                        self.strike.id(),
+                    );
             parts.push(match installed.live_processes(node, service).await {
                 Err(error) => Err(in_context(&error.to_string())),
                 Ok(now) if now.is_empty() && !may_exit => {

@@ -419,7 +419,7 @@ mod tests {
         Choices {
             faults: FAULTS
                 .iter()
-                .filter(|fault| !fault.requirements().contains(&Requirement::Step))
+                .filter(|fault| !fault.random_targets().is_empty())
                 .map(|fault| (*fault, Vec::new()))
                 .collect(),
             holders: true,

@@ -3,6 +3,7 @@
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use cluster::actions::code_point::FunctionTrigger;
 use cluster::actions::file_trigger::FileTrigger;
 use cluster::actions::step::StepTrigger;
 use serde::{Deserialize, Serialize};
@@ -39,6 +40,10 @@ pub enum TriggerEvent {
     #[serde(untagged)]
     #[doc(hidden)]
     Step(StepTrigger),
+    /// A goroutine is about to run a function.
+    #[serde(untagged)]
+    #[doc(hidden)]
+    Function(FunctionTrigger),
 }
 
 /// The `nth` history event of one function and type.
@@ -100,6 +105,7 @@ impl fmt::Display for TriggerEvent {
             TriggerEvent::LeaderChange => f.write_str("a leader change"),
             TriggerEvent::Grant => f.write_str("a grant"),
             TriggerEvent::Step(step) => write!(f, "{step}"),
+            TriggerEvent::Function(it) => write!(f, "call {} of `{}`", it.nth, it.function),
             TriggerEvent::Log(pattern) => write!(f, "a log line that matches `{pattern}`"),
             TriggerEvent::Start(name) => write!(f, "the start of `{name}`"),
             TriggerEvent::End(name) => write!(f, "the end of `{name}`"),

@@ -110,7 +110,7 @@ pub enum Command {
     Check(CheckArgs),
     /// Check this host's prerequisites and suggest fixes.
     Doctor(DoctorArgs),
-    /// List workloads, faults, checkers, systems, suites or exit codes, or show details for one.
+    /// List workloads, faults, checkers, systems, suites, exit codes or Go functions, or show details for one.
     List(ListArgs),
     /// Print the documentation.
     Docs(DocsArgs),
@@ -558,6 +558,8 @@ pub enum ListWhat {
     Suites,
     /// Exit codes and their meanings.
     ExitCodes,
+    /// The functions of a Go program, or of an installed system, that a trigger can name.
+    Functions,
 }
 
 /// Arguments of `schism bench`.

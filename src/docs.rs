@@ -71,6 +71,21 @@ pub static PAGES: &[Page] = &[
         "sweep",
         "try a fault at every request and reply of a lock client"
     ),
+    written!(
+        "guides",
+        "code-points",
+        "delay or kill a Go program at a function"
+    ),
+    written!(
+        "guides",
+        "names",
+        "fail lookups, move addresses and limit connections"
+    ),
+    written!(
+        "guides",
+        "assertions",
+        "check assertions inside your program"
+    ),
     written!("guides", "diagnose", "from a failed run to its cause"),
     written!(
         "guides",

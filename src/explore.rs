@@ -13,6 +13,7 @@
 //! [`record::Search`], which `store` writes after every step, and which `merge` combines.
 //! For a lock library, `opening_sweep` precedes the loop. `set_aside` labels violations that are no bugs.
 
+pub mod affects;
 mod capacity;
 mod causes;
 mod draw;

@@ -70,18 +70,35 @@ pub async fn unsupported_faults(suite: &Suite) -> Vec<String> {
                 .map(|name| format!("{}: cannot inject `{name}` here: {NEEDS_PODS}", cell.id)),
         );
     }
-    let is_remote = |cell: &&Cell| matches!(cell.cluster.backend, Backend::Machines(_));
-    let tapped = suite
-        .cells
-        .iter()
-        .filter(is_remote)
-        .filter(|cell| !cell.tapped_clients().is_empty());
-    refusals.extend(tapped.map(|cell| {
-        format!(
-            "{}: steps and conversations need the emulated network: use the local backend",
-            cell.id
-        )
-    }));
+    for cell in &suite.cells {
+        let is_remote = matches!(cell.cluster.backend, Backend::Machines(_));
+        let needs_names =
+            cell.uses_names() || cell.has_fault_that_needs(nemeses::Requirement::Names);
+        let lacks = [
+            (
+                is_remote && !cell.tapped_clients().is_empty(),
+                "steps and conversations need the emulated network",
+            ),
+            (
+                is_remote && cell.has_fault_that_needs(nemeses::Requirement::Switch),
+                "`connection-limit` needs the emulated network",
+            ),
+            (
+                needs_names && cell.cluster.backend != Backend::Local,
+                "`by-name`, `dns` and `new-address` need the cluster's DNS",
+            ),
+            (
+                cell.cluster.attach.is_some() && cell.has_function_trigger(),
+                "function triggers need processes that schism starts",
+            ),
+        ];
+        refusals.extend(
+            lacks
+                .iter()
+                .filter(|it| it.0)
+                .map(|(_, why)| format!("{}: {why}: use the local backend", cell.id)),
+        );
+    }
     refusals.extend(faults_unsupported_locally(suite).await);
     refusals.extend(faults_unsupported_over_ssh(suite).await);
     if refusals.is_empty() {

@@ -105,6 +105,12 @@ impl<'h> Fault<'h> {
         self.was_attempted().then(|| event.time())
     }
 
+    /// The function at which the fault delays a goroutine, if it does.
+    #[doc(hidden)]
+    pub fn parked_function(&self) -> Option<&'h str> {
+        self.begin.value().get("parked")?.as_str()
+    }
+
     /// Whether the fault permits this exit: one of its `exits`, where `any` is a wildcard. Without
     /// `exits`, a non-degrading fault permits `signal 9`.
     pub fn permits_exit(&self, how: &str) -> bool {

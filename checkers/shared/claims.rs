@@ -223,10 +223,12 @@ impl<'h> Claims<'h> {
         self.stale_claim(UNNOTICED_LOSS, (loser, winner), healed, self.ttl)
     }
 
-    /// No library can give a signal while it is paused, or before a grant that arrives late.
+    /// No library can give a signal while it is paused or parked, or before a grant that arrives late.
     fn late_signal(&self, loser: &Hold<'h>, winner: &Hold<'h>) -> Option<Findings> {
         let is_unfair = |fault: &Fault<'_>| {
-            fault.process_effect() == ProcessEffect::Frozen || fault.affects_servers()
+            fault.process_effect() == ProcessEffect::Frozen
+                || fault.parked_function().is_some()
+                || fault.affects_servers()
         };
         if !self.is_healthy(loser, loser.granted.time())
             || self.faults_on(loser, loser.end_time()).any(is_unfair)

@@ -1,12 +1,12 @@
 //! The list of all checkers, and lookups by name.
 
 use crate::{
-    Checker, Declaration, Situation, availability, bank, causal, causal_reverse, command,
-    convergence, counter, coverage, crash, election_churn, job_once, job_skipped, lease_early,
-    lease_stuck, log_pattern, long_fork, loss_notice, lost_writes, message_log, monotonic_counters,
-    monotonic_reads, monotonic_writes, mutual_exclusion, queue, read_your_writes, replicas,
-    sequential, server_recovery, set_full, split_brain, stale_writes, stats, total_queue,
-    unique_ids, wake_ups, watch, writes_follow_reads,
+    Checker, Declaration, Situation, assertions, availability, bank, causal, causal_reverse,
+    command, convergence, counter, coverage, crash, election_churn, job_once, job_skipped,
+    lease_early, lease_stuck, log_pattern, long_fork, loss_notice, lost_writes, message_log,
+    monotonic_counters, monotonic_reads, monotonic_writes, mutual_exclusion, queue,
+    read_your_writes, replicas, sequential, server_recovery, set_full, split_brain, stale_writes,
+    stats, total_queue, unique_ids, wake_ups, watch, writes_follow_reads,
 };
 
 /// All checkers, in the order in which they are listed.
@@ -49,6 +49,7 @@ pub static CHECKERS: &[&dyn Checker] = &[
     &election_churn::ELECTION_CHURN,
     &crash::CRASH,
     &log_pattern::LogPattern,
+    &assertions::ASSERTIONS,
     &stats::STATS,
     &coverage::COVERAGE,
 ];

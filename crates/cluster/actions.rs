@@ -1,9 +1,13 @@
 //! Fault primitives that are sent to an agent as data. `agent/actions/` implements them.
 
 pub mod clock_drift;
+#[doc(hidden)]
+pub mod code_point;
 pub mod damage;
 pub mod disk;
 pub mod file_trigger;
+#[doc(hidden)]
+pub mod names;
 pub mod reset;
 pub mod script;
 #[doc(hidden)]
@@ -39,6 +43,19 @@ pub enum Action {
     /// A fault on the message that a step trigger holds, which the switch performs.
     #[doc(hidden)]
     Message(step::MessageFault),
+    /// A trigger that holds a goroutine. It is not a fault itself.
+    #[doc(hidden)]
+    FunctionTrigger(code_point::FunctionTrigger),
+    /// A delay of the goroutine that a function trigger holds.
+    #[doc(hidden)]
+    Park,
+    /// A count of the calls of all Go functions, from `Arm` to `Verify`. It is not a fault.
+    #[doc(hidden)]
+    Profile,
+    #[doc(hidden)]
+    Names(names::Names),
+    #[doc(hidden)]
+    ConnectionLimit(names::ConnectionLimit),
 }
 
 impl Action {

@@ -27,6 +27,8 @@ mod emulation;
 mod error;
 mod evidence;
 mod frame;
+#[doc(hidden)]
+pub mod go;
 mod interruptions;
 pub mod journal;
 pub mod kubectl;

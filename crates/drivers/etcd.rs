@@ -149,7 +149,7 @@ impl Etcd {
             members: members(),
             is_counter: setup.workload == "counter",
             unidentified: key_prefix(setup).map(|_| setup.names()),
-            ids: setup.nodes.iter().map(member_id_and_name).collect(),
+            ids: setup.nodes.iter().flat_map(member_ids_and_name).collect(),
         }
     }
 
@@ -165,9 +165,18 @@ impl Etcd {
     }
 }
 
-fn member_id_and_name(node: &Node) -> (u64, String) {
-    let url = format!("http://{}:{PEER_PORT}", node.addr.ip());
-    (member_id(&url), node.name.clone())
+/// A member is configured with its address or with its host name.
+fn member_ids_and_name(node: &Node) -> [(u64, String); 2] {
+    [
+        node.addr.ip().to_string(),
+        crate::names::host_name(&node.name),
+    ]
+    .map(|host| {
+        (
+            member_id(&format!("http://{host}:{PEER_PORT}")),
+            node.name.clone(),
+        )
+    })
 }
 
 /// The id of an initial member with one peer URL: the first eight bytes of the SHA-1 of the URL and
@@ -197,7 +206,7 @@ mod tests {
     #[test]
     fn status_maps_the_leader_id_to_a_node_name() {
         let setup = Setup::for_test("register", 3);
-        let id = member_id_and_name(&setup.nodes[1]).0;
+        let id = member_ids_and_name(&setup.nodes[1])[0].0;
         let etcd = Etcd::new(&setup, 0);
         let result_for = |leader: &str| {
             let status = json!({"leader": leader, "raftTerm": "7"});

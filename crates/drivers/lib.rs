@@ -27,6 +27,8 @@ mod leases;
 pub mod lines;
 pub mod look;
 mod modules;
+#[doc(hidden)]
+pub mod names;
 mod outbox;
 pub mod protocol;
 mod replica_state;

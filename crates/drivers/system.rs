@@ -29,6 +29,7 @@ use tokio::sync::OnceCell;
 use toml::Spanned;
 
 use crate::folder::Folder;
+use crate::names;
 use crate::secrets::{SecretError, Secrets};
 use crate::server::{Server, Service};
 use crate::template::{self, TemplateContext};
@@ -84,6 +85,7 @@ pub struct System {
     files: BTreeMap<String, Spanned<String>>,
     layout: layout::Layout,
     is_confined: bool,
+    has_assertions: bool,
     extra_ports: Vec<NonZeroU16>,
     defaults: Params,
     ranges: ranges::Ranges,
@@ -205,6 +207,12 @@ impl System {
     /// The pattern of the log lines that mark each milestone, such as a snapshot, by its name.
     pub fn milestones(&self) -> &BTreeMap<String, String> {
         &self.milestones
+    }
+
+    /// Whether the services emit assertions through an Antithesis SDK.
+    #[doc(hidden)]
+    pub fn has_assertions(&self) -> bool {
+        self.has_assertions
     }
 
     /// The workloads that a search leaves out unless it is asked for them.
@@ -375,7 +383,8 @@ impl System {
         context: TemplateContext<'_>,
         params: &Params,
     ) -> Result<String, SpecError> {
-        let names = self.deployment_variables(context.server);
+        let names =
+            self.deployment_variables(context.server, names::is_set(params, names::BY_NAME));
         template::render(text.get_ref(), context, params, names).map_err(|error| {
             let span = span_of_line(&self.source, &text.span(), error.line);
             self.error_at(span, error.message)

@@ -12,6 +12,7 @@ use minijinja::value::{Enumerator, Object, ObjectRepr};
 use minijinja::{Environment, ErrorKind, UndefinedBehavior, Value, escape_formatter};
 use params::{Params, parse_duration};
 
+use crate::names::{self, BY_NAME};
 use crate::server::{Server, client_port_of};
 
 /// The cluster data that templates can use in addition to parameters.
@@ -196,7 +197,12 @@ impl Variables {
             others.insert("joins".to_owned(), joins.into());
             others.insert("joining".to_owned(), (joins > 0).into());
         }
-        Variables([context_variables(context).into(), of_params, others.into()])
+        let mut own = context_variables(context, names::is_set(params, BY_NAME));
+        // A parameter or a role may have this name too.
+        if let Some((name, host)) = own.remove_entry("host") {
+            others.entry(name).or_insert(host);
+        }
+        Variables([own.into(), of_params, others.into()])
     }
 
     fn names(&self) -> BTreeSet<&str> {
@@ -230,7 +236,7 @@ fn param_variables(params: &Params) -> BTreeMap<String, Value> {
     names
 }
 
-fn context_variables(context: TemplateContext<'_>) -> BTreeMap<String, Value> {
+fn context_variables(context: TemplateContext<'_>, by_name: bool) -> BTreeMap<String, Value> {
     let mut names: BTreeMap<String, Value> = BTreeMap::new();
     names.insert("schism".to_owned(), context.schism.into());
     names.insert(
@@ -243,27 +249,38 @@ fn context_variables(context: TemplateContext<'_>) -> BTreeMap<String, Value> {
     if let Some(member) = context.member {
         names.insert(
             "member".to_owned(),
-            Value::from_object(node_variables(0, member, context.ports)),
+            Value::from_object(node_variables(0, member, context.ports, by_name)),
         );
     }
     let nodes = context.cluster.iter().enumerate();
-    let nodes =
-        nodes.map(|(at, server)| Value::from_object(node_variables(at, server, context.ports)));
+    let nodes = nodes
+        .map(|(at, server)| Value::from_object(node_variables(at, server, context.ports, by_name)));
     names.insert("nodes".to_owned(), nodes.collect());
     let at = |other: &Server| other.name == server.name;
     let at = context.cluster.iter().position(at).unwrap_or(0);
-    names.extend(node_variables(at, server, context.ports));
+    names.extend(node_variables(at, server, context.ports, by_name));
     names
 }
 
-pub(crate) fn node_variables(at: usize, server: &Server, ports: &[u16]) -> BTreeMap<String, Value> {
+pub(crate) fn node_variables(
+    at: usize,
+    server: &Server,
+    ports: &[u16],
+    by_name: bool,
+) -> BTreeMap<String, Value> {
     // A node keeps its number when the membership changes.
     let number = server
         .name
         .trim_start_matches(char::is_alphabetic)
         .parse()
         .ok();
-    let variables: [(&str, Value); 5] = [
+    let host = if by_name {
+        names::host_name(&server.name)
+    } else {
+        server.addr.to_string()
+    };
+    let variables: [(&str, Value); 6] = [
+        ("host", host.into()),
         ("name", server.name.as_str().into()),
         ("ip", server.addr.to_string().into()),
         ("index", number.unwrap_or(at + 1).into()),

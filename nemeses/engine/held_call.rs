@@ -1,4 +1,4 @@
-//! File and step triggers: has each node count its calls or messages, and keeps the first held one
+//! File, step and function triggers: has each node count its calls or messages, and keeps the first held one
 //! waiting until the fault has been installed.
 
 use std::sync::Arc;
@@ -38,7 +38,7 @@ pub(super) struct HeldCall {
     trigger: NodeTrigger,
     /// The file, relative to the data directory.
     pub(super) path: Option<String>,
-    /// What is held, if it is a message.
+    /// What is held, if it is a message or a goroutine.
     message: String,
     pub(super) occurrence: Occurrence,
 }
@@ -92,20 +92,23 @@ impl Nemesis {
         trigger: Action,
         nodes: Vec<String>,
     ) -> Result<(Occurrence, Option<HeldCall>), String> {
-        let call = |stage| ActionCall {
+        let call = |node: &str, stage| ActionCall {
             fault: id,
             stage,
             action: trigger.clone(),
-            services: Vec::new(),
+            services: self.targets.processes(node),
             data_dir: None,
         };
         let waits = nodes.into_iter().map(async |node| {
             let server = NodeTrigger {
                 access: Arc::clone(&self.run.installed.access),
+                release: call(&node, Stage::Heal),
                 node,
-                release: call(Stage::Heal),
             };
-            let fired = server.access.act(&server.node, &call(Stage::Arm)).await;
+            let fired = server
+                .access
+                .act(&server.node, &call(&server.node, Stage::Arm))
+                .await;
             (server, fired)
         });
         let mut waits: FuturesUnordered<_> = waits.collect();

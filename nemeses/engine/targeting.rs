@@ -136,6 +136,21 @@ impl Nemesis {
                     .wait_for_held_call(id, &trigger.on, Action::StepTrigger(step.clone()), clients)
                     .await;
             }
+            TriggerEvent::Function(function) => {
+                if planned.fault.action(&planned.params) == Some(Action::Park) {
+                    self.targets
+                        .annotate(id, "parked", function.function.as_str().into());
+                }
+                let nodes = self.wait_for_watched_nodes(id, planned).await?;
+                return self
+                    .wait_for_held_call(
+                        id,
+                        &trigger.on,
+                        Action::FunctionTrigger(function.clone()),
+                        nodes,
+                    )
+                    .await;
+            }
             TriggerEvent::Op(op) => {
                 let needs_node = planned.needs_trigger(&self.plan.roster);
                 self.occurrences.wait_for_operation(op, needs_node).await
@@ -143,6 +158,37 @@ impl Nemesis {
             event => self.occurrences.wait_for_event(event, from_ns).await,
         };
         Ok((occurrence, None))
+    }
+
+    /// The nodes on which a function trigger counts calls, once there are any.
+    async fn wait_for_watched_nodes(
+        &self,
+        id: u64,
+        planned: &PlannedFault,
+    ) -> Result<Vec<String>, String> {
+        let Some(Ok(watched)) = planned.watched(&self.plan.roster) else {
+            return Err("the target of its trigger is invalid".to_owned());
+        };
+        loop {
+            let now = ClusterState {
+                leader: self.targets.leader().await,
+                holder: self.targets.holder().await,
+                waiters: self.targets.waiters(),
+                groups: self.targets.groups(),
+                trigger: Vec::new(),
+            };
+            let roster = Roster {
+                servers: self.run.active_faults().servers.clone(),
+                ..self.plan.roster.clone()
+            };
+            let mut dice = Seed::new(self.plan.seed).dice(&format!("watch/{id}"));
+            if let Ok(ResolvedTarget::Nodes(nodes)) =
+                resolve_target(&watched.target, &watched.params, &roster, &now, &mut dice)
+            {
+                return Ok(nodes.into_iter().collect());
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
     }
 
     /// Whether a fault may explain the absence of a leader or lock holder: it is being injected, is

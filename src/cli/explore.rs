@@ -21,6 +21,9 @@ pub struct ExploreArgs {
     /// resumes. Trials that are running by then still finish.
     #[arg(long, default_value = "10m", value_name = "DURATION")]
     pub within: String,
+    /// How long the servers may take to become ready at the start of each trial [default: 1m].
+    #[arg(long, value_name = "DURATION")]
+    pub start_within: Option<String>,
     /// Set a system parameter in every trial; may be repeated.
     #[arg(long, value_name = "NAME=VALUE")]
     pub system_param: Vec<String>,

@@ -133,6 +133,7 @@ fn new_search(args: &ExploreArgs, space: &Space, left_out: Vec<String>) -> Searc
         ("fault", &args.fault),
         ("skip-fault", &args.skip_fault),
         ("scenario", &args.scenario),
+        ("start-within", &Vec::from_iter(args.start_within.clone())),
         ("backend", &Vec::from_iter(args.backend.backend.clone())),
         ("image", &Vec::from_iter(args.backend.image.clone())),
         (

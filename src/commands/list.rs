@@ -1,5 +1,6 @@
 //! `schism list`: lists the items of a registry, one per line, or shows details for one item.
 
+mod functions;
 mod plain_text;
 
 use std::io::IsTerminal;
@@ -21,7 +22,9 @@ pub fn list(args: &ListArgs) -> Exit {
         output::line(text);
         return Exit::Passed;
     }
-    let (head, rows) = registry_table(args.what);
+    let Some((head, rows)) = registry_table(args.what) else {
+        return functions::list(args.name.as_deref()).unwrap_or_else(|exit| exit);
+    };
     let width = std::io::stdout().is_terminal().then(terminal::width);
     if let Some(name) = &args.name {
         let name = match args.what {
@@ -61,7 +64,7 @@ fn item_reference_text(what: ListWhat, name: &str) -> Option<String> {
             let (_, text) = SUITES.iter().find(|(known, _)| *known == name)?;
             return Some(text.trim_end().to_owned());
         }
-        ListWhat::ExitCodes => return None,
+        ListWhat::ExitCodes | ListWhat::Functions => return None,
     };
     let text = markdown_section(&page, name)?.trim();
     // An entry links to the section that it shares with others.
@@ -84,9 +87,10 @@ fn markdown_section<'a>(page: &'a str, name: &str) -> Option<&'a str> {
     Some(&rest[..end.min().unwrap_or(rest.len())])
 }
 
-fn registry_table(what: ListWhat) -> (&'static [&'static str], Vec<Vec<String>>) {
+fn registry_table(what: ListWhat) -> Option<(&'static [&'static str], Vec<Vec<String>>)> {
     let text = |words: &[&str]| Vec::from_iter(words.iter().map(ToString::to_string));
-    match what {
+    Some(match what {
+        ListWhat::Functions => return None,
         ListWhat::Workloads => (
             &["workload", "description"],
             workloads::WORKLOADS
@@ -126,7 +130,7 @@ fn registry_table(what: ListWhat) -> (&'static [&'static str], Vec<Vec<String>>)
                 .map(|&(exit, meaning, advice)| text(&[&(exit as u8).to_string(), meaning, advice]))
                 .collect(),
         ),
-    }
+    })
 }
 
 fn fault_row(fault: &dyn nemeses::Fault) -> Vec<String> {

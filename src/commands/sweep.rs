@@ -9,6 +9,12 @@ use crate::sweep::{self, Options};
 use crate::{interrupt, output};
 
 pub async fn sweep(args: SweepArgs) -> CommandResult {
+    if super::load_system(&args.system)?.events().is_some() {
+        return Err(super::usage_error(format_args!(
+            "{} is an observed application, and a sweep needs a client with `acquire` and `release`: use `schism explore`",
+            args.system
+        )));
+    }
     let mut suite = adhoc::suite_for_sweep(&args).map_err(spec_error)?;
     if !args.control.is_empty() {
         suite.cells.push(super::explore::control_cell(

@@ -3,6 +3,7 @@
 
 mod exhausted;
 mod faults;
+mod purpose;
 mod settings;
 #[cfg(test)]
 mod tests;
@@ -11,28 +12,24 @@ mod workloads;
 
 use std::collections::BTreeSet;
 
-use nemeses::Fault;
 use random::{Dice, Seed};
 use toml::{Table, Value};
 
 use self::exhausted::Exhausted;
+use self::purpose::{Purpose, purpose_of, scenario_of};
 use self::settings::Ranges;
+use super::affects::Affected;
 use super::record::{Search, Trial};
-use super::space::{Side, Space, WorkloadChoice, combine_workloads, table_of_workload};
+use super::space::{Side, Space, combine_workloads, has_param, set_param, table_of_workload};
 use crate::shrink::settings::{SYSTEM_PARAMS, WORKLOAD_PARAMS};
 use crate::suite::scenarios::{Choices, Expansion, Scenario};
 use crate::suite::{Cell, DENSE_WITH_CLIENTS};
 
 const SECOND: u64 = 1_000_000_000;
-/// One trial in this many has a random plan until every scenario has had its turn, and then every
-/// second one.
-const RANDOM_IN_OPENING_EVERY: usize = 5;
 /// One trial in this many may contain the plan of a finding, because another bug may need it too.
 const UNRESTRICTED_EVERY: u64 = 5;
-/// One random plan in this many gets a fault that no verdict covers yet.
-const UNTESTED_EVERY: u64 = 4;
-/// One in this many turns of random plans goes to a rare milestone, once each workload has had one.
-const MILESTONE_EVERY: u64 = 2;
+/// A varied scenario that is repeated fills this time, because a fault costs less than a new cluster.
+const REPEAT_FOR_NS: u64 = 15 * SECOND;
 /// The numbers of workloads in a scenario's first trial, in a later one, and in a random plan.
 const OPENING_WORKLOADS: &[usize] = &[2, 3];
 const SCENARIO_WORKLOADS: &[usize] = &[1, 2, 2, 3];
@@ -57,22 +54,6 @@ pub(super) struct DrawnTrial {
     pub settings: String,
 }
 
-/// What a trial is for.
-#[derive(Clone, Copy)]
-enum Purpose<'s> {
-    /// A scenario's first trial: as it is written, with every range low.
-    Opening(&'s Scenario, Side),
-    Variation(&'s Scenario),
-    /// A workload's first random plan. It may be its only trial, so it has a fault.
-    FirstOf(&'s WorkloadChoice),
-    /// A random plan, with a fault that it must have.
-    Random(Option<&'static dyn Fault>),
-    /// A trial that reached a milestone, with a further fault aimed at it.
-    Milestone(&'s str, &'s Trial),
-    /// The scenario and servers of a trial that reached a milestone, with other workloads.
-    OtherWorkloads(&'s str, &'s Trial, &'s Scenario),
-}
-
 /// One attempt to draw a trial.
 struct Attempt<'s> {
     space: &'s Space,
@@ -83,78 +64,6 @@ struct Attempt<'s> {
     /// Draws the servers and the kinds of fault; `dice` draws everything else.
     fault_dice: Dice,
     dice: &'s mut Dice,
-}
-
-/// The turn of the trial with this index: `Ok` among the scenarios, or `Err` among the random plans.
-fn turn_of(index: usize, scenarios: usize) -> Result<usize, usize> {
-    let (mut scenario, mut random) = (0, 0);
-    for at in 0.. {
-        let every = if scenario < scenarios {
-            RANDOM_IN_OPENING_EVERY
-        } else {
-            2
-        };
-        let is_random = scenarios == 0 || at % every == 1;
-        match is_random {
-            _ if at == index => return if is_random { Err(random) } else { Ok(scenario) },
-            true => random += 1,
-            false => scenario += 1,
-        }
-    }
-    unreachable!("the loop reaches the index")
-}
-
-fn purpose_of<'s>(space: &'s Space, search: &'s Search, stream: Seed, index: usize) -> Purpose<'s> {
-    let mut dice = stream.at(index).dice("purpose");
-    let order = stream
-        .dice("order")
-        .shuffled(&Vec::from_iter(&space.workloads));
-    let count = space.opening.len();
-    let scenario = |turn: usize| {
-        // Shards begin at different places, so that a short search covers them all.
-        let shard = search.shard.map_or(0, |it| {
-            (0..it.count()).position(|at| it.has(at)).unwrap_or(0) * count / it.count()
-        });
-        let (index, side) = space.opening[(turn + shard) % count];
-        (&space.scenarios[index], side)
-    };
-    match turn_of(index, count) {
-        Ok(turn) if turn < count => Purpose::Opening(scenario(turn).0, scenario(turn).1),
-        Ok(turn) => Purpose::Variation(scenario(turn).0),
-        Err(turn) if turn < order.len() => Purpose::FirstOf(order[turn]),
-        Err(_) if !search.milestones.is_empty() && dice.below(MILESTONE_EVERY) == 0 => {
-            purpose_for_milestone(&mut dice, space, search).unwrap_or(Purpose::Random(None))
-        }
-        Err(_) if dice.below(UNTESTED_EVERY) == 0 => {
-            Purpose::Random(faults::pick_untested_fault(&mut dice, space, search))
-        }
-        Err(_) => Purpose::Random(None),
-    }
-}
-
-/// Returns to a rare milestone, or tries a scenario with maintenance if no trial has reached it.
-fn purpose_for_milestone<'s>(
-    dice: &mut Dice,
-    space: &'s Space,
-    search: &'s Search,
-) -> Option<Purpose<'s>> {
-    let (name, Some(trial)) = settings::pick_rare_milestone(dice, search)? else {
-        let all = space.scenarios.iter();
-        let all = Vec::from_iter(all.filter(|it| it.maintenance && !it.aims_at_milestone()));
-        return dice.pick(&all).map(|it| Purpose::Variation(it));
-    };
-    Some(
-        match scenario_of(space, trial).filter(|_| dice.below(2) == 0) {
-            Some(scenario) => Purpose::OtherWorkloads(name, trial, scenario),
-            None => Purpose::Milestone(name, trial),
-        },
-    )
-}
-
-/// The scenario that may have led a trial to its milestones.
-fn scenario_of<'s>(space: &'s Space, trial: &Trial) -> Option<&'s Scenario> {
-    let mut all = space.scenarios.iter();
-    all.find(|it| trial.scenarios.contains(&it.name) && !it.aims_at_milestone())
 }
 
 /// Draws the trial with this number. `index` counts the trials that were drawn before it.
@@ -171,7 +80,8 @@ pub(super) fn draw_trial(
     let stream = Seed::new(search.seed).named(&shard.unwrap_or_default());
     let mut dice = stream.at(index).dice("trial");
     let mut purpose = purpose_of(space, search, stream, index);
-    let may_repeat = dice.below(UNRESTRICTED_EVERY) == 0 || matches!(purpose, Purpose::Opening(..));
+    let may_repeat = dice.below(UNRESTRICTED_EVERY) == 0
+        || matches!(purpose, Purpose::Opening(..) | Purpose::Functions(..));
     let exhausted = Exhausted::of(space, search);
     // The first of the trials that are least likely to repeat a finding.
     let mut fallback: Result<(usize, DrawnTrial), String> = Err(String::new());
@@ -229,7 +139,9 @@ impl<'s> Attempt<'s> {
         let settings = table.to_string();
         table.insert("id".to_owned(), format!("trial-{number}").into());
         table.insert("seed".to_owned(), (seed as i64).into());
-        let has_bursts = !expansion.faults.is_empty() || self.dice.below(2) == 0;
+        // A burst would overwrite what a parked goroutine has left behind.
+        let has_bursts = !matches!(self.purpose, Purpose::Functions(..))
+            && (!expansion.faults.is_empty() || self.dice.below(2) == 0);
         table.insert("bursts".to_owned(), has_bursts.into());
         table.insert("faults".to_owned(), expansion.with_timed_fault().into());
         let random = self.draw_random_faults(&plain, &expansion)?;
@@ -257,7 +169,8 @@ impl<'s> Attempt<'s> {
         match self.purpose {
             Purpose::Opening(scenario, _)
             | Purpose::Variation(scenario)
-            | Purpose::OtherWorkloads(.., scenario) => Some(scenario),
+            | Purpose::OtherWorkloads(.., scenario)
+            | Purpose::Functions(_, scenario) => Some(scenario),
             _ => None,
         }
     }
@@ -277,7 +190,7 @@ impl<'s> Attempt<'s> {
                 all.retain(|key, _| ["nodes", SYSTEM_PARAMS, "seed"].contains(&key));
                 all
             }
-            Purpose::Opening(..) => Table::new(),
+            Purpose::Opening(..) | Purpose::Functions(..) => Table::new(),
             _ => Table::from_iter([("seed".to_owned(), (seed as i64).into())]),
         };
         let mut table = self.draw_settings()?;
@@ -288,7 +201,11 @@ impl<'s> Attempt<'s> {
     /// The table of a cell with its servers, workloads and parameters.
     fn draw_settings(&mut self) -> Result<Table, String> {
         let (space, scenario) = (self.space, self.scenario());
-        let is_opening = matches!(self.purpose, Purpose::Opening(..));
+        let is_plain = matches!(self.purpose, Purpose::Opening(..) | Purpose::Functions(..));
+        let affected = match self.purpose {
+            Purpose::Affected(it) => Some(it),
+            _ => None,
+        };
         let nodes = self.draw_nodes();
         let (side, counts) = match self.purpose {
             Purpose::Opening(_, side) => (side, OPENING_WORKLOADS),
@@ -298,6 +215,15 @@ impl<'s> Attempt<'s> {
         let count = self.dice.pick(counts).copied().unwrap_or(1);
         let choices = match self.purpose {
             Purpose::FirstOf(choice) => vec![choice],
+            Purpose::Functions(group, _) => vec![&space.workloads[group.workload]],
+            Purpose::Affected(Affected {
+                workload: Some(name),
+                ..
+            }) => space
+                .workloads
+                .iter()
+                .filter(|it| it.workload.name() == name)
+                .collect(),
             _ => {
                 let count = if self.prefers_few { 1 } else { count };
                 let is_alike = |trial: &Trial| match self.purpose {
@@ -308,16 +234,34 @@ impl<'s> Attempt<'s> {
                 workloads::draw_workloads(self.dice, space, &weights, (scenario, side), count)
             }
         };
-        let tables = choices.iter().map(|choice| match is_opening {
+        let tables = choices.iter().map(|choice| match is_plain {
             true => Ok(choice.fixed.clone()),
-            false => settings::draw_workload_params(self.dice, space, choice, nodes),
+            false => settings::draw_workload_params(
+                self.dice,
+                space,
+                choice,
+                nodes,
+                affected.map_or(&[], |it| &it.workload_params),
+            ),
         });
         let mut table = combine_workloads(&tables.collect::<Result<Vec<_>, _>>()?)
             .ok_or("no workload applies")?;
         table.insert("nodes".to_owned(), (nodes as i64).into());
-        use Ranges::{AllExtreme, AllLow, Singly};
+        if let Some(Affected { setting, .. }) =
+            affected.filter(|it| !has_param(&table, SYSTEM_PARAMS, &it.setting))
+        {
+            set_param(
+                &mut table,
+                SYSTEM_PARAMS,
+                setting,
+                values::draw_end(self.dice, &space.base.system.ranges()[setting]),
+            );
+        }
+        use Ranges::{AllExtreme, AllLow, FastFailover, Singly};
         let ways: &[Ranges] = match self.purpose {
             Purpose::Opening(..) => &[AllLow],
+            Purpose::Functions(..) => &[FastFailover],
+            Purpose::Affected(_) => &[FastFailover, AllExtreme],
             Purpose::Variation(_) => &[AllLow, AllLow, AllExtreme, Singly],
             _ => &[AllLow, AllExtreme, Singly, Singly],
         };
@@ -335,7 +279,7 @@ impl<'s> Attempt<'s> {
         let median = (all.len() - 1) / 2;
         let indices = Vec::from_iter((0..all.len()).chain([0, median, median, median, median]));
         let index = match self.purpose {
-            Purpose::Opening(..) => median,
+            Purpose::Opening(..) | Purpose::Functions(..) => median,
             _ => self.fault_dice.pick(&indices).copied().unwrap_or(0),
         };
         let enough = all[index..].iter().find(|&&nodes| nodes >= least);
@@ -345,33 +289,80 @@ impl<'s> Attempt<'s> {
     /// The faults of the trial's scenarios, varied by the cell's seed; none for a random plan.
     fn expand_scenarios(&mut self, cell: &Cell) -> Result<Expansion, String> {
         let (space, mut expansion) = (self.space, Expansion::default());
-        let mut chain = Vec::from_iter(self.scenario().map(|it| (it, cell.seed)));
-        let mut milestone = None;
-        match self.purpose {
-            Purpose::Variation(_) if self.dice.below(3) == 0 => {
-                chain.extend(self.dice.pick(&space.scenarios).map(|it| (it, cell.seed)));
-            }
-            Purpose::Milestone(name, trial) => {
-                milestone = Some(name);
-                let aimed =
-                    Vec::from_iter(space.scenarios.iter().filter(|it| it.aims_at_milestone()));
-                let seed = Some(self.dice.below(1 << 32));
-                chain.extend(self.dice.pick(&aimed).map(|&it| (it, seed)));
-                // The milestone may have needed that trial's scenario, so the two run side by side.
-                chain.extend(scenario_of(space, trial).map(|it| (it, cell.seed)));
-            }
-            _ => {}
-        }
-        for (scenario, seed) in chain {
+        let add = |expansion: &mut Expansion,
+                   scenario: &Scenario,
+                   seed: Option<u64>,
+                   aim: Option<&str>| {
             let mut dice = seed.map(|seed| Seed::new(seed).dice(&scenario.name));
+            let milestone = aim.filter(|_| !scenario.aims_at_function());
             let mut choices = Choices {
                 dice: dice.as_mut(),
                 milestone,
+                function: aim,
                 ..space.scenario_choices()
             };
             match milestone {
-                Some(_) => expansion.add_beside(scenario, cell, &mut choices)?,
-                None => expansion.add(scenario, cell, &mut choices)?,
+                Some(_) => expansion.add_beside(scenario, cell, &mut choices),
+                None => expansion.add(scenario, cell, &mut choices),
+            }
+        };
+        let (milestone, earlier) = match self.purpose {
+            Purpose::Functions(group, scenario) => {
+                group
+                    .functions
+                    .iter()
+                    .try_for_each(|it| add(&mut expansion, scenario, None, Some(it)))?;
+                return Ok(expansion);
+            }
+            // The milestone may have needed that trial's scenario, so the two run side by side.
+            Purpose::Milestone(name, trial) => (Some(name), scenario_of(space, trial)),
+            Purpose::Affected(it) => (it.milestone.as_deref(), None),
+            _ => (None, self.scenario()),
+        };
+        let aimed = Vec::from_iter(
+            space
+                .scenarios
+                .iter()
+                .filter(|it| milestone.is_some() && it.aims_at_milestone()),
+        );
+        if let Some(scenario) = self.dice.pick(&aimed) {
+            add(
+                &mut expansion,
+                scenario,
+                Some(self.dice.below(1 << 32)),
+                milestone,
+            )?;
+        }
+        if let Some(scenario) = earlier {
+            add(&mut expansion, scenario, cell.seed, milestone)?;
+        }
+        if let Purpose::Variation(scenario) = self.purpose {
+            let other = self
+                .dice
+                .pick(&space.scenarios)
+                .filter(|it| !it.aims_at_function());
+            match (self.dice.below(3), other) {
+                (0, Some(other)) => add(&mut expansion, other, cell.seed, None)?,
+                (1, _) => {
+                    for _ in 1..REPEAT_FOR_NS / expansion.end_ns(cell).max(SECOND) {
+                        add(
+                            &mut expansion,
+                            scenario,
+                            Some(self.dice.below(1 << 32)),
+                            None,
+                        )?;
+                    }
+                }
+                _ => {}
+            }
+            if self.dice.below(3) == 0 {
+                expansion.add_lasting_condition(
+                    cell,
+                    &mut Choices {
+                        dice: Some(self.dice),
+                        ..space.scenario_choices()
+                    },
+                );
             }
         }
         Ok(expansion)
@@ -426,7 +417,12 @@ impl<'s> Attempt<'s> {
                 names.retain(|&name| trial.faults.contains(name));
                 names
             }
-            Purpose::FirstOf(_) => faults::draw_faults(dice, space, cell, 1),
+            Purpose::Functions(..) => Vec::new(),
+            Purpose::Affected(it) if !expansion.faults.is_empty() => match it.workload {
+                Some(_) => Vec::new(),
+                None => faults::draw_maintenance(dice, space, cell, 1),
+            },
+            Purpose::FirstOf(_) | Purpose::Affected(_) => faults::draw_faults(dice, space, cell, 1),
             _ => faults::draw_faults(dice, space, cell, 0),
         };
         if let Purpose::Random(Some(fault)) = self.purpose

@@ -325,6 +325,7 @@ pub(super) mod tests {
             }
         };
         let trial = Trial {
+            parked: BTreeSet::new(),
             number: search.trials.len() as u64 + 1,
             workload: "watch".to_owned(),
             further_workloads: Vec::new(),

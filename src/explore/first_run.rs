@@ -1,6 +1,7 @@
 //! A short run without faults before the trials. It shows a mistake in the system's definition at
 //! once, and what the system offers: a leader, fencing tokens, and links between its servers.
 
+mod profile;
 mod shared_functions;
 mod syncs;
 
@@ -18,7 +19,7 @@ use crate::cli::ExploreArgs;
 use crate::interrupt::Interrupt;
 use crate::progress::display_path;
 use crate::shrink::settings::WORKLOAD_PARAMS;
-use crate::suite::{Cell, default_params};
+use crate::suite::{Cell, Profiling, default_params};
 
 const SECOND: u64 = 1_000_000_000;
 /// The run goes on until this many operations have succeeded.
@@ -65,6 +66,7 @@ fn short_cell(space: &Space, chosen: &WorkloadChoice, faults: &[Table]) -> Resul
         .insert("faults".to_owned(), faults.to_vec().into());
     let mut cell = space.resolve(choice.fixed)?;
     cell.prepare_for_dense_plan();
+    cell.schedule.profiling = profile::can_park(space).then_some(Profiling::FindPrograms);
     (cell.times.time_limit, cell.checks.min_ok) = (SECOND, MIN_OK);
     Ok(cell)
 }
@@ -190,5 +192,6 @@ async fn narrow_space(
         }
     }
     left_out.extend(syncs::fit_disk_faults(space, runner, &args.fault).await);
+    left_out.extend(profile::find_functions(space, runner, &run).await);
     Ok((run, left_out))
 }

@@ -90,6 +90,21 @@ impl Search {
         })
     }
 
+    /// How many of the profile's functions the table covers.
+    fn function_coverage(&self) -> Option<String> {
+        let parked = self
+            .functions
+            .iter()
+            .filter(|&name| self.decided().any(|it| it.parked.contains(name)));
+        (!self.functions.is_empty()).then(|| {
+            format!(
+                "{} of {} profiled functions were parked in a trial with a verdict",
+                parked.count(),
+                self.functions.len()
+            )
+        })
+    }
+
     /// The table for a terminal, with numbered columns; empty without scenarios.
     pub fn table_as_text(&self) -> String {
         let Some(width) = self.scenarios.iter().map(String::len).max() else {
@@ -115,7 +130,10 @@ impl Search {
         let legend = legend
             .map(|it| format!("{} {}", it.sign(), it.word()))
             .join(", ");
-        format!("{text}\n  {legend}\n")
+        let coverage = self
+            .function_coverage()
+            .map_or(String::new(), |it| format!("  {it}\n"));
+        format!("{text}\n  {legend}\n{coverage}")
     }
 
     /// The table of the report, whose entries link to their runs; empty without scenarios.
@@ -144,7 +162,8 @@ impl Search {
                     th scope="row" { (scenario) }
                     @for guarantee in &self.guarantees { (entry(scenario, guarantee)) }
                 } } }
-            } }
+            }
+            @if let Some(coverage) = self.function_coverage() { p { (coverage) "." } } }
         } }
     }
 }

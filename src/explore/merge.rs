@@ -72,6 +72,8 @@ pub fn merge(
         ..first.clone()
     };
     for (_, part) in &parts {
+        merged.add_milestones(&part.milestones);
+        merged.functions.extend(part.functions.clone());
         add_shard(&mut merged, part.clone());
     }
     for number in merged.remove_explained_findings(&[]) {

@@ -42,6 +42,9 @@ pub struct Search {
     pub guarantees: Vec<String>,
     #[serde(default)]
     pub milestones: Vec<String>,
+    /// The Go functions that a profile found to park.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub functions: BTreeSet<String>,
     /// The scenarios that do not apply, each with the reason.
     #[serde(default)]
     pub other_scenarios: Vec<(String, String)>,
@@ -66,6 +69,14 @@ pub struct Search {
     pub findings_opened: u64,
     #[serde(skip)]
     pub trials: Vec<Trial>,
+}
+
+impl Search {
+    pub fn add_milestones<'n>(&mut self, names: impl IntoIterator<Item = &'n String>) {
+        self.milestones.extend(names.into_iter().cloned());
+        self.milestones.sort();
+        self.milestones.dedup();
+    }
 }
 
 /// What a search keeps of its sweep, besides the findings.
@@ -110,6 +121,9 @@ pub struct Trial {
     pub scenarios: BTreeSet<String>,
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub milestones: BTreeSet<String>,
+    /// The functions at which a goroutine was parked.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub parked: BTreeSet<String>,
     /// What the faults did to the system, up to the first violation.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub effects: BTreeSet<Effect>,

@@ -67,6 +67,8 @@ pub struct Observation {
     /// Whether a fault affected nothing, and another target might have.
     pub has_misplaced_fault: bool,
     pub version: String,
+    /// The `Sometimes` and `Reachable` assertions that the programs declared or evaluated.
+    pub goals: Vec<String>,
     /// The lines of a harness failure after its first, such as the end of a log.
     pub failure_details: Vec<String>,
     was_starved: bool,
@@ -74,10 +76,18 @@ pub struct Observation {
 }
 
 impl Observation {
+    pub(super) fn history(&self) -> Option<History> {
+        Some(
+            history::read_path(&self.scratch.0.join("history.jsonl"))
+                .ok()?
+                .history,
+        )
+    }
+
     /// Whether an operation succeeded with a function and a result that `is_wanted` accepts.
     pub(super) fn has_reply(&self, is_wanted: fn(&str, &serde_json::Value) -> bool) -> bool {
-        history::read_path(&self.scratch.0.join("history.jsonl")).is_ok_and(|read| {
-            let mut ops = read.history.ops().filter(|op| op.is_ok());
+        self.history().is_some_and(|history| {
+            let mut ops = history.ops().filter(|op| op.is_ok());
             ops.any(|op| {
                 op.output()
                     .is_some_and(|it| is_wanted(op.f(), &it.to_json()))
@@ -205,8 +215,13 @@ fn observe(result: &RunResult, cell: &Cell, is_library: bool, scratch: ScratchDi
     };
     let failure = result.harness.iter().find_map(|stage| stage.error.as_ref());
     let failure_details = failure.into_iter().flat_map(|text| text.lines().skip(1));
+    let goals = history.map(checkers::assertions::goals).unwrap_or_default();
+    trial
+        .milestones
+        .extend(goals.iter().filter(|it| *it.1).map(|it| (*it.0).to_owned()));
     Observation {
         trial,
+        goals: goals.into_keys().map(str::to_owned).collect(),
         failure_details: failure_details.map(str::to_owned).collect(),
         first_success_ns: replies().find(|it| !it.is_observer()).map(|it| it.time()),
         has_success: replies().next().is_some(),
@@ -257,6 +272,12 @@ pub fn summarize(result: &RunResult, history: Option<&History>, dir: &Path) -> T
             reached_scenarios(result, it, stopped_ns)
         }),
         milestones: BTreeSet::new(),
+        parked: history
+            .into_iter()
+            .flat_map(History::faults)
+            .filter(|it| it.held())
+            .filter_map(|it| Some(it.text("parked")?.to_owned()))
+            .collect(),
         effects: history
             .zip(violation_ns)
             .map_or_else(BTreeSet::new, |(it, ns)| effects_until(it, ns)),
@@ -299,7 +320,7 @@ fn violated_properties(result: &RunResult) -> Vec<&report::result::Property> {
     let mut violated = report::most_basic_first(&result.properties);
     violated.retain(|property| property.is_violated());
     violated.sort_by_key(|property| match property.name.as_str() {
-        "log-pattern" => 0,
+        "assertions" | "log-pattern" => 0,
         "crash" => 1,
         "server-recovery" => 3,
         "availability" => 4,
@@ -319,6 +340,8 @@ fn violations(result: &RunResult, dir: &Path) -> Vec<Violation> {
         let fingerprint = property.fingerprint.as_ref().unwrap_or(&property.name);
         let wording = match result.has_accounts(&property.name) {
             true => wording_of_gap,
+            // An assertion's details vary, and its fingerprint has its message.
+            false if property.name == "assertions" => |_: &Counterexample| String::new(),
             false => wording,
         };
         Violation {

@@ -340,6 +340,7 @@ impl Scheduler<'_> {
         if self.search.version.is_empty() {
             self.search.version.clone_from(&run.version);
         }
+        self.search.add_milestones(&run.goals);
         let number = planned.number;
         let mut trial = Trial {
             number,

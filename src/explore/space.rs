@@ -13,9 +13,9 @@ use super::record::{FAULT_FEATURE, Search};
 use crate::attach::Attacher;
 use crate::machines;
 use crate::preflight::clients::missing_workload_functions;
-use crate::shrink::settings::{CLIENTS, WORKLOAD_PARAMS, changed_settings};
+use crate::shrink::settings::{CLIENTS, SYSTEM_PARAMS, WORKLOAD_PARAMS, changed_settings};
 use crate::suite::default_params;
-use crate::suite::scenarios::{Choices, Expansion, Need, Scenario};
+use crate::suite::scenarios::{ANY, Choices, Expansion, Need, Scenario};
 use crate::suite::{self, Cell};
 
 /// The checker that decides whether a run did enough, which is no guarantee of the system.
@@ -60,6 +60,9 @@ pub struct Space {
     pub scenarios: Vec<Scenario>,
     /// The first trials of scenarios, by their index.
     pub opening: Vec<(usize, Side)>,
+    /// The functions to park, in the order of their trials; `None` before the profile.
+    pub function_groups: Option<Vec<FunctionGroup>>,
+    pub affected: Vec<super::affects::Affected>,
     pub nodes: Vec<usize>,
     /// Whether the system reports a leader.
     pub has_leader: bool,
@@ -75,6 +78,14 @@ pub struct Space {
     pub pinned: Vec<String>,
     /// The system parameters of `--control`.
     pub control: Params,
+}
+
+/// The functions that one trial parks.
+pub struct FunctionGroup {
+    pub scenario: String,
+    /// The index of the workload whose profile has them.
+    pub workload: usize,
+    pub functions: Vec<String>,
 }
 
 /// Which workloads a trial has. Those with leases wait long for a reply, and all workloads share that
@@ -157,6 +168,7 @@ impl Space {
         cell.system = self.base.system.clone();
         cell.cluster.backend = self.base.cluster.backend.clone();
         cell.cluster.image = self.base.cluster.image.clone();
+        cell.times.start_within = self.base.times.start_within;
         cell.checks.known = self.base.checks.known.clone();
         cell.include_clients_in_random_plans();
         cell.schedule.has_independent_servers = self.has_independent_servers;
@@ -257,6 +269,7 @@ impl Space {
             faults: Some(&self.faults),
             has_leader: self.has_leader,
             lacks_disk_layer: !self.has_disk_layer,
+            function: Some(ANY),
             ..Choices::default()
         }
     }
@@ -272,6 +285,9 @@ impl Space {
             {
                 let mut table = table_of_plan(&cell.to_toml(0, &[]))?;
                 table.remove("time-limit");
+                if let Some(Value::Table(params)) = table.get_mut(SYSTEM_PARAMS) {
+                    params.remove(systems::names::BY_NAME);
+                }
                 table.insert("faults".to_owned(), expansion.faults.into());
                 if let Some(Value::Table(params)) = table.get_mut(WORKLOAD_PARAMS) {
                     params.retain(|name, _| !CLIENTS.contains(&name));
@@ -291,6 +307,17 @@ impl Space {
         let cells = Vec::from_iter(self.plain_cells().flatten());
         let mut removed = Vec::new();
         for scenario in std::mem::take(&mut self.scenarios) {
+            let groups = self
+                .function_groups
+                .as_ref()
+                .filter(|_| scenario.aims_at_function());
+            if groups.is_some_and(|all| all.iter().all(|it| it.scenario != scenario.name)) {
+                removed.push((
+                    scenario.name,
+                    "it needs functions of a Go program that its target runs".to_owned(),
+                ));
+                continue;
+            }
             let add =
                 |cell| Expansion::default().add(&scenario, cell, &mut self.scenario_choices());
             match cells
@@ -306,7 +333,15 @@ impl Space {
                 )),
             }
         }
+        self.faults.retain(|fault| {
+            !fault.random_targets().is_empty()
+                || self.scenarios.iter().any(|it| it.may_inject(fault.name()))
+        });
+        if let Some(groups) = &mut self.function_groups {
+            groups.retain(|group| self.scenarios.iter().any(|it| it.name == group.scenario));
+        }
         self.opening = (0..self.scenarios.len())
+            .filter(|&at| !self.scenarios[at].aims_at_function())
             .flat_map(|at| {
                 self.sides_of(&self.scenarios[at], &cells)
                     .iter()
@@ -397,7 +432,14 @@ impl Search {
         );
         self.faults = Vec::from_iter(space.faults.iter().map(|it| it.name().to_owned()));
         self.scenarios = Vec::from_iter(space.scenarios.iter().map(|it| it.name.clone()));
-        self.milestones = Vec::from_iter(space.base.system.milestones().keys().cloned());
+        self.add_milestones(space.base.system.milestones().keys());
+        self.functions.extend(
+            space
+                .function_groups
+                .iter()
+                .flatten()
+                .flat_map(|it| it.functions.clone()),
+        );
         (self.guarantees, self.other_scenarios) = (space.guarantees(), other_scenarios);
         left_out.retain(|why| !self.left_out.contains(why));
         self.left_out.extend(left_out);

@@ -46,6 +46,17 @@ pub(super) async fn collect(
         journal.record_result("events", &stopped);
     }
     shared.system.stop_observers();
+    let assertions = shared.system.supervisor().assertions();
+    for node in shared
+        .cluster
+        .nodes()
+        .iter()
+        .filter(|_| run.cell.system.has_assertions())
+    {
+        driver
+            .record_events_until(assertions.read(node, &shared.sink))
+            .await;
+    }
     journal.announce_stage("logs");
     let logs = driver
         .record_events_until(logs::scan(

@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use cluster::actions::{Action, script::Script};
+use cluster::actions::{Action, ActionCall, Stage, names::Names, script::Script};
 use cluster::{Cluster, Node, ShellCommand};
 use history::Event;
 use history::clock::Clock;
@@ -111,6 +111,16 @@ impl LiveSystem {
             system.start_observing(&server.name, observer.clone()).await;
         }
         system.follow_logs()?;
+        for node in layout
+            .system_nodes()
+            .filter(|_| cell.system.has_assertions())
+        {
+            let follow = system
+                .supervisor()
+                .assertions()
+                .follow(system.nodes[node].clone(), system.sink.clone());
+            system.state().watches.spawn(follow);
+        }
         if let Some(pods) = system.pods.clone() {
             let record = record_unplanned_replacements(pods, clock, system.sink.clone());
             system.state().watches.spawn(record);
@@ -223,7 +233,11 @@ impl LiveSystem {
     }
 
     fn node_params(&self, node: &str) -> Params {
-        self.state().params.get(node).cloned().unwrap_or_default()
+        self.state()
+            .params
+            .get(node)
+            .unwrap_or(&self.cell.system_params)
+            .clone()
     }
 
     /// The system's definition on a node, with these parameters and the current members.
@@ -433,6 +447,24 @@ impl Deployment for LiveSystem {
 
     fn process_interruption(&self, node: &str, since_ns: u64) -> Option<String> {
         (self.pods.as_ref()?).process_interruption(node, self.monotonic_ns(since_ns))
+    }
+
+    async fn move_address(&self, node: &str, heir: Option<&str>) -> Result<String, String> {
+        let action = Action::Names(Names::Move {
+            node: node.to_owned(),
+            heir: heir.map(str::to_owned),
+        });
+        let call = ActionCall {
+            fault: 0,
+            stage: Stage::Install,
+            action,
+            services: Vec::new(),
+            data_dir: None,
+        };
+        let reports = futures_util::future::try_join_all(Vec::from_iter(
+            self.nodes.values().map(|it| it.act(&call)),
+        ));
+        Ok(reports.await.map_err(error_text)?.remove(0).summary)
     }
 
     fn spares(&self) -> Vec<String> {

@@ -7,9 +7,11 @@
 //! history is checked even if the harness failed, because a violation takes precedence over a
 //! harness failure.
 
+pub mod assertions;
 mod attached;
 pub mod client_session;
 pub mod clients;
+mod code_points;
 mod collect;
 mod command;
 mod conclude;
@@ -58,6 +60,7 @@ use std::path::Path;
 use history::clock::Clock;
 use report::result::RunResult;
 
+pub use code_points::PROFILE;
 use collect::Collected;
 use command::CommandRunner;
 use conclude::CheckedHistory;
@@ -176,6 +179,7 @@ async fn test_system(
         .await
         .map_err(abort_in_stage("clients"))?;
     let clients = connect::connect_clients(run, &testbed.cluster, &system, journal).await?;
+    code_points::prepare(run, &testbed.cluster).await?;
     let mut recording = Recording::start(
         run,
         testbed,
@@ -188,6 +192,9 @@ async fn test_system(
     recording.driver.steps = steps;
     let repetition = command.map(|command| command.repeat(recording.shared.sink.clone()));
     let (nemesis, driven) = workload::drive(run, &mut recording, system.lost_node, journal).await;
+    for event in code_points::finish_profile(run, recording.shared.cluster).await {
+        recording.driver.record_external_event(event);
+    }
     let healed = workload::heal(run, &mut recording, nemesis, journal).await;
     let repetition = repetition.filter(|_| journal.stopped_by.is_none());
     // A cluster that has lost a node cannot recover.

@@ -119,6 +119,13 @@ impl RunState {
                         .record(TriggerEvent::LeaderChange, event.time, vec![leader]);
                 }
             }
+            checkers::assertions::ASSERTION if event.value["condition"] == true => {
+                let pattern = super::assertions::milestone_pattern(
+                    event.value["message"].as_str().unwrap_or_default(),
+                );
+                self.occurrences
+                    .record(TriggerEvent::Log(pattern), event.time, vec![node.clone()]);
+            }
             LOG_MATCH => {
                 let pattern = event.value["pattern"]
                     .as_str()

@@ -12,6 +12,7 @@ use systems::System;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until};
 
+use super::assertions::AssertionFiles;
 use super::deploy::{log_file, shell_service};
 use crash_loops::{ExitLog, Purpose};
 
@@ -66,6 +67,7 @@ struct State {
     /// The reason why each service is not yet fully started.
     pending: BTreeMap<ServiceKey, (Symptom, String)>,
     expected: ExitLog,
+    assertions: AssertionFiles,
     is_set_up: bool,
     keeps_down: Option<KeepsDown>,
     tasks: JoinSet<()>,
@@ -95,6 +97,10 @@ impl Supervisor {
         keeps_down: impl Fn(&str, &str) -> bool + Send + Sync + 'static,
     ) {
         self.state().keeps_down = Some(Arc::new(keeps_down));
+    }
+
+    pub fn assertions(&self) -> AssertionFiles {
+        self.state().assertions.clone()
     }
 
     /// Stops all hooks and restarts.
@@ -244,7 +250,11 @@ impl Supervisor {
         let policy = self.state().policies.get(key).cloned();
         let policy = policy
             .ok_or_else(|| cluster::Error::Spec(format!("{} has no service `{}`", key.0, key.1)))?;
-        let spec = shell_service(&policy.name, &policy.script, policy.system.secrets());
+        let mut spec = shell_service(&policy.name, &policy.script, policy.system.secrets());
+        if policy.system.has_assertions() {
+            spec.env
+                .extend(self.assertions().create(&policy.node, &policy.name).await?);
+        }
         self.state().expected.record_start(key, Instant::now());
         let pid = policy.node.start(&spec).await?;
         *latest = Some((pid, Instant::now()));

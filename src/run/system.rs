@@ -4,6 +4,9 @@ use std::time::Duration;
 
 use cluster::Cluster;
 use cluster::actions::Action;
+use cluster::actions::names::Names;
+use history::clock::Clock;
+use systems::names;
 use systems::protocol::Hello;
 use tokio::sync::oneshot;
 
@@ -43,6 +46,20 @@ pub(super) async fn start(
     prepare_nodes(run, cluster, &actions)
         .await
         .map_err(&failure)?;
+    if cell.uses_names() {
+        let action = Action::Names(Names::Serve(
+            cluster
+                .nodes()
+                .iter()
+                .map(|it| names::host_name(it.name()))
+                .collect(),
+        ));
+        for node in cluster.nodes() {
+            prepare_node(node, &action, None)
+                .await
+                .map_err(abort_in_stage("system"))?;
+        }
+    }
     let dir = run.dir.join(cell.system_dir());
     let client = deploy::client_script(&cell.system, &cell.system_params, &dir, cluster)
         .map_err(&failure)?;
@@ -56,14 +73,25 @@ pub(super) async fn start(
         hello,
         journal,
     );
-    let hello = hello.await.map_err(&failure)?;
+    let mut hello = hello.await.map_err(&failure)?;
     let within = Duration::from_nanos(cell.times.start_within);
     let observer = deploy::observer_script(cell, &dir, cluster).map_err(&failure)?;
+    let clock = Clock::start();
     let started = deploy::start(cell, layout, cluster, exits, &observer, &hello, within);
     let observers = tokio::select! {
         started = started => started.map_err(&failure)?,
         () = run.until_cancelled() => return Err(Abort::Interrupted),
     };
+    let first_start_ns = clock.now();
+    if cell.uses_names() && names::is_set(&cell.system_params, names::CLIENTS_BY_NAME) {
+        for node in &mut hello.nodes {
+            node.addr = format!(
+                "{}:{}",
+                names::host_name(&node.id),
+                cell.system.port_of(&node.id)
+            );
+        }
+    }
     let actions: Vec<Action> = actions.iter().filter_map(Action::at_readiness).collect();
     prepare_nodes(run, cluster, &actions)
         .await
@@ -94,6 +122,9 @@ pub(super) async fn start(
             "no violation is expected: version {} has the fix",
             facts.version
         ));
+    }
+    for cell in [&mut run.cell, &mut run.suite_cell] {
+        cell.schedule.first_start_ns = first_start_ns;
     }
     journal.record_success("system");
     Ok(RunningSystem {

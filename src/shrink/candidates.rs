@@ -176,7 +176,7 @@ pub(super) fn fewer_nodes(cell: &Cell) -> Vec<Candidate> {
         let is_possible = |planned: &PlannedFault| {
             let mut names = drawable.iter().map(|fault| fault.name());
             names.any(|name| name == planned.fault.name())
-                || planned.fault.requirements().contains(&Requirement::Step)
+                || planned.fault.random_targets().is_empty()
         };
         (is_valid(&fewer) && fewer.nemesis.faults.iter().all(is_possible))
             .then(|| Candidate::single(format!("nodes = {nodes}"), fewer))
@@ -288,7 +288,10 @@ fn is_valid(cell: &Cell) -> bool {
                 .all(|it| cell.roster().clients.contains(it)),
             _ => true,
         };
-        can_fire && cell.plan_fault(fault.fault, fault.to_raw()).is_ok()
+        can_fire
+            && fault.watched(&cell.roster()).is_none_or(|it| it.is_ok())
+            && (cell.uses_names() || !fault.fault.requirements().contains(&Requirement::Names))
+            && cell.plan_fault(fault.fault, fault.to_raw()).is_ok()
     };
     let system = cell
         .system

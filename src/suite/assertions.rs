@@ -41,6 +41,7 @@ impl Cell {
             }
         }
         names.extend(checkers_in_scope(Scope::Always));
+        names.extend(self.system.has_assertions().then_some("assertions"));
         for checker in self
             .checks
             .asserts

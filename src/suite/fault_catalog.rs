@@ -21,7 +21,8 @@ impl Cell {
         // The holder of an observed application is a server.
         let on_clients =
             planned.is_aimed_at_clients(&roster) && !(needs_pods(fault) && self.is_observed());
-        if (needs(Requirement::Servers) && (on_clients || planned.may_target(VAULT, &roster)))
+        let is_scripted = self.system.fault(fault.name()).is_some();
+        if (needs(Requirement::Servers) && (on_clients && !is_scripted || planned.may_target(VAULT, &roster)))
             || (needs(Requirement::DataDir) && on_clients)
             // A command is not a service, so the fault would miss it.
             || (self.command.is_some() && on_clients)
@@ -109,6 +110,33 @@ impl Cell {
         faults.filter(|&fault| self.can_draw(fault)).collect()
     }
 
+    /// The built-in faults that apply to the system, but that a scenario or a trigger must aim.
+    pub fn aimed_faults(&self) -> impl Iterator<Item = &'static dyn Fault> {
+        nemeses::FAULTS.iter().copied().filter(|&it| {
+            it.random_targets().is_empty()
+                && self.system.fault(it.name()).is_none()
+                && unmet_requirement(it, &self.system).is_none()
+        })
+    }
+
+    pub fn has_fault_that_needs(&self, requirement: Requirement) -> bool {
+        self.possible_faults()
+            .any(|(fault, _)| fault.requirements().contains(&requirement))
+    }
+
+    pub fn uses_names(&self) -> bool {
+        systems::names::is_set(&self.system_params, systems::names::BY_NAME)
+    }
+
+    pub fn has_function_trigger(&self) -> bool {
+        let mut triggers = self
+            .nemesis
+            .faults
+            .iter()
+            .filter_map(|it| it.trigger.as_ref());
+        triggers.any(|it| matches!(it.on, TriggerEvent::Function(_)))
+    }
+
     /// Whether a random plan can inject this fault into the cell's cluster.
     pub fn can_draw(&self, fault: &'static dyn Fault) -> bool {
         let defaults = Params::resolve(&nemeses::declared(fault), []).unwrap_or_default();
@@ -132,7 +160,7 @@ impl Cell {
         };
         alone.prepare_for_dense_plan();
         renders
-            && !fault.requirements().contains(&Requirement::Step)
+            && !fault.random_targets().is_empty()
             && (self.cluster.nodes >= 3 || !needs_three)
             && unmet_requirement(fault, &self.system).is_none()
             && alone.reject_unsuitable_role_faults().is_ok()
@@ -169,6 +197,9 @@ impl Cell {
         for (fault, params) in self.possible_faults() {
             let action = fault.action(&params).map(|action| (fault.name(), action));
             actions.extend(action.filter(|action| !actions.contains(action)));
+        }
+        if self.has_function_trigger() || self.schedule.profiling.is_some() {
+            actions.push(("on.function", Action::Park));
         }
         if self.has_file_trigger() {
             actions.push(("on.file", Action::Disk(Disk::Mount)));
@@ -246,7 +277,8 @@ pub(super) fn unmet_requirement(
                 "a data directory",
                 "add `data = \"DIRECTORY\"` to its system.toml, relative to the node's directory",
             )),
-            Requirement::Membership if system.membership().is_none() => Some((
+            Requirement::Names if !system.can_use_names() => Some(("the use of host names", "add the parameter `by-name = false` to its system.toml, and write `host` for `ip`; see `schism docs names`")),
+Requirement::Membership if system.membership().is_none() => Some((
                 "membership hooks",
                 "add `[membership]` to its system.toml; see `schism docs systems`",
             )),

@@ -37,6 +37,7 @@ impl SuiteResolver<'_> {
             let mut planned = self.resolve_fault(entry, cell, usage)?;
             planned.name = raw.name.clone().map(Spanned::into_inner);
             planned.trigger = self.resolve_trigger(raw, index, cell)?;
+            self.aim_function_trigger(entry, &mut planned, cell)?;
             planned.every = self.resolve_every(raw, &planned)?;
             planned.until = self.resolve_until(raw, &planned, cell)?;
             planned.optional = raw.optional;
@@ -57,6 +58,18 @@ impl SuiteResolver<'_> {
             written.push(planned);
         }
         self.check_triggers(&entries, &written, cell)?;
+        if !cell.uses_names() && cell.has_fault_that_needs(Requirement::Names) {
+            if let Some(given) = raw
+                .system_params
+                .keys()
+                .find(|it| it.get_ref().replace('_', "-") == systems::names::BY_NAME)
+            {
+                return Err(self
+                    .error_at(given.span(), "a fault of this cell needs host names")
+                    .help("remove this parameter, or set it to true"));
+            }
+            cell.system_params = systems::names::switched_on(&cell.system_params);
+        }
         cell.schedule.jitter_ns =
             self.parse_duration(raw.fault_jitter.as_ref(), &fields::FAULT_JITTER)?;
         if let Some(jitter) = &raw.fault_jitter {
@@ -375,9 +388,11 @@ impl SuiteResolver<'_> {
             if let Some((message, remedy)) = unmet_requirement(fault, &cell.system) {
                 return Err(self.error_at(name.span(), message).help(remedy));
             }
-            if fault.requirements().contains(&Requirement::Step) {
-                let error = self.error_at(name.span(), "a random plan cannot choose a step");
-                return Err(error.help("list the fault in `faults`, or use `schism sweep`"));
+            if fault.random_targets().is_empty() {
+                let error = self.error_at(name.span(), "a random plan cannot aim this fault");
+                return Err(error.help(
+                    "list the fault in `faults`, or use `schism explore` or `schism sweep`",
+                ));
             }
             cell.nemesis.random_faults.push(fault.name().to_owned());
         }

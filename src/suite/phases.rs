@@ -139,9 +139,12 @@ impl SuiteResolver<'_> {
                 Ok(Action::WaitForCommand { command, node })
             }
             _ => match self.resolve_event(written, cell) {
-                Ok(TriggerEvent::File(_) | TriggerEvent::Step(_) | TriggerEvent::Start(_)) => {
-                    Err(error("a step cannot wait for this").help(CONDITIONS))
-                }
+                Ok(
+                    TriggerEvent::File(_)
+                    | TriggerEvent::Step(_)
+                    | TriggerEvent::Function(_)
+                    | TriggerEvent::Start(_),
+                ) => Err(error("a step cannot wait for this").help(CONDITIONS)),
                 Ok(event) => Ok(Action::WaitFor(event)),
                 Err(why) if why.message == "unknown event" => {
                     Err(error("unknown condition").help(CONDITIONS))

@@ -9,6 +9,9 @@ const SECOND: u64 = 1_000_000_000;
 /// How long a replica, lock or consumer may be stuck in a system without a `recovery-time`. It
 /// outlasts the usual retry backoffs and session timeouts.
 const STUCK_NS: u64 = 30 * SECOND;
+/// How long such a server may take to become ready again: a minute, or a multiple of its first start.
+const RESTART_NS: u64 = 60 * SECOND;
+const RESTART_FACTOR: u64 = 3;
 /// The longest `settle`.
 const RECOVERY_MAX_NS: u64 = 3600 * SECOND;
 /// TCP's longest retransmission timeout on Linux.
@@ -38,9 +41,9 @@ impl Cell {
         let stuck_ns = self.times.settle.max(declared_ns.unwrap_or(STUCK_NS));
         bounds.stuck_ns = stuck_ns.max(self.retransmission_ns()) + timer_ns;
         bounds.spread_ns = Some(bounds.stuck_ns);
-        bounds.start_ns = bounds
-            .stuck_ns
-            .max(declared_ns.unwrap_or(self.times.start_within));
+        bounds.start_ns = bounds.stuck_ns.max(
+            declared_ns.unwrap_or(RESTART_NS.max(RESTART_FACTOR * self.schedule.first_start_ns)),
+        );
         bounds
     }
 

@@ -17,7 +17,7 @@ use systems::System;
 use toml::{Spanned, Table, Value};
 
 pub use self::docs::markdown;
-pub use self::expand::{Choices, Expansion};
+pub use self::expand::{ANY, Choices, Expansion};
 pub use self::fault_names::scenario_of_fault;
 use super::Cell;
 use super::context::{SuiteResolver, is_valid_name};
@@ -101,6 +101,15 @@ pub fn built_in() -> &'static [Scenario] {
         parse("nemeses/scenarios.toml", CATALOGUE).unwrap_or_else(|error| panic!("{error}"))
     });
     &ALL
+}
+
+/// The alternatives for a fault that lasts throughout a trial.
+fn lasting_conditions() -> &'static Table {
+    static ALL: LazyLock<Table> =
+        LazyLock::new(|| CATALOGUE.parse().expect("`built_in` has parsed it"));
+    ALL["lasting"]
+        .as_table()
+        .expect("the catalogue has this table")
 }
 
 /// A system's own scenarios.

@@ -59,6 +59,9 @@ pub struct Schedule {
     pub(crate) has_independent_servers: bool,
     /// Whether a search has found that the servers do not sync their data.
     pub(crate) lacks_syncs: bool,
+    pub(crate) profiling: Option<Profiling>,
+    /// How long the system took to become ready at the start of the run.
+    pub(crate) first_start_ns: u64,
     /// The options of a dense plan, which also shortens the time after its faults.
     pub dense: Option<DenseOptions>,
     /// The `rate` of `random-faults`.
@@ -79,6 +82,14 @@ pub(super) struct DerivedTimes {
     pub(super) start: bool,
     pub(super) duration: bool,
     pub(super) scaled: ScaledTimes,
+}
+
+/// What a search learns from a run about its Go programs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Profiling {
+    /// Which nodes run one. No process is changed.
+    FindPrograms,
+    CountCalls,
 }
 
 impl Cell {

@@ -1,5 +1,7 @@
 //! Resolves `on`, `delay` and `name` of a fault, and refuses triggers that can never fire.
 
+use crate::run::assertions::milestone_pattern;
+use cluster::actions::code_point::FunctionTrigger;
 use cluster::actions::step::{HANDOVER, StepTrigger};
 use nemeses::{FileTrigger, OpTrigger, PlannedFault, Requirement, Trigger, TriggerEvent};
 use params::{SpecError, did_you_mean};
@@ -10,7 +12,7 @@ use super::raw::RawFault;
 use super::{Cell, fields};
 
 pub(super) const MILESTONE: &str = "milestone";
-const EVENTS: &str = r#"write "leader-change", "grant", { log = "REGEX" }, { milestone = "NAME" }, { start = "NAME" }, { end = "NAME" }, { op = "FUNCTION" }, { step = "FUNCTION", message = "reply" } or { file = "GLOB", call = "sync" }"#;
+const EVENTS: &str = r#"write "leader-change", "grant", { log = "REGEX" }, { milestone = "NAME" }, { start = "NAME" }, { end = "NAME" }, { op = "FUNCTION" }, { function = "GO FUNCTION" }, { step = "FUNCTION", message = "reply" } or { file = "GLOB", call = "sync" }"#;
 
 impl SuiteResolver<'_> {
     /// The trigger of the fault at `index` in the cell's list.
@@ -48,6 +50,79 @@ impl SuiteResolver<'_> {
         }))
     }
 
+    /// Checks where a function trigger counts calls. `park` can only hit the node that makes the
+    /// call, so its target becomes that of its trigger.
+    pub(super) fn aim_function_trigger(
+        &self,
+        entry: &Spanned<RawFault>,
+        planned: &mut PlannedFault,
+        cell: &Cell,
+    ) -> Result<(), SpecError> {
+        let (raw, roster) = (entry.get_ref(), cell.roster());
+        let error = |why: &dyn ToString| {
+            self.error_at(
+                raw.on.as_ref().map_or(entry.span(), Spanned::span),
+                why.to_string(),
+            )
+        };
+        if planned
+            .fault
+            .requirements()
+            .contains(&Requirement::Function)
+        {
+            let (
+                Some(Trigger {
+                    on: TriggerEvent::Function(mut on),
+                    delay_ns: 0,
+                    series,
+                }),
+                None,
+            ) = (planned.trigger.clone(), &raw.every)
+            else {
+                return Err(
+                    error(&"this fault delays the goroutine that its trigger holds")
+                        .help("set `on = { function = \"NAME\" }`, and no `delay` or `every`"),
+                );
+            };
+            if planned.target() != "trigger" && on.target.replace(planned.target()).is_some() {
+                return Err(error(
+                    &"the fault and its trigger both have a `target`: remove one",
+                ));
+            }
+            let name = planned.name.take();
+            *planned = cell
+                .plan_fault(
+                    planned.fault,
+                    nemeses::RawFault {
+                        target: None,
+                        ..planned.to_raw()
+                    },
+                )
+                .map_err(|why| error(&why))?;
+            (planned.name, planned.trigger) = (
+                name,
+                Some(Trigger {
+                    on: TriggerEvent::Function(on),
+                    delay_ns: 0,
+                    series,
+                }),
+            );
+        }
+        match planned
+            .watched(&roster)
+            .transpose()
+            .map_err(|why| error(&why))?
+        {
+            Some(it) if it.needs_trigger(&roster) => Err(error(
+                &"the target of a trigger cannot be `trigger`: choose nodes, such as `leader`",
+            )),
+            Some(it) if it.needs_holder(&roster) && !cell.has_holders() => Err(error(
+                &"this workload has no lock holders: target `clients`",
+            )),
+            _ => Ok(()),
+        }
+    }
+
     /// An event or a condition, with `{ milestone = "NAME" }` replaced by that milestone's pattern.
     pub(super) fn with_milestone_as_log(
         &self,
@@ -60,6 +135,10 @@ impl SuiteResolver<'_> {
         };
         if let Some(toml::Value::String(name)) = table.remove(MILESTONE) {
             let all = cell.system.milestones();
+            if cell.system.has_assertions() && !all.contains_key(&name) {
+                table.insert("log".to_owned(), milestone_pattern(&name).into());
+                return Ok(event);
+            }
             if all.is_empty() {
                 let message = format!("{} declares no milestones", cell.system.name());
                 let help = "add `[milestones]` to its system.toml, or use `{ log = \"REGEX\" }`";
@@ -95,6 +174,7 @@ impl SuiteResolver<'_> {
             }
             TriggerEvent::File(FileTrigger { nth: 0, .. })
             | TriggerEvent::Op(OpTrigger { nth: 0, .. })
+            | TriggerEvent::Function(FunctionTrigger { nth: 0, .. })
             | TriggerEvent::Step(StepTrigger { nth: 0, .. }) => {
                 return Err(error("`nth` must be at least 1".to_owned()));
             }
@@ -250,13 +330,15 @@ fn resolve_step(step: &mut StepTrigger, cell: &Cell) -> Result<(), (String, Stri
     Ok(())
 }
 
-/// Parses the value of `on`. A table with `file`, `step` or `op` gets an error that names the wrong key.
+/// Parses the value of `on`. A table with `file`, `step`, `function` or `op` gets an error that names the wrong key.
 fn parse_event(written: &toml::Value) -> Result<TriggerEvent, String> {
     let json = toml_to_json(written);
     let event = if written.get("file").is_some() {
         serde_json::from_value(json).map(TriggerEvent::File)
     } else if written.get("step").is_some() {
         serde_json::from_value(json).map(TriggerEvent::Step)
+    } else if written.get("function").is_some() {
+        serde_json::from_value(json).map(TriggerEvent::Function)
     } else if written.get("op").is_some() {
         serde_json::from_value(json).map(TriggerEvent::Op)
     } else {

@@ -27,6 +27,19 @@ const EXCLUDED: &[(&str, &str)] = &[
         "faults.message",
         "the fault journal does not follow single messages",
     ),
+    (
+        "faults.park",
+        "the fault journal does not follow goroutines",
+    ),
+    ("faults.dns", "the fault journal does not follow lookups"),
+    (
+        "faults.new-address",
+        "the fault journal does not follow addresses",
+    ),
+    (
+        "faults.connection-limit",
+        "the fault journal does not follow connections",
+    ),
     ("cell.image", "the fault journal needs the local backend"),
     (
         "cell.checkers",

@@ -116,7 +116,10 @@ impl Testbed {
     pub fn tolerates_fault(&self, fault: &dyn Fault, has_leases: bool) -> bool {
         let system = self.system();
         let is_met = |requirement: &Requirement| match requirement {
-            Requirement::Step => false,
+            Requirement::Step
+            | Requirement::Function
+            | Requirement::Names
+            | Requirement::Switch => false,
             Requirement::DataDir => self.syncs && system.data_dir().is_some(),
             Requirement::Membership => system.membership().is_some() && self.nodes != Some(1),
             _ => true,

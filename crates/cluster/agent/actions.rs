@@ -3,19 +3,22 @@
 //! An action is stored before it is installed, so that it is healed if the controller goes away.
 
 mod clock_drift;
+mod code_points;
 pub(super) mod context;
 mod damage;
 mod data_dir;
 mod disk;
+mod names;
 mod reset;
 mod script;
 mod suspend;
 
 use std::collections::BTreeMap;
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 
 use self::context::Context;
 use self::reset::Moment;
+use crate::actions::names::Names;
 use crate::actions::{Action, ActionCall, ActionReport, Stage};
 use crate::error::Refusal;
 use crate::lock::lock;
@@ -27,6 +30,8 @@ pub(super) struct Actions {
     resets: reset::Resets,
     disk: tokio::sync::OnceCell<disk::FuseLayer>,
     backups: damage::Backups,
+    code_points: code_points::CodePoints,
+    dns: tokio::sync::OnceCell<Arc<names::DnsServer>>,
 }
 
 impl Actions {
@@ -36,7 +41,13 @@ impl Actions {
         call: &ActionCall,
     ) -> Result<ActionReport, Refusal> {
         // A trigger has the number of its fault, and leaves nothing to heal.
-        let is_fault = !matches!(call.action, Action::FileTrigger(_));
+        let is_fault = !matches!(
+            call.action,
+            Action::FileTrigger(_)
+                | Action::FunctionTrigger(_)
+                | Action::Profile
+                | Action::Names(Names::Move { .. })
+        );
         if is_fault && matches!(call.stage, Stage::Arm | Stage::Install) {
             let undo = ActionCall {
                 stage: Stage::Heal,
@@ -48,12 +59,20 @@ impl Actions {
             Action::Script(script) => script.run_stage(node, call).await,
             Action::ClockDrift(drift) => drift.run_stage(node, call).await,
             Action::Suspend => suspend::run_stage(call),
-            Action::StepTrigger(_) | Action::Message(_) => match call.stage {
-                Stage::Prepare => Ok(ActionReport::default()),
-                _ => Err(Refusal::unsupported(
-                    "only the switch holds messages".to_owned(),
-                )),
-            },
+            Action::FunctionTrigger(trigger) => {
+                self.code_points.run_trigger(trigger, node, call).await
+            }
+            Action::Park => self.code_points.run_park(call).await,
+            Action::Profile => self.code_points.run_profile(node, call).await,
+            Action::Names(names) => names.run_stage(node, call, &self.dns).await,
+            Action::StepTrigger(_) | Action::Message(_) | Action::ConnectionLimit(_) => {
+                match call.stage {
+                    Stage::Prepare => Ok(ActionReport::default()),
+                    _ => Err(Refusal::unsupported(
+                        "only the switch can do this".to_owned(),
+                    )),
+                }
+            }
             Action::Reset(reset) => {
                 reset
                     .run_stage(node, call, &self.resets, Moment::AtOnce)

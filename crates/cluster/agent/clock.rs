@@ -7,6 +7,7 @@
 
 #[cfg(target_arch = "x86_64")]
 mod adjustment;
+mod code_patch;
 mod error;
 #[cfg(target_arch = "x86_64")]
 mod memory;
@@ -28,6 +29,7 @@ mod vdso;
 
 use nix::time::ClockId;
 
+pub(super) use self::code_patch::CodePatch;
 use self::error::ClockError;
 use self::rate::ClockReading;
 use self::usage::UsageSample;
@@ -174,6 +176,16 @@ pub(crate) fn check_clock_skew_support() -> Result<String, Refusal> {
         "verified in the child; {}",
         patch::describe_true_clock_source()
     ))
+}
+
+pub(super) fn patch_code(process: &ProcessState, code: &CodePatch) -> Result<(), Refusal> {
+    on_tracer_thread(|| patch::add_code(process, code)).map_err(|error| {
+        let why = match error {
+            ClockError::Gone => "it has exited".to_owned(),
+            ClockError::Transient(why) | ClockError::Permanent(why) => why,
+        };
+        Refusal::not_verified(format!("cannot patch {}: {why}", process.command))
+    })
 }
 
 fn is_patched(process: &ProcessState) -> Result<bool, ClockError> {

@@ -197,7 +197,7 @@ impl ClockSkews {
     }
 
     /// Runs blocking ptrace work while no other thread waits for children.
-    async fn with_ptrace<T: Send + 'static>(
+    pub(super) async fn with_ptrace<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> Result<T, Refusal> + Send + 'static,
     ) -> Result<T, Refusal> {

@@ -6,6 +6,7 @@
 //! stations.rs   which nodes receive a frame
 //! link.rs       the policies and queues of one link
 //! tap.rs        a client's messages, and faults on one of them
+//! limits.rs     nodes that accept no new connections
 //! control.rs    control channel and event loop
 //! protocol.rs   requests from the controller
 //! attach.rs     standalone switch for existing nodes, such as containers
@@ -17,6 +18,7 @@
 pub(crate) mod addresses;
 pub(crate) mod attach;
 pub(crate) mod control;
+mod limits;
 mod link;
 pub(crate) mod netlink;
 pub(crate) mod protocol;

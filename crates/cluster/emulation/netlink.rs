@@ -126,6 +126,15 @@ impl NetlinkBatch {
     /// Adds an address to a device, with a route for its prefix.
     pub(crate) fn add_address(&mut self, index: u32, addr: Ipv4Addr, prefix_bits: u8) {
         self.begin_message(libc::RTM_NEWADDR, libc::NLM_F_CREATE | libc::NLM_F_EXCL);
+        self.end_address_message(index, addr, prefix_bits);
+    }
+
+    pub(crate) fn remove_address(&mut self, index: u32, addr: Ipv4Addr, prefix_bits: u8) {
+        self.begin_message(libc::RTM_DELADDR, 0);
+        self.end_address_message(index, addr, prefix_bits);
+    }
+
+    fn end_address_message(&mut self, index: u32, addr: Ipv4Addr, prefix_bits: u8) {
         self.bytes
             .extend_from_slice(&[libc::AF_INET as u8, prefix_bits, 0, 0]);
         self.bytes.extend_from_slice(&index.to_ne_bytes());

@@ -25,7 +25,7 @@ pub(crate) enum TapRequest {
     Step(String),
     /// Returns the messages so far, and forgets them.
     TakeMessages,
-    /// Runs a stage of a step trigger or a message fault, and returns its report.
+    /// Runs a stage of a step trigger, a message fault or a connection limit, and returns its report.
     Act(Box<crate::actions::ActionCall>),
 }
 

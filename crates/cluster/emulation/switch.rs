@@ -28,10 +28,12 @@ use nix::sys::timerfd::{ClockId, Expiration, TimerFd, TimerFlags, TimerSetTimeFl
 use nix::unistd::{read, write};
 use random::Seed;
 
+use super::limits::{Admission, Limits};
 use super::link::{Delivery, ETHERNET_HEAD_BYTES, Link, Schedule, is_probe, transport_ports};
 use super::protocol::TapRequest;
 use super::stations::MacTable;
 use super::tap::{Response, Tap, VNET_HEAD_BYTES};
+use crate::actions::Action;
 use crate::actions::step::Direction;
 use crate::clock::monotonic_ns;
 use crate::journal::{self, Change};
@@ -60,6 +62,7 @@ pub(crate) struct Switch {
     ports: Vec<OwnedFd>,
     links: Vec<Link>,
     stations: MacTable,
+    limits: Limits,
     taps: Vec<Option<Box<Tap>>>,
     /// The responses to tap requests that the event loop has yet to send.
     pub(super) responses: Vec<Response>,
@@ -87,6 +90,7 @@ impl Switch {
             ports,
             links: (0..n * n).map(|_| Link::default()).collect(),
             stations: MacTable::default(),
+            limits: Limits::default(),
             taps: (0..n).map(|_| None).collect(),
             responses: Vec::new(),
             held: BinaryHeap::new(),
@@ -191,6 +195,14 @@ impl Switch {
             .unicast_receiver(from, &frame[VNET_HEAD_BYTES..], n);
         let receivers = receiver.map_or(0..n, |to| to..to + 1);
         for to in receivers.filter(|&to| to != from) {
+            match self.limits.admit(to, frame) {
+                Admission::Admitted => {}
+                Admission::Dropped => continue,
+                Admission::Refused(reset) => {
+                    self.send(to, from, &reset);
+                    continue;
+                }
+            }
             if !self.offer_to_tap(from, to, Direction::Request, frame)
                 && !self.offer_to_tap(to, from, Direction::Reply, frame)
             {
@@ -216,6 +228,12 @@ impl Switch {
     }
 
     pub(super) fn handle_tap_request(&mut self, id: u64, node: usize, request: TapRequest) {
+        if let TapRequest::Act(call) = &request
+            && let Action::ConnectionLimit(limit) = call.action
+        {
+            let report = self.limits.run_stage(node, limit, call);
+            return self.responses.push((id, Ok(serde_json::json!(report))));
+        }
         self.taps[node]
             .get_or_insert_default()
             .handle(id, request, monotonic_ns());

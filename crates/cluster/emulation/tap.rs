@@ -7,7 +7,7 @@
 
 mod decode;
 mod flow;
-mod segment;
+pub(super) mod segment;
 #[cfg(test)]
 mod tests;
 mod transcript;

@@ -19,6 +19,7 @@ const MERGED_TABLES: &[&str] = &[
     "files",
     "hosts",
     "milestones",
+    "affects",
     "params",
     "ranges",
     "roles",

@@ -90,7 +90,11 @@ impl System {
     }
 
     /// The template variables `folder`, `role`, `zone`, `roles`, and the first node of each role.
-    pub(super) fn deployment_variables(&self, node: Option<&Server>) -> BTreeMap<String, Value> {
+    pub(super) fn deployment_variables(
+        &self,
+        node: Option<&Server>,
+        by_name: bool,
+    ) -> BTreeMap<String, Value> {
         let deployment = self
             .deployment
             .get()
@@ -103,7 +107,9 @@ impl System {
                 .iter()
                 .filter(|node| role.nodes.contains(&node.name));
             let nodes: Vec<Value> = nodes
-                .map(|node| Value::from_object(node_variables(0, node, &self.layout.ports)))
+                .map(|node| {
+                    Value::from_object(node_variables(0, node, &self.layout.ports, by_name))
+                })
                 .collect();
             names.extend(
                 nodes

@@ -189,6 +189,7 @@ impl System {
             zones: OnceLock::new(),
             files: raw.files,
             layout,
+            has_assertions: raw.assertions,
             is_confined: raw.confined.unwrap_or(true),
             extra_ports: raw.extra_ports,
             defaults,

@@ -10,6 +10,7 @@ use toml::Spanned;
 
 use super::System;
 use super::hooks::HookContext;
+use crate::names;
 use crate::server::{Server, Service};
 use crate::template::{self, variable_name_of};
 
@@ -159,6 +160,28 @@ impl System {
         Ok((services, lines))
     }
 
+    /// Whether the parameter `by-name` makes a start script, a file or the clients use host names.
+    #[doc(hidden)]
+    pub fn can_use_names(&self) -> bool {
+        let (params, cluster) = (
+            names::switched_on(&self.defaults),
+            [1, 2].map(Server::placeholder),
+        );
+        let domain = names::host_name("");
+        let has_name = |it: &Service| {
+            it.script.contains(&domain)
+                || it
+                    .files
+                    .iter()
+                    .any(|file| String::from_utf8_lossy(&file.1).contains(&domain))
+        };
+        names::is_set(&params, names::BY_NAME)
+            && (names::is_set(&params, names::CLIENTS_BY_NAME)
+                || self
+                    .services(&cluster[1], &cluster, &params, "schism")
+                    .is_ok_and(|all| all.iter().any(has_name)))
+    }
+
     /// Checks that all templates render for this number of nodes and these parameters.
     ///
     /// # Errors
@@ -257,6 +280,10 @@ impl System {
         [ELECTION_TIMEOUT, RECOVERY_TIME, LOCK_DELAY, EXPIRY_FACTOR].contains(&variable)
             || (variable == super::software::VERSION && self.is_installable())
             || (variable == super::software::patches::PATCH && !self.patches.is_empty())
+            || [names::BY_NAME, names::CLIENTS_BY_NAME]
+                .map(variable_name_of)
+                .iter()
+                .any(|it| it == variable)
             || (variable == LEASE && self.events.is_some())
             || texts.any(|text| template::reads_parameter(text, variable))
     }

@@ -41,6 +41,8 @@ pub(super) struct RawDefinition {
     pub(super) hosts: BTreeMap<String, Names>,
     pub(super) confined: Option<bool>,
     #[serde(default)]
+    pub(super) assertions: bool,
+    #[serde(default)]
     pub(super) extra_ports: Vec<NonZeroU16>,
     #[serde(default)]
     pub(super) files: BTreeMap<String, Spanned<String>>,
@@ -76,6 +78,8 @@ pub(super) struct RawDefinition {
     _workloads: de::IgnoredAny,
     #[serde(default, rename = "zones")]
     _zones: de::IgnoredAny,
+    #[serde(default, rename = "affects")]
+    _affects: de::IgnoredAny,
 }
 
 /// The table `[software]`. Each of its `alternatives` is a further source.

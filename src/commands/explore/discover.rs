@@ -60,6 +60,16 @@ pub(super) async fn discover(args: &ExploreArgs) -> Result<(Space, Vec<String>),
     };
     let mut base = suite.cells.remove(0);
     "explore".clone_into(&mut base.suite);
+    if let Some(ns) =
+        crate::commands::parse_duration_flag("--start-within", args.start_within.as_deref())?
+    {
+        if !(1..=3600).contains(&(ns / 1_000_000_000)) {
+            return Err(usage_error(
+                "--start-within: expected a duration from 1s to 1h",
+            ));
+        }
+        base.times.start_within = ns;
+    }
     if let Some(path) = &args.known {
         base.checks.known = suite::load_known(path, &base).map_err(spec_error)?;
         let today = report::results::wall_clock().date_naive();
@@ -108,6 +118,8 @@ pub(super) async fn discover(args: &ExploreArgs) -> Result<(Space, Vec<String>),
         faults: Vec::new(),
         scenarios: Vec::new(),
         opening: Vec::new(),
+        function_groups: None,
+        affected: crate::explore::affects::of_system(&base.system).map_err(spec_error)?,
         nodes: nodes.into_iter().collect(),
         has_leader: true,
         has_independent_servers: false,
@@ -187,6 +199,15 @@ pub(super) fn choose_scenarios(
         } else if is_own {
             output::eprintln(report::printable(&format!("warning: {message}")));
         }
+    }
+    let is_unused = |name: &&String| {
+        space.base.aimed_faults().any(|it| it.name() == *name)
+            && space.faults.iter().all(|it| it.name() != *name)
+    };
+    if let Some(name) = args.fault.iter().find(is_unused) {
+        return Err(usage_error(format_args!(
+            "only scenarios use `{name}`, and none of them applies with these options: select one with `--scenario` instead"
+        )));
     }
     for scenario in &own {
         space.check_scenario(scenario).map_err(|why| {
@@ -466,9 +487,19 @@ fn possible_faults(space: &Space) -> Result<Vec<(&'static dyn Fault, Cell)>, Str
     for cell in space.plain_cells() {
         match cell {
             Ok(cell) => {
-                for fault in cell.drawable_faults() {
-                    // A fault without random targets has to be aimed, as a sweep does.
-                    if !fault.random_targets().is_empty()
+                for fault in cell
+                    .drawable_faults()
+                    .into_iter()
+                    .chain(cell.aimed_faults())
+                {
+                    let needs = |requirement| fault.requirements().contains(&requirement);
+                    let refuses_names = !cell.uses_names()
+                        && space
+                            .pinned
+                            .contains(&format!("{SYSTEM_PARAMS}.{}", systems::names::BY_NAME));
+                    // Only a sweep knows the steps of a client.
+                    if !(needs(nemeses::Requirement::Step)
+                        || needs(nemeses::Requirement::Names) && refuses_names)
                         && possible
                             .iter()
                             .all(|(other, _)| other.name() != fault.name())

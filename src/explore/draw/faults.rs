@@ -27,7 +27,9 @@ pub(super) fn pick_untested_fault(
         let feature = format!("{FAULT_FEATURE}{}", fault.name());
         let trials = search.trials.iter();
         let planned = trials.filter(|trial| trial.features.contains(&feature));
-        untested.contains(&fault.name()) && planned.count() < UNTESTED_TRIALS_MAX
+        !fault.random_targets().is_empty()
+            && untested.contains(&fault.name())
+            && planned.count() < UNTESTED_TRIALS_MAX
     };
     let due = Vec::from_iter(space.faults.iter().copied().filter(is_due));
     dice.pick(&due).copied()

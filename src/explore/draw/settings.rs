@@ -24,6 +24,8 @@ pub(super) enum Ranges {
     AllLow,
     /// All of them, each near one of its ends.
     AllExtreme,
+    /// Only the election timeout is low. Frequent snapshots would repair a replica that has diverged.
+    FastFailover,
 }
 
 pub(super) fn draw_system_params(dice: &mut Dice, space: &Space, how: Ranges, table: &mut Table) {
@@ -32,6 +34,8 @@ pub(super) fn draw_system_params(dice: &mut Dice, space: &Space, how: Ranges, ta
         let is_low = how == Ranges::AllLow || dice.below(3) > 0;
         let value = match how {
             _ if has_param(table, SYSTEM_PARAMS, name) => None,
+            Ranges::FastFailover => draw_near_end(dice, range, true)
+                .filter(|_| name.replace('_', "-") == "election-timeout"),
             Ranges::Singly => draw_from_range(dice, range).filter(|_| dice.below(100) < percent),
             Ranges::AllLow | Ranges::AllExtreme => draw_near_end(dice, range, is_low),
         };
@@ -42,12 +46,13 @@ pub(super) fn draw_system_params(dice: &mut Dice, space: &Space, how: Ranges, ta
 }
 
 /// The table of a cell of one workload, with some tunable parameters changed as far as the workload
-/// and the client allow.
+/// and the client allow. Those in `always` are among them.
 pub(super) fn draw_workload_params(
     dice: &mut Dice,
     space: &Space,
     choice: &WorkloadChoice,
     nodes: usize,
+    always: &[String],
 ) -> Result<Table, String> {
     let (mut table, tunable) = (choice.fixed.clone(), choice.declaration().tunable);
     table.insert("nodes".to_owned(), (nodes as i64).into());
@@ -55,8 +60,9 @@ pub(super) fn draw_workload_params(
     for param in dice.shuffled(choice.workload.params()) {
         let is_free =
             tunable.contains(&param.name) && !has_param(&choice.fixed, WORKLOAD_PARAMS, param.name);
-        let Some(value) = draw_param(dice, &param).filter(|_| dice.below(100) < percent && is_free)
-        else {
+        let Some(value) = draw_param(dice, &param).filter(|_| {
+            (dice.below(100) < percent || always.iter().any(|it| it == param.name)) && is_free
+        }) else {
             continue;
         };
         let mut changed = table.clone();

@@ -1,5 +1,6 @@
 use super::*;
 use crate::explore::findings::tests::add_trial;
+use crate::explore::space::{FunctionGroup, WorkloadChoice};
 
 fn space(workloads: &[&str], faults: &[&str], nodes: &[usize]) -> Space {
     space_of("conclave", workloads, faults, nodes)
@@ -25,6 +26,8 @@ fn space_of(system: &str, workloads: &[&str], faults: &[&str], nodes: &[usize]) 
         faults: Vec::from_iter(faults.iter().map(|name| nemeses::find(name).unwrap())),
         scenarios: Vec::new(),
         opening: Vec::new(),
+        function_groups: None,
+        affected: Vec::new(),
         nodes: nodes.to_vec(),
         has_disk_layer: false,
         has_leader: true,
@@ -290,4 +293,53 @@ fn the_trials_of_a_library_with_a_signal_check_it_and_so_do_their_plans() {
     let plan = cell.with_drawn_plan(cell.seed.unwrap()).unwrap();
     let replayed = space.resolve_plan(&plan.to_toml(0, &[])).unwrap();
     assert!(cell.is_asserted("loss-notice") && replayed.is_asserted("loss-notice"));
+}
+
+#[test]
+fn a_search_parks_its_functions_and_pairs_settings_with_what_they_affect() {
+    let mut space = space_of(
+        "etcd",
+        &["register", "watch"],
+        &["park", "cut", "kill"],
+        &[3],
+    );
+    space.functions = space.base.system.functions().unwrap();
+    space.scenarios = crate::suite::scenarios::built_in().to_vec();
+    space
+        .scenarios
+        .retain(|it| it.aims_at_function() || it.aims_at_milestone());
+    let functions = vec!["main.a".to_owned(), "main.b".to_owned()];
+    space.function_groups = Some(vec![FunctionGroup {
+        scenario: "parked-leader".to_owned(),
+        workload: 0,
+        functions,
+    }]);
+    space.affected = crate::explore::affects::of_system(&space.base.system).unwrap();
+    space
+        .affected
+        .retain(|it| it.setting == "compaction-batch-limit");
+    assert_eq!(space.remove_inapplicable_scenarios()[0].0, "parked-holder");
+    let trials = draw_trials(&space, &Search::default(), 40);
+    let has_all = |trial: &&DrawnTrial, words: &[&str]| {
+        words
+            .iter()
+            .all(|it| format!("{}{}", trial.settings, trial.cell.to_toml(1, &[])).contains(it))
+    };
+    assert_eq!(
+        trials
+            .iter()
+            .filter(|it| has_all(it, &["main.a", "main.b"]))
+            .count(),
+        8
+    );
+    let aimed = Vec::from_iter(
+        trials
+            .iter()
+            .filter(|it| has_all(it, &["\"(?:finished scheduled compaction)\""])),
+    );
+    assert!(!aimed.is_empty());
+    for trial in aimed {
+        assert!([1, 1000].contains(&trial.cell.system_params.int("compaction-batch-limit")));
+        assert!(trial.cell.workload_params.duration_ns("compact-every") > 0);
+    }
 }

@@ -49,6 +49,15 @@ pub(super) fn draw_param(dice: &mut Dice, param: &Param) -> Option<Value> {
     })
 }
 
+/// One of the two ends of a range, or any value of a list.
+pub(super) fn draw_end(dice: &mut Dice, range: &ValueRange) -> Option<Value> {
+    match *range {
+        ValueRange::Integers(min, max) => Some((*dice.pick(&[min, max])?).into()),
+        ValueRange::Durations(min, max) => Some(exact_ns(*dice.pick(&[min, max])?).into()),
+        _ => draw_from_range(dice, range),
+    }
+}
+
 /// A value near the lower or the upper end of a range. A list has no ends.
 pub(super) fn draw_near_end(dice: &mut Dice, range: &ValueRange, is_low: bool) -> Option<Value> {
     // A quarter of the range, on a logarithmic scale.

@@ -25,8 +25,8 @@ const USUAL_DURATION: &str = "2 timeouts";
 /// The factors by which a variation stretches all times. A short one ends before the timeouts.
 const STRETCHES: &[f64] = &[0.25, 1.0, 1.0, 1.0, 1.25, 1.5, 2.0];
 const ALTERNATIVES_MAX: usize = 10_000;
-/// The milestone that stands for any of a system's.
-const ANY: &str = "any";
+/// The milestone or function that stands for any of a system's.
+pub const ANY: &str = "any";
 
 /// What an expansion may use.
 #[derive(Default)]
@@ -40,6 +40,8 @@ pub struct Choices<'a> {
     pub lacks_disk_layer: bool,
     /// The milestone to use for `any`; by default the first line that marks some milestone.
     pub milestone: Option<&'a str>,
+    /// The function to use for `any`, which a search takes from a profile.
+    pub function: Option<&'a str>,
 }
 
 /// The settings that some scenarios add to a cell.
@@ -99,18 +101,37 @@ impl Expansion {
     /// any fault that takes effect, a run has no verdict.
     pub fn with_timed_fault(&self) -> Vec<Table> {
         let mut faults = self.faults.clone();
-        if let Some(mut copy) = faults.first().cloned()
+        let needs_trigger = |fault: &&Table| {
+            fault
+                .get("fault")
+                .and_then(Value::as_str)
+                .and_then(nemeses::find)
+                .is_some_and(|it| it.default_target() == "trigger")
+        };
+        if let Some(mut copy) = faults.iter().find(|it| !needs_trigger(it)).cloned()
             && faults.iter().all(|fault| fault.contains_key("on"))
         {
             copy.retain(|key, value| match key {
                 "on" | "delay" | "repeat" | "name" => false,
                 _ => value.as_str() != Some("trigger"),
             });
-            copy.entry("target").or_insert("one".into());
+            let first = faults[0]
+                .get("target")
+                .filter(|it| it.as_str() != Some("trigger"));
+            copy.entry("target")
+                .or_insert(first.cloned().unwrap_or("one".into()));
             copy.insert("at".to_owned(), self.end.to_string().into());
             faults.push(copy);
         }
         faults
+    }
+
+    /// Adds a fault that lasts until the scenarios have ended, if one applies.
+    pub fn add_lasting_condition(&mut self, cell: &Cell, choices: &mut Choices<'_>) {
+        if let Ok(mut fault) = choices.pick_fault(super::lasting_conditions(), cell) {
+            fault.insert("for".to_owned(), self.end.to_string().into());
+            self.faults.push(fault);
+        }
     }
 
     /// Appends a scenario.
@@ -247,6 +268,7 @@ fn expected_span(
         |key: &str, side: usize| Some(earlier.get(fault.get("on")?.get(key)?.as_str()?)?[side]);
     let event = match fault.get("on") {
         None => at,
+        Some(on) if on.get("function").is_some() => at,
         Some(Value::String(_)) => at.plus(constant(PAUSE)),
         Some(_) => (of_source("start", 0).or_else(|| of_source("end", 1)))
             .unwrap_or(at.plus(ScaledDuration::fixed(RARE_EVENT_NS))),
@@ -272,6 +294,44 @@ impl Scenario {
     pub fn aims_at_milestone(&self) -> bool {
         let on = self.faults.first().and_then(|it| it.get_ref().get("on"));
         on.and_then(|on| on.get(MILESTONE)?.as_str()) == Some(ANY)
+    }
+
+    fn functions(&self) -> impl Iterator<Item = &str> {
+        self.faults
+            .iter()
+            .filter_map(|it| it.get_ref().get("on")?.get("function")?.as_str())
+    }
+
+    pub fn has_function_trigger(&self) -> bool {
+        self.functions().next().is_some()
+    }
+
+    /// Whether a fault starts at any function.
+    pub fn aims_at_function(&self) -> bool {
+        self.functions().any(|it| it == ANY)
+    }
+
+    /// Whether its first fault, or that fault's trigger, targets clients.
+    pub fn watches_clients(&self) -> bool {
+        let first = self.faults[0].get_ref();
+        let target = first
+            .get("on")
+            .and_then(|on| on.get("target"))
+            .or(first.get("target"));
+        matches!(
+            target.and_then(Value::as_str),
+            Some("holder" | "waiter" | "clients")
+        )
+    }
+
+    /// Whether one of its faults, or an alternative, has this name.
+    pub fn may_inject(&self, name: &str) -> bool {
+        let mut all = self
+            .faults
+            .iter()
+            .flat_map(|it| alternatives(it.get_ref()))
+            .flatten();
+        all.any(|it| it.get("fault").and_then(Value::as_str) == Some(name))
     }
 
     /// Whether it tests holders, waiters or the connections of clients.
@@ -374,16 +434,28 @@ impl Choices<'_> {
 
     /// Checks that the events which start and end a fault can occur, and resolves the milestone `any`.
     fn fit_events(&self, fault: &mut Table, cell: &Cell) -> Result<(), String> {
-        let milestones = cell.system.milestones();
+        let mut milestones = cell.system.milestones().clone();
+        let has_assertions = cell.system.has_assertions();
+        if let Some(name) = self.milestone.filter(|_| has_assertions) {
+            milestones
+                .entry(name.to_owned())
+                .or_insert_with(|| crate::run::assertions::milestone_pattern(name));
+        }
         for (_, event) in fault
             .iter_mut()
             .filter(|it| ["on", "until"].contains(&it.0.as_str()))
         {
+            if let Some(function) = event
+                .get_mut("function")
+                .filter(|it| it.as_str() == Some(ANY))
+            {
+                *function = self.function.ok_or("it needs the functions of a Go program, which only the profile of a search finds")?.into();
+            }
             let has_disk_layer = !self.lacks_disk_layer && cell.system.data_dir().is_some();
             let (lacks, what) = match event.get(MILESTONE).and_then(Value::as_str) {
                 Some(ANY) => (milestones.is_empty(), "`[milestones]`".to_owned()),
                 Some(name) => (
-                    !milestones.contains_key(name),
+                    !has_assertions && !milestones.contains_key(name),
                     format!("the milestone `{name}`"),
                 ),
                 None if event.get("file").is_some() => {

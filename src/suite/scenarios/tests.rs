@@ -12,7 +12,7 @@ fn every_scenario_is_a_valid_plan_on_etcd_in_all_its_variations() {
     let rest = "workload = ['lock', 'register']\nnodes = 5";
     let plain = parse_cell("etcd", rest).unwrap();
     let mut dice = Seed::new(1).dice("scenarios");
-    for scenario in built_in() {
+    for scenario in built_in().iter().filter(|it| !it.aims_at_function()) {
         let cell = parse_cell("etcd", &format!("{rest}\nscenario = '{}'", scenario.name));
         let cell = cell.unwrap_or_else(|why| panic!("{}: {why}", scenario.name));
         let drawn = cell.with_drawn_plan(1).unwrap();
@@ -33,6 +33,14 @@ fn every_scenario_is_a_valid_plan_on_etcd_in_all_its_variations() {
             };
             chain.add(scenario, &plain, &mut choices).unwrap();
         }
+        chain.add_lasting_condition(
+            &plain,
+            &mut Choices {
+                dice: Some(&mut dice),
+                has_leader: true,
+                ..Choices::default()
+            },
+        );
         let faults = Value::from(chain.faults);
         let varied = parse_cell("etcd", &format!("{rest}\nfaults = {faults}"));
         varied.unwrap_or_else(|why| panic!("{}: {why}", scenario.name));

@@ -288,10 +288,10 @@ impl Matrix {
                 .then_some("it needs a machine for each node, and the saboteur needs shared files");
             let needs_pods = fault.requirements().contains(&Requirement::Pods);
             let reason = reason.or(needs_pods.then_some("it needs Kubernetes"));
-            let needs_step = fault.requirements().contains(&Requirement::Step);
-            let reason = reason
-                .or(needs_step
-                    .then_some("it needs a step; the tests of `sweep` inject its defects"));
+
+            let reason = reason.or(fault.random_targets().is_empty().then_some(
+                "it must be aimed; tests/faults and the tests of `sweep` inject its defects",
+            ));
             for defect in [Defect::Crash, Defect::Outage] {
                 matrix.add_pair_or_exclusion(fault.name(), &profile, fault, defect, reason);
             }

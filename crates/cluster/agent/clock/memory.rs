@@ -116,7 +116,7 @@ impl ProcessMemory {
         self.memory.read_at(bytes, at).unwrap_or(0)
     }
 
-    fn write(&self, at: u64, bytes: &[u8]) -> Result<(), ClockError> {
+    pub(super) fn write(&self, at: u64, bytes: &[u8]) -> Result<(), ClockError> {
         self.memory.write_all_at(bytes, at).map_err(|error| {
             ClockError::Permanent(format!("cannot write the memory of a process: {error}"))
         })
@@ -180,12 +180,23 @@ impl ProcessMemory {
         self.write(self.stub().base, &code)
     }
 
-    /// Maps the parameter page in the process with a remote `mmap`, and returns its address.
-    pub(super) fn map_parameter_page(&self, remote: &RemoteThread) -> Result<u64, ClockError> {
-        let protection = libc::PROT_READ | libc::PROT_WRITE;
-        let flags = libc::MAP_SHARED | libc::MAP_ANONYMOUS;
-        let no_fd = u64::MAX;
-        let args = [0, PAGE, protection as u64, flags as u64, no_fd, 0];
+    /// Maps anonymous memory in the process with a remote `mmap`, and returns its address.
+    pub(super) fn map(
+        &self,
+        remote: &RemoteThread,
+        at: Range<u64>,
+        protection: i32,
+        flags: i32,
+    ) -> Result<u64, ClockError> {
+        let (flags, no_fd) = (flags | libc::MAP_ANONYMOUS, u64::MAX);
+        let args = [
+            at.start,
+            at.end - at.start,
+            protection as u64,
+            flags as u64,
+            no_fd,
+            0,
+        ];
         let mapped =
             self.run_remote_call(remote, &RemoteCall::system_call(libc::SYS_mmap, args))?;
         if let errno @ -4095..0 = mapped.cast_signed() {
@@ -193,6 +204,17 @@ impl ProcessMemory {
             let why = format!("cannot map a page in the process: {error}");
             return Err(ClockError::Permanent(why));
         }
+        Ok(mapped)
+    }
+
+    /// Maps the parameter page, and returns its address.
+    pub(super) fn map_parameter_page(&self, remote: &RemoteThread) -> Result<u64, ClockError> {
+        let mapped = self.map(
+            remote,
+            0..PAGE,
+            libc::PROT_READ | libc::PROT_WRITE,
+            libc::MAP_SHARED,
+        )?;
         self.write(
             self.stub().base + stub::PARAMS as u64,
             &mapped.to_le_bytes(),

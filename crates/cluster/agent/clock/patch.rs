@@ -7,11 +7,12 @@
 
 use super::super::tree;
 use super::adjustment::TimeAdjustment;
+use super::code_patch::CodePatch;
 use super::error::ClockError;
 use super::memory::{ProcessMemory, VdsoState, modified_vdso_error};
 use super::rate::ClockReading;
 use super::stub;
-use super::tracee::{RemoteThread, Tracee};
+use super::tracee::{PatchSite, RemoteThread, Tracee};
 use super::usage::Reads;
 use super::vdso::Vdso;
 use crate::clock::monotonic_ns;
@@ -64,6 +65,36 @@ pub(super) fn skew(process: &ProcessState, offset_ns: i64) -> Result<ProcessCloc
     }
     drop(remote);
     Ok(stopped.detach_with_evidence(false, measured?))
+}
+
+/// Maps new code in a process, and installs the jumps to it while all threads are stopped.
+pub(super) fn add_code(process: &ProcessState, code: &CodePatch) -> Result<(), ClockError> {
+    let stopped = StoppedProcess::new(process, Tracee::stop)?;
+    let (memory, state) = stopped.vdso_state()?.ok_or_else(modified_vdso_error)?;
+    match state {
+        VdsoState::Unpatched(None) => memory.install_stub()?,
+        VdsoState::Foreign => return Err(modified_vdso_error()),
+        _ => {}
+    }
+    let protection = libc::PROT_READ | libc::PROT_WRITE | libc::PROT_EXEC;
+    let flags = libc::MAP_PRIVATE | libc::MAP_FIXED_NOREPLACE;
+    memory.map(
+        &stopped.remote_thread(&memory)?,
+        code.start..code.start + code.image.len() as u64,
+        protection,
+        flags,
+    )?;
+    memory.write(code.start, &code.image)?;
+    let sites = Vec::from_iter(code.jumps.iter().map(|(at, jump, to)| PatchSite {
+        code: *at..at + jump.len() as u64,
+        trampoline: Some(*to),
+    }));
+    stopped
+        .tracee
+        .move_threads_out_of_patch_sites(&sites, |at, stack| memory.read_partial(at, stack))?;
+    code.jumps
+        .iter()
+        .try_for_each(|(at, jump, _)| memory.write(*at, jump))
 }
 
 /// Starts a clock drift at the true time `origin_ns`, or now if that has passed. The threads are

@@ -1,5 +1,6 @@
 //! Fallback for architectures other than x86_64: clock skew fails with an explanation.
 
+use super::code_patch::CodePatch;
 use super::error::ClockError;
 use super::rate::ClockReading;
 use super::usage::Reads;
@@ -11,6 +12,10 @@ fn unsupported_architecture<T>() -> Result<T, ClockError> {
 }
 
 pub(super) fn skew(_process: &ProcessState, _offset_ns: i64) -> Result<ProcessClock, ClockError> {
+    unsupported_architecture()
+}
+
+pub(super) fn add_code(_process: &ProcessState, _code: &CodePatch) -> Result<(), ClockError> {
     unsupported_architecture()
 }
 

@@ -31,13 +31,18 @@ impl Privileges {
         for action in actions {
             match action {
                 Action::Disk(_) | Action::FileTrigger(_) => self.disk_layer = true,
-                Action::ClockDrift(_) | Action::Reset(_) | Action::LoseReply(_) => {
-                    self.tracing = true
-                }
+                Action::ClockDrift(_)
+                | Action::Reset(_)
+                | Action::LoseReply(_)
+                | Action::FunctionTrigger(_)
+                | Action::Park
+                | Action::Profile => self.tracing = true,
                 Action::Script(_)
                 | Action::Suspend
                 | Action::StepTrigger(_)
                 | Action::Message(_)
+                | Action::Names(_)
+                | Action::ConnectionLimit(_)
                 | Action::Damage(_) => {}
             }
         }

@@ -7,19 +7,19 @@ pub(crate) const VNET_HEAD_BYTES: usize = 10;
 const IPV4: [u8; 2] = [0x08, 0x00];
 const TCP: u8 = 6;
 
-pub(super) const FIN: u8 = 0x01;
-pub(super) const SYN: u8 = 0x02;
-pub(super) const RST: u8 = 0x04;
-pub(super) const ACK: u8 = 0x10;
+pub(crate) const FIN: u8 = 0x01;
+pub(crate) const SYN: u8 = 0x02;
+pub(crate) const RST: u8 = 0x04;
+pub(crate) const ACK: u8 = 0x10;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Endpoint {
+pub(crate) struct Endpoint {
     pub mac: [u8; 6],
     pub addr: SocketAddrV4,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Segment<'f> {
+pub(crate) struct Segment<'f> {
     pub from: Endpoint,
     pub to: Endpoint,
     pub seq: u32,

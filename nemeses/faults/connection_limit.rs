@@ -1,0 +1,45 @@
+//! `connection-limit`: a node accepts no new connections, as when its connection table is full.
+
+use cluster::actions::Action;
+use cluster::actions::names::ConnectionLimit;
+use params::{Param, ParamKind};
+
+use crate::actions::ServiceState;
+use crate::deployment::Requirement;
+use crate::effect::Effect;
+use crate::links;
+use crate::spec::{FaultSpec, Mechanism};
+
+const PORT: Param = Param {
+    about: "limits only these listening ports, such as \"2379,2380\" (at most 8); empty for all",
+    ..links::PORT
+};
+
+const ACTION: Param = Param {
+    name: "action",
+    kind: ParamKind::Choice(&["drop", "refuse"]),
+    about: "`drop` leaves an attempt to connect unanswered, and `refuse` resets it",
+};
+
+pub(super) static FAULT: FaultSpec = FaultSpec {
+    name: "connection-limit",
+    about: "keeps other nodes from opening TCP connections to the target, while existing ones work",
+    evidence: "The switch reports the attempts that it has stopped. The target can still connect to others and to \
+               itself, and other faults may hit it. It does not work on SSH hosts or Kubernetes. Random plans do \
+               not draw it.",
+    params: &[PORT, ACTION],
+    default_target: "leader",
+    random_targets: &[],
+    random_params: &[],
+    requirements: &[Requirement::Switch, Requirement::Servers],
+    mechanism: Mechanism::Action {
+        services: ServiceState::Running(Effect::Degraded { exits: &[] }),
+        lead: None,
+        action: |params| {
+            Ok(Action::ConnectionLimit(ConnectionLimit {
+                ports: links::parse_port_param(params)?,
+                refuses: params.text(ACTION.name) == "refuse",
+            }))
+        },
+    },
+};

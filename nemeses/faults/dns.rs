@@ -1,0 +1,39 @@
+//! `dns`: a node's lookups fail, hang or give old addresses.
+
+use cluster::actions::Action;
+use cluster::actions::names::Names;
+use params::{Param, ParamKind};
+
+use crate::actions::ServiceState;
+use crate::deployment::Requirement;
+use crate::spec::{FaultSpec, Mechanism};
+
+const ANSWER: Param = Param {
+    name: "answer",
+    kind: ParamKind::Choice(&["not-found", "fail", "hang", "stale"]),
+    about: "`not-found` is NXDOMAIN and `fail` is SERVFAIL; `hang` answers when the fault ends; `stale` gives the \
+            addresses that the names had when the fault began",
+};
+
+pub(super) static FAULT: FaultSpec = FaultSpec {
+    name: "dns",
+    about: "makes the target's lookups of the cluster's names fail, hang or give old addresses",
+    evidence: "The agent looks a name up. Services may exit, but not crash, and are restarted after healing. Other \
+               faults may hit the same nodes. It needs the local backend and a system that is \
+               [configured by name](names.md). Random plans do not draw it.",
+    params: &[ANSWER],
+    default_target: "all",
+    random_targets: &[],
+    random_params: &[],
+    requirements: &[Requirement::Names],
+    mechanism: Mechanism::Action {
+        services: ServiceState::Stalled,
+        lead: None,
+        action: |params| {
+            let lookup = serde_json::from_value(params.text(ANSWER.name).into());
+            lookup
+                .map(|it| Action::Names(Names::Impair(it)))
+                .map_err(|error| error.to_string())
+        },
+    },
+};
