@@ -16,7 +16,7 @@ pub(crate) static SERVER_RECOVERY: Property = Property {
     promise: "After the faults are healed, every server becomes ready and stays up, and a leader is \
      elected.",
     method: "Reads the readiness checks that a run repeats after healing. A server that fails every \
-     check for `start-within`, or for the system's `recovery-time`, is a violation. So are a crash \
+     check for a minute (or three times its first start), or for the system's `recovery-time`, is a violation. So are a crash \
      loop, a missing leader, and an observed application that worked until the faults and never \
      again. Only time in which the host let the nodes run counts. The property is not checked if \
      the plan leaves no majority, after a crash, or for a server whose data was damaged. O(n).",

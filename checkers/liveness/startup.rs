@@ -11,7 +11,7 @@ use crate::params::SECOND;
 use crate::readiness::rounds;
 use crate::suspicion::{Experiment, Symptom};
 
-/// How long a server may start in a history without recorded bounds: the default of `start-within`.
+/// How long a server may start in a history without recorded bounds.
 const START_DEFAULT: u64 = 60 * SECOND;
 
 /// When a server was asked and, if it was not ready, when that became known.

@@ -69,7 +69,7 @@ pub const SETTLE: Param = duration_param(
 pub const START_WITHIN: Param = duration_param(
     "start-within",
     ["1m", "1s", "1h"],
-    "how long to wait for all nodes to become ready, at the start and after healing",
+    "how long to wait for all nodes to become ready, at the start and in a rolling restart or a join",
 );
 pub const AT: Param = duration_param(
     "at",

@@ -45,6 +45,7 @@ mod schedulers;
 mod serve;
 mod suite_runs;
 mod support;
+mod code_points;
 mod sweep;
 mod systems;
 mod vm;

@@ -3,6 +3,7 @@
 
 import argparse
 import json
+import resource
 import statistics
 import subprocess
 import tempfile
@@ -63,6 +64,16 @@ def disk(bench: Bench) -> str:
     return f"{fuse:.0f} puts/s on FUSE, {native:.0f} native: {fuse / native:.2f} (median of 3 pairs)"
 
 
+def armed(bench: Bench) -> str:
+    def cpu_per_operation(cell: str) -> float:
+        before = sum(resource.getrusage(resource.RUSAGE_CHILDREN)[:2])
+        operations = sum(event["type"] == "ok" for event in events(bench.run(cell)[0]))
+        return float(sum(resource.getrusage(resource.RUSAGE_CHILDREN)[:2]) - before) / operations
+
+    ratios = sorted(cpu_per_operation("function/armed") / cpu_per_operation("function/none") for _ in range(3))
+    return "CPU with a function that is not called, against none: " + ", ".join(f"{ratio:.2f}" for ratio in ratios)
+
+
 def trigger(bench: Bench) -> str:
     nemesis = [event for event in events(bench.run("trigger")[0]) if event["p"] == "nemesis"]
     pauses = [event for event in nemesis if event["value"]["phase"] == "begin" and event["value"]["verified"]]
@@ -94,7 +105,7 @@ def sigkill(bench: Bench) -> str:
 
 
 def main() -> None:
-    measurements: dict[str, Callable[[Bench], str]] = {f.__name__: f for f in (disk, trigger, barrier, random, sigkill)}
+    measurements: dict[str, Callable[[Bench], str]] = {f.__name__: f for f in (disk, armed, trigger, barrier, random, sigkill)}
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("measurements", nargs="+", choices=list(measurements))
     parser.add_argument("--schism", default="schism", help="the binary to use")
