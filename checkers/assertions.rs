@@ -177,6 +177,7 @@ fn explain(history: &History, event: EventRef<'_>) -> Violation {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::shared::oracle;
     use crate::{Checker, Verdict, script};
 
     fn judge(text: &str) -> Findings {
@@ -215,6 +216,20 @@ mod tests {
             judge("0-1 A add - 1 -> 1").verdict,
             Verdict::Unknown(Reason::Coverage(_))
         ));
+    }
+
+    #[test]
+    fn agrees_with_a_brute_force_oracle() {
+        let kinds = "always always-or-unreachable unreachable sometimes reachable".split(' ');
+        let all = kinds.flat_map(|kind| ["true", "false", "null"].map(|it| record(1, kind, it)));
+        oracle::assert_agrees_on(&ASSERTIONS, &[&Vec::from_iter(all).join("\n")], |history| {
+            history.events().any(|event| {
+                let record = event.value().to_json();
+                let kind = record["kind"].as_str().unwrap_or_default();
+                kind.starts_with("always") && record["condition"] == false
+                    || kind == "unreachable" && !record["condition"].is_null()
+            })
+        });
     }
 
     #[test]

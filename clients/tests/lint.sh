@@ -8,7 +8,7 @@ tools=$PWD/../target/client-lints
 rm -rf "$tools/sources"
 mkdir -p "$tools/sources"
 
-unformatted=$(gofmt -l . ../examples ../tests/sdks)
+unformatted=$(gofmt -l . ../examples)
 [ -z "$unformatted" ] || { echo "run gofmt -w on: $unformatted" && exit 1; }
 javac -J-XX:TieredStopAtLevel=1 -Xlint:all -Werror -d "$tools/classes" java/src/main/java/schism/*.java scaffold/*.java tests/fixtures/*.java
 

@@ -169,7 +169,7 @@ impl Etcd {
 fn member_ids_and_name(node: &Node) -> [(u64, String); 2] {
     [
         node.addr.ip().to_string(),
-        crate::names::host_name(&node.name),
+        crate::host_names::host_name(&node.name),
     ]
     .map(|host| {
         (

@@ -21,14 +21,14 @@ mod error;
 mod etcd;
 mod folder;
 pub mod holder;
+#[doc(hidden)]
+pub mod host_names;
 pub mod http;
 pub mod init;
 mod leases;
 pub mod lines;
 pub mod look;
 mod modules;
-#[doc(hidden)]
-pub mod names;
 mod outbox;
 pub mod protocol;
 mod replica_state;

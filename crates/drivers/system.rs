@@ -29,7 +29,7 @@ use tokio::sync::OnceCell;
 use toml::Spanned;
 
 use crate::folder::Folder;
-use crate::names;
+use crate::host_names;
 use crate::secrets::{SecretError, Secrets};
 use crate::server::{Server, Service};
 use crate::template::{self, TemplateContext};
@@ -383,8 +383,10 @@ impl System {
         context: TemplateContext<'_>,
         params: &Params,
     ) -> Result<String, SpecError> {
-        let names =
-            self.deployment_variables(context.server, names::is_set(params, names::BY_NAME));
+        let names = self.deployment_variables(
+            context.server,
+            host_names::is_set(params, host_names::BY_NAME),
+        );
         template::render(text.get_ref(), context, params, names).map_err(|error| {
             let span = span_of_line(&self.source, &text.span(), error.line);
             self.error_at(span, error.message)

@@ -12,7 +12,7 @@ use minijinja::value::{Enumerator, Object, ObjectRepr};
 use minijinja::{Environment, ErrorKind, UndefinedBehavior, Value, escape_formatter};
 use params::{Params, parse_duration};
 
-use crate::names::{self, BY_NAME};
+use crate::host_names::{self, BY_NAME};
 use crate::server::{Server, client_port_of};
 
 /// The cluster data that templates can use in addition to parameters.
@@ -197,7 +197,7 @@ impl Variables {
             others.insert("joins".to_owned(), joins.into());
             others.insert("joining".to_owned(), (joins > 0).into());
         }
-        let mut own = context_variables(context, names::is_set(params, BY_NAME));
+        let mut own = context_variables(context, host_names::is_set(params, BY_NAME));
         // A parameter or a role may have this name too.
         if let Some((name, host)) = own.remove_entry("host") {
             others.entry(name).or_insert(host);
@@ -275,7 +275,7 @@ pub(crate) fn node_variables(
         .parse()
         .ok();
     let host = if by_name {
-        names::host_name(&server.name)
+        host_names::host_name(&server.name)
     } else {
         server.addr.to_string()
     };

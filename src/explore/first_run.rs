@@ -3,6 +3,7 @@
 
 mod profile;
 mod shared_functions;
+mod short_cell;
 mod syncs;
 
 use std::convert::Infallible;
@@ -13,28 +14,15 @@ use nemeses::{Contact, Fault};
 use report::result::{Exit, Outcome};
 use toml::Table;
 
+use self::short_cell::{SECOND, short_cell};
 use super::runner::{CLAIMS, Observation, Runner};
 use super::space::{CHECKER_PARAMS, Space, WorkloadChoice, set_param};
 use crate::cli::ExploreArgs;
 use crate::interrupt::Interrupt;
 use crate::progress::display_path;
-use crate::shrink::settings::WORKLOAD_PARAMS;
-use crate::suite::{Cell, Profiling, default_params};
-
-const SECOND: u64 = 1_000_000_000;
-/// The run goes on until this many operations have succeeded.
-const MIN_OK: u64 = 10;
+use crate::suite::{Cell, default_params};
 
 impl WorkloadChoice {
-    /// Switches to the setting for locks without fencing tokens, unless the user has chosen one.
-    fn do_without_tokens(&mut self, pinned: &[String]) {
-        if let Some((name, value)) = self.declaration().without_tokens
-            && !pinned.contains(&format!("{WORKLOAD_PARAMS}.{name}"))
-        {
-            set_param(&mut self.fixed, WORKLOAD_PARAMS, name, value);
-        }
-    }
-
     fn needs_tokens(&self, space: &Space) -> bool {
         let cell = space.resolve(self.fixed.clone());
         cell.is_ok_and(|cell| {
@@ -49,26 +37,6 @@ fn first_cell(space: &Space, faults: &[Table]) -> Result<Cell, String> {
     let mut all = space.workloads.iter();
     let with_locks = all.find(|it| it.declaration().without_tokens.is_some());
     short_cell(space, with_locks.unwrap_or(&space.workloads[0]), faults)
-}
-
-fn short_cell(space: &Space, chosen: &WorkloadChoice, faults: &[Table]) -> Result<Cell, String> {
-    let mut choice = WorkloadChoice {
-        workload: chosen.workload,
-        fixed: chosen.fixed.clone(),
-    };
-    choice.do_without_tokens(&space.pinned);
-    let nodes = space.nodes[(space.nodes.len() - 1) / 2];
-    choice
-        .fixed
-        .insert("nodes".to_owned(), (nodes as i64).into());
-    choice
-        .fixed
-        .insert("faults".to_owned(), faults.to_vec().into());
-    let mut cell = space.resolve(choice.fixed)?;
-    cell.prepare_for_dense_plan();
-    cell.schedule.profiling = profile::can_park(space).then_some(Profiling::FindPrograms);
-    (cell.times.time_limit, cell.checks.min_ok) = (SECOND, MIN_OK);
-    Ok(cell)
 }
 
 /// Whether the servers send each other nothing, as the replicas of an application that share a

@@ -286,7 +286,7 @@ impl Space {
                 let mut table = table_of_plan(&cell.to_toml(0, &[]))?;
                 table.remove("time-limit");
                 if let Some(Value::Table(params)) = table.get_mut(SYSTEM_PARAMS) {
-                    params.remove(systems::names::BY_NAME);
+                    params.remove(systems::host_names::BY_NAME);
                 }
                 table.insert("faults".to_owned(), expansion.faults.into());
                 if let Some(Value::Table(params)) = table.get_mut(WORKLOAD_PARAMS) {

@@ -6,7 +6,7 @@ use cluster::Cluster;
 use cluster::actions::Action;
 use cluster::actions::names::Names;
 use history::clock::Clock;
-use systems::names;
+use systems::host_names;
 use systems::protocol::Hello;
 use tokio::sync::oneshot;
 
@@ -51,7 +51,7 @@ pub(super) async fn start(
             cluster
                 .nodes()
                 .iter()
-                .map(|it| names::host_name(it.name()))
+                .map(|it| host_names::host_name(it.name()))
                 .collect(),
         ));
         for node in cluster.nodes() {
@@ -83,11 +83,11 @@ pub(super) async fn start(
         () = run.until_cancelled() => return Err(Abort::Interrupted),
     };
     let first_start_ns = clock.now();
-    if cell.uses_names() && names::is_set(&cell.system_params, names::CLIENTS_BY_NAME) {
+    if cell.uses_names() && host_names::is_set(&cell.system_params, host_names::CLIENTS_BY_NAME) {
         for node in &mut hello.nodes {
             node.addr = format!(
                 "{}:{}",
-                names::host_name(&node.id),
+                host_names::host_name(&node.id),
                 cell.system.port_of(&node.id)
             );
         }

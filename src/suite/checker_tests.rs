@@ -12,7 +12,10 @@ use super::settings_tests::parse_cell;
 fn every_checker_is_asserted_in_a_shipped_suite_or_documented_as_offline_only() {
     let names = SUITES.iter().map(|(name, _)| *name);
     let cells = names
-        .chain(["examples/own-tests/suite.toml"])
+        .chain([
+            "examples/own-tests/suite.toml",
+            "examples/assertions/suite.toml",
+        ])
         .flat_map(|name| load(Path::new(name)).unwrap().cells);
     let asserted: BTreeSet<String> = cells.flat_map(|cell| cell.checks.asserts).collect();
     let limits = include_str!("../../docs/start/limits.md");

@@ -125,7 +125,7 @@ impl Cell {
     }
 
     pub fn uses_names(&self) -> bool {
-        systems::names::is_set(&self.system_params, systems::names::BY_NAME)
+        systems::host_names::is_set(&self.system_params, systems::host_names::BY_NAME)
     }
 
     pub fn has_function_trigger(&self) -> bool {

@@ -62,13 +62,13 @@ impl SuiteResolver<'_> {
             if let Some(given) = raw
                 .system_params
                 .keys()
-                .find(|it| it.get_ref().replace('_', "-") == systems::names::BY_NAME)
+                .find(|it| it.get_ref().replace('_', "-") == systems::host_names::BY_NAME)
             {
                 return Err(self
                     .error_at(given.span(), "a fault of this cell needs host names")
                     .help("remove this parameter, or set it to true"));
             }
-            cell.system_params = systems::names::switched_on(&cell.system_params);
+            cell.system_params = systems::host_names::switched_on(&cell.system_params);
         }
         cell.schedule.jitter_ns =
             self.parse_duration(raw.fault_jitter.as_ref(), &fields::FAULT_JITTER)?;

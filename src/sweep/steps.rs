@@ -22,8 +22,7 @@ pub(super) fn recorded_steps(history: &History) -> Vec<Step> {
         } else {
             REPETITIONS_MAX
         };
-        let is_wanted =
-            !it.step.is_empty() && it.nth <= most && (!it.keep_alive || it.step == "renew");
+        let is_wanted = !it.step.is_empty() && it.nth <= most && it.counts_in(&it.step);
         let step = Step {
             step: it.step,
             is_request: it.direction == Direction::Request,

@@ -58,10 +58,19 @@ const REASONS: &[(&str, &str)] = &[
     ("violation/watch-reuses-revisions", "Reused revision"),
     ("unverified/step-not-reached", "its step was not reached"),
     ("unverified/function-not-called", "waiting for call 1"),
-("inconclusive/nobody-connects", "none of the system's attempts to connect"),
-("inconclusive/no-assertion-is-emitted", "no program emitted an assertion"),
-("violation/assertion-fails-before-a-restart", "the first start is sound"),
-("unverified/trigger-never-fires", "waiting for a log line"),
+    (
+        "inconclusive/nobody-connects",
+        "none of the system's attempts to connect",
+    ),
+    (
+        "inconclusive/no-assertion-is-emitted",
+        "no program emitted an assertion",
+    ),
+    (
+        "violation/assertion-fails-before-a-restart",
+        "the first start is sound",
+    ),
+    ("unverified/trigger-never-fires", "waiting for a log line"),
     (
         "unverified/inject-fails",
         "`inject` failed with exit status 3: no luck",

@@ -20,7 +20,7 @@ pub struct StepTrigger {
     pub step: String,
     #[serde(default)]
     pub message: Direction,
-    /// Counts only this command. Without one, every message but a keep-alive counts.
+    /// Counts only this command. Without one, see [`Message::counts_in`].
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub command: String,
     #[serde(default = "super::file_trigger::first")]
@@ -89,4 +89,11 @@ pub struct Message {
     /// The fault that the message triggered.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fault: Option<u64>,
+}
+
+impl Message {
+    /// A keep-alive is noise, except as the renewal of a lease.
+    pub fn counts_in(&self, step: &str) -> bool {
+        !self.keep_alive || step == "renew"
+    }
 }

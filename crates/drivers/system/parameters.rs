@@ -10,7 +10,7 @@ use toml::Spanned;
 
 use super::System;
 use super::hooks::HookContext;
-use crate::names;
+use crate::host_names;
 use crate::server::{Server, Service};
 use crate::template::{self, variable_name_of};
 
@@ -164,10 +164,10 @@ impl System {
     #[doc(hidden)]
     pub fn can_use_names(&self) -> bool {
         let (params, cluster) = (
-            names::switched_on(&self.defaults),
+            host_names::switched_on(&self.defaults),
             [1, 2].map(Server::placeholder),
         );
-        let domain = names::host_name("");
+        let domain = host_names::host_name("");
         let has_name = |it: &Service| {
             it.script.contains(&domain)
                 || it
@@ -175,8 +175,8 @@ impl System {
                     .iter()
                     .any(|file| String::from_utf8_lossy(&file.1).contains(&domain))
         };
-        names::is_set(&params, names::BY_NAME)
-            && (names::is_set(&params, names::CLIENTS_BY_NAME)
+        host_names::is_set(&params, host_names::BY_NAME)
+            && (host_names::is_set(&params, host_names::CLIENTS_BY_NAME)
                 || self
                     .services(&cluster[1], &cluster, &params, "schism")
                     .is_ok_and(|all| all.iter().any(has_name)))
@@ -280,7 +280,7 @@ impl System {
         [ELECTION_TIMEOUT, RECOVERY_TIME, LOCK_DELAY, EXPIRY_FACTOR].contains(&variable)
             || (variable == super::software::VERSION && self.is_installable())
             || (variable == super::software::patches::PATCH && !self.patches.is_empty())
-            || [names::BY_NAME, names::CLIENTS_BY_NAME]
+            || [host_names::BY_NAME, host_names::CLIENTS_BY_NAME]
                 .map(variable_name_of)
                 .iter()
                 .any(|it| it == variable)

@@ -496,7 +496,7 @@ fn possible_faults(space: &Space) -> Result<Vec<(&'static dyn Fault, Cell)>, Str
                     let refuses_names = !cell.uses_names()
                         && space
                             .pinned
-                            .contains(&format!("{SYSTEM_PARAMS}.{}", systems::names::BY_NAME));
+                            .contains(&format!("{SYSTEM_PARAMS}.{}", systems::host_names::BY_NAME));
                     // Only a sweep knows the steps of a client.
                     if !(needs(nemeses::Requirement::Step)
                         || needs(nemeses::Requirement::Names) && refuses_names)

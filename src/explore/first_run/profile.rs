@@ -6,7 +6,7 @@ use checkers::leaders::views;
 use history::History;
 use nemeses::Requirement;
 
-use super::{SECOND, short_cell};
+use super::short_cell::{SECOND, short_cell};
 use crate::explore::runner::{Observation, Runner};
 use crate::explore::space::{FunctionGroup, Space};
 use crate::run::PROFILE;
@@ -33,13 +33,6 @@ fn calls_by_node(history: &History) -> BTreeMap<&str, Calls> {
             ))
         })
         .collect()
-}
-
-pub(super) fn can_park(space: &Space) -> bool {
-    space
-        .faults
-        .iter()
-        .any(|it| it.requirements().contains(&Requirement::Function))
 }
 
 /// The functions of the leader or of the clients, each with whether other servers run it too.

@@ -6,7 +6,7 @@ use report::result::Outcome;
 use serde_json::Value;
 use workloads::Workload;
 
-use super::short_cell;
+use super::short_cell::short_cell;
 use crate::explore::runner::Runner;
 use crate::explore::space::Space;
 use crate::preflight::clients::missing_required_functions;

@@ -2,7 +2,7 @@
 
 use nemeses::Fault;
 
-use super::{SECOND, short_cell};
+use super::short_cell::{SECOND, short_cell};
 use crate::explore::runner::Runner;
 use crate::explore::space::Space;
 use crate::suite::{affects_only_syncs, default_params};

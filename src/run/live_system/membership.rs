@@ -234,7 +234,7 @@ impl LiveSystem {
         let mut servers = self.cell.roster_with_spares().servers;
         servers.retain(|name| {
             words.contains(&name.as_str())
-                || words.contains(&systems::names::host_name(name).as_str())
+                || words.contains(&systems::host_names::host_name(name).as_str())
                 || words.contains(&self.nodes[name].addr().to_string().as_str())
         });
         servers.sort();

@@ -113,11 +113,12 @@ impl Expansion {
         {
             copy.retain(|key, value| match key {
                 "on" | "delay" | "repeat" | "name" => false,
-                _ => value.as_str() != Some("trigger"),
+                "target" => value.as_str().is_none_or(|it| !it.contains("trigger")),
+                _ => true,
             });
             let first = faults[0]
                 .get("target")
-                .filter(|it| it.as_str() != Some("trigger"));
+                .filter(|it| it.as_str().is_some_and(|it| !it.contains("trigger")));
             copy.entry("target")
                 .or_insert(first.cloned().unwrap_or("one".into()));
             copy.insert("at".to_owned(), self.end.to_string().into());

@@ -41,7 +41,7 @@ impl Transcript {
                 .and_modify(|count| *count += 1)
                 .or_insert(1)
         };
-        let of_all = (!message.keep_alive).then(|| count(""));
+        let of_all = message.counts_in(&self.step).then(|| count(""));
         let of_command = (!message.command.is_empty()).then(|| count(&message.command));
         let mut fired = Vec::new();
         self.triggers.retain(|&fault, trigger| {
