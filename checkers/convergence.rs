@@ -6,6 +6,7 @@ use verdict::params::{Param, Takes};
 
 use crate::ident::Ident;
 use crate::shared::property::Property;
+use crate::shared::rules;
 use crate::words::{self, Story};
 use crate::{
     Budget, Declaration, Evidence, Example, Findings, Functions, Metric, Reason, Situation,
@@ -13,7 +14,6 @@ use crate::{
 };
 use analysis::exits;
 use analysis::faults::faults;
-use analysis::host;
 use analysis::leaders::views;
 use analysis::membership::Membership;
 use analysis::unknown::not_applicable;
@@ -89,7 +89,7 @@ fn check(history: &History, _budget: &Budget) -> Findings {
         .filter_map(|key| first_divergence(&last[key], ordered))
         .collect();
     let result = if let Some(&(a, b)) = diverged.first() {
-        let diverged = host::downgrade_if_nodes_lagged(history, explain_divergence(history, a, b));
+        let diverged = rules::downgrade_if_nodes_lagged(history, explain_divergence(history, a, b));
         require_confirmation(history, diverged)
     } else if reads.is_empty() && history.ops_of(&["final-read"]).next().is_none() {
         not_applicable("there is no final read")

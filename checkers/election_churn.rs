@@ -4,12 +4,13 @@ use history::{EventRef, History};
 use verdict::params::{Param, Takes};
 
 use crate::shared::property::Property;
+use crate::shared::rules;
 use crate::words::{self, Story};
 use crate::{
     Budget, Declaration, Evidence, Example, Findings, Functions, Metric, Scope, Subject,
     ViolationKind,
 };
-use analysis::host::{self, Host};
+use analysis::host::Host;
 use analysis::leaders::{Leaders, View, views};
 use analysis::unknown::not_applicable;
 
@@ -69,7 +70,7 @@ pub(crate) static ELECTION_CHURN: Property = Property {
 };
 
 fn check(history: &History, _budget: &Budget) -> Findings {
-    host::check_time_bounds(history, |host| check_election_rates(history, host))
+    rules::check_time_bounds(history, |host| check_election_rates(history, host))
 }
 
 fn check_election_rates(history: &History, host: &Host) -> Findings {

@@ -14,7 +14,7 @@ use crate::gravity::{Gravity, InForce};
 use crate::shared::claims;
 use crate::shared::progress;
 use crate::shared::property::Property;
-use crate::shared::rules::Rules;
+use crate::shared::rules::{self, Rules};
 use crate::ties::{self, CLOCK_ERROR, TIES};
 use crate::words::{self, Story};
 use crate::{
@@ -23,7 +23,7 @@ use crate::{
 };
 use analysis::faults::faults;
 use analysis::holds::{self, ClockError, RENEWS, is_refused_as_held, ttl_of};
-use analysis::host::{self, Host};
+use analysis::host::Host;
 use analysis::leaders::Leaders;
 use analysis::spans::{Spans, join};
 use analysis::unknown::not_applicable;
@@ -116,7 +116,7 @@ fn check(history: &History, budget: &Budget) -> Findings {
     if let Some(found) = claims::check_standstills(history) {
         return found;
     }
-    let checked = host::check_time_bounds(history, |host| {
+    let checked = rules::check_time_bounds(history, |host| {
         ties::check(history, budget, |history| check_refusals(history, host))
     });
     let orphans = || progress::violations_for(LEASE_STUCK.name, history).pop();

@@ -89,5 +89,7 @@ pub mod account {
     pub use liveness::params::{ELECTION_TIMEOUT_MIN, ROLE_QUORUMS};
     pub use liveness::{Account, Excuse, Part, Reason};
 
-    pub use crate::shared::rules::{KeptMajority, accounts, is_served, kept_majority};
+    pub use crate::shared::rules::{
+        KeptMajority, accounts, describe_update_outage, is_served, kept_majority,
+    };
 }

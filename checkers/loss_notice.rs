@@ -9,6 +9,7 @@ use verdict::params::{Param, Takes};
 use crate::gravity::{InForce, gravest};
 use crate::shared::claims;
 use crate::shared::property::Property;
+use crate::shared::rules;
 use crate::ties::CLOCK_ERROR;
 use crate::words::{self, Story};
 use crate::{
@@ -16,7 +17,7 @@ use crate::{
     ViolationKind, actors,
 };
 use analysis::holds::{self, ClockError, Drift, End, Hold, Holds};
-use analysis::host::{self, Host};
+use analysis::host::Host;
 use analysis::unknown::not_applicable;
 
 const LOST_LOCK: ViolationKind = ViolationKind::new("lost-lock", "Lost lock");
@@ -93,7 +94,7 @@ fn check(history: &History, _budget: &Budget) -> Findings {
     if claims::applies(history) {
         return claims::check_signals(history);
     }
-    host::check_time_bounds(history, |host| check_by_holder_kind(history, host))
+    rules::check_time_bounds(history, |host| check_by_holder_kind(history, host))
 }
 
 fn check_by_holder_kind(history: &History, host: &Host) -> Findings {

@@ -12,6 +12,7 @@ use verdict::params;
 use crate::ident::Ident;
 use crate::shared::elements::{self, event_index};
 use crate::shared::property::Property;
+use crate::shared::rules;
 use crate::shared::sets::{Removals, Sets, last_read_per_node};
 use crate::ties::{self, CLOCK_ERROR, TIES, Ties};
 use crate::words::{self, Story};
@@ -19,7 +20,6 @@ use crate::{
     Budget, Declaration, Evidence, Example, Findings, Functions, Law, Metric, Reason, Situation,
     Subject, Violation, ViolationKind,
 };
-use analysis::host;
 use analysis::membership::undisturbed_member_reads;
 use analysis::unknown::not_applicable;
 use liveness::final_reads::require_confirmation;
@@ -155,7 +155,7 @@ fn check_anomalies(history: &History, only: Option<Anomaly>) -> Findings {
         None => Findings::valid(),
         // A write that another node has may still be replicating.
         Some(loss) if found.lost == 0 && (found.unexpected == 0 || only == Some(Anomaly::Lost)) => {
-            host::downgrade_if_nodes_lagged(history, explain_anomaly(history, loss, &reads))
+            rules::downgrade_if_nodes_lagged(history, explain_anomaly(history, loss, &reads))
         }
         Some(loss) => explain_anomaly(history, loss, &reads),
     };

@@ -22,7 +22,7 @@ pub mod runnable;
 
 use std::collections::BTreeMap;
 
-use history::{EventRef, History, MemberRead, Rule, ValueRef};
+use history::{EventRef, History, MemberRead, ValueRef};
 
 use crate::exits::unexplained_exits;
 use crate::host_problems::{HostProblem, problems, workload_end_time};
@@ -160,12 +160,10 @@ impl Host {
 pub fn check_time_bounds(history: &History, check: impl Fn(&Host) -> Findings) -> Findings {
     let timeline = HostTimeline::of(history);
     let excused = check(&timeline.with_all_problems_excluded());
-    let keeps_doubts = history.header.follows(Rule::DOUBTS_DESPITE_HOST);
-    let lets_run_pass = match excused.verdict {
-        Verdict::Valid => true,
-        Verdict::Unknown(Reason::NotApplicable(_)) => keeps_doubts,
-        _ => false,
-    };
+    let lets_run_pass = matches!(
+        excused.verdict,
+        Verdict::Valid | Verdict::Unknown(Reason::NotApplicable(_))
+    );
     if !lets_run_pass || timeline.has_no_problems() {
         return excused;
     }
@@ -174,7 +172,7 @@ pub fn check_time_bounds(history: &History, check: impl Fn(&Host) -> Findings) -
         Verdict::Invalid if strict.counterexample.is_some() => {
             downgrade_for_host_problem(strict, &timeline.describe())
         }
-        Verdict::Unknown(Reason::Coverage(doubt)) if keeps_doubts => {
+        Verdict::Unknown(Reason::Coverage(doubt)) => {
             let why = format!("{doubt}; but {}", timeline.describe());
             strict.verdict = Verdict::Unknown(Reason::Host(why));
             strict
@@ -241,11 +239,9 @@ pub fn downgrade_if_disk_full(history: &History, checked: Findings) -> Findings 
 
 /// Turns a violation into `unknown` if a host problem may have kept nodes from catching up. Final
 /// reads count only if the nodes ran undisturbed for [`AFTERMATH`], and for at least four fifths of
-/// the time since the workload stopped. A run with experiments decides this itself.
+/// the time since the workload stopped. This is for histories without experiments, which would
+/// decide it.
 pub fn downgrade_if_nodes_lagged(history: &History, checked: Findings) -> Findings {
-    if history.header.is_of_run() && history.header.follows(Rule::EXPERIMENTS) {
-        return checked;
-    }
     let end = workload_end_time(history).unwrap_or(0);
     let may_lag = |violation: &Violation| {
         let shown = violation.rows.iter().map(|row| history.event(row.event));

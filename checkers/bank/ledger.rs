@@ -10,9 +10,9 @@ use history::{EventRef, History, Kind, MemberRead, Op, Outcome, Rule};
 use rustc_hash::FxHashSet;
 
 use crate::ident::integer_at;
+use crate::shared::rules;
 use crate::words::{self, Story};
 use crate::{Findings, Reason, Subject, ViolationKind};
-use analysis::host;
 use analysis::host_problems::workload_stop_event;
 use analysis::membership::undisturbed_member_reads;
 use liveness::final_reads::require_confirmation;
@@ -76,7 +76,7 @@ impl<'h> Ledger<'h> {
         let may_lag = wrong.len() < last.len();
         match wrong.into_iter().next() {
             Some(wrong) if may_lag => {
-                return host::downgrade_if_nodes_lagged(self.history, wrong);
+                return rules::downgrade_if_nodes_lagged(self.history, wrong);
             }
             Some(wrong) => return wrong,
             None => {}

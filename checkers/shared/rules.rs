@@ -2,6 +2,7 @@
 //! for any other. Neither the checkers nor `liveness` know of that choice.
 
 use analysis::faults::faults;
+use analysis::host::{self, Host};
 use analysis::spans::{Spans, covered_ns};
 use history::{History, Op, RecordedFault, Rule};
 use liveness::suspicion::Suspicion;
@@ -12,6 +13,8 @@ use crate::{Findings, Violation};
 /// Whether clients could reach a connected majority throughout a fault.
 pub type KeptMajority = Box<dyn Fn(&RecordedFault<'_>) -> bool>;
 
+type BoundedCheck<'a> = &'a dyn Fn(&Host) -> Findings;
+
 pub(crate) struct Rules {
     pub(crate) check_availability: fn(&History) -> Findings,
     pub(crate) availability_violations: fn(&History) -> Vec<Violation>,
@@ -20,6 +23,9 @@ pub(crate) struct Rules {
     pub(crate) possible_quorum_losses: fn(&History) -> Spans,
     pub(crate) certain_quorum_losses: fn(&History) -> Spans,
     pub(crate) counted_silence: fn(&History, &str, (u64, u64)) -> u64,
+    check_time_bounds: fn(&History, BoundedCheck<'_>) -> Findings,
+    has_experiments: fn(&History) -> bool,
+    describe_update_outage: fn(&History, u64, u64) -> Option<String>,
     kept_majority: fn(&History) -> KeptMajority,
     accounts: fn(&History) -> Vec<Account>,
     is_served: fn(&Op<'_>) -> bool,
@@ -33,6 +39,9 @@ static CURRENT: Rules = Rules {
     possible_quorum_losses: liveness::possible_quorum_losses,
     certain_quorum_losses: liveness::certain_quorum_losses,
     counted_silence: liveness::counted_silence,
+    check_time_bounds: |history, check| host::check_time_bounds(history, check),
+    has_experiments: |history| history.header.is_of_run(),
+    describe_update_outage: |_, _, _| None,
     kept_majority: |history| {
         let lost = liveness::possible_quorum_losses(history);
         Box::new(move |fault| {
@@ -55,6 +64,9 @@ static LEGACY: Rules = Rules {
     possible_quorum_losses: |history| legacy::periods_without_majority(&faults(history)),
     certain_quorum_losses: legacy::certain_quorum_losses,
     counted_silence: legacy::counted_silence,
+    check_time_bounds: legacy::check_time_bounds,
+    has_experiments: legacy::has_experiments,
+    describe_update_outage: legacy::describe_update_outage,
     kept_majority: |_| Box::new(|fault| !legacy::lost_majority(fault)),
     accounts: |_| Vec::new(),
     is_served: |op| op.is_ok() || op.error().is_some_and(|error| error.starts_with("held")),
@@ -67,6 +79,29 @@ impl Rules {
             false => &LEGACY,
         }
     }
+}
+
+/// Runs a check of real-time bounds, and returns `unknown` if a host problem may explain its violation.
+pub(crate) fn check_time_bounds(history: &History, check: impl Fn(&Host) -> Findings) -> Findings {
+    (Rules::of(history).check_time_bounds)(history, &check)
+}
+
+/// Turns a violation into `unknown` if a host problem may have kept nodes from catching up, and no
+/// experiment has decided that.
+pub(crate) fn downgrade_if_nodes_lagged(history: &History, checked: Findings) -> Findings {
+    match (Rules::of(history).has_experiments)(history) {
+        true => checked,
+        false => host::downgrade_if_nodes_lagged(history, checked),
+    }
+}
+
+/// Describes updates that kept failing after `since_ns`, in a run that has no suspicions to show them.
+pub fn describe_update_outage(
+    history: &History,
+    since_ns: u64,
+    election_ns: u64,
+) -> Option<String> {
+    (Rules::of(history).describe_update_outage)(history, since_ns, election_ns)
 }
 
 /// Whether a reply shows that the system works.

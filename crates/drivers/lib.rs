@@ -26,11 +26,9 @@ pub mod host_names;
 pub mod http;
 pub mod init;
 mod leases;
-pub mod lines;
 pub mod look;
 mod modules;
 mod outbox;
-pub mod protocol;
 mod replica_state;
 pub mod secrets;
 mod server;
@@ -40,6 +38,8 @@ mod template;
 pub mod transport;
 mod vault;
 mod watch;
+
+pub use client_protocol::{lines, protocol};
 
 pub use crate::built_in::{PROGRAMS, SYSTEMS, VAULT, find, is_untested, names};
 pub use crate::error::Error;

@@ -4,44 +4,21 @@
 //! then set in the environment of services and clients. If a process prints it, it is replaced with
 //! `*` in displayed text and in the run's directory before either is read.
 
-mod masking;
-
 use std::collections::BTreeMap;
 use std::fs;
 use std::io;
 use std::path::Path;
 use std::process::Stdio;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, PoisonError};
 
 use memchr::memmem;
 use tokio::process::Command;
 
-use self::masking::Mask;
+use client_protocol::masking::{MASKS, Mask};
+pub use client_protocol::masking::{excerpt, mask_before_cut};
 
 /// The minimum length of a secret. Masking a shorter one would also mask unrelated text.
 pub const LEAST_BYTES: usize = 8;
-
-/// The masks of all [`Secrets`] that exist, for [`excerpt`].
-static MASKS: Mutex<Vec<Weak<Mask>>> = Mutex::new(Vec::new());
-
-/// The first `chars_max` characters of a program's output. Text that has to be cut is masked first,
-/// with every secret of this process, because a part of a secret cannot be recognized later.
-pub fn excerpt(text: &str, chars_max: usize) -> String {
-    let Some((end, _)) = text.char_indices().nth(chars_max) else {
-        return text.to_owned();
-    };
-    let mut text = text.as_bytes().to_vec();
-    mask_before_cut(&mut text, end);
-    String::from_utf8_lossy(&text[..end]).into_owned()
-}
-
-/// Masks the secrets of this process that begin before `cut`, so that either side can be dropped.
-pub fn mask_before_cut(text: &mut [u8], cut: usize) {
-    let masks = MASKS.lock().unwrap_or_else(PoisonError::into_inner).clone();
-    for mask in masks.iter().filter_map(Weak::upgrade) {
-        mask.mask_beginning(text, cut);
-    }
-}
 
 /// An error in fetching a secret.
 #[derive(Debug, thiserror::Error)]
@@ -271,8 +248,8 @@ mod tests {
     use base64::Engine as _;
     use base64::engine::general_purpose::STANDARD_NO_PAD;
 
-    use super::masking::READ_BYTES;
     use super::*;
+    use client_protocol::masking::READ_BYTES;
 
     async fn fetch_secrets(lines: &[(&str, &str)]) -> Result<Secrets, SecretError> {
         let lines = lines

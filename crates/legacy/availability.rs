@@ -41,7 +41,8 @@ pub fn check(history: &History) -> Findings {
             .find(|_| history.header.follows(Rule::EXPERIMENTS));
         return stall.map_or_else(|| not_applicable("nothing was written"), Findings::invalid);
     };
-    let checked = host::check_time_bounds(history, |host| check_gaps(history, &analysis, host));
+    let checked =
+        crate::host::check_time_bounds(history, &|host| check_gaps(history, &analysis, host));
     let is_doubtful = matches!(checked.verdict, Verdict::Unknown(Reason::Host(_)))
         && history.header.follows(Rule::FAR_OUTAGES);
     match is_doubtful

@@ -1,6 +1,7 @@
 //! The check of progress after healing in schism 0.1.
 
 use history::{History, Meaning, Op};
+use liveness::Window;
 use params::format_ns;
 
 const RECENT_NS: u64 = 3_000_000_000;
@@ -15,6 +16,9 @@ pub fn describe_update_outage(
     since_ns: u64,
     election_ns: u64,
 ) -> Option<String> {
+    if Window::of(history).is_some() {
+        return None;
+    }
     let is_update = |op: &Op<'_>| {
         use Meaning::{Add, CompareAndSet, Guarded, Write};
         matches!(op.invoke.meaning(), Write | CompareAndSet | Add | Guarded)

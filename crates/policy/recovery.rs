@@ -4,9 +4,8 @@ mod leaders;
 
 use std::collections::BTreeMap;
 
-use checkers::progress::Window;
 use checkers::suspicions::unready_servers;
-use history::{History, Meaning, Op, Rule};
+use history::{History, Meaning, Op};
 
 use crate::evidence::Evidence;
 use crate::{Observation, Recovery, RefusedHeal};
@@ -39,14 +38,7 @@ pub(crate) fn unmet_obligations(evidence: &Evidence<'_>) -> Vec<String> {
             "the system served no request at the end of the run: see its logs, or raise `settle`"
                 .to_owned(),
         ),
-        Some(Recovery::Ready)
-            if Window::of(evidence.history).is_some()
-                || evidence.history.header.is_of_run()
-                    && evidence.history.header.follows(Rule::ACCOUNTED_TIME) =>
-        {
-            None
-        }
-        Some(Recovery::Ready) => legacy::describe_update_outage(
+        Some(Recovery::Ready) => checkers::account::describe_update_outage(
             evidence.history,
             last_fault_change_ns(evidence),
             evidence.obligations.election_ns.unwrap_or(0),

@@ -20,9 +20,10 @@ use workloads::generator::Generator;
 use super::error::BenchError;
 use crate::output;
 use crate::run::clients;
-use crate::run::drive::{self, Driver};
 use crate::run::error::StageError;
-use crate::run::{deploy, own_executable, recorder::Recorder};
+use crate::run::{deploy, own_executable};
+use dispatcher::drive::{self, Driver};
+use dispatcher::recorder::Recorder;
 
 /// The number of client threads, and so of concurrent operations, over all clients.
 const THREADS: usize = 1000;

@@ -10,9 +10,9 @@ use toml::Value;
 
 use super::record::Effect;
 use super::space::table_of_plan;
-use crate::run::recorded::Contact;
 use crate::suite::default_params;
 use crate::suite::scenarios::scenario_of_fault;
+use dispatcher::recorded::Contact;
 
 fn contact_of(fault: &RecordedFault<'_>) -> Contact {
     let touched = fault.end.and_then(|end| end.value().get("touched"));

@@ -25,9 +25,9 @@ use super::set_aside::Circumstances;
 use super::space::Space;
 use crate::events::Events;
 use crate::power::violation_time_ms;
-use crate::run::recorded::{HostCause, HostProblem};
 use crate::run::{self, RunSpec};
 use crate::suite::Cell;
+use dispatcher::recorded::{HostCause, HostProblem};
 
 /// The directory of the runs in progress, and that of the runs that are kept.
 pub(super) const SCRATCH: &str = ".running";

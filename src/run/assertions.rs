@@ -15,11 +15,6 @@ use tokio::sync::mpsc::UnboundedSender;
 const POLL: Duration = Duration::from_millis(20);
 const RECORD_BYTES_MAX: usize = 16 << 20;
 
-/// The pattern of the log trigger that stands for a satisfied `Sometimes` or `Reachable`.
-pub fn milestone_pattern(message: &str) -> String {
-    format!("^assertion: {}$", regex::escape(message))
-}
-
 /// The output files of a cluster's services, by node. Clones share them.
 #[derive(Clone, Default)]
 pub struct AssertionFiles(Arc<Mutex<BTreeMap<String, Arc<tokio::sync::Mutex<NodeFiles>>>>>);

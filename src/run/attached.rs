@@ -17,12 +17,12 @@ use super::error::StageError;
 use super::exits::Exits;
 use super::identify::SystemFacts;
 use super::journal::Journal;
-use super::state::RunState;
 use super::{clients, deploy, observe};
 use crate::attach::kubernetes::LivePods;
 use crate::attach::target::AttachedCluster;
 use crate::attach::{Service, inspect, quote, run_script};
 use crate::suite::Cell;
+use dispatcher::state::RunState;
 
 const SUCCESS_POLL: Duration = Duration::from_millis(10);
 const CHECK_EVERY: Duration = Duration::from_millis(200);

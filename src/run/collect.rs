@@ -4,14 +4,14 @@ use report::result::FaultOutcome;
 
 use super::clients::OpenConnections;
 use super::context::RunContext;
-use super::drive::DriveStats;
 use super::host::HostHealth;
 use super::journal::{Abort, Journal, abort_in_stage};
 use super::logs;
 use super::observed::merge_observed;
-use super::recorder::Recorder;
 use super::recording::Recording;
 use super::workload::Healed;
+use dispatcher::drive::DriveStats;
+use dispatcher::recorder::Recorder;
 
 /// The results of a recording, other than the history file.
 #[derive(Default)]
@@ -69,7 +69,7 @@ pub(super) async fn collect(
         ))
         .await;
     journal.record_result("logs", &logs);
-    match driver.steps.take_messages(&run.cell, shared.clock).await {
+    match super::steps::take_messages(&driver.steps, &run.cell, shared.clock).await {
         Ok(messages) => messages
             .into_iter()
             .for_each(|it| driver.record_external_event(it)),

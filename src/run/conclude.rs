@@ -130,7 +130,7 @@ pub(super) async fn conclude(
             run.history_path(),
             run.dir.join(report::result::FULL_HISTORY),
         ] {
-            let failure = super::recorder::compress_history(&path).err();
+            let failure = dispatcher::recorder::compress_history(&path).err();
             let failure = failure.map(|error| format!("cannot compress the history: {error}"));
             result.notes.extend(failure);
         }

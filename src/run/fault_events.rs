@@ -88,3 +88,41 @@ impl FaultEvents {
         Some(recorded)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use dispatcher::recorded::{FaultPhase, FaultRecord, Programs};
+
+    use super::*;
+
+    #[test]
+    fn a_recorded_fault_is_read_back() {
+        let killed = Effect::Ended {
+            exits: &["signal 9"],
+            restarted: true,
+        };
+        for (effect, programs) in [
+            (Effect::Frozen, Programs::Frozen),
+            (killed, Programs::Ended),
+            (Effect::Outage, Programs::Other),
+            (Effect::Cut, Programs::Other),
+        ] {
+            let event = FaultEvents::default().convert_for_history(&NemesisEvent {
+                id: 3,
+                fault: "f",
+                effect,
+                phase: Phase::Begin,
+                target: "n1,c2".to_owned(),
+                since_ns: Some(7),
+                majority: true,
+                verified: true,
+            });
+            let read = FaultRecord::of(&event.unwrap()).unwrap();
+            assert_eq!(
+                (read.id, read.phase, read.programs),
+                (3, Some(FaultPhase::Begin), programs)
+            );
+            assert!(read.verified && read.since_ns == Some(7) && read.nodes().eq(["n1", "c2"]));
+        }
+    }
+}

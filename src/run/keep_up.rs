@@ -22,13 +22,13 @@ use super::exits::describe_exit;
 use super::host::HostMonitor;
 use super::journal::{Abort, Journal, abort_in_stage};
 use super::recording::SharedState;
-use super::state::RunState;
 use super::testbed::Testbed;
 use super::{deploy, secrets, system};
 use crate::output;
 use crate::up::control::{NodeStatus, Status};
 use crate::up::publish::Publisher;
 use crate::up::{self, Kind, Listener, session};
+use dispatcher::state::RunState;
 
 /// Keeps the cluster of a cell running until it is cancelled, and returns the violations and the
 /// errors of its stages. The nodes are only prepared for the cell's faults. `publish` is

@@ -9,8 +9,8 @@ use serde_json::{Value, json};
 use systems::holder::{BARRIER_CHECK, BARRIER_PUT};
 
 use super::clients::ClientLink;
-use super::drive::{Barrier, BarrierSteps, Delivery, Interceptor};
-use super::holders::HolderTracker;
+use dispatcher::drive::{Barrier, BarrierSteps, Delivery, Interceptor};
+use dispatcher::holders::HolderTracker;
 
 /// The longest that a write waits for its client to be paused, in nanoseconds.
 const BARRIER_NS_MAX: u64 = 2_000_000_000;

@@ -19,17 +19,14 @@ mod connect;
 mod context;
 pub mod deploy;
 mod diagnose;
-pub mod drive;
 pub mod error;
 pub mod exits;
 mod experiment;
 mod fail_fast;
 mod fault_events;
-mod first_success;
 pub mod generator_program;
 mod generators;
 mod header;
-mod holders;
 mod host;
 mod identify;
 mod journal;
@@ -41,14 +38,11 @@ mod nemesis;
 pub mod observe;
 mod observed;
 mod ports;
-pub mod recorded;
-pub mod recorder;
 mod recording;
 pub mod replicas;
 mod secrets;
 mod settle;
 pub mod shared;
-mod state;
 mod steps;
 pub mod supervisor;
 mod system;
@@ -175,7 +169,7 @@ async fn test_system(
     let command = CommandRunner::run_baseline(run, &testbed.cluster, &system, journal).await?;
     let generators = Generators::start(run).await;
     let generators = generators.map_err(abort_in_stage("clients"))?;
-    let steps = steps::Steps::start(&run.cell, &testbed.cluster)
+    let steps = steps::start(&run.cell, &testbed.cluster)
         .await
         .map_err(abort_in_stage("clients"))?;
     let clients = connect::connect_clients(run, &testbed.cluster, &system, journal).await?;

@@ -19,13 +19,13 @@ use super::context::RunContext;
 use super::deploy;
 use super::error::StageError;
 use super::fault_events::FaultEvents;
-use super::holders::HolderTracker;
 use super::live_system::LiveHistory;
-use super::observe::LeaderTracker;
 use super::observed::ObservedLog;
 use super::recording::SharedState;
 use crate::events::CellEvent;
 use crate::suite::VAULT;
+use dispatcher::holders::HolderTracker;
+use dispatcher::leaders::LeaderTracker;
 
 const SECOND: u64 = 1_000_000_000;
 

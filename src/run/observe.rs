@@ -4,7 +4,6 @@
 //! hide that node's view. If a node does not respond, the reason is recorded. Responses can be
 //! slow, so each is recorded with the time of its request.
 
-mod board;
 mod report;
 
 use std::collections::BTreeSet;
@@ -20,7 +19,6 @@ use serde_json::Value;
 use systems::protocol::{Hello, NodeAddr};
 use tokio::sync::mpsc;
 
-pub use self::board::LeaderTracker;
 use self::report::StatusReport;
 use super::client_session::{CallError, ClientSession, Request, Response};
 use super::clients::{ClientError, start_and_handshake};

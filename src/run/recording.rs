@@ -13,9 +13,7 @@ use tokio::sync::mpsc;
 use super::clients::{Clients, Launchers};
 use super::context::RunContext;
 use super::deploy::{self, Observers};
-use super::drive::{self, Driver};
 use super::exits::Exits;
-use super::first_success::Successes;
 use super::generators::Generators;
 use super::header::{history_header, omit_replica_checkers};
 use super::host::HostMonitor;
@@ -24,10 +22,12 @@ use super::live_system::LiveSystem;
 use super::locks::LockInterceptor;
 use super::logs::lengths_before_workload;
 use super::observed::{ObservedApplication, ObservedLog};
-use super::recorder::Recorder;
-use super::state::RunState;
 use super::testbed::Testbed;
 use crate::exact::checkpoint;
+use dispatcher::drive::{self, Driver};
+use dispatcher::recorder::Recorder;
+use dispatcher::state::RunState;
+use dispatcher::successes::Successes;
 
 /// An open history, with the sources of its events.
 pub(super) struct Recording<'a> {
@@ -114,6 +114,8 @@ impl<'a> Recording<'a> {
         let (sink, external) = mpsc::unbounded_channel::<Event>();
         let mut recorder = Recorder::create(&run.history_path(), &header, clock)
             .map_err(|error| Abort::Failed("drive", format!("history.jsonl: {error}")))?;
+        checkpoint::start(clock);
+        recorder.checkpoint = |time_ns, flush| checkpoint::pass(time_ns, flush);
         if let Some(period_ns) = run.cell.sampling_period_ns() {
             // Secrets are masked in the finished files, which must be text for that.
             let compresses = run.cell.compresses_history && run.cell.system.secrets().is_empty();
@@ -171,7 +173,7 @@ impl<'a> Recording<'a> {
                 .then(|| LockInterceptor::boxed(&header, shared.state.holders.clone())),
             ok: shared.ok.clone(),
         });
-        let all = drive::FunctionNames::of_each_workload(&run.cell);
+        let all = run.cell.client_names();
         let moved = all.iter().zip(run.cell.workload_names());
         journal
             .notes

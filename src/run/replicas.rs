@@ -20,10 +20,10 @@ use tokio::sync::Mutex;
 use self::progress::{MilestoneCounter, Progress};
 use super::client_session::{Request, Response};
 use super::context::RunContext;
-use super::drive::{Driver, FunctionNames};
 use super::experiment::Experiment;
 use super::live_system::LiveSystem;
 use super::observe::Observer;
+use dispatcher::drive::{Driver, FunctionNames};
 
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// How long to wait for a reply beyond the request's own time limit.
@@ -85,7 +85,7 @@ pub(super) async fn read_replicas(
     down: &[String],
     moment: Moment,
 ) {
-    let names = FunctionNames::of_each_workload(&run.cell);
+    let names = run.cell.client_names();
     for (index, workload) in run.cell.workloads().iter().enumerate() {
         if moment == Moment::AfterFinalReads || workload.declaration().has_consuming_reads {
             read_workload(run, driver, system, down, (index, &names[index]), moment).await;

@@ -13,16 +13,16 @@ use workloads::generator::Generator;
 use super::command::{RecoveryProbe, Repetition};
 use super::context::RunContext;
 use super::deploy::{self, Observers};
-use super::drive::Driver;
 use super::experiment::Experiment;
 use super::generators::Generators;
 use super::journal::Journal;
-use super::observe::LeaderTracker;
 use super::observed::ObservedApplication;
 use super::recording::{Recording, SharedState};
 use super::replicas::{Moment, read_replicas};
 use super::workload::Healed;
 use crate::check;
+use dispatcher::drive::Driver;
+use dispatcher::leaders::LeaderTracker;
 
 /// The interval at which rival leaders are checked.
 const RIVALS_EVERY: Duration = Duration::from_millis(200);

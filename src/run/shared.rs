@@ -21,7 +21,7 @@ use super::context::{RunContext, RunSpec};
 use super::generators::Generators;
 use super::journal::{Abort, Journal, abort_in_stage};
 use super::recording::Recording;
-use super::steps::Steps;
+use super::steps;
 use super::system::{self, RunningSystem};
 use super::testbed::Testbed;
 use super::{connect, deploy, diagnose, exits, secrets, settle, workload};
@@ -212,7 +212,7 @@ impl SharedServers {
         let generators = Generators::start(run)
             .await
             .map_err(abort_in_stage("clients"))?;
-        let steps = Steps::start(&run.cell, cluster)
+        let steps = steps::start(&run.cell, cluster)
             .await
             .map_err(abort_in_stage("clients"))?;
         let clients = match lane.clients.take() {

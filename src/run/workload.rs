@@ -19,7 +19,6 @@ use workloads::generator::Update;
 use self::phases::Phases;
 use self::recovery_phase::RecoveryPhase;
 use super::context::RunContext;
-use super::drive::Driver;
 use super::error::StageError;
 use super::fail_fast::FailFast;
 use super::fault_events::FaultEvents;
@@ -30,6 +29,7 @@ use super::nemesis::NemesisTask;
 use super::recording::{Recording, SharedState};
 use crate::events::{CellEvent, CellEvents};
 use crate::suite::Cell;
+use dispatcher::drive::Driver;
 
 /// How long a fault that needs a holder may be delayed to wait for the first grant, in nanoseconds.
 /// A derived time limit moves with the faults, and so leaves time for a client that starts slowly.

@@ -52,7 +52,7 @@ use std::sync::Arc;
 use params::{Params, SpecError};
 use report::night::identity::Identity;
 
-pub use self::workloads::{CellWorkload, KeySpace, can_run_beside};
+pub use self::workloads::{CellWorkload, can_run_beside};
 pub use cell::{Cell, Checks, ClusterSetup, NemesisPlan, Times, VAULT};
 pub use command::UserCommand;
 use context::SuiteResolver;

@@ -1,8 +1,8 @@
 //! Resolves `on`, `delay` and `name` of a fault, and refuses triggers that can never fire.
 
-use crate::run::assertions::milestone_pattern;
 use cluster::actions::code_point::FunctionTrigger;
 use cluster::actions::step::{HANDOVER, StepTrigger};
+use dispatcher::state::milestone_pattern;
 use nemeses::{FileTrigger, OpTrigger, PlannedFault, Requirement, Trigger, TriggerEvent};
 use params::{SpecError, did_you_mean};
 use toml::Spanned;

@@ -14,7 +14,6 @@ use toml::Spanned;
 use workloads::{Declaration, Placement, Workload};
 
 pub use self::cell_workload::CellWorkload;
-pub use self::keys::KeySpace;
 use super::Cell;
 use super::context::SuiteResolver;
 use super::raw::{RawCell, RawParams};

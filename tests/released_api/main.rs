@@ -6,7 +6,15 @@ mod uses;
 use serde_json::Value;
 
 /// The library crates that no release has offered to users.
-const UNRELEASED: &[&str] = &["analysis", "benches", "legacy", "liveness", "quorum"];
+const UNRELEASED: &[&str] = &[
+    "analysis",
+    "benches",
+    "client-protocol",
+    "dispatcher",
+    "legacy",
+    "liveness",
+    "quorum",
+];
 
 #[test]
 fn every_library_crate_is_guarded() {

@@ -12,8 +12,9 @@ use super::diagnostics::ensure_no_exits;
 use super::layout::Layout;
 use crate::run::error::StageError;
 use crate::run::exits::Exits;
-use crate::run::observe::{LeaderTracker, Observer};
+use crate::run::observe::Observer;
 use crate::suite::Cell;
+use dispatcher::leaders::LeaderTracker;
 
 pub(super) const POLL: Duration = Duration::from_millis(50);
 pub(super) const RESPONSE_WITHIN: Duration = Duration::from_millis(1000);

@@ -8,7 +8,7 @@ use history::Event;
 use history::clock::Clock;
 use tokio::sync::mpsc;
 
-use crate::run::state::RunState;
+use dispatcher::state::RunState;
 
 pub(super) struct EventLog(Arc<Mutex<Received>>);
 

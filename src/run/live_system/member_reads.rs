@@ -17,9 +17,9 @@ use workloads::{Driver, Step};
 
 use super::{LiveSystem, SharedObserver};
 use crate::run::client_session::{Request, Response};
-use crate::run::drive::FunctionNames;
 use crate::run::exits::observer_event;
-use crate::run::state::RunState;
+use dispatcher::drive::FunctionNames;
+use dispatcher::state::RunState;
 
 /// How long to wait for the recorder to write the history.
 const FLUSH_POLL: Duration = Duration::from_millis(25);
@@ -80,10 +80,7 @@ impl LiveSystem {
         node: &str,
         is_disturbed: &(dyn Fn() -> bool + Sync),
     ) {
-        for (workload, names) in FunctionNames::of_each_workload(&self.cell)
-            .iter()
-            .enumerate()
-        {
+        for (workload, names) in self.cell.client_names().iter().enumerate() {
             self.read_workload(node, is_disturbed, (workload, names))
                 .await;
         }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cluster::{Error, Node};
+use dispatcher::state::LOG_MATCH;
 use history::Event;
 use regex::bytes::Regex;
 use serde_json::json;
@@ -12,9 +13,6 @@ use systems::System;
 use tokio::sync::mpsc;
 
 use super::{CHUNK_BYTES, deploy, files, observer_event, truncate_line};
-
-/// The observer event for a matching line.
-pub const LOG_MATCH: &str = "log-match";
 
 const POLL: Duration = Duration::from_millis(5);
 /// The number of polls between searches for new log files.

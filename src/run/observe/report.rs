@@ -128,7 +128,7 @@ impl StatusReport {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::run::observe::LeaderTracker;
+    use dispatcher::leaders::LeaderTracker;
 
     #[test]
     fn ambiguous_groups_are_malformed() {

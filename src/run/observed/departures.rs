@@ -10,7 +10,7 @@ use history::{Event, Kind, Process};
 use serde_json::{Value, json};
 
 use crate::run::exits::EXPECTED_EXIT;
-use crate::run::recorded::{FaultPhase, FaultRecord, Programs};
+use dispatcher::recorded::{FaultPhase, FaultRecord, Programs};
 
 /// A successor may get the lock this long before the exit of its holder is recorded.
 const EXIT_DELAY_NS: u64 = 250_000_000;

@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep};
 use super::aim::PauseTimer;
 use super::line::{Function, Operation};
 use crate::run::error::StageError;
-use crate::run::state::RunState;
+use dispatcher::state::RunState;
 
 pub(super) const POLL: Duration = Duration::from_millis(20);
 /// How long a fault waits for the holder to show that it is working.

@@ -440,7 +440,7 @@ impl Choices<'_> {
         if let Some(name) = self.milestone.filter(|_| has_assertions) {
             milestones
                 .entry(name.to_owned())
-                .or_insert_with(|| crate::run::assertions::milestone_pattern(name));
+                .or_insert_with(|| dispatcher::state::milestone_pattern(name));
         }
         for (_, event) in fault
             .iter_mut()

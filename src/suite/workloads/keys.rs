@@ -1,9 +1,8 @@
 //! Keeps the keys of a cell's workloads apart. The history has each workload's own keys, and its
 //! clients receive the moved ones.
 
-use std::borrow::Cow;
-
-use serde_json::Value;
+use dispatcher::drive::FunctionNames;
+use dispatcher::keys::KeySpace;
 
 use super::CellWorkload;
 use crate::suite::Cell;
@@ -11,37 +10,6 @@ use crate::suite::user_workloads::find_user_workload;
 
 /// The distance between the integer keys of two workloads. Twenty such ranges fit in 32 bits.
 const RANGE: i64 = 100_000_000;
-
-/// How a workload's keys reach its clients.
-#[derive(Debug, Clone, Copy, Default, PartialEq)]
-pub struct KeySpace {
-    offset: i64,
-    /// The name that precedes each text key.
-    prefix: Option<&'static str>,
-}
-
-impl KeySpace {
-    pub fn for_client(self, key: &Value) -> Cow<'_, Value> {
-        match (key.as_i64(), key.as_str().zip(self.prefix)) {
-            (Some(number), _) if self.offset != 0 => {
-                Cow::Owned(number.wrapping_add(self.offset).into())
-            }
-            (_, Some((text, prefix))) => Cow::Owned(format!("{prefix}-{text}").into()),
-            _ => Cow::Borrowed(key),
-        }
-    }
-
-    /// A note for the result, if the keys are moved.
-    pub fn describe(self, workload: &str) -> Option<String> {
-        let texts = self
-            .prefix
-            .map(|it| format!(", and text keys after `{it}-`"));
-        let (offset, texts) = (self.offset, texts.unwrap_or_default());
-        (offset != 0).then(|| {
-            format!("the clients of `{workload}` received integer keys plus {offset}{texts}")
-        })
-    }
-}
 
 /// How much a workload's client may depend on its keys; the most dependent workload keeps them.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -53,6 +21,14 @@ enum Claim {
 }
 
 impl Cell {
+    /// How the clients of each of [`Cell::workloads`] name its functions and keys.
+    pub fn client_names(&self) -> Vec<FunctionNames> {
+        let all = self.workloads().into_iter().zip(self.key_spaces());
+        Vec::from_iter(all.enumerate().map(|(index, (one, keys))| {
+            FunctionNames::new((index > 0).then(|| one.name()), one.declaration(), keys)
+        }))
+    }
+
     /// The key space of each of [`Cell::workloads`].
     pub fn key_spaces(&self) -> Vec<KeySpace> {
         let all = self.workloads();

@@ -5,18 +5,42 @@ use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::path::Path;
+use std::sync::{Mutex, PoisonError, Weak};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD_NO_PAD, URL_SAFE_NO_PAD};
 use regex::bytes::{Regex, RegexBuilder};
 
-pub(super) const READ_BYTES: usize = 1 << 20;
+/// How much of a file is searched at once.
+pub const READ_BYTES: usize = 1 << 20;
 /// An upper bound on the factor by which a recognized escaping lengthens a secret.
 const GROWTH_MAX: usize = 32;
 
+/// The masks of all secrets of this process, for [`excerpt`].
+pub static MASKS: Mutex<Vec<Weak<Mask>>> = Mutex::new(Vec::new());
+
+/// The first `chars_max` characters of a program's output. Text that has to be cut is masked first,
+/// with every secret of this process, because a part of a secret cannot be recognized later.
+pub fn excerpt(text: &str, chars_max: usize) -> String {
+    let Some((end, _)) = text.char_indices().nth(chars_max) else {
+        return text.to_owned();
+    };
+    let mut text = text.as_bytes().to_vec();
+    mask_before_cut(&mut text, end);
+    String::from_utf8_lossy(&text[..end]).into_owned()
+}
+
+/// Masks the secrets of this process that begin before `cut`, so that either side can be dropped.
+pub fn mask_before_cut(text: &mut [u8], cut: usize) {
+    let masks = MASKS.lock().unwrap_or_else(PoisonError::into_inner).clone();
+    for mask in masks.iter().filter_map(Weak::upgrade) {
+        mask.mask_beginning(text, cut);
+    }
+}
+
 /// Matches every recognized encoding of a set of secrets.
 #[derive(Clone)]
-pub(super) struct Mask {
+pub struct Mask {
     pattern: Regex,
     /// An upper bound on the length of a match.
     longest: usize,
@@ -24,7 +48,7 @@ pub(super) struct Mask {
 
 impl Mask {
     /// Compiles the mask; `None` if there are no secrets.
-    pub(super) fn new<'a>(secrets: impl Iterator<Item = &'a str>) -> Option<Mask> {
+    pub fn new<'a>(secrets: impl Iterator<Item = &'a str>) -> Option<Mask> {
         let mut forms: Vec<String> = secrets
             .filter(|secret| !secret.is_empty())
             .flat_map(encoded_forms)
@@ -43,13 +67,13 @@ impl Mask {
     }
 
     /// Replaces every byte of each match with an asterisk.
-    pub(super) fn mask_text(&self, text: &str) -> String {
+    pub fn mask_text(&self, text: &str) -> String {
         let stars = |found: &regex::bytes::Captures<'_>| vec![b'*'; found[0].len()];
         String::from_utf8_lossy(&self.pattern.replace_all(text.as_bytes(), stars)).into_owned()
     }
 
     /// Masks every secret that begins before `end`, in place.
-    pub(super) fn mask_beginning(&self, text: &mut [u8], end: usize) {
+    pub fn mask_beginning(&self, text: &mut [u8], end: usize) {
         let searched = text.len().min(end + self.longest);
         let found = self.pattern.find_iter(&text[..searched]);
         for range in Vec::from_iter(found.map(|found| found.range())) {
@@ -58,7 +82,7 @@ impl Mask {
     }
 
     /// Masks a file without changing its length.
-    pub(super) fn mask_file(&self, path: &Path) -> io::Result<()> {
+    pub fn mask_file(&self, path: &Path) -> io::Result<()> {
         let file = File::open(path)?;
         let mut writable = None;
         let (mut buffer, mut from) = (vec![0; READ_BYTES.max(2 * self.longest)], 0);

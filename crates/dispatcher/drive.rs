@@ -29,7 +29,7 @@ use tokio::sync::{Notify, mpsc, watch};
 use workloads::generator::{BURST, Generator, Invocation, Outcome, Update};
 use workloads::{Driver as GeneratorDriver, Step};
 
-use super::clients::{ClientLink, FromClient, OpenConnections};
+use super::link::{ClientLink, FromClient, OpenConnections};
 use super::recorded::{FaultPhase, FaultRecord};
 use super::recorder::Recorder;
 use super::steps::Steps;

@@ -5,10 +5,17 @@ use std::sync::Arc;
 use history::{Access, Event, Header, Kind, Operations, Process};
 use nemeses::{Occurrences, OpType, TriggerEvent};
 
-use super::first_success::Successes;
 use super::holders::HolderTracker;
-use super::logs::follow::LOG_MATCH;
-use super::observe::LeaderTracker;
+use super::leaders::LeaderTracker;
+use super::successes::Successes;
+
+/// The observer event for a matching line.
+pub const LOG_MATCH: &str = "log-match";
+
+/// The pattern of the log trigger that stands for a satisfied `Sometimes` or `Reachable`.
+pub fn milestone_pattern(message: &str) -> String {
+    format!("^assertion: {}$", regex::escape(message))
+}
 
 /// The cluster's state according to the history so far. Clones share it.
 #[derive(Debug, Clone, Default)]
@@ -120,9 +127,8 @@ impl RunState {
                 }
             }
             checkers::assertions::ASSERTION if event.value["condition"] == true => {
-                let pattern = super::assertions::milestone_pattern(
-                    event.value["message"].as_str().unwrap_or_default(),
-                );
+                let pattern =
+                    milestone_pattern(event.value["message"].as_str().unwrap_or_default());
                 self.occurrences
                     .record(TriggerEvent::Log(pattern), event.time, vec![node.clone()]);
             }

@@ -3,7 +3,7 @@
 use history::Event;
 use serde_json::Value;
 
-use crate::run::recorded::{FaultPhase, FaultRecord, Programs};
+use crate::recorded::{FaultPhase, FaultRecord, Programs};
 
 const BARRIER: &str = "barrier";
 

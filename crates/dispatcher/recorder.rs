@@ -18,7 +18,6 @@ use self::condense::Condenser;
 use self::files::HistoryFile;
 pub use self::files::compress_history;
 use super::state::RunState;
-use crate::exact::checkpoint;
 
 /// How long an event may stay buffered before it is written, in nanoseconds.
 const FLUSH_EVERY: u64 = 20_000_000;
@@ -32,6 +31,9 @@ pub struct Recorder {
     condenser: Option<Condenser>,
     /// The live state, which is updated from every event.
     pub state: RunState,
+    /// Called after each event with its time, and with a function that flushes the history. An exact
+    /// run may stop there.
+    pub checkpoint: fn(u64, &mut dyn FnMut()),
     clock: Clock,
     flushed_at: u64,
     last: u64,
@@ -43,12 +45,12 @@ impl Recorder {
     pub fn create(path: &Path, header: &Header, clock: Clock) -> io::Result<Recorder> {
         let file = File::create(path)?;
         let writer = HistoryWriter::new(file, &header.clone().with_end())?;
-        checkpoint::start(clock);
         Ok(Recorder {
             writer,
             full: None,
             condenser: None,
             state: RunState::default(),
+            checkpoint: |_, _| (),
             clock,
             flushed_at: 0,
             last: 0,
@@ -87,7 +89,7 @@ impl Recorder {
             Some(ready) => ready.iter().for_each(|event| self.append(event)),
             None => self.append(event),
         }
-        checkpoint::pass(event.time, || self.flush());
+        (self.checkpoint)(event.time, &mut || self.flush());
         event.time
     }
 

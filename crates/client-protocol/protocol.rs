@@ -3,7 +3,7 @@
 //! The harness sends one [`Hello`] and then [`Invoke`] lines. The client responds once to the hello
 //! and once to each id, and may send unsolicited events. `docs/reference/client-protocol.md` is the
 //! specification, and `schism client-test` checks conformance. This module does no I/O; the
-//! client's I/O is in [`crate::driver`].
+//! client's I/O is in `systems::driver`.
 //!
 //! Both ends handle hundreds of thousands of lines per second, so lines are serialized directly
 //! into a caller-owned buffer and parsed without copying names. Parsing is strict: an unexpected
@@ -48,9 +48,10 @@ pub struct ProtocolError {
 pub type Malformed = ProtocolError;
 
 impl ProtocolError {
-    pub(crate) fn new(problem: impl ToString, line: &[u8]) -> ProtocolError {
+    #[doc(hidden)]
+    pub fn new(problem: impl ToString, line: &[u8]) -> ProtocolError {
         let line = String::from_utf8_lossy(line);
-        let shown = crate::secrets::excerpt(&line, QUOTED_CHARS_MAX);
+        let shown = crate::masking::excerpt(&line, QUOTED_CHARS_MAX);
         let mut quoted = shown.trim_end().to_owned();
         if shown.len() < line.len() {
             quoted.push_str("...");
@@ -238,14 +239,16 @@ enum Loss {
 
 /// The keys of a client's handshake for which [`ClientHello`] has no field.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct HelloExtensions {
+#[doc(hidden)]
+pub struct HelloExtensions {
     pub release: Option<Release>,
     pub lock_use: LockUse,
 }
 
 impl HelloExtensions {
     /// Adds the keys to the last line of `out`, which must be a handshake response.
-    pub(crate) fn add_to_last_hello(&self, out: &mut Vec<u8>) {
+    #[doc(hidden)]
+    pub fn add_to_last_hello(&self, out: &mut Vec<u8>) {
         out.truncate(out.len() - b"}\n".len());
         if let Some(release) = &self.release {
             out.extend_from_slice(b",\"release\":");
@@ -449,7 +452,8 @@ impl<'a> Reply<'a> {
     }
 
     /// Parses a line, and also returns the keys for which [`Reply`] has no field.
-    pub(crate) fn parse_with_extensions(
+    #[doc(hidden)]
+    pub fn parse_with_extensions(
         line: &'a [u8],
     ) -> Result<(Reply<'a>, ServedBy, HelloExtensions), ProtocolError> {
         let parsed: ReplyLine<'a> =
@@ -619,7 +623,8 @@ impl Reply<'_> {
 
 impl ServedBy {
     /// Adds `node` and `group` to the last line of `out`, which must be a response.
-    pub(crate) fn add_to_last_response(&self, out: &mut Vec<u8>) {
+    #[doc(hidden)]
+    pub fn add_to_last_response(&self, out: &mut Vec<u8>) {
         out.truncate(out.len() - b"}\n".len());
         for (key, name) in [(",\"node\":", &self.node), (",\"group\":", &self.group)] {
             if let Some(name) = name {

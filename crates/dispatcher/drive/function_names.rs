@@ -2,7 +2,9 @@
 
 use std::borrow::Cow;
 
-use crate::suite::{Cell, KeySpace};
+use workloads::Declaration;
+
+use crate::keys::KeySpace;
 
 /// The client modules up to 0.3.0 report any error of these functions as a definite failure.
 const ASSUMED_READS: [&str; 5] = ["read", "read-serializable", "final-read", "get", "status"];
@@ -20,28 +22,23 @@ pub struct FunctionNames {
 }
 
 impl FunctionNames {
-    /// The names of each of [`Cell::workloads`].
-    pub fn of_each_workload(cell: &Cell) -> Vec<FunctionNames> {
-        let all = cell
-            .workloads()
-            .into_iter()
-            .zip(cell.key_spaces())
-            .enumerate();
-        all.map(|(index, (one, keys))| FunctionNames {
-            qualifier: (index > 0).then(|| one.name()),
-            sent_as: one.declaration().sent_as,
+    pub fn new(
+        qualifier: Option<&'static str>,
+        declaration: Declaration,
+        keys: KeySpace,
+    ) -> FunctionNames {
+        let functions = &declaration.operations.functions;
+        let writes = |f: &&str| {
+            functions
+                .get(*f)
+                .is_some_and(|it| it.access == history::Access::Write)
+        };
+        FunctionNames {
+            qualifier,
+            writes_named_as_reads: ASSUMED_READS.into_iter().filter(writes).collect(),
+            sent_as: declaration.sent_as,
             keys,
-            writes_named_as_reads: {
-                let functions = one.declaration().operations.functions;
-                let writes = |f: &&str| {
-                    functions
-                        .get(*f)
-                        .is_some_and(|it| it.access == history::Access::Write)
-                };
-                ASSUMED_READS.into_iter().filter(writes).collect()
-            },
-        })
-        .collect()
+        }
     }
 
     pub fn for_client<'a>(&self, recorded: &'a str) -> &'a str {
