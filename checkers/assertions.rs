@@ -27,8 +27,8 @@ pub(crate) static ASSERTIONS: Property = Property {
     method: "Reads the observers' `assertion` events, which a run records for a system with `assertions = true`. A \
      false `Always` or `AlwaysOrUnreachable`, and a reached `Unreachable`, is a violation whose fingerprint has \
      its message. Authors of assertions assume a sound disk, so one that fails on a node with injected disk errors \
-     or damaged data is a blind spot instead. The verdict is `unknown` if the programs emitted no assertion, or \
-     output that cannot be read. O(n).",
+     or damaged data is a blind spot instead. The verdict is `unknown` if the programs emitted no assertion, \
+     evaluated none although they declared an `Always`, or wrote output that cannot be read. O(n).",
     declaration: Declaration::reading(Functions::Any),
     params: &[],
     counts: &[
@@ -130,6 +130,11 @@ fn check(history: &History, _budget: &Budget) -> Findings {
         _ if evaluated.is_empty() => unknown(
             "no program emitted an assertion: check that the build does not compile them away, and that `start` keeps the environment",
         ),
+        _ if !evaluated.values().any(|&was| was) && evaluated.keys().any(|it| it.1 == "always") => {
+            unknown(
+                "the programs declared assertions and evaluated none: use a workload that reaches them",
+            )
+        }
         _ => Findings::valid(),
     };
     for message in excused.keys() {
@@ -151,6 +156,14 @@ fn check(history: &History, _budget: &Budget) -> Findings {
         )
 }
 
+/// A fingerprint has no punctuation, and must still tell `a <= b` from `a == b`.
+fn with_operators_spelled_out(message: &str) -> String {
+    let words = [("<", " lt "), (">", " gt "), ("!", " not "), ("=", " eq ")];
+    (words.into_iter()).fold(message.to_owned(), |text, (sign, word)| {
+        text.replace(sign, word)
+    })
+}
+
 fn explain(history: &History, event: EventRef<'_>) -> Violation {
     let (node, message, mut story) = (
         event.node().unwrap_or("a node"),
@@ -168,7 +181,7 @@ fn explain(history: &History, event: EventRef<'_>) -> Violation {
     );
     story.add_faults(history, 0..event.index());
     story.violation(
-        FAILED.of(message),
+        FAILED.of(&with_operators_spelled_out(message)),
         Subject::node(node),
         format!("{FAILED} `{message}`, an assertion of the program on {node}"),
     )
@@ -230,6 +243,28 @@ mod tests {
                     || kind == "unreachable" && !record["condition"].is_null()
             })
         });
+    }
+
+    #[test]
+    fn declarations_alone_are_no_pass() {
+        let declared = |kind| judge(&record(1, kind, "null")).verdict;
+        assert!(matches!(declared("always"), Verdict::Unknown(_)));
+        assert_eq!(declared("unreachable"), Verdict::Valid);
+    }
+
+    #[test]
+    fn messages_that_differ_in_an_operator_have_different_fingerprints() {
+        let kinds = ["<", "<=", "==", "!=", ">=", ">"].map(|operator| {
+            let failed = record(1, "always", "false").replace(" is ", operator);
+            judge(&failed)
+                .counterexample
+                .unwrap()
+                .kind
+                .unwrap()
+                .id()
+                .to_owned()
+        });
+        assert_eq!(std::collections::BTreeSet::from(kinds).len(), 6);
     }
 
     #[test]

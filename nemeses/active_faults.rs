@@ -218,15 +218,31 @@ impl ActiveFaults {
         hit
     }
 
-    /// Whether a fault other than `except` claims a process.
+    /// Gives up the processes of the fault `id` that another fault will restart, and returns them. Of
+    /// two faults that heal at once, the second therefore keeps them.
+    pub(crate) fn hand_over_shared_processes(&mut self, id: u64) -> Vec<(String, String)> {
+        let own = self.faults.get(&id).map(|it| it.impact.processes.clone());
+        let (shared, kept) = (own.into_iter().flatten())
+            .partition(|process| self.is_claimed_by_other_fault(process, id));
+        if let Some(active) = self.faults.get_mut(&id) {
+            active.impact.processes = kept;
+        }
+        shared
+    }
+
+    /// Whether a fault other than `except` claims a process, and will restart it if it is down.
     pub(crate) fn is_claimed_by_other_fault(
         &self,
         process: &(String, String),
         except: u64,
     ) -> bool {
         self.faults.iter().any(|(id, active)| {
-            let restarts_nothing = self.sharing.contains(id)
-                && active.impact.effect == Effect::Degraded { exits: &[] };
+            let restarts_nothing = matches!(
+                active.impact.effect,
+                Effect::Degraded { exits: &[] }
+                    | Effect::ClockMoved { .. }
+                    | Effect::MachineClockMoved { .. }
+            );
             *id != except
                 && !self.background.contains(id)
                 && !restarts_nothing
@@ -378,6 +394,29 @@ mod tests {
         active.register(3, pause_impact("c1")).unwrap();
         assert!(active.unregister(3));
         assert!(!active.unregister(1), "the majority was lost for a while");
+    }
+
+    #[test]
+    fn exactly_one_of_two_overlapping_faults_restarts_their_process() {
+        let may_exit = Effect::Degraded { exits: &["any"] };
+        for (other, is_handed_over) in [
+            (may_exit, true),
+            (Effect::Degraded { exits: &[] }, false),
+            (Effect::ClockMoved { ahead_ns: 1 }, false),
+        ] {
+            let mut active = empty_active_faults(&Roster::with_size(3, 0), None);
+            active.sharing.insert(1);
+            for (id, effect) in [(1, may_exit), (2, other)] {
+                let impact = FaultImpact {
+                    effect,
+                    ..pause_impact("n1")
+                };
+                active.register(id, impact).unwrap();
+            }
+            let handed_over = !active.hand_over_shared_processes(1).is_empty();
+            assert_eq!(handed_over, is_handed_over, "{other:?}");
+            assert!(!handed_over || active.hand_over_shared_processes(2).is_empty());
+        }
     }
 
     #[test]

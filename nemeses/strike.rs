@@ -142,9 +142,8 @@ impl Strike {
     pub(crate) fn forbid_overlapping_faults(&mut self) {
         let mut active = self.run.active_faults();
         active.shared.remove(&self.id);
-        self.impact
-            .processes
-            .retain(|process| !active.is_claimed_by_other_fault(process, self.id));
+        let shared = active.hand_over_shared_processes(self.id);
+        self.impact.processes.retain(|it| !shared.contains(it));
     }
 
     pub(crate) fn release_claim(&self) {

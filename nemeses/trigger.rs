@@ -197,6 +197,8 @@ impl Occurrences {
     }
 
     /// Counts an event of a client operation. `node` is the server that it addressed, if known.
+    // These three are inlined into the optimized dispatcher, which calls them for each event.
+    #[inline]
     pub fn record_operation(&self, function: &str, kind: OpType, at_ns: u64, node: Option<&str>) {
         self.count(at_ns, node, |counted| {
             matches!(counted, Counted::Operations { trigger, needs_node }
@@ -205,6 +207,7 @@ impl Occurrences {
     }
 
     /// Counts an acknowledged write.
+    #[inline]
     pub fn record_write(&self, at_ns: u64) {
         self.count(at_ns, None, |counted| matches!(counted, Counted::Writes));
     }
@@ -221,6 +224,7 @@ impl Occurrences {
         }
     }
 
+    #[inline]
     fn counters(&self) -> MutexGuard<'_, Vec<Counter>> {
         self.counters.lock().unwrap_or_else(PoisonError::into_inner)
     }

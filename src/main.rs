@@ -120,7 +120,7 @@ fn main() -> ExitCode {
         Command::Holder(args) => commands::client::holder(args),
         Command::Conclave(ConclaveCommand::Serve(args)) => exit_code_of(conclave::serve(args)),
         Command::Conclave(ConclaveCommand::Vault(args)) => exit_code_of(conclave::vault(args)),
-        Command::EchoClient => exit_code_of(bench::echo::respond_until_eof()),
+        Command::EchoClient => exit_code_of(client_protocol::echo::respond_until_eof()),
         Command::Completions { shell } => completion::print_registration_script(shell),
     };
     ExitCode::from(exit as u8)

@@ -139,6 +139,18 @@ impl<'h> Claims<'h> {
         self.faults_on(hold, until).next().is_none()
     }
 
+    /// Whether a hold was granted after its faults had ended, and they began too recently for a lease
+    /// to have expired by this time.
+    fn is_fresh(&self, hold: &Hold<'h>, at: u64) -> bool {
+        let is_recent = |since: u64| at.saturating_sub(since) < self.ttl / 2;
+        is_recent(hold.acquire.start())
+            && self.faults_on(hold, at).all(|fault| {
+                !fault.affects_servers()
+                    && fault.end_time() < hold.granted.time()
+                    && is_recent(fault.begin_time())
+            })
+    }
+
     /// Each hold with one that another client was granted before the first had ended for its holder.
     fn overlaps(&self) -> Vec<(&Hold<'h>, &Hold<'h>)> {
         let (all, mut pairs) = (&self.holds.holds, Vec::new());
@@ -181,7 +193,7 @@ impl<'h> Claims<'h> {
     fn two_holders(&self, first: &Hold<'h>, second: &Hold<'h>) -> Option<Findings> {
         let at = second.granted.time();
         let may_rely = |hold: &Hold<'h>| match self.renews_itself {
-            true => self.is_healthy(hold, at),
+            true => self.is_healthy(hold, at) || self.is_fresh(hold, at),
             false => at < hold.certain_end(Drift::of_header(self.history)),
         };
         let why = match may_rely(first).then(|| may_rely(second))? {
@@ -213,7 +225,7 @@ impl<'h> Claims<'h> {
             .is_some_and(|it| it.op.start().saturating_sub(at) > self.ttl);
         Some(self.unless_host(
             found,
-            self.renews_itself && !is_confirmed && self.was_delayed(at),
+            self.renews_itself && !is_confirmed && self.was_delayed(first, at),
         ))
     }
 
@@ -291,14 +303,23 @@ impl<'h> Claims<'h> {
         );
         Some(self.unless_host(
             self.explain(HEALTHY_HOLDER, &[hold], None, what),
-            self.was_delayed(end.time()),
+            self.was_delayed(hold, end.time()),
         ))
     }
 
-    /// Whether the host delayed a node much in the lease before this time.
-    fn was_delayed(&self, at: u64) -> bool {
-        let from = at.saturating_sub(self.ttl);
-        (at - from).saturating_sub(self.host.between(from, at)) > self.ttl / HOST_TOLERANCE
+    /// Whether the host delayed renewals much in any lease of a hold before this time. A library may
+    /// notice a loss late, and a renewal waits first for its client and then for a server.
+    fn was_delayed(&self, hold: &Hold<'h>, at: u64) -> bool {
+        let step = usize::try_from(self.ttl / 4).unwrap_or(usize::MAX).max(1);
+        let ends = (hold.granted.time().min(at)..=at).rev().step_by(step);
+        ends.map(|to| (to.saturating_sub(self.ttl), to))
+            .any(|(from, to)| {
+                let mut waits = Vec::from_iter(self.host.waits_in(&vec![(from, to)]).into_values());
+                waits.sort_unstable();
+                let second_wait = waits.iter().nth_back(1).copied().unwrap_or(0);
+                (to - from).saturating_sub(self.host.between(from, to)) + second_wait
+                    > self.ttl / HOST_TOLERANCE
+            })
     }
 
     fn unless_host(&self, found: Findings, is_doubtful: bool) -> Findings {

@@ -3,6 +3,7 @@
 //! It is apart from `systems` so that a release build can optimize it alone. This crate is internal,
 //! and `systems` re-exports what is stable.
 
+pub mod echo;
 pub mod lines;
 pub mod masking;
 pub mod protocol;

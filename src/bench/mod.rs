@@ -1,7 +1,6 @@
 //! `schism bench`: measures the overhead of the harness itself.
 
 mod drive;
-pub mod echo;
 mod emulation;
 mod error;
 pub mod startup;

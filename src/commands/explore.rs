@@ -56,7 +56,14 @@ pub async fn explore(args: ExploreArgs) -> CommandResult {
     };
     let first_run = match first_run::calibrate(&mut space, &args, &store.dir, &interrupt).await {
         Ok((run, left_out)) => {
-            other_scenarios.extend(space.remove_inapplicable_scenarios());
+            let removed = space.remove_inapplicable_scenarios();
+            if let Some((name, why)) = removed.iter().find(|it| args.scenario.contains(&it.0)) {
+                store.remove_scratch();
+                return Err(usage_error(format_args!(
+                    "the scenario `{name}` does not apply: {why}"
+                )));
+            }
+            other_scenarios.extend(removed);
             search.describe_space(&space, left_out, other_scenarios);
             run
         }

@@ -10,7 +10,7 @@ use std::convert::Infallible;
 use std::path::Path;
 
 use history::clock::Clock;
-use nemeses::{Contact, Fault};
+use nemeses::{Contact, Fault, Requirement};
 use report::result::{Exit, Outcome};
 use toml::Table;
 
@@ -57,6 +57,23 @@ async fn has_independent_servers(space: &Space, runner: &Runner) -> bool {
         }
         _ => false,
     }
+}
+
+/// Removes the faults of host names if the cluster's DNS does not work here, as on a host with nscd.
+async fn fit_name_faults(space: &mut Space, runner: &Runner) -> Option<String> {
+    let needs_names = |fault: &&dyn Fault| fault.requirements().contains(&Requirement::Names);
+    let mut cell = first_cell(space, &[])
+        .ok()
+        .filter(|_| space.faults.iter().any(needs_names))?;
+    cell.system_params = systems::host_names::switched_on(&cell.system_params);
+    let trial = runner.run(&cell).await.ok()?.trial;
+    (trial.outcome == Outcome::HarnessFailed).then(|| {
+        space.faults.retain(|fault| !needs_names(fault));
+        format!(
+            "the faults of host names, because a run with `by-name` failed. {}",
+            trial.sentence
+        )
+    })
 }
 
 /// Runs the system, and narrows the space to what it offers. Returns the run, and a sentence for
@@ -160,6 +177,7 @@ async fn narrow_space(
         }
     }
     left_out.extend(syncs::fit_disk_faults(space, runner, &args.fault).await);
+    left_out.extend(fit_name_faults(space, runner).await);
     left_out.extend(profile::find_functions(space, runner, &run).await);
     Ok((run, left_out))
 }

@@ -205,6 +205,8 @@ impl MonitorTask {
                 own.check_stalls_and_disk();
             }
         }));
+        // The first poll only learns the counters, so it must precede the workload.
+        self.poll_agents().await;
         // The handle stops this loop by dropping the sender.
         while tokio::time::timeout(POLL_EVERY, &mut stopped)
             .await

@@ -1,6 +1,7 @@
 //! Taps the connections of a cell's clients, and adds their messages to the history.
 
 use cluster::Cluster;
+use cluster::actions::step::Message;
 use dispatcher::steps::Steps;
 use history::clock::Clock;
 use history::{Event, Kind, Process};
@@ -8,7 +9,7 @@ use serde_json::json;
 
 use crate::suite::Cell;
 
-/// The switch keeps more, so that a secret that begins within this length is whole when it is masked.
+/// How much of a payload a history keeps.
 const TEXT_CHARS: usize = 240;
 
 /// Starts the taps. They miss the connections that a client has opened before.
@@ -36,10 +37,15 @@ pub async fn take_messages(
         Vec::new(),
         cluster::clock::monotonic_ns().saturating_sub(clock.now()),
     );
+    let has_secrets = !(cell.system.secrets().is_empty() && cell.resource.secrets().is_empty());
     for (name, tap) in steps.taps.values() {
         for mut message in tap.take_messages().await? {
             message.at_ns = message.at_ns.saturating_sub(began_ns);
             message.delivered_ns = message.delivered_ns.map(|ns| ns.saturating_sub(began_ns));
+            // A secret that the switch has cut short could not be recognized.
+            if has_secrets && message.bytes > Message::TEXT_BYTES {
+                message.text.clear();
+            }
             message.text = readable(
                 &cell
                     .resource

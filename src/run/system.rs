@@ -47,6 +47,11 @@ pub(super) async fn start(
         .await
         .map_err(&failure)?;
     if cell.uses_names() {
+        // On other backends the agent would add addresses to the network device of a real host.
+        if cell.cluster.backend != cluster::Backend::Local {
+            let why = "`by-name` needs the cluster's DNS: use `--backend local`";
+            return Err(Abort::Failed("system", why.to_owned()));
+        }
         let action = Action::Names(Names::Serve(
             cluster
                 .nodes()

@@ -50,11 +50,14 @@ impl Cell {
     /// How long a connection may stay silent after the plan's partitions. TCP doubles its
     /// retransmission timeout, so that is as long again as they lasted.
     pub(super) fn retransmission_ns(&self) -> u64 {
-        let partitions = self
-            .nemesis
-            .faults
-            .iter()
-            .filter(|one| one.effect() == Effect::Cut);
+        let partitions = self.nemesis.faults.iter().filter(|one| {
+            // The other faults of the switch drop packets too, such as attempts to connect.
+            one.effect() == Effect::Cut
+                || one
+                    .fault
+                    .requirements()
+                    .contains(&nemeses::Requirement::Switch)
+        });
         let rest = |at_ns| self.times.time_limit.saturating_sub(at_ns);
         match partitions
             .map(|one| one.for_ns.unwrap_or(rest(one.at_ns)))

@@ -29,6 +29,9 @@ const REPETITIONS: usize = 2;
 /// A script without steps, whose violation does not recur in the others.
 const WAITS_LONG: &str = "waits-long";
 
+/// The script of the first conversation.
+const FIRST_SCRIPT: &str = "gives-up";
+
 /// Why a sweep ends early.
 enum Stop {
     Usage(String),
@@ -171,7 +174,7 @@ impl Scheduler<'_> {
     }
 
     async fn sweep_on(&mut self, lanes: &mut Lanes) -> Result<(), Stop> {
-        self.learn_about_client(lanes).await?;
+        let first_violation = self.learn_about_client(lanes).await?;
         let declared = lanes.lock_use.clone();
         if let Some(name) = self
             .options
@@ -216,7 +219,19 @@ impl Scheduler<'_> {
             .enumerate()
             .flat_map(|(at, case)| vec![at; times(case)])
             .collect();
-        self.run_cases(lanes, recordings).await?;
+        let recorded = self.run_cases(lanes, recordings).await;
+        if let Some(run) = first_violation {
+            let first = quiet("", FIRST_SCRIPT);
+            let mut cases = self.sweep.cases.iter_mut();
+            match cases.find(|it| it.script == first.script && it.variant.is_empty()) {
+                Some(case) => case.runs.push(run),
+                None => self.sweep.cases.push(Case {
+                    runs: vec![run],
+                    ..first
+                }),
+            }
+        }
+        recorded?;
 
         let first = self.sweep.cases.len();
         variants.iter().for_each(|variant| self.add_cases(variant));
@@ -230,37 +245,41 @@ impl Scheduler<'_> {
 
     /// Runs a first conversation, which is not recorded, because a new server may have to load scripts.
     /// It shows the granted lease, and whether a client without a waiting `acquire` stays in the queue
-    /// after a refusal. Such a client must not be left idle.
-    async fn learn_about_client(&mut self, lanes: &mut Lanes) -> Result<(), Stop> {
+    /// after a refusal. Such a client must not be left idle. Returns the run if it has any other violation.
+    async fn learn_about_client(&mut self, lanes: &mut Lanes) -> Result<Option<CaseRun>, Stop> {
         lanes.queue.push_back(Job {
             case: 0,
-            cell: self.cell_of(&quiet("", "gives-up"))?,
+            cell: self.cell_of(&quiet("", FIRST_SCRIPT))?,
             is_fresh: true,
         });
         let Some((job, result)) = lanes.next().await.map_err(Stop::Harness)? else {
-            return Ok(());
+            return Ok(None);
         };
-        let dir = self.dir.join("first-run");
-        std::fs::rename(self.dir.join("runs").join(&job.cell.id), &dir)
-            .map_err(|error| Stop::Harness(error.to_string()))?;
         let has_grants = result
             .properties
             .iter()
             .any(|it| it.checked.counted("grants") > Some(1));
-        match self.status_of(&job, &result) {
-            Status::Undecided(why) if !has_grants => {
-                return Err(Stop::Harness(format!(
-                    "the client fails without any fault: {why}\nhint: see {}, and try `schism client-test`",
-                    dir.display()
-                )));
-            }
-            Status::Violated(it) => {
-                self.pace.is_persistent =
-                    !lanes.lock_use.waits && it.fingerprint.starts_with("lease-stuck")
-            }
-            _ => {}
+        let (status, dir) = (
+            self.status_of(&job, &result),
+            format!("runs/{}", job.cell.id),
+        );
+        let history = self.history_of(&dir);
+        self.pace.is_persistent =
+            !lanes.lock_use.waits && status.label().starts_with("lease-stuck");
+        let is_finding = matches!(status, Status::Violated(_)) && !self.pace.is_persistent;
+        let kept = self.dir.join("first-run");
+        if !is_finding {
+            std::fs::rename(self.dir.join(&dir), &kept)
+                .map_err(|error| Stop::Harness(error.to_string()))?;
         }
-        let history = self.history_of("first-run");
+        if let Status::Undecided(why) = &status
+            && !has_grants
+        {
+            return Err(Stop::Harness(format!(
+                "the client fails without any fault: {why}\nhint: see {}, and try `schism client-test`",
+                kept.display()
+            )));
+        }
         let granted = history
             .iter()
             .flat_map(|it| it.ops_of(&["acquire"]))
@@ -271,7 +290,11 @@ impl Scheduler<'_> {
             .filter(|&ms| ms > requested)
             .map_or(requested, |ms| ms.min(3_600_000).next_multiple_of(500));
         self.pace.ttl_ns = Some(self.sweep.ttl_ms * 1_000_000);
-        Ok(())
+        Ok(is_finding.then_some(CaseRun {
+            dir,
+            is_control: false,
+            status,
+        }))
     }
 
     fn supported_scripts(&mut self, waits: bool) -> Vec<&'static str> {

@@ -101,8 +101,8 @@ impl Case {
 
 fn most_decisive<'a>(runs: impl Iterator<Item = &'a CaseRun>) -> Option<&'a CaseRun> {
     runs.max_by_key(|run| match &run.status {
-        Status::Undecided(_) => 0,
-        Status::NotReached => 1,
+        Status::NotReached => 0,
+        Status::Undecided(_) => 1,
         Status::Passed => 2,
         Status::LeaseLimit => 3,
         Status::Violated(violated) => 4 + u8::from(violated.documented.is_none()),
@@ -154,6 +154,20 @@ pub mod tests {
                 expected
             );
         }
+    }
+
+    #[test]
+    fn a_missed_step_hides_no_undecided_run() {
+        let statuses = [Status::Undecided(String::new()), Status::NotReached];
+        let runs = statuses.map(|status| CaseRun {
+            dir: String::new(),
+            is_control: false,
+            status,
+        });
+        assert_eq!(
+            most_decisive(runs.iter()).unwrap().status.label(),
+            "undecided"
+        );
     }
 
     #[test]

@@ -67,6 +67,37 @@ fn only_a_holder_with_a_fault_may_lose_its_lock() {
 }
 
 #[test]
+fn a_brief_fault_before_a_grant_explains_no_rival_within_half_a_lease() {
+    let rival_at = |ms: u64| {
+        judge(&format!(
+            r#"0-100 A acquire L null -> null
+            200-{ms} B acquire L null -> null
+            10 nemesis f - {{"id":1,"phase":"begin","target":"c1","programs":"degraded"}}
+            50 nemesis f - {{"id":1,"phase":"end","target":"c1"}}"#
+        ))
+    };
+    assert_eq!(rival_at(999), ["two-holders"]);
+    assert!(rival_at(1000).is_empty());
+}
+
+#[test]
+fn delays_of_the_host_add_up_and_count_however_late_the_loss_is_noticed() {
+    let waited = |node: &str, from_ms: u64| {
+        let value = serde_json::json!({"why": "waited", "from_ns": from_ms * 1_000_000,
+            "until_ns": (from_ms + 700) * 1_000_000, "waited_ns": 600_000_000});
+        format!("9000 observer host - {value} @{node}\n")
+    };
+    for lost_ms in [2400, 6000] {
+        let lost = format!(
+            "0-10 A acquire L null -> null\n{lost_ms} A lost L\n{}",
+            waited("c1", 1000)
+        );
+        assert_eq!(judge(&lost), ["healthy-holder"]);
+        assert_eq!(judge(&(lost + &waited("n1", 1600))), ["unknown"]);
+    }
+}
+
+#[test]
 fn a_running_holder_must_be_told_at_once_and_a_paused_one_within_a_lease() {
     let claim_at = |ms: u64| format!("{BOTH}\n{ms}-{ms} A renew L null -> null");
     assert!(under("degraded", &claim_at(3200)).is_empty());

@@ -92,6 +92,9 @@ pub struct Message {
 }
 
 impl Message {
+    /// How much of a payload the switch keeps.
+    pub const TEXT_BYTES: usize = 1024;
+
     /// A keep-alive is noise, except as the renewal of a lease.
     pub fn counts_in(&self, step: &str) -> bool {
         !self.keep_alive || step == "renew"

@@ -66,7 +66,7 @@ fn configure_device(change: impl FnOnce(&mut NetlinkBatch, u32)) -> Result<(), R
 }
 
 async fn start(node: &Context<'_>, names: &[String]) -> Result<Arc<DnsServer>, Refusal> {
-    // Any other agent may share its device and its mounts with a host.
+    // An attached agent shares its device and its mounts with a host. The controller refuses SSH hosts.
     if std::process::id() != 1 {
         return Err(Refusal::unsupported("names need the local backend"));
     }

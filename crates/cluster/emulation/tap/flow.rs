@@ -6,7 +6,6 @@ use crate::actions::step::{Direction, Message};
 
 /// Without a decoder, a silence of this length also begins a message, as before a notification.
 const SILENCE_NS: u64 = 100_000_000;
-const TEXT_BYTES: usize = 1024;
 
 pub(super) struct Flow {
     pub number: u64,
@@ -87,7 +86,7 @@ impl Flow {
         let shown = if has_credentials {
             0
         } else {
-            bytes.len().min(TEXT_BYTES)
+            bytes.len().min(Message::TEXT_BYTES)
         };
         Some(Message {
             at_ns: now_ns,

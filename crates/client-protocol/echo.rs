@@ -1,15 +1,18 @@
 //! The client for `schism bench drive`, which responds to every request immediately.
 
-use std::io::{BufRead, Write};
+use std::io::{self, BufRead, Write};
 
 use serde_json::Value;
-use systems::protocol::{ClientHello, Reply, Request};
 
-use super::error::BenchError;
+use crate::protocol::{ClientHello, Reply, Request};
 
-pub fn respond_until_eof() -> Result<(), BenchError> {
-    let mut input = std::io::BufReader::with_capacity(1 << 16, std::io::stdin().lock());
-    let mut output = std::io::stdout().lock();
+/// Serves the requests on standard input.
+///
+/// # Errors
+/// If a line is no request, or the output is closed.
+pub fn respond_until_eof() -> io::Result<()> {
+    let mut input = io::BufReader::with_capacity(1 << 16, io::stdin().lock());
+    let mut output = io::stdout().lock();
     let mut line = Vec::new();
     let mut responses = Vec::new();
     loop {
@@ -17,9 +20,7 @@ pub fn respond_until_eof() -> Result<(), BenchError> {
         if input.read_until(b'\n', &mut line)? == 0 {
             return Ok(());
         }
-        match Request::parse(line.trim_ascii_end())
-            .map_err(|error| BenchError::Client(error.to_string()))?
-        {
+        match Request::parse(line.trim_ascii_end()).map_err(io::Error::other)? {
             Request::Hello(_) => {
                 let can = ["read", "write", "cas"].map(str::to_owned).to_vec();
                 let hello = ClientHello {
