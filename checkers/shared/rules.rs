@@ -41,7 +41,11 @@ static CURRENT: Rules = Rules {
     counted_silence: liveness::counted_silence,
     check_time_bounds: |history, check| host::check_time_bounds(history, check),
     has_experiments: |history| history.header.is_of_run(),
-    describe_update_outage: |_, _, _| None,
+    // A history that no run recorded has no suspicions either.
+    describe_update_outage: |history, since_ns, election_ns| match history.header.is_of_run() {
+        true => None,
+        false => legacy::describe_update_outage(history, since_ns, election_ns),
+    },
     kept_majority: |history| {
         let lost = liveness::possible_quorum_losses(history);
         Box::new(move |fault| {

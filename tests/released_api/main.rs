@@ -9,7 +9,7 @@ use serde_json::Value;
 const UNRELEASED: &[&str] = &[
     "analysis",
     "benches",
-    "client-protocol",
+    "client_protocol",
     "dispatcher",
     "legacy",
     "liveness",
