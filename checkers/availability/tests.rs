@@ -254,6 +254,43 @@ fn a_client_that_takes_the_servers_in_turn_may_be_waiting_for_a_paused_follower(
 }
 
 #[test]
+fn one_paused_follower_explains_one_timeout_of_each_client() {
+    let has_outage_of = |clients: &[u64], served_ms: u64| {
+        let requests = clients.iter().map(|it| {
+            format!(
+                "{served_ms}-{} {it} write x 1 -> 1
+                2000-7000 {it} write x 1 -> info timeout
+                7100-12100 {} write x 1 -> info timeout\n",
+                served_ms + 1,
+                it + 3
+            )
+        });
+        has_outage(&[
+            &fault_events(1000..19_000, "freeze", "n2"),
+            &String::from_iter(requests),
+        ])
+    };
+    assert!(has_outage_of(&[1, 2], 1500));
+    assert!(!has_outage_of(&[1], 1500));
+    assert!(!has_outage_of(&[1, 2], 500), "both may be connected to n2");
+}
+
+#[test]
+fn a_port_cut_of_a_follower_hides_no_outage_of_a_group_without_voters() {
+    let leaders = (1..=3).map(|n| format!(r#"0 observer leader a {{"leader":"n1"}} @n{n}"#));
+    let effects =
+        r#"[{"kind":"cut","links":[["n1","n2"],["n2","n1"],["n2","n3"],["n3","n2"]],"ports":[7]}]"#;
+    let cut = [(500, "begin"), (19_000, "end")].map(|(ms, phase)| {
+        format!(
+            r#"{ms} nemesis cut - {{"id":1,"phase":"{phase}","target":"n2","effects":{effects}}}"#
+        )
+    });
+    let lines = Vec::from_iter(leaders.chain(cut)).join("\n");
+    let refused = repeated_writes(1000..9000, 1, "fail unavailable @n1");
+    assert_invalid(&check_script(&format!("{RUN}\n{lines}\n{refused}")));
+}
+
+#[test]
 fn premature_client_timeouts_do_not_count() {
     let timeouts = repeated_writes(1000..8000, 200, "info timeout @n1");
     for bound in ["", "param availability_bound_ms 2000"] {

@@ -74,7 +74,8 @@ impl<'a, 'h> Paths<'a, 'h> {
     /// The demand of the requests that overlap one gap. Failures up to `patience` apart are retries.
     pub(crate) fn demand(&self, requests: &[&Request<'h>], patience: u64) -> Demand {
         let mut demand = Demand::default();
-        let (mut streaks, mut asked) = (BTreeMap::new(), BTreeSet::new());
+        let (mut streaks, mut asked, mut hung) =
+            (BTreeMap::new(), BTreeSet::new(), BTreeSet::new());
         let (mut epoch, mut failed) = (0, None::<&Request<'h>>);
         for &request in requests {
             self.add_pending(&mut demand, request);
@@ -100,7 +101,7 @@ impl<'a, 'h> Paths<'a, 'h> {
                 continue;
             }
             if std::mem::replace(&mut epoch, first.epoch) != first.epoch {
-                (streaks, asked) = Default::default();
+                (streaks, asked, hung) = Default::default();
             }
             asked.extend(request.op.node());
             // Each thread may have a stale connection, or have to search for the leader.
@@ -123,7 +124,11 @@ impl<'a, 'h> Paths<'a, 'h> {
             }
             streak.length += 1;
             streak.timeouts += usize::from(request.gave_up);
-            if self.is_conclusive(request, first, streak, &asked) {
+            let client = self.hung_client(request, first, streak);
+            hung.extend(client);
+            if client.is_some() && hung.len() > 1
+                || self.is_conclusive(request, first, streak, &asked)
+            {
                 for it in self
                     .timeline
                     .between(streak.since, request.end)
@@ -223,7 +228,7 @@ impl<'a, 'h> Paths<'a, 'h> {
             request.proven_at > period.from.max(interval.epoch) && !self.servers().any(is_flaky);
         self.server(request, interval).is_none()
             && !is_proven
-            && (interval.has_straggler
+            && (interval.stragglers > 0
                 || self.servers().any(|server| {
                     self.of_client(request, server, &period.conditions)
                         .is_some()
@@ -382,6 +387,24 @@ impl<'a, 'h> Paths<'a, 'h> {
             })
         });
         paths.max()?.map(|it| Reason::ClientFault.by(it.fault))
+    }
+
+    /// The client of a request, if it has had more timeouts than the stragglers explain. It must have been
+    /// served beside them, or it may just be slow to leave one. A single client may be unlucky.
+    fn hung_client(
+        &self,
+        request: &Request<'h>,
+        interval: &Interval<'h>,
+        streak: &Failures,
+    ) -> Option<&'h str> {
+        let period = self.period(interval);
+        let since = self.detector.cluster.episodes[period.system_fault?].from;
+        let is_hung = request.op.node().is_none()
+            && matches!(interval.leader, Leader::Node(_))
+            && (1..streak.timeouts).contains(&interval.stragglers)
+            && request.served_at > since
+            && (self.servers()).all(|it| self.of_client(request, it, &period.conditions).is_none());
+        self.detector.requests.clients[request.thread as usize].filter(|_| is_hung)
     }
 
     /// Whether this many failures in a row, at the servers in `asked`, show that service was unavailable.

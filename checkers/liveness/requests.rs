@@ -58,6 +58,8 @@ pub(crate) struct Request<'h> {
     /// The start of the latest evidence that its path works: a write that its server served or, if the
     /// client chooses the server, a series of them.
     pub(crate) proven_at: u64,
+    /// The start of its thread's latest served write, if the client chooses the server.
+    pub(crate) served_at: u64,
 }
 
 impl Request<'_> {
@@ -130,6 +132,7 @@ impl<'h> Requests<'h> {
                     && (took >= timeout || error_code(&op) == Some("timeout")),
                 follows_service: true,
                 proven_at: 0,
+                served_at: 0,
             });
         }
         let median = |mut all: Vec<u64>| match all.len() {
@@ -304,6 +307,7 @@ impl<'h> Requests<'h> {
                     }
                     _ => !has_own_code(&it.op),
                 };
+            it.served_at = served.front().copied().unwrap_or(0);
             let proves = it.is_write && it.is_served();
             match it.op.node() {
                 Some(server) if proves => drop(by_server.insert(server, it.start)),

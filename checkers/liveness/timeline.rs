@@ -21,8 +21,8 @@ pub(crate) struct Interval<'h> {
     pub(crate) leader: Leader<'h>,
     /// Why the group may fail or cannot serve; `None` if it must serve.
     pub(crate) excuse: Option<Excuse>,
-    /// Whether a request could hang at a server that is impaired, or follows another leader.
-    pub(crate) has_straggler: bool,
+    /// At how many servers a request could hang, because they are impaired or follow another leader.
+    pub(crate) stragglers: usize,
     /// When the leader last changed, or the last disruption happened.
     pub(crate) epoch: u64,
 }
@@ -113,7 +113,11 @@ impl<'h> Timeline<'h> {
                     .impairment()
                     .map(Excuse::from);
                 if voters.is_guess {
-                    let all = conditions.quorum(Group::of(&period.members, &[]), Leader::Unknown);
+                    let known = match leader {
+                        Leader::Node(_) => leader,
+                        _ => Leader::Unknown,
+                    };
+                    let all = conditions.quorum(Group::of(&period.members, &[]), known);
                     excuse = match excuse {
                         _ if !all.is_connected() => all.impairment().map(Excuse::from),
                         Some(it) if it.reason == Reason::NoQuorum => {
@@ -125,14 +129,14 @@ impl<'h> Timeline<'h> {
                 let to = changes
                     .peek()
                     .map_or(period.to, |change| change.0.min(period.to));
-                let has_straggler = has_straggler(period, leader, &statuses);
+                let stragglers = count_stragglers(period, leader, &statuses);
                 timeline.push(Interval {
                     from,
                     to,
                     period: at,
                     leader,
                     excuse,
-                    has_straggler,
+                    stragglers,
                     epoch: from,
                 });
                 from = to;
@@ -166,7 +170,7 @@ impl<'h> Timeline<'h> {
                 period: groups[0].at(from).period,
                 leader: Leader::Unknown,
                 excuse: each().filter_map(|it| it.excuse).min(),
-                has_straggler: each().any(|it| it.has_straggler),
+                stragglers: each().map(|it| it.stragglers).max().unwrap_or(0),
                 epoch: from,
             });
         }
@@ -316,13 +320,13 @@ fn find_leader<'h>(
     }
 }
 
-fn has_straggler(period: &Period<'_>, leader: Leader<'_>, statuses: &Statuses<'_>) -> bool {
+fn count_stragglers(period: &Period<'_>, leader: Leader<'_>, statuses: &Statuses<'_>) -> usize {
     let conditions = &period.conditions;
-    let mut living = period
+    let living = period
         .members
         .iter()
         .filter(|node| !conditions.is_killed(node));
-    living.any(|node| {
+    let stragglers = living.filter(|&node| {
         let is_detached = match leader {
             Leader::Node(leader) => {
                 conditions.link(node, leader).is_some()
@@ -337,5 +341,6 @@ fn has_straggler(period: &Period<'_>, leader: Leader<'_>, statuses: &Statuses<'_
             || conditions
                 .node(node)
                 .is_some_and(|it| it.cause != Cause::Clock)
-    })
+    });
+    stragglers.count()
 }
