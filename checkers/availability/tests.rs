@@ -291,6 +291,29 @@ fn a_port_cut_of_a_follower_hides_no_outage_of_a_group_without_voters() {
 }
 
 #[test]
+fn a_degraded_follower_does_not_become_a_possible_leader_when_every_server_hangs() {
+    let mut text = r#"
+        500 nemesis disk - {"id":1,"phase":"begin","target":"n3","programs":"degraded"}
+        19000 nemesis disk - {"id":1,"phase":"end","target":"n3"}
+        "#
+    .to_owned();
+    for n in 1..=3 {
+        text += &repeated_writes(1000 + n..9000, 240, &format!("info timeout @n{n}"));
+    }
+    let statuses = status_reports(0, "n1 n1 n1", 1) + &status_reports(1000, "- - -", 1);
+    let history = script::history("register", &format!("{RUN}\n{statuses}{text}"));
+    let events = history.events().map(|it| {
+        let mut event = it.to_event();
+        if it.is_observer() && it.time() > 0 {
+            event.error = Some("no response".to_owned());
+        }
+        event
+    });
+    let history = testing::made::build(history.header.clone(), Vec::from_iter(events));
+    assert_invalid(&AVAILABILITY.check(&history, &Budget::unlimited()));
+}
+
+#[test]
 fn premature_client_timeouts_do_not_count() {
     let timeouts = repeated_writes(1000..8000, 200, "info timeout @n1");
     for bound in ["", "param availability_bound_ms 2000"] {

@@ -78,8 +78,12 @@ impl<'h> Timeline<'h> {
             status_changes(views).into_iter().peekable(),
         );
         let (mut statuses, mut term, mut serving) = (Statuses::new(), None, None);
+        // The last known leader, while no fault or status gives a reason to think that it was replaced.
+        let mut presumed = None;
         for (at, period) in cluster.periods.iter().enumerate() {
+            let known_disruptions = timeline.disruptions.len();
             timeline.record_disruptions(cluster, name, period, serving);
+            presumed = presumed.filter(|_| timeline.disruptions.len() == known_disruptions);
             let (voters, conditions) = (period.voters(name), &period.conditions);
             let (group, mut from) = (voters.with(&cluster.roles), period.from);
             while from < period.to {
@@ -108,15 +112,16 @@ impl<'h> Timeline<'h> {
                 if let Leader::Node(node) = leader {
                     serving = Some(node);
                 }
+                presumed = match leader {
+                    Leader::Node(node) => Some(node),
+                    _ => presumed.filter(|_| statuses.is_empty()),
+                };
                 let mut excuse = conditions
-                    .quorum(group, leader)
+                    .quorum(group, presumed.map_or(leader, Leader::Node))
                     .impairment()
                     .map(Excuse::from);
                 if voters.is_guess {
-                    let known = match leader {
-                        Leader::Node(_) => leader,
-                        _ => Leader::Unknown,
-                    };
+                    let known = presumed.map_or(Leader::Unknown, Leader::Node);
                     let all = conditions.quorum(Group::of(&period.members, &[]), known);
                     excuse = match excuse {
                         _ if !all.is_connected() => all.impairment().map(Excuse::from),

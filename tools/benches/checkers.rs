@@ -15,7 +15,7 @@ pub fn run_benchmarks(table: &mut Table) {
     for checker in CHECKERS {
         let name = checker.name();
         let is_measured = HISTORIES.iter().any(|(_, _, names)| names.contains(&name));
-        let is_elsewhere = MEASURED_ELSEWHERE.contains(&name);
+        let is_elsewhere = MEASURED_ELSEWHERE.contains(&name) || WITH_FEW_EVENTS.contains(&name);
         assert!(is_measured || is_elsewhere, "{name} is not measured");
     }
     for &(title, make, names) in HISTORIES {
@@ -40,6 +40,9 @@ pub fn run_benchmarks(table: &mut Table) {
 
 /// Measured by `transactions.rs`.
 const MEASURED_ELSEWHERE: &[&str] = &["append", "wr"];
+
+/// These read one event for each execution of a command, or for each assertion of a process.
+const WITH_FEW_EVENTS: &[&str] = &["assertions", "command"];
 
 type Case = (&'static str, fn() -> History, &'static [&'static str]);
 
