@@ -300,7 +300,10 @@ fn a_degraded_follower_does_not_become_a_possible_leader_when_every_server_hangs
     for n in 1..=3 {
         text += &repeated_writes(1000 + n..9000, 240, &format!("info timeout @n{n}"));
     }
-    let statuses = status_reports(0, "n1 n1 n1", 1) + &status_reports(1000, "- - -", 1);
+    // The servers fall silent one after another.
+    let statuses = status_reports(0, "n1 n1 n1", 1)
+        + &status_reports(990, "- -", 1)
+        + &status_reports(1000, "- - -", 1);
     let history = script::history("register", &format!("{RUN}\n{statuses}{text}"));
     let events = history.events().map(|it| {
         let mut event = it.to_event();

@@ -114,7 +114,7 @@ impl<'h> Timeline<'h> {
                 }
                 presumed = match leader {
                     Leader::Node(node) => Some(node),
-                    _ => presumed.filter(|_| statuses.is_empty()),
+                    _ => presumed.filter(|_| statuses.values().all(|it| it.0 == presumed)),
                 };
                 let mut excuse = conditions
                     .quorum(group, presumed.map_or(leader, Leader::Node))
