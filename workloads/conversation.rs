@@ -65,6 +65,11 @@ const PARAMS: &[Param] = &[
         kind: ParamKind::Bool(false),
         about: "whether c1 repeats its acquire until it is granted, for a client that stays in the queue after a refusal",
     },
+    Param {
+        name: "renewable",
+        kind: ParamKind::Bool(true),
+        about: "whether the client has `renew`; without it every hold ends within its lease, and the rivals take turns to keep the lock taken",
+    },
 ];
 
 const DETAILS: &str = "\
@@ -89,12 +94,14 @@ pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {
     details: DETAILS,
     params: PARAMS,
     validate: |_| Ok(()),
-    functions: |_| {
-        vec![
+    functions: |params| {
+        let mut functions = vec![
             ("acquire", Meaning::Acquire),
             ("renew", Meaning::Renew),
             ("release", Meaning::Release),
-        ]
+        ];
+        functions.retain(|&(name, _)| name != "renew" || params.bool("renewable"));
+        functions
     },
     declaration: |_| {
         let declaration = Declaration {

@@ -42,15 +42,15 @@ impl Conversation {
         })
     }
 
-    /// The most important rows, in the order of time. Among equals, those near the fault are kept.
+    /// The most important rows, in the order of time. Among equals, those near the fault or an event of
+    /// the counterexample are kept.
     fn select(&self, rows_max: usize) -> Vec<&Row> {
-        let focus = self
-            .rows
-            .iter()
-            .min_by_key(|row| (!row.is_marked, row.rank));
-        let focus = focus.map_or(0, |row| row.at);
+        let best = self.rows.iter().map(|row| row.rank).min();
+        let anchors = self.rows.iter().filter(|row| Some(row.rank) == best);
+        let anchors = Vec::from_iter(anchors.map(|row| row.at).take(ROWS_MAX));
+        let distance = |row: &Row| anchors.iter().map(|at| at.abs_diff(row.at)).min();
         let mut rows = Vec::from_iter(self.rows.iter().enumerate());
-        rows.sort_by_key(|(_, row)| (row.rank, row.at.abs_diff(focus)));
+        rows.sort_by_cached_key(|(_, row)| (row.rank, distance(row)));
         rows.truncate(rows_max);
         rows.sort_by_key(|&(index, _)| index);
         rows.into_iter().map(|(_, row)| row).collect()

@@ -67,6 +67,8 @@ pub(super) fn suite_for_sweep(args: &crate::cli::SweepArgs) -> Result<Suite, Spe
     let mut draft = SuiteBuilder::new("sweep");
     draft.add_cluster_settings("sweep", &args.system, args.nodes, &args.system_param)?;
     draft.toml += &format!("workload = '{}'\n", workloads::CONVERSATION);
+    // The sweep uses `renew` if the client has it, so the checks before it must not require it.
+    draft.toml += "workload-params.renewable = false\n";
     if let Some(ttl) = &args.ttl {
         draft.add_flag(
             "--ttl",

@@ -6,6 +6,7 @@ use dispatcher::steps::Steps;
 use history::clock::Clock;
 use history::{Event, Kind, Process};
 use serde_json::json;
+use systems::secrets::Secrets;
 
 use crate::suite::Cell;
 
@@ -37,21 +38,12 @@ pub async fn take_messages(
         Vec::new(),
         cluster::clock::monotonic_ns().saturating_sub(clock.now()),
     );
-    let has_secrets = !(cell.system.secrets().is_empty() && cell.resource.secrets().is_empty());
+    let secrets = [cell.system.secrets(), cell.resource.secrets()];
     for (name, tap) in steps.taps.values() {
         for mut message in tap.take_messages().await? {
             message.at_ns = message.at_ns.saturating_sub(began_ns);
             message.delivered_ns = message.delivered_ns.map(|ns| ns.saturating_sub(began_ns));
-            // A secret that the switch has cut short could not be recognized.
-            if has_secrets && message.bytes > Message::TEXT_BYTES {
-                message.text.clear();
-            }
-            message.text = readable(
-                &cell
-                    .resource
-                    .secrets()
-                    .hide(cell.system.secrets().hide(message.text)),
-            );
+            message.text = masked_text(&message, &secrets);
             events.push(
                 Event::new(
                     0,
@@ -67,8 +59,15 @@ pub async fn take_messages(
     Ok(events)
 }
 
-/// The printable words at the start of a payload.
-fn readable(payload: &str) -> String {
+/// The printable words at the start of a payload, without secrets.
+fn masked_text(message: &Message, secrets: &[&Secrets]) -> String {
+    // A secret that the switch has cut short could not be recognized.
+    if message.bytes > Message::TEXT_BYTES && secrets.iter().any(|it| !it.is_empty()) {
+        return String::new();
+    }
+    let payload = secrets
+        .iter()
+        .fold(message.text.clone(), |text, it| it.hide(text));
     let start = String::from_iter(payload.chars().take(TEXT_CHARS));
     Vec::from_iter(
         start

@@ -13,6 +13,7 @@ pub struct Pace {
     /// `None` for the workload's default.
     pub ttl_ns: Option<u64>,
     pub is_persistent: bool,
+    pub lacks_renewal: bool,
 }
 
 /// The cell of a case on the system of `base`, with `key` as the name of its lock.
@@ -29,6 +30,9 @@ pub fn cell_of(base: &Cell, case: &Case, key: &str, pace: Pace) -> Result<Cell, 
         "workload": workloads::CONVERSATION,
         "workload-params": { "script": case.script, "variant": case.variant, "key": key, "persistent": pace.is_persistent },
     });
+    if pace.lacks_renewal {
+        cell["workload-params"]["renewable"] = false.into();
+    }
     if let Some(ns) = pace.ttl_ns {
         cell["workload-params"]["ttl"] = exact_ns(ns).into();
     }

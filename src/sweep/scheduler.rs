@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
+use std::time::Duration;
 
 use history::History;
 use policy::Exit;
@@ -18,8 +19,8 @@ use super::progress::Progress;
 use super::record::{Aim, Case, CaseRun, SCHEMA, Status, Sweep};
 use super::{steps, store};
 use crate::interrupt::Interrupt;
-use crate::output;
 use crate::suite::Cell;
+use crate::{backend, output};
 
 /// How often a script with steps is recorded, and a case without a verdict is tried.
 const RECORDINGS: usize = 3;
@@ -82,7 +83,7 @@ pub async fn run(
     tokio::spawn(async move { cancelled.send(signals.wait_for(Option::is_some).await.is_ok()) });
     let pace = Pace {
         ttl_ns: options.ttl_ns,
-        is_persistent: false,
+        ..Pace::default()
     };
     let mut scheduler = Scheduler {
         base,
@@ -116,6 +117,22 @@ fn quiet(variant: &str, script: &str) -> Case {
     }
 }
 
+async fn lacks_renewal(cell: &Cell) -> Result<bool, String> {
+    let exe = crate::run::own_executable().map_err(|error| error.to_string())?;
+    let within = Duration::from_nanos(cell.times.start_within);
+    let probed = backend::probe_system(
+        &cell.cluster.backend,
+        &cell.system,
+        &cell.system_params,
+        &exe,
+        within,
+    );
+    let info = probed
+        .await
+        .map_err(|error| cell.system.secrets().hide(error.to_string()))?;
+    Ok(!info.can("renew"))
+}
+
 fn is_violated(case: &Case) -> bool {
     case.runs
         .iter()
@@ -128,6 +145,7 @@ impl Scheduler<'_> {
             "sweeping {}: recording quiet conversations",
             self.sweep.system
         ));
+        self.pace.lacks_renewal = lacks_renewal(self.base).await.map_err(Stop::Harness)?;
         let count = self.options.jobs.unwrap_or(LANES);
         let mut lanes = self.start_servers("cluster", count).await?;
         lanes.servers.version().clone_into(&mut self.sweep.version);

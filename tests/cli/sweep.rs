@@ -58,3 +58,40 @@ fn an_error_in_a_step_has_its_place() {
         );
     }
 }
+
+/// A lock on Redis that refuses nobody in the first conversation, and whose requests carry a long secret.
+const FLAWED_CLIENT: &str = r#"
+import os, redis, schism
+
+class Client:
+    def __init__(self, nodes):
+        self._redis = redis.from_url(f"redis://{nodes['n1']}")
+
+    def acquire(self, op):
+        if not self._redis.set(op.key, os.environ["OWNER"], nx=op.key != "L0002", px=60000):
+            raise schism.Fail("held")
+
+    def renew(self, op):
+        pass
+
+    def release(self, op):
+        self._redis.delete(op.key)
+
+schism.serve(Client)
+"#;
+
+#[test]
+#[ignore = "needs Redis and redis-py: ./test all"]
+fn the_first_conversation_counts_and_shows_no_part_of_a_secret() {
+    let dir = tempfile::tempdir().unwrap();
+    let system = "extends = 'redis'\nnodes = 1\nclient = 'exec /usr/bin/python3 client.py'\n\
+                  secrets.owner = 'seq -s x 1000 1300'";
+    write(&dir, "lock/system.toml", system);
+    write(&dir, "lock/client.py", FLAWED_CLIENT);
+    let sweep = "sweep ./lock --script contended";
+    assert_exit_and_output(&dir, sweep, 1, "mutual-exclusion:two-holders");
+    let run = dir.path().join("results/sweep-lock/latest/runs/L0002");
+    let history = read(run.join("history.jsonl"));
+    assert!(history.contains(r#""command":"SET""#));
+    assert!(!history.contains("1000x1001"));
+}

@@ -3,7 +3,7 @@
 use params::Params;
 use serde_json::{Value, json};
 
-use super::script::{self, BYSTANDER, Cue, Line, Mark, THREADS};
+use super::script::{self, BYSTANDER, Cue, Line, Mark, SUBJECT, THREADS};
 use crate::generator::{Context, Generator, Invocation, Next, Outcome, Update};
 use crate::holder::{CLIENT_EXITED, FAULT_ENDED, is_grant, is_loss};
 
@@ -16,6 +16,8 @@ const WARM_UP_WITHIN: u64 = 40 * SECOND;
 /// How long a standstill outlasts its bound, to make up for delays of the host. The bystander then
 /// gets as long again.
 const MARGIN: u64 = 2 * SECOND;
+/// The share of its lease after which a lock that cannot be renewed is released.
+const TURN: f64 = 0.6;
 
 /// How long a lock that nobody claims may stay out of reach: its expiry, and a library's backoff.
 pub(super) fn free_within_ns(params: &Params) -> u64 {
@@ -28,6 +30,7 @@ pub(super) struct Player {
     clients: [Client; 4],
     key: Value,
     ttl: u64,
+    is_renewable: bool,
     free_within: u64,
     active_faults: usize,
     /// When the last fault ended, once one has begun.
@@ -49,6 +52,7 @@ struct Client {
     key: Value,
     /// The token of a grant that has not been released; null if the lock has none.
     grant: Option<Value>,
+    granted_at: u64,
     is_lost: bool,
 }
 
@@ -79,6 +83,7 @@ impl Player {
             }),
             key: key.into(),
             ttl: params.duration_ns("ttl"),
+            is_renewable: params.bool("renewable"),
             free_within: free_within_ns(params),
             active_faults: 0,
             healed: None,
@@ -112,7 +117,10 @@ impl Player {
         }
     }
 
-    fn next_move(&self, client: &Client, now: u64) -> Move {
+    fn next_move(&self, at: usize, now: u64) -> Move {
+        let client = &self.clients[at];
+        // A rival that cannot renew polls, because the lease of a grant that ends a wait has no known start.
+        let takes_turns = at != SUBJECT && !self.is_renewable;
         let (ttl_ms, holds) = (
             self.ttl / 1_000_000,
             client.grant.is_some() && !client.is_lost,
@@ -127,17 +135,36 @@ impl Player {
             }
             value
         };
+        let acquire = |wait: f64, until| {
+            let wait_ms = if takes_turns {
+                0
+            } else {
+                self.leases(wait) / 1_000_000
+            };
+            when_due(
+                "acquire",
+                json!({ "ttl_ms": ttl_ms, "wait_ms": wait_ms }),
+                until,
+            )
+        };
         match client.lines.get(client.at).copied() {
             None => Move::Sleep(u64::MAX),
-            Some(Line::Ask(wait) | Line::Insist(wait)) => when_due(
-                "acquire",
-                json!({ "ttl_ms": ttl_ms, "wait_ms": self.leases(wait) / 1_000_000 }),
-                u64::MAX,
-            ),
-            Some(Line::Hold(_)) if !holds => Move::Skip(1),
+            Some(Line::Ask(wait) | Line::Insist(wait)) => acquire(wait, u64::MAX),
+            Some(Line::Hold(_)) if !holds && !takes_turns => Move::Skip(1),
+            Some(Line::Hold(cue)) if !self.is_renewable => {
+                let turn_ends = client.granted_at + self.leases(TURN);
+                match self.time_of(cue, client) {
+                    until if until <= now => Move::Skip(1),
+                    until if client.grant.is_none() => acquire(0.0, until),
+                    until if now < turn_ends => Move::Sleep(until.min(turn_ends)),
+                    until => when_due("release", with_token(json!({})), until),
+                }
+            }
             Some(Line::Hold(cue) | Line::Wait(cue)) => match self.time_of(cue, client) {
                 until if until <= now => Move::Skip(1),
-                until if holds => when_due("renew", with_token(json!({ "ttl_ms": ttl_ms })), until),
+                until if holds && self.is_renewable => {
+                    when_due("renew", with_token(json!({ "ttl_ms": ttl_ms })), until)
+                }
                 until => Move::Sleep(until),
             },
             Some(Line::Release) if client.grant.is_some() => {
@@ -169,7 +196,10 @@ impl Player {
         match update.f {
             "acquire" if is_granted => {
                 (client.grant, client.is_lost) = (Some(update.value["token"].clone()), false);
-                client.advance(1, now);
+                client.granted_at = now;
+                if !matches!(client.lines.get(client.at), Some(Line::Hold(_))) {
+                    client.advance(1, now);
+                }
             }
             "acquire" if matches!(client.lines.get(client.at), Some(Line::Ask(_))) => {
                 client.advance(1, now)
@@ -203,7 +233,7 @@ impl Generator for Player {
             match context
                 .free
                 .contains(thread)
-                .then(|| self.next_move(client, now))
+                .then(|| self.next_move(at, now))
             {
                 None => at += 1,
                 Some(Move::Sleep(time)) => (at, until) = (at + 1, until.min(time)),
@@ -255,7 +285,7 @@ impl Generator for Player {
             return;
         };
         match (update.outcome, update.f) {
-            (Outcome::Unasked, FAULT_BEGAN | FAULT_ENDED) if at == 0 => {
+            (Outcome::Unasked, FAULT_BEGAN | FAULT_ENDED) if at == SUBJECT => {
                 let change = if update.f == FAULT_BEGAN { 1 } else { -1 };
                 self.active_faults = self.active_faults.saturating_add_signed(change);
                 (self.healed, self.moved) = (Some(update.time), self.moved.max(update.time));

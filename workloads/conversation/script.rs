@@ -4,6 +4,7 @@ use params::Params;
 
 /// The threads of the subject on c1, of its two rivals on c2, and of a bystander there.
 pub(super) const THREADS: [usize; 4] = [0, 1, 3, 5];
+pub(super) const SUBJECT: usize = 0;
 /// The bystander only tries a lock that nobody else gets, which tells an orphaned lock from a free one.
 pub(super) const BYSTANDER: usize = 3;
 /// Longer than any conversation keeps a client waiting.
@@ -110,6 +111,9 @@ pub(super) fn lines(params: &Params) -> [Vec<Line>; 4] {
         Reach(SubjectDone),
         Reach(AllDone),
         Wait(All(FoundFree)),
+        // A notification of the rival's release may be the step at which the fault begins.
+        Wait(For(0.1)),
+        Wait(Healed(CALM)),
         IfFaulted(4),
     ]);
     subject.extend([

@@ -11,7 +11,16 @@ const MS: u64 = 1_000_000;
 /// The threads that get the lock, and the duration. With `fault`, one lasts from 0.3 s to 4.3 s. With
 /// `leaks`, the subject's release frees nothing.
 fn play(script: &str, fault: bool, leaks: bool) -> (Vec<usize>, u64) {
-    let params = Params::resolve(PARAMS, [("script".to_owned(), json!(script))]).unwrap();
+    play_with([("script", json!(script))], fault, leaks)
+}
+
+fn play_with<const N: usize>(
+    given: [(&str, Value); N],
+    fault: bool,
+    leaks: bool,
+) -> (Vec<usize>, u64) {
+    let params =
+        Params::resolve(PARAMS, given.map(|(name, value)| (name.to_owned(), value))).unwrap();
     let mut driver = Driver::new(player::Player::new(&params).boxed(), 6);
     let (mut is_held, mut grants) = (false, Vec::new());
     for ms in 0..60_000 {
@@ -26,6 +35,7 @@ fn play(script: &str, fault: bool, leaks: bool) -> (Vec<usize>, u64) {
             Step::Wait(_) => continue,
             Step::Done => return (grants, ms),
         };
+        assert!(op.f != "renew" || params.bool("renewable"));
         let mut outcome = Outcome::Ok;
         match op.f {
             _ if op.key != "L0000" => {}
@@ -41,7 +51,7 @@ fn play(script: &str, fault: bool, leaks: bool) -> (Vec<usize>, u64) {
             ..Update::unasked(ms * MS, op.f, &Value::Null)
         });
     }
-    panic!("`{script}` did not end");
+    panic!("`{}` did not end", params.text("script"));
 }
 
 #[test]
@@ -56,6 +66,18 @@ fn after_a_fault_the_subject_must_get_the_lock_again() {
     for script in SCRIPTS {
         let (grants, _) = play(script, true, false);
         assert!(grants.ends_with(&[3, 0, 1]), "{script}: {grants:?}");
+    }
+}
+
+#[test]
+fn rivals_that_cannot_renew_take_turns_until_after_the_fault() {
+    let given = |script| [("script", json!(script)), ("renewable", json!(false))];
+    assert_eq!(play_with(given("alone"), false, false).0, [0, 3]);
+    for script in SCRIPTS {
+        let (grants, _) = play_with(given(script), true, false);
+        assert!(grants.ends_with(&[3, 0, 1]), "{script}: {grants:?}");
+        // The fault and the calm after it last for more than five turns.
+        assert!(grants.len() >= 5 + 3, "{script}: {grants:?}");
     }
 }
 

@@ -110,14 +110,25 @@ pub(super) fn read(history: &History, cited: &BTreeSet<usize>) -> Vec<Row> {
     rows.sort_by_key(|row| row.at);
     keep_deciding_messages(&mut rows);
     let mut rows = fold(rows);
-    let mut rest = rows.iter_mut().skip_while(|row| !row.is_marked);
-    if let Some(marked) = rest.next() {
-        let own = rest.filter(|row| {
-            row.source == Source::Wire && row.client == marked.client && row.rank == Rank::Minor
-        });
-        own.take(REACTIONS).for_each(|row| row.rank = Rank::Major);
-    }
+    promote_messages_of_faulted_client(&mut rows);
     rows
+}
+
+/// Its first messages after the fault show how the library reacts, and its last ones before the end of
+/// the counterexample often do the damage.
+fn promote_messages_of_faulted_client(rows: &mut [Row]) {
+    let Some(marked) = rows.iter().position(|row| row.is_marked) else {
+        return;
+    };
+    let last_cited = rows.iter().rposition(|row| row.rank == Rank::Essential);
+    let own = Vec::from_iter((marked..rows.len()).filter(|&at| {
+        (rows[at].source, rows[at].rank) == (Source::Wire, Rank::Minor)
+            && rows[at].client == rows[marked].client
+    }));
+    let before_end = own.iter().filter(|&&at| Some(at) < last_cited);
+    for &at in own.iter().take(REACTIONS).chain(before_end.rev().take(2)) {
+        rows[at].rank = Rank::Major;
+    }
 }
 
 fn fault_row(event: EventRef<'_>) -> Row {

@@ -110,3 +110,14 @@ fn only_a_run_with_messages_has_the_section_and_its_payloads_and_keys_stay_text(
     );
     assert!(!lines_of(&history, 15).concat().contains(char::is_control));
 }
+
+#[test]
+fn a_shortened_timeline_keeps_the_message_that_precedes_the_violation() {
+    let calls =
+        Vec::from_iter((0..500).map(|n| (n * 10, ["acquire", "release"][n as usize % 2], "L1")));
+    let mut messages = Vec::from_iter((1..9).map(|n| (n * 100, json!({"text": n.to_string()}))));
+    messages.extend([(1, json!({"fault": 1})), (3995, json!({"command": "DEL"}))]);
+    let rows = rows::read(&history_of(&calls, &messages), &[801].into());
+    let lines = Conversation { rows, keys: None }.as_lines(15, 0, 120);
+    assert!(lines.concat().contains("DEL request"), "{lines:#?}");
+}

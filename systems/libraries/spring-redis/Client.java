@@ -79,6 +79,7 @@ final class Client implements Schism.Client {
     public static void main(String[] args) throws Exception {
         if (RenewableLockRegistry.class.isAssignableFrom(RedisLockRegistry.class)) Schism.declareVariants("spin", "pub-sub", "renewing");
         else Schism.declareVariants("spin", "pub-sub");
-        Schism.serve(List.of("acquire", "renew", "release"), Client::new, Schism.Option.ACQUIRE_WAITS);
+        var functions = args.length == 0 ? List.of("acquire", "renew", "release") : List.of("acquire", "release");
+        Schism.serve(functions, Client::new, Schism.Option.ACQUIRE_WAITS);
     }
 }
