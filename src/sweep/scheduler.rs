@@ -407,7 +407,8 @@ impl Scheduler<'_> {
             let (status, known) = (self.status_of(&job, &result), self.sweep.findings().len());
             self.progress.count(&status, lanes.remaining());
             let case = &mut self.sweep.cases[job.case];
-            let lacks_verdict = matches!(status, Status::NotReached | Status::Undecided(_))
+            let missed_step = status == Status::NotReached;
+            let lacks_verdict = (missed_step || matches!(status, Status::Undecided(_)))
                 && (self.is_control || !is_violated(case));
             case.runs.push(CaseRun {
                 dir: format!("runs/{}", job.cell.id),
@@ -422,7 +423,8 @@ impl Scheduler<'_> {
                     .count()
                     < ATTEMPTS
             {
-                lanes.queue.push_back(self.job_for(job.case, false)?);
+                // Only a new client may send the step, such as a script that it later calls by its digest.
+                lanes.queue.push_back(self.job_for(job.case, missed_step)?);
             } else if self.sweep.findings().len() > known {
                 for _ in 0..REPETITIONS {
                     lanes.queue.push_front(self.job_for(job.case, true)?);

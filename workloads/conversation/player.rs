@@ -25,6 +25,10 @@ pub(super) fn free_within_ns(params: &Params) -> u64 {
     params.duration_ns("expiry").max(ttl) + ttl.max(4 * SECOND)
 }
 
+fn warm_up_key(client: usize, key: &str) -> Value {
+    format!("W{client}{}", key.to_lowercase()).into()
+}
+
 #[derive(Debug, Clone)]
 pub(super) struct Player {
     clients: [Client; 4],
@@ -54,6 +58,7 @@ struct Client {
     grant: Option<Value>,
     granted_at: u64,
     is_lost: bool,
+    has_exited: bool,
 }
 
 impl Client {
@@ -78,7 +83,7 @@ impl Player {
         Player {
             clients: std::array::from_fn(|at| Client {
                 lines: std::mem::take(&mut lines[at]),
-                key: format!("W{at}{}", key.to_lowercase()).into(),
+                key: warm_up_key(at, key),
                 ..Client::default()
             }),
             key: key.into(),
@@ -171,6 +176,7 @@ impl Player {
                 when_due("release", with_token(json!({})), u64::MAX)
             }
             Some(Line::IfFaulted(lines)) if self.healed.is_none() => Move::Skip(1 + lines),
+            Some(Line::IfRestarted(lines)) if !client.has_exited => Move::Skip(1 + lines),
             Some(_) => Move::Skip(1),
         }
     }
@@ -251,15 +257,24 @@ impl Generator for Player {
                 }
                 Some(Move::Skip(lines)) => {
                     let client = &mut self.clients[at];
-                    if client.lines[client.at] == Line::UseSharedKey {
-                        client.key = self.key.clone();
+                    match client.lines[client.at] {
+                        Line::UseSharedKey => client.key = self.key.clone(),
+                        Line::IfRestarted(_) if client.has_exited => {
+                            client.key = warm_up_key(at, self.key.as_str().unwrap_or_default());
+                        }
+                        _ => {}
                     }
                     client.advance(lines, now);
                     if matches!(
                         client.lines.get(client.at),
                         Some(Line::Ask(_) | Line::Insist(_))
                     ) {
-                        self.moved = now;
+                        self.moved = now
+                            + if client.key == self.key {
+                                0
+                            } else {
+                                WARM_UP_WITHIN
+                            };
                     }
                     // An earlier client may have been waiting for this line.
                     at = 0;
@@ -290,7 +305,9 @@ impl Generator for Player {
                 self.active_faults = self.active_faults.saturating_add_signed(change);
                 (self.healed, self.moved) = (Some(update.time), self.moved.max(update.time));
             }
-            (Outcome::Unasked, CLIENT_EXITED) => self.clients[at].grant = None,
+            (Outcome::Unasked, CLIENT_EXITED) => {
+                (self.clients[at].grant, self.clients[at].has_exited) = (None, true);
+            }
             (Outcome::Unasked, "lost") => {
                 let client = &mut self.clients[at];
                 client.is_lost |= update.key.is_null() || *update.key == client.key;

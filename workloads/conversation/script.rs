@@ -25,6 +25,8 @@ pub(super) enum Line {
     Reach(Mark),
     /// Skips this many lines if no fault has begun.
     IfFaulted(usize),
+    /// Begins another warm-up if the client has been restarted, and otherwise skips this many lines.
+    IfRestarted(usize),
     /// Ends the warm-up, in which each client has its own key.
     UseSharedKey,
 }
@@ -114,6 +116,11 @@ pub(super) fn lines(params: &Params) -> [Vec<Line>; 4] {
         // A notification of the rival's release may be the step at which the fault begins.
         Wait(For(0.1)),
         Wait(Healed(CALM)),
+        // The first call of a new JVM can outlast the lease that it asks for.
+        IfRestarted(3),
+        Ask(LONG_WAIT),
+        Release,
+        UseSharedKey,
         IfFaulted(4),
     ]);
     subject.extend([

@@ -4,7 +4,7 @@ use serde_json::Value;
 use super::*;
 use crate::driver::{Driver, Step};
 use crate::generator::{Outcome, Update};
-use crate::holder::FAULT_ENDED;
+use crate::holder::{CLIENT_EXITED, FAULT_ENDED};
 
 const MS: u64 = 1_000_000;
 
@@ -79,6 +79,30 @@ fn rivals_that_cannot_renew_take_turns_until_after_the_fault() {
         // The fault and the calm after it last for more than five turns.
         assert!(grants.len() >= 5 + 3, "{script}: {grants:?}");
     }
+}
+
+#[test]
+fn a_restarted_subject_warms_up_again_before_it_returns() {
+    let params = Params::resolve(PARAMS, []).unwrap();
+    let mut driver = Driver::new(player::Player::new(&params).boxed(), 6);
+    let mut keys = Vec::new();
+    for now in (0..20_000).map(|ms| ms * MS) {
+        for f in [FAULT_BEGAN, CLIENT_EXITED, FAULT_ENDED] {
+            if now == 300 * MS {
+                driver.report(&Update::unasked(now, f, &Value::Null));
+            }
+        }
+        if let Step::Invoke(op) = driver.step(now) {
+            keys.extend((op.thread == 0 && op.f == "acquire").then(|| op.key.clone()));
+            driver.report(&Update {
+                thread: op.thread,
+                key: &op.key,
+                outcome: Outcome::Ok,
+                ..Update::unasked(now, op.f, &Value::Null)
+            });
+        }
+    }
+    assert_eq!(keys, ["W0l0000", "L0000", "W0l0000", "L0000"]);
 }
 
 #[test]

@@ -1,7 +1,9 @@
 //! Tells a wrong grant from a late one, by the client's messages.
 
+use std::collections::BTreeSet;
+
 use analysis::holds::Hold;
-use history::History;
+use history::{History, ValueRef};
 use serde::Deserialize;
 
 use crate::actors;
@@ -10,6 +12,8 @@ use crate::actors;
 pub const MESSAGE: &str = "message";
 /// Without a decoder, requests whose sizes differ by no more than this count as the same command.
 const SIZE_TOLERANCE: usize = 8;
+/// Words up to this length are mostly counts and lengths, which vary with the lock's name.
+const FRAMING_CHARS_MAX: usize = 4;
 
 #[derive(Deserialize)]
 struct Message {
@@ -20,6 +24,30 @@ struct Message {
     keep_alive: bool,
     bytes: usize,
     delivered_ns: Option<u64>,
+    #[serde(default)]
+    step: String,
+    #[serde(default)]
+    text: String,
+}
+
+impl Message {
+    /// What a request asks for: its command, and the long words before the lock's name, such as the
+    /// digest of a script. `None` for a reply, or without a decoder.
+    fn purpose(&self, key: &str) -> Option<(String, String)> {
+        let text = self.text.to_lowercase();
+        let words = text.split(' ').take_while(|it| !it.contains(key));
+        let words = String::from_iter(words.filter(|it| it.len() > FRAMING_CHARS_MAX));
+        (self.direction == "request" && !self.command.is_empty())
+            .then(|| (self.command.clone(), words))
+    }
+}
+
+/// Drops keep-alives and renewals. A library's thread may send one before `acquire` has returned.
+fn drop_background_requests(messages: &mut Vec<Message>, key: &str) {
+    let renewals = messages.iter().filter(|it| it.step == "renew");
+    let renewals = BTreeSet::from_iter(renewals.filter_map(|it| it.purpose(key)));
+    messages
+        .retain(|it| !it.keep_alive && it.purpose(key).is_none_or(|it| !renewals.contains(&it)));
 }
 
 /// Names the request that decides a grant, if a server received it after `since` and its reply
@@ -38,7 +66,8 @@ pub(super) fn deciding_request_since(
     let mut all: Vec<Message> = events
         .filter_map(|it| serde_json::from_value(it.value().to_json()).ok())
         .collect();
-    all.retain(|it| !it.keep_alive);
+    let key = hold.acquire.invoke.key().and_then(ValueRef::as_str);
+    drop_background_requests(&mut all, &key.unwrap_or_default().to_lowercase());
     let first = history
         .ops_of(&["acquire"])
         .find(|op| op.is_ok() && node_of(op.invoke.process()) == node)?;
