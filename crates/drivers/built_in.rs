@@ -69,7 +69,7 @@ const LIBRARIES: &[BuiltIn] = &[
     definition!("libraries/", "redisson": "system.toml", "Client.java", "claims.toml"),
     definition!("libraries/", "redisson-single": "system.toml", "Client.java", "claims.toml"),
     definition!("libraries/", "redsync": "system.toml", "claims.toml", "client.go"),
-    definition!("libraries/", "rueidislock": "system.toml", "client.go", "patches/late-cancellation.patch", "patches/sleeping-waiter.patch"),
+    definition!("libraries/", "rueidislock": "system.toml", "client.go", "patches/late-cancellation.patch", "patches/lost-gate.patch", "patches/sleeping-waiter.patch"),
     definition!("libraries/", "sesamecare-redlock": "system.toml", "claims.toml", "client.js", "patches/late-signal.patch", "patches/tied-vote.patch"),
     definition!("libraries/", "shedlock-jdbc": "system.toml", "Client.java", "claims.toml"),
     definition!("libraries/", "shedlock-redis": "system.toml", "Client.java", "claims.toml"),

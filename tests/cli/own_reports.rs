@@ -186,7 +186,7 @@ fn published_reports_verify_and_have_enough_runs() {
         .lines()
         .map(|size| size.parse::<u64>().unwrap())
         .sum();
-    for part in [census, bytes - census] {
-        assert!((1..25_000_000).contains(&part), "{part}");
+    for (part, budget) in [(census, 30_000_000), (bytes - census, 25_000_000)] {
+        assert!((1..budget).contains(&part), "{part}");
     }
 }

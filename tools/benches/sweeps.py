@@ -57,7 +57,8 @@ def main() -> int:
     options.results.mkdir(parents=True, exist_ok=True)
     failures = []
     for target in options.targets:
-        subprocess.run([options.schism, "install", *arguments_of(target)], check=True, stdout=subprocess.DEVNULL)
+        # A system such as conclave has nothing to install, and a sweep reports a failed installation.
+        subprocess.run([options.schism, "install", *arguments_of(target)], check=False, capture_output=True)
         sweeps = [sweep(target, options) for _ in range(options.runs)]
         wrong = sum(not is_expected for is_expected, _ in sweeps)
         if wrong > (options.runs // 10 if options.finds else 0):
