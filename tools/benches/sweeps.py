@@ -16,7 +16,7 @@ from pathlib import Path
 BUDGET_S = 120
 JVM_BUDGET_S = 300
 JVM_LIBRARIES = ("curator", "fabric8", "hazelcast", "redisson", "shedlock", "spring")
-NARROWING_FLAGS = ("variant", "script", "fault")
+NARROWING_FLAGS = ("variant", "script", "fault", "jobs")
 
 
 def arguments_of(target: str) -> list[str]:
