@@ -146,6 +146,10 @@ impl Scheduler<'_> {
             self.sweep.system
         ));
         self.pace.lacks_renewal = lacks_renewal(self.base).await.map_err(Stop::Harness)?;
+        if self.pace.lacks_renewal {
+            let why = "renewals, and holds that outlast a lease: the client has no `renew`";
+            self.sweep.left_out.push(why.to_owned());
+        }
         let count = self.options.jobs.unwrap_or(LANES);
         let mut lanes = self.start_servers("cluster", count).await?;
         lanes.servers.version().clone_into(&mut self.sweep.version);
