@@ -70,12 +70,16 @@ fn condition(event: EventRef<'_>) -> Option<bool> {
     event.value().get("condition")?.as_bool()
 }
 
+/// Whether an assertion of this kind is to be satisfied at some time, and so is a milestone.
+#[doc(hidden)]
+pub fn is_goal(kind: &str) -> bool {
+    matches!(kind, "sometimes" | "reachable")
+}
+
 /// Each assertion that some run should satisfy, and whether this one did.
 pub fn goals(history: &History) -> BTreeMap<&str, bool> {
     let mut goals = BTreeMap::new();
-    for event in
-        records(history).filter(|&it| matches!(text(it, "kind"), "sometimes" | "reachable"))
-    {
+    for event in records(history).filter(|&it| is_goal(text(it, "kind"))) {
         *goals.entry(text(event, "message")).or_default() |= condition(event) == Some(true);
     }
     goals

@@ -67,8 +67,11 @@ pub(crate) fn roles_to_look_up(target: &Target, params: &Params, roster: &Roster
     RequiredRoles {
         leader: !groups.is_empty()
             || nodes.iter().any(|n| {
-                use NodeTarget::{Follower, Leader, Zone};
-                matches!(n, Leader | Follower | Zone(WhichZone::OfLeader, _))
+                use NodeTarget::{Follower, Followers, Leader, Zone};
+                matches!(
+                    n,
+                    Leader | Follower | Followers | Zone(WhichZone::OfLeader, _)
+                )
             }),
         holder: nodes.contains(&NodeTarget::Holder),
         waiter: nodes.contains(&NodeTarget::Waiter),
@@ -207,6 +210,7 @@ impl TargetResolver<'_> {
         let (from, count) = match target {
             NodeTarget::Leader => (vec![self.leader()?], 1),
             NodeTarget::Follower => (free(Some(&self.leader()?)), 1),
+            NodeTarget::Followers => (free(Some(&self.leader()?)), n),
             NodeTarget::LeaderOf(group) => (vec![self.leader_and_replicas(group)?.0], 1),
             NodeTarget::FollowerOf(group) => {
                 let (leader, replicas) = self.leader_and_replicas(group)?;
@@ -469,6 +473,7 @@ mod tests {
         for (fault, text, expected) in [
             ("kill", "leader of range-1", "n2"),
             ("kill", "follower of range-1", "n4"),
+            ("kill", "followers", "n2,n3,n4,n5"),
             ("cut", "leader of range-1-n5", "n2-n5"),
             ("cut", "leader of range-1-follower of range-1", "n2-n4"),
             (
@@ -515,7 +520,11 @@ mod tests {
         check("cut", &["n1-n2", "flapping n1>n2", "n1,n2"], (false, false));
         let shapes = ["isolate", "partial", "one-way", "leader-minority"];
         check("cut", &shapes, (true, false));
-        check("cut", &["n1-leader", "follower"], (true, false));
+        check(
+            "cut",
+            &["n1-leader", "follower", "followers"],
+            (true, false),
+        );
         check("cut", &["holder>leader"], (true, true));
         check("kill", &["holder"], (false, true));
         let named = needs_leader_and_holder("cut", "isolate", json!({ "node": "n2" }));

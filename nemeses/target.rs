@@ -40,6 +40,7 @@ pub(crate) enum WhichZone {
 pub(crate) enum NodeTarget {
     Leader,
     Follower,
+    Followers,
     One,
     Minority,
     Majority,
@@ -156,9 +157,10 @@ impl Roster {
     }
 }
 
-static ROLES: [(&str, NodeTarget); 11] = [
+static ROLES: [(&str, NodeTarget); 12] = [
     ("leader", NodeTarget::Leader),
     ("follower", NodeTarget::Follower),
+    ("followers", NodeTarget::Followers),
     ("one", NodeTarget::One),
     ("minority", NodeTarget::Minority),
     ("majority", NodeTarget::Majority),
@@ -217,12 +219,13 @@ pub(crate) static SHAPES: [(&str, Shape, &str); 8] = [
 ];
 
 /// Each node selector with its description, for the documentation.
-pub(crate) static ROLE_DOCS: [(&str, &str); 16] = [
+pub(crate) static ROLE_DOCS: [(&str, &str); 17] = [
     (
         "leader",
         "the leader according to most servers at injection time",
     ),
     ("follower", "a server other than the leader"),
+    ("followers", "all servers except the leader"),
     (
         "`leader of s1`, `follower of s1`",
         "the same within the [consensus group](systems.md#consensus-groups) `s1`",
@@ -323,7 +326,8 @@ impl NodeTarget {
             | NodeTarget::Trigger => true,
             NodeTarget::Named(names) => names.len() == 1,
             NodeTarget::OfRole(part, _) => part.selects_one_node(),
-            NodeTarget::Minority
+            NodeTarget::Followers
+            | NodeTarget::Minority
             | NodeTarget::Majority
             | NodeTarget::All
             | NodeTarget::Clients
@@ -351,7 +355,9 @@ impl NodeTarget {
             | NodeTarget::One
             | NodeTarget::Majority
             | NodeTarget::All => require_servers(roster, 1),
-            NodeTarget::Follower | NodeTarget::FollowerOf(_) => require_servers(roster, 2),
+            NodeTarget::Follower | NodeTarget::Followers | NodeTarget::FollowerOf(_) => {
+                require_servers(roster, 2)
+            }
             NodeTarget::Minority => require_servers(roster, 3),
             NodeTarget::OfRole(part, role) => {
                 part.check_enough_nodes(&roster.restricted_to_role(role))

@@ -12,7 +12,10 @@ use super::successes::Successes;
 /// The observer event for a matching line.
 pub const LOG_MATCH: &str = "log-match";
 
-/// The pattern of the log trigger that stands for a satisfied `Sometimes` or `Reachable`.
+/// The pattern of the log trigger that stands for every satisfied `Sometimes` or `Reachable`.
+pub const ANY_MILESTONE_PATTERN: &str = "^assertion: ";
+
+/// The pattern of the log trigger that stands for one satisfied `Sometimes` or `Reachable`.
 pub fn milestone_pattern(message: &str) -> String {
     format!("^assertion: {}$", regex::escape(message))
 }
@@ -129,8 +132,17 @@ impl RunState {
             checkers::assertions::ASSERTION if event.value["condition"] == true => {
                 let pattern =
                     milestone_pattern(event.value["message"].as_str().unwrap_or_default());
-                self.occurrences
-                    .record(TriggerEvent::Log(pattern), event.time, vec![node.clone()]);
+                let is_goal = event.value["kind"]
+                    .as_str()
+                    .is_some_and(checkers::assertions::is_goal);
+                let any = is_goal.then(|| ANY_MILESTONE_PATTERN.to_owned());
+                for pattern in [pattern].into_iter().chain(any) {
+                    self.occurrences.record(
+                        TriggerEvent::Log(pattern),
+                        event.time,
+                        vec![node.clone()],
+                    );
+                }
             }
             LOG_MATCH => {
                 let pattern = event.value["pattern"]

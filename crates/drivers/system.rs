@@ -407,6 +407,14 @@ impl System {
         }
     }
 
+    /// The text of `system.toml` as it was written, without what it inherits.
+    #[doc(hidden)]
+    pub fn written_text(&self) -> &str {
+        self.extension
+            .as_ref()
+            .map_or(&self.source, |it| &it.source)
+    }
+
     /// The system that this one extends, as it is written.
     pub fn base(&self) -> Option<&str> {
         Some(self.extension.as_ref()?.base.get_ref())

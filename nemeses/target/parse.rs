@@ -111,8 +111,13 @@ impl TargetParser<'_> {
     }
 
     fn parse_nodes(&self, text: &str) -> Option<NodeTarget> {
-        if let Some((_, role)) = ROLES.iter().find(|(word, _)| *word == text) {
-            return Some(role.clone());
+        match ROLES.iter().find(|(word, _)| *word == text) {
+            // A system may have a role of this name, which suites of earlier releases target.
+            Some((_, NodeTarget::Followers)) => {
+                return self.parse_role_target(text).or(Some(NodeTarget::Followers));
+            }
+            Some((_, role)) => return Some(role.clone()),
+            None => {}
         }
         let names: Vec<String> = text.split(',').map(|name| name.trim().to_owned()).collect();
         let distinct = (1..names.len()).all(|at| !names[..at].contains(&names[at]));

@@ -55,15 +55,8 @@ pub fn of_system(system: &System) -> Result<Vec<Affected>, SpecError> {
 }
 
 fn is_inherited(system: &System, setting: &str) -> bool {
-    let base = system
-        .base()
-        .and_then(|it| systems::find(systems::software::split_version(it).0));
-    base.is_some_and(|base| {
-        of_system(&base)
-            .iter()
-            .flatten()
-            .any(|it| it.setting == setting)
-    })
+    let written = system.written_text().parse::<toml::Table>();
+    written.is_ok_and(|it| it.get("affects").and_then(|all| all.get(setting)).is_none())
 }
 
 impl Affected {

@@ -139,9 +139,8 @@ impl<'s> Attempt<'s> {
         let settings = table.to_string();
         table.insert("id".to_owned(), format!("trial-{number}").into());
         table.insert("seed".to_owned(), (seed as i64).into());
-        // A burst would overwrite what a parked goroutine has left behind.
-        let has_bursts = !matches!(self.purpose, Purpose::Functions(..))
-            && (!expansion.faults.is_empty() || self.dice.below(2) == 0);
+        let has_bursts =
+            !expansion.avoids_bursts && (!expansion.faults.is_empty() || self.dice.below(2) == 0);
         table.insert("bursts".to_owned(), has_bursts.into());
         table.insert("faults".to_owned(), expansion.with_timed_fault().into());
         let random = self.draw_random_faults(&plain, &expansion)?;

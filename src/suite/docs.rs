@@ -166,7 +166,7 @@ const CELL: &[DocumentedKey] = &[
     Plain(
         "bursts",
         "true",
-        "`false`, or `true` with `scenario`",
+        "`false`, or `true` with most scenarios",
         "every client thread sends four requests without a pause when a server learns of a new leader or returns, and when a fault ends. `register` then reads each key before it overwrites it",
     ),
     Plain(

@@ -43,6 +43,8 @@ pub struct Scenario {
     /// Whether a search runs the system's maintenance commands beside it.
     #[serde(default)]
     pub maintenance: bool,
+    /// Whether clients send bursts of requests at recoveries; by default they do.
+    bursts: Option<bool>,
     /// Tunable parameters, for the workloads that have them.
     #[serde(default)]
     workload_params: Table,
@@ -209,7 +211,7 @@ impl SuiteResolver<'_> {
         let mut faults = faults.map_err(|why| self.error_at(span.clone(), why))?;
         faults.extend(raw.faults.take().unwrap_or_default());
         raw.faults = Some(faults);
-        raw.bursts.get_or_insert(true);
+        raw.bursts.get_or_insert(!expansion.avoids_bursts);
         for (name, value) in expansion.workload_params {
             let entry = raw.workload_params.entry(Spanned::new(span.clone(), name));
             let own = entry.or_insert_with(|| Spanned::new(span.clone(), value.clone()));

@@ -38,7 +38,7 @@ const BASE_DIR: &str = "extended";
 #[derive(Debug, Clone)]
 pub(super) struct Extension {
     path: String,
-    source: String,
+    pub(super) source: String,
     pub(super) base: Spanned<String>,
 }
 

@@ -343,3 +343,25 @@ fn a_search_parks_its_functions_and_pairs_settings_with_what_they_affect() {
         assert!(trial.cell.workload_params.duration_ns("compact-every") > 0);
     }
 }
+
+#[test]
+fn only_the_entries_of_affects_that_an_extension_has_written_must_apply() {
+    let dir = tempfile::tempdir().unwrap();
+    let affected = |name: &str, definition: &str| {
+        let own = dir.path().join(name);
+        std::fs::create_dir(&own).unwrap();
+        std::fs::write(own.join("system.toml"), definition).unwrap();
+        let space = space_of(own.to_str().unwrap(), &[], &[], &[3]);
+        let all = crate::explore::affects::of_system(&space.base.system)?;
+        Ok::<_, params::SpecError>(Vec::from_iter(all.into_iter().map(|it| it.setting)))
+    };
+    let inherited = ["progress-interval"];
+    let first = affected("first", "extends = 'etcd'\nmilestones = false");
+    assert_eq!(first.unwrap(), inherited);
+    assert_eq!(
+        affected("second", "extends = '../first'").unwrap(),
+        inherited
+    );
+    let own = "extends = '../first'\naffects.pre-vote = { milestone = 'snapshot-taken' }";
+    assert_eq!(affected("third", own).unwrap_err().place().0, 2);
+}

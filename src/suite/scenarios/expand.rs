@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use dispatcher::state::{ANY_MILESTONE_PATTERN, milestone_pattern};
 use nemeses::Fault;
 use params::exact_ns;
 use random::Dice;
@@ -50,6 +51,8 @@ pub struct Expansion {
     pub faults: Vec<Table>,
     /// Entries of `workload-params`.
     pub workload_params: Table,
+    /// Whether a scenario leaves something behind that a burst of writes would overwrite.
+    pub avoids_bursts: bool,
     count: usize,
     end: ScaledDuration,
 }
@@ -186,6 +189,7 @@ impl Expansion {
         });
         let start = start.plus(ScaledDuration::fixed(jitter_ms * 1_000_000));
         self.count += 1;
+        self.avoids_bursts |= scenario.bursts == Some(false);
         // The expected start and end of each fault, by its name in the scenario.
         let mut spans = BTreeMap::new();
         for (index, mut fault) in (1..).zip(picked) {
@@ -435,13 +439,8 @@ impl Choices<'_> {
 
     /// Checks that the events which start and end a fault can occur, and resolves the milestone `any`.
     fn fit_events(&self, fault: &mut Table, cell: &Cell) -> Result<(), String> {
-        let mut milestones = cell.system.milestones().clone();
+        let milestones = cell.system.milestones();
         let has_assertions = cell.system.has_assertions();
-        if let Some(name) = self.milestone.filter(|_| has_assertions) {
-            milestones
-                .entry(name.to_owned())
-                .or_insert_with(|| dispatcher::state::milestone_pattern(name));
-        }
         for (_, event) in fault
             .iter_mut()
             .filter(|it| ["on", "until"].contains(&it.0.as_str()))
@@ -454,7 +453,10 @@ impl Choices<'_> {
             }
             let has_disk_layer = !self.lacks_disk_layer && cell.system.data_dir().is_some();
             let (lacks, what) = match event.get(MILESTONE).and_then(Value::as_str) {
-                Some(ANY) => (milestones.is_empty(), "`[milestones]`".to_owned()),
+                Some(ANY) => (
+                    milestones.is_empty() && !has_assertions,
+                    "`[milestones]`".to_owned(),
+                ),
                 Some(name) => (
                     !has_assertions && !milestones.contains_key(name),
                     format!("the milestone `{name}`"),
@@ -478,7 +480,12 @@ impl Choices<'_> {
                     .iter()
                     .filter(|it| self.milestone.is_none_or(|name| name == it.0));
                 let patterns = Vec::from_iter(chosen.map(|it| format!("(?:{})", it.1)));
-                *event = Table::from_iter([("log".to_owned(), patterns.join("|").into())]).into();
+                let pattern = match self.milestone {
+                    _ if !patterns.is_empty() => patterns.join("|"),
+                    Some(assertion) => milestone_pattern(assertion),
+                    None => ANY_MILESTONE_PATTERN.to_owned(),
+                };
+                *event = Table::from_iter([("log".to_owned(), pattern.into())]).into();
             }
         }
         Ok(())

@@ -23,7 +23,8 @@ fn every_scenario_is_a_valid_plan_on_etcd_in_all_its_variations() {
             "{}",
             scenario.name
         );
-        assert!(stored.cells[0].sends_bursts && !scenario.source.is_empty());
+        assert_eq!(stored.cells[0].sends_bursts, scenario.bursts != Some(false));
+        assert!(!scenario.source.is_empty());
         let mut chain = Expansion::default();
         for _ in 0..6 {
             let mut choices = Choices {
@@ -115,5 +116,28 @@ fn a_mistake_in_a_definition_is_refused_at_its_line() {
             parse("system.toml", &format!("[scenarios.a]\nabout = ''\n{line}")).unwrap_err();
         assert!(error.to_string().contains(expected), "{error}");
         assert_eq!(error.place().0, 3, "{error}");
+    }
+}
+
+#[test]
+fn any_milestone_is_an_assertion_if_the_system_has_no_other() {
+    use dispatcher::state::{ANY_MILESTONE_PATTERN, milestone_pattern};
+
+    let dir = tempfile::tempdir().unwrap();
+    let definition = "extends = 'conclave'\nassertions = true\nmilestones = false";
+    std::fs::write(dir.path().join("system.toml"), definition).unwrap();
+    let cell = parse_cell(dir.path().to_str().unwrap(), "workload = 'set'").unwrap();
+    let scenario = built_in().iter().find(|it| it.aims_at_milestone()).unwrap();
+    for (milestone, pattern) in [
+        (None, ANY_MILESTONE_PATTERN.to_owned()),
+        (Some("a (rare) step"), milestone_pattern("a (rare) step")),
+    ] {
+        let mut choices = Choices {
+            milestone,
+            ..Choices::default()
+        };
+        let mut expansion = Expansion::default();
+        expansion.add(scenario, &cell, &mut choices).unwrap();
+        assert_eq!(expansion.faults[0]["on"]["log"].as_str(), Some(&*pattern));
     }
 }
