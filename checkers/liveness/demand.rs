@@ -32,6 +32,8 @@ pub(crate) struct Demand {
     pub(crate) clear: Spans,
     /// The part of that in which a working server was promptly refusing.
     pub(crate) refused: Spans,
+    /// The part of that in which a request waited in vain for its reply.
+    pub(crate) unanswered: Spans,
     /// When requests had an obstacle.
     pub(crate) hindered: BTreeMap<Excuse, Spans>,
 }
@@ -141,9 +143,13 @@ impl<'a, 'h> Paths<'a, 'h> {
                 streak.since = request.start;
             }
         }
-        for spans in [&mut demand.clear, &mut demand.refused]
-            .into_iter()
-            .chain(demand.hindered.values_mut())
+        for spans in [
+            &mut demand.clear,
+            &mut demand.refused,
+            &mut demand.unanswered,
+        ]
+        .into_iter()
+        .chain(demand.hindered.values_mut())
         {
             *spans = join(std::mem::take(spans));
         }
@@ -176,6 +182,8 @@ impl<'a, 'h> Paths<'a, 'h> {
         let is_working = !self.unit.needs_leader || matches!(interval.leader, Leader::Node(_));
         if is_working && self.is_prompt_refusal(request) {
             demand.refused.extend(&clear);
+        } else if request.reply == Reply::TimedOut {
+            demand.unanswered.extend(&clear);
         }
         demand.clear.extend(clear);
     }

@@ -285,11 +285,13 @@ impl<'h> Detector<'h> {
         }
         excuse(&complement(&demand.clear), Reason::NoDemand.by(None));
 
-        // A starved node may miss every deadline, but it does not refuse promptly.
+        // A starved node may miss every deadline. It refuses promptly only to shed load, and then the
+        // requests that it has accepted time out.
+        let refused = difference(&demand.refused, &demand.unanswered);
         let (gap, busy) = (vec![(from, to)], Reason::BusyHost.by(None));
         excuse(&difference(&gap, &self.host.running), busy);
         excuse(
-            &difference(&difference(&gap, &self.host.prompt), &demand.refused),
+            &difference(&difference(&gap, &self.host.prompt), &refused),
             busy,
         );
         account.excuse_total(

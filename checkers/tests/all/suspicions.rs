@@ -116,6 +116,20 @@ fn refusals_count_from_the_time_at_which_the_server_is_ready() {
 }
 
 #[test]
+fn a_starved_server_that_sheds_load_is_not_stuck() {
+    let refused = repeated(5..45, "A enqueue - 2 -> fail unavailable");
+    let hung = each_second(4..45, |ms| {
+        format!("{ms}-{} B{ms} enqueue - 3 -> fail timeout", ms + 1000)
+    });
+    let stall = |more: &str| confirmed_stall(&["1-2 A enqueue - 1 -> 1", &refused, &hung, more]);
+    assert!(stall("").is_some());
+    assert_eq!(
+        stall(&each_second(0..45, |ms| host("starved", ms, 1000, 600))),
+        None
+    );
+}
+
+#[test]
 fn a_free_lock_must_be_granted() {
     let (grant, release) = (
         "1-2 A acquire L null -> null",
