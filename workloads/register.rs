@@ -50,9 +50,10 @@ const PARAMS: &[Param] = &[
     },
     Param {
         name: "values",
-        kind: ParamKind::Choice(&["unique", "small"]),
+        kind: ParamKind::Choice(&["unique", "small", "lasting"]),
         about: "`unique`: no value is written twice, so that every read identifies its write; \
-                `small`: one of five",
+                `small`: one of five; `lasting`: as `unique`, and writes take the keys in turn, so \
+                that a later write does not hide a wrong value",
     },
     Param {
         name: "read-kind",
@@ -221,6 +222,7 @@ fn generator(params: &Params, setup: &Setup) -> Box<dyn Generator> {
         read_ratio: params.ratio("read-ratio"),
         write_ratio: 1.0 - params.ratio("read-ratio") - params.ratio("cas-ratio"),
         small: params.text("values") == "small",
+        next_key: (params.text("values") == "lasting").then_some(0),
         read_kind: match params.text("read-kind") {
             "serializable" => ReadKind::Serializable,
             "both" => ReadKind::Both,
@@ -259,6 +261,8 @@ struct RegisterOps {
     read_ratio: f64,
     write_ratio: f64,
     small: bool,
+    /// The key of the next write, if writes take the keys in turn.
+    next_key: Option<usize>,
     read_kind: ReadKind,
     next_value: u64,
     /// The value last seen on each key.
@@ -293,7 +297,7 @@ enum OpKind {
 
 impl RegisterOps {
     fn draw_op(&mut self) -> PlannedOp {
-        let key = self.random.below(self.seen.len() as u64) as usize;
+        let mut key = self.random.below(self.seen.len() as u64) as usize;
         let kind = if self.random.chance(self.read_ratio) {
             let serializable = match self.read_kind {
                 ReadKind::Linearizable => false,
@@ -312,6 +316,9 @@ impl RegisterOps {
                 self.next_value += 1;
                 self.next_value - 1
             };
+            if let Some(next) = &mut self.next_key {
+                key = std::mem::replace(next, (*next + 1) % self.seen.len());
+            }
             let updates = 1.0 - self.read_ratio;
             if self.random.chance(self.write_ratio / updates) {
                 OpKind::Write(value)
@@ -428,6 +435,14 @@ mod tests {
 
         let any = simulate_register(json!({"route": "any"}));
         assert!(any.invocations().all(|event| event.server.is_none()));
+    }
+
+    #[test]
+    fn lasting_values_are_not_overwritten_while_a_key_is_unused() {
+        let trace = simulate_register(json!({"values": "lasting", "keys": 500}));
+        let writes = trace.invocations().filter(|event| event.f != "read");
+        let keys = BTreeSet::from_iter(writes.take(500).map(|event| event.key.as_u64()));
+        assert_eq!(keys.len(), 500);
     }
 
     #[test]
