@@ -87,7 +87,9 @@ pub(super) fn draw_from_range(dice: &mut Dice, range: &ValueRange) -> Option<Val
             let ns = dice.log_between(*min, *max);
             // Two significant digits, so that a plan is easy to read.
             let unit = 10_u64.pow(ns.max(10).ilog10() - 1);
-            Some(exact_ns((ns - ns % unit).max(*min)).into())
+            let rounded = [ns - ns % unit, ns.next_multiple_of(unit)];
+            let within = rounded.into_iter().find(|it| (min..=max).contains(&it));
+            Some(exact_ns(within.unwrap_or(*min)).into())
         }
         _ => None,
     }
@@ -110,6 +112,17 @@ mod tests {
             }
             let differs = values.iter().any(|value| *value != param.default());
             assert!(differs, "{}", param.name);
+        }
+    }
+
+    #[test]
+    fn durations_near_an_end_are_whole_milliseconds() {
+        let mut dice = Seed::new(1).dice("values");
+        let range = ValueRange::Durations(500 * MS, 2000 * MS);
+        for _ in 0..200 {
+            let value = draw_near_end(&mut dice, &range, false).unwrap();
+            let ns = parse_duration(value.as_str().unwrap()).unwrap();
+            assert!(ns.is_multiple_of(MS), "{value}");
         }
     }
 
