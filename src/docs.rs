@@ -53,6 +53,12 @@ pub static PAGES: &[Page] = &[
     written!("start", "tutorial", "find and fix a stale write with etcd"),
     written!(
         "start",
+        "concepts",
+        "the parts of a test, and how they fit together"
+    ),
+    written!("start", "time", "which timeout or bound to change"),
+    written!(
+        "start",
         "commands",
         "run without a suite, keep a cluster up, copy a system"
     ),
@@ -63,6 +69,11 @@ pub static PAGES: &[Page] = &[
         "start",
         "troubleshooting",
         "common errors and their remedies"
+    ),
+    written!(
+        "start",
+        "stability",
+        "what an upgrade keeps, and what it may change"
     ),
     written!("guides", "raft-service", "test your own Raft service"),
     written!("guides", "lock-library", "test a lock library"),
@@ -85,6 +96,12 @@ pub static PAGES: &[Page] = &[
         "guides",
         "assertions",
         "check assertions inside your program"
+    ),
+    written!("guides", "porting", "port a Jepsen test"),
+    written!(
+        "guides",
+        "inconclusive",
+        "read and repair an inconclusive run"
     ),
     written!("guides", "diagnose", "from a failed run to its cause"),
     written!(
@@ -235,6 +252,11 @@ pub static PAGES: &[Page] = &[
         "internals",
         "add-a-backend",
         "how to add a backend to schism"
+    ),
+    written!(
+        "internals",
+        "scheduler",
+        "how a search shares its time among trials"
     ),
 ];
 

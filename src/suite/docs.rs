@@ -436,7 +436,7 @@ Explicit values take precedence. The `plan.toml` of a run has the values that we
 | `handovers` | every lock is released once before the faults and once after them, unless `writes-per-hold` is set |
 | `drift` | 500 ms, and at most a quarter of `ttl` |
 | `fencing` of the built-in resource | on for `holder = "fenced"` only |
-| `asserts` | the workload's checkers, `availability`, `crash` and `log-pattern`. A parameter of `election-churn`, `split-brain` or `stats` in `checker-params` adds that checker |
+| `asserts` | the workload's checkers, `availability`, `server-recovery`, `crash` and `log-pattern`, and `replicas` if the client has `replica-state`. A parameter of `election-churn`, `split-brain` or `stats` in `checker-params` adds that checker |
 "#;
 
 const MATRIX: &str = r#"

@@ -10,11 +10,12 @@ use libtest_mimic::{Arguments, Failed, Trial};
 use support::{ProcessOutput, program_command, schism, suite_run_dir};
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
-const GUIDES: [&str; 4] = [
+const GUIDES: [&str; 5] = [
     "start/tutorial",
     "guides/raft-service",
     "guides/lock-library",
     "guides/diagnose",
+    "guides/inconclusive",
 ];
 
 fn main() {
@@ -45,7 +46,8 @@ fn run_cell(suite: &str, cell: &str) -> Result<(), Failed> {
     Ok(())
 }
 
-/// Runs the `sh` blocks of a guide, and compares schism's exit codes with those that it states.
+/// Runs the `sh` blocks of a guide, and compares schism's exit codes with those that it states. Each
+/// line of its `output` blocks must have been printed, with any text in place of `…`.
 fn run_guide(name: &str) -> Result<(), Failed> {
     let dir = tempfile::tempdir()?;
     let page = fs::read_to_string(Path::new(ROOT).join(format!("docs/{name}.md")))?;
@@ -65,6 +67,16 @@ fn run_guide(name: &str) -> Result<(), Failed> {
         .flat_map(|line| [line.split_once("# exits ").map_or("0", |it| it.1), "\n"])
         .collect();
     let actual = (out.code, codes.as_str());
-    assert_eq!(actual, (0, &*stated), "{}{}", out.stdout, out.stderr);
+    let printed = format!("{}{}", out.stdout, out.stderr);
+    assert_eq!(actual, (0, &*stated), "{printed}");
+    let blocks = page.split("```output\n").skip(1);
+    let blocks = blocks.flat_map(|rest| rest.split("```").next());
+    for shown in blocks.flat_map(str::lines) {
+        let pattern = regex::Regex::new(&regex::escape(shown).replace('…', ".*"))?;
+        assert!(
+            pattern.is_match(&printed),
+            "not printed: {shown}\n{printed}"
+        );
+    }
     Ok(())
 }
