@@ -8,7 +8,7 @@ use analysis::fields::list_items;
 use analysis::host;
 use history::{EventRef, History};
 
-use crate::shared::property::Property;
+use crate::registry::property::Property;
 use crate::words::{self, Story};
 use crate::{
     Budget, Declaration, Evidence, Example, Findings, Functions, Metric, Reason, Subject,
@@ -194,7 +194,7 @@ fn explain(history: &History, event: EventRef<'_>) -> Violation {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::shared::oracle;
+    use crate::test_support::oracle;
     use crate::{Checker, Verdict, script};
 
     fn judge(text: &str) -> Findings {

@@ -8,8 +8,8 @@ use liveness::params::{
 };
 use verdict::params::{Param, Takes};
 
-use crate::shared::property::Property;
-use crate::shared::rules::Rules;
+use crate::recovery::rules::Rules;
+use crate::registry::property::Property;
 use crate::{Declaration, Evidence, Example, Functions, Metric, Scope, actors};
 
 pub(crate) static AVAILABILITY: Property = Property {

@@ -9,9 +9,9 @@ use rustc_hash::FxHashSet;
 use serde_json::Value;
 use verdict::params::{Param, Takes};
 
+use crate::collections::elements::{entry_mut, key_index, op_key_id};
 use crate::ident::integer;
-use crate::shared::elements::{entry_mut, key_index, op_key_id};
-use crate::shared::property::Property;
+use crate::registry::property::Property;
 use crate::words::{self, Story};
 use crate::{
     Budget, Declaration, Evidence, Example, Findings, Functions, Law, Metric, Reason, Situation,
@@ -379,7 +379,7 @@ impl InvalidRead<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::shared::assertions::*;
+    use crate::test_support::assertions::*;
     use crate::{Checked, Checker, Verdict, script};
 
     fn check_script(text: &str) -> Checked {

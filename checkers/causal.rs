@@ -3,10 +3,10 @@
 use history::History;
 use verdict::params::{Param, Takes};
 
-use crate::shared::causality::{self, Level, Sessions};
-use crate::shared::property::Property;
-use crate::shared::registers::{self, Registers};
-use crate::shared::sessions;
+use crate::registers::accesses::{self, Registers};
+use crate::registers::causality::{self, Level, Sessions};
+use crate::registers::sessions;
+use crate::registry::property::Property;
 use crate::{
     Budget, Declaration, Evidence, Example, Findings, Functions, Metric, Reason, Situation,
     Violation,
@@ -39,7 +39,7 @@ pub(crate) static CAUSAL: Property = Property {
     declaration: Declaration::reading(Functions::REGISTERS).needing(&[Situation::IsolatedRead]),
     params: &[
         LEVEL,
-        registers::SESSIONS,
+        accesses::SESSIONS,
         verdict::params::INITIAL,
         verdict::params::STARTS_EMPTY,
         verdict::params::READS,
@@ -121,7 +121,7 @@ fn violations(history: &History, budget: &Budget) -> Vec<Violation> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::shared::assertions::*;
+    use crate::test_support::assertions::*;
     use crate::{Checked, Checker, script};
 
     fn check_script(text: &str) -> Checked {

@@ -5,7 +5,7 @@ use rustc_hash::FxHashMap;
 use verdict::params;
 
 use crate::ident::Ident;
-use crate::shared::property::Property;
+use crate::registry::property::Property;
 use crate::ties::{self, Ties};
 use crate::words::{self, Story};
 use crate::{
@@ -271,7 +271,7 @@ fn explain_reversal(history: &History, reversal: &Reversal<'_>) -> Findings {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::shared::assertions::*;
+    use crate::test_support::assertions::*;
     use crate::{Checked, Checker, script};
 
     fn check_script(text: &str) -> Checked {

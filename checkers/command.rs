@@ -3,8 +3,8 @@
 use history::{History, Op, Outcome};
 use rustc_hash::{FxHashMap, FxHashSet};
 
-use crate::shared::executions::Execution;
-use crate::shared::property::Property;
+use crate::registry::property::Property;
+use crate::run_records::executions::Execution;
 use crate::words::{self, Story};
 use crate::{
     BlindSpot, BlindSpotKind, Budget, Declaration, Evidence, Example, Findings, Functions, Law,
@@ -131,7 +131,7 @@ fn explain(failed: Op<'_>, test: Option<&[String; 3]>) -> Violation {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::shared::oracle;
+    use crate::test_support::oracle;
     use crate::{Checker, Verdict, script};
 
     #[test]

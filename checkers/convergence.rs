@@ -5,8 +5,8 @@ use rustc_hash::FxHashMap;
 use verdict::params::{Param, Takes};
 
 use crate::ident::Ident;
-use crate::shared::property::Property;
-use crate::shared::rules;
+use crate::recovery::rules;
+use crate::registry::property::Property;
 use crate::words::{self, Story};
 use crate::{
     Budget, Declaration, Evidence, Example, Findings, Functions, Metric, Reason, Situation,
@@ -258,7 +258,7 @@ fn explain_divergence(history: &History, a: Op<'_>, b: Op<'_>) -> Findings {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::shared::assertions::*;
+    use crate::test_support::assertions::*;
     use crate::{Checked, Checker, Verdict, script};
 
     fn check_script(text: &str) -> Checked {

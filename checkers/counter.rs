@@ -13,9 +13,9 @@ use rustc_hash::FxHashMap;
 use verdict::params::{self, Param, Takes};
 
 use self::subset_sum::has_subset_sum;
+use crate::collections::elements::{entry_mut, key_index, op_key_id};
 use crate::ident::integer;
-use crate::shared::elements::{entry_mut, key_index, op_key_id};
-use crate::shared::property::Property;
+use crate::registry::property::Property;
 use crate::ties::{self, CLOCK_ERROR, TIES};
 use crate::words::{self, Story};
 use crate::{
@@ -395,7 +395,7 @@ impl BoundedRead<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::shared::assertions::*;
+    use crate::test_support::assertions::*;
     use crate::{Checked, Checker, Verdict, script};
 
     fn check_script(text: &str) -> Checked {

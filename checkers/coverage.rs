@@ -11,8 +11,8 @@ use rustc_hash::{FxHashMap, FxHashSet};
 use verdict::params::{self, Param, Takes};
 
 use crate::ident::Ident;
-use crate::shared::condensed::{condensed, condensed_by_function};
-use crate::shared::property::Property;
+use crate::registry::property::Property;
+use crate::run_records::condensed::{condensed, condensed_by_function};
 use crate::{
     BlindSpot, BlindSpotKind, Budget, Count, Declaration, Evidence, Example, Findings, Functions,
     Metric, Reason, Subject,
@@ -478,7 +478,7 @@ fn describe_restarts(history: &History) -> impl Iterator<Item = BlindSpot> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::shared::assertions::*;
+    use crate::test_support::assertions::*;
     use crate::{Checked, Checker, Verdict, script};
 
     #[test]

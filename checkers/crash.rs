@@ -6,7 +6,7 @@ use history::{EventRef, History, Rule};
 use rustc_hash::FxHashSet;
 use serde_json::Value;
 
-use crate::shared::property::Property;
+use crate::registry::property::Property;
 use crate::words::{self, Story};
 use crate::{
     BlindSpot, BlindSpotKind, Budget, Declaration, Evidence, Example, Findings, Functions, Metric,
@@ -212,7 +212,7 @@ fn explain_crash(history: &History, exit: EventRef<'_>) -> Violation {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::shared::assertions::*;
+    use crate::test_support::assertions::*;
     use crate::{Checked, Checker, Verdict, script};
 
     fn check_script(text: &str) -> Checked {

@@ -3,8 +3,8 @@
 use history::{EventRef, History};
 use verdict::params::{Param, Takes};
 
-use crate::shared::property::Property;
-use crate::shared::rules;
+use crate::recovery::rules;
+use crate::registry::property::Property;
 use crate::words::{self, Story};
 use crate::{
     Budget, Declaration, Evidence, Example, Findings, Functions, Metric, Scope, Subject,
@@ -201,7 +201,7 @@ fn explain_churn(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::shared::assertions::*;
+    use crate::test_support::assertions::*;
     use crate::{Checked, Checker, script};
     use std::fmt::Write as _;
 

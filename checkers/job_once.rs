@@ -4,7 +4,7 @@ use history::{History, NONE, Op, Outcome, ValueRef};
 use rustc_hash::FxHashMap;
 
 use crate::ident::Ident;
-use crate::shared::property::Property;
+use crate::registry::property::Property;
 use crate::words::{self, Story};
 use crate::{
     Budget, Declaration, Evidence, Example, Findings, Functions, Law, Metric, Situation, Subject,
@@ -117,8 +117,8 @@ fn explain_duplicate_run(history: &History, first: Op<'_>, second: Op<'_>) -> Fi
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::shared::assertions::*;
-    use crate::shared::oracle;
+    use crate::test_support::assertions::*;
+    use crate::test_support::oracle;
     use crate::{Checked, Checker, script};
 
     fn check_script(text: &str) -> Checked {

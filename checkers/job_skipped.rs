@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use history::{History, NONE, Op, Outcome};
 
 use crate::job_once::{firing_time, job_name};
-use crate::shared::property::Property;
+use crate::registry::property::Property;
 use crate::words::{self, Story};
 use crate::{
     Budget, Declaration, Evidence, Example, Findings, Functions, Law, Metric, Situation, Subject,
@@ -108,7 +108,7 @@ fn explain_skipped_runs(history: &History, runs: [(i64, Op<'_>); 2], missing: u6
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::shared::oracle;
+    use crate::test_support::oracle;
 
     #[test]
     fn agrees_with_a_brute_force_oracle() {

@@ -11,8 +11,8 @@ use verdict::params::Param;
 
 use self::outages::{LeaseSurvival, SURVIVES_OUTAGES};
 use crate::gravity::{InForce, gravest};
-use crate::shared::claims;
-use crate::shared::property::Property;
+use crate::locks::claims;
+use crate::registry::property::Property;
 use crate::ties::CLOCK_ERROR;
 use crate::words::{self, Story};
 use crate::{

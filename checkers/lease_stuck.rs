@@ -11,10 +11,10 @@ use verdict::params::{Param, Takes};
 
 use crate::actors::{self, Actors};
 use crate::gravity::{Gravity, InForce};
-use crate::shared::claims;
-use crate::shared::progress;
-use crate::shared::property::Property;
-use crate::shared::rules::{self, Rules};
+use crate::locks::claims;
+use crate::recovery::progress;
+use crate::recovery::rules::{self, Rules};
+use crate::registry::property::Property;
 use crate::ties::{self, CLOCK_ERROR, TIES};
 use crate::words::{self, Story};
 use crate::{

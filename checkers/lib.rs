@@ -3,11 +3,20 @@
 //! A checker sees a `History` and a [`Budget`], never a clock, a file or a cluster. It returns
 //! `valid`, `invalid` with a counterexample, or `unknown` with a reason; running out of budget is
 //! `unknown`, never `valid`. [`CHECKERS`] is the list that the command line and the docs show; to
-//! add a checker, add its file here and an entry in `shared/registry.rs`.
+//! add a checker, add its file here and an entry in `registry/list.rs`.
 //!
-//! Each top-level source file except this one is a property. Common code is in `shared/`.
+//! Each top-level source file except this one is a property. Code that several
+//! properties need is in the directories with a `mod.rs`, by subject.
 
-mod shared;
+mod collections;
+mod interpretation;
+mod locks;
+mod recovery;
+mod registers;
+mod registry;
+mod run_records;
+#[cfg(test)]
+mod test_support;
 
 #[doc(hidden)]
 pub mod assertions;
@@ -61,18 +70,19 @@ pub use analysis::unread_keys::unread_writes;
 pub use command::EXECUTE;
 pub use coverage::{BLIND_SPOT, handovers};
 pub use crash::client_crashes;
-pub use shared::anomalies::{register_anomalies, register_violations};
-pub use shared::assumed_reads::ASSUMED_READS;
-pub use shared::autodetect::suited;
+pub use interpretation::assumed_reads::ASSUMED_READS;
+pub use interpretation::autodetect::suited;
+pub use interpretation::hints::mapping_hint;
+pub use interpretation::recheck::{findings_beside, run, run_beside};
+pub use interpretation::vocabulary::functions;
 #[doc(hidden)]
-pub use shared::claims::{MESSAGE, SCRIPT_ENDED};
-pub use shared::condensed::CONDENSED;
-pub use shared::executions::Execution;
-pub use shared::hints::mapping_hint;
-pub use shared::interpretations::{findings_beside, run, run_beside};
-pub use shared::registry::{CHECKERS, declaration, find, needs};
-pub use shared::vocabulary::functions;
-pub use shared::{docs, params, progress, prose, suspicions};
+pub use locks::claims::{MESSAGE, SCRIPT_ENDED};
+pub use recovery::{progress, suspicions};
+pub use registers::anomalies::{register_anomalies, register_violations};
+pub use registry::list::{CHECKERS, declaration, find, needs};
+pub use registry::{docs, params, prose};
+pub use run_records::condensed::CONDENSED;
+pub use run_records::executions::Execution;
 pub use split_brain::rivals::rival_leaders_limit;
 pub use transactions::{Edge as TransactionEdge, Finding as TransactionFinding};
 pub use verdict::actors::{Actors, node as node_of_process};
@@ -89,7 +99,7 @@ pub mod account {
     pub use liveness::params::{ELECTION_TIMEOUT_MIN, ROLE_QUORUMS};
     pub use liveness::{Account, Excuse, Part, Reason};
 
-    pub use crate::shared::rules::{
+    pub use crate::recovery::rules::{
         KeptMajority, accounts, describe_update_outage, is_served, kept_majority,
     };
 }

@@ -415,7 +415,7 @@ fn explain_missing_pattern(node: &str, pattern: &str, own: &[&Log<'_>]) -> Viola
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::shared::assertions::*;
+    use crate::test_support::assertions::*;
     use crate::{Verdict, script};
 
     fn check_with_params(params: &str, text: &str) -> Checked {

@@ -8,8 +8,8 @@ use rustc_hash::{FxHashMap, FxHashSet};
 use verdict::numbers::{NULL, Numbers};
 use verdict::params::{self, Param, Takes};
 
-use crate::shared::elements;
-use crate::shared::property::Property;
+use crate::collections::elements;
+use crate::registry::property::Property;
 use crate::words::{self, Story};
 use crate::{
     Budget, Declaration, Evidence, Example, Findings, Functions, Law, Metric, Reason, Subject,
@@ -402,7 +402,7 @@ impl UnwrittenRead<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::shared::assertions::*;
+    use crate::test_support::assertions::*;
     use crate::{Checked, Checker, script};
 
     fn check_script(text: &str) -> Checked {

@@ -7,9 +7,9 @@ use history::{EventRef, History, Kind};
 use verdict::params::{Param, Takes};
 
 use crate::gravity::{InForce, gravest};
-use crate::shared::claims;
-use crate::shared::property::Property;
-use crate::shared::rules;
+use crate::locks::claims;
+use crate::recovery::rules;
+use crate::registry::property::Property;
 use crate::ties::CLOCK_ERROR;
 use crate::words::{self, Story};
 use crate::{
@@ -290,7 +290,7 @@ fn explain_late_notice(history: &History, late: &LateNotice<'_>) -> Findings {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::shared::assertions::*;
+    use crate::test_support::assertions::*;
     use crate::{Checked, Checker, Reason, Verdict, script};
 
     fn check_script(text: &str) -> Checked {

@@ -9,11 +9,11 @@ use history::{EventRef, History, NONE, Op, Outcome, Rule, ValueRef};
 use rustc_hash::{FxHashMap, FxHashSet};
 use verdict::params;
 
+use crate::collections::elements::{self, event_index};
+use crate::collections::sets::{Removals, Sets, last_read_per_node};
 use crate::ident::Ident;
-use crate::shared::elements::{self, event_index};
-use crate::shared::property::Property;
-use crate::shared::rules;
-use crate::shared::sets::{Removals, Sets, last_read_per_node};
+use crate::recovery::rules;
+use crate::registry::property::Property;
 use crate::ties::{self, CLOCK_ERROR, TIES, Ties};
 use crate::words::{self, Story};
 use crate::{

@@ -16,8 +16,8 @@ mod replicas;
 use history::{History, Rule};
 use verdict::params;
 
-use crate::shared::deliveries::DELIVERY;
-use crate::shared::property::Property;
+use crate::collections::deliveries::DELIVERY;
+use crate::registry::property::Property;
 use crate::words::counted;
 use crate::{
     Budget, Declaration, Evidence, Example, Findings, Functions, Law, Metric, Reason, Situation,
@@ -243,8 +243,8 @@ mod tests {
     use history::Op;
 
     use super::*;
-    use crate::shared::assertions::*;
-    use crate::shared::oracle;
+    use crate::test_support::assertions::*;
+    use crate::test_support::oracle;
     use crate::{Checked, Checker, Verdict, script};
 
     fn check_script(text: &str) -> Checked {

@@ -13,8 +13,8 @@ use rustc_hash::FxHashMap;
 use verdict::params::{Param, Takes};
 
 use crate::ident::integer;
-use crate::shared::constraints::{Before, Constraints};
-use crate::shared::property::Property;
+use crate::registers::constraints::{Before, Constraints};
+use crate::registry::property::Property;
 use crate::words::{self, Story};
 use crate::{
     Budget, Declaration, Evidence, Example, Findings, Functions, Law, Metric, Reason, Subject,
@@ -279,8 +279,8 @@ mod tests {
     use super::*;
     use crate::Checked;
     use crate::script;
-    use crate::shared::assertions::*;
-    use crate::shared::oracle;
+    use crate::test_support::assertions::*;
+    use crate::test_support::oracle;
 
     fn check_script(text: &str) -> Checked {
         let history = script::history("counters", text);

@@ -2,8 +2,8 @@
 
 use history::History;
 
-use crate::shared::property::Property;
-use crate::shared::sessions::{self, Guarantee};
+use crate::registers::sessions::{self, Guarantee};
+use crate::registry::property::Property;
 use crate::{Budget, Declaration, Example, Findings, Functions, Law, Situation, Violation};
 
 pub(crate) static MONOTONIC_READS: Property = Property {
@@ -50,7 +50,7 @@ fn violations(history: &History, budget: &Budget) -> Vec<Violation> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::shared::assertions::*;
+    use crate::test_support::assertions::*;
     use crate::{Checked, Checker, script};
 
     fn check_script(text: &str) -> Checked {

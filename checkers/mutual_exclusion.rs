@@ -13,8 +13,8 @@ use history::{History, NONE, Op, ValueRef};
 use rustc_hash::FxHashMap;
 
 use crate::gravity::{Gravity, InForce};
-use crate::shared::claims;
-use crate::shared::property::Property;
+use crate::locks::claims;
+use crate::registry::property::Property;
 use crate::ties::CLOCK_ERROR;
 use crate::words::{self, Story};
 use crate::{
@@ -426,7 +426,7 @@ fn explain_violation(
 mod tests {
     use super::*;
     use crate::Checked;
-    use crate::shared::assertions::*;
+    use crate::test_support::assertions::*;
     use crate::{Checker, script};
 
     fn check_script(text: &str) -> Checked {

@@ -6,9 +6,9 @@
 use history::{History, Kind, NONE};
 use verdict::params;
 
-use crate::shared::deliveries::{self, Anomaly, DELIVERY, DeliveryGuarantees, FUNCTIONS};
-use crate::shared::elements::{self, Elements};
-use crate::shared::property::Property;
+use crate::collections::deliveries::{self, Anomaly, DELIVERY, DeliveryGuarantees, FUNCTIONS};
+use crate::collections::elements::{self, Elements};
+use crate::registry::property::Property;
 use crate::ties::{self, CLOCK_ERROR, TIES};
 use crate::words::{self, Story};
 use crate::{
@@ -190,7 +190,7 @@ fn format_occurrence_count(number: u32) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::shared::assertions::*;
+    use crate::test_support::assertions::*;
     use crate::{Checked, Checker, script};
 
     fn check_script(text: &str) -> Checked {

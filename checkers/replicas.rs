@@ -9,7 +9,7 @@ use history::{EventRef, History};
 
 pub use self::lag::lagging_replicas;
 use self::replica::{IDLE_NS, Replica, answers, group_of, number};
-use crate::shared::property::Property;
+use crate::registry::property::Property;
 use crate::words::{self, Story};
 use crate::{
     BlindSpot, BlindSpotKind, Budget, Declaration, Evidence, Example, Findings, Functions, Metric,
@@ -285,8 +285,8 @@ mod tests {
 
     use super::*;
     use crate::Checked;
-    use crate::shared::assertions::*;
-    use crate::shared::oracle;
+    use crate::test_support::assertions::*;
+    use crate::test_support::oracle;
     use crate::{Checker, Verdict, script};
 
     const LONG_NS: u64 = 10_000_000_000;

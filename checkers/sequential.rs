@@ -9,10 +9,10 @@ use history::History;
 use verdict::params::{Param, Takes};
 
 use crate::linearizable::Linearizable;
-use crate::shared::causality::{self, Level, Sessions};
-use crate::shared::property::Property;
-use crate::shared::registers::{self, Registers};
-use crate::shared::sessions;
+use crate::registers::accesses::{self, Registers};
+use crate::registers::causality::{self, Level, Sessions};
+use crate::registers::sessions;
+use crate::registry::property::Property;
 use crate::shrink::ddmin;
 use crate::words::{self, ROWS_MAX, Story};
 use crate::{
@@ -63,7 +63,7 @@ pub(crate) static SEQUENTIAL: Property = Property {
     declaration: Declaration::reading(Functions::REGISTERS).needing(&[Situation::IsolatedRead]),
     params: &[
         SCOPE,
-        registers::SESSIONS,
+        accesses::SESSIONS,
         verdict::params::INITIAL,
         verdict::params::STARTS_EMPTY,
         verdict::params::READS,
@@ -315,7 +315,7 @@ mod tests {
     use super::*;
     use crate::Checked;
     use crate::script;
-    use crate::shared::assertions::*;
+    use crate::test_support::assertions::*;
 
     fn check_script(text: &str) -> Checked {
         SEQUENTIAL.check(&script::history("register", text), &Budget::unlimited())

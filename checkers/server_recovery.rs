@@ -2,8 +2,8 @@
 
 use history::History;
 
-use crate::shared::property::Property;
-use crate::shared::suspicions::unready_servers;
+use crate::recovery::suspicions::unready_servers;
+use crate::registry::property::Property;
 use crate::{
     Budget, Declaration, Evidence, Example, Findings, Functions, Metric, Scope, Violation,
 };
@@ -62,7 +62,7 @@ fn violations(history: &History, _budget: &Budget) -> Vec<Violation> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::shared::oracle;
+    use crate::test_support::oracle;
 
     #[test]
     fn agrees_with_a_brute_force_oracle() {

@@ -8,9 +8,9 @@ use history::{EventRef, History, NONE, Op, Outcome};
 use rustc_hash::FxHashMap;
 use verdict::params::{self, Param, Takes};
 
-use crate::shared::elements::entry_mut;
-use crate::shared::property::Property;
-use crate::shared::sets::{Removals, Sets, last_read_per_node};
+use crate::collections::elements::entry_mut;
+use crate::collections::sets::{Removals, Sets, last_read_per_node};
+use crate::registry::property::Property;
 use crate::ties::{self, CLOCK_ERROR, TIES, Ties};
 use crate::words::{self, Story};
 use crate::{
@@ -578,7 +578,7 @@ impl MissingElement<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::shared::assertions::*;
+    use crate::test_support::assertions::*;
     use crate::{Checked, Checker, Verdict, script};
 
     fn check_script(text: &str) -> Checked {

@@ -20,7 +20,7 @@ use verdict::params::{Param, Takes};
 use self::rivals::ClaimOverlaps;
 use self::term_regression::TermRegression;
 use crate::ident::Ident;
-use crate::shared::property::Property;
+use crate::registry::property::Property;
 use crate::words::{self, Story};
 use crate::{
     Budget, Count, Declaration, Evidence, Example, Findings, Functions, Law, Metric, Reason, Scope,

@@ -19,7 +19,7 @@ use self::fencing::{FENCING, TokenKinds};
 use self::sequence::Sequences;
 use self::writes::{StaleWrite, Writes};
 use crate::gravity::{InForce, gravest};
-use crate::shared::property::Property;
+use crate::registry::property::Property;
 use crate::ties::{self, CLOCK_ERROR, TIES, Ties};
 use crate::words::{self, Story};
 use crate::{

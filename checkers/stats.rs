@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 use history::{History, Outcome};
 use verdict::params::{Param, Takes};
 
-use crate::shared::condensed::condensed_by_function;
-use crate::shared::property::Property;
+use crate::registry::property::Property;
+use crate::run_records::condensed::condensed_by_function;
 use crate::{
     Budget, Count, Declaration, Evidence, Example, Findings, Functions, Metric, Reason, Scope,
 };
@@ -115,7 +115,7 @@ fn describe_shortfalls(history: &History, by_function: &BTreeMap<&str, [u64; 3]>
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::shared::assertions::*;
+    use crate::test_support::assertions::*;
     use crate::{Checked, Checker, Verdict, script};
 
     fn check_with_params(params: &str) -> Checked {

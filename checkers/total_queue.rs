@@ -5,9 +5,9 @@
 use history::{EventRef, History, Kind, NONE, Op, Outcome};
 use verdict::params;
 
-use crate::shared::deliveries::{self, Anomaly, DELIVERY, DeliveryGuarantees, FUNCTIONS};
-use crate::shared::elements::{self, Elements};
-use crate::shared::property::Property;
+use crate::collections::deliveries::{self, Anomaly, DELIVERY, DeliveryGuarantees, FUNCTIONS};
+use crate::collections::elements::{self, Elements};
+use crate::registry::property::Property;
 use crate::ties::{self, CLOCK_ERROR, TIES};
 use crate::words::{self, Story};
 use crate::{
@@ -398,7 +398,7 @@ fn explain_loss(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::shared::assertions::*;
+    use crate::test_support::assertions::*;
     use crate::{Checked, Checker, script};
 
     fn check_script(text: &str) -> Checked {

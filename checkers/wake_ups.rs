@@ -6,7 +6,7 @@ use history::{EventRef, History, NONE, Op};
 use verdict::params::{Param, Takes};
 
 use crate::actors::{Actors, THREADS};
-use crate::shared::property::Property;
+use crate::registry::property::Property;
 use crate::words::{self, Story};
 use crate::{
     Budget, Declaration, Evidence, Example, Findings, Functions, Law, Metric, Reason, Subject,
@@ -135,7 +135,7 @@ fn explain_excess_wake_ups(token: i64, woken: &[EventRef<'_>], limit: u64) -> Fi
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::shared::oracle;
+    use crate::test_support::oracle;
     use crate::{Checker, Verdict, script};
 
     #[test]

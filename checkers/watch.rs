@@ -19,7 +19,7 @@ mod writes;
 use history::{History, Rule};
 use verdict::params::{Param, Takes};
 
-use crate::shared::property::Property;
+use crate::registry::property::Property;
 use crate::words::{self, Story};
 use crate::{
     Budget, Declaration, Evidence, Example, Findings, Functions, Law, Metric, Reason, Subject,

@@ -2,9 +2,9 @@
 
 use history::History;
 
-use crate::shared::property::Property;
-use crate::shared::registers;
-use crate::shared::sessions::{self, Guarantee};
+use crate::registers::accesses;
+use crate::registers::sessions::{self, Guarantee};
+use crate::registry::property::Property;
 use crate::{Budget, Declaration, Example, Findings, Functions, Law, Situation, Violation};
 
 pub(crate) static WRITES_FOLLOW_READS: Property = Property {
@@ -21,7 +21,7 @@ pub(crate) static WRITES_FOLLOW_READS: Property = Property {
      Guarantees for Weakly Consistent Replicated Data (1994); Viotti and Vukolic, Consistency \
      in Non-Transactional Distributed Storage Systems (2016).",
     declaration: Declaration::reading(Functions::REGISTERS).needing(&[Situation::IsolatedRead]),
-    params: registers::PARAMS,
+    params: accesses::PARAMS,
     counts: sessions::COUNTS,
     evidence: sessions::EVIDENCE,
     example: Example {
@@ -52,7 +52,7 @@ fn violations(history: &History, budget: &Budget) -> Vec<Violation> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::shared::assertions::*;
+    use crate::test_support::assertions::*;
     use crate::{Checked, Checker, script};
 
     fn check_script(text: &str) -> Checked {

@@ -2,7 +2,7 @@
 
 use crate::Checked;
 use crate::availability::AVAILABILITY;
-use crate::shared::assertions::*;
+use crate::test_support::assertions::*;
 use crate::{Budget, Checker, script};
 use crate::{Reason, Verdict};
 

@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use super::*;
-use crate::shared::assertions::*;
+use crate::test_support::assertions::*;
 use crate::{Budget, Checked, Checker, Verdict, script};
 
 fn check_script(text: &str) -> Checked {

@@ -10,7 +10,7 @@ use history::{EventRef, History, Kind, MemberRead, Op, Outcome, Rule};
 use rustc_hash::FxHashSet;
 
 use crate::ident::integer_at;
-use crate::shared::rules;
+use crate::recovery::rules;
 use crate::words::{self, Story};
 use crate::{Findings, Reason, Subject, ViolationKind};
 use analysis::host_problems::workload_stop_event;

@@ -306,7 +306,7 @@ impl<'a, 'h> OutageAnalysis<'a, 'h> {
 #[cfg(test)]
 mod tests {
     use crate::lease_early::LEASE_EARLY;
-    use crate::shared::assertions::*;
+    use crate::test_support::assertions::*;
     use crate::{Budget, Checked, Checker, Verdict, script};
 
     const LOST: &str = r#"

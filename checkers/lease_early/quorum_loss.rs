@@ -7,7 +7,7 @@
 use history::{History, Kind, Meaning, is_grant};
 use rustc_hash::FxHashMap;
 
-use crate::shared::rules::Rules;
+use crate::recovery::rules::Rules;
 use analysis::leaders::views;
 use analysis::membership::Membership;
 use analysis::spans::{Spans, complement, join};

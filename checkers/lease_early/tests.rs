@@ -1,7 +1,7 @@
 //! Tests of ordinary lease deadlines.
 
 use super::*;
-use crate::shared::assertions::*;
+use crate::test_support::assertions::*;
 use crate::{Checked, Checker, script};
 
 fn check_script(text: &str) -> Checked {

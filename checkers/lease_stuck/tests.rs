@@ -1,7 +1,7 @@
 //! Small histories with known verdicts for `lease-stuck`.
 
 use super::*;
-use crate::shared::assertions::*;
+use crate::test_support::assertions::*;
 use crate::{Checked, Checker, Verdict, script};
 
 fn check_script(text: &str) -> Checked {

@@ -1,7 +1,7 @@
 //! Lost and unexpected values in small histories.
 
 use super::*;
-use crate::shared::assertions::*;
+use crate::test_support::assertions::*;
 use crate::{Checked, Checker, Verdict, script};
 
 fn check_script(text: &str) -> Checked {

@@ -4,7 +4,7 @@ use history::{EventRef, History, Op, Outcome, ValueRef};
 use rustc_hash::FxHashMap;
 
 use super::log::{Anomaly, Logs};
-use crate::shared::elements;
+use crate::collections::elements;
 use analysis::log_operations::{
     FUNCTIONS, LogOp, TRANSACTIONS, polled_messages, polls_subscription, sends_and_polls,
 };

@@ -83,7 +83,7 @@ fn writers_by_reader<'h>(txns: &[Op<'h>], logs: &mut Logs<'h>) -> Vec<Vec<(usize
 #[cfg(test)]
 mod tests {
     use super::super::MESSAGE_LOG;
-    use crate::shared::assertions::*;
+    use crate::test_support::assertions::*;
     use crate::{Budget, script};
 
     const RING: &str = r#"

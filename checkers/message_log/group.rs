@@ -100,7 +100,7 @@ fn record_consumption<'h>(
 #[cfg(test)]
 mod tests {
     use super::super::MESSAGE_LOG;
-    use crate::shared::assertions::*;
+    use crate::test_support::assertions::*;
     use crate::{Budget, Checked, Checker, script};
 
     /// C and D share the log, and E reads all of it on its own.

@@ -7,7 +7,7 @@ use rustc_hash::FxHashMap;
 use verdict::numbers::Numbers;
 use verdict::params;
 
-use crate::shared::deliveries::DELIVERY;
+use crate::collections::deliveries::DELIVERY;
 use analysis::log_operations::{
     FUNCTIONS, ISOLATION, LogOp, OFFSETS, TRANSACTIONS, polled_messages, sends_and_polls,
 };

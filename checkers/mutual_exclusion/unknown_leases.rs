@@ -157,7 +157,7 @@ fn explain(
 #[cfg(test)]
 mod tests {
     use super::super::MUTUAL_EXCLUSION;
-    use crate::shared::assertions::*;
+    use crate::test_support::assertions::*;
     use crate::{Budget, Checked, Checker, script};
 
     const RELEASE: &str = "6000-6001 0 release L null -> null";

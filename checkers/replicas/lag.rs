@@ -6,7 +6,7 @@ use crate::Subject;
 use history::{EventRef, History, ValueRef};
 
 use super::replica::{IDLE_NS, Replica, STALLED, answers, early_answer, group_of};
-use crate::shared::rules::Rules;
+use crate::recovery::rules::Rules;
 use crate::words;
 use analysis::damaged_nodes::DamagedNodes;
 use liveness::suspicion::{Experiment, Suspicion, Symptom, story_of};

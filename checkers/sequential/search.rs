@@ -14,9 +14,9 @@
 use history::{EventRef, History};
 use rustc_hash::FxHashSet;
 
-use crate::shared::causality::{Link, Sessions};
-use crate::shared::constraints::Constraints;
-use crate::shared::registers::{INITIAL, Registers};
+use crate::registers::accesses::{INITIAL, Registers};
+use crate::registers::causality::{Link, Sessions};
+use crate::registers::constraints::Constraints;
 use crate::{Budget, Exhausted};
 
 /// One read, write or cas of a session.

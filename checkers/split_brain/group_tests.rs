@@ -1,6 +1,6 @@
 //! Leaders and terms of different consensus groups are unrelated.
 
-use crate::shared::assertions::*;
+use crate::test_support::assertions::*;
 use crate::{Budget, Checked, Verdict, script};
 use analysis::leaders::Leaders;
 

@@ -4,7 +4,7 @@ use history::{Event, Kind, Process};
 use serde_json::Value;
 
 use super::*;
-use crate::shared::assertions::*;
+use crate::test_support::assertions::*;
 use crate::{Checked, Checker, Verdict, script};
 use analysis::leaders::MALFORMED_STATUS;
 

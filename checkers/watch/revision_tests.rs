@@ -1,7 +1,7 @@
 //! Tests of reads at old revisions, and of the uniqueness of revisions.
 
 use super::*;
-use crate::shared::assertions::*;
+use crate::test_support::assertions::*;
 use crate::{Checked, Checker, script};
 
 const WRITES: &str = r#"1-2 p write a 1 -> {"revision":10}

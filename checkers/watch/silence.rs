@@ -8,7 +8,7 @@ use verdict::params::{Param, Takes};
 use super::end_marker::{ends_watch, last_revision};
 use super::missed_write::kind_of_write;
 use crate::ident::integer_at;
-use crate::shared::rules::Rules;
+use crate::recovery::rules::Rules;
 use crate::words::{self, Story};
 use crate::{Subject, Violation, ViolationKind};
 use analysis::damaged_nodes::DamagedNodes;
@@ -169,7 +169,7 @@ fn was_partitioned(history: &History, watch: &Watch<'_>) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::shared::assertions::{assert_inconclusive, assert_invalid};
+    use crate::test_support::assertions::{assert_inconclusive, assert_invalid};
     use crate::watch::WATCH;
     use crate::{Budget, Checker, script};
 

@@ -1,7 +1,7 @@
 //! A valid and an invalid stream for each watch guarantee.
 
 use super::*;
-use crate::shared::assertions::*;
+use crate::test_support::assertions::*;
 use crate::{Checked, Checker, Verdict, script};
 
 fn check_script(text: &str) -> Checked {

@@ -46,7 +46,7 @@ fn defined_checkers(text: &str) -> Vec<String> {
 
 #[test]
 fn every_defined_checker_is_registered() {
-    let directories = [".", "shared", "linearizable", "transactions"];
+    let directories = [".", "registry", "linearizable", "transactions"];
     let files = directories.into_iter().flat_map(read_rust_sources);
     let mut defined: Vec<String> = files
         .flat_map(|(_, text)| defined_checkers(&text))
@@ -66,7 +66,7 @@ fn every_top_level_file_defines_the_checker_of_its_name() {
         assert_eq!(
             defined_checkers(&text),
             [stem.replace('_', "-")],
-            "{stem}.rs must define exactly that checker; helpers belong in shared/"
+            "{stem}.rs must define exactly that checker; helpers belong in a directory"
         );
     }
 }

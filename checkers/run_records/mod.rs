@@ -1,0 +1,4 @@
+//! What a run records for the checkers beside its operations.
+
+pub(crate) mod condensed;
+pub(crate) mod executions;
