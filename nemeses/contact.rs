@@ -60,9 +60,9 @@ impl Contact {
                 },
             },
             (_, Some(Action::Message(_))) => {
-                Contact::Direct("its message is one of the client's own")
+                Contact::Direct("the fault acts on a real message of the client")
             }
-            (_, Some(Action::Park)) => Contact::Direct("its goroutine is one of the program's own"),
+            (_, Some(Action::Park)) => Contact::Direct("the fault delays a real goroutine"),
             (_, Some(Action::Names(_))) => Contact::Reported {
                 fact: "lookups",
                 unit: "lookups",
@@ -84,22 +84,22 @@ impl Contact {
                 remedy: "target nodes that send requests on lasting connections, check `port`, or raise `for`",
             },
             (Effect::Frozen | Effect::Ended { .. }, _) => {
-                Contact::Direct("it stops the processes themselves")
+                Contact::Direct("the fault stops the system's own processes")
             }
             (Effect::MachineClockMoved { .. }, _) => {
                 Contact::Direct("every program on the host reads the changed clock")
             }
-            _ => Contact::Direct("its verification examines the system itself"),
+            _ => Contact::Direct("verification examines the system itself"),
         }
     }
 
-    /// Describes the counting method in one sentence, for `docs/reference/faults.md`.
+    /// Describes the counting method in a phrase, for `docs/reference/faults.md`.
     pub(crate) fn describe(self) -> String {
         match self {
-            Contact::Packets => "Counts the system's packets.".to_owned(),
-            Contact::ClockReads => "Counts wall-clock reads.".to_owned(),
-            Contact::Reported { unit, .. } => format!("Counts the system's {unit}."),
-            Contact::Direct(why) => format!("Nothing is counted: {why}."),
+            Contact::Packets => "the system's packets".to_owned(),
+            Contact::ClockReads => "the system's wall-clock reads".to_owned(),
+            Contact::Reported { unit, .. } => format!("the system's {unit}"),
+            Contact::Direct(why) => format!("no count is needed, because {why}"),
         }
     }
 }

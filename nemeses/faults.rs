@@ -85,7 +85,9 @@ pub(crate) const WAIT: Param = Param {
         least: "0s",
         most: "1h",
     },
-    about: "how long to wait for a target that matches nothing yet, such as a leader or a holder; time in which another fault explains their absence does not count",
+    about: "how long to wait if no node matches the target yet, such as a leader during an \
+        election. The wait for a leader or holder does not run out while another fault is \
+        active or has just ended",
 };
 
 /// Alternative fault names, as (alias, canonical name).

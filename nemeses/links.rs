@@ -20,14 +20,15 @@ use crate::target::{LinkTarget, NodeTarget, Roster, Target};
 pub(crate) const NODE: Param = Param {
     name: "node",
     kind: ParamKind::Text(""),
-    about: "the central server of the shapes isolate, bridge, partial, one-way and hub; \
-            empty for the leader, or for any server with bridge and a follower with hub",
+    about: "the central server of the shapes `isolate`, `bridge`, `partial`, `one-way` and \
+        `hub`. If empty, it is any server for `bridge`, a follower for `hub`, and \
+        otherwise the leader",
 };
 
 pub(crate) const DIRECTION: Param = Param {
     name: "direction",
     kind: ParamKind::Choice(&["to", "from"]),
-    about: "whether one-way affects traffic to or from the node",
+    about: "whether the shape `one-way` affects traffic to or from `node`",
 };
 
 pub(crate) const CLIENTS: Param = Param {
@@ -40,8 +41,8 @@ pub(crate) const PORT: Param = Param {
     name: "port",
     kind: ParamKind::Text(""),
     about: "affects only TCP and UDP traffic between nodes from or to these ports, such as \
-            \"2379,2380\" (at most 8); empty for all traffic. Each port is probed, and another \
-            port must be unaffected",
+        \"2379,2380\" (at most 8); empty for all traffic. schism verifies the fault on \
+        each listed port, and checks that an unlisted port still works",
 };
 
 /// How long flapping links stay cut. The minimum leaves time to verify each change.

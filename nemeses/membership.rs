@@ -12,10 +12,8 @@ use crate::fault::Injection;
 use crate::strike::Strike;
 
 pub(crate) const EVIDENCE: &str = "\
-    Runs the system's [membership hooks](systems.md#membership). The `list` hook must report \
-    the expected members after injection, before healing and after it. A node always joins \
-    without data, and is read before it is removed. \
-    The event field `members` lists the new membership.";
+    [Membership changes](#membership-changes) describes what this fault needs from the system, \
+    and how it is verified.";
 
 /// The usual duration of one membership change and its reversal.
 pub(crate) const CHANGE_OVERHEAD: Duration = Duration::from_secs(8);

@@ -214,7 +214,7 @@ pub(crate) static SHAPES: [(&str, Shape, &str); 8] = [
     (
         "hub",
         Shape::Hub,
-        "every server reaches only one (`node`, by default a follower), which reaches all",
+        "one server (`node`, by default a follower) reaches all others, and they reach only it",
     ),
 ];
 
@@ -228,7 +228,7 @@ pub(crate) static ROLE_DOCS: [(&str, &str); 17] = [
     ("followers", "all servers except the leader"),
     (
         "`leader of s1`, `follower of s1`",
-        "the same within the [consensus group](systems.md#consensus-groups) `s1`",
+        "the leader, or a follower, of the [consensus group](systems.md#consensus-groups) `s1`",
     ),
     ("one", "any one server"),
     ("minority", "the largest minority of servers"),
@@ -236,7 +236,7 @@ pub(crate) static ROLE_DOCS: [(&str, &str); 17] = [
     ("all", "all servers"),
     (
         "holder",
-        "a client node that holds a lock, preferably one that another client is waiting for; the fault begins as it starts a write. In an observed application, the node that most recently took the lock",
+        "a client node that holds a lock, preferably one that another client is waiting for; the fault begins as the holder starts a write. In an [observed application](applications.md), the node that most recently took the lock",
     ),
     (
         "waiter",
@@ -244,13 +244,13 @@ pub(crate) static ROLE_DOCS: [(&str, &str); 17] = [
     ),
     (
         "vault",
-        "the protected resource; a network fault separates it from the clients",
+        "the protected resource, the store that lock holders write to; a network fault separates it from the clients",
     ),
     ("clients", "all client nodes"),
     ("`one of clients`", "any one client node"),
     (
         "trigger",
-        "with `on`: the new leader, the client that got the lock, the server that wrote the log line, or the nodes of the other fault",
+        "the node of the event that [triggered](#triggers) the fault: the new leader, the client that got the lock, the server that wrote the log line, or the nodes of the fault that started or ended",
     ),
     (
         "`db`, `one of db`, `minority of db`, `majority of db`",

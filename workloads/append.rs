@@ -8,11 +8,12 @@ use crate::clients;
 use crate::spec::WorkloadSpec;
 use crate::transactions::{self, PARAMS, TXN};
 
-const DETAILS: &str = r#"| f | value of the invocation | value when ok |
+const DETAILS: &str = r#"| function | value of the invocation | value when ok |
 |---|---|---|
 | `txn` | steps `["append", key, v]` and `["r", key, null]` | the same, with each read's list, or null for an absent key |
 
-See [transactions](transactions.md).
+The [guide to transactions](transactions.md) explains how to choose the isolation level that is
+checked.
 "#;
 
 pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {

@@ -33,12 +33,13 @@ const PARAMS: &[Param] = &[
     },
 ];
 
-const DETAILS: &str = r#"| f | value of the invocation | value when ok |
+const DETAILS: &str = r#"| function | value of the invocation | value when ok |
 |---|---|---|
 | `transfer` | `{"from": "a0", "to": "a1", "amount": 3}` | the same |
 | `read` | null | `{"a0": 17, "a1": 23, ...}` |
 
-After healing, the balances are read through every server. See [transactions](transactions.md).
+After the faults are healed, all balances are read through every server. See the
+[guide to transactions](transactions.md).
 "#;
 
 pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {

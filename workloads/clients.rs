@@ -10,13 +10,15 @@ use crate::workload::{Placement, Setup};
 pub(crate) const CLIENTS: Param = Param {
     name: "clients",
     kind: int_param_kind(3, 1..=100),
-    about: "client nodes, each with one client process; a suite raises the default so that every server and lock has enough",
+    about: "the number of client nodes, each running one client process; the default is raised \
+        if more are needed to cover every server and lock",
 };
 
 pub(crate) const PROCESSES: Param = Param {
     name: "processes",
     kind: int_param_kind(2, 1..=1_000),
-    about: "logical processes on each client node; a suite raises the default so that every server has enough",
+    about: "the number of threads on each client node; the default is raised if more are \
+        needed to cover every server",
 };
 
 /// The `route` parameter, defaulting to one fixed server per thread.

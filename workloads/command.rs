@@ -6,11 +6,15 @@ use crate::observed;
 use crate::spec::WorkloadSpec;
 use crate::workload::{COMMAND, Placement};
 
+const DETAILS: &str = r#"A test that sets the suite key `command`, such as `command = "pytest tests/"`, uses this workload.
+Your command generates the load, so the system's client program needs to implement only the function
+`status`. See [your own tests](own-tests.md).
+"#;
+
 pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {
     name: COMMAND,
     about: "Repeats a command of yours, such as a test suite, under faults; a failure is a violation.",
-    details: "The workload of every cell that has `command`. The client program needs only \
-        `status`. See [own tests](own-tests.md).\n",
+    details: DETAILS,
     declaration: |_| Declaration {
         min_ok: Some(1),
         ..Declaration::default()

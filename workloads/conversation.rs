@@ -58,7 +58,8 @@ const PARAMS: &[Param] = &[
     Param {
         name: "variant",
         kind: ParamKind::Text(""),
-        about: "one of the ways of use that the client declares; empty for its first",
+        about: "which of the usage variants that the client program declares to test; empty \
+            for the first",
     },
     Param {
         name: "persistent",
@@ -73,8 +74,13 @@ const PARAMS: &[Param] = &[
 ];
 
 const DETAILS: &str = "\
-`schism sweep` runs this workload once for each step and fault. The subject is on `c1`, and its rivals are on `c2`. Each first takes a lock
-of its own, to open its connections. The run ends with the script, and has no protected resource.
+[`schism sweep`](sweep.md) runs this workload many times, once for each combination of a fault and a
+step (one request or reply of the lock client). Each run follows a short script, and ends when the
+script does. Nothing is written to a protected resource: only the lock itself is checked.
+
+The client under test runs on the node `c1`. Its *rivals*, the clients that compete with it for the
+lock, run on `c2`. Before the script begins, each client acquires and releases a private lock, so
+that its connections are already open. The parameter `script` selects what `c1` then does:
 
 | script | what c1 does |
 |---|---|
@@ -84,13 +90,19 @@ of its own, to open its connections. The run ends with the script, and has no pr
 | `waits-long` | waits for two leases, and then holds the lock for more than one |
 | `contended` | is refused without waiting, while a second rival keeps trying for two leases |
 
-The rivals compete from the start of a fault. After an error c1 stays alive and idle, except that it repeats a release whose outcome is
-unknown. Afterwards a rival must get the lock, and c1 must get it again and keep it for more than a lease.
+As soon as a fault begins, the rivals try to get the lock. If one of its calls fails, `c1` stays
+alive but does not retry, so that a lock that it left behind by mistake is noticed. `c1` repeats
+only a `release` with an unknown outcome and, with `persistent = true`, its `acquire`.
+
+After the fault is healed, the lock must still be usable. First a rival must be able to acquire it.
+Then `c1` must be able to acquire it again, and keep it for longer than one lease.
 ";
 
 pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {
     name: CONVERSATION,
-    about: "One client takes, holds and releases a lock once, under a fault at one step; detects two holders, orphaned locks and late signals of a loss.",
+    about: "One client acquires, holds and releases a lock once, while a fault hits one of its \
+        messages; detects two holders, orphaned locks, and a holder that is told too late \
+        of losing its lock.",
     details: DETAILS,
     params: PARAMS,
     validate: |_| Ok(()),

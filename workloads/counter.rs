@@ -35,12 +35,13 @@ const PARAMS: &[Param] = &[
 ];
 
 const DETAILS: &str = "\
-| f | value of the invocation | value when ok |
+| function | value of the invocation | value when ok |
 |---|---|---|
 | `add` | n, from 1 to 9 | n |
 | `read` | null | the sum of all increments |
 
-After healing, the counter is read, with up to twenty attempts, and then through every server.
+After the faults are healed, the counter is read through any server, with up to twenty attempts. It
+is then read through each server in turn.
 ";
 
 pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {

@@ -7,18 +7,32 @@ use params::{Param, Params};
 use crate::WORKLOADS;
 use crate::workload::Workload;
 
+const INTRODUCTION: &str = r#"<!-- Generated from the registry in `workloads/lib.rs` by `schism docs --write docs`. -->
+
+# Workloads
+
+A workload chooses the operations that clients send during a test. Select one with the suite key
+`workload`, and set its parameters with `workload-params`.
+
+Each section below names the [checkers](checkers.md) that judge its workload. In addition, every run
+is checked for server crashes (`crash`) and for forbidden lines in the servers' logs
+(`log-pattern`). Every workload that has clients is also checked for `availability`.
+
+Operations are sent by client *threads*, each of which has one operation in progress at a time. The
+number of threads is the parameter `clients` (client nodes) times `processes` (threads on each
+node). The parameter `route` decides which server a thread talks to:
+
+- With `route = "fixed"`, each thread always uses the same server: with n servers, thread i uses
+  server i mod n. Both sides of a partition then get requests, and the availability of each server
+  can be measured. A follower that does not forward requests to the leader rejects those of its
+  threads.
+- With `route = "any"`, the client program chooses the server, and may follow the leader. A lock
+  holder can then keep renewing its lease when one server fails.
+"#;
+
 /// The list of workloads as a Markdown page.
 pub fn markdown() -> String {
-    let mut page = String::from(
-        "# Workloads\n\nClient operations. Generated from the registry in `workloads/lib.rs` \
-         by `schism docs --write docs`.\n\nEvery run is also checked for `crash` and \
-         `log-pattern`: processes are monitored and server logs scanned. Every workload with \
-         clients is checked for `availability`.\n\n\
-         With `route = \"fixed\"`, thread i uses only server i mod n. That exercises both sides of a \
-         partition and measures each server's availability; followers that do not forward reject \
-         requests. With `\"any\"`, the client chooses the server and may follow the leader, so a \
-         lease survives the loss of one server.\n",
-    );
+    let mut page = String::from(INTRODUCTION);
     for (index, workload) in WORKLOADS.iter().enumerate() {
         push_workload_section(&mut page, *workload, &WORKLOADS[..index]);
     }
@@ -45,7 +59,9 @@ fn push_workload_section(page: &mut String, workload: &dyn Workload, earlier: &[
         workload.about()
     ));
     line(format!(
-        "Functions: {}. Checked for: {}.\n",
+        "| with default parameters | |\n|---|---|\n\
+         | [functions](client-protocol.md#functions) that it calls | {} |\n\
+         | [checkers](checkers.md) | {} |\n",
         if functions.is_empty() {
             "none".to_owned()
         } else {
@@ -59,7 +75,8 @@ fn push_workload_section(page: &mut String, workload: &dyn Workload, earlier: &[
         .find(|other| format_details_and_params(**other) == details)
     {
         Some(other) => line(format!(
-            "Its operations and parameters are those of [{0}](#{0}).",
+            "`{0}` has the same operations and parameters as [{1}](#{1}).",
+            workload.name(),
             other.name()
         )),
         None => line(details),

@@ -48,23 +48,29 @@ fn holder_params(params: &Params) -> Params {
     settings::with_holder_defaults(params, &json!({"holder": "fenced", "get-ratio": 0.0}))
 }
 
-const DETAILS: &str = "\
-The leader of `H0` works like a `fenced` holder in `lock`, resigns, and queues again. The other
-candidates do not poll: after a refused `acquire`, they call `wait` until their watch fires.
+const DETAILS: &str = r#"The candidates form a queue for the election `H0`, and the first in the queue is the leader. The
+leader writes with a fencing token, like a `fenced` holder in the
+[`lock` workload](workloads.md#lock). It then resigns, and joins the queue again.
 
-| f | value of the invocation | result |
+The other candidates do not poll. When a candidate's `acquire` is refused, the client sets a watch
+on the leader or on the preceding candidate, and the candidate calls `wait` until that watch fires.
+The [client protocol](client-protocol.md#election-queues) specifies `acquire` and `wait` for such a
+queue.
+
+| function | value of the invocation | result |
 |---|---|---|
-| `acquire` | `{\"ttl_ms\",\"watch\"}` | `{\"token\"}` for the first in the queue; `fail` `held` for the others |
-| `wait` | `{\"wait_ms\"}` | `{\"token\"}` of the candidate that left; null if the watch did not fire |
+| `acquire` | `{"ttl_ms","watch"}` | `{"token"}` for the first in the queue; fails with the error `held` for the others |
+| `wait` | `{"wait_ms"}` | `{"token"}` of the candidate that left; null if the watch did not fire |
 
-`wake-ups` allows one wake-up per failover; set `max_wake_ups` in `checker-params` for another limit.
-The [client protocol](client-protocol.md#election-queues) specifies both functions.
-";
+By default, the checker `wake-ups` reports a violation if a failover wakes more than one candidate.
+To allow more, set `max-wake-ups` in `checker-params`.
+"#;
 
 pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {
     name: "herd",
-    about: "100 candidates queue for leadership and watch the leader or their predecessor; counts \
-        the wake-ups per failover.",
+    about: "100 candidates queue for leadership, and each watches the leader or its \
+        predecessor in the queue; detects a thundering herd by counting the candidates \
+        that a failover wakes.",
     details: DETAILS,
     params: PARAMS,
     validate: |params| holder::validate_params(&holder_params(params)),

@@ -43,54 +43,84 @@ pub const LATE_GRANT: &str = "late-grant";
 pub const HANDOVER_DELAY_NS: u64 = 1_000_000_000;
 
 /// The operations and rules of a holder, for the reference page.
-pub(crate) const DETAILS: &str = "\
-Each thread belongs to one key (thread i to key i mod `keys`) and repeats: `acquire` until it is
-ok, with a pause of about `backoff` between tries; then `put`s to the protected resource of the
-same name, occasionally a `get` instead, and a `renew` every `renew-every`; after about
-`writes-per-hold` writes (one hold in five is much shorter) a `release` and a pause.
+pub(crate) const DETAILS: &str = r#"Each client thread competes for one lock: thread i uses lock number i mod `keys`. The lock guards a
+key of the same name in the [protected resource](systems.md#what-a-lock-protects), a store outside
+the system under test. A thread repeats this cycle:
 
-| f | value of the invocation | value when ok |
+- It calls `acquire` until it gets the lock, and waits for about `backoff` between attempts.
+- While it holds the lock, it writes to the protected resource with `put`, and occasionally reads
+  with `get` instead. It calls `renew` at the interval `renew-every`.
+- After about `writes-per-hold` writes, it calls `release`, and pauses so that another thread can
+  get the lock. One hold in five is much shorter.
+
+| function | value of the invocation | value when ok |
 |---|---|---|
-| `acquire` | `{\"ttl_ms\"}` | `{\"token\"}`, or null from a lock without fencing tokens; `fail` `held` if another client holds it |
-| `renew` | `{\"ttl_ms\",\"token\"}` | |
-| `put` | `{\"v\",\"token\"}`, v is unique | |
-| `get` | null | `{\"v\",\"token\"}`, the latest write |
-| `release` | `{\"token\"}` | |
+| `acquire` | `{"ttl_ms"}` | `{"token"}`, or null from a lock without fencing tokens; fails with the error `held` if another client holds it |
+| `renew` | `{"ttl_ms","token"}` | |
+| `put` | `{"v","token"}`, v is unique | |
+| `get` | null | `{"v","token"}`, the latest write |
+| `release` | `{"token"}` | |
 
-**A hold is a key and a token, not a process.** `renew`, `put` and `release` carry the token
-in their invocation. An indeterminate `renew` or `put` retires the process but not the hold: the
-client program still has the lease, so the thread continues as a new process with the same token.
-A checker that grouped operations by process would mistake it for a second holder.
+**The parameter `holder` selects the safeguard against stale writes.** A stale write is a former
+holder's write that the resource accepts after a write of its successor. Every write carries the
+holder's fencing token, but only the `fenced` mode checks it.
 
-**A client stops acting as holder** after any `release` (ok, failed or indeterminate); a `renew` or
-`put` that fails with `not-held`, `stale-token` or `deadline-passed`; or an unsolicited `lost` for
-the key (and token, if given). Other failures, such as a refused connection, do not end a hold.
+| `holder` | safeguard |
+|---|---|
+| `naive` | none: the holder trusts that it still has the lock |
+| `deadline` | before each write, the holder checks on a monotonic clock that its lease has not expired |
+| `fenced` | the resource rejects a write whose token is older than one that it has already seen |
+| `advisory` | none, and the checker `stale-writes` is not run; use it for a lock that has no fencing tokens |
 
-**A deposed holder unlocks**, as applications do in `finally`: such a failure or `lost` is followed
-by a `release` with the old token, which must not free the successor's lock. After a
-write that was open for longer than the lease, holders take turns: the first writes on and renews
-before it resigns, the second releases at once, the third renews at once, and the fourth releases.
+**A hold is identified by its key and fencing token, not by a process number.** As in Jepsen, a
+thread gets a new process number after an operation with an unknown outcome (`info`). If that
+operation was a `renew` or `put`, the client still has its lease, so the thread continues with the
+same token. A checker that grouped operations by process would wrongly see two holders. For this
+reason, `renew`, `put` and `release` carry the token in their invocation.
 
-**A holder that a fault targets** keeps working for two leases, regardless of `writes-per-hold`.
-`freeze` pauses the built-in holder between its lease check and its write.
+**A thread stops acting as the holder** after any of the following. Other failures, such as a
+refused connection, do not end its hold.
+
+- It has called `release`, whatever the outcome.
+- A `renew` or `put` fails with the error `not-held`, `stale-token` or `deadline-passed`.
+- The client program sends an unsolicited [`lost` event](client-protocol.md#unsolicited-events) for
+  the lock. If the event names a token, it must be the token of this hold.
+
+**A holder that learns that it has lost its lock still calls `release`** with its old token, as
+applications do in a `finally` block. This tests that a late release does not free the lock of the
+next holder.
+
+**A holder that resumes after its lease has expired** can trigger different bugs, depending on what
+it does next. Whenever a write took longer than the lease, for example because the holder was
+paused, the workload therefore picks the next of these behaviours, in rotation:
+
+| such write of the run | what its holder does next |
+|---|---|
+| first | keeps writing, and renews before it releases |
+| second | releases at once |
+| third | renews at once |
+| fourth | releases at once |
+
+**A holder does not catch up on a missed renewal.** If an operation takes longer than `renew-every`,
+the `renew` that became due meanwhile is skipped, and the next is due one period later. A ticker
+that drops missed ticks behaves in the same way. A paused holder therefore resumes by writing,
+before a failed renewal can warn it, which is the bug that this workload looks for.
+
+**A holder that a fault is about to target** keeps its lock for two lease durations, regardless of
+`writes-per-hold`, so that it still holds the lock when the fault begins. The fault `freeze` pauses
+schism's built-in holder at the worst moment:
+[between its lease check and its write](client-protocol.md#pausing-a-holder-at-its-write).
 
 **A client that is killed** forgets its locks. After a restart, its threads begin with `acquire`.
 
-**An indeterminate `acquire`** may have been granted. The thread does not know the token and writes
-nothing under it; it retries, and the unknown lease is expected to expire. If the grant is reported
-after all, the thread releases it.
+**An `acquire` with an unknown outcome** may have been granted. The thread has no token, so it
+writes nothing and calls `acquire` again. If a lease was granted, it is expected to expire unused.
+If the client reports the grant late, the thread releases that lock.
 
-**After an indeterminate `put`** the next holder begins with a `get`, unless `get-ratio` is 0. That
-shows whether the write was accepted, before it is overwritten.
-
-**After a stall** (an operation that was open for longer than `renew-every`) a `renew` that became
-due meanwhile is skipped, and the next is due one period later, as with a ticker that skips missed
-ticks. A paused holder therefore resumes with its writes, which is the bug under test. `holder`
-selects the safeguard: none (`naive`), a monotonic clock check before each write (`deadline`), or a
-resource that rejects tokens older than one it has seen (`fenced`). Writes carry a guard in all
-modes; only a fenced resource checks it. `advisory` is `naive` without the checker `stale-writes`,
-for a lock that has no fencing tokens.
-";
+**After a `put` with an unknown outcome**, the next holder of the lock begins with a `get`. This
+read shows whether the resource accepted the write, before the new holder overwrites it. With
+`get-ratio = 0`, the read is omitted.
+"#;
 
 pub(crate) const FUNCTIONS: &[(&str, Meaning)] = &[
     ("acquire", Meaning::Acquire),

@@ -27,11 +27,12 @@ const PARAMS: &[Param] = &[
 ];
 
 const DETAILS: &str = "\
-| f | value of the invocation | value when ok |
+| function | value of the invocation | value when ok |
 |---|---|---|
 | `generate` | null | the id |
 
-After the faults are healed five more ids are generated, and five through every server, so that a late failover is tested too.
+After the faults are healed, the workload requests five more ids through any server, and then five
+through each server. This reveals duplicates that a failover at the very end of the run would cause.
 ";
 
 pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {

@@ -53,24 +53,32 @@ fn job_run_key(firing: u64) -> Value {
     format!("{KEY_PREFIX}0/{firing}").into()
 }
 
-const DETAILS: &str = "\
-Each client is a scheduler that acquires and renews the lock `J0` as in `lock`, so it needs no
-further functions and no fencing tokens. Firings are numbered from 0, starting at the first grant.
-When one is due, the holder looks it up in the protected resource, and runs it if it is absent.
+const DETAILS: &str = r#"Each client acts as a job scheduler, which acquires and renews the lock `J0` as in the
+[`lock` workload](workloads.md#lock). A client program that supports `lock` needs no further
+functions, and the lock needs no fencing tokens.
 
-| f | key | value of the invocation | result |
+A *firing* is one scheduled run of the job. Firings are numbered from 0, and the first is due when
+the lock is first granted. When a firing is due, the holder calls `get` to see whether the
+[protected resource](systems.md#what-a-lock-protects) has a record of it. If not, the holder calls
+`run`, which records it.
+
+| function | key | value of the invocation | result |
 |---|---|---|---|
-| `get` | `J0/7` | null | `{\"v\"}`, which is null unless firing 7 was recorded |
-| `run` | `J0` | 7 | ok once recorded; `fail` `duplicate` if the unique constraint rejects it |
+| `get` | `J0/7` | null | `{"v"}`, which is null unless firing 7 was recorded |
+| `run` | `J0` | 7 | ok once recorded; fails with the error `duplicate` if the unique constraint rejects it |
 
-`freeze` pauses the `holder` between the two. With `unique = false`, it and its successor then run
-the same firing. With `catch-up = false`, firings are skipped until a dead holder's lease expires.
-";
+A `freeze` fault with the target `holder` pauses the holder between its `get` and its `run`. The
+next holder then runs the same firing, and the paused holder runs it again when it resumes. With
+`unique = true`, the resource rejects the second run. With `unique = false`, the job runs twice.
+
+With `catch-up = false`, a new holder runs only the latest firing that is due. If a holder dies, the
+earlier firings that fall due while its lease runs out are therefore skipped.
+"#;
 
 pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {
     name: "job",
-    about: "Schedulers compete for a lock, and its holder runs a periodic job; detects firings that \
-        run twice or are skipped.",
+    about: "Schedulers compete for a lock, and its holder runs a periodic job; detects \
+        scheduled runs (firings) that are executed twice or skipped.",
     details: DETAILS,
     params: PARAMS,
     validate: |params| holder::validate_params(&holder_params(params)),

@@ -12,8 +12,8 @@ const KEY_PREFIX: &str = "L";
 
 pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {
     name: "lock",
-    about: "Clients acquire a leased lock, write to the protected resource, renew and release; \
-        detects concurrent holders and stale writes.",
+    about: "Clients acquire a lock with a lease, write to a store that the lock protects, \
+        renew and release; detects concurrent holders and stale writes.",
     details: holder::DETAILS,
     params: holder::PARAMS,
     validate: holder::validate_params,

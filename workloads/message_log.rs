@@ -63,15 +63,17 @@ const PARAMS: &[Param] = &[
     },
 ];
 
-const DETAILS: &str = r#"| f | value of the invocation | value when ok |
+const DETAILS: &str = r#"| function | value of the invocation | value when ok |
 |---|---|---|
 | `send` | `[["send", log, v]]` | `[["send", log, [offset, v]]]` |
 | `poll` | `[["poll", log, offset]]` | `[["poll", {log: [[offset, v], ...]}]]` |
-| `assign` | null | null |
-| `subscribe` | `[log, ...]` | null. Its polls are `[["poll"]]` |
+| `assign` | null | null. It announces that the thread will poll from the start again |
+| `subscribe` | `[log, ...]` | null. The thread joins the consumer group, and then polls with `[["poll"]]` |
 | `log-txn` | a list of sends and a poll | their results |
 
-After healing, the message 0 is sent to each log, and all logs are read from the start: once through any server, then through every server. See [messaging](messaging.md).
+After the faults are healed, schism appends an end marker, the value 0, to each log. It then reads
+every log from its start to that marker: first through any server, and then through each server. See
+the [guide to messaging](messaging.md).
 "#;
 
 pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {

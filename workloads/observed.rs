@@ -7,12 +7,19 @@ use crate::generator::{Generator, sleep};
 use crate::spec::WorkloadSpec;
 use crate::workload::{OBSERVED, Placement};
 
+const DETAILS: &str = "\
+`observed` has no clients and sends no requests. It builds the history from the operations that the
+application itself reports, as described in the `[events]` table of its `system.toml`. Every system
+with that table uses this workload. See [testing an application](applications.md).
+
+Which of the checkers `stale-writes`, `mutual-exclusion` and `job-once` decide the verdict by
+default depends on the kinds of operation that the application reports.
+";
+
 pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {
     name: OBSERVED,
     about: "Records what an unmodified application does; detects stale writes, concurrent holders and repeated jobs.",
-    details: "The workload of every system that has `[events]`; it has no clients. The reported \
-        operations decide which of `stale-writes`, `mutual-exclusion` and `job-once` are \
-        asserted by default. See [applications](applications.md).\n",
+    details: DETAILS,
     params: &[],
     validate: |_| Ok(()),
     functions: |_| Vec::new(),

@@ -40,19 +40,20 @@ const PARAMS: &[Param] = &[
     },
 ];
 
-const DETAILS: &str = r#"| f | value of the invocation | value when ok |
+const DETAILS: &str = r#"| function | value of the invocation | value when ok |
 |---|---|---|
 | `enqueue` | a unique v | v |
 | `dequeue` | null | v |
 | `drain`, after healing | null | [v, ...], all remaining messages |
 
-Duplicates are allowed unless `checker-params` has `delivery = "exactly-once"`. See [messaging](messaging.md).
+By default, a message may be delivered more than once. To report duplicate deliveries as violations,
+set `delivery = "exactly-once"` in `checker-params`. See the [guide to messaging](messaging.md).
 "#;
 
 pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {
     name: "queue",
-    about: "Enqueues and dequeues unique messages, then drains the queue; detects lost messages and, \
-        on request, duplicate deliveries.",
+    about: "Enqueues and dequeues unique messages, then drains the queue; detects lost \
+        messages and, optionally, duplicate deliveries.",
     details: DETAILS,
     params: PARAMS,
     validate: clients::validate_params,

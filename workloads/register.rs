@@ -31,7 +31,7 @@ const PARAMS: &[Param] = &[
     Param {
         name: "keys",
         kind: int_param_kind(5, 1..=10_000),
-        about: "registers; checked independently",
+        about: "the number of registers, each of which is checked independently",
     },
     Param {
         name: "rate",
@@ -52,8 +52,9 @@ const PARAMS: &[Param] = &[
         name: "values",
         kind: ParamKind::Choice(&["unique", "small", "lasting"]),
         about: "`unique`: no value is written twice, so that every read identifies its write; \
-                `small`: one of five; `lasting`: as `unique`, and writes take the keys in turn, so \
-                that a later write does not hide a wrong value",
+            `small`: each write picks one of five values; `lasting`: values are unique, \
+            and writes go to the keys in rotation, so that a wrong value is not soon \
+            overwritten",
     },
     Param {
         name: "read-kind",
@@ -68,26 +69,34 @@ const PARAMS: &[Param] = &[
     },
 ];
 
-const DETAILS: &str = "\
-| f | value of the invocation | value when ok |
+const DETAILS: &str = r#"| function | value of the invocation | value when ok |
 |---|---|---|
 | `read` | null | v, or null if never written |
 | `read-serializable` | null | v, possibly stale |
 | `write` | v | v |
 | `cas` | [old, new] | [old, new]; `fail` means that it did not match |
 
-`cas` expects the value that was last seen on its key, so that many succeed; if none has been
-seen, a `write` replaces it. The header parameter `reads` lists the functions that checkers treat
-as reads: see `check-reads`. After healing, every key gets a `read` (up to ten attempts), and then
-one through every server (up to two, since a follower that does not forward rejects it).
+So that many compare-and-set operations succeed, each `cas` expects the value that was last seen on
+its key. If no value has been seen on that key yet, the workload sends a `write` instead.
 
-While all other threads of a server wait for writes, its last thread only reads, so that an
-isolated leader is still read.
+By default, only `read` is checked for linearizability, because `read-serializable` is allowed to
+return stale values. Set `check-reads = "all"` to check both. The history's header records this
+choice in its parameter `reads`, which lists the functions that the checkers treat as reads.
 
-`asserts` can also name `read-your-writes`, `monotonic-reads`, `monotonic-writes`,
-`writes-follow-reads`, `causal` and `sequential`, which need `values = \"unique\"`. They always
-check serializable reads too. The suite `consistency` has examples.
-";
+Writes to an isolated leader block. If they tied up all the threads that use that server, it would
+never be read, and its stale reads would go unnoticed. While all other threads of a server are
+waiting for writes, the remaining thread therefore sends only reads.
+
+After the faults are healed, every key is read through any server, with up to ten attempts. Every
+key is then read through each server in turn. These reads get only two attempts, because a follower
+that does not forward requests always rejects them.
+
+To check a weaker consistency model, add its checker to the test's `asserts`: `read-your-writes`,
+`monotonic-reads`, `monotonic-writes`, `writes-follow-reads`, `causal` or `sequential`. These
+checkers identify a write by its value, so do not use them with `values = "small"`. They check
+serializable reads too, regardless of `check-reads`. `schism list suites consistency` prints
+examples.
+"#;
 
 pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {
     name: "register",

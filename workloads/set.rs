@@ -37,14 +37,17 @@ const PARAMS: &[Param] = &[
 ];
 
 const DETAILS: &str = "\
-| f | value of the invocation | value when ok |
+| function | value of the invocation | value when ok |
 |---|---|---|
 | `add` | a unique v | v |
-| `final-read`, with its node | null | [v, ...], everything that this node stores |
-| `read` | null | the same during the run, with `read-rate`; the client receives it as `final-read` |
+| `final-read`, sent to one server | null | [v, ...], everything that this server stores |
+| `read` | null | the whole set, read during the run if `read-rate` is set; the client receives it as `final-read` |
 
-After healing, every server is read, with up to twenty attempts. With `read-rate`, `set-full` also checks that no element that
-was read disappears.
+After the faults are healed, the whole set is read from every server, with up to twenty attempts on
+each.
+
+If `read-rate` is above 0, the set is also read during the run. The checker `set-full` then verifies
+that no element is lost after a read has returned it.
 ";
 
 pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {

@@ -5,12 +5,16 @@ use crate::observed;
 use crate::spec::WorkloadSpec;
 use crate::workload::STATUS;
 
+const DETAILS: &str = "\
+`status` is the workload of a test that names no other. It sends no operations, and only asks each
+server who the leader is, so the client program needs to implement only the function `status`. To
+pass, a run must see a leader before the first fault, and again at the end.
+";
+
 pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {
     name: STATUS,
     about: "Only records the leaders that servers report; detects split brain, crashes and bad log lines.",
-    details: "The default workload of a cell; it has no clients. The client program needs only \
-        `status`. A pass requires that a leader was reported before the first fault, and \
-        again at the end of the run.\n",
+    details: DETAILS,
     declaration: |_| Declaration {
         min_ok: Some(0),
         ..Declaration::default()

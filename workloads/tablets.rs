@@ -28,7 +28,9 @@ const PARAMS: &[Param] = &[
     Param {
         name: "processes",
         kind: int_param_kind(5, 2..=64),
-        about: "threads in each client process: one candidate for master, and tablet servers; a single client gets a second candidate",
+        about: "threads in each client process. One is a candidate for master, and the others \
+            are tablet servers. If there is only one client node, it gets a second \
+            candidate",
     },
     ROUTE_ANY,
     Param {
@@ -54,8 +56,9 @@ const PARAMS: &[Param] = &[
         ..HOLDER
     },
     Param {
-        about: "times at which the master resigns, such as \"500ms,9s\"; `after-faults` is a second \
-                after each fault ends. A suite derives one before its faults and one after them",
+        about: "times at which the master resigns, such as \"500ms,9s\". The entry \
+            `after-faults` means one second after each fault ends. By default, the master \
+            resigns once before the faults and once after them",
         ..HANDOVERS
     },
     BACKOFF,
@@ -74,26 +77,34 @@ fn tablet_ttl_ms(params: &Params) -> u64 {
     }
 }
 
-const DETAILS: &str = "\
-It needs only the functions of `lock`, from a client that can hold several locks per thread.
+const DETAILS: &str = r#"The master and the tablet servers are all client threads, which use the system under test as their
+lock service. The client program needs only the functions of the
+[`lock` workload](workloads.md#lock), but must be able to hold several locks in one thread.
 
-**The master** holds the lock `M0`, and is the `holder` that faults target. An assignment is a `put`
-of `{\"v\",\"token\",\"tablets\",\"server\"}` to the protected resource, and takes effect if that accepts
-it. Every 50 ms the master assigns up to 100 tablets that are new, or whose server has been
-unresponsive for `tablet-ttl`. If there are none, it moves a random tablet. `stale-writes` checks that
-a deposed master's assignments are refused.
+**The master** is the thread that holds the lock `M0`, and the fault target `holder` selects it. The
+master assigns tablets by writing `{"v","token","tablets","server"}` to the
+[protected resource](systems.md#what-a-lock-protects) with `put`. An assignment takes effect only if
+the resource accepts the write. The checker `stale-writes` verifies that the assignments of a
+deposed master are refused.
 
-**A tablet server** acquires and renews the lock of each of its tablets: `T0`, `T1` and so on. It
-releases a moved tablet when the new server has been refused, or instead of the next renewal.
-`mutual-exclusion` checks that no tablet has two owners.
+Every 50 ms, the master assigns up to 100 tablets that need a server: new tablets, and tablets whose
+server has been unresponsive for `tablet-ttl`. If no tablet needs a server, the master moves a
+random tablet, so that ownership keeps changing.
 
-A run is inconclusive unless every tablet was leased. Raise `time-limit` for thousands of tablets.
-";
+**A tablet server** acquires and renews one lock for each of its tablets: `T0`, `T1` and so on. When
+the master moves a tablet, the old server keeps the lock until the new server's `acquire` has been
+refused, or until its own next renewal is due, and then releases it. The checker `mutual-exclusion`
+verifies that no tablet ever has two owners.
+
+A run is inconclusive unless every tablet's lock was acquired at least once. With thousands of
+tablets, raise `time-limit` to leave time for that.
+"#;
 
 pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {
     name: "tablets",
-    about: "An elected master assigns tablets to servers, which hold a lease for each; detects \
-        tablets with two owners, and accepted assignments of a deposed master.",
+    about: "An elected master assigns tablets (shards of data) to tablet servers, which hold a \
+        lease for each; detects tablets with two owners, and assignments that are accepted \
+        from a deposed master.",
     details: DETAILS,
     params: PARAMS,
     validate: validate_params,

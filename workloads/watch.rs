@@ -71,7 +71,8 @@ const PARAMS: &[Param] = &[
     Param {
         name: "compact-every",
         kind: interval_param_kind("0s"),
-        about: "interval between compactions, each at the latest new delete or else the latest write; 0s disables them",
+        about: "interval between compactions; 0s disables them. Each compacts at the revision \
+            of the latest delete, or of the latest write if there is no new delete",
     },
     Param {
         name: "request-progress",
@@ -96,7 +97,8 @@ const PARAMS: &[Param] = &[
     Param {
         name: OLD_READ_TXN_RATIO,
         kind: ParamKind::Ratio(0.0),
-        about: "share of the puts that also read their key at such a revision, in one transaction",
+        about: "share of the puts that also read their key at an earlier revision, in the same \
+            transaction",
     },
     Param {
         name: "value-size",
@@ -106,17 +108,19 @@ const PARAMS: &[Param] = &[
     },
 ];
 
-const DETAILS: &str = r#"| f | value of the invocation | value when ok |
+const DETAILS: &str = r#"| function | value of the invocation | value when ok |
 |---|---|---|
 | `write`, with its key | a unique v, or null to delete | {"revision"}, or null if nothing changed |
 | `watch`, with its node | {"from"}: the first revision to deliver | null; replaces the thread's previous watch |
-| `multi-watch`, with its node | {"from", "extra"}; used instead with `extra-watches` | as `watch` |
-| `poll` | null | the watch's new messages in order; `fail`, `empty`, if there are none |
+| `multi-watch`, with its node | {"from", "extra"}; replaces `watch` if `extra-watches` is set | as `watch` |
+| `poll` | null | the watch's new messages in order; fails with the error `empty` if there are none |
 | `request-progress` | null | null; a later `poll` may return the notification |
 | `compact` | the oldest revision to keep | null |
-| `read-at`, with its key | {"revision"} | {"value"} at that revision, null if the key was absent; or `fail`, `compacted` |
-| `write-read-at`, with its key | {"value", "revision"}: a put and a `read-at` in one transaction | {"revision", "value"}: of the put, and of the read; or `fail`, `compacted`, without any effect |
+| `read-at`, with its key | {"revision"} | {"value"} at that revision, null if the key was absent; fails with `compacted` if the revision is gone |
+| `write-read-at`, with its key | {"value", "revision"}: a put and a `read-at` in one transaction | {"revision", "value"}: of the put, and of the read; fails with `compacted`, and writes nothing, if the revision is gone |
 | `padded-values` | never invoked; a client lists it if it pads stored values to the handshake's `params.value_size` | |
+
+A successful `poll` returns a list of these messages:
 
 | message | meaning |
 |---|---|
@@ -124,14 +128,24 @@ const DETAILS: &str = r#"| f | value of the invocation | value when ok |
 | {"progress": r} | every change up to revision r has been delivered |
 | {"oldest": r} | the watch ended because the revisions before r were compacted |
 
-There is one watcher for each server, at least three and at most half of the threads; the other
-threads write, and `route` applies to them only. After any error but `empty`, a watcher resumes on
-the next server. conclave supports only `write`, `watch`, `poll` and `padded-values`. An attached etcd is never compacted.
+Some client threads are watchers, and the others write. There is one watcher for each server, and at
+least three, but watchers never take more than half of the threads. The parameter `route` applies
+only to the writers.
 
-Before a watcher leaves an open watch, it waits for the latest acknowledged write.
+A watcher opens a watch on one server and polls it. If a poll fails with any error except `empty`,
+the watcher resumes its watch on the next server. It also moves on at the interval
+`reconnect-every`, but first waits until its current watch has delivered the latest acknowledged
+write.
 
-After healing, the value 0 is written. Each open watch, and a new one on each server, is polled until it
-delivers that write. One that makes no progress for 10 s is abandoned: see the [checker](checkers/watch.md).
+After the faults are healed, the workload writes an end marker, the value 0. It then polls every
+open watch, and a new watch on each server, until each has delivered the marker. A watch that makes
+no progress for 10 s is abandoned, and the [`watch` checker](checkers/watch.md) decides what that
+means for the verdict.
+
+Not every system supports every function of this workload. conclave, the Raft service that comes
+with schism, supports only `write`, `watch`, `poll` and `padded-values`. On an etcd cluster that is
+[already running](attach.md), the client refuses `compact`, because a compaction would affect all of
+the cluster's keys.
 "#;
 
 pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {

@@ -8,11 +8,13 @@ use crate::clients;
 use crate::spec::WorkloadSpec;
 use crate::transactions::{self, PARAMS, TXN};
 
-const DETAILS: &str = r#"| f | value of the invocation | value when ok |
+const DETAILS: &str = r#"| function | value of the invocation | value when ok |
 |---|---|---|
 | `txn` | steps `["w", key, v]` and `["r", key, null]` | the same, with each read's value, or null for an absent key |
 
-With `writes-per-key = 1` and several keys, `long-fork` is checked too. See [transactions](transactions.md).
+If `writes-per-key = 1` and there are several keys, the checker `long-fork` also runs. It detects
+two readers that see two independent writes in opposite orders. The
+[guide to transactions](transactions.md) explains how to choose the isolation level that is checked.
 "#;
 
 pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {

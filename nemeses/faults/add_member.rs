@@ -7,7 +7,8 @@ use crate::spec::{FaultSpec, Mechanism};
 
 pub(super) static FAULT: FaultSpec = FaultSpec {
     name: "add-member",
-    about: "adds one spare node to the cluster for each target node, and removes it later",
+    about: "adds spare nodes to the cluster, as many as its target selects, and removes them \
+        later",
     evidence: membership::EVIDENCE,
     params: &[],
     default_target: "one",

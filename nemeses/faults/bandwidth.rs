@@ -20,12 +20,19 @@ const KBPS: Param = Param {
     about: "kilobits per second on each affected link and direction, headers included",
 };
 
+const EVIDENCE: &str = "\
+To verify the limit, schism sends a burst of probes over every affected link, which must arrive at
+no more than 1.5 times the limit. Probes have a queue of their own, so they do not wait behind the
+system's packets. The fault is healed when a burst arrives faster than that. This fault is not
+available on SSH hosts.
+
+When schism decides whether a majority of servers is connected, and so whether the system should be
+available, it does not count a link with limited bandwidth as working.";
+
 pub(super) static FAULT: FaultSpec = FaultSpec {
     name: "bandwidth",
     about: "limits the bandwidth of links; packets that would queue for over a second are dropped",
-    evidence: "A burst of probes, which has a queue of its own, must arrive at no more than 1.5 \
-        times the limit on every affected link. It is healed when a burst arrives faster. \
-        Limited links do not count toward a majority. SSH hosts do not support it.",
+    evidence: EVIDENCE,
     params: &[KBPS, NODE, DIRECTION, CLIENTS, PORT],
     default_target: "isolate",
     random_targets: &["isolate", "halves", "one-way", "holder"],

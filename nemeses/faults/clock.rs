@@ -17,18 +17,25 @@ use crate::processes::{PROCESS, combine_service_results, describe_processes, pro
 use crate::spec::{FaultSpec, Mechanism};
 use crate::strike::Strike;
 
+const EVIDENCE: &str = "\
+`clock` never sets the host's clock. Instead, it patches the vDSO of each target process, the
+kernel-provided code through which programs read the time, so that the offset is added to wall-clock
+time. Patching briefly stops the process's threads. It needs x86_64, and permission to use ptrace.
+
+To verify the skew, schism makes each process read its clocks, and compares the results with the
+host's clocks. The wall clock must be off by the requested offset, and the monotonic clock must be
+unchanged. This check is repeated before healing. The fault is healed when the vDSO of every process
+matches the kernel's again, byte for byte.
+
+The skew does not affect monotonic clocks, kernel timers, file timestamps, or system calls that
+bypass the vDSO. A forked child inherits the offset. A program that is executed during the fault,
+such as a restarted service, sees the true time until it is patched, within tens of milliseconds.
+The fault's evidence counts these programs.";
+
 pub(super) static FAULT: FaultSpec = FaultSpec {
     name: "clock",
     about: "skews the wall clock of a service or client, and restores it later",
-    evidence: "The host's clock is never set. Each process's vDSO clock functions are patched to add \
-        the offset to wall-clock time, which briefly stops its threads. Each process then calls \
-        them and the results are compared with the host's clock: they must agree with each \
-        other, and the monotonic clock must be unchanged. This is repeated before healing. It is \
-        healed when every vDSO matches the kernel's byte for byte.\n\n\
-        Monotonic clocks, kernel timers, file timestamps and system calls that bypass the vDSO \
-        are unaffected. Forked children inherit the offset. Programs executed during the fault, \
-        including restarted services, are patched within tens of milliseconds and counted in the \
-        evidence. Requires x86_64 and ptrace permission.",
+    evidence: EVIDENCE,
     params: &[PROCESS, OFFSET, DIRECTION, EVERY],
     default_target: "leader",
     random_targets: &["leader", "one", "minority", "all"],

@@ -21,18 +21,25 @@ const PERCENT: Param = Param {
             times as fast",
 };
 
+const EVIDENCE: &str = "\
+Like `clock`, this fault patches the vDSO of each target process, the kernel-provided code through
+which programs read the time. The process's wall clock diverges gradually from the true time, and
+never goes backwards during the fault. Healing steps it to the true time, so a clock that ran fast
+jumps back. `clock-drift` needs x86_64, and permission to use ptrace.
+
+To verify the drift, schism reads the clock twice in each process and computes its rate, both after
+injection and before healing. Within the error of the measurement, the rate must match the requested
+rate and differ from the true rate. The fault is healed when no process is patched any more.
+
+The drift does not affect monotonic clocks, kernel timers, file timestamps, or system calls that
+bypass the vDSO; use `machine-clock` to make those drift. A forked child shares its parent's
+drifting clock. A program that is executed during the fault starts from the true time, and begins to
+drift within tens of milliseconds.";
+
 pub(super) static FAULT: FaultSpec = FaultSpec {
     name: "clock-drift",
     about: "runs the wall clock of a service or client fast or slow, and restores it later",
-    evidence: "Each process's vDSO is patched as for `clock`. Its wall clock leaves the true time \
-        without a step, and never goes backwards during the fault. After injection and before \
-        healing, the clock is read twice in each process; the measured range of rates must include \
-        the requested rate and exclude the true one. Healing steps the clock to the true time, so \
-        a fast clock jumps back. It is healed when no process is patched.\n\n\
-        Monotonic clocks, kernel timers, file timestamps and system calls that bypass the vDSO are \
-        unaffected; `machine-clock` can drift those. Forked children share their parent's clock. A \
-        program executed during the fault starts from the true time, and drifts within tens of \
-        milliseconds. Requires x86_64 and ptrace permission.",
+    evidence: EVIDENCE,
     params: &[PROCESS, PERCENT],
     default_target: "leader",
     random_targets: &["leader", "one", "minority", "all"],

@@ -21,12 +21,17 @@ const ACTION: Param = Param {
     about: "`drop` leaves an attempt to connect unanswered, and `refuse` resets it",
 };
 
+const EVIDENCE: &str = "\
+schism's [emulated network](backends.md#the-emulated-network) blocks new TCP connections from other
+nodes to the target, and reports how many attempts it blocked. The target can still connect to other
+nodes and to itself. Other faults can be injected on the target meanwhile.
+
+`connection-limit` is not available on SSH hosts or Kubernetes, and random plans do not draw it.";
+
 pub(super) static FAULT: FaultSpec = FaultSpec {
     name: "connection-limit",
     about: "keeps other nodes from opening TCP connections to the target, while existing ones work",
-    evidence: "The switch reports the attempts that it has stopped. The target can still connect to others and to \
-               itself, and other faults may hit it. It does not work on SSH hosts or Kubernetes. Random plans do \
-               not draw it.",
+    evidence: EVIDENCE,
     params: &[PORT, ACTION],
     default_target: "leader",
     random_targets: &[],

@@ -8,13 +8,17 @@ use crate::actions::ServiceState;
 use crate::disk;
 use crate::spec::{FaultSpec, Mechanism};
 
+const EVIDENCE: &str = "\
+To verify the corruption, schism compares the files with copies that it took before the fault. At
+least one file that contains data must match the pattern `files`, and every such file must have
+changed. Preallocated zeros, such as the unused end of a log segment, do not count as data.
+
+[Damaged data](#damaged-data) describes how this fault is healed.";
+
 pub(super) static FAULT: FaultSpec = FaultSpec {
     name: "corrupt",
     about: "kills the services, flips bits in data files or truncates them, and restarts the services",
-    evidence: "At least one file with data matches, and every such file differs from a copy taken \
-        before the fault. Preallocated zeros do not count as data. If a service has exited when \
-        the fault ends, the undamaged data is put back and the service is restarted; otherwise \
-        the damage stays. Symbolic links are not followed.",
+    evidence: EVIDENCE,
     params: &[
         Param {
             name: "files",

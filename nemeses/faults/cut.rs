@@ -12,15 +12,22 @@ use crate::probe::ExpectedState;
 use crate::spec::{FaultSpec, Mechanism};
 use crate::strike::Strike;
 
+const EVIDENCE: &str = "\
+To verify a partition, schism sends probe datagrams across every cut link. None may arrive, and the
+network must report that it dropped them. Probes on a healthy link must arrive, which shows that
+probing itself works. The fault is healed when probes pass again on every link that no other fault
+affects. A flapping partition is verified in this way each time its links go down or come back.
+
+With the parameter `port`, `cut` blocks only some ports, so schism cannot tell which nodes can still
+work together. The fault's history events then report the links as `impaired`, and do not claim that
+a majority is connected. The run is also excused from two
+[conditions for a pass](verdicts.md#what-a-pass-requires): that another client took over an isolated
+holder's lock, and that a read was sent to an isolated server.";
+
 pub(super) static FAULT: FaultSpec = FaultSpec {
     name: "cut",
     about: "partitions the network: links silently drop all traffic in one or both directions",
-    evidence: "Every cut link is probed with datagrams between the agents at its ends: none may arrive, \
-        the network must have dropped them, and probes on a healthy link must arrive. It is \
-        healed when probes pass again on every link that no other fault affects. Each change of a \
-        flapping target is verified in the same way. With `port` it is not a full partition: its \
-        events report impaired links and no majority, and the run need not show a lock takeover \
-        or a read of the isolated server.",
+    evidence: EVIDENCE,
     params: &[NODE, DIRECTION, CLIENTS, DOWN, UP, PORT],
     default_target: "isolate",
     random_targets: &[

@@ -5,13 +5,20 @@ use crate::effect::Effect;
 use crate::pods;
 use crate::spec::{FaultSpec, Mechanism};
 
+const EVIDENCE: &str = "\
+The pod is deleted with the grace period from its own specification, and schism verifies that its
+processes exit. The exit statuses 0, 1, 2, 137 and 143 are expected, and are not reported as
+crashes. Data outside persistent volumes is lost. This fault needs a cluster on
+[Kubernetes](kubernetes.md).
+
+Kubernetes decides when the replacement pod starts. The fault therefore lasts until the replacement
+runs, whatever `for` says, and its evidence states the actual downtime.";
+
 pub(super) static FAULT: FaultSpec = FaultSpec {
     name: "delete-pod",
-    about: "deletes a server's Kubernetes pod, and follows its replacement",
-    evidence: "The pod is deleted with its own grace period, and its processes are verified to exit. \
-        The statuses 0, 1, 2, 137 and 143 are no crash. \
-        The fault lasts until the replacement runs, whatever `for` says, and its evidence states that \
-        downtime. Data outside persistent volumes is lost. Requires [Kubernetes](kubernetes.md).",
+    about: "deletes a server's Kubernetes pod, and continues the test with the pod that \
+        replaces it",
+    evidence: EVIDENCE,
     params: &[],
     default_target: "leader",
     random_targets: &["leader", "one", "minority"],

@@ -8,17 +8,23 @@ use crate::actions::ServiceState;
 use crate::disk;
 use crate::spec::{FaultSpec, Mechanism};
 
+const EVIDENCE: &str = "\
+To verify the fault, schism checks that I/O on its probe file in the data directory fails with EIO.
+
+A call that fails has no effect. After a failed sync, for example, the written data is still
+readable and still unsynced, so a later sync can make it durable. Set `discard` to make a failed
+sync give up on that data instead, as Linux does.
+
+A service may exit or crash because of these errors, and is then restarted after healing. A server
+that keeps running but is not ready 6 s after healing is restarted too, as an operator would do. The
+verdict lists such a restart as a [blind spot](verdicts.md#blind-spots).
+
+[Disk faults](#disk-faults) describes the requirements and the probe file.";
+
 pub(super) static FAULT: FaultSpec = FaultSpec {
     name: "disk-error",
     about: "fails syncs, writes or reads in the data directory with EIO",
-    evidence: "I/O on a probe file in the data directory fails with EIO. The services have written to \
-        that directory. The number of their calls that were affected is reported, and may be \
-        zero. A failed call has no effect: after a failed sync, the writes stay readable and \
-        unsynced, unless `discard` is set. Services may exit, and are restarted after healing. A \
-        server that is not ready 6 s after healing is restarted too, which the verdict reports as \
-        a blind spot. Needs /dev/fuse (local, \
-        docker or ssh backend): the data directory becomes a mount point, without extended \
-        attributes.",
+    evidence: EVIDENCE,
     params: &[
         disk::OPERATIONS,
         Param {

@@ -8,18 +8,22 @@ use crate::actions::ServiceState;
 use crate::disk;
 use crate::spec::{FaultSpec, Mechanism};
 
+const EVIDENCE: &str = "\
+During the fault, the data directory reports no free space. Creating a file fails, and so does a
+write beyond a file's length and allocated space. Removing files frees no space. The host's disk is
+not really filled. To verify the fault, schism checks that a write to its probe file fails with
+ENOSPC.
+
+A service may exit or crash because of these errors, and is then restarted after healing. A server
+that keeps running but is not ready 6 s after healing is restarted too, as an operator would do. The
+verdict lists such a restart as a [blind spot](verdicts.md#blind-spots).
+
+[Disk faults](#disk-faults) describes the requirements and the probe file.";
+
 pub(super) static FAULT: FaultSpec = FaultSpec {
     name: "disk-full",
     about: "fails allocations in the data directory with ENOSPC",
-    evidence: "A write to a probe file in the data directory fails with ENOSPC. The services have \
-        written to that directory. The number of their calls that were affected is reported, and \
-        may be zero. The directory reports no free space; new files fail, as do writes beyond a \
-        file's length and allocated space. Removing files frees nothing. The host's disk is not \
-        filled. Services may exit, and are restarted after healing. A \
-        server that is not ready 6 s after healing is restarted too, which the verdict reports as \
-        a blind spot. Needs /dev/fuse (local, \
-        docker or ssh backend): the data directory becomes a mount point, without extended \
-        attributes.",
+    evidence: EVIDENCE,
     params: &[Param {
         name: "overwrites",
         kind: ParamKind::Bool(false),

@@ -10,16 +10,23 @@ use crate::actions::ServiceState;
 use crate::disk;
 use crate::spec::{FaultSpec, Mechanism};
 
+const EVIDENCE: &str = "\
+To verify the fault, schism checks that I/O on its probe file in the data directory is delayed. The
+probe's own delay is capped at 100 ms a call, so that a long stall can be verified too. Directory
+operations and the writeback of memory-mapped pages are never delayed.
+
+Another fault can cut the delay of a call short. If the process is killed, the waiting call is never
+performed. If the process is paused, or a clock fault patches it, the call completes early.
+
+A service may exit while its disk is slow, and is then restarted after healing. A panic or a crash
+signal is still a violation.
+
+[Disk faults](#disk-faults) describes the requirements and the probe file.";
+
 pub(super) static FAULT: FaultSpec = FaultSpec {
     name: "disk-slow",
     about: "delays or stalls syncs, writes or reads in the data directory",
-    evidence: "I/O on a probe file in the data directory is delayed, by at most 100 ms a call. The \
-        services have written to that directory. The number of their calls that were affected is \
-        reported, and may be zero. Directory operations and the writeback of mapped pages are \
-        not delayed. A waiting call is dropped if its process is killed, and completes early if \
-        it is paused or its clock is patched. Services may exit, but not crash, and are restarted \
-        after healing. Needs /dev/fuse (local, docker or ssh backend): the data directory becomes a \
-        mount point, without extended attributes.",
+    evidence: EVIDENCE,
     params: &[
         disk::OPERATIONS,
         Param {

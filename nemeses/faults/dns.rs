@@ -15,12 +15,19 @@ const ANSWER: Param = Param {
             addresses that the names had when the fault began",
 };
 
+const EVIDENCE: &str = "\
+To verify the fault, schism looks up a node's host name on each target. A service may exit because
+its lookups fail, and is then restarted after healing. A panic or a crash signal is still a
+violation. Other faults can be injected on the same nodes meanwhile.
+
+`dns` needs the local backend, and a system whose nodes are [configured with host names](names.md)
+instead of IP addresses. Random plans do not draw it.";
+
 pub(super) static FAULT: FaultSpec = FaultSpec {
     name: "dns",
-    about: "makes the target's lookups of the cluster's names fail, hang or give old addresses",
-    evidence: "The agent looks a name up. Services may exit, but not crash, and are restarted after healing. Other \
-               faults may hit the same nodes. It needs the local backend and a system that is \
-               [configured by name](names.md). Random plans do not draw it.",
+    about: "makes the target's DNS lookups of the cluster's host names fail, hang or return \
+        old addresses",
+    evidence: EVIDENCE,
     params: &[ANSWER],
     default_target: "all",
     random_targets: &[],

@@ -18,11 +18,15 @@ const PROBABILITY: Param = Param {
 /// The range of probabilities that a few bursts of probes can reliably verify.
 const VERIFIABLE: RangeInclusive<f64> = 0.05..=1.0;
 
+const EVIDENCE: &str = "\
+To verify the duplication, schism sends numbered probes over every affected link, and at least one
+must arrive twice on each link. The fault is healed when every probe of a burst arrives exactly
+once. This fault is not available on SSH hosts.";
+
 pub(super) static FAULT: FaultSpec = FaultSpec {
     name: "duplicate",
     about: "duplicates packets on links; TCP discards the copies, UDP delivers them",
-    evidence: "A numbered probe must arrive twice on every affected link. It is healed when a burst of \
-        probes arrives exactly once. SSH hosts do not support it.",
+    evidence: EVIDENCE,
     params: &[PROBABILITY, NODE, DIRECTION, CLIENTS, PORT],
     default_target: "isolate",
     random_targets: &["isolate", "halves", "one-way", "holder"],

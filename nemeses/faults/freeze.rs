@@ -17,12 +17,15 @@ use crate::processes::{
 use crate::spec::{FaultSpec, Mechanism};
 use crate::strike::Strike;
 
+const EVIDENCE: &str = "\
+schism sends SIGSTOP to every process of the service or client, including child processes, and waits
+until `/proc` shows that every thread has stopped. It checks the states again after injection and
+before it resumes the processes. The fault is healed when no process is stopped.";
+
 pub(super) static FAULT: FaultSpec = FaultSpec {
     name: "freeze",
     about: "pauses all processes of a service or client, and resumes them later",
-    evidence: "The node's agent sends SIGSTOP to every process of the tree, and \
-        waits until /proc shows every thread stopped. States are rechecked after injection and \
-        before resuming. It is healed when no process is stopped.",
+    evidence: EVIDENCE,
     params: &[PROCESS, COMMAND],
     default_target: "leader",
     random_targets: &["leader", "follower", "minority", "holder"],

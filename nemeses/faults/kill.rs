@@ -14,17 +14,23 @@ use crate::spec::{FaultSpec, Mechanism};
 const RESTART: Param = Param {
     name: "restart",
     kind: ParamKind::Bool(true),
-    about: "whether to kill the rest of the service and restart it when the fault ends; otherwise \
-            it stays down until the run ends",
+    about: "whether the service is restarted when the fault ends, after any of its processes \
+        that survived are killed too; if false, it stays down until the run ends",
 };
+
+const EVIDENCE: &str = "\
+schism records the target's processes with their start times, kills them, and verifies that they are
+gone. Before it restarts the service, it checks that nothing else has respawned them. The fault is
+healed when the service runs again and all its processes are new.
+
+On [Kubernetes](kubernetes.md#faults), the kubelet restarts the killed container. The fault
+therefore lasts until that restart, whatever `for` says, and its evidence states the actual
+downtime.";
 
 pub(super) static FAULT: FaultSpec = FaultSpec {
     name: "kill",
     about: "kills all processes of a service or client with SIGKILL, and restarts it later",
-    evidence: "Processes are recorded with their start times, killed, and verified to be gone, then \
-        checked for respawns before the restart. It is healed when the service runs with only \
-        new processes. On [Kubernetes](kubernetes.md#faults) it lasts until the kubelet has \
-        restarted the container, whatever `for` says, and its evidence states that downtime.",
+    evidence: EVIDENCE,
     params: &[PROCESS, COMMAND, RESTART],
     default_target: "leader",
     random_targets: &["leader", "one", "minority", "all"],

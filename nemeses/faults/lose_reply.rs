@@ -27,15 +27,24 @@ const EVERY: Param = Param {
     about: "the time from one loss of replies to the next, in which the targets can reconnect",
 };
 
+const EVIDENCE: &str = "\
+A lost reply means that a request took effect although its sender got an error, so a retry may apply
+it twice. Target `clients` to test the retries of clients. Target servers to test how they forward
+requests and replicate.
+
+The fault works in rounds of 100 ms. During a round, a socket filter drops all data that arrives on
+the TCP connections that the targets have opened to other nodes. schism then resets each connection
+that lost data, and verifies that it has lost its peer. A connection that is opened for a single
+request is rarely caught by a round.
+
+The fault is healed when schism stops resetting connections. `lose-reply` needs Linux 5.6 or later,
+and permission to use ptrace.";
+
 pub(super) static FAULT: FaultSpec = FaultSpec {
     name: "lose-reply",
-    about: "delivers the requests that its targets send, drops the replies and resets those connections",
-    evidence: "For 100 ms at a time, a socket filter drops the data that arrives on the TCP connections \
-               that the targets have opened to other nodes. A connection whose count of dropped \
-               packets rises is reset, and must have lost its peer. Target `clients` to test their \
-               retries, and servers to test forwarding and replication. A connection that lives for \
-               one request is rarely affected. It is healed when the resets have stopped. Needs \
-               Linux 5.6 and ptrace permission.",
+    about: "lets the requests of its targets through, but drops the replies and resets those \
+        connections",
+    evidence: EVIDENCE,
     params: &[PORT, EVERY],
     default_target: "clients",
     random_targets: &["clients", "all"],

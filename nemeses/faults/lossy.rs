@@ -16,12 +16,15 @@ const LOSS: Param = Param {
 /// The lowest loss rate that a reasonable number of probes can verify.
 const LOSS_MIN: f64 = 0.01;
 
+const EVIDENCE: &str = "\
+To verify the loss, schism sends enough probes over each affected link that some should be dropped,
+and checks that the network reports drops on every link. With `loss = 1`, no probe may arrive, as
+for `cut`. The fault is healed when probes pass on the restored links.";
+
 pub(super) static FAULT: FaultSpec = FaultSpec {
     name: "lossy",
     about: "causes random packet loss on links",
-    evidence: "Every affected link gets enough probes to lose some, and the network must report drops \
-        on each; a loss of 1 is verified like `cut`. It is healed when probes pass on the \
-        restored links.",
+    evidence: EVIDENCE,
     params: &[LOSS, NODE, DIRECTION, CLIENTS, PORT],
     default_target: "isolate",
     random_targets: &["isolate", "halves", "one-way", "holder"],

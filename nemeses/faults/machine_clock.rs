@@ -39,21 +39,28 @@ const DRIFT: Param = Param {
         most: 5_000,
     },
     about: "drift of all the host's clocks, including monotonic ones, in parts per million: \
-            fast, or slow if the direction is `back`. For leases of more than 50 s the workload's \
-            `drift` must be raised",
+        fast, or slow if the direction is `back`. With leases of more than 50 s, also \
+        raise the workload's parameter `drift`, the clock error that the checkers tolerate",
 };
+
+const EVIDENCE: &str = "\
+schism records the true time, and then sets the host's clock with `adjtimex`. The skew affects every
+program on the host, as well as wall-clock kernel timers and file timestamps. If the node loses
+contact with the `schism` command for ten seconds, it restores its clock by itself.
+
+To verify the skew, schism compares the clock with `CLOCK_MONOTONIC_RAW`, which cannot be adjusted.
+It does so after injection, before healing and after healing. Stop NTP before the run: if NTP
+corrects the clock, verification fails.
+
+`machine-clock` needs a separate host for each node: use `--backend vm`, or `--machines` with no two
+nodes on one host. It is not available for local nodes and containers, because they share the clock
+of the machine that runs schism, which is never set.";
 
 pub(super) static FAULT: FaultSpec = FaultSpec {
     name: "machine-clock",
-    about: "steps, strobes or drifts a node's host clock, and restores it later",
-    evidence: "The node's agent records the true time, then sets the clock with `adjtimex`. The clock \
-        is verified against `CLOCK_MONOTONIC_RAW`, which cannot be adjusted, after injection and \
-        before and after healing. The skew affects every program on the host, wall-clock \
-        kernel timers and file timestamps. An agent that loses its controller for ten seconds \
-        restores the clock.\n\n\
-        Requires one host per node: `--backend vm`, or `--machines` without shared hosts. \
-        Local nodes and containers share the controller's clock, which is never set. Stop NTP \
-        first: if it sets the clock, the fault fails verification.",
+    about: "makes the clock of a node's whole host jump, oscillate or drift, and restores it \
+        later",
+    evidence: EVIDENCE,
     params: &[OFFSET, DIRECTION, EVERY, DRIFT],
     default_target: "leader",
     random_targets: &["leader", "one", "minority", "all"],

@@ -11,17 +11,26 @@ use crate::spec::{FaultSpec, Mechanism};
 const ACTION: Param = Param {
     name: "action",
     kind: ParamKind::Choice(&["drop", "reset", "delay", "isolate", "refuse"]),
-    about: "`drop` loses the message, keeps its connection silent and resets it at the end; `reset` loses it and \
-            resets the connection at once; `delay` delivers it at the end; `isolate` also delays everything on \
-            the client's other connections; `refuse` loses it, and resets all old and new connections of the client to that server",
+    about: "`drop` loses the message, keeps its connection silent, and resets the connection \
+        when the fault ends; `reset` loses the message and resets the connection at once; \
+        `delay` delivers the message when the fault ends; `isolate` is like `delay`, and \
+        also delays everything on the client's other connections; `refuse` loses the \
+        message, and resets all old and new connections of the client to that server",
 };
+
+const EVIDENCE: &str = "\
+When the [step trigger](sweep.md#faults-at-a-step) fires, schism's
+[emulated network](backends.md#the-emulated-network) holds the selected message back. The fault is
+verified if the message is still undelivered when the fault ends.
+
+`message` works with any protocol over TCP, including TLS. It is not available on SSH hosts or
+Kubernetes, and random plans do not draw it.";
 
 pub(super) static FAULT: FaultSpec = FaultSpec {
     name: "message",
-    about: "loses or delays the request or reply that `on = { step = ... }` names",
-    evidence: "The switch holds the message when the trigger fires, and must not have delivered it when the \
-               fault ends. It works with any protocol over TCP, also TLS, and not on SSH hosts or Kubernetes. \
-               Random plans do not draw it.",
+    about: "loses or delays one request or reply of a client, which the trigger `on = { step = \
+        ... }` selects",
+    evidence: EVIDENCE,
     params: &[ACTION],
     default_target: "trigger",
     random_targets: &[],

@@ -17,15 +17,23 @@ use crate::strike::Strike;
 const TAKEOVER: Param = Param {
     name: "takeover",
     kind: ParamKind::Bool(false),
-    about: "whether the next server also gets the old address; otherwise packets to it are lost",
+    about: "whether the next server in order also receives the old address, as when a pod's IP \
+        address is reused; otherwise packets to the old address are lost",
 };
+
+const EVIDENCE: &str = "\
+schism verifies the kill and the restart as it does for `kill`. Every node also checks whether it
+has the old address, the new address or neither. Healing does not move the server back: it keeps its
+new address.
+
+`new-address` needs the local backend, and a system whose nodes are
+[configured with host names](names.md) instead of IP addresses. Random plans do not draw it.";
 
 pub(super) static FAULT: FaultSpec = FaultSpec {
     name: "new-address",
-    about: "kills a server, gives its name a new address, and restarts it with its data",
-    evidence: "The processes are checked as for `kill`, and each node checks which of the two addresses it has. \
-               The new address outlasts the fault. It needs the local backend and a system that is \
-               [configured by name](names.md). Random plans do not draw it.",
+    about: "kills a server, points its host name at a new IP address, and restarts it with its \
+        data",
+    evidence: EVIDENCE,
     params: &[TAKEOVER],
     default_target: "leader",
     random_targets: &[],

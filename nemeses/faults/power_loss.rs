@@ -8,23 +8,36 @@ use crate::actions::ServiceState;
 use crate::disk;
 use crate::spec::{FaultSpec, Mechanism};
 
+const EVIDENCE: &str = "\
+To verify a power loss, schism checks that the processes are gone, and that its probe file in the
+data directory has kept a synced write and lost an unsynced one. The report names the system's files
+that lost writes.
+
+A write survives the power loss in any of these cases:
+
+- The write was made before the server first became ready.
+- The write is at least 30 s old, so Linux would have written it back. Changes to memory-mapped
+  pages are written back every 30 s.
+- The file was synced afterwards with `fsync`, `fdatasync` or `msync`, or all files were synced with
+  `sync` or `syncfs`.
+- The write was made with `O_SYNC` or `O_DSYNC`. Such a write syncs its own pages, or the whole file
+  if `O_DIRECT` is also set.
+
+Creating, renaming, removing or shortening a file is durable at once, without a sync. There is one
+exception, as on ext4: if a file that was never synced is renamed over another file, the power loss
+brings back the old content. Syncing the new file or a directory prevents that.
+
+[Disk faults](#disk-faults) describes the requirements and the probe file.";
+
 pub(super) static FAULT: FaultSpec = FaultSpec {
     name: "power-loss",
     about: "kills the services, drops the writes that they had not synced, and restarts them later",
-    evidence: "The processes are gone, they had written to the data directory, and a probe file there \
-        keeps its synced write and loses its unsynced one. The report names the files that lost \
-        writes. A write is durable if it was made before the server first became ready, or at \
-        least 30 s ago; mapped pages are written back every 30 s. fsync, fdatasync and msync sync \
-        a file, sync and syncfs all files, and an O_SYNC or O_DSYNC write its own pages (with \
-        O_DIRECT, the file). Creating, renaming, removing and shortening files are durable at \
-        once, with one exception, as on ext4: if a file that was never synced replaces another, \
-        the old content returns unless the file or a directory is synced. Needs /dev/fuse (local, \
-        docker or ssh backend): the data directory becomes a mount point, without extended \
-        attributes or O_TMPFILE.",
+    evidence: EVIDENCE,
     params: &[Param {
         name: "torn",
         kind: ParamKind::Bool(false),
-        about: "keep the unsynced writes before a random 512-byte boundary of each file",
+        about: "simulate torn writes: each file keeps its unsynced writes up to a random \
+            512-byte boundary, and loses the rest",
     }],
     default_target: "leader",
     random_targets: &["leader", "one", "minority", "all"],

@@ -29,11 +29,15 @@ const DELAY: Param = Param {
     about: "how long a selected frame is held back",
 };
 
+const EVIDENCE: &str = "\
+To verify the reordering, schism sends numbered probes over every affected link, and they must
+arrive out of order. The fault is healed when a burst of probes arrives in order. This fault is not
+available on SSH hosts.";
+
 pub(super) static FAULT: FaultSpec = FaultSpec {
     name: "reorder",
     about: "reorders packets on links; TCP restores the order within each connection",
-    evidence: "Numbered probes must arrive out of order on every affected link. It is healed when a \
-        burst of probes arrives in order. SSH hosts do not support it.",
+    evidence: EVIDENCE,
     params: &[PROBABILITY, DELAY, NODE, DIRECTION, CLIENTS, PORT],
     default_target: "isolate",
     random_targets: &["isolate", "halves", "one-way", "holder"],

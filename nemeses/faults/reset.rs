@@ -29,14 +29,18 @@ const EVERY: Param = Param {
 
 const EVERY_MIN: Duration = Duration::from_millis(10);
 
+const EVIDENCE: &str = "\
+schism disconnects every connected TCP socket of the targeted services, including connections within
+the node, and verifies that each socket has lost its peer. Listening sockets stay open. Verification
+fails if a target node has no connection to reset within 3 s.
+
+The fault is healed when schism stops resetting connections; the system has to reconnect by itself.
+`reset` needs Linux 5.6 or later, and permission to use ptrace.";
+
 pub(super) static FAULT: FaultSpec = FaultSpec {
     name: "reset",
     about: "resets the TCP connections of services, once or repeatedly; both ends get ECONNRESET",
-    evidence: "The agent disconnects the connected sockets of the targeted services, including \
-               those within the node, and checks that each has lost its peer. Every target node \
-               must have such a connection within 3s. Listening sockets stay open. It is healed \
-               when the resets have stopped; reconnecting is up to the system. Needs Linux 5.6 \
-               and ptrace permission.",
+    evidence: EVIDENCE,
     params: &[PORT, EVERY],
     default_target: "leader",
     random_targets: &["leader", "follower", "all"],

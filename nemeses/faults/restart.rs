@@ -31,12 +31,15 @@ pub(super) const EXITS: &[&str] = &[
     "signal 9",
 ];
 
+const EVIDENCE: &str = r#"schism records the service's processes with their start times, sends SIGTERM, and verifies that they
+exit within `grace`. Before it restarts the service, it checks that nothing else has respawned them.
+The fault is healed when the service runs again and all its processes are new. For an immediate
+restart, set `for = "1ms"`."#;
+
 pub(super) static FAULT: FaultSpec = FaultSpec {
     name: "restart",
     about: "stops a service gracefully with SIGTERM, and restarts it later",
-    evidence: "Processes are recorded with their start times, signalled, and verified to exit within \
-        `grace`, then checked for respawns before the restart. It is healed when the service \
-        runs with only new processes. For an immediate restart, set `for = \"1ms\"`.",
+    evidence: EVIDENCE,
     params: &[PROCESS, GRACE],
     default_target: "leader",
     random_targets: &["leader", "one", "minority", "all"],

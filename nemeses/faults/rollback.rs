@@ -8,13 +8,18 @@ use crate::actions::ServiceState;
 use crate::disk;
 use crate::spec::{FaultSpec, Mechanism};
 
+const EVIDENCE: &str = "\
+When the fault is due, schism copies the data directory, and pauses the services meanwhile so that
+the copy is consistent. After the time `age`, it kills the services and puts the copy back. Before
+it restarts them, it verifies that the directory equals the copy and differs from the data that was
+replaced.
+
+[Damaged data](#damaged-data) describes how this fault is healed.";
+
 pub(super) static FAULT: FaultSpec = FaultSpec {
     name: "rollback",
     about: "kills the services and restarts them on an earlier copy of their data",
-    evidence: "Before the restart, the directory equals the earlier copy and differs from the data that \
-        it replaced. The services are paused while the copy is taken. If a service has exited \
-        when the fault ends, the undamaged data is put back and the service is restarted; \
-        otherwise the damage stays. Symbolic links are not followed.",
+    evidence: EVIDENCE,
     params: &[Param {
         name: "age",
         kind: ParamKind::Duration {

@@ -42,20 +42,25 @@ const TO: Param = Param {
     about: "`SYSTEM@VERSION`: the [installed version](install.md) to restart the servers with",
 };
 
+const EVIDENCE: &str = r#"For each server in turn, schism stops it with SIGTERM, regenerates its start script and the files
+that the new parameters change, and starts it again. Before the next server is stopped, this one
+must run with only new processes and become ready within `start-within`. The fault's evidence lists
+the version of each restarted server. `for` is how long the fault continues after the last restart.
+
+Healing does not restore the old parameters, because upgrades are often irreversible. To change them
+back, add a second rolling restart. A node that is not a cluster member at the time is not
+restarted, and gets the new parameters when it joins.
+
+```toml
+faults = [{ fault = "rolling-restart", system-params = { bin = "/opt/etcd-3.5/etcd" } }]
+faults = [{ fault = "upgrade", params = { to = "etcd@3.5.16" } }]
+```"#;
+
 pub(super) static FAULT: FaultSpec = FaultSpec {
     name: "rolling-restart",
-    about: "restarts servers one at a time, with the fault's `system-params` applied",
-    evidence: "Each server is stopped with SIGTERM, its start script and the files that the new parameters \
-        change are rendered again, and it \
-        must run with only new processes and be ready within `start-within` before the next one \
-        stops. The evidence has each server's version. The new parameters stay for the rest of the \
-        run, because upgrades are often irreversible; a second rolling restart can change them \
-        back. Nodes outside the cluster are not restarted, and get the parameters when they \
-        join. `for` is the time to run after the last server.\n\n\
-        ```toml\n\
-        faults = [{ fault = \"rolling-restart\", system-params = { bin = \"/opt/etcd-3.5/etcd\" } }]\n\
-        faults = [{ fault = \"upgrade\", params = { to = \"etcd@3.5.16\" } }]\n\
-        ```",
+    about: "restarts servers one at a time, optionally with changed `system-params` or a new \
+        version",
+    evidence: EVIDENCE,
     params: &[GRACE, INTERVAL, TO],
     default_target: "all",
     random_targets: &["all"],

@@ -33,11 +33,16 @@ const JITTER: Param = Param {
 /// The shortest delay that can be distinguished from the agents' own latency.
 const DELAY_MIN: Duration = Duration::from_millis(20);
 
+const EVIDENCE: &str = "\
+To verify the latency, schism sends a probe over every affected link. The probe must arrive, and
+must take at least half of the shortest possible delay (`delay` minus `jitter`). The fault is healed
+when probes pass on the restored links. On SSH hosts, the latency cannot be limited to some ports
+with `port`.";
+
 pub(super) static FAULT: FaultSpec = FaultSpec {
     name: "slow",
     about: "adds latency to links",
-    evidence: "A probe on every affected link must arrive, but not before half the minimum delay. It is \
-        healed when probes pass on the restored links. SSH hosts do not support `port`.",
+    evidence: EVIDENCE,
     params: &[DELAY, JITTER, NODE, DIRECTION, CLIENTS, PORT],
     default_target: "isolate",
     random_targets: &["isolate", "halves", "one-way", "holder"],

@@ -6,18 +6,24 @@ use cluster::actions::Action;
 use crate::actions::ServiceState;
 use crate::spec::{FaultSpec, Mechanism};
 
+const EVIDENCE: &str = "\
+`suspend` stops the QEMU process of the node's VM, and so needs `--backend vm`. Unlike with
+`freeze`, the guest's kernel stops too, so the node accepts no connections and acknowledges no
+packets. When the VM resumes, all its clocks jump forward by the length of the pause, including
+monotonic ones. schism does not record this deliberate pause as a stall of the host.
+
+To verify the pause, schism checks that every QEMU thread is stopped, and that a request to its
+agent inside the guest remains unanswered. It does so after injection and before healing. The fault
+is healed when the agent responds, and reports that its clock skipped the length of the pause.
+
+`suspend` cannot overlap a fault that needs schism's agent inside the paused guest. That excludes
+any other fault on the same node, and network faults, membership changes and rolling restarts on any
+node. Whichever fault comes later waits until the earlier one is healed.";
+
 pub(super) static FAULT: FaultSpec = FaultSpec {
     name: "suspend",
     about: "pauses a node's whole virtual machine, and resumes it later",
-    evidence: "The guest's QEMU process is stopped. Unlike with `freeze`, the guest's kernel stops \
-        too, so it accepts no connections and acknowledges no packets. After injection and before \
-        healing, every QEMU thread must be stopped and a request to the guest's agent must still \
-        be unanswered. On resuming, all guest clocks jump forward by the length of the pause, \
-        including monotonic ones. It is healed when the agent responds and reports a gap of that \
-        length. The pause is not recorded as a host stall.\n\n\
-        Requires `--backend vm`. It cannot overlap another fault on the same node, or a link \
-        fault, membership change or rolling restart on any node, because those need the guest's \
-        agent: the later fault waits until the earlier one is healed.",
+    evidence: EVIDENCE,
     params: &[],
     default_target: "leader",
     random_targets: &["leader", "follower", "minority", "holder"],

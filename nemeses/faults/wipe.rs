@@ -7,12 +7,16 @@ use crate::actions::ServiceState;
 use crate::disk;
 use crate::spec::{FaultSpec, Mechanism};
 
+const EVIDENCE: &str = "\
+To verify the fault, schism checks that the data directory contained data before, and that it is
+empty when the services are restarted.
+
+[Damaged data](#damaged-data) describes how this fault is healed.";
+
 pub(super) static FAULT: FaultSpec = FaultSpec {
     name: "wipe",
     about: "kills the services and restarts them on an empty data directory",
-    evidence: "The directory held data, and is empty before the restart. If a service has exited when \
-        the fault ends, the undamaged data is put back and the service is restarted; otherwise \
-        the damage stays. Symbolic links are not followed.",
+    evidence: EVIDENCE,
     params: &[],
     default_target: "one",
     random_targets: &["one", "leader"],

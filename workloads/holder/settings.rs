@@ -23,16 +23,18 @@ pub(crate) const ADVISORY: &str = "advisory";
 pub(crate) const HOLDER: Param = Param {
     name: "holder",
     kind: ParamKind::Choice(&["naive", "deadline", "fenced", ADVISORY]),
-    about: "the safeguard against stale writes: none, the holder's clock, or a resource that \
-            checks fencing tokens. An advisory holder has none, and stale writes are not checked",
+    about: "the safeguard against stale writes: `naive` has none, `deadline` checks its clock \
+        before a write, and `fenced` has the resource check its token. `advisory` has \
+        none, and stale writes are not checked",
 };
 
 pub(crate) const HANDOVERS: Param = Param {
     name: "handovers",
     kind: ParamKind::Text(""),
-    about: "times at which every lock is released early, such as \"500ms,9s\"; \
-            `after-faults` is a second after each fault ends. Unless \
-            `writes-per-hold` is set, a suite derives one before its faults and one after them",
+    about: "times at which every lock is released early, so that another client gets it, such \
+        as \"500ms,9s\". The entry `after-faults` means one second after each fault ends. \
+        Unless `writes-per-hold` is set, the default is one release before the faults and \
+        one after them",
 };
 
 pub(crate) const BACKOFF: Param = Param {
@@ -63,7 +65,7 @@ pub(crate) const NOTICE_BOUND: Param = Param {
         least: "0s",
         most: "1h",
     },
-    about: "how long after the end of its lease a holder with a deadline may still act",
+    about: "how long a `deadline` holder may still act after its lease has ended",
 };
 
 pub(crate) const PARAMS: &[Param] = &[
@@ -71,7 +73,8 @@ pub(crate) const PARAMS: &[Param] = &[
     Param {
         name: "processes",
         kind: int_param_kind(1, 1..=1_000),
-        about: "holders in each client process; with more than one they are paused together",
+        about: "threads in each client process, which all compete for locks; a pause of the \
+            process stops them together",
     },
     ROUTE_ANY,
     TTL,
@@ -83,13 +86,14 @@ pub(crate) const PARAMS: &[Param] = &[
             least: "0s",
             most: "1m",
         },
-        about: "how long a client pauses between its check and its write, so that a fault can \
-                fall between them; not needed to `freeze` the built-in holder there",
+        about: "how long a client sleeps between checking its lease and writing, so that a \
+            fault can fall between the two; schism's built-in holder does not need it for \
+            `freeze`",
     },
     Param {
         name: "keys",
         kind: int_param_kind(1, 1..=10_000),
-        about: "locks or elections; the clients are divided among them",
+        about: "the number of locks or elections; the threads are divided among them",
     },
     Param {
         name: "writes-per-hold",
