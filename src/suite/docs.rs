@@ -33,7 +33,7 @@ impl DocumentedKey {
 
     fn markdown_row_with_bounds(param: &Param, default: &str) -> String {
         let (name, about, takes) = (param.name, param.about, param.expects());
-        format!("| `{name}` | {default} | {about}: {takes} |")
+        format!("| `{name}` | {default} | {about}. The value is {takes} |")
     }
 }
 
@@ -44,9 +44,14 @@ const SUITE: &[DocumentedKey] = &[
         "name",
         "\"nightly\"",
         REQUIRED,
-        "results are stored in `results/nightly`",
+        "the name of the suite; with this example, results are stored in `results/nightly`",
     ),
-    Plain("about", "\"what we deploy\"", "nothing", "shown at startup"),
+    Plain(
+        "about",
+        "\"what we deploy\"",
+        "none",
+        "a description, shown when the suite starts",
+    ),
     Bounded(&fields::JOBS),
     Bounded(&fields::DEADLINE),
     Bounded(&fields::FOLLOW_UP),
@@ -60,7 +65,7 @@ const SUITE: &[DocumentedKey] = &[
         "defaults",
         "{ ... }",
         "none",
-        "defaults for every cell in this file, written as `[defaults]`. Takes the keys of a cell; parameter tables are merged",
+        "defaults for every cell in this file, written as `[defaults]`. Takes the keys of a cell. A cell's own table of parameters, such as `workload-params`, is merged with the one here",
     ),
     Plain(
         "cell",
@@ -72,7 +77,7 @@ const SUITE: &[DocumentedKey] = &[
         "matrix",
         "[ ... ]",
         "none",
-        "dimensions that are combined into cells, see below",
+        "dimensions whose combinations become cells; see [a matrix](#a-matrix)",
     ),
     Plain(
         "without",
@@ -87,12 +92,12 @@ const CELL: &[DocumentedKey] = &[
         "id",
         "\"frozen-holder/naive\"",
         REQUIRED,
-        "stable name across runs, and its results directory",
+        "the name of the cell, which identifies it across runs and names its results directory",
     ),
     Plain(
         "workload",
         "\"lock\"",
-        "`status`, or `observed` with `[events]`",
+        "`status`; `observed` if the system has `[events]`",
         "what clients do: one of `schism list workloads` or of [the system's own](own-workloads.md), or a list of them. `status` sends no operations",
     ),
     Plain(
@@ -105,7 +110,7 @@ const CELL: &[DocumentedKey] = &[
         "workload-params",
         "{ ttl = \"3s\" }",
         "workload defaults",
-        "`schism list workloads lock` lists them",
+        "the parameters of the workload; `schism list workloads lock` lists those of `lock`",
     ),
     Plain(
         "system",
@@ -117,21 +122,21 @@ const CELL: &[DocumentedKey] = &[
         "system-params",
         "{ pre-vote = true }",
         "system defaults",
-        "`schism list systems etcd` lists them; for your own system, see its `system.toml`",
+        "the parameters of the system; `schism list systems etcd` lists those of etcd. For your own system, see its `system.toml`",
     ),
     Plain(
         "resource",
         "\"./my-table\"",
         "the built-in store",
-        "the protected resource: a directory laid out like a system's",
+        "the [protected resource](systems.md#what-a-lock-protects) to which lock holders write: a directory laid out like a system's",
     ),
     Plain(
         "resource-params",
         "{ check-token = true }",
         "resource defaults",
-        "its parameters",
+        "the parameters of the protected resource",
     ),
-    Bounded(&fields::NODES),
+    Within(&fields::NODES, "the system's `nodes`, or else 3"),
     Within(&fields::SPARES, "as many as the faults need"),
     Plain(
         "zones",
@@ -149,13 +154,13 @@ const CELL: &[DocumentedKey] = &[
         "image",
         "\"your/etcd:3.5.1\"",
         "the system's image",
-        "the image of all nodes; without `backend` it selects `docker`, or `vm` for the path of a directory",
+        "the image of all nodes. Without `backend`, an image selects the backend `docker`, or `vm` if it is the path of a directory",
     ),
     Plain(
         "faults",
         "[{ at = \"5s\", fault = \"cut\" }]",
         "none",
-        "faults to inject, see below",
+        "the [faults](#a-fault) to inject",
     ),
     Plain(
         "scenario",
@@ -167,13 +172,13 @@ const CELL: &[DocumentedKey] = &[
         "bursts",
         "true",
         "`false`, or `true` with most scenarios",
-        "every client thread sends four requests without a pause when a server learns of a new leader or returns, and when a fault ends. `register` then reads each key before it overwrites it",
+        "whether every client thread sends four requests in a row whenever a server learns of a new leader, a server returns, or a fault ends. In a burst, the workload `register` reads each key before it overwrites it",
     ),
     Plain(
         "random-faults",
         "{ faults = [\"cut\", \"kill\"] }",
         "none",
-        "additional faults; the seed selects type, target, time and duration",
+        "additional [random faults](#random-faults); the seed selects their type, target, time and duration",
     ),
     Plain(
         "phases",
@@ -186,9 +191,12 @@ const CELL: &[DocumentedKey] = &[
     Bounded(&fields::START_WITHIN),
     Within(
         &fields::TIME_LIMIT,
-        "[derived](#derived-defaults), at least 20 s",
+        "[derived](#derived-defaults), usually at least 20 s",
     ),
-    Bounded(&fields::OP_TIMEOUT),
+    Within(
+        &fields::OP_TIMEOUT,
+        "[derived](#derived-defaults), usually 5 s",
+    ),
     Within(
         &fields::SETTLE,
         "[derived](#derived-defaults), at least 10 s",
@@ -197,13 +205,13 @@ const CELL: &[DocumentedKey] = &[
         "seed",
         "7",
         "random for each run",
-        "determines all random choices; `--seed` is for cells that have none",
+        "determines all random choices. `--seed` applies only to cells without this key",
     ),
     Plain(
         "asserts",
         "[\"linearizable\"]",
-        "the workload's checkers",
-        "the properties that must hold, any of `schism list checkers`; the workload's other checkers run too, but do not affect the exit code",
+        "[derived](#derived-defaults)",
+        "the properties that must hold, from `schism list checkers`. The workload's other checkers run too, but do not affect the exit code",
     ),
     Plain(
         "claims",
@@ -215,7 +223,7 @@ const CELL: &[DocumentedKey] = &[
         "expect",
         "\"invalid:stale-writes\"",
         "`\"valid\"`",
-        "the expected verdict. With `invalid:`, exactly these properties must be violated, in one of three runs",
+        "the [expected verdict](verdicts.md#expected-and-known-violations). With `invalid:`, the cell passes only if exactly the listed properties are violated, and gets up to three runs to show that",
     ),
     Plain(
         "fixed-in",
@@ -227,19 +235,19 @@ const CELL: &[DocumentedKey] = &[
         "known",
         "{ fingerprint = \"...\", ... }",
         "none",
-        "a known violation, or a list of them, see below",
+        "a [known violation](#a-known-violation), or a list of them",
     ),
     Plain(
         "coverage",
         "{ min-ok = 100 }",
         "`{ min-ok = 20 }`",
-        "minimum activity for a conclusive verdict, see below",
+        "the [minimum activity](#coverage) that a run needs to pass",
     ),
     Plain(
         "checker-params",
         "{ max-terms = 3 }",
         "checker defaults",
-        "`schism list checkers election-churn` lists them",
+        "the parameters of the checkers; `schism list checkers election-churn` lists those of one checker",
     ),
     Plain(
         "checkers",
@@ -266,7 +274,7 @@ const CELL: &[DocumentedKey] = &[
 const FAULT: &[DocumentedKey] = &[
     Within(
         &fields::AT,
-        "2 s after the start, or after the expected end of the previous timed fault; 0 s with `on`",
+        "2 s after the previous timed fault is expected to end, or 2 s for the first fault. With `on`, 0 s",
     ),
     Plain(
         "on",
@@ -293,7 +301,7 @@ const FAULT: &[DocumentedKey] = &[
         "name",
         "\"outage\"",
         "none",
-        "the name by which `on` of another fault refers to it",
+        "a name for this fault, so that the key `on` of another fault can refer to it",
     ),
     Plain(
         "system-params",
@@ -318,13 +326,13 @@ const FAULT: &[DocumentedKey] = &[
         "params",
         "{ delay = \"50ms\" }",
         "depends on the fault",
-        "`schism list faults slow` lists them",
+        "the parameters of the fault; `schism list faults slow` lists those of `slow`",
     ),
     Plain(
         "hit",
         "\"n2\"",
         "nothing",
-        "the resolved target, recorded in a run's `plan.toml`; ignored on replay",
+        "the nodes to which `target` resolved. schism writes this key into a run's `plan.toml`, and ignores it on replay",
     ),
 ];
 
@@ -335,13 +343,23 @@ const KNOWN: &[DocumentedKey] = &[
         REQUIRED,
         "the violation's fingerprint, from a run's report",
     ),
-    Plain("issue", "\"https://...\"", REQUIRED, "tracking issue"),
-    Plain("owner", "\"storage team\"", REQUIRED, "who is responsible"),
+    Plain(
+        "issue",
+        "\"https://...\"",
+        REQUIRED,
+        "the URL of the issue that tracks the bug",
+    ),
+    Plain(
+        "owner",
+        "\"storage team\"",
+        REQUIRED,
+        "who is responsible for the fix",
+    ),
     Plain(
         "expires",
         "2026-12-31",
         REQUIRED,
-        "the last day on which it is tolerated",
+        "the last day on which the violation is tolerated",
     ),
 ];
 
@@ -365,33 +383,64 @@ const RANDOM: &[DocumentedKey] = &[
         "faults",
         "[\"cut\", \"kill\"]",
         REQUIRED,
-        "the faults to draw from, or `\"all\"`: every fault that the system supports, except those that destroy data or need a host for each node",
+        "the faults to draw from. `\"all\"` means every fault that the system supports, except faults that destroy data, need a host for each node, or need Kubernetes pods",
     ),
-    Within(
-        &fields::VERSION,
-        "the one that the seed was chosen for, and 1 for your own seeds, so that every recorded seed replays its plan; 3 with `rate` or a fault that 1 and 2 cannot draw; otherwise 4 with `\"all\"`",
-    ),
+    Within(&fields::VERSION, "see above"),
     Within(
         &fields::RATE,
-        "a pause of one or two timeouts between faults",
+        "none: faults are one or two [timeouts](faults.md#random-plans) apart",
     ),
 ];
 
-const TABLES: &[(&str, &[DocumentedKey])] = &[
-    ("The suite", SUITE),
-    ("A cell", CELL),
-    ("A fault", FAULT),
-    ("Random faults", RANDOM),
-    ("A known violation", KNOWN),
-    ("Coverage", COVERAGE),
+const RANDOM_INTRODUCTION: &str = r#"With the key `random-faults`, a cell draws faults from its seed; see [random plans](faults.md#random-plans).
+
+The algorithm that draws the faults has several versions, so that a recorded seed still replays the same plan. If you do not set `version`,
+the first of these rules that applies selects it:
+
+1. With `rate`, the version is 3.
+2. With `faults = "all"`, the version is 4.
+3. With a fault that versions 1 and 2 cannot draw, the version is 3.
+4. With a seed that schism chose, the version is the one for which schism chose that seed. For a new seed, that is 3.
+5. With a seed that you chose, such as `seed = 7`, the version is 1."#;
+
+/// The heading, introduction and keys of each table.
+const TABLES: &[(&str, &str, &[DocumentedKey])] = &[
+    (
+        "The suite",
+        "These keys are at the top level of a suite file.",
+        SUITE,
+    ),
+    (
+        "A cell",
+        "A cell is one test case. Write these keys in a `[[cell]]` table, in `[defaults]`, or in an entry of a [matrix](#a-matrix).",
+        CELL,
+    ),
+    (
+        "A fault",
+        "Each entry of a cell's list `faults` takes these keys. [Faults](faults.md) describes the kinds of fault and their targets.",
+        FAULT,
+    ),
+    ("Random faults", RANDOM_INTRODUCTION, RANDOM),
+    (
+        "A known violation",
+        "The key `known` of a cell names a bug that you have not fixed yet. schism still reports that violation, but it does not fail the suite\n\
+         until after its expiry date; see [known violations](nights.md#known-violations).",
+        KNOWN,
+    ),
+    (
+        "Coverage",
+        "The key `coverage` of a cell says how much must happen in a run. A run that finds no violation, but falls short of these minimums, is\n\
+         inconclusive instead of passed.",
+        COVERAGE,
+    ),
 ];
 
 /// The introduction of the page. A test parses the example that follows it.
 const BEGIN: &str = "\
 # Suites
 
-A suite file defines test cases (cells): a system, faults and an expected verdict. `schism run FILE` runs it,
-`schism plan FILE` lists its cells, and `schism list suites first` prints a built-in suite to start from.
+A suite is a TOML file of test cases, which are called *cells*. Each cell names a system, a workload, faults and an expected verdict.
+`schism run FILE` runs the cells, and `schism plan FILE` lists them. `schism list suites first` prints a built-in suite to start from.
 
 ";
 
@@ -415,8 +464,10 @@ expect = "invalid:stale-writes"
 "#;
 
 const END: &str = "
-A duration is a number with its unit: `250ms`, `3s`, `1m30s`, `2h`, `5 s`, `2min`. An unknown key or name is rejected before
-anything runs, with its line number. So is a setting that has no effect on any cell.
+A duration is a number with its unit, such as `250ms`, `3s`, `1m30s`, `2h`, `5 s` or `2min`.
+
+schism checks the whole file before anything runs. It rejects an unknown key or name, and also a setting that has no effect on any cell,
+and prints the number of the line.
 
 This page is written by `schism docs --write docs`.
 ";
@@ -424,25 +475,56 @@ This page is written by `schism docs --write docs`.
 const DERIVED: &str = r#"
 ## Derived defaults
 
-Explicit values take precedence. The `plan.toml` of a run has the values that were used.
+If you leave out one of the settings below, schism derives it from the rest of the cell. The `plan.toml` of a run has the values that were used.
+An "election timeout" in this section is [twice the system's `election-timeout`](time.md#an-election-is-twice-election-timeout).
 
-| setting | default |
+**The duration of a fault (`for`)** must be long enough for a lease to expire and for an election to finish. The default is twice the lease or
+twice the election timeout, whichever is longer, and 10 s if the cell has neither. Two cases lengthen the time for the lease:
+
+- If the system grants a longer lease than the workload's `ttl`, schism uses the granted lease.
+- If the system declares [`lease-expiry-factor` or `lock-delay`](systems.md#parameters-that-schism-reads), schism adds the extra time for which an
+  abandoned lock may stay unavailable.
+
+**`time-limit`** lets the workload continue after the last fault has ended, for 5 s or two election timeouts, whichever is longer. If that fault
+starts late, the limit moves with it. If the workload's `rate` is too low to complete `min-ok` operations in that time, the limit grows, up to 2 min.
+The limit is at least 20 s, except in [dense random plans](faults.md#random-plans), which have their own rule.
+
+**`op-timeout`** is 5 s, with these exceptions:
+
+- If a pause or partition lasts longer than the election timeout, `op-timeout` shrinks to a third of that fault's duration. Blocked requests then time
+  out early enough for clients to send new ones after the failover. The timeout stays at least 500 ms, or 2 s if other faults slow the system down.
+  The final reads do not use the shortened timeout.
+- In a lock workload, `op-timeout` shrinks only if the cell has `bursts` and its faults are pauses and partitions of at most 5 s. A burst could
+  otherwise leave every client blocked for a whole fault.
+- If a fault pauses the protected resource, `op-timeout` grows by the longest such pause, because only the resource's replies show
+  which writes it accepted.
+
+**`settle`**, the time to recover after healing, is the longest of 10 s, four election timeouts, and the system's `recovery-time`. For an observed
+[application](applications.md), it is also at least two leases. In a dense random plan, it is also at least as long as the plan's partitions, because
+TCP may back off for that long before it retransmits.
+
+**`asserts`**, the list of properties that must hold, has these checkers by default:
+
+- the checkers of the workload, and the cell's custom `checkers`;
+- `availability`, `server-recovery`, `crash` and `log-pattern`;
+- `replicas`, if there are several servers and the client has the function `replica-state`;
+- `assertions`, if the system declares that it emits [assertions](assertions.md);
+- `election-churn`, `split-brain` or `stats`, if `checker-params` sets a parameter of that checker.
+
+Some parameters of [workloads](workloads.md) and of the built-in protected resource are derived too:
+
+| parameter | default |
 |---|---|
-| `for` | twice the longer of the lease and the longest election timeout (10 s without either), plus the system's declared lease slack. The lease is the one that was granted, if that is longer than `ttl` |
-| `time-limit` | until 5 s, or two election timeouts, after the last fault, also if that fault starts late. A low `rate` raises it, up to 2 min, to reach `min-ok` |
-| `op-timeout` | 5 s, plus the longest pause of the protected resource. Without locks, if a pause or partition outlasts the election timeout: a third of its duration, so that clients send new requests after the failover. That is at least 500 ms, or 2 s beside faults that slow the system down, and does not apply to final reads. With locks it applies only to `bursts` under pauses and partitions of at most 5 s, which could block every client |
-| `settle` | four election timeouts, or the system's `recovery-time`; in a dense plan also the length of its partitions, for which TCP may back off |
-| `processes`, `clients` | with `route = "fixed"`, two threads for each server, and a third if the workload reads. For locks, two client nodes for each key, up to 24 nodes |
+| `processes`, `clients` | with `route = "fixed"`, enough for two threads per server, or three if the workload reads. In a lock workload, two client nodes for each key, so that every lock is contended, up to 24 nodes |
 | `handovers` | every lock is released once before the faults and once after them, unless `writes-per-hold` is set |
-| `drift` | 500 ms, and at most a quarter of `ttl` |
-| `fencing` of the built-in resource | on for `holder = "fenced"` only |
-| `asserts` | the workload's checkers, `availability`, `server-recovery`, `crash` and `log-pattern`, and `replicas` if the client has `replica-state`. A parameter of `election-churn`, `split-brain` or `stats` in `checker-params` adds that checker |
+| `drift` | 500 ms, or a quarter of `ttl` if that is less |
+| `fencing` of the built-in resource | on only for `holder = "fenced"` |
 "#;
 
 const MATRIX: &str = r#"
 ## A matrix
 
-A suite may have up to 100,000 cells, counted before `without` removes any.
+A matrix generates cells from combinations, so that you need not write each one. This example combines two systems with two lists of faults:
 
 ```toml
 [[matrix]]
@@ -457,15 +539,20 @@ cut = { faults = [{ at = "3s", fault = "cut", target = "isolate" }] }
 "redis/cut" = "one server has no link"
 ```
 
-Each table is a dimension, and every combination of one entry per table is a cell: `etcd/calm`, `etcd/cut`,
-`redis/calm`. Later tables override earlier ones, and a `[[cell]]` with the same id overrides both.
-`[without]` excludes cells by id or id prefix, with a reason that reports show.
+Each `[[matrix]]` table is one dimension. Every combination of one entry from each table becomes a cell, whose id joins the names of the entries.
+The example yields `etcd/calm`, `etcd/cut` and `redis/calm`.
+
+If two dimensions of a matrix set the same key, the later dimension wins. A `[[cell]]` with the id of a generated cell overrides both.
+
+`[without]` excludes generated cells by id or id prefix, such as `redis/cut` in the example. Each value is the reason, which reports show.
+A suite may have up to 100,000 cells, counted before `[without]` removes any.
 "#;
 
 pub fn markdown() -> String {
     let mut page = format!("{BEGIN}```toml\n{EXAMPLE}```\n{END}");
-    for (of, keys) in TABLES {
-        let _ = writeln!(page, "\n## {of}\n\n| key | default | |\n|---|---|---|");
+    for (of, introduction, keys) in TABLES {
+        let _ = writeln!(page, "\n## {of}\n\n{introduction}\n");
+        page.push_str("| key | default | meaning |\n|---|---|---|\n");
         for key in *keys {
             let _ = writeln!(page, "{}", key.markdown_row());
         }
@@ -502,7 +589,7 @@ mod tests {
             accepted_toml_keys::<RawKnown>(),
             accepted_toml_keys::<RawCoverage>(),
         ];
-        for ((of, keys), mut known) in TABLES.iter().zip(grammar) {
+        for ((of, _, keys), mut known) in TABLES.iter().zip(grammar) {
             let name = |key: &DocumentedKey| match key {
                 Bounded(param) | Within(param, _) => param.name,
                 Plain(name, ..) => name,
@@ -518,7 +605,7 @@ mod tests {
     fn the_example_runs_and_defaults_are_within_their_bounds() {
         let suite = suite::parse("docs", EXAMPLE).unwrap_or_else(|error| panic!("{error}"));
         assert_eq!((suite.cells.len(), suite.warnings), (2, Vec::new()));
-        for key in TABLES.iter().flat_map(|(_, keys)| *keys) {
+        for key in TABLES.iter().flat_map(|(_, _, keys)| *keys) {
             if let Bounded(param) = key {
                 param.check(&param.default()).unwrap();
             }

@@ -54,12 +54,12 @@ pub const MAX_HARMED: Param = int_param(
 pub const TIME_LIMIT: Param = duration_param(
     "time-limit",
     ["20s", "1s", "24h"],
-    "how long operations are generated",
+    "how long the workload generates operations",
 );
 pub const OP_TIMEOUT: Param = duration_param(
     "op-timeout",
     ["5s", "1ms", "1h"],
-    "how long a client waits for one operation; time in which the client is paused does not count, and a late reply is still recorded",
+    "how long a client waits for one operation. Time in which the client is paused does not count, and a late reply is still recorded",
 );
 pub const SETTLE: Param = duration_param(
     "settle",
@@ -74,17 +74,17 @@ pub const START_WITHIN: Param = duration_param(
 pub const AT: Param = duration_param(
     "at",
     ["0s", "0s", "24h"],
-    "when the fault is injected, from the start of the workload; must be before the time limit",
+    "when the fault is injected, counted from the start of the workload. It must be before `time-limit`",
 );
 pub const FOR: Param = duration_param(
     "for",
     ["1s", "1us", "24h"],
-    "how long a fault lasts, or `end` until the workload stops",
+    "how long the fault lasts; `end` makes it last until the workload stops",
 );
 pub const VERSION: Param = int_param(
     "version",
     [3, 1, 5],
-    "the plan generator; versions 4 and 5 draw [dense plans](faults.md#random-plans), versions 1 and 2 do not vary parameters, and in version 1 a fault may block the next one or remove its target",
+    "the version of the algorithm. Versions 4 and 5 draw [dense plans](faults.md#random-plans). Versions 1 and 2 do not vary a fault's parameters. In version 1, a fault may also block the next fault or remove its target",
 );
 pub const FAULT_JITTER: Param = duration_param(
     "fault-jitter",
@@ -95,7 +95,7 @@ pub const FAULT_JITTER: Param = duration_param(
 pub const SPARES: Param = int_param(
     "spares",
     [1, 1, 100],
-    "number of further nodes that membership faults may add",
+    "number of servers outside the initial cluster that membership faults may add",
 );
 
 pub const DELAY: Param = duration_param(
@@ -107,7 +107,7 @@ pub const DELAY: Param = duration_param(
 pub const REPEAT: Param = int_param(
     "repeat",
     [1, 1, 1_000],
-    "with `on`: how many times to inject it, each on the first event after the previous injection; with `every`: the number of occurrences, by default as many as fit",
+    "how many times to inject a fault that has `on` or `every`. With `on`, each injection waits for the first event after the previous one. With `every`, the default is as many as fit",
 );
 
 pub const EVERY: Param = duration_param(
@@ -119,7 +119,7 @@ pub const EVERY: Param = duration_param(
 pub const RATE: Param = int_param(
     "rate",
     [10, 1, 300],
-    "faults per minute; faults are shortened to fit, and slow ones, such as membership changes, lower the rate",
+    "faults per minute, in version 3 only. schism shortens faults to reach this rate, but slow faults, such as membership changes, can lower it",
 );
 
 pub const CHECK_TIME_LIMIT: Param = duration_param(

@@ -21,7 +21,8 @@ impl Format for Awdit {
     }
 
     fn about(&self) -> &'static str {
-        "transactions as lines `w KEY VALUE`, ended by `-----`, sessions by `=====`: AWDIT's tests"
+        "the format of AWDIT's tests: lines such as `w KEY VALUE`, where `-----` ends a transaction \
+         and `=====` ends a session"
     }
 
     fn recognises(&self, begin: &[u8]) -> bool {

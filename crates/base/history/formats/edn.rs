@@ -16,8 +16,8 @@ impl Format for Edn {
     }
 
     fn about(&self) -> &'static str {
-        "operations as EDN maps, in one vector or one after the other: Jepsen's history.edn, \
-         Knossos, Elle, Porcupine's kv logs"
+        "operations as EDN maps, in one vector or one after the other, as in Jepsen's history.edn, \
+         Knossos, Elle and Porcupine's kv logs"
     }
 
     fn recognises(&self, begin: &[u8]) -> bool {

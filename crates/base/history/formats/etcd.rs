@@ -26,8 +26,7 @@ impl Format for Etcd {
     }
 
     fn about(&self) -> &'static str {
-        "operations.json of a client in the report of etcd's robustness tests, or the whole \
-         directory"
+        "a report of etcd's robustness tests: the whole directory, or one client's operations.json"
     }
 
     fn recognises(&self, begin: &[u8]) -> bool {

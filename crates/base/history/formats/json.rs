@@ -15,7 +15,7 @@ impl Format for Json {
     }
 
     fn about(&self) -> &'static str {
-        "operations as JSON maps, in one array or one after the other: elle-cli"
+        "operations as JSON maps, in one array or one after the other, as elle-cli reads them"
     }
 
     fn recognises(&self, begin: &[u8]) -> bool {

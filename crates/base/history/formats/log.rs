@@ -18,8 +18,8 @@ impl Format for Log {
     }
 
     fn about(&self) -> &'static str {
-        "operations as lines `PROCESS :type :f value error`: Jepsen's history.txt, and its log, as \
-         Porcupine's etcd histories"
+        "operations as lines `PROCESS :type :f value error`, as in Jepsen's history.txt, Jepsen's \
+         log and Porcupine's etcd histories"
     }
 
     fn recognises(&self, begin: &[u8]) -> bool {

@@ -23,7 +23,8 @@ impl Format for Plume {
     }
 
     fn about(&self) -> &'static str {
-        "micro-operations as lines `w(KEY,VALUE,SESSION,TRANSACTION)`: Plume, IsoVista"
+        "the format of Plume and IsoVista: one read or write per line, such as \
+         `w(KEY,VALUE,SESSION,TRANSACTION)`"
     }
 
     fn recognises(&self, begin: &[u8]) -> bool {
