@@ -24,11 +24,29 @@ pub(crate) static ASSERTIONS: Property = Property {
     name: "assertions",
     aliases: &[],
     promise: "No assertion inside the tested program fails.",
-    method: "Reads the observers' `assertion` events, which a run records for a system with `assertions = true`. A \
-     false `Always` or `AlwaysOrUnreachable`, and a reached `Unreachable`, is a violation whose fingerprint has \
-     its message. Authors of assertions assume a sound disk, so one that fails on a node with injected disk errors \
-     or damaged data is a blind spot instead. The verdict is `unknown` if the programs emitted no assertion, \
-     evaluated none although they declared an `Always`, or wrote output that cannot be read. O(n).",
+    method: "\
+These are assertions that you [add to your program](../assertions.md) with an Antithesis SDK. A
+run records them as `assertion` events if the system sets `assertions = true`.
+
+It is a violation if the condition of an `Always` or `AlwaysOrUnreachable` assertion is false, or
+if the program reaches an `Unreachable`. The violation's fingerprint, its stable identifier,
+contains the assertion's message, so each assertion is reported separately.
+
+Programmers write assertions on the assumption that the disk works. An assertion that fails on a
+node with injected disk errors or damaged data is therefore no violation. It is listed with the
+verdict as a [blind spot](../verdicts.md#blind-spots).
+
+The verdict is `unknown` in these cases:
+
+- No program emitted an assertion, for example because the build compiled them away.
+- The programs declared an `Always` assertion, but evaluated no assertion at all.
+- A program wrote assertion output that schism cannot read.
+
+The check takes O(n) time.
+
+### Example
+
+Then the condition of the `Always` assertion \"terms rise\" is false on n1.",
     declaration: Declaration::reading(Functions::Any),
     params: &[],
     counts: &[

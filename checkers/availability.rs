@@ -17,16 +17,46 @@ pub(crate) static AVAILABILITY: Property = Property {
     aliases: &[],
     promise: "While a majority of servers is connected and clients send it writes, no period without a \
      completed write is longer than the bound, and whatever worked before the faults works after them.",
-    method: "Splits each gap between two served requests into the time that counts and the time that \
-         a reason excuses, such as a lost quorum or an election, and compares the sum of the counted \
-         time with a bound. The writes of each workload, of each group that replies name and of each \
-         function have the availability bound. Its default is the lease plus an election timeout, or \
-         two election timeouts. Reads, servers, keys and clients have the longer bounds on recovery, \
-         which apply even without an availability bound. The page on verdicts explains the account, \
-         and lists its reasons.\n\n\
-         The leaderless gap is the longest time in which a majority of the observed nodes cannot have \
-         named one leader. O(n log n). Source: Cloudflare, A Byzantine failure in the real world \
-         (2020).",
+    method: "\
+The bound is the parameter `availability-bound`, such as \"writes resume within 3 s after the
+leader is killed\".
+
+The checker measures each gap between two requests that the system served. It subtracts the time
+that has an excuse, such as a lost quorum, and compares the rest with the bound. The page on
+verdicts has the rules: [how a gap is counted](../verdicts.md#availability), and [which requests
+have which bound](../verdicts.md#units-and-bounds).
+
+Even without an `availability-bound`, the checker reports a function, server, key or client that
+stays stuck after the faults are healed. These have the longer [bounds on
+recovery](../verdicts.md#recovery).
+
+### The election timeout
+
+The checker's parameter `election-timeout` is the longest time that a server may wait before it
+starts an election. A run sets it to [twice the `election-timeout` that the system
+declares](../time.md#an-election-is-twice-election-timeout), because Raft servers wait for a
+random time of up to twice their setting. \"Election timeout\" in the rules on availability always
+means this doubled value.
+
+Unless you set `availability-bound`, a run derives a default bound and records it as the parameter
+`bound`. It is the workload's lease plus one election timeout, or two election timeouts if there
+is no lease. For example, a system that declares `election-timeout = \"500ms\"` has an election
+timeout of 1 s, and so a default bound of 2 s without a lease.
+
+### Time without a leader
+
+The checker also measures the **leaderless gap**: the longest period in which the polled servers
+certainly had no majority that named the same leader. A server that did not answer is assumed to
+agree with any leader. The gap is only reported, unless you limit it with `leaderless-bound`.
+
+### Cost and sources
+
+The check takes O(n log n) time. The property comes from Cloudflare, A Byzantine failure in the
+real world (2020).
+
+### Example
+
+Then 501 ms pass between the completions of the two writes, and the bound is 500 ms.",
     declaration: Declaration::reading(Functions::ByMeaning)
         .in_scope(Scope::Clients)
         .optional(),
@@ -35,19 +65,19 @@ pub(crate) static AVAILABILITY: Property = Property {
             name: AVAILABILITY_BOUND,
             takes: Takes::Ms,
             default: "`bound_ms`, else not checked",
-            about: "longest allowed write gap",
+            about: "the longest allowed time without a completed write, not counting excused time",
         },
         Param {
             name: BOUND,
             takes: Takes::Ms,
             default: "none",
-            about: "see `availability_bound_ms`",
+            about: "used if `availability-bound` is not set; a run records its default bound here",
         },
         Param {
             name: LEADERLESS_BOUND,
             takes: Takes::Ms,
             default: "counted, not checked",
-            about: "bound on the leaderless gap",
+            about: "the longest allowed time in which no majority names the same leader",
         },
         Param {
             name: OUTAGE_BOUND,
@@ -79,7 +109,7 @@ pub(crate) static AVAILABILITY: Property = Property {
             name: ELECTION_TIMEOUT,
             takes: Takes::Ms,
             default: "unknown",
-            about: "the longest election timeout, from which a run derives its default bound",
+            about: "the longest election timeout; a run sets it to twice the system's `election-timeout`",
         },
         Param {
             name: RECOVERY_TIME,

@@ -29,11 +29,25 @@ pub(crate) static BANK: Property = Property {
     promise: "Every read of all accounts sums to the same total despite concurrent transfers; no \
      balance is missing, or negative unless allowed. At the end of a run, the balances reflect every \
      acknowledged transfer exactly once.",
-    method: "Sums the balances of every `read` that returned a map of accounts or a list of balances \
-     (accounts 0, 1, and so on). Under snapshot isolation, each read sees all of a transfer or \
-     none of it. O(n). In a run, the last read through each server after healing must also equal \
-     the opening balances plus all acknowledged transfers and a subset of the indeterminate \
-     ones, which a bounded search looks for. Source: Jepsen's bank test.",
+    method: "\
+The test moves money between accounts. Under snapshot isolation or a stronger level, a read sees
+either all of a transfer or none of it, so the total never changes.
+
+The checker sums the balances of every `read`, and compares the sum with `total-amount`. A read
+may return a map from accounts to balances, or a list of the balances of accounts 0, 1 and so on.
+This takes O(n) time.
+
+A transfer that is lost or applied twice leaves the total unchanged, so a run of schism also
+checks the individual balances at the end. The last read through each server after healing must
+equal the opening balances, plus all acknowledged transfers, plus some subset of the transfers
+whose outcome is unknown. The search for that subset is bounded, and reports no violation if it
+gives up.
+
+The checker follows Jepsen's bank test.
+
+### Example
+
+Then the first read sums to 10, and the second to 11.",
     declaration: Declaration::reading(Functions::Named(&["transfer", "read", "final-read"]))
         .needing(&[Situation::CaughtUp]),
     params: &[

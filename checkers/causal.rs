@@ -27,15 +27,46 @@ pub(crate) static CAUSAL: Property = Property {
     promise: "No read returns a value overwritten in its causal past (its session's earlier operations \
      and the writes it observed, transitively), and sessions agree on the order of concurrent \
      writes.",
-    method: "Checks all keys together for the bad patterns of Bouajjani et al. (On Verifying Causal \
-     Consistency, 2017): a read of an unwritten value, a causal cycle, a read of an initial or \
-     written value overwritten in its causal past and, for causal convergence, a cycle of \
-     causal order and the write order implied by reads. Exact if each value read was written \
-     once. Reads of values written twice are skipped, and the verdict is `unknown` unless \
-     another violation is found. One vector clock per session: O(n s) for s sessions; \
-     exceeding the memory budget is `unknown`. A cas is a read and a write. Real time is \
-     ignored. Jepsen's causal register is the case of one process per key, with `initial` 0 \
-     and `nil_reads` `unknown`; its `read-init` is a read.",
+    method: "\
+A [session](../checkers.md#sessions-and-written-values) is one client's sequence of operations.
+For example, a client that sees an answer must also see the question that the answer's author had
+read.
+
+### Violations
+
+The checker examines all keys together, and ignores real time. It treats a compare-and-set (`cas`)
+as a read and a write. It looks for the **bad patterns** of Bouajjani et al., On Verifying Causal
+Consistency (2017):
+
+- A read returns a value that nobody wrote.
+- The causal order has a cycle, so that an operation depends on itself.
+- A read returns the initial value of a key, although a write of that key is in the read's causal
+  past.
+- A read returns a written value, although another write in the read's causal past has overwritten
+  that value.
+- Sessions disagree on the order of writes: the order that their reads imply forms a cycle with
+  the causal order. This is a violation only if the parameter `causal` is `ccv` (causal
+  convergence), which is the default.
+
+The check is exact if each value that is read was written only once. A read of a value that was
+[written twice](../checkers.md#sessions-and-written-values) is skipped, and makes the verdict
+`unknown` unless another violation is found.
+
+### Jepsen's causal register
+
+Jepsen's causal register test is the special case of one process for each key. To check such a
+history, set `initial` to 0 and `nil-reads` to `unknown`. The checker treats that test's function
+`read-init` as a read.
+
+### Cost
+
+The checker keeps one vector clock for each session, so n operations in s sessions cost O(n s). If
+that exceeds the checker's memory limit, the verdict is `unknown`.
+
+### Example
+
+C has seen B's write of `a`, which B made after reading 1 from `q`. C must therefore see that
+value of `q` too.",
     declaration: Declaration::reading(Functions::REGISTERS).needing(&[Situation::IsolatedRead]),
     params: &[
         LEVEL,

@@ -21,13 +21,24 @@ pub(crate) static CAUSAL_REVERSE: Property = Property {
     aliases: &["comments"],
     promise: "A read of all values that observes a write also observes every write acknowledged before \
      that write was invoked.",
-    method: "For each key and each `read` that returns a list, finds the latest invocation among the \
-     writes it observed. Every value whose `write` (`insert`, `add`) was acknowledged before \
-     then must be in the list. Values should be unique; for a repeated value, the first \
-     invocation and first acknowledgement are used, which is conservative. Values never \
-     written are counted. Linear in the size of the reads, O(n log n) in the writes. Source: \
-     Jepsen's causal-reverse and CockroachDB comments tests: a write visible without an \
-     earlier one violates strict serializability.",
+    method: "\
+For example, if write 1 is acknowledged before write 2 begins, a read that returns 2 must also
+return 1. Seeing only the later write violates strict serializability.
+
+The checker examines each key separately. For each `read` that returns a list, it finds the most
+recently invoked write whose value is in the list. Every value whose `write`, `insert` or `add`
+was acknowledged before that invocation must be in the list too.
+
+Each value should be written only once. If a value is written several times, the checker uses its
+first invocation and its first acknowledgement, which may miss a violation but cannot invent one.
+Values that were read but never written are only counted, as `unwritten`.
+
+The time is linear in the total size of the reads, and O(n log n) in the number of writes. The
+checker follows Jepsen's causal-reverse test and its comments test for CockroachDB.
+
+### Example
+
+Then C sees 2 without 1, although the write of 1 was acknowledged before the write of 2 began.",
     declaration: Declaration::reading(Functions::Named(&[
         "read",
         "final-read",

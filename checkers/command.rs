@@ -23,10 +23,24 @@ pub(crate) static COMMAND: Property = Property {
     name: "command",
     aliases: &[],
     promise: "The cell's command, which succeeded without faults, succeeds every time.",
-    method: "Each execution is an `execute` operation. One that failed is a violation; its error is \
-     the exit status, or the failed tests in its JUnit file, each a violation of its own. One \
-     that did not finish makes the verdict `unknown`. A fault that no execution lay \
-     wholly within is a blind spot. O(n) per fault.",
+    method: "\
+A test case (cell) can [run a command of yours](../own-tests.md#run-a-command-under-faults), such
+as an integration test suite, again and again while schism injects faults.
+
+The history records each execution of the command as an `execute` operation. An execution that
+failed is a violation, which names the exit status. If the command writes a JUnit file, each
+failed test in that file is reported as a separate violation instead.
+
+If an execution of the command did not finish, the verdict is `unknown`.
+
+If no execution both began and ended during a fault, some of the command's tests never met that
+fault. The verdict then lists the fault as a [blind spot](../verdicts.md#blind-spots).
+
+The check takes O(n) time for each fault.
+
+### Example
+
+Then the second execution fails in the test `test_read`.",
     declaration: Declaration::reading(Functions::Named(&[EXECUTE])),
     params: &[],
     counts: &[

@@ -25,11 +25,26 @@ pub(crate) static CONVERGENCE: Property = Property {
     name: "convergence",
     aliases: &[],
     promise: "The final reads of all nodes agree.",
-    method: "Compares the last `final-read` of every node, per key. Lists are compared as multisets \
-     unless the header sets `ordered`. The verdict is `unknown` if a node in the header has \
-     no final read, unless a kill fault still keeps it down, it exited on damaged data or it is \
-     no longer a member. It is also `unknown` if a host stall may explain a \
-     difference. O(n log n). Source: Redis issue 13658.",
+    method: "\
+A **final read** is a read from one particular node after the faults are healed. For example, it
+is a violation if n1 ends with the set `[1,2]` and n2 with `[2]`.
+
+For each key, the checker compares the last `final-read` of every node. Two lists are equal if
+they have the same elements equally often, in any order. Set `ordered` if the order must be the
+same too.
+
+The verdict is `unknown` if one of the nodes that the history's header lists has no final read. A
+node needs no final read if a kill fault still keeps it down, if it exited because its data was
+damaged, or if it is no longer a member of the cluster.
+
+If the nodes differ, but a stall of the test machine may have kept one of them from catching up,
+the verdict is `unknown` instead of `invalid`.
+
+The check takes O(n log n) time. The property comes from Redis issue 13658.
+
+### Example
+
+Then n2 lacks the element 1, which n1 has.",
     declaration: Declaration::reading(Functions::Known)
         .needing(&[Situation::CaughtUp])
         .optional(),

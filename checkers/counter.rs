@@ -41,12 +41,26 @@ pub(crate) static COUNTER: Property = Property {
     name: "counter",
     aliases: &[],
     promise: "Every counter read is consistent with the preceding and concurrent additions.",
-    method: "A read must include every addition acknowledged before its invocation, and may include \
-     any other invoked before its completion. The minimum and maximum sums bound the read; \
-     additions may be negative. Failed additions are excluded unless `fails` is `uncertain`. \
-     Within the bounds, some subset of the optional additions must give exactly the value read \
-     (subset sum; exceeding the budget is `unknown`). Reads are checked independently. O(n) \
-     for small amounts. Source: Jepsen's `counter` checker and issue 303.",
+    method: "\
+For example, after an acknowledged `add` of 2 and an `add` of 3 that timed out, a read may return
+2 or 5, and nothing else.
+
+A read must include every addition that was acknowledged before the read was invoked. It may also
+include any other addition that was invoked before the read completed. Additions may be negative.
+A failed addition must not be included, unless the parameter `fails` is `uncertain`.
+
+The checker first tests whether the value of a read lies between the smallest and the largest
+possible sum. It then searches for a subset of the optional additions that gives exactly that
+value. Each read is checked by itself, so two reads need not agree on which optional additions
+took effect.
+
+For small amounts, the check takes O(n) time. In general the search is the subset-sum problem, and
+the verdict is `unknown` if it exceeds the checker's time or memory limit. The checker follows
+Jepsen's `counter` checker and Jepsen issue 303.
+
+### Example
+
+The read can return only 2 or 5, depending on whether the addition of 3 took effect.",
     declaration: Declaration::reading(Functions::Named(&["add", "read", "final-read"]))
         .needing(&[Situation::IsolatedRead]),
     params: &[

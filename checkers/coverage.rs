@@ -34,12 +34,29 @@ pub(crate) static COVERAGE: Property = Property {
     aliases: &[],
     promise: "Enough operations succeeded, in total and during faults, and all required events \
      occurred.",
-    method: "Counts successful operations (by function, and by whether a fault was active at \
-     completion), distinct values read, faults that took effect (`verified` is not false) and \
-     leader changes, and compares them with the parameters. Any shortfall makes the verdict \
-     `unknown`, as does a function that never succeeded in 20 or more attempts, or every read \
-     returning null despite successful writes. O(n log n). Source: etcd issue 16759, \
-     RedisRaft issue 292, `Set was never read` in RabbitMQ's Jepsen test.",
+    method: "\
+The checker guards against a test that finds nothing because it exercised too little. Its verdict
+is `valid` or `unknown`, never `invalid`.
+
+The checker counts these things, and the verdict is `unknown` if a count is below the minimum that
+its parameter sets:
+
+- Successful operations, in total and for each function. An operation counts as during a fault if
+  a fault was active when it completed.
+- Distinct values that reads returned.
+- Faults that took effect, that is, all whose event does not have `\"verified\": false`.
+- Changes of the leader.
+
+Whatever the parameters, the verdict is also `unknown` if a function was tried at least 20 times
+and never succeeded, or if every read returned null although writes succeeded. Both suggest a
+broken client or setup.
+
+The check takes O(n log n) time. Tests that exercised too little are described in etcd issue 16759
+and RedisRaft issue 292, and by the error `Set was never read` in RabbitMQ's Jepsen test.
+
+### Example
+
+Then only one operation has succeeded and `min_ok` requires two, so the verdict is `unknown`.",
     declaration: Declaration::reading(Functions::Any),
     params: &[
         Param {

@@ -23,22 +23,67 @@ pub(crate) static CRASH: Property = Property {
     aliases: &[],
     promise: "No service exits unless a fault kills it. If `asserts` names `crash`, the same holds for \
      client processes.",
-    method: "Reads the observers' `exit` events: `{\"service\": ..., \"how\": ...}`. A fault that kills \
-     processes explains one exit of each of its `services` (all by default) on its target nodes, \
-     if the exit is one of its `exits` (`signal 9` by default) and is recorded during the fault \
-     or within a second of its end. A service that exits again when it is restarted has crashed. \
-     A fault that degrades processes explains one exit in the same way, if it lists `exits`. \
-     Once it is healed and the next fault on that service has begun, its `any` explains nothing.\n\n\
-     The exit `any` excludes crash signals (SIGSEGV, SIGABRT, SIGBUS, SIGILL, SIGFPE, SIGTRAP, \
-     SIGSYS, or 128 plus one of them as a status), which only disk errors explain. While a node's \
-     data is damaged, no exit on that node is a crash. A crash signal after a server accepted \
-     wiped or older data, and that fault ended, is `unknown`.\n\n\
-     The `stop` of a removed member, and an exit that the service lists in `restart`, are not \
-     crashes. Exits that were excused are stated as blind spots. In a cell without `asserts`, the \
-     exit of a client process is a harness failure, not a violation. An exit on a full disk, or \
-     by `signal 9` when the host ran out of memory (`host` events), is `unknown`.\n\n\
-     A pass covers only services with a `start` event. O(n). Source: the crash checkers of \
-     Jepsen's tests; etcd's robustness tests fail on a panic.",
+    method: "\
+`asserts` is the list of properties that a test case requires. For example, it is a violation if a
+server panics during a network partition.
+
+A run records an `exit` event, such as `{\"service\": \"db\", \"how\": \"signal 9\"}`, whenever a service
+ends. The checker looks for an explanation of each exit, and reports an exit without one as a
+crash. A pass covers only the services that schism monitored, which have a `start` event in the
+history.
+
+### Exits that a fault explains
+
+A fault that kills processes explains the exit of a service if all of these conditions hold:
+
+- The service runs on one of the fault's target nodes, and is one of the fault's `services`. By
+  default, a fault affects all services of a node.
+- The service ended in a way that the fault's `exits` list. The default is `signal 9`.
+- The exit was recorded during the fault, or at most 1 s after its end.
+
+A fault explains only one exit of each service. If a killed service is restarted and then exits
+again, the second exit is a crash.
+
+A fault that only degrades a process, such as a disk fault, explains an exit under the same
+conditions as a kill, but only if the fault lists the `exits` that it allows.
+
+The entry `any` in a fault's `exits` allows every orderly exit. If the fault only degrades a
+process, `any` stops applying once the fault has been healed and the next fault on that service
+has begun, so that it cannot hide a crash which the next fault causes.
+
+A fault that allows `any` exit still does not allow a crash signal. Only an injected disk error
+allows that. The crash signals are SIGSEGV, SIGABRT, SIGBUS, SIGILL, SIGFPE, SIGTRAP and SIGSYS,
+also when they appear as an exit status of 128 plus the signal's number.
+
+### Other exits that are not crashes
+
+- While a fault has left a node's data damaged, every exit on that node is allowed, because a
+  server may refuse to run on corrupt data.
+- A server that was removed from the cluster may stop. The history records that as a `stop` event.
+- A service may end in the ways that the key `restart` of its definition lists.
+
+An exit that was excused, although no fault killed the process, is listed with the verdict as a
+[blind spot](../verdicts.md#blind-spots), so that you can still look into it.
+
+If a cell has no `asserts`, the exit of a client program is reported as a failure of the harness.
+It is no violation, because the client is usually test code.
+
+### When the verdict is unknown
+
+- A service exits while the host's disk is full, or by `signal 9` when the host has run out of
+  memory. The test machine may be to blame.
+- A server gets a crash signal after a fault that wiped or rolled back its data has ended, and
+  after the server accepted that data. The server may have repaired its data since, so the damage
+  may or may not be the cause.
+
+### Cost and sources
+
+The check takes O(n) time. It follows the crash checkers of Jepsen's tests, and etcd's robustness
+tests, which fail on a panic.
+
+### Example
+
+Then the fault kills n2, so nothing explains the exit on n1.",
     declaration: Declaration::reading(Functions::Any).in_scope(Scope::Always),
     params: &[],
     counts: &[

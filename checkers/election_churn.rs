@@ -23,13 +23,27 @@ pub(crate) static ELECTION_CHURN: Property = Property {
     name: "election-churn",
     aliases: &[],
     promise: "New terms and leader changes per minute stay within their limits.",
-    method: "Tracks the highest term reported by any node. An increase counts by its size, since a \
-     term may begin and end between polls; the first term observed counts as one. A leader \
-     change is a different leader in a newer term, or one named by a majority of the observed \
-     nodes; a deposed leader that still names itself does not count. The largest totals in \
-     any 60 s window are compared with the limits. Elections that a host stall (`host` \
-     events) may have caused are excluded. O(n). Source: etcd issue 9241 and Consul issue \
-     4084.",
+    method: "\
+The checker finds a cluster that keeps holding elections. It only reports the rates unless you set
+a limit with `max-terms` or `max-leader-changes`.
+
+To count new terms, the checker tracks the highest term that any node reports. A jump from term 5
+to term 8 counts as three terms, because a term may begin and end between two polls. The first
+term that is observed counts as one.
+
+A leader change is counted when a different node leads in a newer term, or when a majority of the
+polled nodes name a different leader. A deposed leader that still names itself is not counted as a
+change.
+
+The checker compares each limit with the highest count in any window of 60 s. It leaves out
+elections that a stall of the test machine may have caused, which the history records as a [`host`
+event](../formats.md#host-events).
+
+The check takes O(n) time. The property comes from etcd issue 9241 and Consul issue 4084.
+
+### Example
+
+Then there are three terms (5, 6 and 7) within a minute, and the limit is two.",
     declaration: Declaration::reading(Functions::Any)
         .in_scope(Scope::Configured)
         .limited_by(&["max_terms", "max_leader_changes"]),

@@ -18,9 +18,20 @@ pub(crate) static JOB_ONCE: Property = Property {
     name: "job-once",
     aliases: &[],
     promise: "No job runs twice for the same firing time.",
-    method: "Indexes successful runs by job and firing time: O(n). Runs with an unknown outcome are \
-     counted, not checked. `job-skipped` finds missed firings. Source: ShedLock issue 231, Quartz \
-     issue 548.",
+    method: "\
+A **firing** is one scheduled occurrence of a job, such as the one at 12:00. It is a violation if
+two nodes both run that occurrence.
+
+The checker groups the successful `run` operations by job and firing time, and reports a group
+with more than one. A `run` whose outcome is unknown may not have happened, so it is counted but
+is never a violation. To find firings that did not run at all, use
+[`job-skipped`](job-skipped.md).
+
+The check takes O(n) time. The property comes from ShedLock issue 231 and Quartz issue 548.
+
+### Example
+
+Then n1 and n2 both run the job `j` for 12:00.",
     declaration: Declaration::reading(Functions::Named(&["run", "acquire", "renew", "release"]))
         .needing(&[Situation::Contention]),
     params: &[],

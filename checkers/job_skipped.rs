@@ -19,10 +19,23 @@ pub(crate) static JOB_SKIPPED: Property = Property {
     name: "job-skipped",
     aliases: &[],
     promise: "A job runs for every firing between its first and its last successful run.",
-    method: "The firings of a job must be numbered with consecutive integers. One is skipped if an \
-     earlier and a later one succeeded, and it has no run that succeeded or whose outcome is \
-     unknown. A late run counts. A job that stops for good is not detected; `lease-stuck` \
-     checks its lock. Sorts the firings: O(n log n).",
+    method: "\
+A **firing** is one scheduled occurrence of a job. For example, it is a violation if firings 6 and
+8 ran, but firing 7 did not.
+
+The history must number the firings of each job with consecutive integers. A firing was skipped if
+both an earlier and a later firing succeeded, and every `run` of the firing itself failed or there
+was none. A `run` that comes late, or whose outcome is unknown, is enough to count the firing as
+not skipped.
+
+The checker does not detect a job that stops for good, because no later firing succeeds.
+[`lease-stuck`](lease-stuck.md) checks whether the job's lock is stuck in that case.
+
+The checker sorts the firings, which takes O(n log n) time.
+
+### Example
+
+Then firings 6 and 8 have run, but firing 7 has not.",
     declaration: Declaration::reading(Functions::Named(&["run", "acquire", "renew", "release"]))
         .needing(&[Situation::Contention]),
     params: &[],

@@ -28,26 +28,81 @@ pub(crate) static LEASE_EARLY: Property = Property {
     aliases: &[],
     promise: "Until a lease's TTL has elapsed or its holder releases it, the service neither grants \
      the lock to another client nor refuses a renewal as not held.",
-    method: "A lease must last for the holder's TTL minus drift from the invocation of its last \
-     acknowledged renewal (or acquire; if that waited longer than the TTL, from the end of the \
-     holds that certainly preceded it). A later request for a shorter TTL that may have taken \
-     effect shortens it. It expired early if, before that deadline, a renewal is refused as \
-     `not-held` or another client thread receives a conflicting grant: one requested during this \
-     lease, or whose own lease was active when this one was granted. Clock error is subtracted \
-     when comparing processes.\n\n\
-     The guarantee ends when the holder invokes a release or is killed, or when the host is \
-     suspended. A holder's own `lost` report is not a violation: later grants to others are still \
-     checked, but renewals invoked after it are not. If drift, clock error and response times \
-     consume every lease, the verdict is `unknown`. One sweep with an ordered set of deadlines \
-     per lock: O(n log n).\n\n\
-     With `survives_outages`, a deadline that falls into a loss of quorum is extended by its \
-     length, if the holder is not paused and never goes a TTL without a renewal in flight. A loss \
-     of quorum is at least 1 s in which verified kills, pauses or cuts leave no server connected \
-     to a majority, no lease is granted or renewed, and no majority names one leader. The verdict \
-     is then `unknown` if no lease was renewed after an outage that outlasted it (its TTL times \
-     `lease_expiry_factor`), or if one was found lost only after its extended deadline. \
-     Background renewals are not visible to this option.\n\n\
-     Source: etcd issues 15247, 12528, 6700 and 2660, Kubernetes issue 47671.",
+    method: "\
+For example, it is a violation if A renews a lease of 10 s, and B is granted the lock 3 s later.
+
+### The deadline of a lease
+
+The **deadline** of a lease is the time until which the service must honor it: the TTL, minus the
+clock drift that `drift` allows, after the holder invoked its last acknowledged `renew` or
+`acquire`. The time counts from the invocation, because the service may have started its timer
+then.
+
+If an `acquire` waited for longer than the TTL plus drift, its lease cannot have begun at the
+invocation. The checker then counts the lease from the end of the other clients' holds that
+certainly came before it.
+
+If the holder later asks for a shorter TTL, the deadline becomes earlier accordingly. That applies
+even if the request timed out, because it may have taken effect.
+
+### Violations
+
+A lease expired early if one of these events occurs before its deadline. When the checker compares
+the times of two processes, it allows for `clock-error`.
+
+- The service refuses a renewal by the holder with `not-held`.
+- Another client thread is granted the lock, and it sent its request after the holder's lease had
+  begun.
+- Another client thread is granted the lock on an earlier request. That grant may have come first
+  and been reported late, so it is a violation only if its own lease would still have been active
+  when the holder was granted the lock.
+
+The service no longer has to honor a lease once its holder invokes a `release` or is killed. The
+same applies once the host is suspended, because the service's clock may have kept running.
+
+A client may report by itself that it has lost its lock, with a `lost` event. That is no
+violation, because the client may only be cautious. The checker ignores the renewals that the
+client invokes afterwards, but the service must still not grant the lock to another client before
+the deadline.
+
+The verdict is `unknown` if drift, clock error and response times use up the TTL of every lease,
+because no early expiry could have been seen. Lower `drift`, or raise `ttl`.
+
+### Leases during a loss of quorum
+
+Set `survives-outages` if the service promises that a holder keeps its lease while the cluster has
+no quorum, when nobody can renew. A lease whose deadline falls within such an outage must then
+last longer by the length of the outage. For example, a lease with 2 s left when the quorum is
+lost must last until 2 s after the quorum returns.
+
+`survives-outages` protects only a holder that keeps trying to renew: the holder is not paused,
+and never goes a whole TTL without a `renew` in flight. Renewals that a client library sends in
+the background are not in the history, so they do not count.
+
+The checker recognizes a loss of quorum only if it is certain. All of these conditions must hold
+for at least 1 s:
+
+- Verified kills, pauses or partitions leave no server connected to a majority.
+- No lease is granted or renewed.
+- No majority of the servers names the same leader.
+
+With `survives-outages`, the verdict is `unknown` in two more cases:
+
+- The history never shows a lease surviving: no lease was renewed after an outage in which it
+  would otherwise have expired. A lease may normally last for its TTL times the system's
+  `lease-expiry-factor`, so the outage must outlast that.
+- A lease was lost, but the loss was seen only after its extended deadline, so the lease may have
+  expired legitimately after the quorum returned.
+
+### Cost and sources
+
+The checker scans the history once, with an ordered set of deadlines for each lock, in O(n log n)
+time. The property comes from etcd issues 15247, 12528, 6700 and 2660, and Kubernetes issue 47671.
+
+### Example
+
+A invoked its renewal at 2000 ms with a TTL of 4000 ms, so a grant to B that completes at 5999 ms
+is 1 ms early.",
     declaration: Declaration::reading(Functions::Locks).optional(),
     params: &[
         Param {

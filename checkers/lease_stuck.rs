@@ -53,17 +53,50 @@ pub(crate) static LEASE_STUCK: Property = Property {
     aliases: &[],
     promise: "A lock becomes available within TTL plus slack after its holder releases it, dies or \
      stops renewing.",
-    method: "A lease is counted from the latest grant or renewal of its lock that took effect or may \
-     have (an unanswered one until the faults during which it timed out are over). A service \
-     may restart the count, so it also restarts with a new leader, with the first response \
-     after an outage of the majority, after a fault that degrades the leader, and after a \
-     host stall. The lock is due after the \
-     granted TTL times `lease_expiry_factor`, plus `lock_delay_ms`. An acquire that is \
-     invoked more than slack and clock error after that, and is refused because the lock is \
-     held, is a violation. If the history ends within the default slack while a lock is still \
-     refused, a quarter of its TTL and at least 2 s after it was due, the verdict is \
-     `unknown`. A lock that no client holds and that is refused throughout the experiment after \
-     healing is a violation too, also with background renewal. One pass: O(n). Source: etcd issues 12291, 13019 and 12381.",
+    method: "\
+The **slack** is the extra time that the service gets to notice an expired lease. For example,
+with a TTL of 5 s and a slack of 5 s, it is a violation if the lock is still refused 11 s after
+its holder's last renewal.
+
+### When a lock must be free
+
+A lock is **due** to be free when its lease has run out: the granted TTL times
+`lease-expiry-factor`, plus `lock-delay`, after the latest grant or renewal of that lock.
+
+A grant or renewal that timed out also starts a lease, because it may have taken effect. Such a
+request may have waited at a paused or partitioned server, so the checker counts its lease from
+the end of the faults during which it timed out.
+
+Many services restart their lease timers after a disruption. The checker therefore also starts to
+count a lease again at each of these moments:
+
+- A new leader or a new term is observed.
+- The service answers its first lock request after a majority of the servers was unavailable.
+- A fault that degrades the leader, such as a disk fault, ends.
+- A host stall ends, that is, a period in which the test machine did not let the nodes run.
+
+### Violations
+
+It is a violation if the service refuses an `acquire` because the lock is held, although the
+`acquire` was invoked more than `slack` plus `clock-error` after the lock was due to be free.
+
+After healing, a run keeps requesting any lock that is refused although no client holds it. It is
+a violation if the lock stays refused for the whole [bound on recovery](../verdicts.md#recovery).
+This check needs no expiry times, so it also applies to clients that renew in the background.
+
+The verdict is `unknown` if a lock looks stuck, but the history ends before the default slack has
+passed. A lock looks stuck if it is refused more than 2 s, and more than a quarter of its TTL,
+after it was due to be free, and is never granted again. Lengthen the run, or set `slack`.
+
+### Cost and sources
+
+The checker scans the history once, in O(n) time. The property comes from etcd issues 12291, 13019
+and 12381.
+
+### Example
+
+A's lease ends at 1100 ms at the latest, and the slack is 500 ms, so an `acquire` that is invoked
+at 1601 ms must not be refused.",
     declaration: Declaration::reading(Functions::Locks).optional(),
     params: &[
         Param {

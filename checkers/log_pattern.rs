@@ -47,17 +47,45 @@ impl Checker for LogPattern {
     }
 
     fn method(&self) -> &'static str {
-        "Reads the observers' `log` events, one per log file: `{\"file\": ..., \"lines\": ..., \
-         \"looked_for\": [pattern], \"found\": [{\"pattern\": ..., \"count\": ..., \"line\": ..., \
-         \"text\": ...}]}`, where line and text are those of the first match, and `others` lists \
-         later ones that differ in more than numbers and times. An empty log \
-         matches no pattern. A server without a log, or a log that was not searched for every \
-         pattern, is `unknown`. Logs of the protected resource (node `vault`) are judged by the \
-         forbidden patterns that they were searched for; required patterns apply to the initial \
-         servers only. Matches of the system's fatal patterns that a fault explains \
-         (`explained_by_faults`) are stated as a blind spot. Only damaged data and disk errors explain a \
-         panic. \
-         O(n). Source: Jepsen's `log-file-pattern` checker."
+        "\
+For example, you can forbid lines that match `data corruption`, or require that every server logs
+`ready`.
+
+### What is searched
+
+A run searches each log file for the patterns, and records the result in the history as one `log`
+event per file. The checker reads only these events, not the files. An event has these fields:
+
+| field | meaning |
+|---|---|
+| `file`, `lines` | the name of the log file, and its number of lines |
+| `looked_for` | the patterns that were searched for |
+| `found` | for each `pattern` that matched: the `count` of matches, the `line` number and `text` of the first, and in `others` the later matches that differ in more than numbers and times |
+| `explained_by_faults` | the number of matches of the system's fatal patterns that a fault explains |
+
+Required patterns (`log-must`) apply only to the servers that the cluster started with. An empty
+log matches no pattern, so it cannot satisfy a required one.
+
+The log of the protected resource, the store that lock holders write to (node `vault`), is checked
+only for forbidden patterns, and only for those that the run searched it for.
+
+### Excused and missing logs
+
+A system declares fatal patterns (`bad-log`), which are always forbidden. If a fault explains a
+match of such a pattern, the match is no violation, and is listed with the verdict as a [blind
+spot](../verdicts.md#blind-spots). The only faults that can explain a panic are damaged data and
+disk errors.
+
+The verdict is `unknown` if a server has no log, or if a log was not searched for every pattern.
+That happens if you add a pattern when you check a stored history.
+
+### Cost and sources
+
+The check takes O(n) time. It follows Jepsen's `log-file-pattern` checker.
+
+### Example
+
+Then no log of n1 matches the required pattern `ready`."
     }
 
     fn params(&self) -> &'static [Param] {

@@ -30,10 +30,23 @@ pub(crate) static LONG_FORK: Property = Property {
     aliases: &[],
     promise: "Of two reads of the same keys, one observes every write the other does: no two readers \
      see independent writes in opposite orders.",
-    method: "Each key is written once. Groups reads of the same keys and sorts their sets of observed \
-     writes by size; each set must contain the previous one. Reading an unwritten value is \
-     also a violation. O(n), and n log n in the number of distinct sets. Source: Jepsen's long \
-     fork test; Sovran et al., Transactional storage for geo-replicated systems (2011).",
+    method: "\
+For example, it is a violation if one read sees the write of x but not of y, while another sees
+the write of y but not of x. That anomaly is called a long fork, and snapshot isolation forbids
+it.
+
+The history must write each key only once, so that a read either sees a key's write or does not.
+The checker groups the reads that cover the same keys, and sorts each group by the number of
+writes seen. Each read must then see every write that the read before it saw. A read of a value
+that nobody wrote is also a violation.
+
+The check takes O(n) time, plus O(m log m) to sort the m distinct sets of writes that reads saw.
+It follows Jepsen's long fork test, and Sovran et al., Transactional storage for geo-replicated
+systems (2011).
+
+### Example
+
+Then B sees only the write of key 1, and C sees only the write of key 2.",
     declaration: Declaration::reading(Functions::Named(&["txn", "read", "write"])),
     params: &[
         Param {

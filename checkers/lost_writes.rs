@@ -32,14 +32,38 @@ pub(crate) static LOST_WRITES: Property = Property {
     aliases: &["set"],
     promise: "Each node's last final read contains every write acknowledged before it began, and no \
      unwritten value.",
-    method: "Checks only the last `final-read` of each node, which may have been catching up until \
-     then. Sets: every acknowledged `add` must appear in every such read invoked later, unless \
-     it may have been removed, and every element read must come from an invoked `add`. Without \
-     any `final-read`, the set's last `read` is used. A server that is read before its removal must \
-     have what was acknowledged before its first such read. Registers: a `final-read` must return a \
-     write that was not definitely overwritten, that is, no successful write falls entirely \
-     between its completion and the read's invocation. O(n) per node for sets, O(n log n) for \
-     registers. Source: Jepsen's set test; SlateDB issue 352, Vault issue 23013.",
+    method: "\
+A **final read** is a read from one particular node after the faults are healed. The checker uses
+only the last `final-read` of each node, because the node may have been catching up until then.
+
+### Sets
+
+A final read of a set must contain every element whose `add` was acknowledged before the read was
+invoked, unless the element may have been removed since. The read must contain no element that no
+client tried to add. An element whose `add` was reported as failed is only counted, as
+`failed_but_present`.
+
+If a history has no `final-read` at all, as is usual for Jepsen's histories, the checker uses the
+last `read` of each set instead.
+
+A server that is about to be removed from the cluster is read before it leaves, repeatedly if it
+lags. Its last answer must contain every element that was acknowledged before the first of these
+reads.
+
+### Registers
+
+A final read of a register must not return a value that was definitely overwritten. A value was
+definitely overwritten if another successful write began after the value's own write had
+completed, and completed before the read was invoked.
+
+### Cost and sources
+
+The check takes O(n) time per node for sets, and O(n log n) for registers. It follows Jepsen's set
+test; see also SlateDB issue 352 and HashiCorp Vault issue 23013.
+
+### Example
+
+Then the final read of n1 lacks the element 2, whose `add` was acknowledged.",
     declaration: Declaration::reading(Functions::Named(&[
         "add",
         "remove",

@@ -36,19 +36,56 @@ pub(crate) static MESSAGE_LOG: Property = Property {
      sends stay in order; consumers read each log in order without skipping; only sent \
      messages are delivered; transactions do not receive each other's messages in a cycle; a \
      group that commits its offsets consumes each message once.",
-    method: "Maps offsets to messages from all responses, and tracks each client's position in the \
-     logs it polls. An acknowledged message is lost if it was never consumed but a later one \
-     in its log was; it is `unknown` if an indeterminate poll may have consumed it and no \
-     consumer skipped it. A delivered message whose sends all failed is a violation; one with \
-     no recorded send is `unknown`. Subscribed consumers may be rebalanced between polls, so \
-     they are tracked only within a poll; assigned consumers must resume at their position. \
-     In a run, each server that answers polls must return every log from its first message to \
-     its end marker, and a departing member up to the latest acknowledged message. \
-     A group may lack a message only if one of its indeterminate polls could have consumed \
-     it; in a run it must reach the end of each log. Offsets may have gaps. Cycles consist of \
-     write-read edges (G1c); write-write cycles are allowed, as Kafka interleaves the sends of \
-     transactions. O(n log \
-     n). Source: Jepsen's Kafka and Redpanda tests.",
+    method: "\
+The checker tests Kafka-style systems, in which clients `send` messages to named logs and `poll`
+them. It reconstructs which message is at each offset from all responses, and tracks each client's
+position in the logs that it polls. The offsets of a log need not be consecutive.
+
+### Lost and unexpected messages
+
+An acknowledged message is lost if no consumer ever received it, although a later message of the
+same log was received. If a poll with an unknown outcome may have received the message, the
+verdict is `unknown` instead, unless some consumer demonstrably skipped over the message.
+
+It is a violation if a consumer receives a message although every `send` of that message failed.
+If the history has no `send` of the message at all, the verdict is `unknown`, because the message
+may be older than the history.
+
+### Consumers
+
+A consumer that chose its logs with `assign` must continue each poll where its previous poll
+ended. A consumer that used `subscribe` may be rebalanced between two polls, so the checker tests
+its order only within each poll.
+
+With the parameter `offsets` set to `committed`, the subscribed consumers form one consumer group,
+which must consume every message. The group may lack a message only if one of its polls with an
+unknown outcome could have consumed it. In a run of schism, the group must also reach the end of
+each log, or the verdict is `unknown`.
+
+### Replicas
+
+After healing, a run appends an end marker to each log, and reads the logs through each server
+that answers polls. Every such server must return each log completely, from the first message to
+the end marker.
+
+A server that is about to be removed from the cluster is read before it leaves. It must return
+each log up to the latest message that had been acknowledged by then.
+
+### Transactions
+
+It is a violation if transactions receive each other's messages in a cycle, because one of them
+must then have read an uncommitted message. This is Adya's anomaly G1c, made of write-read
+dependencies. Cycles of write-write dependencies are allowed, because Kafka interleaves the sends
+of concurrent transactions.
+
+### Cost and sources
+
+The check takes O(n log n) time. It follows Jepsen's Kafka and Redpanda tests.
+
+### Example
+
+Then the message at offset 1 is delivered, but the acknowledged message at offset 0 never is, so
+it is lost.",
     declaration: Declaration::reading(Functions::Named(&[
         "send",
         "poll",

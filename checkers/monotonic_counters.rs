@@ -43,9 +43,21 @@ pub(crate) static MONOTONIC_COUNTERS: Property = Property {
     aliases: &[],
     promise: "Operations have a total order in which no counter decreases, consistent with real time \
      unless `counter_order` is `any`.",
-    method: "Every map returned by `read` or `inc` is an observation of counter values. Each counter's \
-     values order the operations; the union of these orders and real-time order must be \
-     acyclic. O(n log n). Source: Jepsen's TiDB monotonic test; TiDB issue 48802.",
+    method: "\
+For example, it is a violation if one read sees x = 3 and y = 7, while another sees x = 4 and y =
+6: whichever came first, one counter went down.
+
+Each `read` or `inc` returns a map from counters to the values that it observed. Counters only
+grow, so an operation that saw a smaller value of a counter must precede one that saw a larger
+value. The checker combines these constraints from all counters with real-time order, and reports
+a cycle as a violation. Set `counter-order` to `any` to leave out real-time order, which allows
+stale reads.
+
+The check takes O(n log n) time. It follows Jepsen's monotonic test for TiDB; see also TiDB issue 48802.
+
+### Example
+
+Then the values of `x` put A's read before B's, and the values of `y` put B's read before A's.",
     declaration: Declaration::reading(Functions::Named(&[
         "inc",
         "increment",

@@ -32,20 +32,67 @@ pub(crate) static MUTUAL_EXCLUSION: Property = Property {
     aliases: &[],
     promise: "No two processes definitely hold a lock at once, and none acts under a lock that another \
      definitely holds.",
-    method: "A definite hold lasts from the completion of the acquire until a release is invoked, the \
-     holder learns of the loss, or TTL minus drift after the last acknowledged renewal (or \
-     acquire) was invoked. If an acquire waited over TTL plus drift, its lease starts no \
-     earlier than the end of other processes' definite holds that it cannot have preceded. \
-     Definite holds of one lock by different processes must not overlap by more than the clock \
-     error, and no `act` may fall entirely within another process's definite hold. An \
-     indeterminate acquire holds nothing; an indeterminate release ends the hold at its \
-     invocation. After another's hold, a former owner must not renew, nor release if its client \
-     declares that a release checks the owner. If drift consumes every lease, or it depends on when exactly an observed hold \
-     ended, the verdict is `unknown`. If an observed application reports no TTL and the cell does not \
-     name this checker, a former holder must have claimed the lock for longer than faults explain. \
-     Sort and sweep: O(n \
-     log n), plus O(n) per waiting process. Source: the cores of Knossos' owner-aware mutex; \
-     Gray and Cheriton, Leases (1989).",
+    method: "\
+A process holds a lock **definitely** while it has not released the lock and its lease cannot have
+expired yet. For example, it is a violation if B is granted a lock 1 s after A requested and got
+it with a lease of 10 s.
+
+### When a lock is definitely held
+
+A **definite hold** is the period in which a process certainly has the lock. It begins when the
+`acquire` completes, and ends at the earliest of these moments:
+
+- The holder invokes a `release`, even one whose outcome stays unknown.
+- The holder learns that it has lost the lock.
+- The lease may have expired: its TTL, minus the clock drift that `drift` allows, has passed since
+  the holder invoked its last acknowledged `renew` or `acquire`. The time counts from the
+  invocation, because the service may have started its timer then.
+
+An `acquire` whose outcome is unknown begins no definite hold, because the lock may never have
+been granted.
+
+A blocking `acquire` may wait for longer than the TTL plus drift, so that a lease counted from its
+invocation would be over before the grant. The checker then counts the lease from the end of the
+other processes' definite holds that must have come first. For example, if B waits 30 s until A
+releases, B's lease of 10 s counts from A's release.
+
+### Violations
+
+- Two processes have definite holds of the same lock that overlap by more than `clock-error`.
+- A process performs an `act`, an action under the lock that carries no fencing token, entirely
+  within another process's definite hold of that lock.
+- A former owner successfully renews the lock after another client has held it in between.
+- A former owner successfully releases the lock after another client has held it in between. This
+  applies only if the parameter `release` is `checks-owner`, because many locks acknowledge every
+  release.
+
+### Observed applications
+
+An [observed application](../applications.md) reports its own grants and releases. If it reports
+no TTL, a silent holder's lease may have expired at any time. It is then a violation only if a
+former holder still claims the lock after its successor's grant, for longer than the faults can
+explain. Name `mutual-exclusion` in the cell's `asserts` to treat each hold as lasting until the
+application reports its end.
+
+The verdict is `unknown` if schism cannot tell exactly when an observed application's hold ended,
+and another node used the lock within that uncertain period.
+
+### Leases that are too short
+
+The verdict is `unknown` if no lease was definitely held at any time, because drift, clock error
+and response times used up each TTL. No overlap could have been found then. Lower `drift`, or
+raise `ttl`.
+
+### Cost and sources
+
+The checker sorts the holds and scans them once. That takes O(n log n) time, plus O(n) for each
+process that waited for a lock. Definite holds correspond to the **cores** of Knossos' owner-aware
+mutex model. Leases are from Gray and Cheriton, Leases (1989).
+
+### Example
+
+Then B gets the lock at 600 ms, while A definitely holds it until 950 ms (the TTL minus 5% for
+drift).",
     declaration: Declaration::reading(Functions::Locks).needing(&[Situation::Contention]),
     params: &[
         holds::TTL,

@@ -27,11 +27,24 @@ pub(crate) static QUEUE: Property = Property {
     aliases: &[],
     promise: "No element is delivered before its enqueue is invoked or, unless delivery is \
      `at-least-once`, more often than it was enqueued.",
-    method: "One pass over the history. Each element returned by `dequeue` or `drain` must have more \
-     `enqueue` invocations so far than earlier deliveries, or at least one if delivery is \
-     `at-least-once`. Indeterminate enqueues count; failed ones count only if `fails` is \
-     `uncertain`. A `dequeue` of null means the queue was empty. O(n). Source: Jepsen's \
-     `queue` checker with its unordered queue model.",
+    method: "\
+The parameter `delivery` states what the queue promises. This checker ignores the order of
+elements, and [`total-queue`](total-queue.md) checks that none is lost.
+
+The checker scans the history once. Whenever a `dequeue` or `drain` returns an element, the
+`enqueue` invocations of that element so far must outnumber its earlier deliveries. If `delivery`
+is `at-least-once`, a single earlier `enqueue` permits any number of deliveries. A `dequeue` that
+returns null found the queue empty.
+
+An `enqueue` whose outcome is unknown permits a delivery, because it may have taken effect. A
+failed `enqueue` permits none, unless the parameter `fails` is `uncertain`.
+
+The check takes O(n) time. It follows Jepsen's `queue` checker with the model of an unordered
+queue.
+
+### Example
+
+Then B dequeues 2, which nobody enqueued.",
     declaration: Declaration::reading(Functions::Named(FUNCTIONS)),
     params: &[
         DELIVERY,

@@ -10,15 +10,29 @@ pub(crate) static READ_YOUR_WRITES: Property = Property {
     name: "read-your-writes",
     aliases: &[],
     promise: "After writing a key, a session reads that value or a later one in the key's write order.",
-    method: "Checks each key independently. A uniquely written value identifies the write that a read \
-     observed. A session's acknowledged write precedes any other write that its later reads \
-     observe. The guarantee holds if and only if these edges and the known write order \
-     (`write_order`) form no cycle: O(n); O(n log n) if `write_order` is `realtime`, and \
-     quadratic in a session's operations on one key if it is `any`. Reading an unwritten value \
-     is a violation. Reads of values written twice are skipped, and the verdict is `unknown` \
-     unless another violation is found. Source: Terry et al., Session Guarantees for Weakly \
-     Consistent Replicated Data (1994); Viotti and Vukolic, Consistency in Non-Transactional \
-     Distributed Storage Systems (2016).",
+    method: "\
+A [session](../checkers.md#sessions-and-written-values) is one client's sequence of operations.
+For example, a session that has written 1 and then 2 must not read 1 afterwards.
+
+The checker builds a graph of the writes of each key. If a session's write is acknowledged and the
+session then reads the value of a different write, its own write must precede that other write.
+The checker adds the order of writes that the parameter `write-order` assumes. The guarantee holds
+if and only if this graph has no cycle.
+
+A read of a value that nobody wrote is a violation. A read of a value that was [written
+twice](../checkers.md#sessions-and-written-values) is skipped, and makes the verdict `unknown`
+unless another violation is found.
+
+By default the check takes O(n) time. If `write-order` is `realtime`, it takes O(n log n). If
+`write-order` is `any`, it is quadratic in the number of one session's operations on one key.
+
+The guarantee is defined in Terry et al., Session Guarantees for Weakly Consistent Replicated Data
+(1994), and in Viotti and Vukolic, Consistency in Non-Transactional Distributed Storage Systems
+(2016).
+
+### Example
+
+Then A reads 1 after it has itself overwritten that value with 2.",
     declaration: Declaration::reading(Functions::REGISTERS).needing(&[Situation::IsolatedRead]),
     params: sessions::PARAMS_WITH_ORDER,
     counts: sessions::COUNTS,

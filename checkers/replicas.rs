@@ -26,14 +26,42 @@ pub(crate) static REPLICAS: Property = Property {
     name: "replicas",
     aliases: &[],
     promise: "After recovery, all replicas store the same data.",
-    method: "Compares the last `replica-state` of the servers of each group. Different states are a \
-     violation if they were read at the same log position or, in a system without positions, if \
-     neither changed throughout the experiment after healing. So is a replica that lacks data and \
-     does not advance in that time, even if it keeps starting over, and one that stays behind while \
-     it keeps logging a milestone, such as the installation of a snapshot. The verdict is `unknown` if a server could not be read or was \
-     still catching up, unless it is down or its data was damaged; the property is not checked if \
-     the data never stopped changing. A run of several servers uses this checker \
-     with every workload, if its client has the function. O(n log n) for each pair of servers.",
+    method: "\
+For example, it is a violation if two servers have applied the same log entries but store
+different values for a key.
+
+After recovery, a run asks each server for its own copy of the data, with the client function
+[`replica-state`](../client-protocol.md#replica-state). The checker compares the last answers of
+the servers in each shard (`group`). A run with several servers uses this checker with every
+workload, provided that the client implements `replica-state`.
+
+### Violations
+
+- Two replicas have different states at the same position in the replicated log.
+- In a system that reports no log positions, two replicas have different states, and neither state
+  changes for the whole [bound on recovery](../verdicts.md#recovery).
+- A replica lacks data that another replica has, and does not advance for the whole bound on
+  recovery. A replica that keeps restarting its catch-up from the beginning is not advancing.
+- A replica stays behind the others while it keeps repeating a step that the system declares as a
+  [milestone](../explore.md#milestones). For example, its log shows that it installs a snapshot
+  again and again.
+
+### Replicas that cannot be compared
+
+The verdict is `unknown` if a server could not be read, or was still catching up when the run
+ended. A server that the test left down, or whose data a fault damaged, is left out of the
+comparison instead.
+
+If the data never stopped changing, the replicas have no common state to compare, and the property
+is reported as not checked.
+
+### Cost
+
+The comparison takes O(n log n) time for each pair of servers.
+
+### Example
+
+Then n1 and n2 store different values for `key a` at the same log position, 9.",
     declaration: Declaration::reading(Functions::Any)
         .needing(&[Situation::ReplicaStates])
         .in_scope(Scope::Clients)

@@ -15,11 +15,36 @@ pub(crate) static SERVER_RECOVERY: Property = Property {
     aliases: &[],
     promise: "After the faults are healed, every server becomes ready and stays up, and a leader is \
      elected.",
-    method: "Reads the readiness checks that a run repeats after healing. A server that fails every \
-     check for a minute (or three times its first start), or for the system's `recovery-time`, is a violation. So are a crash \
-     loop, a missing leader, and an observed application that worked until the faults and never \
-     again. Only time in which the host let the nodes run counts. The property is not checked if \
-     the plan leaves no majority, after a crash, or for a server whose data was damaged. O(n).",
+    method: "\
+For example, it is a violation if a killed server cannot start again from its own data directory.
+
+After healing, a run repeatedly checks whether the servers are ready, and records each round in
+the history. The checker reports a violation if one of these symptoms lasts for the whole time
+limit:
+
+- A server fails every readiness check.
+- A service is in a [crash loop](../verdicts.md#recovery): it keeps exiting and being restarted.
+- The cluster has no leader.
+- An [observed application](../applications.md), which worked before the faults, does no work any
+  more.
+
+The time limit for recovery is one minute, or three times as long as the system's first start took
+if that is longer. A system that declares a `recovery-time` gets that time instead. Time in which
+an overloaded host did not let the nodes run does not count.
+
+Recovery is not checked where it cannot be expected:
+
+- The test's own faults leave no majority of the servers, for example after kills with
+  `restart = false`.
+- A service has crashed. [`crash`](crash.md) reports that, and the crash may keep the other
+  servers from recovering.
+- A fault has damaged a server's data. That server need not recover.
+
+The check takes O(n) time.
+
+### Example
+
+Then n1 fails every readiness check for 8 ms, and the time limit (`start_ns`) is 5 ms.",
     declaration: Declaration::reading(Functions::Any)
         .in_scope(Scope::Always)
         .optional(),

@@ -43,15 +43,45 @@ pub(crate) static SET_FULL: Property = Property {
     promise: "An element, once acknowledged or read, never disappears permanently (or temporarily, if \
      `stale_reads` is `violation`), and every node's final read has all acknowledged elements. \
      No read has a duplicate or an element that no client tried to add.",
-    method: "An element is known once its add is acknowledged or a read returns it. It is lost if a \
-     later read omits it and every read containing it completed before that read began; stale \
-     if a later read omits it but it is not lost; stable if it was read and is not lost; never \
-     read if no read invoked after it became known completed. For the last `final-read` of \
-     each node (or process, if no node is named), missing acknowledged elements are classified \
-     in acknowledgement order: before all elements present (prefix), after them (postfix; all, \
-     if none is present) or between them (middle). Histories with removals are not checked. \
-     O(n) in the size of the reads, O(n log n) per node. Source: Jepsen's `set-full` checker; \
-     its NATS JetStream test for prefix, middle and postfix.",
+    method: "\
+The checker follows each element of a set through all reads, whereas
+[`lost-writes`](lost-writes.md) looks only at the final ones.
+
+### What happens to an element
+
+An element is **known** to be in the set once its `add` is acknowledged or a read returns it. The
+checker classifies each known element by the reads that are invoked after that:
+
+| class | meaning | violation |
+|---|---|---|
+| lost | a read omits the element, and every read that contains it had completed before that read began | yes |
+| stale | a read omits the element, but a concurrent or later read contains it | if `stale-reads` is `violation` |
+| stable | some read contains the element, and it is not lost; this includes the stale elements | no |
+| never read | no read that was invoked after the element became known has completed | no |
+
+The checker does not apply to a history that removes elements. Use `lost-writes` for such a
+history.
+
+### Final reads
+
+The last `final-read` of each node must contain every element that was acknowledged before that
+read began. If the history names no nodes, the checker takes the last `final-read` of each process
+instead.
+
+To help with diagnosis, the checker sorts the elements by the time of their acknowledgement, and
+counts where those that a final read lacks are located. A missing **prefix** is older than all
+elements present, a missing **postfix** is newer, and the **middle** lies between elements that
+are present. If a read has none of the elements, they all count as postfix.
+
+### Cost and sources
+
+The time is linear in the total size of the reads, plus O(n log n) for each node. The checker
+follows Jepsen's `set-full` checker. The terms prefix, middle and postfix are from Jepsen's NATS
+JetStream test.
+
+### Example
+
+Then the element 1, which was acknowledged and read, is missing from the last read, so it is lost.",
     declaration: Declaration::reading(Functions::Named(&[
         "add",
         "remove",

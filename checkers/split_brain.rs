@@ -44,26 +44,88 @@ pub(crate) static SPLIT_BRAIN: Property = Property {
     aliases: &[],
     promise: "Each term has at most one leader (node or process); no node is elected in an old term \
      after a restart.",
-    method: "Groups the nodes' own claims to lead (`leader` events) by term, and in the `leader` workload \
-     the grants by key and term (or token). Each consensus group is checked separately. Two \
-     leaders in one term are a violation. So is a node that leads after a restart in a term older \
-     than one that already had a leader. If it led that older term before, a majority must follow \
-     it there.\n\n\
-     After a fault damaged a node's data, earlier terms may be used again, but not by two leaders \
-     at once. A follower may pair a new term with the old leader, so its report is proof only for \
-     a leader that is not polled, and only for the first term in which it is named.\n\n\
-     Overlapping claims are measured from the later first response to the earlier last request, \
-     and are a violation if they exceed the given bound. With no bound and no terms to order \
-     them, they are a violation if both persist for 30 s (or four election timeouts, if longer) \
-     while no fault is active; a run waits for that. Otherwise such an overlap cannot be decided, \
-     except for one election timeout after a fault: a default assertion is then not checked.\n\n\
-     The result is `unknown` if it lasts until the history ends, if followers disagree in a way \
-     that no other term explains, if leaders are named but none is proven or claims to lead, or \
-     if a node's status is unreadable for 2 s or half the run and no fault or host stall explains \
-     it; damaged nodes and non-members may be silent. The time in which two processes believe \
-     that they hold one lock is counted and is not a violation.\n\n\
-     O(n log n). Source: Ongaro and Ousterhout, In Search of an Understandable Consensus \
-     Algorithm (2014), Election Safety.",
+    method: "\
+For example, it is a violation if both n1 and n2 report that they are the leader of term 5.
+
+### Two leaders in one term
+
+During a run, schism polls each server's `status`, and records each reply as a `leader` event. A
+node **claims to lead** when it names itself as the leader. The checker groups these claims by
+term, separately for each consensus group. Claims of two nodes in the same term are a violation.
+
+In the `leader` workload, clients compete for leadership. There the checker also groups the grants
+of leadership by key and term, or by token if a grant has no term. Two clients that were granted
+the same term or token are a violation.
+
+A follower's report is weaker evidence than a node's own claim, because a follower may already
+know a new term while it still names the old leader. The checker therefore accepts a follower's
+report as proof only if schism does not poll the named leader itself, and only for the first term
+in which that leader is named.
+
+### Leaders in an old term
+
+It is a violation if a node restarts and then leads in a term older than one that already had a
+leader, because its voters must have forgotten the newer term. For example, n2 leads in term 7,
+and then n1 restarts and leads in term 5.
+
+A restarted node may also merely resume an old term in which it was already the leader, without
+any election. That is a violation only if a majority of the voters follow the node in the old
+term.
+
+After a fault has damaged a node's data, the cluster may have lost its record of the latest terms.
+It may then use earlier term numbers again, but two nodes must still not lead in one term at the
+same time.
+
+### Two leaders at the same time
+
+Two claims to lead **overlap** if both nodes name themselves as the leader during the same period.
+The checker counts only the time that is certain: from the moment when both nodes had replied with
+their claim, until schism sent the last poll that confirmed the claim that ended first.
+
+If you set `overlapping-leaders-bound`, two nodes that both claim to lead for longer than that
+bound are a violation, whatever their terms.
+
+Without `overlapping-leaders-bound`, two nodes may claim to lead at once if their terms differ,
+because the terms show which node is deposed. If the system reports no terms, the result depends
+on the length of the overlap:
+
+- Two nodes that both claim to lead for 30 s while no fault is active are a violation. If four
+  times the checker's `election-timeout` is longer than 30 s, that is the limit. A run waits this
+  long for one of the nodes to step down.
+- An overlap of two leaders during or just after a fault is an ordinary failover, and is allowed,
+  if it lasts no longer than the checker's `election-timeout`. In a run, that is [twice the
+  system's setting](../time.md#an-election-is-twice-election-timeout).
+- Any other overlap of two leaders without terms is neither proven harmful nor harmless. schism
+  reports `split-brain` as not checked, or the run as inconclusive if the cell names `split-brain`
+  in `asserts`.
+
+The checker also measures for how long two client processes believed that they held the same lock.
+That is not a violation, because no lease can prevent it for a paused client.
+[`stale-writes`](stale-writes.md) checks whether it did harm.
+
+### When the verdict is unknown
+
+The verdict is `unknown` if the checker finds no violation, but a second leader could have gone
+unnoticed:
+
+- Two nodes without terms both still claim to lead when the history ends, so it is too early to
+  tell whether one of them would step down.
+- Two followers name different leaders for the same term, and neither name can be left over from
+  another term.
+- Nodes name a leader, but no report proves who led, and no node ever names itself. Check that the
+  client's `status` returns the leader's node name.
+- A node's status is unreadable for 2 s in a row, or for half of the run, and no fault or host
+  stall explains that. Nodes with damaged data, and nodes that are not members of the cluster,
+  need not answer.
+
+### Cost and sources
+
+The check takes O(n log n) time. The property is Election Safety in Ongaro and Ousterhout, In
+Search of an Understandable Consensus Algorithm (2014).
+
+### Example
+
+Then n1 and n2 both claim to lead in term 5.",
     declaration: Declaration::reading(Functions::ByMeaning)
         .in_scope(Scope::Configured)
         .optional(),
@@ -78,7 +140,8 @@ pub(crate) static SPLIT_BRAIN: Property = Property {
             name: ELECTION_TIMEOUT,
             takes: Takes::Ms,
             default: "1000",
-            about: "how long leaders without terms may overlap after a fault",
+            about: "how long leaders without terms may overlap after a fault; a run sets it to \
+                    twice the system's `election-timeout`",
         },
         actors::THREADS,
         actors::CLIENTS,

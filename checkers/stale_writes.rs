@@ -39,24 +39,76 @@ pub(crate) static STALE_WRITES: Property = Property {
     promise: "A protected resource never accepts a fencing token after a larger one, and successive \
      grants of a lock have increasing tokens; only the same client may be granted a token \
      again.",
-    method: "A guarded operation (`put`, `delete`, `act`, `fence` with a token) was accepted if it \
-     succeeded or a `get` returned its value. It is stale if a larger token of the same key was \
-     known to be accepted before it was invoked, if a larger token precedes it in `seq` (the \
-     resource's own order, per key or over all keys), or if a `get` returns it after a concurrent \
-     write with a larger token completed.\n\n\
-     A gap in `seq` that only unanswered writes with superseded tokens can fill is a stale write \
-     too, provided that unanswered writes can account for all gaps. An unanswered write for which \
-     `seq` leaves no number was not accepted; numbers start at 1 if a `get` returned no value and \
-     a `seq` of 0. If real time, reads and `seq` leave open whether a write was accepted after a \
-     larger token, the verdict is `unknown`.\n\n\
-     A grant must not have a smaller token than any grant of the same lock that completed before \
-     it was invoked, or a token that another client was granted. Sorting and prefix maxima: O(n \
-     log n). Only fencing tokens must be ordered, not owner ids. Unless `fencing` is set, tokens \
-     are taken for ids if each owner always gets its own, if a quarter of many grants have a \
-     smaller one than the grant before, or if those of few grants are more than 1000 apart on \
-     average; disorder among ids is `unknown`.\n\n\
-     In an observed run that reports grants, any accepted write by a node that never had one is a \
-     violation. Source: Kleppmann, How to do distributed locking (2016).",
+    method: "\
+The **protected resource** is the store that clients write to while they hold the lock. For
+example, it is a violation if the resource accepts a write with token 34, and then a write with
+token 33 from a holder that was paused.
+
+### Writes to the resource
+
+A **guarded operation** is a `put`, `delete`, `act` or `fence` that carries a fencing token. The
+checker knows that the resource accepted such an operation if the operation succeeded, or if a
+`get` returned the value that it wrote.
+
+An accepted write is **stale**, which is a violation, if the resource had already accepted a
+larger token for the same key. Any of these observations proves that order:
+
+- The larger token was known to be accepted before the write with the smaller token was invoked.
+- The write with the smaller token has the higher `seq`. The resource returns `seq` with each
+  accepted write, as that write's number in the resource's own order, either per key or over all
+  keys.
+- The two writes were concurrent, and after the write with the larger token had completed, a `get`
+  returned the value of the write with the smaller token.
+
+When schism [observes an application](../applications.md) that reports its lock grants, it is also
+a violation if the resource accepts a write from a node that was never granted the lock.
+
+### Writes without a reply
+
+A write that timed out may still have been accepted, and the resource's sequence numbers (`seq`)
+can reveal that. Suppose that acknowledged writes have the numbers 7 and 9, and that the only
+write that can have taken number 8 timed out and had an outdated token. That write was then
+accepted, and is stale.
+
+A gap in the resource's sequence numbers proves a stale write only if there are enough unanswered
+writes to fill every gap in the history. Otherwise the resource evidently skips numbers, as
+revisions and timestamps do.
+
+Sequence numbers can also clear a write that timed out: if other writes have taken every number
+that it could have had, it was not accepted. If a `get` returned no value and a `seq` of 0, the
+checker also knows that the numbers start at 1, so that no write can have a lower one.
+
+The verdict is `unknown` if a write may have been accepted after a larger token, and neither real
+time nor reads nor `seq` show whether it was.
+
+### Tokens of grants
+
+The lock service must issue increasing tokens. It is a violation if a grant has a smaller token
+than a grant of the same lock that completed before it was requested. It is also a violation if
+two different clients are granted the same token.
+
+Some locks return an owner id, such as a random value, in place of a fencing token, and ids need
+not increase. The parameter `fencing` says which kind the tokens are, and a run that asserts
+`stale-writes` sets it to `true`. If it is not set, the checker takes the tokens of a lock for ids
+in these cases:
+
+- Each owner always gets the same token, which no other owner gets.
+- The lock was granted at least 16 times, and at least a quarter of the grants have a smaller
+  token than the grant before.
+- The lock was granted fewer than 16 times, and its tokens are more than 1000 apart on average, as
+  random numbers are.
+
+If tokens that look like owner ids are out of order, the verdict is `unknown` instead of
+`invalid`. Set `fencing` to `true` if they are meant to be fencing tokens.
+
+### Cost and sources
+
+The checker sorts the operations and tracks the largest token so far, which takes O(n log n) time.
+The property comes from Kleppmann, How to do distributed locking (2016).
+
+### Example
+
+Then the resource accepts A's write with token 33, although it has already accepted token 34.",
     declaration: Declaration::reading(Functions::Locks).needing(&[Situation::Contention]),
     params: &[FENCING, actors::THREADS, actors::CLIENTS, TIES, CLOCK_ERROR],
     counts: &[

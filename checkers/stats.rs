@@ -21,9 +21,19 @@ pub(crate) static STATS: Property = Property {
     name: "stats",
     aliases: &[],
     promise: "Every invoked function has enough successful operations.",
-    method: "Counts operation outcomes per function and compares the successes with the parameters. \
-     Too few make the verdict `unknown`, never `valid`. O(n). Source: Jepsen's `stats` \
-     checker; scalar-jepsen issue 222.",
+    method: "\
+A **function** is a kind of operation, such as `read` or `write`. The checker guards against a
+test that finds nothing because, for example, every read failed.
+
+The checker counts the outcomes of each function's operations. If a function has fewer successes
+than `min-ok-per-function` or `min-ok-percent` requires, the verdict is `unknown`, so the run
+cannot pass.
+
+The check takes O(n) time. It follows Jepsen's `stats` checker; see also scalar-jepsen issue 222.
+
+### Example
+
+Then no `read` has succeeded, and the verdict is `unknown`.",
     declaration: Declaration::reading(Functions::Any).in_scope(Scope::Configured),
     params: &[
         Param {

@@ -18,8 +18,16 @@ pub(crate) static UNIQUE_IDS: Property = Property {
     name: "unique-ids",
     aliases: &[],
     promise: "Every `generate` returns a unique id.",
-    method: "Checks each returned id against a table of earlier ids: O(n). In a run, each key \
-     has its own ids. Source: Cilium issue 42920.",
+    method: "\
+`generate` is the operation that asks the system for a new id.
+
+The checker looks up each returned id in a table of the earlier ones, in O(n) time. In a run of
+schism, each key is a separate id generator, so two different keys may return the same id. The
+property comes from Cilium issue 42920.
+
+### Example
+
+Then A and B both get the id `\"a\"`.",
     declaration: Declaration::reading(Functions::Named(&["generate"])),
     params: &[],
     counts: &[

@@ -36,24 +36,73 @@ pub(crate) static WATCH: Property = Property {
     promise: "A watcher receives changes in revision order, once each and without gaps, even across \
      interruptions; each revision arrives atomically, progress notifications are accurate, and \
      each event matches the watch and has the correct previous value.",
-    method: "The events of one watcher and key form one stream, across interruptions. An `event` is one \
-     change or a list under `events`; `progress` gives the revision up to which delivery is \
-     complete; a `watch` with a `from` revision resumes the stream: it must continue with the \
-     first committed revision at or after `from`, even if that was already delivered. A `poll` \
-     returns a list of messages, each with `events` or a `progress` revision.\n\n\
-     Checks nine etcd guarantees: ordered, unique, reliable, atomic, resumable, bookmarkable, \
-     filtered, prev-kv, is-create. Revisions known to be committed must arrive: \
-     `committed_revisions` for streams of all keys or the only key, and the `revision` in write \
-     responses for that key's streams. Previous values are compared with the stream's own last \
-     value.\n\n\
-     In a run, each event must also match a write (written) and the revisions of writes must be \
-     unique and increase in real-time order; a read at an old revision must return the key's \
-     value at that revision; a watch that stays open but falls silent for good is a violation \
-     after `silence_bound_ms` outside faults, or `unknown` if extra watches share its connection; \
-     otherwise the verdict is `unknown` if an open watch never delivers the final write; in other \
-     histories a missing tail is only counted.\n\n\
-     Unexercised guarantees are listed in a note. O(n log n). Source: etcd API guarantees and API \
-     reference (v3.6); etcd issues 18089, 19179 and 17529.",
+    method: "\
+A **watcher** is a client that subscribes to changes, as with etcd's watch API, and a **revision**
+is the store's sequence number of a change.
+
+### Operations
+
+All events that one watcher receives for one key form one **stream**, even if the watch is
+interrupted and opened again. The checker builds the streams from these entries of the history:
+
+| function | meaning |
+|---|---|
+| `event` | the watcher received one change, or a list of changes under `events` |
+| `progress` | the server says that it has delivered every change up to this revision |
+| `watch` | opens a watch; with a `from` revision, it resumes the stream there |
+| `poll` | returns a list of messages, each with `events` or a `progress` revision |
+
+### Guarantees
+
+The checker tests each stream for nine guarantees from etcd's documentation. A note in the result
+lists the guarantees that the history did not exercise.
+
+| guarantee | meaning |
+|---|---|
+| ordered | events arrive in the order of their revisions |
+| unique | no event arrives twice |
+| reliable | the stream skips no committed revision |
+| atomic | the events of one revision arrive together, in one list |
+| resumable | a watch with `from` continues with the first committed revision at or after `from`, even if the stream has already delivered that revision |
+| bookmarkable | a progress notification comes only after all events up to its revision |
+| filtered | every event matches what the watch asked for |
+| prev-kv | an event's previous value is the value that the same stream last delivered for that key |
+| is-create | an event is marked as a creation if and only if it creates the key |
+
+To find a skipped revision, the checker must know which revisions were committed. The stream of a
+key must deliver each `revision` that a write of that key returned. You can also list all
+revisions in `committed-revisions`, which applies to streams that watch all keys, or the only key.
+
+### Further checks in a run
+
+When schism itself has run the `watch` workload, it knows every write, and checks more:
+
+- Each event must have the key, value and revision of a write. Reports call this guarantee
+  **written**.
+- No two writes may have the same revision, and a write that begins after another has completed
+  must get a higher revision.
+- A read at an old revision must return the value that the key had at that revision.
+- An open watch must not fall silent for good. It is a violation if the watch owes an event for
+  longer than `silence-bound`, not counting time during faults, and never delivers again.
+
+With the workload parameter `extra-watches`, unrecorded watches share the connection of each
+watch. A silent watch may then only be waiting behind their events, so its silence makes the
+verdict `unknown` instead of `invalid`.
+
+After healing, a run makes one final write, and waits for each open watch to deliver it. If a
+watch never does, but has not exceeded `silence-bound`, the verdict is `unknown`.
+
+A history from another tool may stop at any point. Revisions that are missing from the end of a
+stream are therefore only counted there, as `missing_at_end`.
+
+### Cost and sources
+
+The check takes O(n log n) time. The guarantees are from etcd's API guarantees and API reference
+(v3.6); see also etcd issues 18089, 19179 and 17529.
+
+### Example
+
+Then the watcher skips revision 11, which was committed.",
     declaration: Declaration::reading(Functions::Named(&[
         "watch",
         "multi-watch",

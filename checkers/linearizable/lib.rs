@@ -106,14 +106,42 @@ impl Checker for Linearizable {
     }
 
     fn method(&self) -> &'static str {
-        "Checks each key independently, with the cheapest algorithm that can decide it. Fast paths \
-         are listed with the models below. The fallback is just-in-time linearization (Wing and \
-         Gong 1993, Lowe 2017), which advances a set of configurations (state, status of each \
-         pending operation) at each completion. Indeterminate operations with equal effects form \
-         one counted class; a write that may have been overwritten immediately is settled but can \
-         still supply its value; a configuration subsumed by another in the same state is pruned. \
-         Exponential only in the number of distinct concurrent operations. Failed operations have \
-         no effect. Exact; exceeding the budget is `unknown`."
+        "\
+For example, once a write of 2 has completed, a read that begins later must not return the value
+that the write replaced.
+
+The checker examines each key separately, against the **model** that the parameter `model`
+selects: the specification of a register, lock, queue or other object. A failed operation has no
+effect. An **indeterminate** operation, whose outcome is unknown (`info`), may take effect at any
+time after its invocation, or never.
+
+For each key, the checker uses the cheapest algorithm that can decide it. Most models have a fast
+algorithm for common histories, which is described with the model below, and all other histories
+need the general search. Both are exact. The verdict is `unknown` if the check exceeds its time or
+memory limit.
+
+### The general search
+
+The general search is just-in-time linearization (Wing and Gong 1993, Lowe 2017). It scans the
+history, and keeps the set of all possible **configurations**: a state of the object, together
+with which pending operations have already taken effect. When an operation completes, each
+configuration is extended until that operation has taken effect. If no configuration can be, the
+history is not linearizable.
+
+The search is exponential only in the number of distinct operations that are concurrent. Three
+rules keep the number of configurations small:
+
+- Indeterminate operations with the same effect are interchangeable. For ten writes of 3 that
+  timed out, the search records only how many have taken effect, not which.
+- A pending write may have taken effect just before another write, and been overwritten unseen.
+  The search marks such a write as done without branching, but still lets it supply its value to a
+  read until it completes.
+- If two configurations have the same state of the object, and one allows every continuation that
+  the other allows, the search drops the other.
+
+### Example
+
+Then B reads 1, although the write of 2 had completed before the read began."
     }
 
     fn params(&self) -> &'static [Param] {

@@ -47,20 +47,56 @@ impl Checker for Append {
     }
 
     fn method(&self) -> &'static str {
-        "The longest read of a list gives its version order; every other read must be a prefix of \
-         it. This yields the ww, wr and rw dependencies (Kingsbury and Alvaro, Elle, VLDB 2020), \
-         to which session and real-time edges are added. After repeatedly removing vertices \
-         without predecessors, the checker searches each strongly connected component for the \
-         shortest cycle of each kind (Adya 1999; Cerone and Gotsman 2018 for snapshot isolation). \
-         Monotonic atomic view, read atomic and causal are decided by their axioms, as for `wr`; \
-         monotonic view, monotonic snapshot read and prefix by cycles among read and commit \
-         points. Every level is decided exactly. O(n) in micro-operations and elements, apart from \
-         the search within components. If cycles remain and the level depends on the order of \
-         unobserved appends, orders are tried until one satisfies it, nearly always the first; \
-         after 4,096 the verdict is `unknown`. An indeterminate transaction committed if one of \
-         its appends was read; otherwise it proves nothing. List elements must be distinct. An \
-         anomaly is counted once per read, version or component that shows it; those the level \
-         allows are noted."
+        "\
+Each transaction appends elements to lists and reads whole lists. The parameter `level` selects
+the [isolation level](isolation-levels.md).
+
+### Dependencies and cycles
+
+The elements that are appended to a list must be distinct. The longest read of the list then shows
+the order of its appends, and every other read of the list must be a prefix of the longest one.
+
+From the order of appends, the checker derives the write-write (ww), write-read (wr) and
+read-write (rw) dependencies between transactions, as Elle does (Kingsbury and Alvaro, VLDB 2020).
+It adds edges for the order within each client session, and for real-time order.
+
+Most anomalies are cycles in the dependency graph. The checker repeatedly removes transactions
+without a predecessor, which cannot be part of a cycle. It then searches each strongly connected
+component for the shortest cycle of each kind. The kinds are those of Adya (1999) and, for
+snapshot isolation, of Cerone and Gotsman (2018).
+
+A transaction whose outcome is unknown counts as committed if some read returned one of its
+appends. Otherwise the checker draws no conclusion from that transaction.
+
+### Levels that need more than cycles
+
+The check is exact at every isolation level. For some levels, that takes more than a search for
+cycles among whole transactions:
+
+- Monotonic atomic view, read atomic and causal consistency are checked against their axioms,
+  which say which writes a transaction must see. [`wr`](wr.md) uses the same method.
+- For monotonic view, monotonic snapshot read and prefix consistency, the checker splits each
+  transaction into the points at which it reads and the point at which it commits, and searches
+  for cycles among these points.
+
+The order of appends that no read returned is unknown, and can decide whether the graph has a
+forbidden cycle. In that case the checker tries possible orders until one satisfies the level. The
+first order nearly always does. After 4,096 orders the checker gives up, and the verdict is
+`unknown`.
+
+### Results and cost
+
+The count of an anomaly is the number of reads, versions or strongly connected components that
+show it. Anomalies that the selected level allows are listed in a note, and do not affect the
+verdict.
+
+Apart from the search for cycles within components, the time is linear in the number of reads and
+appends and in the elements that the reads return.
+
+### Example
+
+Then the list shows B's append before A's, although A completed before B began. That violates
+strict serializability."
     }
 
     fn params(&self) -> &'static [Param] {

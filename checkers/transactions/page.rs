@@ -132,16 +132,30 @@ pub(crate) const ANOMALIES: &[(AnomalyKind, &str, &str)] = &[
     ),
 ];
 
+const INTRODUCTION: &str = "
+## Isolation levels
+
+The parameter `level` selects the isolation level that the checkers `append` and `wr` test. A
+level forbids the anomalies in its own row of the table below, and those of every level that it
+implies. It also forbids their special cases, which the table of anomalies lists. For example,
+`read-committed` forbids `G1a`, and so also `garbage-read`.
+
+**Session order** means that the transactions of one client take effect in the order in which the
+client ran them. At a level without session order, a client may read versions that are older than
+its own earlier writes. Set the parameter `session-order` to `always` to require session order at
+every level.
+
+**Real-time order** means that a transaction takes effect before every transaction that begins after
+it has completed. An anomaly whose name ends in `-realtime` appears only if real-time order is
+required, and one that ends in `-process` only if session order is required.
+
+| level | implies | session order | real-time order | forbids |
+|---|---|---|---|---|
+";
+
 /// Appends the tables of isolation levels and anomalies to a Markdown page.
 pub fn add(page: &mut String) {
-    page.push_str(
-        "\n## Isolation levels\n\nThe parameter `level` selects the level that `append` and `wr` \
-         check. A level forbids the anomalies listed for it and for the levels it implies, \
-         including their special cases. Without session order, a session may read versions older \
-         than its own writes; `session_order` = `always` applies it at every level. `-process` \
-         anomalies depend on session order, `-realtime` ones on real-time order.\n\n| level | \
-         implies | session order | real-time order | forbids |\n|---|---|---|---|---|\n",
-    );
+    page.push_str(INTRODUCTION);
     for level in LEVELS {
         let aliases = level.aliases.iter().map(|alias| format!(", `{alias}`"));
         let counts = |needs| match level.forbids(AnomalyKind::G0.with_order(needs)) {

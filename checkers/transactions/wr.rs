@@ -54,26 +54,75 @@ impl Checker for Wr {
     }
 
     fn method(&self) -> &'static str {
-        "Values are unique per key, so each read identifies its write. Reading a value that two \
-         transactions wrote makes the verdict `unknown` unless another violation is found.\n\n\
-         Read uncommitted and read committed (Adya's PL-1 and PL-2) are decided by strongly connected \
-         components in O(n). Monotonic atomic view (read committed in Biswas and Enea, Plume and \
-         AWDIT), read atomic and causal (`causal-cerone`) are decided by their axioms (Biswas and \
-         Enea, OOPSLA 2019) in O(n sqrt n), O(n sqrt n) and O(n k) for k sessions (AWDIT, PLDI 2025); \
-         those tools always apply session order (`session_order` = `always`). Causal without session \
-         order is quadratic if the history is not causal with it.\n\n\
-         For all other levels, and at any level if a `_keys` parameter is set, version order is \
-         inferred as in Elle (VLDB 2020) from initial values, read-modify-write transactions, and \
-         `sequential_keys` and `linearizable_keys` if declared; cycles are found as for `append`. \
-         This is sound but incomplete, so at those other levels the checker then searches for a \
-         transaction order that explains all reads (a serial order for `repeatable-read` and the \
-         serializable levels, otherwise one with separate read and commit points). This usually takes \
-         O(n k) for k concurrent transactions; the search is bounded.\n\n\
-         Only such an order, verified independently, makes the verdict `valid`. Without one, causal \
-         consistency is checked if the level implies it. If no order exists, that violates `prefix`, \
-         `repeatable-read`, `snapshot-isolation` and all stronger levels. At the remaining levels, \
-         such as `cursor-stability` and `update-serializable`, or if the search is abandoned, the \
-         verdict is `unknown` unless another violation is found."
+        "\
+Each transaction reads and writes single values under several keys. The parameter `level` selects
+the [isolation level](isolation-levels.md).
+
+Each value must be written to a key only once, so that a read identifies the write that it saw. If
+a transaction reads a value that two transactions wrote, the verdict is `unknown`, unless another
+violation is found.
+
+### Weak levels
+
+Read uncommitted and read committed (Adya's PL-1 and PL-2) are decided by looking for cycles in
+the graph of dependencies between transactions. The checker computes its strongly connected
+components, in O(n) time.
+
+Three more levels are decided exactly by their axioms, which say which writes a transaction must
+see (Biswas and Enea, OOPSLA 2019). The algorithms follow the tool AWDIT (PLDI 2025):
+
+| level | time for n operations in k sessions |
+|---|---|
+| `monotonic-atomic-view` | O(n sqrt n) |
+| `read-atomic` | O(n sqrt n) |
+| `causal-cerone` | O(n k); quadratic if session order does not apply and the history would violate the level with it |
+
+To compare results with the checkers of Biswas and Enea, Plume or AWDIT, set `session-order` to
+`always`, because those tools always require that a session's transactions take effect in order.
+What they call read committed is `monotonic-atomic-view` here.
+
+### Stronger levels
+
+For the levels above read committed, other than monotonic atomic view, read atomic and causal, the
+checker needs the order in which each key's values were written. A register does not show that
+order, so the checker infers a part of it, as Elle does (VLDB 2020):
+
+- The initial value of a key precedes every written value.
+- If a transaction reads a key and then writes it, the value that it read precedes the value that
+  it wrote.
+- If you set `sequential-keys`, each session sees the values of a key in the order of their
+  writes. If you set `linearizable-keys`, all transactions see them in real-time order.
+
+From the inferred order of writes, the checker builds a dependency graph and searches it for
+cycles, as [`append`](append.md) does. If you set `wfr-keys`, `sequential-keys` or
+`linearizable-keys`, it does this at the weak levels too.
+
+A forbidden cycle proves a violation, but the absence of one proves nothing, because the order of
+writes is only partly known. The checker therefore goes on to search for an order of all
+transactions that explains every read. The search is bounded, and usually takes O(n k) time for n
+transactions of which k are concurrent.
+
+For `repeatable-read`, `update-serializable` and the serializable levels, the checker searches for
+a serial order of the transactions. For the other levels, such as `snapshot-isolation`, it
+searches for an order in which each transaction reads at one point and commits at a later point.
+
+The search for an order of the transactions has three possible outcomes:
+
+- The search finds an order that explains every read, and a separate routine verifies that order.
+  Only then is the verdict `valid`.
+- The search proves that no order explains every read. That is a violation of `prefix`,
+  `repeatable-read`, `snapshot-isolation` and all stronger levels. Other levels, such as
+  `cursor-stability` and `update-serializable`, may hold even without such an order, so their
+  verdict is `unknown`.
+- The search reaches its limit and gives up, and the verdict is `unknown`.
+
+If the search finds no order and the selected level implies causal consistency, the checker also
+tests causal consistency. A violation that this or any other test finds makes the verdict
+`invalid`, even if the search gave up.
+
+### Example
+
+Then B reads the value 2, which no transaction wrote."
     }
 
     fn params(&self) -> &'static [Param] {

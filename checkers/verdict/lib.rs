@@ -82,7 +82,10 @@ pub trait Checker: Sync {
     /// The guarantee that the property makes, in one sentence.
     fn promise(&self) -> &'static str;
 
-    /// The checker's algorithm, its cost, and the source of the rule.
+    /// The checker's rules, algorithm, cost and sources, as Markdown for its reference page.
+    ///
+    /// The first paragraph continues the [`promise`](Self::promise). A last section `### Example`
+    /// says why the changed [`example`](Self::example) does not pass.
     fn method(&self) -> &'static str;
 
     /// The checker's requirements on a history and a run. Every built-in checker returns `Some`.

@@ -21,7 +21,8 @@ pub(super) const SILENCE_BOUND: Param = Param {
     name: "silence_bound_ms",
     takes: Takes::Count,
     default: "8000",
-    about: "how long, outside faults, an open watch of a run may deliver nothing before it never delivers again",
+    about: "in a run: an open watch that never delivers again is a violation after this much \
+            silence outside faults",
 };
 const DEFAULT_BOUND_MS: u64 = 8_000;
 

@@ -14,12 +14,13 @@ pub struct AppendLog;
 
 impl Model for AppendLog {
     const NAME: &'static str = "append-log";
-    const ABOUT: &'static str =
-        "A list. `append` of a value; `read`, which returns the whole list.";
-    const METHOD: &'static str = "With distinct values, the longest read gives the append order, \
-                                  every other read must be a prefix of it, and that order must \
-                                  respect real time: O(n) in the size of the reads, exact. \
-                                  Otherwise by search.";
+    const ABOUT: &'static str = "\
+A list. `append` adds a value at its end, and `read` returns the whole list.";
+    const METHOD: &'static str = "\
+If all appended values are distinct, the longest read shows the order of the appends. Every other
+read must be a prefix of the longest one, and the order must agree with real time. That test is
+exact, and linear in the total size of the reads. If values repeat, the checker uses the general
+search.";
     const PARAMS: &'static [Param] = &[params::STARTS_EMPTY];
 
     type State = Arc<[u32]>;

@@ -19,13 +19,17 @@ pub struct Counter {
 
 impl Model for Counter {
     const NAME: &'static str = "counter";
-    const ABOUT: &'static str = "A number, initially 0 or the parameter `initial`. `add` of an \
-                                 integer (1 without an argument); `read` returns the number.";
-    const METHOD: &'static str = "If all increments are equal, each is linearized at its \
-                                  completion, or before a read that needs it, earliest completion \
-                                  first: O(n log n), exact. Otherwise each read must lie between \
-                                  the definite and possible sums (a necessary condition), and a \
-                                  search decides the rest.";
+    const ABOUT: &'static str = "\
+A number that starts at 0, or at the value of the parameter `initial`. `add` adds an integer, or 1
+if it has no argument. `read` returns the number.";
+    const METHOD: &'static str = "\
+If all additions have the same amount, the check is exact in O(n log n) time. The checker lets
+each `add` take effect at its completion, or earlier if a read needs it to reach the value that it
+returned. In that case it picks the pending `add` that completes first.
+
+If the amounts differ, the checker first tests that each read lies between the smallest and the
+largest sum that was possible at the time. That can only prove a violation, so a history that
+passes this test goes on to the general search.";
     const PARAMS: &'static [Param] = &[params::INITIAL];
 
     /// The counter's value, wide enough that no sum overflows.

@@ -20,16 +20,28 @@ pub struct Etcd {
 
 impl Model for Etcd {
     const NAME: &'static str = "etcd";
-    const ABOUT: &'static str = "All keys of a new etcd, with the revisions of all changes. `get` of \
-        `{\"key\": k}`, with `end` for a range, `limit` and `keys_only`, which returns `{\"revision\": r, \
-        \"kvs\": [{\"key\", \"value\", \"revision\", \"version\"}], \"count\": n}`; `put` of `{\"key\", \
-        \"value\"}`; `delete`, which returns how many it `deleted`; `txn` of `{\"compare\", \"success\", \
-        \"failure\"}`, which returns `succeeded` and `results`; `revoke` of a `lease`. A `get` at an \
-    explicit revision may be stale, and is not checked.";
-    const METHOD: &'static str = "By revision order: each response is compared with the store's \
-                                  state at its revision. A revision that no response accounts for \
-                                  is attributed to an indeterminate operation or a lease expiry; \
-                                  if there are too many assignments, by search. O(n k) for k keys.";
+    const ABOUT: &'static str = "\
+The whole key space of an etcd cluster that starts empty, including the revision of every change.
+Every result must have the store's `revision`.
+
+| function | argument | result |
+|---|---|---|
+| `get` | `{\"key\": k}`, and optionally `end` for a range, `limit` and `keys_only` | `{\"revision\": r, \"kvs\": [{\"key\", \"value\", \"revision\", \"version\"}], \"count\": n}` |
+| `put` | `{\"key\", \"value\"}` | `revision` only |
+| `delete` | `{\"key\": k}` | how many keys it `deleted` |
+| `txn` | `{\"compare\", \"success\", \"failure\"}` | `succeeded` and `results` |
+| `revoke` | the `lease` to revoke | `revision` only |
+
+A `get` that asks for an explicit revision may legitimately return old data, so this model does
+not check it.";
+    const METHOD: &'static str = "\
+Every response reports the store's revision, which gives the order of the operations. The checker
+compares each response with the state that the store had at that revision. For n operations on k
+keys, this takes O(n k) time.
+
+If no acknowledged operation created some revision, the checker attributes that revision to an
+operation whose outcome is unknown, or to the expiry of a lease. It needs the general search only
+if there are too many ways to do that.";
 
     type State = Store;
     type Op = EtcdOp;

@@ -15,12 +15,15 @@ pub struct FencedMutex {
 
 impl Model for FencedMutex {
     const NAME: &'static str = "fenced-mutex";
-    const ABOUT: &'static str = "A lock as `owner-aware-mutex`, whose every grant carries a larger \
-        token than the one before: `acquire` returns an integer, `{\"token\": ...}`, or `{\"fence\": ...}` \
-        as Hazelcast does, where 0 means unknown.";
-    const METHOD: &'static str = "By cores, as for `owner-aware-mutex`. Tokens must increase \
-                                  between holds and leave one for each grant whose response was \
-                                  lost: single-machine unit-job scheduling (Lawler 1973).";
+    const ABOUT: &'static str = "\
+A lock like `owner-aware-mutex`, in which every grant also carries a larger fencing token than the
+grant before. `acquire` returns the token as an integer, as `{\"token\": ...}`, or in Hazelcast's
+form `{\"fence\": ...}`, where 0 means that the token is unknown.";
+    const METHOD: &'static str = "\
+As for `owner-aware-mutex`, the checker tests that no two owners certainly held the lock at the
+same time. The tokens must also increase from each hold to the next, and leave a number free for
+each grant whose response was lost. For example, no such grant fits between the tokens 4 and 5.
+The checker assigns the free numbers by scheduling unit jobs on a single machine (Lawler 1973).";
 
     const PARAMS: &'static [Param] = &[params::STARTS_EMPTY];
 

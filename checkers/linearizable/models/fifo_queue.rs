@@ -12,14 +12,22 @@ pub struct FifoQueue;
 
 impl Model for FifoQueue {
     const NAME: &'static str = "fifo-queue";
-    const ABOUT: &'static str = "A first-in, first-out queue. `enqueue` of a value; `dequeue` \
-                                 returns the value, or null if the queue is empty. An \
-                                 indeterminate dequeue may have removed the head.";
-    const METHOD: &'static str = "With distinct values, by four forbidden patterns (a value never \
-                                  enqueued, a duplicate, a reordering, an empty result from a \
-                                  nonempty queue; Henzinger, Sezgin and Vafeiadis 2013): O(n log \
-                                  n), exact. By search if indeterminate dequeues could have \
-                                  emptied the queue in several ways, or a value is enqueued twice.";
+    const ABOUT: &'static str = "\
+A first-in, first-out queue. `enqueue` adds a value, and `dequeue` returns the oldest value, or
+null if the queue is empty. A `dequeue` whose outcome is unknown may have removed the oldest
+value.";
+    const METHOD: &'static str = "\
+If all enqueued values are distinct, the history is linearizable unless it contains one of four
+patterns (Henzinger, Sezgin and Vafeiadis 2013). The test for them is exact, and takes O(n log n)
+time:
+
+- A `dequeue` returns a value that had not been enqueued.
+- A value is dequeued twice.
+- Two values are dequeued in the opposite order to that of their enqueues.
+- A `dequeue` finds the queue empty, although it certainly held a value.
+
+The general search is needed if a value is enqueued twice, or if dequeues with unknown outcomes
+could have emptied the queue in several ways.";
     const PARAMS: &'static [Param] = &[params::STARTS_EMPTY];
 
     type State = Vec<u32>;

@@ -23,18 +23,29 @@ pub struct Kv {
 
 impl Model for Kv {
     const NAME: &'static str = "kv";
-    const ABOUT: &'static str = "A key-value map, initially empty. `get` returns the value, or \
-                                 null if absent; an empty string counts as absent. `put` of a \
-                                 value; `append` of a string; `cas` of `[old, new]`, where a null \
-                                 old means absent; `delete`, whether or not the key exists.";
-    const METHOD: &'static str = "Per key. Without `append` and `delete`, and with distinct \
-                                  values, as a register. Without `cas` and `delete`, if no written \
-                                  string is a prefix of another, each get reveals which strings \
-                                  were appended to which put, and in what order. Each put and its \
-                                  appends form one block in a sequence (Gibbons and Korach 1997): \
-                                  O(n log n) plus the size of the reads, exact; with repeated \
-                                  strings, only if matching them in order yields a linearization. \
-                                  Otherwise by search.";
+    const ABOUT: &'static str = "\
+A key-value map that is initially empty. Each key is checked separately.
+
+| function | effect |
+|---|---|
+| `get` | returns the value, or null if the key is absent; an empty string counts as absent |
+| `put` | sets the value |
+| `append` | appends a string to the value |
+| `cas` | takes `[old, new]`, and sets the value to `new` if it is `old`; an `old` of null means absent |
+| `delete` | removes the key, and succeeds whether or not the key exists |";
+    const METHOD: &'static str = "\
+A key without `append` and `delete` whose written values are distinct is checked with the fast
+algorithm of the `register` model.
+
+A key without `cas` and `delete` has a fast algorithm too, if no written string is a prefix of
+another. The result of each `get` can then be split into one `put` and the appends that followed
+it, in order. The checker tests whether these blocks of a `put` and its appends can be arranged in
+one sequence (Gibbons and Korach 1997). That is exact, and takes O(n log n) time plus the size of
+the reads.
+
+If the same string is appended several times, the checker matches its occurrences to the appends
+in order. If that yields no linearization, or if no fast algorithm applies to a key, it uses the
+general search.";
     const PARAMS: &'static [Param] = &[params::STARTS_EMPTY];
 
     type State = Option<StoredValue>;

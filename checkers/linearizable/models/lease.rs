@@ -21,11 +21,17 @@ pub struct Lease {
 
 impl Model for Lease {
     const NAME: &'static str = "lease";
-    const ABOUT: &'static str = "A lock that may expire at any time. `acquire` may always succeed; \
-        `renew` and `release` succeed only for the latest grantee, until it releases. An operation \
-        that returns `false` was refused. The owner is the thread, or the `owner` of the argument \
-        where all operations have one. Use `mutual-exclusion` if the time to live is known.";
-    const METHOD: &'static str = "By search, as a register that holds the owner.";
+    const ABOUT: &'static str = "\
+A lock that may expire at any time, so an `acquire` may always succeed. `renew` and `release` may
+succeed only for the owner that was granted the lock most recently, and only until that owner
+releases it. An operation that returns `false` was refused. If you know the lease's time to live,
+use the checker [`mutual-exclusion`](mutual-exclusion.md) instead.
+
+The owner of a lease is the client thread that invokes the operation. If every operation has an
+`owner` in its argument, that names the owner instead.";
+    const METHOD: &'static str = "\
+This model always uses the general search, and treats the lock as a register that holds the
+current owner.";
     const PARAMS: &'static [Param] = &[THREADS];
 
     type State = Val;

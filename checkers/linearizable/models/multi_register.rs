@@ -15,12 +15,15 @@ pub struct MultiRegister {
 
 impl Model for MultiRegister {
     const NAME: &'static str = "multi-register";
-    const ABOUT: &'static str = "Several registers, each starting at the `initial` value. `txn` \
-        of a list of `[\"read\", k, v]` (or `r`; the value is in the result) and `[\"write\", k, \
-        v]` (or `w`), which take effect atomically, in order.";
-    const METHOD: &'static str = "By search, ordering only concurrent transactions that share a \
-                                  register. Registers that never share a transaction with others \
-                                  are checked independently.";
+    const ABOUT: &'static str = "\
+Several registers, each of which starts with the value of the parameter `initial`. The function
+`txn` takes a list of steps, which take effect atomically and in order. A step is
+`[\"write\", k, v]` or `[\"read\", k, v]`, where the value of a read is filled in by the result. `w`
+and `r` are accepted as short forms.";
+    const METHOD: &'static str = "\
+This model always uses the general search, which tries different orders only for concurrent
+transactions that share a register. Registers that never occur in a transaction together with
+others are checked separately.";
     const PARAMS: &'static [Param] = &[params::INITIAL, params::STARTS_EMPTY, params::NIL_READS];
 
     /// The registers whose value differs from the initial one, sorted by key.

@@ -13,12 +13,14 @@ pub struct Mutex;
 
 impl Model for Mutex {
     const NAME: &'static str = "mutex";
-    const ABOUT: &'static str = "An exclusive lock that any client may release. `acquire` and \
-                                 `release`, whose values are ignored, except that an acquire \
-                                 returning `false` was refused.";
-    const METHOD: &'static str = "Linearizes each operation at its completion, preceded if \
-                                  necessary by the pending opposite operation that completes \
-                                  first: O(n log n), exact.";
+    const ABOUT: &'static str = "\
+An exclusive lock that any client may release, with the functions `acquire` and `release`. Their
+arguments and results are ignored, except that an `acquire` that returns `false` was refused.";
+    const METHOD: &'static str = "\
+The checker lets each operation take effect as late as possible, at its completion. If an
+`acquire` then finds the lock taken, a pending `release` must take effect just before it, and
+likewise a pending `acquire` before a `release` of a free lock. The checker picks the pending
+operation that completes first. This is exact, and takes O(n log n) time.";
     const PARAMS: &'static [Param] = &[params::STARTS_EMPTY];
 
     type State = bool;

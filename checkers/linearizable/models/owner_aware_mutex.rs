@@ -15,16 +15,20 @@ pub struct OwnerAwareMutex {
 
 impl Model for OwnerAwareMutex {
     const NAME: &'static str = "owner-aware-mutex";
-    const ABOUT: &'static str = "A non-reentrant exclusive lock that only its holder may release. \
-        `acquire` and `release`; an acquire that returns `false` was refused. The owner is the \
-        invoking thread, or the argument's `{\"owner\": ...}` or `{\"client\": ...}` if all \
-        operations have one.";
-    const METHOD: &'static str = "By cores, the intervals from an acquire's completion to its \
-                                  release's invocation: a linearization exists if and only if no \
-                                  two holds' cores overlap. Indeterminate operations count if \
-                                  their owner's later operations show they took effect. O(n log \
-                                  n), exact; by search only if an indeterminate release and \
-                                  acquire may have interrupted an overlapping hold.";
+    const ABOUT: &'static str = "\
+An exclusive lock that is not reentrant, and that only its holder may release. The functions are
+`acquire` and `release`, and an `acquire` that returns `false` was refused. The owner is the
+client thread that invokes the operation. If every operation has an argument `{\"owner\": ...}` or
+`{\"client\": ...}`, that names the owner instead.";
+    const METHOD: &'static str = "\
+The **core** of a hold is the period in which the owner certainly had the lock: from the
+completion of its `acquire` to the invocation of its `release`. The history is linearizable if and
+only if no two cores overlap. This test is exact, and takes O(n log n) time.
+
+An operation whose outcome is unknown counts only if its owner's later operations show that it
+took effect. For example, an owner that acquires the lock again must have released it. The general
+search is needed only if two holds overlap, and one of them may have been interrupted by a
+`release` and an `acquire` whose outcomes are both unknown.";
     const PARAMS: &'static [Param] = &[params::STARTS_EMPTY];
 
     type State = Option<u32>;

@@ -16,10 +16,13 @@ pub struct ReentrantMutex {
 
 impl Model for ReentrantMutex {
     const NAME: &'static str = "reentrant-mutex";
-    const ABOUT: &'static str = "An exclusive lock that its holder may reacquire and must release \
-                                 as many times. Operations and owners as for `owner-aware-mutex`.";
-    const METHOD: &'static str = "By cores, as for `owner-aware-mutex`; a core lasts from the first \
-        acquire to the last release.";
+    const ABOUT: &'static str = "\
+An exclusive lock that its holder may acquire again, and must then release as many times as it
+acquired it. The functions and the owners are the same as in the model `owner-aware-mutex`.";
+    const METHOD: &'static str = "\
+As for `owner-aware-mutex`, the checker tests that no two owners certainly held the lock at the
+same time. Here an owner certainly holds the lock from the completion of its first `acquire` to
+the invocation of its last matching `release`.";
     const PARAMS: &'static [Param] = &[
         params::STARTS_EMPTY,
         Param {

@@ -21,13 +21,18 @@ pub struct Register {
 impl Model for Register {
     const NAME: &'static str = "register";
     const ALIASES: &'static [&'static str] = &["cas-register"];
-    const ABOUT: &'static str = "A compare-and-set register. `read` returns the value; `write` of \
-                                 a value; `cas` of `[old, new]`. Indeterminate reads are ignored.";
-    const METHOD: &'static str = "If writes and cas store distinct values, by zones (Gibbons and \
-                                  Korach, Testing Shared Memories, 1997); a chain of values linked \
-                                  by cas shares one zone: O(n log n), exact. By search if a failed \
-                                  cas reports a mismatch but the register may have held the \
-                                  expected value throughout.";
+    const ABOUT: &'static str = "\
+A compare-and-set register, also called `cas-register`. `read` returns the value, and `write` sets
+it. `cas` takes `[old, new]`, and sets the value to `new` if it is `old`. A read whose outcome is
+unknown is ignored.";
+    const METHOD: &'static str = "\
+If every `write` and `cas` stores a distinct value, the check is exact in O(n log n) time. The
+write and the reads of a value give a **zone**, a period in which the register must have held that
+value, and the checker tests that the zones do not conflict (Gibbons and Korach, Testing Shared
+Memories, 1997). Values that follow each other through `cas` share one zone.
+
+The general search is needed if values repeat. It is also needed if a failed `cas` reports a
+mismatch, although the register may have held the expected value during the whole operation.";
     const PARAMS: &'static [Param] = &[
         params::INITIAL,
         params::STARTS_EMPTY,

@@ -14,11 +14,13 @@ pub struct Semaphore {
 
 impl Model for Semaphore {
     const NAME: &'static str = "semaphore";
-    const ABOUT: &'static str = "A fixed number of permits that any client may release. `acquire` \
-                                 and `release` take a permit count (1 if the argument is null or \
-                                 an id). Releases may not exceed acquisitions.";
-    const METHOD: &'static str = "If every operation uses one permit, as for `mutex`: O(n log n), \
-                                  exact. Otherwise by search.";
+    const ABOUT: &'static str = "\
+A fixed number of permits, which the parameter `permits` sets, and which any client may release.
+The argument of `acquire` and `release` is a number of permits. If it is null or an id, the
+operation uses one permit. Clients cannot release more permits than have been acquired.";
+    const METHOD: &'static str = "\
+If every operation uses exactly one permit, the checker uses the algorithm of the `mutex` model,
+which is exact and takes O(n log n) time. Otherwise it uses the general search.";
     const PARAMS: &'static [Param] = &[
         params::STARTS_EMPTY,
         Param {

@@ -15,13 +15,14 @@ pub struct Set;
 
 impl Model for Set {
     const NAME: &'static str = "set";
-    const ABOUT: &'static str = "A set. `add` and `remove` of a value, whether or not it is \
-        present; `contains` of a value, which returns true or false; `read`, which returns all \
-        values.";
-    const METHOD: &'static str = "Without `read`, per value. Without removals, the sets read must \
-                                  form a chain under inclusion, and the implied order must respect \
-                                  real time: O(n log n) in the size of the reads, exact. Otherwise \
-                                  by search.";
+    const ABOUT: &'static str = "\
+A set of values. `add` and `remove` take a value, and succeed whether or not it is present.
+`contains` takes a value, and returns true or false. `read` returns all values in the set.";
+    const METHOD: &'static str = "\
+If the history has no `read`, each value is checked separately. If it has no `remove`, the set
+only grows, so of any two reads one must contain the other, and the resulting order of operations
+must agree with real time. That test is exact, and takes O(n log n) time in the total size of the
+reads. Other histories need the general search.";
 
     const PARAMS: &'static [Param] = &[params::STARTS_EMPTY];
 

@@ -21,12 +21,18 @@ pub struct UnorderedQueue {
 
 impl Model for UnorderedQueue {
     const NAME: &'static str = "unordered-queue";
-    const ABOUT: &'static str = "A queue that delivers values in any order, once per enqueue. \
-                                 Operations as for `fifo-queue`; an indeterminate dequeue may have \
-                                 removed any value.";
-    const METHOD: &'static str = "If no dequeue finds the queue empty, per value, like semaphore \
-                                  permits; with distinct values, by patterns as for `fifo-queue`: \
-                                  O(n log n), exact. Otherwise by search.";
+    const ABOUT: &'static str = "\
+A queue that delivers each value once for every time it was enqueued, in any order. The functions
+are `enqueue` and `dequeue`, as in the model `fifo-queue`. A `dequeue` whose outcome is unknown
+may have removed any value.";
+    const METHOD: &'static str = "\
+This model has two fast algorithms, which are exact and take O(n log n) time. Histories that fit
+neither need the general search.
+
+- If no `dequeue` finds the queue empty, each value is checked separately, like a semaphore: an
+  `enqueue` adds a permit, and a `dequeue` takes one.
+- If all enqueued values are distinct, the checker looks for the forbidden patterns of the
+  `fifo-queue` model, except for the one about order.";
 
     const PARAMS: &'static [Param] = &[params::STARTS_EMPTY];
 

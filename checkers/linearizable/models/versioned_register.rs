@@ -18,15 +18,23 @@ pub struct VersionedRegister {
 
 impl Model for VersionedRegister {
     const NAME: &'static str = "versioned-register";
-    const ABOUT: &'static str = "A register whose every write has a larger revision than all before, \
-        as etcd's `mod_revision`. `write` of a value, which returns `{\"revision\": r}`; `read`, which \
-        returns `{\"value\": v, \"revision\": r}`, or null or revision 0 before the first write; `cas` \
-        of `[old, new]` or of `{\"revision\": r, \"value\": new}`, which returns as a write does. Alternatively, \
-    every value is `[revision, value]`, as in Jepsen's etcd test, with a null revision until it is known.";
-    const METHOD: &'static str = "By revision order: O(n). Observed values that no acknowledged \
-                                  operation can have written are assigned to indeterminate \
-                                  operations, each used once; exact. By search only if there are \
-                                  too many assignments.";
+    const ABOUT: &'static str = "\
+A register in which every write gets a larger revision than all earlier writes, like etcd's
+`mod_revision`.
+
+| function | argument | result |
+|---|---|---|
+| `write` | the value | `{\"revision\": r}` |
+| `read` | | `{\"value\": v, \"revision\": r}`; before the first write, null or revision 0 |
+| `cas` | `[old, new]` to compare the value, or `{\"revision\": r, \"value\": new}` to compare the revision | `{\"revision\": r}` |
+
+The model also accepts the format of Jepsen's etcd test, in which every argument and result is a
+pair `[revision, value]`, and the revision is null until it is known.";
+    const METHOD: &'static str = "\
+The revisions give the order of the operations, so the check is exact in O(n) time. If a value was
+observed that no acknowledged operation can have written, the checker attributes it to an
+operation whose outcome is unknown, and uses each such operation at most once. It needs the
+general search only if there are too many ways to do that.";
 
     const PARAMS: &'static [Param] = &[params::NIL_READS];
 
