@@ -22,6 +22,7 @@ use systems::System;
 
 use self::file::AttachFile;
 use self::kubernetes::AttachedPods;
+use crate::error::error_text;
 
 pub use self::safety::{ON_PODS, is_supported_on_pods, network_lack, risk_on_pods};
 pub use self::script::run_script;
@@ -76,7 +77,9 @@ impl Servers {
                 let may_remove =
                     file.deploys() || allowed.any(|name| safety::removes_pods(name.get_ref()));
                 let pods = AttachedPods::find(selection, file.dir(), may_remove, services).await;
-                Ok(Servers::Pods(Arc::new(pods.map_err(refuse)?)))
+                Ok(Servers::Pods(Arc::new(
+                    pods.map_err(error_text).map_err(refuse)?,
+                )))
             }
             (None, Some(machines)) => {
                 let listed = machines::load(machines).map_err(print_error)?;
@@ -162,7 +165,7 @@ impl Attacher {
         let mut refusals = safety::rejection_reasons(cell, &self.file, count, pods)?;
         match assigned {
             Ok(assigned) => cell.cluster.backend = Backend::Machines(assigned),
-            Err(why) if refusals.is_empty() => refusals.push(why),
+            Err(why) if refusals.is_empty() => refusals.push(why.to_string()),
             Err(_) => {}
         }
         Ok(refusals)

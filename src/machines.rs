@@ -34,9 +34,20 @@ pub fn read_toml_with_source<T: DeserializeOwned>(path: &Path) -> Result<(T, Str
     Ok((parsed, source))
 }
 
+/// Why the hosts cannot hold a cell's nodes.
+#[derive(Debug, thiserror::Error)]
+pub enum AssignError {
+    #[error(
+        "{servers} servers need one host each, but only {able} of the hosts can have the server role"
+    )]
+    TooFewServerHosts { servers: usize, able: usize },
+    #[error("no host allows the client role")]
+    NoClientHost,
+}
+
 /// Assigns a host to each node, in the order of the nodes. Each server gets its own host; the other
 /// nodes share the least loaded hosts, preferring those without a server.
-pub fn assign_to_nodes(machines: &[Machine], roster: &Roster) -> Result<Vec<Machine>, String> {
+pub fn assign_to_nodes(machines: &[Machine], roster: &Roster) -> Result<Vec<Machine>, AssignError> {
     let may_be = |at: usize, role| {
         let roles = &machines[at].roles;
         roles.is_empty() || roles.contains(&role)
@@ -52,9 +63,7 @@ pub fn assign_to_nodes(machines: &[Machine], roster: &Roster) -> Result<Vec<Mach
         // Prefer hosts that can only be servers.
         let Some(at) = free.min_by_key(|&at| may_be(at, Role::Client)) else {
             let able = all.filter(|&at| may_be(at, Role::Server)).count();
-            return Err(format!(
-                "{servers} servers need one host each, but only {able} of the hosts can have the server role"
-            ));
+            return Err(AssignError::TooFewServerHosts { servers, able });
         };
         has[at].0 += 1;
         assigned.push(machines[at].clone());
@@ -62,7 +71,7 @@ pub fn assign_to_nodes(machines: &[Machine], roster: &Roster) -> Result<Vec<Mach
     for _ in 0..roster.clients.len() + roster.others.len() {
         let able = all.clone().filter(|&at| may_be(at, Role::Client));
         let Some(at) = able.min_by_key(|&at| has[at]) else {
-            return Err("no host allows the client role".to_owned());
+            return Err(AssignError::NoClientHost);
         };
         has[at].1 += 1;
         assigned.push(machines[at].clone());
@@ -124,7 +133,10 @@ mod tests {
         }
     }
 
-    fn assign_hosts_from_toml(machines_toml: &str, clients: usize) -> Result<Vec<String>, String> {
+    fn assign_hosts_from_toml(
+        machines_toml: &str,
+        clients: usize,
+    ) -> Result<Vec<String>, AssignError> {
         let assigned = assign_to_nodes(
             &parse_machines(machines_toml),
             &roster_with_clients(clients),
@@ -147,6 +159,7 @@ mod tests {
         assert!(
             assign_hosts_from_toml("[[machine]]\nhost = 'a'", 1)
                 .unwrap_err()
+                .to_string()
                 .contains("2 servers")
         );
         let machines = assign_to_nodes(&parse_machines(three), &roster_with_clients(1)).unwrap();

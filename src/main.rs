@@ -17,6 +17,7 @@ mod completion;
 mod compose;
 mod docs;
 mod environment;
+mod error;
 mod events;
 mod evidence;
 mod exact;

@@ -18,6 +18,7 @@ use super::health::HealthCheck;
 use super::kubernetes::{AttachedPods, PodSelection};
 use super::service::{RawService, Service, quote};
 use super::target::AttachedCluster;
+use crate::error::error_text;
 use crate::machines::{hosts_of, read_toml_with_source};
 use crate::suite::Cell;
 
@@ -137,7 +138,7 @@ impl AttachFile {
             ));
         }
         let kubectl = table.get_ref().validate();
-        let kubectl = kubectl.map_err(|why| self.error_at(table.span(), why))?;
+        let kubectl = kubectl.map_err(|why| self.error_at(table.span(), error_text(why)))?;
         Ok(Some((kubectl, table.get_ref().clone())))
     }
 

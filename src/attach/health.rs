@@ -17,6 +17,15 @@ pub struct HealthCheck {
     pub(super) timeout: Duration,
 }
 
+/// Why the health command did not confirm that the cluster is healthy.
+#[derive(Debug, thiserror::Error)]
+pub enum HealthError {
+    #[error("the health command failed: {0}")]
+    Failed(io::Error),
+    #[error("the health command exceeded `health-timeout` ({0:?})")]
+    TimedOut(Duration),
+}
+
 /// Kills a command's process group, unless the command has exited.
 struct KillGroupOnDrop(tokio::process::Child);
 
@@ -29,13 +38,10 @@ impl Drop for KillGroupOnDrop {
 }
 
 impl HealthCheck {
-    pub async fn check(&self) -> Result<(), String> {
+    pub async fn check(&self) -> Result<(), HealthError> {
         match timeout(self.timeout, self.run_script()).await {
-            Ok(result) => result.map_err(|error| format!("the health command failed: {error}")),
-            Err(_) => Err(format!(
-                "the health command exceeded `health-timeout` ({:?})",
-                self.timeout
-            )),
+            Ok(result) => result.map_err(HealthError::Failed),
+            Err(_) => Err(HealthError::TimedOut(self.timeout)),
         }
     }
 
@@ -44,13 +50,13 @@ impl HealthCheck {
         loop {
             sleep(self.every).await;
             if let Err(why) = self.check().await {
-                return why;
+                return why.to_string();
             }
         }
     }
 
     /// Repeats the command until it succeeds or the time is up.
-    pub async fn wait_for_recovery(&self, within: Duration) -> Result<(), String> {
+    pub async fn wait_for_recovery(&self, within: Duration) -> Result<(), HealthError> {
         let deadline = Instant::now() + within;
         loop {
             match self.check().await {

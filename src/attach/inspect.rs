@@ -5,6 +5,7 @@ mod client;
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
+use anyhow::{anyhow, bail};
 use cluster::attachment::Inspection;
 use cluster::{Cluster, ClusterSpec, Node};
 use futures_util::future::join_all;
@@ -17,16 +18,17 @@ use super::safety::removes_pods;
 use super::script::{COMMAND_WITHIN, run_script};
 use super::service::Service;
 use super::target::AttachedCluster;
+use crate::error::error_text;
 use crate::machines::hosts_of;
 use crate::output;
 use crate::run::deploy::{self, Layout};
 use crate::suite::{Cell, Suite};
 
 /// An exit code and its reason.
-type InspectError = (Exit, String);
+type InspectError = (Exit, anyhow::Error);
 
-fn harness_error(error: impl ToString) -> InspectError {
-    (Exit::Harness, error.to_string())
+fn harness_error(error: impl Into<anyhow::Error>) -> InspectError {
+    (Exit::Harness, error.into())
 }
 
 /// Checks the hosts' markers, the services, the client and the health command.
@@ -90,7 +92,7 @@ pub(super) async fn check_cluster_is_attachable(
         attach.health.check().await.map_err(harness_error)
     };
     inspected.await.map_err(|(exit, why)| {
-        output::error(cell.system.secrets().hide(why));
+        output::error(cell.system.secrets().hide(error_text(why)));
         exit
     })
 }
@@ -102,7 +104,7 @@ async fn check_pods(
     (cell, attach): (&Cell, &AttachedCluster),
     cluster: &Cluster,
     pods: &LivePods,
-    bypass: Option<String>,
+    bypass: Option<anyhow::Error>,
 ) -> Result<(), InspectError> {
     let faults = suite.cells.iter().flat_map(Cell::possible_faults);
     let names = Vec::from_iter(faults.map(|(fault, _)| fault.name()));
@@ -111,7 +113,7 @@ async fn check_pods(
     {
         return Err((
             Exit::Usage,
-            format!("no controller would replace the pod {pod}: remove `{fault}`"),
+            anyhow!("no controller would replace the pod {pod}: remove `{fault}`"),
         ));
     }
     let nodes = cluster.nodes();
@@ -125,8 +127,8 @@ async fn check_pods(
     let at_risk = nodes.iter().filter(|_| !attach.is_deployed());
     let losses = join_all(at_risk.map(|node| pods.restart_losses(node))).await;
     let traits = PodTraits {
-        latency_lack: netem.into_iter().find_map(Result::err),
-        link_lack: bypass.or(unverifiable),
+        latency_lack: netem.into_iter().find_map(Result::err).map(error_text),
+        link_lack: bypass.map(error_text).or(unverifiable),
         blocks_datagrams: routes.blocks_datagrams(),
         restart_losses: losses.concat(),
     };
@@ -149,7 +151,7 @@ pub async fn survey_routes(cell: &Cell, cluster: &Cluster) -> Result<Routes, clu
 }
 
 /// Tries netem in the network of one of schism's own pods.
-pub async fn check_netem(node: &Node) -> Result<(), String> {
+pub async fn check_netem(node: &Node) -> anyhow::Result<()> {
     let script =
         "for kind in htb netem; do tc qdisc add dev lo root $kind; tc qdisc del dev lo root; done";
     run_script(node, script).await.map(drop)
@@ -186,14 +188,15 @@ async fn check_services_are_targetable<'a>(
         let mut owned = BTreeSet::new();
         for service in services {
             let checked = inspect_service(node, service, stops).await;
-            let inspection = checked.map_err(|(exit, why)| (exit, format!("{location}: {why}")))?;
+            let inspection =
+                checked.map_err(|(exit, why)| (exit, why.context(location.clone())))?;
             let location = format!("{location}: {}", service.control().name);
             output::eprintln(format_args!(
                 "{location} is process {} ({})",
                 inspection.main.pid, inspection.main.command
             ));
             let ports = service_ports(node, service, &inspection).await;
-            let ports = ports.map_err(|why| harness_error(format!("{location}: {why}")))?;
+            let ports = ports.map_err(|why| harness_error(why.context(location.clone())))?;
             if services.len() > 1 && !cell.system.ports().any(|port| ports.contains(&port)) {
                 output::eprintln(format_args!(
                     "warning: {location} listens on no port of system.toml, so nothing shows that it \
@@ -216,7 +219,7 @@ async fn service_ports(
     node: &Node,
     service: &Service,
     inspection: &Inspection,
-) -> Result<BTreeSet<u16>, String> {
+) -> anyhow::Result<BTreeSet<u16>> {
     let addresses = match &service.published_ports {
         _ if inspection.uses_host_network => inspection.listening.clone(),
         Some(script) => published_addresses(&run_script(node, script).await?),
@@ -271,7 +274,7 @@ async fn check_port_ownership(
                 }
                 None => "check `address` in the machines file and",
             };
-            harness_error(format!("{error}; {remedy} `port` in system.toml"))
+            harness_error(anyhow!("{error}; {remedy} `port` in system.toml"))
         })?;
     if owned.contains(&port) {
         return Ok(());
@@ -284,7 +287,7 @@ async fn check_port_ownership(
     };
     Err((
         Exit::Usage,
-        format!(
+        anyhow!(
             "{location}: {address} belongs to another process than the attached services (their ports: {ports}), so \
              faults would hit the wrong one\nhint: name the service that listens there, or correct `port` in \
              system.toml; if a unit runs a container, use `container`"
@@ -300,22 +303,25 @@ async fn inspect_service(
     let name = service.control().name;
     let inspection = node.inspect(service.control()).await;
     let inspection = inspection.map_err(|error| match error.refusal() {
-        Some(refusal) => harness_error(refusal),
-        None => harness_error(&error),
+        Some(refusal) => harness_error(refusal.clone()),
+        None => harness_error(error),
     })?;
     if let Err(why) = run_script(&node.beside_services(), &service.check_log).await {
         let remedy = match node.pod() {
             Some(_) => "the container runtime must write it to /var/log/pods",
             None => "set `log` to its file",
         };
-        let why = format!("cannot read the log of {name}: {why}; {remedy}");
+        let why = anyhow!(
+            "cannot read the log of {name}: {}; {remedy}",
+            error_text(why)
+        );
         return Err((Exit::Usage, why));
     }
     if let Some(script) = service.check_stop.as_ref().filter(|_| will_be_stopped) {
         let remedy =
             "remove `kill` and restarts from the suite, or attach with `start`, `stop` and `pid`";
         if let Err(why) = run_script(node, script).await {
-            let why = format!("{name} must not be stopped: {why}; {remedy}");
+            let why = anyhow!("{name} must not be stopped: {}; {remedy}", error_text(why));
             return Err((Exit::Usage, why));
         }
     }
@@ -326,12 +332,12 @@ async fn inspect_service(
 /// would be unaffected, and the run would pass without having been tested.
 fn check_network_faults_reach_services(
     inspected: &[(String, &Node, Inspection)],
-) -> Result<(), String> {
+) -> anyhow::Result<()> {
     for (location, _, inspection) in inspected {
         if !inspection.uses_host_network {
-            return Err(format!(
+            bail!(
                 "{location} has its own network namespace, which network faults do not reach: use the host's network, or remove those faults"
-            ));
+            );
         }
         for peer in inspection.peers.difference(&inspection.host_addresses) {
             let bypassed = inspected.iter().find(|(_, node, other)| {
@@ -339,9 +345,9 @@ fn check_network_faults_reach_services(
             });
             if let Some((_, node, _)) = bypassed {
                 let (name, addr) = (node.name(), node.addr());
-                return Err(format!(
+                bail!(
                     "{location} is connected to {name} at {peer}, but network faults apply only to {addr}: set `address` in the machines file, or remove those faults"
-                ));
+                );
             }
         }
     }
@@ -352,12 +358,12 @@ fn check_network_faults_reach_services(
 fn check_no_shared_service_is_used(
     pods: Option<&LivePods>,
     inspected: &[(String, &Node, Inspection)],
-) -> Result<(), String> {
+) -> anyhow::Result<()> {
     for (address, service) in pods.into_iter().flat_map(LivePods::shared_services) {
         if let Some((location, ..)) = inspected.iter().find(|it| it.2.peers.contains(address)) {
-            return Err(format!(
+            bail!(
                 "{location} is connected through the Service {service} ({address}), which may lead to any member: use a headless Service or one for each pod, or remove the network faults"
-            ));
+            );
         }
     }
     Ok(())

@@ -17,6 +17,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use anyhow::bail;
 use cluster::kubectl::Kubectl;
 use cluster::{AgentPods, Cluster, ClusterSpec, Machine, PodAgents, TargetPod};
 use nemeses::Roster;
@@ -27,7 +28,7 @@ pub use self::exits::ExitCause;
 pub use self::follow::ServiceChange;
 pub use self::live::LivePods;
 use self::members::{Members, Unusable, name_of};
-use self::namespace::FreshNamespace;
+use self::namespace::{FreshNamespace, with_failed_cleanup};
 use self::selection::OPT_IN_LABEL;
 pub use self::selection::PodSelection;
 pub use self::storage::RestartLoss;
@@ -70,7 +71,7 @@ async fn find_running_members(
     kubectl: &Kubectl,
     selection: &PodSelection,
     services: &[String],
-) -> Result<Members, String> {
+) -> anyhow::Result<Members> {
     let (deadline, mut is_waiting) = (Instant::now() + READY_WITHIN, false);
     loop {
         let why = match Members::find(kubectl, selection, &selection.namespace, services).await {
@@ -80,9 +81,9 @@ async fn find_running_members(
         };
         if Instant::now() >= deadline {
             let namespace = &selection.namespace;
-            return Err(format!(
+            bail!(
                 "after {READY_WITHIN:?}: {why}; see `kubectl describe pods --namespace {namespace}`"
-            ));
+            );
         }
         if !std::mem::replace(&mut is_waiting, true) {
             output::eprintln(format_args!("{why}; waiting up to {READY_WITHIN:?}"));
@@ -99,7 +100,7 @@ impl AttachedPods {
         dir: PathBuf,
         may_remove: bool,
         services: &[String],
-    ) -> Result<Self, String> {
+    ) -> anyhow::Result<Self> {
         permissions::require(&kubectl, &selection, may_remove).await?;
         let (namespace, mut names) = (&selection.namespace, Vec::new());
         if selection.deploy.is_none() {
@@ -109,11 +110,11 @@ impl AttachedPods {
                 find_running_members(&kubectl, &selection, services),
             );
             names.extend(members?.all.iter().map(|it| name_of(&it.pod).to_owned()));
-            if own?["metadata"]["labels"][OPT_IN_LABEL] != "true" {
-                return Err(format!(
+            if own.map_err(anyhow::Error::msg)?["metadata"]["labels"][OPT_IN_LABEL] != "true" {
+                bail!(
                     "the namespace `{namespace}` does not allow `--attach`; if faults are acceptable \
                      there, run: kubectl label namespace {namespace} {OPT_IN_LABEL}=true"
-                ));
+                );
             }
         }
         Ok(AttachedPods {
@@ -178,7 +179,7 @@ impl AttachedPods {
         spec: &ClusterSpec,
         servers: usize,
         system: &System,
-    ) -> Result<(Cluster, Arc<LivePods>), String> {
+    ) -> anyhow::Result<(Cluster, Arc<LivePods>)> {
         let (kubectl, selection) = (&self.kubectl, &self.selection);
         let fresh = match self.are_deployed() {
             true => Some(FreshNamespace::deploy(kubectl, selection, &self.dir, servers).await?),
@@ -192,19 +193,16 @@ impl AttachedPods {
             let services = server_services(system);
             let members = self.await_members(&namespace, servers, &services).await?;
             let secrets = secrets::read(kubectl, selection, &namespace).await?;
-            let added = system.add_secrets(&secrets);
-            added.map(|()| members).map_err(|error| error.to_string())
+            system.add_secrets(&secrets)?;
+            anyhow::Ok(members)
         };
         let members = match members.await {
             Ok(members) => members,
             Err(why) => {
-                if let Some(fresh) = fresh {
-                    fresh
-                        .destroy()
-                        .await
-                        .map_err(|also| format!("{why}\n{also}"))?;
-                }
-                return Err(why);
+                return Err(match fresh {
+                    Some(fresh) => with_failed_cleanup(why, fresh.destroy().await),
+                    None => why,
+                });
             }
         };
         let pods = LivePods::watch(
@@ -219,12 +217,7 @@ impl AttachedPods {
                 pods.agents.get_or_init(|| agents);
                 Ok((cluster, pods))
             }
-            Err(why) => {
-                pods.destroy()
-                    .await
-                    .map_err(|also| format!("{why}\n{also}"))?;
-                Err(why.to_string())
-            }
+            Err(why) => Err(with_failed_cleanup(why.into(), pods.destroy().await)),
         }
     }
 
@@ -233,7 +226,7 @@ impl AttachedPods {
         namespace: &str,
         servers: usize,
         services: &[String],
-    ) -> Result<Members, String> {
+    ) -> anyhow::Result<Members> {
         let deadline = Instant::now() + READY_WITHIN;
         loop {
             let why = match Members::find(&self.kubectl, &self.selection, namespace, services).await
@@ -246,15 +239,15 @@ impl AttachedPods {
                     );
                     // Only a selector does not say how many pods are still to come.
                     if found > servers || self.selection.selector.is_none() {
-                        return Err(why);
+                        bail!(why);
                     }
                     why
                 }
-                Err(Unusable::Refused(why)) => return Err(why),
+                Err(refusal @ Unusable::Refused(_)) => return Err(refusal.into()),
                 Err(Unusable::Missing(why) | Unusable::Unready(why)) => why,
             };
             if Instant::now() >= deadline {
-                return Err(format!("after {READY_WITHIN:?}: {why}"));
+                bail!("after {READY_WITHIN:?}: {why}");
             }
             sleep(READY_POLL).await;
         }

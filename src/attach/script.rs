@@ -2,21 +2,22 @@
 
 use std::time::Duration;
 
+use anyhow::anyhow;
 use cluster::{Node, ShellCommand};
 
 pub(super) const COMMAND_WITHIN: Duration = Duration::from_secs(20);
 
 /// Runs a script on a node, and returns its standard output if it succeeds.
-pub async fn run_script(node: &Node, script: &str) -> Result<String, String> {
+pub async fn run_script(node: &Node, script: &str) -> anyhow::Result<String> {
     let command = ShellCommand {
         script: script.to_owned(),
         env: Vec::new(),
         timeout: COMMAND_WITHIN,
     };
-    let output = node.run(command).await.map_err(|error| error.to_string())?;
+    let output = node.run(command).await?;
     match (output.succeeded(), output.stderr.trim().lines().next_back()) {
         (true, _) => Ok(output.stdout),
-        (false, Some(line)) => Err(line.to_owned()),
-        (false, None) => Err(format!("the command {output}")),
+        (false, Some(line)) => Err(anyhow!("{line}")),
+        (false, None) => Err(anyhow!("the command {output}")),
     }
 }

@@ -32,11 +32,11 @@ impl AttachedCluster {
         spec: &ClusterSpec,
         isolated: &[String],
         (system, servers): (&System, usize),
-    ) -> Result<(Cluster, Option<Arc<LivePods>>), String> {
+    ) -> anyhow::Result<(Cluster, Option<Arc<LivePods>>)> {
         let Some(pods) = &self.pods else {
             let attached = Vec::from_iter(self.services.keys().cloned());
             let cluster = cluster::create_attached(spec, isolated, &attached).await;
-            return Ok((cluster.map_err(|error| error.to_string())?, None));
+            return Ok((cluster?, None));
         };
         let (cluster, pods) = pods.create_cluster(spec, servers, system).await?;
         Ok((cluster, Some(pods)))

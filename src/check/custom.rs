@@ -10,6 +10,7 @@ use std::path::{Component, Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use anyhow::{anyhow, bail};
 use checkers::{Checked, Counterexample, Reason, Row, Verdict};
 use history::clock::Clock;
 use history::{Header, History, HistoryWriter};
@@ -19,6 +20,7 @@ use systems::secrets::excerpt;
 
 use super::process::{self, QUOTED_CHARS};
 use super::{Limits, model};
+use crate::error::error_text;
 
 /// The header field with the definitions.
 const HEADER_FIELD: &str = "custom_checkers";
@@ -208,18 +210,18 @@ impl CustomChecker {
         let output = process::run_script(&self.command, working_dir, input);
         let output = tokio::time::timeout(time, output).await??;
         let checked = interpret_output(&output, history);
-        Ok(vec![
-            checked.unwrap_or_else(|why| Checked::unknown(Reason::Bug(why))),
-        ])
+        Ok(vec![checked.unwrap_or_else(|why| {
+            Checked::unknown(Reason::Bug(error_text(why)))
+        })])
     }
 }
 
 /// The verdict in a checker's output, or why there is none.
-fn interpret_output(output: &process::Output, history: &History) -> Result<Checked, String> {
+fn interpret_output(output: &process::Output, history: &History) -> anyhow::Result<Checked> {
     // Serde alone would also accept the fields as an array.
     let parsed = match output.stdout.trim_start().starts_with('{') {
-        true => serde_json::from_str(&output.stdout).map_err(|error| error.to_string()),
-        false => Err("expected one JSON object".to_owned()),
+        true => serde_json::from_str(&output.stdout).map_err(anyhow::Error::new),
+        false => Err(anyhow!("expected one JSON object")),
     };
     if !matches!(
         (output.status.code(), &parsed),
@@ -232,11 +234,14 @@ fn interpret_output(output: &process::Output, history: &History) -> Result<Check
             .last()
             .unwrap_or("no error output");
         let last_line = excerpt(last_line, QUOTED_CHARS);
-        return Err(format!("{} ({last_line})", output.status));
+        bail!("{} ({last_line})", output.status);
     }
     let parsed = parsed.map_err(|why| {
         let printed = process::quote(&output.stdout);
-        format!("malformed output: {why}; it printed {printed}")
+        anyhow!(
+            "malformed output: {}; it printed {printed}",
+            error_text(why)
+        )
     })?;
     let (result, count) = match parsed {
         CheckerOutput::Valid { checked: 0, .. } => (
@@ -258,10 +263,10 @@ fn interpret_output(output: &process::Output, history: &History) -> Result<Check
             events.sort_unstable();
             events.dedup();
             if let Some(last) = events.last().filter(|&&last| last >= history.len()) {
-                return Err(format!(
+                bail!(
                     "it cites event {last}, but the history has {} events: {message}",
                     history.len()
-                ));
+                );
             }
             let rows = events
                 .into_iter()

@@ -16,6 +16,7 @@ use serde_json::{Value, json};
 
 use super::process::{LINE_BYTES_MAX, Program, quote};
 use super::{Limits, parts};
+use crate::error::error_text;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -36,6 +37,19 @@ fn deserialize_present<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Valu
     Value::deserialize(from).map(Some)
 }
 
+/// Why a model program gave no usable answer. Requests and replies are quoted.
+#[derive(Debug, thiserror::Error)]
+enum ModelError {
+    #[error("the model exited at {request}")]
+    Exited { request: String },
+    #[error("the model answered {request} with {reply}: {error}")]
+    Malformed {
+        request: String,
+        reply: String,
+        error: serde_json::Error,
+    },
+}
+
 /// The blocking conversation with a model program.
 struct ModelProgram {
     input: File,
@@ -47,7 +61,7 @@ struct ModelProgram {
 }
 
 impl ModelProgram {
-    fn ask<T: for<'de> Deserialize<'de>>(&mut self, request: String) -> Result<T, String> {
+    fn ask<T: for<'de> Deserialize<'de>>(&mut self, request: String) -> Result<T, ModelError> {
         let set = |text: &str| {
             text.clone_into(&mut self.request.lock().unwrap_or_else(PoisonError::into_inner));
         };
@@ -59,12 +73,15 @@ impl ModelProgram {
             sent.and_then(|()| output.read_until(b'\n', &mut reply)),
             Ok(1..)
         ) {
-            return Err(format!("the model exited at {}", quote(&request)));
+            return Err(ModelError::Exited {
+                request: quote(&request),
+            });
         }
         set("");
-        serde_json::from_slice(&reply).map_err(|why| {
-            let (request, reply) = (quote(&request), quote(&String::from_utf8_lossy(&reply)));
-            format!("the model answered {request} with {reply}: {why}")
+        serde_json::from_slice(&reply).map_err(|error| ModelError::Malformed {
+            request: quote(&request),
+            reply: quote(&String::from_utf8_lossy(&reply)),
+            error,
         })
     }
 }
@@ -72,7 +89,7 @@ impl ModelProgram {
 impl Specification for ModelProgram {
     fn initial(&mut self) -> Result<Value, String> {
         if self.initial.is_none() {
-            let greeting: Greeting = self.ask(format!("{}\n", self.hello))?;
+            let greeting: Greeting = self.ask(format!("{}\n", self.hello)).map_err(error_text)?;
             self.initial = Some(greeting.initial);
         }
         Ok(self.initial.clone().unwrap_or_default())
@@ -83,7 +100,7 @@ impl Specification for ModelProgram {
             "{{\"state\":{state},\"f\":{},\"value\":{argument}}}\n",
             json!(f)
         );
-        let outcomes: Vec<Outcome> = self.ask(request)?;
+        let outcomes: Vec<Outcome> = self.ask(request).map_err(error_text)?;
         let outcomes = outcomes.into_iter();
         Ok(outcomes
             .map(|it| Transition::new(it.state, it.result))

@@ -24,6 +24,21 @@ struct SuiteBuilder {
     spans: Vec<(Range<usize>, Range<usize>)>,
 }
 
+/// Why the value of a flag cannot become a line of a suite.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum FlagError {
+    #[error("expected the directory that contains `system.toml`")]
+    NotASystemDir,
+    #[error("expected NAME=VALUE, found `{0}`")]
+    NotASetting(String),
+    #[error("expected a fault")]
+    NotAFault,
+    #[error("`{0}` is given twice")]
+    Repeated(String),
+    #[error("the fault is injected at once: remove `{0}`")]
+    Scheduled(&'static str),
+}
+
 /// Builds the suite for `schism run --system`.
 pub(super) fn suite_for_run(system: &str, args: &CellArgs) -> Result<Suite, SpecError> {
     let mut draft = SuiteBuilder::new(&cell_id(system, args));
@@ -118,12 +133,12 @@ pub(super) fn suite_with_faults(
     draft.toml += "faults = [\n";
     for text in faults {
         let line = parse_fault(text).and_then(|mut fault| {
-            let table = fault.as_table_mut().ok_or("expected a fault")?;
+            let table = fault.as_table_mut().ok_or(FlagError::NotAFault)?;
             if let Some(key) = ["at", "on", "repeat"]
-                .iter()
-                .find(|it| table.contains_key(**it))
+                .into_iter()
+                .find(|it| table.contains_key(*it))
             {
-                return Err(format!("the fault is injected at once: remove `{key}`"));
+                return Err(FlagError::Scheduled(key));
             }
             table.entry("for").or_insert("end".into());
             Ok(format!("{fault},"))
@@ -154,13 +169,14 @@ impl SuiteBuilder {
         &mut self,
         flag: &str,
         value: &str,
-        line: Result<String, String>,
+        line: Result<String, FlagError>,
     ) -> Result<(), SpecError> {
         let starts = (self.toml.len(), self.flags.len());
         self.flags += &format!("{flag} {value} ");
         let flag_span = starts.1..self.flags.len() - 1;
-        self.toml +=
-            &line.map_err(|why| SpecError::at(ORIGIN, &self.flags, flag_span.clone(), why))?;
+        self.toml += &line.map_err(|why| {
+            SpecError::at(ORIGIN, &self.flags, flag_span.clone(), why.to_string())
+        })?;
         self.toml.push('\n');
         self.spans.push((starts.0..self.toml.len(), flag_span));
         Ok(())
@@ -231,25 +247,25 @@ impl SuiteBuilder {
 }
 
 /// The value of the key `system` for a name or directory on the command line.
-pub(super) fn system_key(system: &str) -> Result<String, String> {
+pub(super) fn system_key(system: &str) -> Result<String, FlagError> {
     let (name, _) = suite::split_version_unless_dir(Path::new(""), system);
     match (super::is_system_dir(name), name.contains('/')) {
         (true, false) => Ok(format!("./{system}")),
-        (false, true) => Err("expected the directory that contains `system.toml`".to_owned()),
+        (false, true) => Err(FlagError::NotASystemDir),
         _ => Ok(system.to_owned()),
     }
 }
 
 /// Parses `NAME=VALUE`, whose value is TOML or else a plain string.
-pub(super) fn parse_setting(text: &str) -> Result<(&str, Value), String> {
+pub(super) fn parse_setting(text: &str) -> Result<(&str, Value), FlagError> {
     let (name, value) = text
         .split_once('=')
-        .ok_or_else(|| format!("expected NAME=VALUE, found `{text}`"))?;
+        .ok_or_else(|| FlagError::NotASetting(text.to_owned()))?;
     Ok((name, value.parse().unwrap_or_else(|_| value.into())))
 }
 
 /// Parses `NAME[:TARGET][:KEY=VALUE]...`.
-fn parse_fault(text: &str) -> Result<Value, String> {
+fn parse_fault(text: &str) -> Result<Value, FlagError> {
     let mut parts = text.split(':').peekable();
     let (mut entry, mut params) = (Table::new(), Table::new());
     let fault = parts.next().unwrap_or_default();
@@ -274,7 +290,7 @@ fn parse_fault(text: &str) -> Result<Value, String> {
             &mut params
         };
         if table.insert(name.to_owned(), value).is_some() {
-            return Err(format!("`{name}` is given twice"));
+            return Err(FlagError::Repeated(name.to_owned()));
         }
     }
     entry.insert("params".to_owned(), params.into());

@@ -11,8 +11,7 @@ mod session;
 mod timeouts;
 mod user_workload;
 
-use std::error::Error;
-
+use anyhow::bail;
 use cluster::{Backend, Cluster, ClusterSpec, LinkPolicy, NodeEventKind};
 use report::result::Exit;
 use systems::protocol::Hello;
@@ -25,6 +24,7 @@ use self::session::{CheckResult, CheckSession};
 use self::timeouts::{RECONNECT_WITHIN, SHORT_TIMEOUT, SLACK};
 use super::{CommandResult, harness_error, usage_error};
 use crate::cli::ClientTestArgs;
+use crate::error::error_text;
 use crate::preflight::clients::missing_required_functions;
 use crate::run::client_session::ClientSession;
 use crate::run::clients::{self, CLIENT_SERVICE};
@@ -40,7 +40,8 @@ const RESOURCE: &str = "resource";
 /// Tests the client of a system and prints a table of the checks.
 pub async fn client_test(mut args: ClientTestArgs) -> CommandResult {
     let requested = find_workloads(&args)?;
-    let command = ClientCommand::from_args(&args, &requested).map_err(usage_error)?;
+    let command = ClientCommand::from_args(&args, &requested)
+        .map_err(|error| usage_error(error_text(error)))?;
     if command.is_some() {
         command::REAL_SYSTEM.clone_into(&mut args.system);
     }
@@ -77,18 +78,19 @@ pub async fn client_test(mut args: ClientTestArgs) -> CommandResult {
         }
         Ok(checks)
     };
-    let tested: Result<Vec<CheckResult>, Box<dyn Error>> = tokio::select! {
+    let tested: anyhow::Result<Vec<CheckResult>> = tokio::select! {
         tested = tested => tested,
         // Dropping the test destroys its cluster and files.
         _ = interrupt.changed() => return Err(interrupt.borrow().unwrap_or(Exit::Interrupted)),
     };
     let checks = tested.map_err(|error| {
-        let why = cell.system.secrets().hide(error.to_string());
-        match error.downcast_ref::<systems::look::LookError>() {
-            Some(error) if error.needs_install_command() => {
-                usage_error(format!("{}: {why}", cell.system.name()))
-            }
-            _ => harness_error(why),
+        let is_not_installed = error
+            .downcast_ref::<systems::look::LookError>()
+            .is_some_and(|error| error.needs_install_command());
+        let why = cell.system.secrets().hide(error_text(error));
+        match is_not_installed {
+            true => usage_error(format!("{}: {why}", cell.system.name())),
+            false => harness_error(why),
         }
     })?;
     if checks.is_empty() {
@@ -167,11 +169,12 @@ fn build_cell(args: &ClientTestArgs) -> Result<Cell, Exit> {
         Exit::Usage
     })?;
     let mut cell = suite.cells.into_iter().next().expect("it has a cell");
-    cell.cluster.backend = select_backend(args, &cell).map_err(usage_error)?;
+    cell.cluster.backend =
+        select_backend(args, &cell).map_err(|error| usage_error(error_text(error)))?;
     Ok(cell)
 }
 
-fn select_backend(args: &ClientTestArgs, cell: &Cell) -> Result<Backend, String> {
+fn select_backend(args: &ClientTestArgs, cell: &Cell) -> anyhow::Result<Backend> {
     let image = args.image.as_deref();
     let Some(name) = args
         .backend
@@ -181,15 +184,15 @@ fn select_backend(args: &ClientTestArgs, cell: &Cell) -> Result<Backend, String>
         return Ok(cell.cluster.backend.clone());
     };
     if name == backend::SSH {
-        return Err("`client-test` does not run on SSH hosts: use `--backend local`, `docker`, `podman` or `vm`".to_owned());
+        bail!(
+            "`client-test` does not run on SSH hosts: use `--backend local`, `docker`, `podman` or `vm`"
+        );
     }
     if image.is_some() && !backend::uses_image(name) {
-        return Err(format!(
-            "the backend {name} cannot run `--image`: use `--backend docker`, `podman` or `vm`"
-        ));
+        bail!("the backend {name} cannot run `--image`: use `--backend docker`, `podman` or `vm`");
     }
     backend::by_name(name, image, &cell.system).ok_or_else(|| {
-        params::Error::unknown("backend", name, backend::BACKENDS.iter().copied()).to_string()
+        params::Error::unknown("backend", name, backend::BACKENDS.iter().copied()).into()
     })
 }
 

@@ -14,6 +14,7 @@ pub(in crate::commands) use self::discover::control_cell;
 use super::prepare::HINT;
 use super::{CommandResult, capture, exact_error, harness_error, parse_duration_flag, usage_error};
 use crate::cli::ExploreArgs;
+use crate::error::error_text;
 use crate::explore::record::{SCHEMA, Search, Settings};
 use crate::explore::scheduler::{self, Limits};
 use crate::explore::space::Space;
@@ -72,7 +73,8 @@ pub async fn explore(args: ExploreArgs) -> CommandResult {
             if let Some(signal) = *interrupt.borrow() {
                 return Err(signal);
             }
-            why.lines()
+            error_text(why)
+                .lines()
                 .map(report::printable)
                 .enumerate()
                 .for_each(|(at, line)| match at {
@@ -108,7 +110,7 @@ pub async fn explore(args: ExploreArgs) -> CommandResult {
     if let Some(within) = &args.capture {
         capture::capture_findings(&search, &store.dir, within, &args.results, &interrupt).await;
     }
-    let failure = swept.and(result).err().map(harness_error);
+    let failure = swept.and(result).err().map(error_text).map(harness_error);
     if failure.is_some() {
         output::eprintln(HINT);
     }

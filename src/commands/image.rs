@@ -18,6 +18,7 @@ use self::contents::Contents;
 use super::{CommandResult, harness_error, usage_error};
 use crate::backend::{KERNEL, KUBERNETES, VM, default_image_name, default_vm_image};
 use crate::cli::{ImageArgs, ImageWhat};
+use crate::error::error_text;
 use crate::output;
 
 /// The program that builds the root file system.
@@ -83,7 +84,7 @@ pub async fn image(args: ImageArgs) -> CommandResult {
     let release = release
         .or_else(host_debian_codename)
         .unwrap_or_else(|| "stable".to_owned());
-    let contents = Contents::of(&system).map_err(harness_error)?;
+    let contents = Contents::of(&system).map_err(|error| harness_error(error_text(error)))?;
     let tools = match backend.as_str() {
         VM => ", with its kernel",
         KUBERNETES => ", with nftables, iproute2 and schism",

@@ -9,6 +9,7 @@ use systems::init::{self, Files, LANGUAGES, Language};
 
 use super::usage_error;
 use crate::cli::InitArgs;
+use crate::error::error_text;
 use crate::suite::{self, built_in};
 use crate::{compose, output};
 
@@ -29,7 +30,7 @@ pub fn print_env_file_variable(name: &str, files: &[PathBuf]) -> Exit {
             output::print_unescaped(&value);
             Exit::Passed
         }
-        Err(why) => usage_error(why),
+        Err(why) => usage_error(error_text(why)),
     }
 }
 

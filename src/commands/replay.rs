@@ -3,11 +3,13 @@
 use std::io::Write;
 use std::path::Path;
 
+use anyhow::{anyhow, bail};
 use params::format_ns;
 use report::result::Exit;
 
 use super::exact_error;
 use crate::cli::ReplayArgs;
+use crate::error::error_text;
 use crate::exact::error::{ExactError, error_at};
 use crate::exact::mailbox::Inspection;
 use crate::exact::record::{self, ExactRun};
@@ -102,7 +104,7 @@ fn inspect(replay: &Replay<'_>, at: &str, args: &ReplayArgs) -> Result<u8, Exact
     };
     let inspection = Inspection {
         at_ns: parse_moment(replay, at)
-            .map_err(|why| ExactError::Refused(format!("--at: {why}")))?,
+            .map_err(|why| ExactError::Refused(error_text(why.context("--at"))))?,
         nodes: (args.node.clone()).map_or_else(
             || Vec::from_iter(nodes.iter().take(count).cloned()),
             |node| vec![node],
@@ -121,21 +123,21 @@ fn inspect(replay: &Replay<'_>, at: &str, args: &ReplayArgs) -> Result<u8, Exact
 }
 
 /// The time in the history that an event number or a duration names.
-fn parse_moment(replay: &Replay<'_>, text: &str) -> Result<u64, String> {
+fn parse_moment(replay: &Replay<'_>, text: &str) -> anyhow::Result<u64> {
     let history = &replay.history;
     let at_ns = match text.parse::<usize>() {
         Ok(event) if event < history.len() => history.event(event).time(),
         Ok(event) => {
             let last = history.len().saturating_sub(1);
-            return Err(format!("there is no event {event}; the last is {last}"));
+            bail!("there is no event {event}; the last is {last}");
         }
         Err(_) => params::parse_duration(text).map_err(|_| {
-            format!("expected a time such as 9.5s or an event number, found `{text}`")
+            anyhow!("expected a time such as 9.5s or an event number, found `{text}`")
         })?,
     };
     match at_ns <= replay.end_ns() {
         true => Ok(at_ns),
-        false => Err(format!(
+        false => Err(anyhow!(
             "the history ends at {}",
             format_ns(replay.end_ns())
         )),

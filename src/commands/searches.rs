@@ -1,7 +1,7 @@
 //! `schism verify` and `schism publish` for a search.
 
 use std::collections::BTreeSet;
-use std::error::Error;
+
 use std::fs;
 use std::path::{Component, Path};
 
@@ -15,6 +15,7 @@ use super::recheck::{Problem, read_and_recheck};
 use super::{harness_error, public_copy, usage_error};
 use crate::check::custom::Permission;
 use crate::cli::PublishArgs;
+use crate::error::error_text;
 use crate::explore::guarantees::Status;
 use crate::explore::publish;
 use crate::explore::record::{Search, Trial};
@@ -155,7 +156,7 @@ pub(super) async fn publish(args: &PublishArgs) -> Exit {
     };
     let search = match store::read(dir) {
         Ok(search) => search,
-        Err(why) => return harness_error(printable(&why)),
+        Err(why) => return harness_error(printable(&why.to_string())),
     };
     let findings = search
         .new_findings()
@@ -172,7 +173,10 @@ pub(super) async fn publish(args: &PublishArgs) -> Exit {
     }
     let (staged, changes) = match stage(dir, search) {
         Ok(staged) => staged,
-        Err(why) => return harness_error(format_args!("cannot copy {}: {why}", dir.display())),
+        Err(why) => {
+            let why = why.context(format!("cannot copy {}", dir.display()));
+            return harness_error(error_text(why));
+        }
     };
     if changes.has_changed_history {
         output::eprintln(
@@ -190,7 +194,7 @@ pub(super) async fn publish(args: &PublishArgs) -> Exit {
 }
 
 /// Writes the public copy of the search in `dir` to a temporary directory.
-fn stage(dir: &Path, mut search: Search) -> Result<(TempDir, Changes), Box<dyn Error>> {
+fn stage(dir: &Path, mut search: Search) -> anyhow::Result<(TempDir, Changes)> {
     let kept = Vec::from_iter(
         folders(&dir.join(KEPT))
             .iter()

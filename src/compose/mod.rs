@@ -29,6 +29,9 @@ use render::Conversion;
 use service::Service;
 use text::read_text;
 use variables::Variables;
+
+use crate::error::error_text;
+
 pub use variables::value_in_env_files;
 
 /// Converts a file. `wanted` names the services that become servers, and `language` asks for a
@@ -71,7 +74,7 @@ fn convert_compose_text(
         .to_string_lossy()
         .to_lowercase();
     let mut variables =
-        Variables::of_project(dir, &name).map_err(|why| ComposeError::new(0, why))?;
+        Variables::of_project(dir, &name).map_err(|why| ComposeError::new(0, error_text(why)))?;
     let mut root = yaml::parse(source, &mut |text| variables.expand(text))?;
     resolve_conversion_time_variables(&mut root, 0, &variables)?;
     let name = root

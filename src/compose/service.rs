@@ -8,6 +8,7 @@ use super::references::{REFERENCE_MARK, SPLIT, is_credential};
 use super::text::{WORD, read_text};
 use super::variables::is_shell_variable_name;
 use super::yaml::{Node, Value};
+use crate::error::error_text;
 
 const MOUNT_BYTES_MAX: u64 = 256 << 10;
 const TMPFS: &str =
@@ -275,7 +276,7 @@ impl Project<'_> {
                 environment.extend(
                     self.variables
                         .env_file_references(&path)
-                        .map_err(|why| file.error(why))?,
+                        .map_err(|why| file.error(error_text(why)))?,
                 );
             }
         }

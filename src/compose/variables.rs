@@ -3,6 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
+use anyhow::{Context as _, anyhow, bail};
+
 use super::error::FLATTEN;
 use super::references::VariableReferences;
 use super::text::read_text;
@@ -28,7 +30,7 @@ pub(super) struct Variables {
 ///
 /// # Errors
 /// If a file cannot be read, or the last one does not set the variable.
-pub fn value_in_env_files(name: &str, files: &[PathBuf]) -> Result<String, String> {
+pub fn value_in_env_files(name: &str, files: &[PathBuf]) -> anyhow::Result<String> {
     let (mut variables, mut value) = (Variables::default(), None);
     for file in files {
         let entries = variables.read_env_file(file)?;
@@ -39,7 +41,7 @@ pub fn value_in_env_files(name: &str, files: &[PathBuf]) -> Result<String, Strin
         variables.from_files.extend(entries);
     }
     let last = files.last().map(|file| file.display().to_string());
-    value.ok_or_else(|| format!("{} does not set {name}", last.unwrap_or_default()))
+    value.with_context(|| format!("{} does not set {name}", last.unwrap_or_default()))
 }
 
 /// The command that prints a variable of environment files.
@@ -64,24 +66,24 @@ fn split_variable_name(text: &str) -> (&str, &str) {
 }
 
 /// Splits the text after an opening brace at its closing one.
-fn split_at_closing_brace(text: &str) -> Result<(&str, &str), String> {
+fn split_at_closing_brace(text: &str) -> anyhow::Result<(&str, &str)> {
     let mut depth = 1;
     for (at, c) in text.char_indices() {
         depth = depth + usize::from(c == '{') - usize::from(c == '}');
         match depth {
             0 => return Ok((&text[..at], &text[at + 1..])),
-            NESTING_MAX => return Err("variables are nested too deeply".to_owned()),
+            NESTING_MAX => bail!("variables are nested too deeply"),
             _ => {}
         }
     }
     // A default may contain an opening brace of its own.
-    let unclosed = || "`${` has no closing brace; write `$$` for a literal `$`".to_owned();
-    text.rsplit_once('}').ok_or_else(unclosed)
+    text.rsplit_once('}')
+        .context("`${` has no closing brace; write `$$` for a literal `$`")
 }
 
 impl Variables {
     /// Reads the `.env` of a directory, if it has one.
-    pub(super) fn of_project(dir: &Path, name: &str) -> Result<Variables, String> {
+    pub(super) fn of_project(dir: &Path, name: &str) -> anyhow::Result<Variables> {
         let (mut variables, path) = (Variables::default(), dir.join(".env"));
         variables
             .from_files
@@ -115,7 +117,7 @@ impl Variables {
     pub(super) fn env_file_references(
         &mut self,
         path: &Path,
-    ) -> Result<Vec<(String, String)>, String> {
+    ) -> anyhow::Result<Vec<(String, String)>> {
         self.is_referring = false;
         let entries = self.read_env_file(path);
         self.is_referring = true;
@@ -129,7 +131,7 @@ impl Variables {
         Ok(entries?.into_iter().map(refer).collect())
     }
 
-    pub(super) fn expand(&mut self, mut text: &str) -> Result<String, String> {
+    pub(super) fn expand(&mut self, mut text: &str) -> anyhow::Result<String> {
         let mut expanded = String::new();
         while let Some((before, rest)) = text.split_once('$') {
             expanded += before;
@@ -147,7 +149,7 @@ impl Variables {
         Ok(expanded + text)
     }
 
-    fn evaluate_substitution(&mut self, expression: &str) -> Result<String, String> {
+    fn evaluate_substitution(&mut self, expression: &str) -> anyhow::Result<String> {
         let (name, rest) = split_variable_name(expression);
         let value = self
             .value_or_placeholder(name)
@@ -161,22 +163,22 @@ impl Variables {
             (Some(("-" | "?", _)), Some(value)) => Ok(value),
             (Some(("-", text)), None) | (Some(("+", text)), Some(_)) => self.expand(text),
             (Some(("+", _)), None) => Ok(String::new()),
-            (Some(("?", why)), None) => Err(format!(
+            (Some(("?", why)), None) => Err(anyhow!(
                 "set the required variable {name} in the environment or in .env: {why}"
             )),
             (_, value) if is_shell_variable_name(expression) => Ok(value.unwrap_or_else(|| {
                 self.unset.insert(name.to_owned());
                 String::new()
             })),
-            _ => Err(format!(
+            _ => Err(anyhow!(
                 "invalid substitution `${{{expression}}}`; write `$$` for a literal `$`"
             )),
         }
     }
 
     /// The entries of an environment file, which may refer to earlier ones.
-    fn read_env_file(&mut self, path: &Path) -> Result<Vec<(String, String)>, String> {
-        let text = read_text(path).map_err(|error| error.in_words())?;
+    fn read_env_file(&mut self, path: &Path) -> anyhow::Result<Vec<(String, String)>> {
+        let text = read_text(path).map_err(|error| anyhow!(error.in_words()))?;
         let (outer, mut entries) = (self.from_files.clone(), Vec::new());
         for (number, line) in (1..).zip(text.lines().map(str::trim)) {
             if line.is_empty() || line.starts_with('#') {
@@ -192,7 +194,7 @@ impl Variables {
             };
             let value = self
                 .parse_env_value(value)
-                .map_err(|why| format!("{}:{number}: {why}", path.display()))?;
+                .with_context(|| format!("{}:{number}", path.display()))?;
             let name = name.trim().to_owned();
             self.from_files.insert(name.clone(), value.clone());
             entries.push((name, value));
@@ -201,7 +203,7 @@ impl Variables {
         Ok(entries)
     }
 
-    fn parse_env_value(&mut self, text: &str) -> Result<String, String> {
+    fn parse_env_value(&mut self, text: &str) -> anyhow::Result<String> {
         let mut chars = text.trim_start().chars();
         let Some(quote @ ('"' | '\'')) = chars.next() else {
             return self.expand(text.split(" #").next().unwrap_or(text).trim());
@@ -222,7 +224,7 @@ impl Variables {
                 c => value.push(c),
             }
         }
-        Err(format!(
+        Err(anyhow!(
             "the quote does not end on this line: close it, or {FLATTEN}"
         ))
     }

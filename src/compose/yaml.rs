@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use saphyr_parser::{Event, Parser, ScalarStyle, StrInput};
 
 use super::error::{ComposeError, FLATTEN};
+use crate::error::error_text;
 
 const DEPTH_MAX: usize = 64;
 /// The maximum number of YAML nodes; nested aliases can expand exponentially.
@@ -74,7 +75,7 @@ impl Node {
 /// Parses a single document, and passes each string value through `expand`.
 pub(super) fn parse(
     source: &str,
-    expand: &mut dyn FnMut(&str) -> Result<String, String>,
+    expand: &mut dyn FnMut(&str) -> anyhow::Result<String>,
 ) -> Result<Node, ComposeError> {
     let mut builder = TreeBuilder {
         parser: Parser::new_from_str(source),
@@ -112,12 +113,12 @@ fn normalize_scalar(text: &str) -> String {
 
 pub(super) fn expand_values(
     node: &mut Node,
-    expand: &mut dyn FnMut(&str) -> Result<String, String>,
+    expand: &mut dyn FnMut(&str) -> anyhow::Result<String>,
 ) -> Result<(), ComposeError> {
     match &mut node.value {
         Value::Null => {}
         Value::Text(text) => {
-            *text = expand(text).map_err(|why| ComposeError::new(node.line, why))?
+            *text = expand(text).map_err(|why| ComposeError::new(node.line, error_text(why)))?
         }
         Value::List(items) => items
             .iter_mut()

@@ -20,8 +20,17 @@ const MIB: u64 = 1 << 20;
 /// No file may be this many times larger than its bundle. An image shrinks to about a quarter.
 const EXPANSION_MAX: u64 = 1000;
 
+/// A file that exceeds its limit.
+#[derive(Debug, thiserror::Error)]
+#[error("{name} has {mib} MiB, and its limit in a bundle is {limit_mib} MiB")]
+struct TooLarge {
+    name: String,
+    mib: u64,
+    limit_mib: u64,
+}
+
 /// Checks the size of a file of a bundle. `docs/guides/sharing.md` states the limits.
-fn check_size(name: &str, bytes: u64) -> Result<(), String> {
+fn check_size(name: &str, bytes: u64) -> Result<(), TooLarge> {
     let limit_mib = match name {
         RECORD => 1,
         JOB => 256,
@@ -30,9 +39,11 @@ fn check_size(name: &str, bytes: u64) -> Result<(), String> {
         _ => 64,
     };
     match bytes.div_ceil(MIB) {
-        mib if mib > limit_mib => Err(format!(
-            "{name} has {mib} MiB, and its limit in a bundle is {limit_mib} MiB"
-        )),
+        mib if mib > limit_mib => Err(TooLarge {
+            name: name.to_owned(),
+            mib,
+            limit_mib,
+        }),
         _ => Ok(()),
     }
 }
@@ -75,7 +86,8 @@ pub fn review(run: &ExactRun, place: &Path, included: &[PathBuf]) -> Result<(), 
         })?;
     }
     let remedy = "a replay needs every file of its run, so make a new exact run without them";
-    consent::check(&disclosure.requests, included, remedy).map_err(ExactError::Refused)
+    consent::check(&disclosure.requests, included, remedy)
+        .map_err(|why| ExactError::Refused(why.to_string()))
 }
 
 /// Writes a run that has passed [`review`] to a new file, and returns its size in MiB.
@@ -202,7 +214,7 @@ impl<'a> Reader<'a> {
         let is_expected = header.entry_type().is_file() && *header.path_bytes() == *name.as_bytes();
         let size = header.entry_size().ok().filter(|_| is_expected);
         let mut left = size.ok_or_else(|| self.damaged(&format!("{name} is missing")))?;
-        check_size(name, left).map_err(|why| self.refusal(&why))?;
+        check_size(name, left).map_err(|why| self.refusal(&why.to_string()))?;
         if left > MIB.max(self.bytes.saturating_mul(EXPANSION_MAX)) {
             let mib = left.div_ceil(MIB);
             return Err(self.refusal(&format!("{name} has {mib} MiB, and its limit is {EXPANSION_MAX} times the size of the bundle")));

@@ -12,6 +12,7 @@ mod workloads;
 
 use std::collections::BTreeSet;
 
+use anyhow::{Context as _, anyhow, bail};
 use random::{Dice, Seed};
 use toml::{Table, Value};
 
@@ -75,7 +76,7 @@ pub(super) fn draw_trial(
     search: &Search,
     number: u64,
     index: usize,
-) -> Result<DrawnTrial, String> {
+) -> anyhow::Result<DrawnTrial> {
     let shard = search.shard.map(|shard| shard.to_string());
     let stream = Seed::new(search.seed).named(&shard.unwrap_or_default());
     let mut dice = stream.at(index).dice("trial");
@@ -84,7 +85,7 @@ pub(super) fn draw_trial(
         || matches!(purpose, Purpose::Opening(..) | Purpose::Functions(..));
     let exhausted = Exhausted::of(space, search);
     // The first of the trials that are least likely to repeat a finding.
-    let mut fallback: Result<(usize, DrawnTrial), String> = Err(String::new());
+    let mut fallback: anyhow::Result<(usize, DrawnTrial)> = Err(anyhow!("no attempt was made"));
     for attempt in 0..ATTEMPTS {
         if attempt == SCENARIO_ATTEMPTS {
             purpose = Purpose::Random(None);
@@ -119,10 +120,10 @@ pub(super) fn draw_trial(
 }
 
 impl DrawnTrial {
-    fn with_failover(mut self, space: &Space) -> Result<DrawnTrial, String> {
+    fn with_failover(mut self, space: &Space) -> anyhow::Result<DrawnTrial> {
         if self.cell.is_observed() {
             let drawn = self.cell.with_drawn_plan(self.cell.seed.unwrap_or(0));
-            self.cell = space.with_failover(drawn.map_err(|why| why.to_string())?)?;
+            self.cell = space.with_failover(drawn?)?;
             self.features = space.features(&self.cell);
         }
         Ok(self)
@@ -130,7 +131,7 @@ impl DrawnTrial {
 }
 
 impl<'s> Attempt<'s> {
-    fn draw(mut self, number: u64) -> Result<DrawnTrial, String> {
+    fn draw(mut self, number: u64) -> anyhow::Result<DrawnTrial> {
         let (space, seed) = (self.space, self.dice.below(1 << 32));
         let mut table = self.draw_or_reuse_settings(seed)?;
         let plain = space.resolve(table.clone())?;
@@ -152,7 +153,7 @@ impl<'s> Attempt<'s> {
             table.insert("random-faults".to_owned(), random.into());
         }
         let cell = self.resolve_short(table.clone(), &expansion)?;
-        let drawn = cell.with_drawn_plan(seed).map_err(|why| why.to_string())?;
+        let drawn = cell.with_drawn_plan(seed)?;
         self.check_load(&table, &drawn, &expansion)?;
         // A finding must be a cell that a suite accepts.
         space.resolve_plan(&drawn.to_toml(seed, &[]))?;
@@ -175,15 +176,10 @@ impl<'s> Attempt<'s> {
     }
 
     /// The trial's settings. They have a `seed` unless its scenario is to be as written.
-    fn draw_or_reuse_settings(&mut self, seed: u64) -> Result<Table, String> {
-        let parse = |trial: &Trial| {
-            trial
-                .settings
-                .parse::<Table>()
-                .map_err(|why| why.to_string())
-        };
+    fn draw_or_reuse_settings(&mut self, seed: u64) -> anyhow::Result<Table> {
+        let parse = |trial: &Trial| trial.settings.parse::<Table>();
         let kept = match self.purpose {
-            Purpose::Milestone(_, trial) => return parse(trial),
+            Purpose::Milestone(_, trial) => return Ok(parse(trial)?),
             Purpose::OtherWorkloads(_, trial, _) => {
                 let mut all = parse(trial)?;
                 all.retain(|key, _| ["nodes", SYSTEM_PARAMS, "seed"].contains(&key));
@@ -198,7 +194,7 @@ impl<'s> Attempt<'s> {
     }
 
     /// The table of a cell with its servers, workloads and parameters.
-    fn draw_settings(&mut self) -> Result<Table, String> {
+    fn draw_settings(&mut self) -> anyhow::Result<Table> {
         let (space, scenario) = (self.space, self.scenario());
         let is_plain = matches!(self.purpose, Purpose::Opening(..) | Purpose::Functions(..));
         let affected = match self.purpose {
@@ -244,7 +240,7 @@ impl<'s> Attempt<'s> {
             ),
         });
         let mut table = combine_workloads(&tables.collect::<Result<Vec<_>, _>>()?)
-            .ok_or("no workload applies")?;
+            .context("no workload applies")?;
         table.insert("nodes".to_owned(), (nodes as i64).into());
         if let Some(Affected { setting, .. }) =
             affected.filter(|it| !has_param(&table, SYSTEM_PARAMS, &it.setting))
@@ -286,7 +282,7 @@ impl<'s> Attempt<'s> {
     }
 
     /// The faults of the trial's scenarios, varied by the cell's seed; none for a random plan.
-    fn expand_scenarios(&mut self, cell: &Cell) -> Result<Expansion, String> {
+    fn expand_scenarios(&mut self, cell: &Cell) -> anyhow::Result<Expansion> {
         let (space, mut expansion) = (self.space, Expansion::default());
         let add = |expansion: &mut Expansion,
                    scenario: &Scenario,
@@ -403,7 +399,7 @@ impl<'s> Attempt<'s> {
         &mut self,
         cell: &Cell,
         expansion: &Expansion,
-    ) -> Result<Vec<&'static str>, String> {
+    ) -> anyhow::Result<Vec<&'static str>> {
         let (dice, space) = (&mut self.fault_dice, self.space);
         let mut names = match self.purpose {
             Purpose::Opening(it, _) | Purpose::Variation(it) if !it.maintenance => Vec::new(),
@@ -428,7 +424,7 @@ impl<'s> Attempt<'s> {
             && !names.contains(&fault.name())
         {
             if !cell.can_draw(fault) {
-                return Err(format!("{} does not apply", fault.name()));
+                bail!("{} does not apply", fault.name());
             }
             names.pop();
             names.push(fault.name());
@@ -437,7 +433,7 @@ impl<'s> Attempt<'s> {
     }
 
     /// Resolves a cell that ends soon after its faults.
-    fn resolve_short(&self, table: Table, expansion: &Expansion) -> Result<Cell, String> {
+    fn resolve_short(&self, table: Table, expansion: &Expansion) -> anyhow::Result<Cell> {
         let mut cell = self.space.resolve(table)?;
         cell.prepare_for_dense_plan();
         cell.schedule.lacks_syncs = self.space.lacks_syncs;
@@ -453,7 +449,7 @@ impl<'s> Attempt<'s> {
     }
 
     /// Refuses workloads that would overload the host, or could not show what the faults test.
-    fn check_load(&self, table: &Table, drawn: &Cell, expansion: &Expansion) -> Result<(), String> {
+    fn check_load(&self, table: &Table, drawn: &Cell, expansion: &Expansion) -> anyhow::Result<()> {
         let placement = drawn.placement();
         let mut plain = self.space.workloads.iter();
         let is_plain = plain.any(|it| {
@@ -465,10 +461,10 @@ impl<'s> Attempt<'s> {
         if !is_plain
             && (placement.client_nodes > CLIENT_NODES_MAX || placement.threads() > THREADS_MAX)
         {
-            return Err("too many clients".to_owned());
+            bail!("too many clients");
         }
         if drawn.may_avoid_isolated_read() {
-            return Err("the clients would avoid the isolated server".to_owned());
+            bail!("the clients would avoid the isolated server");
         }
         // All workloads share `op-timeout`. With a longer one, blocked requests would outlast a failover.
         for further in &drawn.further_workloads {
@@ -477,7 +473,7 @@ impl<'s> Attempt<'s> {
                 .ok()
                 .and_then(|it| it.with_drawn_plan(it.seed.unwrap_or(0)).ok());
             if alone.is_some_and(|alone| alone.times.op_timeout < drawn.times.op_timeout) {
-                return Err("one workload would suppress another".to_owned());
+                bail!("one workload would suppress another");
             }
         }
         Ok(())

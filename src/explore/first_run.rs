@@ -9,6 +9,7 @@ mod syncs;
 use std::convert::Infallible;
 use std::path::Path;
 
+use anyhow::anyhow;
 use history::clock::Clock;
 use nemeses::{Contact, Fault, Requirement};
 use report::result::{Exit, Outcome};
@@ -33,7 +34,7 @@ impl WorkloadChoice {
     }
 }
 
-fn first_cell(space: &Space, faults: &[Table]) -> Result<Cell, String> {
+fn first_cell(space: &Space, faults: &[Table]) -> anyhow::Result<Cell> {
     let mut all = space.workloads.iter();
     let with_locks = all.find(|it| it.declaration().without_tokens.is_some());
     short_cell(space, with_locks.unwrap_or(&space.workloads[0]), faults)
@@ -86,7 +87,7 @@ pub async fn calibrate(
     args: &ExploreArgs,
     dir: &Path,
     interrupt: &Interrupt,
-) -> Result<(Observation, Vec<String>), (Exit, String)> {
+) -> Result<(Observation, Vec<String>), (Exit, anyhow::Error)> {
     let (stop, runner) = Runner::new(space, dir, Clock::start());
     let mut interrupt = interrupt.clone();
     let stop_at_signal = async {
@@ -100,7 +101,7 @@ pub async fn calibrate(
 }
 
 /// Runs a cell without faults, and refuses a system in which nothing works.
-async fn run_first(cell: &Cell, runner: &Runner) -> Result<Observation, (Exit, String)> {
+async fn run_first(cell: &Cell, runner: &Runner) -> Result<Observation, (Exit, anyhow::Error)> {
     let run = runner.run(cell).await.map_err(|why| (Exit::Harness, why))?;
     let is_idle = !run.has_success && !cell.function_names().is_empty() && !cell.is_observed();
     let failure = match run.trial.outcome {
@@ -121,7 +122,7 @@ async fn run_first(cell: &Cell, runner: &Runner) -> Result<Observation, (Exit, S
         let details = String::from_iter(run.failure_details.iter().map(|it| format!("\n    {it}")));
         return Err((
             exit,
-            format!("a first run of `{name}` without faults {what}. {why}{details}{see}"),
+            anyhow!("a first run of `{name}` without faults {what}. {why}{details}{see}"),
         ));
     }
     Ok(run)
@@ -131,7 +132,7 @@ async fn narrow_space(
     space: &mut Space,
     args: &ExploreArgs,
     runner: &Runner,
-) -> Result<(Observation, Vec<String>), (Exit, String)> {
+) -> Result<(Observation, Vec<String>), (Exit, anyhow::Error)> {
     let plain_cell = |space: &Space| first_cell(space, &[]).map_err(|why| (Exit::Usage, why));
     let (mut cell, mut left_out) = (plain_cell(space)?, Vec::new());
     // The first run finds a broken definition soonest, but it needs a workload that the client has.

@@ -35,7 +35,7 @@ pub(super) struct FollowUp<'s> {
     number: u64,
     has_stopped: bool,
     /// Why a run could not be started.
-    error: Option<String>,
+    error: Option<anyhow::Error>,
 }
 
 impl<'s> FollowUp<'s> {
@@ -71,7 +71,7 @@ impl<'s> FollowUp<'s> {
     ///
     /// # Errors
     /// If the plan cannot be run. That says nothing about the finding.
-    pub async fn run(mut self) -> Result<(Stage, Evidence), String> {
+    pub async fn run(mut self) -> anyhow::Result<(Stage, Evidence)> {
         let mut cell = self.space.resolve_plan(&self.evidence.plan)?;
         cell.id = format!("finding-{}", self.number);
         let repeats = self.repeat_until_shown(&cell).await;

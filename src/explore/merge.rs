@@ -86,7 +86,8 @@ pub fn merge(
     for trial in &mut merged.trials {
         trial.behaviours.retain(|&one| seen.insert(one));
     }
-    let store = Store::create(results, &merged).map_err(MergeError::Files)?;
+    let store =
+        Store::create(results, &merged).map_err(|error| MergeError::Files(error.to_string()))?;
     for (dir, _) in &parts {
         copy_tree(&dir.join(KEPT), &store.dir.join(KEPT))
             .map_err(|error| MergeError::Files(format!("{}: {error}", dir.display())))?;

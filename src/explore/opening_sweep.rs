@@ -35,7 +35,7 @@ pub async fn run(
     (search, store): (&mut Search, &Store),
     (args, within): (&ExploreArgs, Duration),
     interrupt: &Interrupt,
-) -> Result<(), String> {
+) -> anyhow::Result<()> {
     let is_first =
         search.spent_ms == 0 && search.sweep.is_none() && search.shard.is_none_or(|it| it.has(0));
     if !space.is_library() || !is_first {
@@ -79,7 +79,7 @@ pub async fn run(
             .left_out
             .push("the sweep, which could not run; `schism sweep` says why".to_owned()),
     }
-    store.save(search)
+    Ok(store.save(search)?)
 }
 
 fn reason_to_skip(space: &Space, args: &ExploreArgs, within: Duration) -> Option<&'static str> {

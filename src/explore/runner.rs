@@ -6,6 +6,7 @@ use std::fs::{self, File};
 use std::io::{BufRead, BufReader, Read, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
 
+use anyhow::Context as _;
 use checkers::leaders::{self, Leaders};
 use checkers::progress::{self, Window};
 use checkers::{Counterexample, Reason, Subject, Verdict, log_pattern, suspicions};
@@ -140,7 +141,7 @@ impl Runner {
     ///
     /// # Errors
     /// If its directory cannot be created, or the run panicked.
-    pub async fn run(&self, cell: &Cell) -> Result<Observation, String> {
+    pub async fn run(&self, cell: &Cell) -> anyhow::Result<Observation> {
         drop(
             self.is_paused
                 .subscribe()
@@ -148,7 +149,7 @@ impl Runner {
                 .await,
         );
         let scratch = ScratchDir(self.dir.join(SCRATCH).join(short_id()));
-        run::make_dir(&scratch.0).map_err(|error| error.to_string())?;
+        run::make_dir(&scratch.0)?;
         let spec = RunSpec {
             cell: cell.clone(),
             dir: scratch.0.clone(),
@@ -159,12 +160,12 @@ impl Runner {
             events: Events::default().of_cell(&cell.id),
         };
         let started_ns = self.clock.now();
-        let panicked = |error| format!("the run panicked: {error}");
-        let result = tokio::spawn(run::run(spec)).await.map_err(panicked)?;
+        let panicked = "the run panicked";
+        let result = tokio::spawn(run::run(spec)).await.context(panicked)?;
         let (cell, is_library) = (cell.clone(), self.is_library);
         let observed =
             tokio::task::spawn_blocking(move || observe(&result, &cell, is_library, scratch));
-        let observed = observed.await.map_err(panicked)?;
+        let observed = observed.await.context(panicked)?;
         self.loads.borrow_mut().push(RunLoad {
             started_ns,
             ended_ns: self.clock.now(),

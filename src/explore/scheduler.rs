@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use anyhow::{Context as _, anyhow};
 use futures_util::FutureExt;
 use futures_util::future::LocalBoxFuture;
 use futures_util::stream::{FuturesUnordered, StreamExt};
@@ -57,8 +58,8 @@ struct Planned {
 }
 
 enum Finished {
-    Trial(Planned, Result<Box<Observation>, String>),
-    FollowUp(u64, Result<Box<(Stage, Evidence)>, String>),
+    Trial(Planned, anyhow::Result<Box<Observation>>),
+    FollowUp(u64, anyhow::Result<Box<(Stage, Evidence)>>),
 }
 
 struct Scheduler<'s> {
@@ -99,7 +100,7 @@ pub async fn run(
     store: &mut Store,
     (limits, first_run): (&Limits, Observation),
     interrupt: &Interrupt,
-) -> Result<(), String> {
+) -> anyhow::Result<()> {
     let clock = Clock::start();
     let (stop_trials, runner) = Runner::new(space, &store.dir, clock);
     let (stop_follow_ups, follow_up_runner) = Runner::new(space, &store.dir, clock);
@@ -163,7 +164,9 @@ pub async fn run(
     }
     scheduler.describe_unminimized_findings();
     scheduler.store.remove_scratch();
-    result.and(scheduler.store.save(scheduler.search))
+    let saved = scheduler.store.save(scheduler.search);
+    result?;
+    Ok(saved?)
 }
 
 impl Scheduler<'_> {
@@ -202,7 +205,7 @@ impl Scheduler<'_> {
         follow_ups.set_paused(may_pause && self.credit.is_used_up());
     }
 
-    fn start_runs(&mut self) -> Result<(), String> {
+    fn start_runs(&mut self) -> anyhow::Result<()> {
         let (space, runner) = (self.space, self.runner);
         while self.left_ns() > 0
             && !self.has_failed_fast()
@@ -230,7 +233,7 @@ impl Scheduler<'_> {
                 continue;
             }
             let trial = draw_trial(space, self.search, self.last_number + 1, self.drawn)
-                .map_err(|why| format!("no valid trial could be drawn: {why}"))?;
+                .context("no valid trial could be drawn")?;
             self.drawn += 1;
             let planned = Planned {
                 features: trial.features,
@@ -243,7 +246,7 @@ impl Scheduler<'_> {
     }
 
     /// Repeats trials with a symptom. Once the time is up, a finding has decided the search already.
-    fn start_repeats(&mut self) -> Result<(), String> {
+    fn start_repeats(&mut self) -> anyhow::Result<()> {
         while !self.has_failed_fast()
             && (self.left_ns() > 0 || self.search.new_findings().count() == 0)
             && let Some(trial) = self.search.next_to_repeat(&self.repeating)
@@ -252,8 +255,7 @@ impl Scheduler<'_> {
                 .admits(self.running(), self.runner.clock.now())
         {
             let cell = self.space.resolve_plan(&trial.plan);
-            let cell =
-                cell.map_err(|why| format!("cannot repeat trial {}: {why}", trial.number))?;
+            let cell = cell.with_context(|| format!("cannot repeat trial {}", trial.number))?;
             let planned = Planned {
                 features: trial.features.clone(),
                 repeats: Some(trial.number),
@@ -276,7 +278,7 @@ impl Scheduler<'_> {
     }
 
     /// The run before the search is a trial only if it has a violation.
-    fn record_first_run(&mut self, run: Observation) -> Result<(), String> {
+    fn record_first_run(&mut self, run: Observation) -> anyhow::Result<()> {
         if run.trial.violations.is_empty() {
             return Ok(());
         }
@@ -288,7 +290,7 @@ impl Scheduler<'_> {
         self.record(Finished::Trial(planned, Ok(Box::new(run))))
     }
 
-    fn record(&mut self, finished: Finished) -> Result<(), String> {
+    fn record(&mut self, finished: Finished) -> anyhow::Result<()> {
         match finished {
             Finished::Trial(planned, run) => {
                 self.repeating
@@ -297,8 +299,7 @@ impl Scheduler<'_> {
             }
             Finished::FollowUp(number, result) => {
                 self.minimizing.retain(|&other| other != number);
-                let result =
-                    result.map_err(|why| format!("cannot repeat finding {number}: {why}"))?;
+                let result = result.with_context(|| format!("cannot repeat finding {number}"))?;
                 let stage = result.0;
                 let into = self
                     .search
@@ -313,7 +314,7 @@ impl Scheduler<'_> {
     }
 
     /// Gives up if the harness keeps failing, or has failed in all trials of one workload.
-    fn check_harness(&self) -> Result<(), String> {
+    fn check_harness(&self) -> anyhow::Result<()> {
         let has_failed = |trial: &&Trial| trial.outcome == Outcome::HarnessFailed;
         let trials = self.search.trials.iter().rev();
         let Some(last) = trials.clone().next().filter(has_failed) else {
@@ -329,10 +330,10 @@ impl Scheduler<'_> {
         } else {
             return Ok(());
         };
-        Err(format!("the harness failed in {which}. {}", last.sentence))
+        Err(anyhow!("the harness failed in {which}. {}", last.sentence))
     }
 
-    fn record_trial(&mut self, planned: Planned, run: &Observation) -> Result<(), String> {
+    fn record_trial(&mut self, planned: Planned, run: &Observation) -> anyhow::Result<()> {
         // A trial that a signal or `--fail-fast` cut short shows nothing, unless it has a violation.
         if self.runner.is_cancelled() && !run.trial.has_verdict() {
             return Ok(());

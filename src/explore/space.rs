@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 
+use anyhow::{Context as _, bail};
 use cluster::{Backend, Machine};
 use nemeses::{Effect, Fault, PlannedFault};
 use params::{Params, exact_ns};
@@ -11,6 +12,7 @@ use workloads::{Declaration, Workload};
 
 use super::record::{FAULT_FEATURE, Search};
 use crate::attach::Attacher;
+use crate::error::error_text;
 use crate::machines;
 use crate::preflight::clients::missing_workload_functions;
 use crate::shrink::settings::{CLIENTS, SYSTEM_PARAMS, WORKLOAD_PARAMS, changed_settings};
@@ -158,11 +160,11 @@ impl Space {
     }
 
     /// Resolves the table of a cell as a suite would, and puts the cell on the search's backend.
-    pub fn resolve(&self, mut table: Table) -> Result<Cell, String> {
+    pub fn resolve(&self, mut table: Table) -> anyhow::Result<Cell> {
         table.insert("system".to_owned(), self.system.as_str().into());
         table.entry("id").or_insert("trial".into());
         let text = suite::suite_of_one_cell(&self.base.suite, table);
-        let mut suite = suite::parse("trial", &text).map_err(|error| error.to_string())?;
+        let mut suite = suite::parse("trial", &text)?;
         let mut cell = suite.cells.remove(0);
         // The definition's files may change while the search runs.
         cell.system = self.base.system.clone();
@@ -174,25 +176,24 @@ impl Space {
         cell.schedule.has_independent_servers = self.has_independent_servers;
         if let Some(attacher) = &self.attacher {
             cell.cluster.attach.clone_from(&self.base.cluster.attach);
-            let refusals = attacher
-                .assign(&mut cell)
-                .map_err(|error| error.to_string())?;
-            refusals.into_iter().next().map_or(Ok(()), Err)?;
+            if let Some(refusal) = attacher.assign(&mut cell)?.into_iter().next() {
+                bail!(refusal);
+            }
         } else if matches!(cell.cluster.backend, Backend::Machines(_)) {
             let hosts = machines::assign_to_nodes(&self.machines, &cell.roster_with_spares());
-            cell.cluster.backend = Backend::Machines(hosts.map_err(|why| why.to_string())?);
+            cell.cluster.backend = Backend::Machines(hosts?);
         }
         Ok(cell)
     }
 
     /// Resolves the text of a run's `plan.toml`.
-    pub fn resolve_plan(&self, plan: &str) -> Result<Cell, String> {
+    pub fn resolve_plan(&self, plan: &str) -> anyhow::Result<Cell> {
         self.resolve(table_of_plan(plan)?)
     }
 
     /// Ends the plan of an observed application with a fault on the holder, unless it has one. A
     /// pass requires a failover, which also shows that the earlier faults have left one possible.
-    pub(super) fn with_failover(&self, cell: Cell) -> Result<Cell, String> {
+    pub(super) fn with_failover(&self, cell: Cell) -> anyhow::Result<Cell> {
         let roster = cell.roster();
         let stops_holder = |fault: &PlannedFault| {
             let is_on_leader = fault.needs_leader(&roster) && fault.effect().hits_programs();
@@ -228,7 +229,7 @@ impl Space {
     }
 
     /// The cell of each workload with each number of servers, the largest first, or why it is invalid.
-    pub fn plain_cells(&self) -> impl Iterator<Item = Result<Cell, String>> {
+    pub fn plain_cells(&self) -> impl Iterator<Item = anyhow::Result<Cell>> {
         self.nodes.iter().rev().flat_map(move |&nodes| {
             self.workloads.iter().map(move |choice| {
                 let mut table = choice.fixed.clone();
@@ -275,7 +276,7 @@ impl Space {
     }
 
     /// Checks that a scenario gives a valid plan in some cell, if it applies to any.
-    pub fn check_scenario(&self, scenario: &Scenario) -> Result<(), String> {
+    pub fn check_scenario(&self, scenario: &Scenario) -> anyhow::Result<()> {
         let mut error = None;
         for cell in self.plain_cells().flatten() {
             let mut expansion = Expansion::default();
@@ -329,7 +330,11 @@ impl Space {
                 None => self.scenarios.push(scenario),
                 Some(reasons) => removed.push((
                     scenario.name,
-                    reasons.into_iter().next().unwrap_or_default(),
+                    reasons
+                        .into_iter()
+                        .next()
+                        .map(error_text)
+                        .unwrap_or_default(),
                 )),
             }
         }
@@ -447,10 +452,10 @@ impl Search {
 }
 
 /// The table of the cell in the text of a run's `plan.toml`.
-pub(super) fn table_of_plan(plan: &str) -> Result<Table, String> {
-    let suite: Table = plan.parse().map_err(|error| format!("{error}"))?;
+pub(super) fn table_of_plan(plan: &str) -> anyhow::Result<Table> {
+    let suite: Table = plan.parse()?;
     let cell = suite.get("cell").and_then(|cells| cells.get(0)?.as_table());
-    Ok(cell.ok_or("the plan has no cell")?.clone())
+    Ok(cell.context("the plan has no cell")?.clone())
 }
 
 /// The table of a cell that runs the workloads of these tables, with the other settings of the first.

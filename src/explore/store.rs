@@ -29,8 +29,27 @@ pub struct Store {
     trials: File,
 }
 
-fn error_at(path: &Path) -> impl Fn(io::Error) -> String {
-    move |error| format!("{}: {error}", path.display())
+/// Why a search cannot be read or written.
+#[derive(Debug, thiserror::Error)]
+pub enum StoreError {
+    #[error("{}: {}", .0.display(), .1)]
+    Io(PathBuf, io::Error),
+    #[error("{}: {}", .0.display(), .1)]
+    Malformed(PathBuf, serde_json::Error),
+    #[error("{}: another process is running this search", .0.display())]
+    Locked(PathBuf),
+    #[error("{}: invalid system name", .0.display())]
+    SystemName(PathBuf),
+    #[error("{}: written by a newer schism; upgrade", .0.display())]
+    NewerSchema(PathBuf),
+    #[error(transparent)]
+    Serialize(serde_json::Error),
+    #[error(transparent)]
+    Write(report::results::Error),
+}
+
+fn error_at(path: &Path) -> impl Fn(io::Error) -> StoreError {
+    move |error| StoreError::Io(path.to_owned(), error)
 }
 
 /// The directory that holds the searches of a system.
@@ -40,7 +59,7 @@ pub fn searches_dir(results: &Path, system: &str) -> PathBuf {
 
 impl Store {
     /// Creates the directory of a new search, with the trials that it has.
-    pub fn create(results: &Path, search: &Search) -> Result<Store, String> {
+    pub fn create(results: &Path, search: &Search) -> Result<Store, StoreError> {
         let stamp = search.started.format("%Y%m%dT%H%M%SZ");
         let name = format!("search-{stamp}-{}", search.id);
         let dir = searches_dir(results, &search.settings.system).join(name);
@@ -48,7 +67,7 @@ impl Store {
     }
 
     /// Stores a search in a directory that has none.
-    pub fn create_in(dir: &Path, search: &Search) -> Result<Store, String> {
+    pub fn create_in(dir: &Path, search: &Search) -> Result<Store, StoreError> {
         fs::create_dir_all(dir).map_err(error_at(dir))?;
         let mut store = Store::open(dir)?;
         for trial in &search.trials {
@@ -59,14 +78,13 @@ impl Store {
     }
 
     /// Opens a directory to continue its search, and removes what a killed session left unfinished.
-    pub fn open(dir: &Path) -> Result<Store, String> {
+    pub fn open(dir: &Path) -> Result<Store, StoreError> {
         let dir = fs::canonicalize(dir).map_err(error_at(dir))?;
         let path = dir.join(TRIALS);
         let trials = OpenOptions::new().append(true).create(true).open(&path);
         let trials = trials.map_err(error_at(&path))?;
         if matches!(trials.try_lock(), Err(TryLockError::WouldBlock)) {
-            let dir = dir.display();
-            return Err(format!("{dir}: another process is running this search"));
+            return Err(StoreError::Locked(dir));
         }
         let text = fs::read(&path).map_err(error_at(&path))?;
         let complete = trials.set_len(complete_lines(&text).len() as u64);
@@ -81,15 +99,15 @@ impl Store {
         let _ = fs::remove_dir_all(self.dir.join(SCRATCH));
     }
 
-    pub(super) fn append(&mut self, trial: &Trial) -> Result<(), String> {
-        let line = serde_json::to_string(trial).map_err(|error| error.to_string())? + "\n";
+    pub(super) fn append(&mut self, trial: &Trial) -> Result<(), StoreError> {
+        let line = serde_json::to_string(trial).map_err(StoreError::Serialize)? + "\n";
         let written = self.trials.write_all(line.as_bytes());
         written.map_err(error_at(&self.dir.join(TRIALS)))
     }
 
-    pub(super) fn save(&self, search: &Search) -> Result<(), String> {
-        let text = serde_json::to_string_pretty(search).map_err(|error| error.to_string())? + "\n";
-        write_whole(&self.dir.join(SEARCH), text.as_bytes()).map_err(|error| error.to_string())
+    pub(super) fn save(&self, search: &Search) -> Result<(), StoreError> {
+        let text = serde_json::to_string_pretty(search).map_err(StoreError::Serialize)? + "\n";
+        write_whole(&self.dir.join(SEARCH), text.as_bytes()).map_err(StoreError::Write)
     }
 }
 
@@ -100,26 +118,26 @@ fn complete_lines(text: &[u8]) -> &[u8] {
 }
 
 /// Reads the settings and findings of a search, without its trials.
-pub fn read_head(dir: &Path) -> Result<Search, String> {
+pub fn read_head(dir: &Path) -> Result<Search, StoreError> {
     let path = dir.join(SEARCH);
     let text = fs::read(&path).map_err(error_at(&path))?;
-    let path = path.display();
-    let search: Search =
-        serde_json::from_slice(&text).map_err(|error| format!("{path}: {error}"))?;
+
+    let search: Search = serde_json::from_slice(&text)
+        .map_err(|error| StoreError::Malformed(path.clone(), error))?;
     match search.schema {
         ..=SCHEMA if report::results::is_suite(&search.settings.system) => Ok(search),
-        ..=SCHEMA => Err(format!("{path}: invalid system name")),
-        _ => Err(format!("{path}: written by a newer schism; upgrade")),
+        ..=SCHEMA => Err(StoreError::SystemName(path)),
+        _ => Err(StoreError::NewerSchema(path)),
     }
 }
 
 /// Reads a search with its trials.
-pub fn read(dir: &Path) -> Result<Search, String> {
+pub fn read(dir: &Path) -> Result<Search, StoreError> {
     let mut search = read_head(dir)?;
     let path = dir.join(TRIALS);
     let text = fs::read(&path).map_err(error_at(&path))?;
     for trial in serde_json::Deserializer::from_slice(complete_lines(&text)).into_iter() {
-        let mut trial: Trial = trial.map_err(|error| format!("{}: {error}", path.display()))?;
+        let mut trial: Trial = trial.map_err(|error| StoreError::Malformed(path.clone(), error))?;
         if let Some(known) = &search.known {
             trial.apply_known(known);
         }

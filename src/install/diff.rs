@@ -7,6 +7,8 @@ use std::iter::Peekable;
 use std::ops::Range;
 use std::path::{Component, Path, PathBuf};
 
+use super::error::PatchError;
+
 const NO_FILE: &str = "/dev/null";
 
 /// The changes to one file.
@@ -34,7 +36,7 @@ pub(super) struct Edit<'t> {
 }
 
 /// Parses a diff. Text between its files, such as a description, is skipped.
-pub(super) fn parse(text: &str) -> Result<Vec<FileDiff<'_>>, String> {
+pub(super) fn parse(text: &str) -> Result<Vec<FileDiff<'_>>, PatchError> {
     let mut files: Vec<FileDiff<'_>> = Vec::new();
     let mut lines = text.split_inclusive('\n').peekable();
     while let Some(line) = lines.next() {
@@ -46,9 +48,7 @@ pub(super) fn parse(text: &str) -> Result<Vec<FileDiff<'_>>, String> {
             let named = if new == NO_FILE { old } else { new };
             let parts = Vec::from_iter(Path::new(named).components());
             if parts.len() < 2 || !parts.iter().all(|it| matches!(it, Component::Normal(_))) {
-                return Err(format!(
-                    "expected a path such as b/package/file, without `..`, found `{named}`"
-                ));
+                return Err(PatchError::Path(named.to_owned()));
             }
             files.push(FileDiff {
                 path: parts[1..].iter().collect(),
@@ -58,22 +58,18 @@ pub(super) fn parse(text: &str) -> Result<Vec<FileDiff<'_>>, String> {
             });
         } else if line.starts_with("@@ ") {
             let header = line.trim_end();
-            let (file, hunk) =
-                (files.last_mut().zip(parse_hunk(header, &mut lines))).ok_or_else(|| {
-                    format!("the hunk `{header}` is malformed: create the patch with `diff -u`")
-                })?;
+            let (file, hunk) = (files.last_mut().zip(parse_hunk(header, &mut lines)))
+                .ok_or_else(|| PatchError::MalformedHunk(header.to_owned()))?;
             file.hunks.push(hunk);
         } else if ["rename from ", "Binary files ", "GIT binary patch"]
             .iter()
             .any(|it| line.starts_with(it))
         {
-            return Err(
-                "it renames a file or changes a binary one: use `diff -u` on text files".to_owned(),
-            );
+            return Err(PatchError::Unsupported);
         }
     }
     match files.is_empty() || files.iter().any(|it| it.hunks.is_empty()) {
-        true => Err("it is not a unified diff: create it with `diff -u`".to_owned()),
+        true => Err(PatchError::NotUnified),
         false => Ok(files),
     }
 }
@@ -115,7 +111,7 @@ fn parse_hunk<'t>(
 
 impl FileDiff<'_> {
     /// Finds each hunk in the original text, as near to its stated line as possible.
-    pub fn locate<'t>(&self, patch: &'t str, original: &str) -> Result<Vec<Edit<'t>>, String> {
+    pub fn locate<'t>(&self, patch: &'t str, original: &str) -> Result<Vec<Edit<'t>>, PatchError> {
         let lines = Vec::from_iter(original.split_inclusive('\n'));
         let (mut edits, mut offset) = (Vec::new(), 0);
         for Hunk {
@@ -131,11 +127,9 @@ impl FileDiff<'_> {
             let found = (0..=lines.len())
                 .filter(matches)
                 .min_by_key(|at| at.abs_diff(expected));
-            let at = found.ok_or_else(|| {
-                format!(
-                    "the hunk `{header}` does not match {}: select the version that it was written for",
-                    self.path.display()
-                )
+            let at = found.ok_or_else(|| PatchError::Mismatch {
+                header: (*header).to_owned(),
+                file: self.path.clone(),
             })?;
             offset = at as isize - *start as isize;
             // Another patch may change the context.
@@ -174,13 +168,13 @@ pub(super) fn apply<'t>(original: &str, mut edits: Vec<Edit<'t>>) -> Result<Stri
 mod tests {
     use super::*;
 
-    fn patched(patches: &[&str]) -> Result<String, String> {
+    fn patched(patches: &[&str]) -> anyhow::Result<String> {
         let (original, mut edits) = ("a\nb\nc\nd", Vec::new());
         for hunks in patches {
             let text = format!("A fix.\n--- a/f\t2027\n+++ b/f\t2027\n{hunks}");
             edits.extend(parse(&text)?[0].locate("fix", original)?);
         }
-        apply(original, edits).map_err(|_| "conflict".to_owned())
+        apply(original, edits).map_err(|_| anyhow::anyhow!("conflict"))
     }
 
     #[test]
@@ -215,7 +209,7 @@ mod tests {
                 "conflict",
             ),
         ] {
-            let error = patched(patches).unwrap_err();
+            let error = crate::error::error_text(patched(patches).unwrap_err());
             assert!(error.contains(expected), "{error}");
         }
     }

@@ -22,9 +22,36 @@ pub enum InstallError {
     #[error("no downloaded package has the digest {0}, which `sha256` requires")]
     Digest(String),
     #[error("patches/{name}.patch does not apply: {why}")]
-    Patch { name: String, why: String },
+    Patch { name: String, why: PatchError },
     #[error("{}: {}", .0.display(), .1)]
     Io(PathBuf, io::Error),
+}
+
+/// Why a patch does not apply.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum PatchError {
+    #[error("it is not a unified diff: create it with `diff -u`")]
+    NotUnified,
+    #[error("it renames a file or changes a binary one: use `diff -u` on text files")]
+    Unsupported,
+    #[error("expected a path such as b/package/file, without `..`, found `{0}`")]
+    Path(String),
+    #[error("the hunk `{0}` is malformed: create the patch with `diff -u`")]
+    MalformedHunk(String),
+    #[error(
+        "the hunk `{header}` does not match {}: select the version that it was written for",
+        .file.display()
+    )]
+    Mismatch { header: String, file: PathBuf },
+    #[error("it creates {}, which must be a new file in an existing directory", .0.display())]
+    CannotCreate(PathBuf),
+    #[error(
+        "no package has the file {}: write its path as it is imported, after `a/` and `b/`",
+        .0.display()
+    )]
+    NoFile(PathBuf),
+    #[error("`{other}` changes the same lines of {}: select one of them", .file.display())]
+    Conflict { other: String, file: PathBuf },
 }
 
 pub(super) fn io_error_at(path: &Path) -> impl FnOnce(io::Error) -> InstallError {

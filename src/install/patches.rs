@@ -9,7 +9,7 @@ use systems::software::Source;
 use systems::software::patches::Patch;
 
 use super::diff::{self, Edit, FileDiff};
-use super::error::{InstallError, io_error_at};
+use super::error::{InstallError, PatchError, io_error_at};
 use super::registries::run_go;
 use super::tools::Workspace;
 
@@ -21,7 +21,7 @@ const ROOTS: [&str; 4] = ["python", "node_modules", GO_MODULES, "build"];
 /// The changes to one file, with the name of their patch.
 type NamedDiff<'p> = (&'p str, FileDiff<'p>);
 
-fn error_in(name: &str) -> impl Fn(String) -> InstallError {
+fn error_in(name: &str) -> impl Fn(PatchError) -> InstallError {
     move |why| InstallError::Patch {
         name: name.to_owned(),
         why,
@@ -96,20 +96,20 @@ fn write_file(path: &Path, content: &[u8]) -> io::Result<()> {
 }
 
 /// The file that a diff changes or creates. It is never behind a link that leaves the installation.
-fn find_file(dir: &Path, diff: &FileDiff<'_>) -> Result<PathBuf, String> {
+fn find_file(dir: &Path, diff: &FileDiff<'_>) -> Result<PathBuf, PatchError> {
     let is_inside = |path: &Path| {
         let real = path.canonicalize().ok().zip(dir.canonicalize().ok());
         real.is_some_and(|(path, dir)| path.starts_with(dir))
     };
     let mut candidates = ROOTS.iter().map(|root| dir.join(root).join(&diff.path));
-    let path = diff.path.display();
+
     match diff.creates {
         true => candidates
             .find(|it| it.symlink_metadata().is_err() && it.parent().is_some_and(is_inside))
-            .ok_or_else(|| format!("it creates {path}, which must be a new file in an existing directory")),
-        false => candidates.find(|it| it.is_file() && is_inside(it)).ok_or_else(|| {
-            format!("no package has the file {path}: write its path as it is imported, after `a/` and `b/`")
-        }),
+            .ok_or_else(|| PatchError::CannotCreate(diff.path.clone())),
+        false => candidates
+            .find(|it| it.is_file() && is_inside(it))
+            .ok_or_else(|| PatchError::NoFile(diff.path.clone())),
     }
 }
 
@@ -135,10 +135,10 @@ fn change_files(dir: &Path, diffs: &[NamedDiff<'_>]) -> Result<(), InstallError>
     }
     for (path, change) in changes {
         let text = diff::apply(&change.original, change.edits).map_err(|[one, other]| {
-            let file = path.strip_prefix(dir).unwrap_or(&path).display();
-            error_in(one)(format!(
-                "`{other}` changes the same lines of {file}: select one of them"
-            ))
+            error_in(one)(PatchError::Conflict {
+                other: other.to_owned(),
+                file: path.strip_prefix(dir).unwrap_or(&path).to_owned(),
+            })
         })?;
         let changed = match change.deletes && text.is_empty() {
             true => fs::remove_file(&path),

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use anyhow::anyhow;
 use cluster::attachment::Attachment;
 use cluster::{Cluster, Node, ServiceSpec, ShellCommand};
 use futures_util::future::join_all;
@@ -21,6 +22,7 @@ use super::{clients, deploy, observe};
 use crate::attach::kubernetes::LivePods;
 use crate::attach::target::AttachedCluster;
 use crate::attach::{Service, inspect, quote, run_script};
+use crate::error::error_text;
 use crate::suite::Cell;
 use dispatcher::state::RunState;
 
@@ -46,18 +48,18 @@ fn attached_servers<'a>(cell: &Cell, cluster: &'a Cluster) -> Vec<&'a Node> {
 }
 
 /// Fails if the cluster is unhealthy now, or was in an earlier cell.
-pub(super) async fn check_health(cell: &Cell) -> Result<(), String> {
+pub(super) async fn check_health(cell: &Cell) -> anyhow::Result<()> {
     let Some(attach) = &cell.cluster.attach else {
         return Ok(());
     };
     if attach.halted().is_none() || attach.is_deployed() {
         let checked = attach.health.check().await;
-        *attach.halted() = checked.err();
+        *attach.halted() = checked.err().map(error_text);
     }
     let halted = attach.halted();
     halted
         .as_ref()
-        .map_or(Ok(()), |why| Err(format!("not started: {why}")))
+        .map_or(Ok(()), |why| Err(anyhow!("not started: {why}")))
 }
 
 /// Takes over the services, follows their logs, and adds the run's key prefix to the handshake.
@@ -124,7 +126,7 @@ pub(super) async fn attach(
         let followed = pods
             .follow(cluster, &cell.system, Arc::new(on_change))
             .await;
-        followed.map_err(StageError::Attached)?;
+        followed.map_err(|error| StageError::Attached(error_text(error)))?;
         let faults = Vec::from_iter(
             cell.possible_faults()
                 .map(|(it, params)| it.effect(&params)),
@@ -173,7 +175,9 @@ pub(super) async fn read_version(
             Ok(None) => journal
                 .notes
                 .push("`version` printed no version".to_owned()),
-            Err(why) => journal.notes.push(format!("`version` failed: {why}")),
+            Err(why) => journal
+                .notes
+                .push(error_text(why.context("`version` failed"))),
         }
     }
     for service in services {
@@ -239,7 +243,7 @@ pub(super) async fn detach(
     {
         journal
             .notes
-            .push(format!("the Kubernetes events are missing: {why}"));
+            .push(error_text(why.context("the Kubernetes events are missing")));
     }
     let restored = async {
         let observers = Vec::from_iter((0..cell.workloads().len()).map(observe::service_name));
@@ -269,7 +273,8 @@ pub(super) async fn detach(
         restored.unwrap_or_else(|_| vec![format!("timed out after {DETACH_WITHIN:?}")]);
     if errors.is_empty() && !was_halted {
         let within = Duration::from_nanos(cell.times.settle);
-        errors.extend(attach.health.wait_for_recovery(within).await.err());
+        let recovered = attach.health.wait_for_recovery(within).await;
+        errors.extend(recovered.err().map(error_text));
     }
     match errors.first() {
         None => journal.record_success("detach"),

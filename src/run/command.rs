@@ -9,6 +9,7 @@ mod script;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use anyhow::Context as _;
 use checkers::Execution;
 use cluster::{Backend, Cluster, Network, Node, ShellCommand};
 use history::{Event, Kind, Process};
@@ -90,8 +91,9 @@ impl CommandRunner {
             return Ok(None);
         };
         journal.announce_stage(report::result::BASELINE);
-        let failed = abort_in_stage::<String>(report::result::BASELINE);
-        let mut runner = CommandRunner::new(run, &command, cluster).map_err(&failed)?;
+
+        let mut runner = CommandRunner::new(run, &command, cluster)
+            .map_err(abort_in_stage(report::result::BASELINE))?;
         let started = Instant::now();
         let execution = tokio::select! {
             execution = runner.execute(Some("baseline")) => execution,
@@ -100,7 +102,7 @@ impl CommandRunner {
         let took_ns = started.elapsed().as_nanos() as u64;
         match execution.error.map(|error| error.replace('\n', "; ")) {
             Some(error) if runner.was_disk_full => return Err(Abort::Failed("record", error)),
-            Some(error) => return Err(failed(error)),
+            Some(error) => return Err(Abort::Failed(report::result::BASELINE, error)),
             None => runner.baseline = execution.tests,
         }
         runner.probe = tokio::select! {
@@ -118,8 +120,8 @@ impl CommandRunner {
         Ok(Some(runner))
     }
 
-    fn new(run: &RunContext, command: &UserCommand, cluster: &Cluster) -> Result<Self, String> {
-        let node = deploy::find_node(cluster, &run.layout.clients[0]);
+    fn new(run: &RunContext, command: &UserCommand, cluster: &Cluster) -> anyhow::Result<Self> {
+        let node = deploy::find_node(cluster, &run.layout.clients[0])?;
         let servers = run.layout.client_hello(&run.cell, cluster).nodes;
         let endpoints = Vec::from_iter(servers.iter().map(|server| server.addr.as_str()));
         let mut env = run.cell.system.secrets().env().to_vec();
@@ -132,7 +134,7 @@ impl CommandRunner {
         }
         let timeout_ns = command.timeout_ns().unwrap_or(BASELINE_WITHIN_NS);
         Ok(CommandRunner {
-            node: node.map_err(|error| error.to_string())?.clone(),
+            node: node.clone(),
             shell: ShellCommand {
                 script: script(command, &working_dir(run, command, cluster)?),
                 env,
@@ -364,13 +366,13 @@ async fn find_probe(
 }
 
 /// The command's directory as the client node sees it.
-fn working_dir(run: &RunContext, it: &UserCommand, cluster: &Cluster) -> Result<PathBuf, String> {
+fn working_dir(run: &RunContext, it: &UserCommand, cluster: &Cluster) -> anyhow::Result<PathBuf> {
     if run.cell.cluster.backend == Backend::Local {
         return Ok(it.dir.clone());
     }
     let system = run.cell.system.directory();
     let relative = system.and_then(|system| Some(it.dir.strip_prefix(system).ok()?.to_owned()));
-    let relative = relative.ok_or(
+    let relative = relative.context(
         "on this backend, nodes have only the system's directory: put the command's files there \
          (`schism init --from` copies a built-in system), and set its `dir` to that",
     )?;

@@ -4,7 +4,7 @@
 //! failures are stored with its output, and are never those of the run.
 
 use std::collections::BTreeSet;
-use std::error::Error;
+
 use std::time::Duration;
 
 use checkers::Law;
@@ -21,6 +21,7 @@ use super::conclude::CheckedHistory;
 use super::context::RunContext;
 use super::deploy::{self, NodeDefinition};
 use super::journal::Journal;
+use crate::error::error_text;
 use crate::events::CellEvent;
 
 const HOOK_WITHIN: Duration = Duration::from_secs(10);
@@ -140,7 +141,8 @@ pub(super) async fn store_hook_output(run: &RunContext, cluster: &Cluster, node:
         && !run.cell.is_attached(node.name())
     {
         let output = run_hook(run, cluster, node, hook).await;
-        let output = output.unwrap_or_else(|error| format!("Not collected: {error}\n"));
+        let output =
+            output.unwrap_or_else(|error| format!("Not collected: {}\n", error_text(error)));
         if !output.is_empty() {
             store(run, node, "diagnose", Content::HookOutput, &output);
         }
@@ -152,7 +154,7 @@ async fn run_hook(
     cluster: &Cluster,
     node: &Node,
     hook: &Hook,
-) -> Result<String, Box<dyn Error + Send + Sync>> {
+) -> anyhow::Result<String> {
     let definition = NodeDefinition::at_run_start(&run.cell, cluster, node)?;
     let script = definition.render_hook(hook, None)?;
     let (mut env, mut file) = (

@@ -13,6 +13,7 @@ use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use anyhow::{Context as _, bail};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
@@ -24,7 +25,9 @@ use workloads::generator::{Context, Generator, Invocation, Next, Outcome, RECONF
 use workloads::random::Seed;
 
 use self::keys::UsedKeys;
+use super::error::StageError;
 use crate::check::process::{LINE_BYTES_MAX, Program, quote};
+use crate::error::error_text;
 use crate::run::clients::HELLO_WITHIN;
 use crate::suite::CellWorkload;
 
@@ -108,12 +111,12 @@ impl GeneratorProgram {
         workload: &CellWorkload,
         setup: &Setup,
         wake: Arc<Notify>,
-    ) -> Result<GeneratorProgram, String> {
+    ) -> Result<GeneratorProgram, StageError> {
         let (name, params) = (workload.name(), &workload.params);
         let failed = move |why: String| format!("the generator of `{name}` {why}");
         let started = Program::start(command, dir);
         let (program, input, output) =
-            started.map_err(|it| failed(format!("cannot start: {it}")))?;
+            started.map_err(|it| StageError::Generator(failed(format!("cannot start: {it}"))))?;
         let (requests, queued) = mpsc::unbounded_channel();
         let state = State {
             threads: (0..setup.threads).map(|_| Thread::Busy).collect(),
@@ -145,7 +148,7 @@ impl GeneratorProgram {
         tasks.spawn(write_requests(input, queued));
         for _ in 0..setup.threads {
             if let Err(why) = reader.read_answer(HELLO_WITHIN).await {
-                return Err(failed(explain(why, program).await));
+                return Err(StageError::Generator(failed(explain(why, program).await)));
             }
         }
         let (report, failure) = watch::channel(None);
@@ -208,11 +211,25 @@ fn final_read_argument(one: &CellWorkload, setup: &Setup) -> Option<Value> {
     None
 }
 
-/// The reason for a failure; `None` stands for the program's exit.
-async fn explain(why: Option<String>, program: Program) -> String {
-    match why {
-        Some(why) => why,
-        None => format!("exited: {}", program.describe_exit().await),
+/// Why a program gave no usable answer. Requests and lines are quoted.
+#[derive(Debug, thiserror::Error)]
+enum AnswerError {
+    /// The program has closed its output.
+    #[error("exited")]
+    Exited,
+    #[error("did not answer {request} in {within:?}")]
+    TimedOut { request: String, within: Duration },
+    #[error("printed {line} unasked")]
+    Unasked { line: String },
+    #[error("printed {line}")]
+    Malformed { line: String, source: anyhow::Error },
+}
+
+/// The reason for a failure, with the exit status of a program that has exited.
+async fn explain(error: AnswerError, program: Program) -> String {
+    match error {
+        AnswerError::Exited => format!("{error}: {}", program.describe_exit().await),
+        _ => error_text(error),
     }
 }
 
@@ -228,21 +245,19 @@ async fn write_requests(mut input: ChildStdin, mut queued: mpsc::UnboundedReceiv
 }
 
 impl AnswerReader {
-    /// Reads one answer. The error is `None` if the program has closed its output.
-    async fn read_answer(&mut self, within: Duration) -> Result<(), Option<String>> {
+    /// Reads one answer.
+    async fn read_answer(&mut self, within: Duration) -> Result<(), AnswerError> {
         let mut line = Vec::new();
         loop {
             let oldest = self.ops.state().asked.front().map(|(_, text)| text.clone());
             let mut output = (&mut self.output).take((LINE_BYTES_MAX - line.len()) as u64);
             let read = tokio::time::timeout(within, output.read_until(b'\n', &mut line));
             match (read.await, oldest) {
-                (Ok(_), _) if line.is_empty() => return Err(None),
+                (Ok(_), _) if line.is_empty() => return Err(AnswerError::Exited),
                 (Ok(_), _) => break,
                 (Err(_), Some(request)) => {
-                    return Err(Some(format!(
-                        "did not answer {} in {within:?}",
-                        quote(&request)
-                    )));
+                    let request = quote(&request);
+                    return Err(AnswerError::TimedOut { request, within });
                 }
                 (Err(_), None) => {}
             }
@@ -250,39 +265,41 @@ impl AnswerReader {
         let printed = || quote(&String::from_utf8_lossy(&line));
         let mut state = self.ops.state();
         let asked = state.asked.pop_front();
-        let (thread, _) = asked.ok_or_else(|| format!("printed {} unasked", printed()))?;
+        let (thread, _) = asked.ok_or_else(|| AnswerError::Unasked { line: printed() })?;
         let parsed = self.parse_answer(&line, thread);
-        state.threads[thread] = parsed.map_err(|why| format!("printed {}: {why}", printed()))?;
+        state.threads[thread] = parsed.map_err(|source| AnswerError::Malformed {
+            line: printed(),
+            source,
+        })?;
         Ok(())
     }
 
-    fn parse_answer(&self, line: &[u8], thread: usize) -> Result<Thread, String> {
+    fn parse_answer(&self, line: &[u8], thread: usize) -> anyhow::Result<Thread> {
         // Serde alone would also accept the fields as an array.
         if line.trim_ascii_start().starts_with(b"[") {
-            return Err("expected an object with `f` or `wait_ms`, or null".to_owned());
+            bail!("expected an object with `f` or `wait_ms`, or null");
         }
         let answer = serde_json::from_slice::<Option<Answer>>(line);
-        let Some(answer) = answer.map_err(|error| error.to_string())? else {
+        let Some(answer) = answer? else {
             return Ok(Thread::Done);
         };
         let f = match (answer.f, answer.wait_ms) {
             (Some(f), None) => f,
             (None, Some(ms)) => return Ok(Thread::Waiting(ms.max(1).saturating_mul(1_000_000))),
-            _ => return Err("expected either `f` or `wait_ms`".to_owned()),
+            _ => bail!("expected either `f` or `wait_ms`"),
         };
         let declared = self.functions.iter().copied().find(|name| *name == f);
-        let unknown = || params::Error::unknown("function", &f, self.functions.clone()).to_string();
+        let unknown = || params::Error::unknown("function", &f, self.functions.clone());
         let f = declared.ok_or_else(unknown)?;
         if !(answer.key.is_null() || answer.key.is_string() || answer.key.is_i64()) {
-            return Err("`key` must be a string or an integer".to_owned());
+            bail!("`key` must be a string or an integer");
         }
+        let unknown_node = || format!("`node` must be one of {}", self.servers.join(", "));
         let server = match &answer.node {
-            Some(node) => Some(
-                self.servers
-                    .iter()
-                    .position(|it| it == node)
-                    .ok_or_else(|| format!("`node` must be one of {}", self.servers.join(", ")))?,
-            ),
+            Some(node) => {
+                let position = self.servers.iter().position(|it| it == node);
+                Some(position.with_context(unknown_node)?)
+            }
             None => (self.has_fixed_route).then(|| thread % self.servers.len()),
         };
         Ok(Thread::Ready(Invocation {

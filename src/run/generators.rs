@@ -9,6 +9,7 @@ use workloads::Setup;
 use workloads::generator::Generator;
 
 use super::context::RunContext;
+use super::error::StageError;
 use super::generator_program::GeneratorProgram;
 use crate::suite::CellWorkload;
 
@@ -31,7 +32,7 @@ fn setup_of(run: &RunContext, workload: &CellWorkload) -> Setup {
 
 impl Generators {
     /// Starts the generator programs, in the run's copy of the system's directory.
-    pub async fn start(run: &RunContext) -> Result<Generators, String> {
+    pub async fn start(run: &RunContext) -> Result<Generators, StageError> {
         let (mut programs, wake) = (Vec::new(), Arc::new(Notify::new()));
         let dir = run.dir.join(run.cell.system_dir());
         for one in run.cell.workloads() {
@@ -89,14 +90,14 @@ impl Generators {
     }
 
     /// Waits for the programs' last answers, so that a hang shortly before the end is noticed.
-    pub async fn wait_for_last_answers(&self) -> Result<(), String> {
+    pub async fn wait_for_last_answers(&self) -> Result<(), StageError> {
         let answered = async {
             while !self.programs.iter().flatten().all(|it| it.is_idle()) {
                 tokio::time::sleep(std::time::Duration::from_millis(1)).await;
             }
         };
         tokio::select! {
-            why = self.wait_for_failure() => Err(why),
+            why = self.wait_for_failure() => Err(StageError::Generator(why)),
             () = answered => Ok(()),
         }
     }

@@ -6,6 +6,7 @@ use report::result::Stage;
 
 use super::context::RunContext;
 use super::error::StageError;
+use crate::error::error_text;
 use crate::events::{CellEvent, CellEvents};
 
 /// Why a run skips to its teardown.
@@ -16,8 +17,8 @@ pub enum Abort {
 }
 
 /// Converts an error into the failure of the named stage.
-pub(super) fn abort_in_stage<E: ToString>(stage: &'static str) -> impl Fn(E) -> Abort {
-    move |error| Abort::Failed(stage, error.to_string())
+pub(super) fn abort_in_stage<E: Into<anyhow::Error>>(stage: &'static str) -> impl Fn(E) -> Abort {
+    move |error| Abort::Failed(stage, error_text(error))
 }
 
 /// The stage timings, errors and notes of a run so far.

@@ -7,6 +7,7 @@ mod health;
 
 use std::collections::BTreeMap;
 
+use anyhow::bail;
 use cluster::{Cluster, NodeEventKind};
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
@@ -24,6 +25,7 @@ use super::journal::{Abort, Journal, abort_in_stage};
 use super::recording::SharedState;
 use super::testbed::Testbed;
 use super::{deploy, secrets, system};
+use crate::error::error_text;
 use crate::output;
 use crate::up::control::{NodeStatus, Status};
 use crate::up::publish::Publisher;
@@ -103,7 +105,7 @@ async fn serve(
     ));
     let served = serve_requests(run, cluster, listener, &control).await;
     if let Err(why) = control.finish().await {
-        journal.record_failure("heal", why);
+        journal.record_failure("heal", error_text(why));
     }
     match served {
         Ok(()) => {
@@ -155,7 +157,7 @@ async fn describe_and_publish(
     run: &RunContext,
     testbed: &Testbed,
     first_port: Option<u16>,
-) -> Result<(Status, Option<Publisher>), Box<dyn std::error::Error>> {
+) -> anyhow::Result<(Status, Option<Publisher>)> {
     let (cluster, system, layout) = (&testbed.cluster, &run.cell.system, &run.layout);
     let relay = deploy::find_node(
         cluster,
@@ -183,7 +185,7 @@ async fn describe_and_publish(
         });
     }
     if first_port.is_some() && nodes.iter().all(|node| node.published.is_empty()) {
-        return Err("there is no port to publish: set `port` in system.toml".into());
+        bail!("there is no port to publish: set `port` in system.toml");
     }
     let status = Status {
         system: system.name().to_owned(),

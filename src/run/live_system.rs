@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
+use anyhow::{Context as _, anyhow};
 use async_trait::async_trait;
 use cluster::actions::{Action, ActionCall, Stage, names::Names, script::Script};
 use cluster::{Cluster, Node, ShellCommand};
@@ -30,6 +31,7 @@ use super::logs::expected::{ExpectedErrors, ExpectedKind};
 use super::observe::{self, Observer};
 use super::supervisor::Supervisor;
 use crate::attach::kubernetes::LivePods;
+use crate::error::error_text;
 use crate::suite::Cell;
 pub use member_reads::LiveHistory;
 
@@ -214,9 +216,9 @@ impl LiveSystem {
         self.state().plan.push(fault);
     }
 
-    fn planned_fault(&self, id: u64) -> Result<PlannedFault, String> {
+    fn planned_fault(&self, id: u64) -> anyhow::Result<PlannedFault> {
         let fault = self.state().plan.get(id as usize - 1).cloned();
-        fault.ok_or_else(|| format!("the plan has no fault {id}"))
+        fault.with_context(|| format!("the plan has no fault {id}"))
     }
 
     fn service_names(&self, node: &str) -> Vec<String> {
@@ -258,19 +260,17 @@ impl LiveSystem {
         node: &str,
         params: Params,
         previous: &[Service],
-    ) -> Result<(), String> {
+    ) -> anyhow::Result<()> {
         let definition = self.node_definition(node, params.clone());
-        let services = definition.services().map_err(error_text)?;
+        let services = definition.services()?;
         for file @ (path, content) in services.iter().flat_map(|service| &service.files) {
             if !previous.iter().any(|service| service.files.contains(file)) {
                 self.nodes[node]
                     .put_file(path, content.clone(), 0o644)
-                    .await
-                    .map_err(error_text)?;
+                    .await?;
             }
         }
-        self.supervisor()
-            .configure(definition.policies().map_err(error_text)?);
+        self.supervisor().configure(definition.policies()?);
         self.state().params.insert(node.to_owned(), params);
         Ok(())
     }
@@ -281,10 +281,9 @@ impl LiveSystem {
         node: &str,
         member: Option<&Server>,
         params: &Params,
-    ) -> Result<String, String> {
+    ) -> Result<String, params::SpecError> {
         self.node_definition(node, params.merged(&self.node_params(node)))
             .render_hook(hook, member)
-            .map_err(error_text)
     }
 
     /// The version that the system reports on a node with these parameters.
@@ -304,7 +303,7 @@ impl LiveSystem {
         node: &str,
         script: String,
         timeout: Duration,
-    ) -> Result<String, String> {
+    ) -> anyhow::Result<String> {
         let env = self.cell.system.secrets().env().to_vec();
         let output = self.nodes[node]
             .run(ShellCommand {
@@ -312,11 +311,10 @@ impl LiveSystem {
                 env,
                 timeout,
             })
-            .await
-            .map_err(error_text)?;
+            .await?;
         match output.succeeded() {
             true => Ok(output.stdout),
-            false => Err(format!("on {node}, it {output}")),
+            false => Err(anyhow!("on {node}, it {output}")),
         }
     }
 }
@@ -336,10 +334,6 @@ async fn record_unplanned_replacements(
             let _ = sink.send(observer_event("host", &node, value));
         }
     }
-}
-
-fn error_text(error: impl ToString) -> String {
-    error.to_string()
 }
 
 #[async_trait]
@@ -369,13 +363,16 @@ impl Deployment for LiveSystem {
     }
 
     fn script(&self, fault: u64, node: &str) -> Result<Action, String> {
-        let planned = self.planned_fault(fault)?;
+        let planned = self.planned_fault(fault).map_err(error_text)?;
         let custom = self
             .cell
             .system
             .fault(planned.fault.name())
             .ok_or("the system does not define this fault")?;
-        let render = |hook| self.render_hook(hook, node, None, &planned.params);
+        let render = |hook| {
+            self.render_hook(hook, node, None, &planned.params)
+                .map_err(error_text)
+        };
         Ok(Action::Script(Script {
             inject: render(&custom.inject)?,
             verify: render(&custom.verify)?,
@@ -387,11 +384,11 @@ impl Deployment for LiveSystem {
 
     async fn run_command(&self, node: &str, command: &str) -> Result<(), String> {
         let output = self.run_script(node, command.to_owned(), COMMAND_WITHIN);
-        output.await.map(drop)
+        output.await.map(drop).map_err(error_text)
     }
 
     async fn expect_errors(&self, fault: u64, node: &str, expected: bool) -> Result<(), String> {
-        let planned = self.planned_fault(fault)?;
+        let planned = self.planned_fault(fault).map_err(error_text)?;
         let excuse = match planned.fault.damages_data() || planned.effect().excuses_crashes() {
             true => ExpectedKind::Panics,
             false => ExpectedKind::FatalErrors,
@@ -431,7 +428,7 @@ impl Deployment for LiveSystem {
             .pods
             .as_ref()
             .ok_or("the servers are not Kubernetes pods")?;
-        pods.remove(node, removal).await
+        pods.remove(node, removal).await.map_err(error_text)
     }
 
     fn check_pods_followed(&self) -> Result<(), String> {
@@ -472,7 +469,7 @@ impl Deployment for LiveSystem {
     }
 
     async fn add_member(&self, node: &str) -> Result<(), String> {
-        self.join_cluster(node).await
+        self.join_cluster(node).await.map_err(error_text)
     }
 
     async fn read_member(&self, node: &str, is_disturbed: &(dyn Fn() -> bool + Sync)) {
@@ -480,15 +477,15 @@ impl Deployment for LiveSystem {
     }
 
     async fn remove_member(&self, node: &str) -> Result<(), String> {
-        self.leave_cluster(node).await
+        self.leave_cluster(node).await.map_err(error_text)
     }
 
     async fn reported_members(&self) -> Result<Vec<String>, String> {
-        self.await_expected_members().await
+        self.await_expected_members().await.map_err(error_text)
     }
 
     async fn reconfigure(&self, fault: u64, node: &str) -> Result<(), String> {
-        let changes = &self.planned_fault(fault)?.system_params;
+        let changes = &self.planned_fault(fault).map_err(error_text)?.system_params;
         let (before, members) = (self.node_params(node), self.member_names());
         let after = before.merged(changes);
         // Starting a program that is not installed would look like a crash.
@@ -510,7 +507,9 @@ impl Deployment for LiveSystem {
             .node_definition(node, before)
             .services()
             .map_err(error_text)?;
-        self.configure_server(node, after, &previous).await
+        self.configure_server(node, after, &previous)
+            .await
+            .map_err(error_text)
     }
 
     async fn wait_ready(&self, node: &str) -> Result<String, String> {

@@ -42,10 +42,23 @@ pub struct ReplicaState {
     group: Option<String>,
 }
 
+/// Why a server's state is unknown. The causes are text, because successive answers are compared.
+#[derive(Debug, PartialEq, thiserror::Error)]
+pub enum ReadError {
+    #[error("bad-answer: {0}")]
+    Malformed(String),
+    /// The client reported this error.
+    #[error("{0}")]
+    Refused(String),
+    /// The client did not respond.
+    #[error("{0}")]
+    Unanswered(String),
+}
+
 impl ReplicaState {
     /// Parses a client's result; `None` for a server that stores no data.
-    pub fn parse(result: Value) -> Result<Option<ReplicaState>, String> {
-        serde_json::from_value(result).map_err(|error| format!("bad-answer: {error}"))
+    pub fn parse(result: Value) -> Result<Option<ReplicaState>, ReadError> {
+        serde_json::from_value(result).map_err(|error| ReadError::Malformed(error.to_string()))
     }
 
     fn differing_names<'s>(&'s self, other: &'s ReplicaState) -> impl Iterator<Item = &'s String> {
@@ -56,7 +69,7 @@ impl ReplicaState {
 
 /// A server's latest answer.
 struct Reading {
-    answer: Result<Option<ReplicaState>, String>,
+    answer: Result<Option<ReplicaState>, ReadError>,
     /// When the server first gave this answer.
     since_ns: u64,
     /// When the server was last asked.
@@ -169,7 +182,7 @@ async fn ask(
     node: &str,
     observer: &Mutex<Observer>,
     workload: usize,
-) -> Result<Option<ReplicaState>, String> {
+) -> Result<Option<ReplicaState>, ReadError> {
     let request = Request {
         thread: 0,
         node: Some(node),
@@ -184,8 +197,8 @@ async fn ask(
         .await
     {
         Ok(Response::Ok(result)) => ReplicaState::parse(result),
-        Ok(Response::Fail(error) | Response::Info(error)) => Err(error),
-        Err(error) => Err(error.to_string()),
+        Ok(Response::Fail(error) | Response::Info(error)) => Err(ReadError::Refused(error)),
+        Err(error) => Err(ReadError::Unanswered(error.to_string())),
     }
 }
 
@@ -226,7 +239,7 @@ fn to_events(readings: &Readings) -> Vec<Event> {
             event(node, value)
         }
         Ok(None) => event(node, Value::Null),
-        Err(error) => event(node, Value::Null).with_error(error),
+        Err(error) => event(node, Value::Null).with_error(error.to_string()),
     };
     readings.iter().map(to_event).collect()
 }

@@ -5,6 +5,7 @@ use std::os::unix::fs::PermissionsExt as _;
 
 use cluster::Backend;
 use report::result::FaultOutcome;
+use systems::secrets::SecretError;
 
 use super::context::RunContext;
 use super::journal::Journal;
@@ -14,18 +15,14 @@ use super::journal::Journal;
 const USER_CHANGES: &[&str] = &["setpriv", "runuser", "su", "sudo", "gosu", "chown"];
 
 /// Fetches the secrets. Until they are redacted, only this user can open the run's directory.
-pub(super) async fn fetch_secrets(run: &RunContext) -> Result<(), String> {
+pub(super) async fn fetch_secrets(run: &RunContext) -> Result<(), SecretError> {
     let systems = [&run.cell.system, &run.cell.resource];
     let mut has_secrets = run
         .cell
         .attached_pods()
         .is_some_and(|pods| pods.has_secrets());
     for system in systems {
-        has_secrets |= !system
-            .ask_secrets()
-            .await
-            .map_err(|error| error.to_string())?
-            .is_empty();
+        has_secrets |= !system.ask_secrets().await?.is_empty();
     }
     let has_other_users = run.cell.cluster.backend == Backend::Local
         && nix::unistd::geteuid().is_root()

@@ -8,6 +8,7 @@ use std::fs::Permissions;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use anyhow::bail;
 use history::clock::Clock;
 use policy::Outcome;
 use report::result::RunResult;
@@ -25,6 +26,7 @@ use super::steps;
 use super::system::{self, RunningSystem};
 use super::testbed::Testbed;
 use super::{connect, deploy, diagnose, exits, secrets, settle, workload};
+use crate::error::error_text;
 
 /// New clients count as started after this many successes, or this long after their handshake.
 const STARTED_AFTER: (u64, Duration) = (3, Duration::from_secs(5));
@@ -66,7 +68,7 @@ fn node_of(lane: usize, client: &str) -> String {
 
 impl SharedServers {
     /// Starts the cell's system, with `lanes` times its client nodes.
-    pub async fn start(spec: RunSpec, lanes: usize) -> Result<SharedServers, String> {
+    pub async fn start(spec: RunSpec, lanes: usize) -> anyhow::Result<SharedServers> {
         let permissions = std::fs::metadata(&spec.dir)
             .map(|dir| dir.permissions())
             .ok();
@@ -95,11 +97,8 @@ impl SharedServers {
         };
         journal.record_abort(abort);
         secrets::redact(&run, &mut journal, &mut [], permissions);
-        Err(journal
-            .stages
-            .into_iter()
-            .find_map(|it| it.error)
-            .unwrap_or_else(|| "it was interrupted".to_owned()))
+        let failure = journal.stages.into_iter().find_map(|it| it.error);
+        bail!(failure.unwrap_or_else(|| "it was interrupted".to_owned()))
     }
 
     pub fn version(&self) -> &str {
@@ -165,9 +164,8 @@ impl SharedServers {
             stop_clients(lane, &testbed.cluster, &run).await;
         }
         if let Err(error) = self.keep_files(&run, &testbed, has_passed) {
-            journal.notes.push(format!(
-                "cannot keep the system's files and the clients' logs: {error}"
-            ));
+            let error = error.context("cannot keep the system's files and the clients' logs");
+            journal.notes.push(error_text(error));
         }
         secrets::redact(&run, &mut journal, &mut collected.faults, None);
         let result = conclude::conclude(
@@ -267,7 +265,7 @@ impl SharedServers {
         run: &RunContext,
         testbed: &Testbed,
         has_passed: bool,
-    ) -> Result<(), Box<dyn std::error::Error>> {
+    ) -> anyhow::Result<()> {
         for node in run
             .layout
             .clients

@@ -15,6 +15,7 @@ use super::journal::{Abort, Journal, abort_in_stage};
 use super::logs::files;
 use super::{attached, deploy, secrets};
 use crate::attach::kubernetes::LivePods;
+use crate::error::error_text;
 use crate::suite::Cell;
 
 const CLUSTER_WITHIN: Duration = Duration::from_secs(30);
@@ -69,10 +70,7 @@ impl Testbed {
                         )
                         .await
                 }
-                None => match cluster::create_with(&spec, &needs).await {
-                    Ok(cluster) => Ok((cluster, None)),
-                    Err(error) => Err(error.to_string()),
-                },
+                None => Ok((cluster::create_with(&spec, &needs).await?, None)),
             }
         };
         let created = tokio::time::timeout(within, created).await;
@@ -125,7 +123,7 @@ impl Testbed {
         if let Some(pods) = self.pods
             && let Err(why) = pods.destroy().await
         {
-            journal.record_failure("destroy", why);
+            journal.record_failure("destroy", error_text(why));
         }
         if !run.keep_data {
             for name in run.layout.node_names() {

@@ -105,7 +105,7 @@ async fn run_workload(
     driver.run_until(generator, &mut cancel, stop).await;
     if result.is_ok() && journal.stopped_by.is_none() {
         tokio::select! {
-            answered = generators.wait_for_last_answers() => result = answered.map_err(StageError::Generator),
+            answered = generators.wait_for_last_answers() => result = answered,
             () = run.until_cancelled() => {}
         }
     }

@@ -40,9 +40,29 @@ impl Request {
     }
 }
 
-/// Fails with a message unless `included` grants all requests, and names nothing else. `remedy` says
+/// Why the `--include` options do not match the requests.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ConsentError {
+    #[error(
+        "nothing was written, because these need your consent:{lines}\n\
+         hint: {remedy}\nhint: or, if every recipient may read them, add {flags}"
+    )]
+    Missing {
+        /// Each request, after a line feed.
+        lines: String,
+        remedy: String,
+        flags: String,
+    },
+    #[error(
+        "--include {}: nothing of that name needs consent, and the option adds no other file: remove it",
+        .0.display()
+    )]
+    Unused(PathBuf),
+}
+
+/// Fails unless `included` grants all requests, and names nothing else. `remedy` says
 /// how to do without them.
-pub fn check(requests: &[Request], included: &[PathBuf], remedy: &str) -> Result<(), String> {
+pub fn check(requests: &[Request], included: &[PathBuf], remedy: &str) -> Result<(), ConsentError> {
     let (mut lines, mut flags) = (String::new(), BTreeSet::new());
     for request in requests {
         if !included.iter().any(|it| request.is_granted_by(it)) {
@@ -55,19 +75,17 @@ pub fn check(requests: &[Request], included: &[PathBuf], remedy: &str) -> Result
         }
     }
     if !flags.is_empty() {
-        return Err(format!(
-            "nothing was written, because these need your consent:{lines}\n\
-             hint: {remedy}\nhint: or, if every recipient may read them, add {}",
-            Vec::from_iter(flags).join(" ")
-        ));
+        return Err(ConsentError::Missing {
+            lines,
+            remedy: remedy.to_owned(),
+            flags: Vec::from_iter(flags).join(" "),
+        });
     }
     let is_unused = |path: &&PathBuf| !requests.iter().any(|it| it.is_granted_by(path));
-    included.iter().find(is_unused).map_or(Ok(()), |path| {
-        Err(format!(
-            "--include {}: nothing of that name needs consent, and the option adds no other file: remove it",
-            path.display()
-        ))
-    })
+    included
+        .iter()
+        .find(is_unused)
+        .map_or(Ok(()), |path| Err(ConsentError::Unused(path.clone())))
 }
 
 #[cfg(test)]
@@ -91,7 +109,7 @@ mod tests {
             (&["/a/tls"], "add --include '/a/tls/my key'"),
             (&["/a/tls", "/a/tls/my key", "/b"], "remove it"),
         ] {
-            let error = with(included).unwrap_err();
+            let error = with(included).unwrap_err().to_string();
             assert!(error.ends_with(end), "{error}");
         }
     }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use anyhow::{Context as _, anyhow, bail};
 use params::SpecError;
 use serde::Deserialize;
 use systems::System;
@@ -13,6 +14,7 @@ use super::raw::RawParams;
 use super::user_workloads::find_user_workload;
 use crate::check::Limits;
 use crate::check::custom::{CustomChecker, CustomCheckers, stays_inside_base_dir};
+use crate::error::error_text;
 
 /// The size limit of a checker's file. Every plan and history stores a copy.
 const FILE_BYTES_MAX: u64 = 256 << 10;
@@ -54,16 +56,13 @@ pub fn model_checker(
             return raw.resolve(Path::new(path).parent().unwrap_or(Path::new("")), limits);
         }
         // The model's files may be inherited.
-        let copy = tempfile::tempdir().map_err(|why| why.to_string())?;
-        system
-            .folder()
-            .write_to(copy.path())
-            .map_err(|why| why.to_string())?;
+        let copy = tempfile::tempdir()?;
+        system.folder().write_to(copy.path())?;
         raw.resolve(copy.path(), limits)
     };
-    resolve()
-        .map(Some)
-        .map_err(|why| system.locate_error(SpecError::at(path, source, command.span(), why)))
+    resolve().map(Some).map_err(|why| {
+        system.locate_error(SpecError::at(path, source, command.span(), error_text(why)))
+    })
 }
 
 impl Cell {
@@ -116,7 +115,7 @@ impl SuiteResolver<'_> {
             custom.insert(
                 name.clone(),
                 raw.resolve(dir, limits)
-                    .map_err(|why| self.error_at(value.span(), why))?,
+                    .map_err(|why| self.error_at(value.span(), error_text(why)))?,
             );
         }
         Ok(custom)
@@ -124,15 +123,15 @@ impl SuiteResolver<'_> {
 }
 
 impl RawChecker {
-    fn resolve(mut self, dir: &Path, limits: Limits) -> Result<CustomChecker, String> {
+    fn resolve(mut self, dir: &Path, limits: Limits) -> anyhow::Result<CustomChecker> {
         if self.command.trim().is_empty() {
-            return Err("the command is empty".to_owned());
+            bail!("the command is empty");
         }
         let timeout = self
             .timeout
             .unwrap_or_else(|| format!("{}s", limits.time.as_secs()));
-        if params::parse_duration(&timeout).map_err(|error| format!("`timeout`: {error}"))? == 0 {
-            return Err("`timeout` must be above zero".to_owned());
+        if params::parse_duration(&timeout).context("`timeout`")? == 0 {
+            bail!("`timeout` must be above zero");
         }
         if self.sources.is_none() {
             let words = shell_words::split(&self.command)
@@ -149,13 +148,13 @@ impl RawChecker {
             .chain(sources.keys())
             .find(|name| !stays_inside_base_dir(name))
         {
-            return Err(format!(
+            bail!(
                 "`{name}` is outside this file's directory: move it there, or use its absolute path in the command"
-            ));
+            );
         }
         for name in self.files {
             let text = read_source(&dir.join(&name))
-                .map_err(|why| format!("cannot store `{name}` with the results: {why}"))?;
+                .with_context(|| format!("cannot store `{name}` with the results"))?;
             sources.insert(name, text);
         }
         Ok(CustomChecker {
@@ -168,16 +167,16 @@ impl RawChecker {
     }
 }
 
-fn read_source(path: &Path) -> Result<String, String> {
+fn read_source(path: &Path) -> anyhow::Result<String> {
     const REMEDY: &str = "use its absolute path in the command";
-    let unreadable = |error| SpecError::unreadable(path, &error).message;
+    let unreadable = |error| anyhow!(SpecError::unreadable(path, &error).message);
     if path.metadata().map_err(unreadable)?.len() > FILE_BYTES_MAX {
-        return Err(format!("it exceeds {} KiB; {REMEDY}", FILE_BYTES_MAX >> 10));
+        bail!("it exceeds {} KiB; {REMEDY}", FILE_BYTES_MAX >> 10);
     }
     let text = String::from_utf8(std::fs::read(path).map_err(unreadable)?)
-        .map_err(|_| format!("it is not UTF-8 text; {REMEDY}"))?;
+        .map_err(|_| anyhow!("it is not UTF-8 text; {REMEDY}"))?;
     if text.contains("PRIVATE KEY-----") {
-        return Err("it contains a private key".to_owned());
+        bail!("it contains a private key");
     }
     Ok(text.trim_start_matches('\u{feff}').replace("\r\n", "\n"))
 }

@@ -1,5 +1,6 @@
 //! The faults that a cell can use, built in or defined by its system, and what they need.
 
+use anyhow::bail;
 use cluster::actions::Action;
 use cluster::actions::disk::Disk;
 use nemeses::{ANY_EXIT, Effect, Fault, PlannedFault, Requirement, ScriptedFault, TriggerEvent};
@@ -15,7 +16,7 @@ pub fn default_params(fault: &dyn Fault) -> Params {
 
 impl Cell {
     /// Refuses a fault that applies only to servers, or to services, if its target has others.
-    pub(super) fn check_target_kind(&self, planned: &PlannedFault) -> Result<(), String> {
+    pub(super) fn check_target_kind(&self, planned: &PlannedFault) -> anyhow::Result<()> {
         let (fault, roster) = (planned.fault, self.roster());
         let needs = |requirement| fault.requirements().contains(&requirement);
         // The holder of an observed application is a server.
@@ -27,11 +28,7 @@ impl Cell {
             // A command is not a service, so the fault would miss it.
             || (self.command.is_some() && on_clients)
         {
-            return Err(format!(
-                "`{}` cannot target `{}`",
-                fault.name(),
-                planned.target()
-            ));
+            bail!("`{}` cannot target `{}`", fault.name(), planned.target());
         }
         Ok(())
     }

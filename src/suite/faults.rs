@@ -14,6 +14,7 @@ use super::raw::{RawCell, RawFault, RawFaultNames, RawRandom};
 use super::schedule::{DerivedTimes, FRESH_SEEDS};
 use super::usage::SettingUsage;
 use super::{Cell, VAULT, fields};
+use crate::error::error_text;
 use crate::run::clients::CLIENT_SERVICE;
 use crate::run::deploy::service_names;
 
@@ -179,7 +180,7 @@ impl SuiteResolver<'_> {
         let (fault, target) = (planned.fault, planned.target());
         let needs = |requirement| fault.requirements().contains(&requirement);
         cell.check_target_kind(planned).map_err(|why| {
-            let error = self.error_at(entry.span(), why);
+            let error = self.error_at(entry.span(), error_text(why));
             error.help("target servers, such as `leader` or `n1`")
         })?;
         let system = if planned.may_target(VAULT, &cell.roster()) {

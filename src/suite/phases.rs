@@ -5,6 +5,7 @@
 mod faults;
 mod step;
 
+use anyhow::{anyhow, bail};
 use nemeses::{TriggerEvent, Until};
 use params::{Params, SpecError, parse_duration};
 use serde::Deserialize;
@@ -16,6 +17,7 @@ use super::Cell;
 use super::context::{SuiteResolver, toml_to_json};
 use super::raw::{Names, RawCell, RawParams};
 use super::workloads::split_params;
+use crate::error::error_text;
 
 /// How long a step may wait by default, in nanoseconds.
 const WITHIN_NS: u64 = 60_000_000_000;
@@ -86,7 +88,7 @@ impl SuiteResolver<'_> {
                 self.resolve_condition(&Spanned::new(entry.span(), condition), node, cell)?
             }
             (None, None, None, Some(Names(names)), None) => {
-                check_running_workloads(&names, cell).map_err(|why| error(&why))?;
+                check_running_workloads(&names, cell).map_err(|why| error(&error_text(why)))?;
                 Action::RunOnly(names)
             }
             (None, None, None, None, Some(table)) => {
@@ -207,18 +209,18 @@ fn restores_workloads(step: &Step, cell: &Cell) -> bool {
     })
 }
 
-fn check_running_workloads(names: &[String], cell: &Cell) -> Result<(), String> {
+fn check_running_workloads(names: &[String], cell: &Cell) -> anyhow::Result<()> {
     let known = cell.workload_names();
     if let Some(name) = names.iter().find(|name| !known.contains(&name.as_str())) {
-        return Err(format!(
+        bail!(
             "the cell has no workload `{name}`: add it to the cell's `workload`, which lists {}",
             known.join(", ")
-        ));
+        );
     }
     // A holder that stops renewing would look like a fault.
     let can_pause = !cell.has_resource() && !cell.function_names().is_empty();
     match can_pause || names.iter().any(|name| name == known[0]) {
         true => Ok(()),
-        false => Err(format!("`{}` cannot be paused: list it here", known[0])),
+        false => Err(anyhow!("`{}` cannot be paused: list it here", known[0])),
     }
 }

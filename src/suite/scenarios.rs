@@ -11,6 +11,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::LazyLock;
 
+use anyhow::anyhow;
 use params::SpecError;
 use serde::Deserialize;
 use systems::System;
@@ -22,6 +23,7 @@ pub use self::fault_names::scenario_of_fault;
 use super::Cell;
 use super::context::{SuiteResolver, is_valid_name};
 use super::raw::{Names, RawCell, RawFault, RawParams};
+use crate::error::error_text;
 use crate::run::observe::STATUS;
 
 const CATALOGUE: &str = include_str!("../../nemeses/scenarios.toml");
@@ -86,10 +88,10 @@ fn parse(path: &str, source: &str) -> Result<Vec<Scenario>, SpecError> {
             return Err(error(name.span(), "it has no fault"));
         }
         for fault in &scenario.faults {
-            for plain in
-                expand::alternatives(fault.get_ref()).map_err(|why| error(fault.span(), &why))?
+            for plain in expand::alternatives(fault.get_ref())
+                .map_err(|why| error(fault.span(), &error_text(why)))?
             {
-                parse_fault(&plain, 0..0).map_err(|why| error(fault.span(), &why))?;
+                parse_fault(&plain, 0..0).map_err(|why| error(fault.span(), &error_text(why)))?;
             }
         }
         let name = name.get_ref().clone();
@@ -129,15 +131,15 @@ pub fn of_system(system: &System) -> Result<Vec<Scenario>, SpecError> {
 }
 
 /// Parses a fault without alternatives. Errors in any of its values will point to `span`.
-fn parse_fault(table: &Table, span: Range<usize>) -> Result<Spanned<RawFault>, String> {
+fn parse_fault(table: &Table, span: Range<usize>) -> anyhow::Result<Spanned<RawFault>> {
     fn at<T>(span: &Range<usize>, value: Spanned<T>) -> Spanned<T> {
         Spanned::new(span.clone(), value.into_inner())
     }
     let raw: RawFault = toml::from_str(&table.to_string()).map_err(|error| {
         let message = error.message().trim();
         super::misplaced::advice(message).map_or_else(
-            || message.to_owned(),
-            |advice| format!("{message}; {advice}"),
+            || anyhow!("{message}"),
+            |advice| anyhow!("{message}; {advice}"),
         )
     })?;
     let text = |text: Option<Spanned<String>>| text.map(|it| at(&span, it));
@@ -197,7 +199,7 @@ impl SuiteResolver<'_> {
                 .map_err(|why| {
                     self.error_at(
                         span.clone(),
-                        format!("the scenario `{name}` does not apply: {why}"),
+                        format!("the scenario `{name}` does not apply: {}", error_text(why)),
                     )
                     .help("`schism docs scenarios` says what each needs")
                 })?;
@@ -208,7 +210,7 @@ impl SuiteResolver<'_> {
             .iter()
             .map(|it| parse_fault(it, span.clone()));
         let faults: Result<Vec<_>, _> = faults.collect();
-        let mut faults = faults.map_err(|why| self.error_at(span.clone(), why))?;
+        let mut faults = faults.map_err(|why| self.error_at(span.clone(), error_text(why)))?;
         faults.extend(raw.faults.take().unwrap_or_default());
         raw.faults = Some(faults);
         raw.bursts.get_or_insert(!expansion.avoids_bursts);

@@ -160,7 +160,7 @@ impl SuiteResolver<'_> {
     ) -> Result<TriggerEvent, SpecError> {
         let error = |message: String| self.error_at(written.span(), message);
         let mut on = parse_event(&self.with_milestone_as_log(written, cell)?)
-            .map_err(|why| error(why).help(EVENTS))?;
+            .map_err(|why| error(why.to_string()).help(EVENTS))?;
         if let TriggerEvent::Step(step) = &mut on {
             resolve_step(step, cell).map_err(|(why, help)| error(why).help(help))?;
         }
@@ -330,8 +330,17 @@ fn resolve_step(step: &mut StepTrigger, cell: &Cell) -> Result<(), (String, Stri
     Ok(())
 }
 
+/// Why a value is not the event of a trigger.
+#[derive(Debug, thiserror::Error)]
+enum EventError {
+    #[error("unknown event")]
+    Unknown,
+    #[error("invalid event: {0}")]
+    Invalid(serde_json::Error),
+}
+
 /// Parses the value of `on`. A table with `file`, `step`, `function` or `op` gets an error that names the wrong key.
-fn parse_event(written: &toml::Value) -> Result<TriggerEvent, String> {
+fn parse_event(written: &toml::Value) -> Result<TriggerEvent, EventError> {
     let json = toml_to_json(written);
     let event = if written.get("file").is_some() {
         serde_json::from_value(json).map(TriggerEvent::File)
@@ -342,7 +351,7 @@ fn parse_event(written: &toml::Value) -> Result<TriggerEvent, String> {
     } else if written.get("op").is_some() {
         serde_json::from_value(json).map(TriggerEvent::Op)
     } else {
-        return serde_json::from_value(json).map_err(|_| "unknown event".to_owned());
+        return serde_json::from_value(json).map_err(|_| EventError::Unknown);
     };
-    event.map_err(|error| format!("invalid event: {error}"))
+    event.map_err(EventError::Invalid)
 }

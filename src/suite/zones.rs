@@ -2,6 +2,7 @@
 
 mod table;
 
+use anyhow::{anyhow, bail};
 use params::{SpecError, format_ns};
 use serde::Deserialize;
 use systems::System;
@@ -11,6 +12,7 @@ pub use self::table::Zones;
 use super::Cell;
 use super::context::SuiteResolver;
 use super::raw::RawCell;
+use crate::error::error_text;
 
 #[derive(Deserialize)]
 struct RawTables {
@@ -27,8 +29,8 @@ impl WrittenZones {
     /// Checks that the zones fit the cell's nodes.
     pub(super) fn check(&self, cell: &Cell) -> Result<(), SpecError> {
         match (&self.place, cell.check_zones()) {
-            (Some(place), Err(message)) => Err(SpecError {
-                message,
+            (Some(place), Err(error)) => Err(SpecError {
+                message: error_text(error),
                 ..place.clone()
             }),
             _ => Ok(()),
@@ -73,23 +75,26 @@ impl SuiteResolver<'_> {
                 zones,
                 place: Some(place),
             }),
-            Err(message) => Err(SpecError { message, ..place }),
+            Err(error) => Err(SpecError {
+                message: error_text(error),
+                ..place
+            }),
         }
     }
 }
 
 impl Cell {
     /// Checks that every node of a zone exists, and that every server is in a zone.
-    pub fn check_zones(&self) -> Result<(), String> {
+    pub fn check_zones(&self) -> anyhow::Result<()> {
         let (zones, roster) = (&self.cluster.zones, self.roster());
         let mut listed = zones.nodes.values().flatten();
         if let Some(node) = listed.find(|node| !roster.names().any(|name| name == *node)) {
             let names = Vec::from_iter(roster.names()).join(", ");
-            return Err(format!("there is no node `{node}`; the nodes are {names}"));
+            bail!("there is no node `{node}`; the nodes are {names}");
         }
         let outside = (roster.servers.iter()).find(|node| zones.zone_of(node).is_none());
         match outside.filter(|_| !zones.nodes.is_empty()) {
-            Some(node) => Err(format!(
+            Some(node) => Err(anyhow!(
                 "{node} is in no zone: add it to one, or lower `nodes`"
             )),
             None => Ok(()),

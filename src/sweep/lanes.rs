@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use anyhow::Context as _;
 use report::result::RunResult;
 use systems::protocol::LockUse;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
@@ -47,8 +48,8 @@ fn handshake_of(job: &Job) -> String {
         .join(" ")
 }
 
-fn spec_in(dir: PathBuf, cell: &Cell, cancel: &watch::Receiver<bool>) -> Result<RunSpec, String> {
-    crate::run::make_dir(&dir).map_err(|error| error.to_string())?;
+fn spec_in(dir: PathBuf, cell: &Cell, cancel: &watch::Receiver<bool>) -> anyhow::Result<RunSpec> {
+    crate::run::make_dir(&dir)?;
     let events = Events::default().of_cell(&cell.id);
     Ok(RunSpec {
         cell: cell.clone(),
@@ -68,7 +69,7 @@ impl Lanes {
         (dir, name): (&Path, &str),
         count: usize,
         cancel: &watch::Receiver<bool>,
-    ) -> Result<Lanes, String> {
+    ) -> anyhow::Result<Lanes> {
         // A lane has about ten descriptors. If the limit stays too low, a run says so.
         let limit = rustix::process::getrlimit(rustix::process::Resource::Nofile);
         let current = limit
@@ -101,7 +102,7 @@ impl Lanes {
     }
 
     /// Starts jobs until one finishes; `None` if there is none.
-    pub async fn next(&mut self) -> Result<Option<(Job, RunResult)>, String> {
+    pub async fn next(&mut self) -> anyhow::Result<Option<(Job, RunResult)>> {
         while self.remaining() > 0 {
             if !self.queue.is_empty() && self.admission.admits(self.running.len()) {
                 self.launch_next()?;
@@ -109,7 +110,7 @@ impl Lanes {
             tokio::select! {
                 () = tokio::time::sleep(PACE), if !self.queue.is_empty() => {}
                 Some(joined) = self.running.join_next() => {
-                    let (lane, job, result) = joined.map_err(|error| format!("a run panicked: {error}"))?;
+                    let (lane, job, result) = joined.context("a run panicked")?;
                     self.lock_use = lane.lock_use.clone();
                     self.idle.push((lane, handshake_of(&job)));
                     return Ok(Some((job, result)));
@@ -120,7 +121,7 @@ impl Lanes {
     }
 
     /// Starts a job on clients that are running already, or else the first job on new ones.
-    fn launch_next(&mut self) -> Result<(), String> {
+    fn launch_next(&mut self) -> anyhow::Result<()> {
         let mut warm = self
             .idle
             .iter()
@@ -149,7 +150,7 @@ impl Lanes {
         lane: usize,
         job: usize,
         starting: Option<OwnedSemaphorePermit>,
-    ) -> Result<(), String> {
+    ) -> anyhow::Result<()> {
         let Some(job) = self.queue.remove(job) else {
             return Ok(());
         };

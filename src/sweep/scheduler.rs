@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::time::Duration;
 
+use anyhow::anyhow;
 use history::History;
 use policy::Exit;
 use report::result::RunResult;
@@ -18,6 +19,7 @@ use super::plan::{self, Pace};
 use super::progress::Progress;
 use super::record::{Aim, Case, CaseRun, SCHEMA, Status, Sweep};
 use super::{steps, store};
+use crate::error::error_text;
 use crate::interrupt::Interrupt;
 use crate::suite::Cell;
 use crate::{backend, output};
@@ -39,6 +41,12 @@ enum Stop {
     Harness(String),
     /// The results so far stand.
     Unfinished(String),
+}
+
+impl Stop {
+    fn harness(error: impl Into<anyhow::Error>) -> Stop {
+        Stop::Harness(error_text(error))
+    }
 }
 
 struct Scheduler<'a> {
@@ -117,8 +125,8 @@ fn quiet(variant: &str, script: &str) -> Case {
     }
 }
 
-async fn lacks_renewal(cell: &Cell) -> Result<bool, String> {
-    let exe = crate::run::own_executable().map_err(|error| error.to_string())?;
+async fn lacks_renewal(cell: &Cell) -> anyhow::Result<bool> {
+    let exe = crate::run::own_executable()?;
     let within = Duration::from_nanos(cell.times.start_within);
     let probed = backend::probe_system(
         &cell.cluster.backend,
@@ -129,7 +137,7 @@ async fn lacks_renewal(cell: &Cell) -> Result<bool, String> {
     );
     let info = probed
         .await
-        .map_err(|error| cell.system.secrets().hide(error.to_string()))?;
+        .map_err(|error| anyhow!(cell.system.secrets().hide(error.to_string())))?;
     Ok(!info.can("renew"))
 }
 
@@ -145,7 +153,7 @@ impl Scheduler<'_> {
             "sweeping {}: recording quiet conversations",
             self.sweep.system
         ));
-        self.pace.lacks_renewal = lacks_renewal(self.base).await.map_err(Stop::Harness)?;
+        self.pace.lacks_renewal = lacks_renewal(self.base).await.map_err(Stop::harness)?;
         if self.pace.lacks_renewal {
             let why = "renewals, and holds that outlast a lease: the client has no `renew`";
             self.sweep.left_out.push(why.to_owned());
@@ -192,7 +200,7 @@ impl Scheduler<'_> {
         self.pace.ttl_ns = cell.timing().ttl_ns;
         Lanes::start(&cell, (&self.dir, name), count, &self.cancel)
             .await
-            .map_err(Stop::Harness)
+            .map_err(Stop::harness)
     }
 
     async fn sweep_on(&mut self, lanes: &mut Lanes) -> Result<(), Stop> {
@@ -274,7 +282,7 @@ impl Scheduler<'_> {
             cell: self.cell_of(&quiet("", FIRST_SCRIPT))?,
             is_fresh: true,
         });
-        let Some((job, result)) = lanes.next().await.map_err(Stop::Harness)? else {
+        let Some((job, result)) = lanes.next().await.map_err(Stop::harness)? else {
             return Ok(None);
         };
         let has_grants = result
@@ -291,8 +299,7 @@ impl Scheduler<'_> {
         let is_finding = matches!(status, Status::Violated(_)) && !self.pace.is_persistent;
         let kept = self.dir.join("first-run");
         if !is_finding {
-            std::fs::rename(self.dir.join(&dir), &kept)
-                .map_err(|error| Stop::Harness(error.to_string()))?;
+            std::fs::rename(self.dir.join(&dir), &kept).map_err(Stop::harness)?;
         }
         if let Status::Undecided(why) = &status
             && !has_grants
@@ -407,7 +414,7 @@ impl Scheduler<'_> {
             lanes.queue.push_back(self.job_for(case, false)?);
         }
         let mut stop = None;
-        while let Some((job, result)) = lanes.next().await.map_err(Stop::Harness)? {
+        while let Some((job, result)) = lanes.next().await.map_err(Stop::harness)? {
             let (status, known) = (self.status_of(&job, &result), self.sweep.findings().len());
             self.progress.count(&status, lanes.remaining());
             let case = &mut self.sweep.cases[job.case];

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use anyhow::anyhow;
 use cluster::Cluster;
 use report::result::Exit;
 use serde_json::Value;
@@ -56,7 +57,7 @@ pub(super) async fn check_client(
     if cell.needs_key_prefix() && !client.supports(DELETE_PREFIX) {
         return Err((
             Exit::Usage,
-            format!(
+            anyhow!(
                 "the client of {} does not support `{DELETE_PREFIX}`, so it may overwrite existing keys; see `schism docs attach`",
                 cell.system.name()
             ),
@@ -94,7 +95,7 @@ pub(super) async fn check_access(
         } else {
             Exit::Harness
         },
-        format!(
+        anyhow!(
             "the client of {system} cannot use {}: {why}\nhint: `[secrets]` or `[kubernetes.secrets]` \
              in the attach file gives it credentials; see `schism docs attach`",
             node.name()

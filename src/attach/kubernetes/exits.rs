@@ -51,6 +51,17 @@ pub(super) fn describe(termination: &Value) -> String {
     }
 }
 
+/// Why an exit is due neither to a fault nor to the system.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Interference {
+    #[error("the kubelet stopped it: {0}")]
+    Stopped(String),
+    #[error("it exceeded its memory limit")]
+    OutOfMemory,
+    #[error("it ended with {0}, as after a signal from Kubernetes")]
+    Signalled(String),
+}
+
 /// The cause of an exit that no fault is responsible for.
 ///
 /// # Errors
@@ -60,7 +71,7 @@ pub(super) fn classify(
     container: &str,
     events: &Value,
     allowed: &[String],
-) -> Result<ExitCause, String> {
+) -> Result<ExitCause, Interference> {
     let how = describe(termination);
     let killing = items(&events["items"]).find(|event| {
         event["reason"] == "Killing"
@@ -75,12 +86,10 @@ pub(super) fn classify(
         (Some(probe), _) => Ok(ExitCause::Kubernetes(format!(
             "a restart by its {probe} probe"
         ))),
-        (_, Some(message)) => Err(format!("the kubelet stopped it: {message}")),
-        _ if termination["reason"] == "OOMKilled" => Err("it exceeded its memory limit".to_owned()),
+        (_, Some(message)) => Err(Interference::Stopped(message.to_owned())),
+        _ if termination["reason"] == "OOMKilled" => Err(Interference::OutOfMemory),
         _ if allowed.contains(&how) => Ok(ExitCause::Allowed),
-        _ if STOPPED.contains(&how.as_str()) => Err(format!(
-            "it ended with {how}, as after a signal from Kubernetes"
-        )),
+        _ if STOPPED.contains(&how.as_str()) => Err(Interference::Signalled(how)),
         _ => Ok(ExitCause::FaultOrCrash),
     }
 }

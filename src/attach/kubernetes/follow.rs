@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use anyhow::{Context as _, anyhow, bail};
 use cluster::attachment::{Attachment, UNKNOWN_EXIT};
 use cluster::clock::monotonic_ns;
 use cluster::kubectl::text;
@@ -17,6 +18,7 @@ use super::live::{LivePods, node_name};
 use super::members::container_status;
 use super::state::PodState;
 use crate::attach::service::{Service, quote};
+use crate::error::error_text;
 
 const POLL: Duration = Duration::from_millis(150);
 /// The kubelet reports an exit within a few seconds.
@@ -73,26 +75,22 @@ impl LivePods {
         cluster: &Cluster,
         system: &System,
         on_change: OnChange,
-    ) -> Result<(), String> {
+    ) -> anyhow::Result<()> {
         let members = (0..self.members.all.len()).map(async |index| {
             let node = cluster
                 .node(&node_name(index))
-                .ok_or("a server has no node")?;
+                .context("a server has no node")?;
             let mut followers = Vec::new();
             for service in self.services(node.name()) {
                 let follower =
                     Follower::attach(self, cluster, (index, node), system, service, &on_change);
-                followers.push(
-                    follower
-                        .await
-                        .map_err(|why| format!("{}: {why}", node.name()))?,
-                );
+                followers.push(follower.await.with_context(|| node.name().to_owned())?);
             }
             let (pods, node) = (Arc::clone(self), node.clone());
             self.spawn(async move {
                 let why = loop {
                     if let Err(why) = pods.follow_one_pod(index, &node, &mut followers).await {
-                        break format!("{}: {why}", node.name());
+                        break error_text(why.context(node.name().to_owned()));
                     }
                 };
                 pods.state.send_modify(|state| state.fail(why));
@@ -119,8 +117,8 @@ impl LivePods {
         index: usize,
         node: &Node,
         followers: &mut [Follower],
-    ) -> Result<(), String> {
-        let agents = self.agents.get().ok_or("it has no agent")?;
+    ) -> anyhow::Result<()> {
+        let agents = self.agents.get().context("it has no agent")?;
         let unreported =
             try_join_all(followers.iter_mut().map(Follower::follow_until_removal)).await?;
         let followers_now = &*followers;
@@ -147,9 +145,9 @@ impl LivePods {
         index: usize,
         node: &Node,
         followers: &[Follower],
-    ) -> Result<String, String> {
-        let failed = |error: cluster::Error| format!("cannot follow its pod: {error}");
-        agents.leave(node).await.map_err(failed)?;
+    ) -> anyhow::Result<String> {
+        let failed = "cannot follow its pod";
+        agents.leave(node).await.context(failed)?;
         let (at, uid) = loop {
             let scheduled = self.wait_for(|state| {
                 let uids = &state.members[index].uids;
@@ -159,7 +157,7 @@ impl LivePods {
             });
             let (at, uid, host) = scheduled.await;
             tokio::select! {
-                entered = agents.enter(node, &host, &uid) => break entered.map(|()| (at, uid)).map_err(failed)?,
+                entered = agents.enter(node, &host, &uid) => break entered.map(|()| (at, uid)).context(failed)?,
                 () = self.wait_for(|state| state.is_removed(&uid).then_some(())) => {}
             }
         };
@@ -180,10 +178,10 @@ impl LivePods {
                 .then_some(applied_ns)
                 .or(member.escaped_until_ns);
         });
-        agents.mark_present(node).await.map_err(failed)?;
+        agents.mark_present(node).await.context(failed)?;
         let error_ns = clock_difference_ns(node, &node.beside_services())
             .await
-            .map_err(failed)?;
+            .context(failed)?;
         (self.state).send_modify(|state| state.clock_error_ns = state.clock_error_ns.max(error_ns));
         Ok(uid)
     }
@@ -254,10 +252,10 @@ impl Follower {
         (self.pods).service_in(state.pod(uid), &self.name, &self.container, None)
     }
 
-    async fn move_to(&mut self, uid: &str) -> Result<(), String> {
+    async fn move_to(&mut self, uid: &str) -> anyhow::Result<()> {
         self.service = self.service_in(uid);
         (self.uid, self.run, self.is_attached) = (uid.to_owned(), 0, false);
-        self.relay_log().await.map_err(|error| error.to_string())
+        Ok(self.relay_log().await?)
     }
 
     async fn relay_log(&self) -> Result<(), cluster::Error> {
@@ -309,7 +307,7 @@ impl Follower {
 
     /// Follows the runs of the container until its pod is removed. Returns whether the last exit is
     /// still to be reported.
-    async fn follow_until_removal(&mut self) -> Result<bool, String> {
+    async fn follow_until_removal(&mut self) -> anyhow::Result<bool> {
         let has_exited = loop {
             if !self.is_running && !self.wait_for_next_run().await? {
                 break false;
@@ -329,7 +327,7 @@ impl Follower {
     }
 
     /// Waits until the container runs, or has already ended again. False if the pod is removed first.
-    async fn wait_for_next_run(&mut self) -> Result<bool, String> {
+    async fn wait_for_next_run(&mut self) -> anyhow::Result<bool> {
         loop {
             let (is_removed, has_ended, is_up) = {
                 let state = self.pods.state.borrow();
@@ -347,14 +345,14 @@ impl Follower {
             }
             let adopted = match self.node.inspect(self.service.control()).await {
                 Ok(found) if !found.uses_host_network && is_up => {
-                    return Err("its pod got a new network".to_owned());
+                    bail!("its pod got a new network");
                 }
                 // The runtime's own program and start scripts come first.
                 Ok(found) if found.main.command == self.program || is_up => self.adopt().await,
                 other => other.map(drop),
             };
             match adopted {
-                Err(error) if error.refusal().is_none() => return Err(error.to_string()),
+                Err(error) if error.refusal().is_none() => return Err(error.into()),
                 _ if self.is_running => return Ok(true),
                 _ => sleep(POLL).await,
             }
@@ -362,7 +360,7 @@ impl Follower {
     }
 
     /// Waits until the main process exits, and returns whether a fault killed it.
-    async fn wait_for_exit(&mut self) -> Result<bool, String> {
+    async fn wait_for_exit(&mut self) -> anyhow::Result<bool> {
         while let Some(event) = self.events.next().await {
             if let NodeEventKind::ServiceExit { service, exit, .. } = event.kind
                 && (event.node.as_str(), &service) == (self.node.name(), &self.name)
@@ -370,11 +368,11 @@ impl Follower {
                 return Ok(exit != UNKNOWN_EXIT);
             }
         }
-        Err("its agent is gone".to_owned())
+        Err(anyhow!("its agent is gone"))
     }
 
     /// Reports an exit with the cause that Kubernetes gives. False if that is the pod's removal.
-    async fn report_exit_unless_removed(&self) -> Result<bool, String> {
+    async fn report_exit_unless_removed(&self) -> anyhow::Result<bool> {
         let ended = self
             .pods
             .wait_for(|state| match state.is_removed(&self.uid) {
@@ -384,7 +382,7 @@ impl Follower {
                         .map(|(run, record)| Some((run, record.clone())))
                 }
             });
-        let unreported = |_| format!("{} exited, and Kubernetes reports no exit", self.name);
+        let unreported = |_| anyhow!("{} exited, and Kubernetes reports no exit", self.name);
         let Some((run, termination)) = timeout(STATUS_WITHIN, ended).await.map_err(unreported)?
         else {
             return Ok(false);
@@ -393,23 +391,24 @@ impl Follower {
             "events",
             &format!("--field-selector=involvedObject.uid={}", self.uid),
         ];
-        let events = self.pods.kubectl.get(&self.pods.namespace, &args).await?;
+        let events = self.pods.kubectl.get(&self.pods.namespace, &args).await;
+        let events = events.map_err(anyhow::Error::msg)?;
         let cause = exits::classify(&termination, &self.container, &events, &self.allowed_exits);
-        let cause = cause.map_err(|why| format!("{why}; this is not counted as a crash"))?;
+        let cause = cause.map_err(|why| anyhow!("{why}; this is not counted as a crash"))?;
         let (how, is_crash) = (
             exits::describe(&termination),
             cause == ExitCause::FaultOrCrash,
         );
         // A later exit that is excused says nothing about this one.
         if run != self.run && !is_crash {
-            return Err(format!(
+            bail!(
                 "{} exited, and Kubernetes no longer has its status",
                 self.name
-            ));
+            );
         }
         self.report(how.clone(), cause);
         match is_crash {
-            true => Err(format!("{} crashed with {how}", self.name)),
+            true => Err(anyhow!("{} crashed with {how}", self.name)),
             false => Ok(true),
         }
     }

@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use std::path::Path;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
+use anyhow::{Context as _, anyhow};
 use chrono::{DateTime, SubsecRound, Utc};
 use cluster::kubectl::{Kubectl, items, text};
 use cluster::{Node, PodAgents, TargetPod};
@@ -201,10 +202,10 @@ impl LivePods {
     }
 
     /// Deletes or evicts the current pod of a server, and returns its name.
-    pub async fn remove(&self, node: &str, removal: PodRemoval) -> Result<String, String> {
+    pub async fn remove(&self, node: &str, removal: PodRemoval) -> anyhow::Result<String> {
         let index = self
             .index_of(node)
-            .ok_or_else(|| format!("{node} is not a pod"))?;
+            .with_context(|| format!("{node} is not a pod"))?;
         let (mut uid, mut name) = Default::default();
         self.state.send_modify(|state| {
             let member = &mut state.members[index];
@@ -231,7 +232,7 @@ impl LivePods {
         };
         (self.state).send_modify(|state| state.members[index].removed_by_fault = None);
         let why = why.split_once("`: ").map_or(why.as_str(), |(_, why)| why);
-        Err(format!("Kubernetes did not remove {name}: {why}"))
+        Err(anyhow!("Kubernetes did not remove {name}: {why}"))
     }
 
     /// Passes each version of the Lease to `on_change`, with the node that holds it. Returns only
@@ -239,7 +240,7 @@ impl LivePods {
     pub async fn watch_lease(
         &self,
         lease: &str,
-        mut on_change: impl FnMut(&Value, Result<Option<String>, String>),
+        mut on_change: impl FnMut(&Value, anyhow::Result<Option<String>>),
     ) -> String {
         let path = format!(
             "/apis/coordination.k8s.io/v1/namespaces/{}/leases",
@@ -250,7 +251,7 @@ impl LivePods {
             let holder = match self.state.borrow().member_named_by(identity) {
                 _ if is_deleted || identity.is_empty() => Ok(None),
                 Some(index) => Ok(Some(node_name(index))),
-                None => Err(format!(
+                None => Err(anyhow!(
                     "its `holderIdentity`, {identity}, does not begin with the name of a tested pod"
                 )),
             };
@@ -263,9 +264,10 @@ impl LivePods {
     }
 
     /// Stops following the pods, and writes the events of each server's pods into its directory below `nodes`.
-    pub async fn stop_and_save_events(&self, nodes: &Path) -> Result<(), String> {
+    pub async fn stop_and_save_events(&self, nodes: &Path) -> anyhow::Result<()> {
         (self.tasks.lock().unwrap_or_else(PoisonError::into_inner)).abort_all();
-        let events = self.kubectl.get(&self.namespace, &["events"]).await?;
+        let events = self.kubectl.get(&self.namespace, &["events"]).await;
+        let events = events.map_err(anyhow::Error::msg)?;
         for (index, member) in self.state.borrow().members.iter().enumerate() {
             let own = items(&events["items"]).filter(|event| {
                 member
@@ -283,7 +285,7 @@ impl LivePods {
             if !text.is_empty() {
                 let written = std::fs::create_dir_all(&dir)
                     .and_then(|()| std::fs::write(dir.join(EVENTS_FILE), text));
-                written.map_err(|error| format!("{EVENTS_FILE}: {error}"))?;
+                written.context(EVENTS_FILE)?;
             }
         }
         Ok(())
@@ -309,7 +311,7 @@ impl LivePods {
     }
 
     /// Destroys what `deploy` has created.
-    pub async fn destroy(&self) -> Result<(), String> {
+    pub async fn destroy(&self) -> anyhow::Result<()> {
         let fresh = (self.fresh.lock().unwrap_or_else(PoisonError::into_inner)).take();
         match fresh {
             Some(namespace) => namespace.destroy().await,

@@ -3,10 +3,12 @@
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 
+use anyhow::{Context as _, bail};
 use cluster::kubectl::{Kubectl, items, text};
 use serde_json::Value;
 
 use super::selection::PodSelection;
+use crate::error::error_text;
 
 /// The labels that name one member of a StatefulSet, and also its replacements.
 const MEMBER_LABELS: [&str; 2] = [
@@ -33,20 +35,16 @@ pub(super) struct Members {
 }
 
 /// Why the members cannot be attached.
+#[derive(Debug, thiserror::Error)]
 pub(super) enum Unusable {
     /// They do not all exist, but may later.
+    #[error("{0}")]
     Missing(String),
     /// One exists, and is not ready.
+    #[error("{0}")]
     Unready(String),
+    #[error("{0}")]
     Refused(String),
-}
-
-impl From<Unusable> for String {
-    fn from(
-        (Unusable::Missing(why) | Unusable::Unready(why) | Unusable::Refused(why)): Unusable,
-    ) -> String {
-        why
-    }
 }
 
 pub(super) fn name_of(pod: &Value) -> &str {
@@ -145,10 +143,10 @@ impl Member {
                 container_of(pod, selection, service, services)?,
             ))
         };
-        let containers: Result<_, String> = services.iter().map(container).collect();
+        let containers: anyhow::Result<_> = services.iter().map(container).collect();
         Ok(Member {
             pod: pod.clone(),
-            containers: containers.map_err(Unusable::Refused)?,
+            containers: containers.map_err(|why| Unusable::Refused(error_text(why)))?,
             addr: addr.ok_or_else(not_ready)?,
             service_addresses: Vec::new(),
         })
@@ -161,19 +159,17 @@ fn container_of(
     selection: &PodSelection,
     service: &String,
     services: &[String],
-) -> Result<String, String> {
+) -> anyhow::Result<String> {
     if let Some(name) = selection
         .containers
         .keys()
         .find(|name| !services.contains(name))
     {
         let error = params::Error::unknown("service", name, services.iter().map(String::as_str));
-        return Err(format!("`containers`: {error}"));
+        return Err(error).context("`containers`");
     }
     if services.len() > 1 && selection.container.is_some() {
-        return Err(
-            "the system has several services: use `containers` instead of `container`".to_owned(),
-        );
+        bail!("the system has several services: use `containers` instead of `container`");
     }
     let all = Vec::from_iter(items(&pod["spec"]["containers"]).map(|one| text(&one["name"])));
     let named = selection
@@ -184,7 +180,7 @@ fn container_of(
         (None, [only]) if services.len() == 1 => Some(only),
         _ => all.iter().find(|name| **name == named.unwrap_or(service)),
     };
-    found.map(|name| (*name).to_owned()).ok_or_else(|| {
+    found.map(|name| (*name).to_owned()).with_context(|| {
         let key = match services.len() {
             1 => "container".to_owned(),
             _ => format!("containers.{service}"),

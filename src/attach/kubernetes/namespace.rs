@@ -5,6 +5,7 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
+use anyhow::{Context as _, anyhow, bail};
 use cluster::kubectl::Kubectl;
 use report::results::short_id;
 use serde_json::{Value, json};
@@ -13,6 +14,7 @@ use tokio::io::AsyncWriteExt;
 use tokio::process::{Child, Command};
 
 use super::selection::PodSelection;
+use crate::error::error_text;
 
 const QUOTED_LINES: usize = 8;
 
@@ -30,6 +32,17 @@ const CLEANUP_SCRIPT: &str = r#"failed=0 stage=nothing
     rm -f "$OVERLAY"
     exit $failed"#;
 
+/// Adds the error of a cleanup, if any, to the error that made the cleanup necessary.
+pub(super) fn with_failed_cleanup(
+    error: anyhow::Error,
+    cleanup: anyhow::Result<()>,
+) -> anyhow::Error {
+    match cleanup {
+        Ok(()) => error,
+        Err(also) => anyhow!("{}\n{}", error_text(error), error_text(also)),
+    }
+}
+
 /// Dropping it destroys the deployment without waiting.
 pub(super) struct FreshNamespace {
     pub name: String,
@@ -44,12 +57,15 @@ impl FreshNamespace {
         selection: &PodSelection,
         dir: &Path,
         nodes: usize,
-    ) -> Result<FreshNamespace, String> {
+    ) -> anyhow::Result<FreshNamespace> {
         let name = format!("{}-{}{}", selection.namespace, short_id(), short_id());
         let view = ["config", "view", "--minify", "--output=json"];
-        let config = kubectl.run(&name, &view, "").await?;
-        let failed = |error: io::Error| format!("cannot run `deploy`: {error}");
-        let overlay = write_kubeconfig_overlay(&config, &name).map_err(failed)?;
+        let config = kubectl
+            .run(&name, &view, "")
+            .await
+            .map_err(anyhow::Error::msg)?;
+        let failed = "cannot run `deploy`";
+        let overlay = write_kubeconfig_overlay(&config, &name).context(failed)?;
         let shell = |script: &str, log: &File| -> io::Result<Command> {
             #[expect(clippy::disallowed_methods, reason = "it runs on the controller")]
             let mut shell = Command::new("/bin/sh");
@@ -64,8 +80,8 @@ impl FreshNamespace {
             shell.stdout(log.try_clone()?).stderr(log.try_clone()?);
             Ok(shell)
         };
-        let log = tempfile::tempfile().map_err(failed)?;
-        let mut cleanup = shell(CLEANUP_SCRIPT, &log).map_err(failed)?;
+        let log = tempfile::tempfile().context(failed)?;
+        let mut cleanup = shell(CLEANUP_SCRIPT, &log).context(failed)?;
         cleanup.env("DESTROY", selection.destroy.as_deref().unwrap_or_default());
         let cleanup = cleanup
             .env("OVERLAY", &overlay)
@@ -73,26 +89,26 @@ impl FreshNamespace {
             .spawn();
         let mut namespace = FreshNamespace {
             name: name.clone(),
-            cleanup: cleanup.map_err(failed)?,
+            cleanup: cleanup.context(failed)?,
             log,
         };
         let deployed = async {
-            namespace.reach_stage("namespace").await.map_err(failed)?;
+            namespace.reach_stage("namespace").await.context(failed)?;
             if let Err(why) = kubectl
                 .run(&name, &["create", "namespace", &name], "")
                 .await
             {
                 if why.contains("AlreadyExists") {
-                    namespace.reach_stage("nothing").await.map_err(failed)?;
+                    namespace.reach_stage("nothing").await.context(failed)?;
                 }
-                return Err(why);
+                bail!(why);
             }
             // It starts only once the cleanup knows its process group.
             let script = format!(
                 "set -e; read -r _; exec </dev/null\n{}",
                 selection.deploy.as_deref().unwrap_or_default()
             );
-            let log = tempfile::tempfile().map_err(failed)?;
+            let log = tempfile::tempfile().context(failed)?;
             let status = async {
                 let mut deploy = shell(&script, &log)?.stdin(Stdio::piped()).spawn()?;
                 let group = deploy.id().expect("it has not been waited for");
@@ -104,11 +120,11 @@ impl FreshNamespace {
                 if status.success() {
                     namespace.reach_stage("deployed").await?;
                 }
-                Ok(status)
+                io::Result::Ok(status)
             };
-            match status.await.map_err(failed)? {
+            match status.await.context(failed)? {
                 status if status.success() => Ok(()),
-                status => Err(format!("`deploy` failed ({status}){}", last_lines(&log))),
+                status => Err(anyhow!("`deploy` failed ({status}){}", last_lines(&log))),
             }
         };
         match deployed.await {
@@ -128,11 +144,11 @@ impl FreshNamespace {
     }
 
     /// Runs `destroy`, and deletes the namespace.
-    pub async fn destroy(mut self) -> Result<(), String> {
+    pub async fn destroy(mut self) -> anyhow::Result<()> {
         // Waiting closes the script's input.
         match self.cleanup.wait().await {
             Ok(status) if status.success() => Ok(()),
-            _ => Err(format!(
+            _ => Err(anyhow!(
                 "`destroy` or the deletion of the namespace {} failed{}",
                 self.name,
                 last_lines(&self.log)

@@ -1,5 +1,6 @@
 //! The permissions that a run needs: checks them, and writes the RBAC objects that grant them.
 
+use anyhow::anyhow;
 use cluster::kubectl::Kubectl;
 use serde_json::{Value, json};
 
@@ -95,7 +96,7 @@ pub(super) async fn require(
     kubectl: &Kubectl,
     selection: &PodSelection,
     may_remove: bool,
-) -> Result<(), String> {
+) -> anyhow::Result<()> {
     let (rules, mut reviews, mut names) = (rules(selection, may_remove), Vec::new(), Vec::new());
     for (rule, verb) in rules
         .iter()
@@ -124,12 +125,13 @@ pub(super) async fn require(
         "--filename=-",
         "--output=json",
     ];
-    let output = kubectl.run(&selection.namespace, &args, &list).await?;
+    let output = kubectl.run(&selection.namespace, &args, &list).await;
+    let output = output.map_err(anyhow::Error::msg)?;
     let mut answers = serde_json::Deserializer::from_str(&output).into_iter::<Value>();
     names.retain(|_| !matches!(answers.next(), Some(Ok(it)) if it["status"]["allowed"] == true));
     match names.is_empty() {
         true => Ok(()),
-        false => Err(format!(
+        false => Err(anyhow!(
             "the context `{}` may not {}\nhint: have these objects applied, and join the group \
              `{GROUP}`:\n{}",
             selection.context,

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use anyhow::{Context as _, anyhow, bail};
 use cluster::kubectl::Kubectl;
 use serde::Deserialize;
 
@@ -49,7 +50,7 @@ fn is_name(name: &str) -> bool {
 
 impl PodSelection {
     /// Checks the table without asking the cluster.
-    pub fn validate(&self) -> Result<Kubectl, String> {
+    pub fn validate(&self) -> anyhow::Result<Kubectl> {
         let choices = [&self.stateful_set, &self.deployment, &self.selector];
         let chosen = Vec::from_iter(choices.into_iter().flatten());
         let names = [&self.namespace, &self.agent_namespace].into_iter();
@@ -59,16 +60,16 @@ impl PodSelection {
                 .flatten(),
         );
         if let Some(name) = names.find(|name| !is_name(name)) {
-            return Err(format!("`{name}` is not a Kubernetes name"));
+            bail!("`{name}` is not a Kubernetes name");
         }
         let is_key = |text: &str| {
             text.split_once('/')
                 .is_some_and(|(name, key)| is_name(name) && !key.is_empty())
         };
         if let Some((variable, _)) = self.secrets.iter().find(|(_, text)| !is_key(text)) {
-            return Err(format!(
+            bail!(
                 "`secrets.{variable}` must name a Secret and one of its keys, such as \"etcd/etcd-root-password\""
-            ));
+            );
         }
         let mut kinds = self.agents.resources.keys();
         let problem = if kinds.any(|kind| kind != "requests" && kind != "limits") {
@@ -84,11 +85,10 @@ impl PodSelection {
         } else if self.deploy.is_some() && self.namespace.len() > PREFIX_CHARS_MAX {
             "with `deploy`, each run appends an id to `namespace`: use at most 46 characters"
         } else {
-            return Kubectl::for_context(&self.context).ok_or_else(|| {
-                "`context` must name a context; the current one is never used".into()
-            });
+            return Kubectl::for_context(&self.context)
+                .context("`context` must name a context; the current one is never used");
         };
-        Err(problem.to_owned())
+        Err(anyhow!(problem))
     }
 
     /// Each variable of `secrets`, with its Secret and key.

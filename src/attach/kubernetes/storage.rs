@@ -9,6 +9,7 @@ use super::live::LivePods;
 use super::members::{container_status, name_of};
 use crate::attach::script::run_script;
 use crate::attach::service::quote;
+use crate::error::error_text;
 
 /// The kinds of volume that hold settings, and never a server's data.
 const SETTINGS: &[&str] = &["configMap", "secret", "projected", "downwardAPI", "image"];
@@ -57,8 +58,7 @@ impl LivePods {
             let spec = items(&pod["spec"]["containers"]).find(|it| it["name"] == **name);
             let spec = spec.unwrap_or(&Value::Null);
             let written = async {
-                let main = node.inspect(service.control()).await;
-                let pid = main.map_err(|error| error.to_string())?.main.pid;
+                let pid = node.inspect(service.control()).await?.main.pid;
                 let started = text(&container_status(pod, name)["state"]["running"]["startedAt"]);
                 let script = script_finding_written_file(pid, started);
                 run_script(&node.beside_services(), &script).await
@@ -68,7 +68,7 @@ impl LivePods {
             } else if spec["securityContext"]["readOnlyRootFilesystem"] == true {
                 continue;
             } else {
-                match written.await.as_deref().map(str::trim) {
+                match written.await.map_err(error_text).as_deref().map(str::trim) {
                     Ok("") => continue,
                     Ok(file) => format!("has written {file}, which is on no volume"),
                     Err(why) => format!("may have files on no volume ({why})"),

@@ -2,12 +2,13 @@
 //! servers and then, if it is a conclave client, against a real node.
 
 use std::borrow::Cow;
-use std::error::Error;
+
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::process::Stdio;
 use std::sync::Arc;
 
+use anyhow::{Context as _, anyhow, bail};
 use serde_json::json;
 use systems::child::{Child, Errors};
 use systems::client::Failure;
@@ -47,7 +48,7 @@ impl ClientCommand {
     pub(super) fn from_args(
         args: &ClientTestArgs,
         requested: &[&'static dyn Workload],
-    ) -> Result<Option<Self>, Box<dyn Error>> {
+    ) -> anyhow::Result<Option<Self>> {
         let path = Path::new(&args.system);
         let (name, _) = crate::suite::split_version_unless_dir(Path::new(""), &args.system);
         let has_command_options =
@@ -55,10 +56,10 @@ impl ClientCommand {
         if Path::new(name).is_dir() || systems::find(name).is_some() {
             return match has_command_options {
                 false => Ok(None),
-                true => Err(format!(
+                true => Err(anyhow!(
                     "`{}` is a system: further arguments, --system and --protocol-only apply only to a client command",
                     args.system
-                ).into()),
+                )),
             };
         }
         let is_executable = path
@@ -68,9 +69,8 @@ impl ClientCommand {
             return Ok(None);
         }
         if args.backend.is_some() || args.image.is_some() {
-            return Err(
+            bail!(
                 "a client command runs on this host: --backend and --image apply only to a system"
-                    .into(),
             );
         }
         let workloads = match requested {
@@ -92,7 +92,7 @@ impl ClientCommand {
         }))
     }
 
-    pub(super) async fn run_checks(&self, cell: &Cell) -> Result<Vec<CheckResult>, Box<dyn Error>> {
+    pub(super) async fn run_checks(&self, cell: &Cell) -> anyhow::Result<Vec<CheckResult>> {
         let mut checks = Vec::new();
         for &workload in &self.workloads {
             let findings = self.check_protocol(workload).await?;
@@ -123,10 +123,7 @@ impl ClientCommand {
         Ok(checks)
     }
 
-    async fn check_protocol(
-        &self,
-        workload: &dyn Workload,
-    ) -> Result<CheckResults, Box<dyn Error>> {
+    async fn check_protocol(&self, workload: &dyn Workload) -> anyhow::Result<CheckResults> {
         let refusing = MockServer::start(Behavior::Refuses)?;
         let hello = self.build_hello(workload, &refusing);
         let mut findings = Vec::new();
@@ -143,7 +140,9 @@ impl ClientCommand {
         let missing = missing_required_functions(&offer.can, workload);
         let lacks = missing.first().map(|f| format!("`can` lacks `{f}`"));
         findings.push(("handshake", lacks));
-        let checks = workload.client_checks().ok_or("it has no client checks")?;
+        let checks = workload
+            .client_checks()
+            .context("it has no client checks")?;
         let is_holder = hello.params.contains_key("holder") && offer.can.iter().any(|f| f == "put");
         let (update, allowed_without_response): (_, &[&str]) =
             match (is_holder, checks.update_prepares) {
@@ -227,7 +226,7 @@ impl ClientCommand {
         &self,
         hello: &Hello,
         garbage: &str,
-    ) -> Result<Option<String>, Box<dyn Error>> {
+    ) -> anyhow::Result<Option<String>> {
         #[expect(
             clippy::disallowed_methods,
             reason = "there are no nodes; it is killed on drop"
@@ -239,7 +238,7 @@ impl ClientCommand {
             .stderr(Stdio::null())
             .kill_on_drop(true)
             .spawn()
-            .map_err(|error| format!("cannot run `{}`: {error}", self.argv[0]))?;
+            .with_context(|| format!("cannot run `{}`", self.argv[0]))?;
         let mut input = Vec::new();
         hello.write(&mut input);
         input.extend(garbage.as_bytes());

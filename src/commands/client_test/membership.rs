@@ -32,24 +32,24 @@ impl TestCluster<'_> {
         )
         .await?;
         let mut checks = Vec::new();
-        let mut passes = |what: String, result: Result<(), String>| {
-            let has_passed = result.is_ok();
+        let mut passes = |what: String, failure: Option<String>| {
+            let has_passed = failure.is_none();
             checks.push(CheckResult {
                 workload: "membership",
                 what,
-                failure: result.err(),
+                failure,
             });
             has_passed
         };
-        let list = async || system.reported_members().await.map(drop);
+        let list = async || system.reported_members().await.err();
         if passes("`list` names every server".to_owned(), list().await)
             && passes(
                 format!("`remove` removes {member}"),
-                system.remove_member(member).await,
+                system.remove_member(member).await.err(),
             )
             && passes(
                 format!("{member} joins again"),
-                system.add_member(member).await,
+                system.add_member(member).await.err(),
             )
         {
             passes(format!("`list` names {member} again"), list().await);

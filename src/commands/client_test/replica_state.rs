@@ -1,5 +1,6 @@
 //! Checks the optional client function `replica-state`.
 
+use anyhow::bail;
 use serde_json::Value;
 use systems::protocol::REPLICA_STATE;
 use tokio::time::Instant;
@@ -7,6 +8,7 @@ use workloads::client_checks::ClientChecks;
 
 use super::session::{CheckSession, describe_response};
 use super::timeouts::{SHORT_TIMEOUT, SLACK, TIMEOUT};
+use crate::error::error_text;
 use crate::run::client_session::{Request, Response};
 use crate::run::replicas::ReplicaState;
 
@@ -18,13 +20,19 @@ impl CheckSession<'_> {
             return;
         }
         let node = self.server.as_deref().unwrap_or(first_server).to_owned();
-        let before = self.await_replica_state(&node, |_| true).await;
-        self.record_check(REPLICA_STATE, before.as_ref().err().cloned());
-        if let (Ok(Some(before)), Some(_)) = (before, checks.read_back) {
+        let (before, failure) = match self.await_replica_state(&node, |_| true).await {
+            Ok(state) => (state, None),
+            Err(error) => (None, Some(error_text(error))),
+        };
+        self.record_check(REPLICA_STATE, failure);
+        if let (Some(before), Some(_)) = (before, checks.read_back) {
             let failure = match self.send_update(checks, 96, TIMEOUT).await {
                 Ok(Response::Ok(_)) => {
                     let has_changed = |after: &ReplicaState| after.state != before.state;
-                    self.await_replica_state(&node, has_changed).await.err()
+                    self.await_replica_state(&node, has_changed)
+                        .await
+                        .err()
+                        .map(error_text)
                 }
                 other => Some(format!("the update: {}", describe_response(&other))),
             };
@@ -37,7 +45,7 @@ impl CheckSession<'_> {
         &mut self,
         node: &str,
         is_wanted: impl Fn(&ReplicaState) -> bool,
-    ) -> Result<Option<ReplicaState>, String> {
+    ) -> anyhow::Result<Option<ReplicaState>> {
         let request = Request {
             thread: 0,
             node: Some(node),
@@ -56,7 +64,7 @@ impl CheckSession<'_> {
                 other => format!("{}; expected `ok`", describe_response(&other)),
             };
             if started.elapsed() >= TIMEOUT {
-                return Err(failure);
+                bail!(failure);
             }
             tokio::time::sleep(SHORT_TIMEOUT / 10).await;
         }

@@ -6,6 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use anyhow::{anyhow, bail};
 use history::clock::Clock;
 use history::{Event, Header, HistoryBuilder, Kind, Process};
 use params::Params;
@@ -17,6 +18,7 @@ use workloads::{Driver, Setup, Step, Workload};
 use super::session::{CheckSession, describe_response};
 use super::timeouts::{SLACK, TIMEOUT};
 use crate::check::{self, Limits, custom};
+use crate::error::error_text;
 use crate::run::client_session::{CallError, Request, Response};
 use crate::run::generator_program::GeneratorProgram;
 use crate::suite::{Cell, CellWorkload, find_user_workload, model_checker};
@@ -25,13 +27,18 @@ use crate::suite::{Cell, CellWorkload, find_user_workload, model_checker};
 const OPERATIONS: usize = 200;
 const WITHIN_NS: u64 = 10_000_000_000;
 
+/// The latest successful call of a function, or else the response to its first one.
+enum LatestCall {
+    Succeeded(Invocation),
+    Failed { response: String },
+}
+
 /// The operations so far.
 struct Sample {
     history: HistoryBuilder,
     /// The function that follows each function that has `then`.
     then: &'static BTreeMap<&'static str, &'static str>,
-    /// For each function, its latest successful call, or else the response to its latest one.
-    latest: BTreeMap<&'static str, Result<Invocation, String>>,
+    latest: BTreeMap<&'static str, LatestCall>,
 }
 
 impl CheckSession<'_> {
@@ -56,15 +63,13 @@ impl CheckSession<'_> {
             latest: BTreeMap::new(),
         };
         let failure = self.run_generator(cell, &one, dir, &mut sample).await.err();
-        self.record_check("the generator", failure);
+        self.record_check("the generator", failure.map(error_text));
         for (f, latest) in &sample.latest {
-            self.record_check(
-                *f,
-                latest
-                    .as_ref()
-                    .err()
-                    .map(|it| format!("{it}; expected `ok`")),
-            );
+            let failure = match latest {
+                LatestCall::Succeeded(_) => None,
+                LatestCall::Failed { response } => Some(format!("{response}; expected `ok`")),
+            };
+            self.record_check(*f, failure);
         }
         if !self.has_failed() {
             self.check_results(cell, &one, sample.history).await;
@@ -72,7 +77,10 @@ impl CheckSession<'_> {
         let writes = sample
             .latest
             .into_values()
-            .flatten()
+            .filter_map(|latest| match latest {
+                LatestCall::Succeeded(op) => Some(op),
+                LatestCall::Failed { .. } => None,
+            })
             .filter(|op| !then.values().any(|next| *next == op.f));
         for op in writes.filter(|op| operations.functions[op.f].access != history::Access::Read) {
             let chain = std::iter::successors(then.get(op.f), |f| then.get(*f)).take(then.len());
@@ -119,7 +127,7 @@ impl CheckSession<'_> {
         one: &CellWorkload,
         dir: &Path,
         sample: &mut Sample,
-    ) -> Result<(), String> {
+    ) -> anyhow::Result<()> {
         let setup = Setup {
             servers: cell.roster().servers,
             threads: one.placement().threads(),
@@ -137,11 +145,11 @@ impl CheckSession<'_> {
             Clock::start(),
         );
         tokio::select! {
-            why = program.wait_for_failure() => Err(why),
-            () = self.drive(driver, sample, &clock) => Ok(()),
-        }?;
+            why = program.wait_for_failure() => bail!(why),
+            () = self.drive(driver, sample, &clock) => {}
+        }
         match sample.latest.is_empty() {
-            true => Err("it chose no operation".to_owned()),
+            true => Err(anyhow!("it chose no operation")),
             false => Ok(()),
         }
     }
@@ -197,9 +205,11 @@ impl CheckSession<'_> {
             });
             let is_refused = outcome == Outcome::Fail || event.value == false;
             unfinished = (sample.then.contains_key(op.f) && !is_refused).then_some(op.thread);
-            let latest = sample.latest.entry(op.f).or_insert(Err(described));
+            let latest = sample.latest.entry(op.f).or_insert(LatestCall::Failed {
+                response: described,
+            });
             if outcome == Outcome::Ok {
-                *latest = Ok(op);
+                *latest = LatestCall::Succeeded(op);
             }
         }
     }

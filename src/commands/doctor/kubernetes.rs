@@ -13,6 +13,7 @@ use crate::attach::kubernetes::PodTraits;
 use crate::attach::{self, FoundPods, ON_PODS, run_script};
 use crate::commands::adhoc::suite_for_cluster;
 use crate::commands::{CommandResult, harness_error, spec_error};
+use crate::error::error_text;
 use crate::output;
 
 /// A table that belongs to a process, as the link faults need one.
@@ -49,8 +50,8 @@ pub(super) async fn report(file: &Path, as_json: bool) -> CommandResult {
     let (cluster, _) = created.map_err(harness_error)?;
     let node = &cluster.nodes()[0];
     let (nft, netem) = (
-        run_script(node, NFT_CHECK).await.err(),
-        check_netem(node).await.err(),
+        run_script(node, NFT_CHECK).await.err().map(error_text),
+        check_netem(node).await.err().map(error_text),
     );
     cluster.destroy().await.map_err(harness_error)?;
     let is_inspected = inspected.is_some();

@@ -16,6 +16,7 @@ use crate::cli::{CellArgs, ExploreArgs};
 use crate::commands::adhoc::{parse_setting, suite_for_cluster, suite_for_run, system_key};
 use crate::commands::prepare::{HINT, SuiteSelection, assign_and_check_backends};
 use crate::commands::{harness_error, parse_params, spec_error, usage_error};
+use crate::error::error_text;
 use crate::explore::set_aside::check_documented;
 use crate::explore::space::{CHECKER_PARAMS, Space, WorkloadChoice, set_param};
 use crate::preflight::clients::{
@@ -212,9 +213,10 @@ pub(super) fn choose_scenarios(
     for scenario in &own {
         space.check_scenario(scenario).map_err(|why| {
             usage_error(format_args!(
-                "system.toml of {}, scenario `{}`: {why}",
+                "system.toml of {}, scenario `{}`: {}",
                 space.base.system.name(),
-                scenario.name
+                scenario.name,
+                error_text(why)
             ))
         })?;
     }
@@ -429,7 +431,7 @@ fn pin_params(
 
 /// Sets the faults of the space, and returns why some are left out.
 async fn choose_faults(args: &ExploreArgs, space: &mut Space) -> Result<Vec<String>, Exit> {
-    let possible = possible_faults(space).map_err(usage_error)?;
+    let possible = possible_faults(space).map_err(|error| usage_error(error_text(error)))?;
     let find = |names: &[String]| -> Result<Vec<&'static str>, Exit> {
         let names = names
             .iter()
@@ -481,7 +483,7 @@ async fn choose_faults(args: &ExploreArgs, space: &mut Space) -> Result<Vec<Stri
 }
 
 /// The faults that some trial can draw, each with the cell of such a trial.
-fn possible_faults(space: &Space) -> Result<Vec<(&'static dyn Fault, Cell)>, String> {
+fn possible_faults(space: &Space) -> anyhow::Result<Vec<(&'static dyn Fault, Cell)>> {
     let mut possible: Vec<(&'static dyn Fault, Cell)> = Vec::new();
     let mut errors = Vec::new();
     for cell in space.plain_cells() {

@@ -6,6 +6,7 @@ use std::io;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
+use anyhow::Context as _;
 use systems::System;
 use systems::software::IN_IMAGES;
 
@@ -20,12 +21,12 @@ pub(super) struct Contents {
 }
 
 impl Contents {
-    pub fn of(system: &System) -> Result<Contents, String> {
+    pub fn of(system: &System) -> anyhow::Result<Contents> {
         let (usage, mut installations) = (Usage::of(system), BTreeMap::new());
         for installation in system.installations() {
             let dir = installation.dir();
-            let selection = Selection::of(&dir, &usage)
-                .map_err(|error| format!("{}: {error}", dir.display()))?;
+            let selection =
+                Selection::of(&dir, &usage).with_context(|| dir.display().to_string())?;
             installations.insert(installation.key, selection);
         }
         Ok(Contents {
@@ -49,7 +50,7 @@ impl Contents {
             .collect()
     }
 
-    pub fn check_consent(&self, included: &[PathBuf]) -> Result<(), String> {
+    pub fn check_consent(&self, included: &[PathBuf]) -> Result<(), consent::ConsentError> {
         let requests = Vec::from_iter(
             self.installations
                 .iter()

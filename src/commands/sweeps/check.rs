@@ -16,6 +16,7 @@ use super::plan::{Plan, system_copy};
 use crate::batch::cores;
 use crate::check::custom::Permission;
 use crate::commands::recheck::{Problem, read_and_recheck};
+use crate::error::error_text;
 use crate::output;
 use crate::sweep::record::{Case, CaseRun, Status, Sweep};
 use crate::sweep::table::describe_case;
@@ -106,7 +107,7 @@ async fn check_run(
         }
         _ => read_and_recheck(&dir, permission).await?,
     };
-    let plan = Plan::read(&dir, &stored).map_err(mismatch)?;
+    let plan = Plan::read(&dir, &stored).map_err(|error| mismatch(error_text(error)))?;
     if !plan.is_of(case, sweep) {
         return Err(mismatch(format_args!(
             "its plan is not that of its case ({})",
@@ -141,25 +142,42 @@ async fn check_run(
     Ok((plan.system, plan.system_params))
 }
 
-fn compare_status(recorded: &Status, stored: &RunResult, now: &RunResult) -> Result<(), String> {
+/// How the status in a sweep's record differs from that of its run.
+#[derive(Debug, thiserror::Error)]
+enum StatusMismatch {
+    #[error("it is recorded as {recorded}, but {origin} {found}")]
+    Label {
+        recorded: String,
+        origin: &'static str,
+        found: String,
+    },
+    #[error("its summary differs from that of its result")]
+    Summary,
+}
+
+fn compare_status(
+    recorded: &Status,
+    stored: &RunResult,
+    now: &RunResult,
+) -> Result<(), StatusMismatch> {
     // Of several violations, this selects the recorded one.
     let others = |fingerprint: &str| (fingerprint != recorded.label()).then(String::new);
     let [stored, now] = [stored, now].map(|it| Status::of(it, others));
-    for (status, source) in [(&now, "rechecking gives"), (&stored, "its result says")] {
+    for (status, origin) in [(&now, "rechecking gives"), (&stored, "its result says")] {
         if status.label() != recorded.label()
             || std::mem::discriminant(status) != std::mem::discriminant(recorded)
         {
-            return Err(format!(
-                "it is recorded as {}, but {source} {}",
-                recorded.label(),
-                status.label()
-            ));
+            return Err(StatusMismatch::Label {
+                recorded: recorded.label().to_owned(),
+                origin,
+                found: status.label().to_owned(),
+            });
         }
     }
     // A later release may word the recomputed summary differently.
     match (recorded, stored) {
         (Status::Violated(a), Status::Violated(b)) if a.summary != b.summary => {
-            Err("its summary differs from that of its result".to_owned())
+            Err(StatusMismatch::Summary)
         }
         _ => Ok(()),
     }

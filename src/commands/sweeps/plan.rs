@@ -3,6 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use anyhow::{Context as _, anyhow, bail};
 use cluster::actions::step::{Direction, StepTrigger};
 use params::Params;
 use report::result::RunResult;
@@ -41,20 +42,19 @@ struct Fault {
 
 impl Plan {
     /// Reads the plan of the run in `dir`, unless it was changed.
-    pub fn read(dir: &Path, result: &RunResult) -> Result<Plan, String> {
+    pub fn read(dir: &Path, result: &RunResult) -> anyhow::Result<Plan> {
         #[derive(Deserialize)]
         struct Suite {
             cell: (Plan,),
         }
-        let text =
-            fs::read_to_string(dir.join(PLAN)).map_err(|error| format!("{PLAN}: {error}"))?;
+        let text = fs::read_to_string(dir.join(PLAN)).context(PLAN)?;
         if result.digests.get(PLAN) != Some(&digest_of(text.as_bytes())) {
-            return Err("its plan does not match the recorded digest".to_owned());
+            bail!("its plan does not match the recorded digest");
         }
         let suite = toml::from_str::<Suite>(&text);
         suite
             .map(|it| it.cell.0)
-            .map_err(|error| format!("its plan is not that of a case: {}", error.message()))
+            .map_err(|error| anyhow!("its plan is not that of a case: {}", error.message()))
     }
 
     pub fn is_of(&self, case: &Case, sweep: &Sweep) -> bool {

@@ -53,7 +53,7 @@ pub(super) fn draw_workload_params(
     choice: &WorkloadChoice,
     nodes: usize,
     always: &[String],
-) -> Result<Table, String> {
+) -> anyhow::Result<Table> {
     let (mut table, tunable) = (choice.fixed.clone(), choice.declaration().tunable);
     table.insert("nodes".to_owned(), (nodes as i64).into());
     let percent = dice.pick(CHANGED_PERCENT).copied().unwrap_or(0);
@@ -81,7 +81,7 @@ fn keep_derived_clients_if_more(
     space: &Space,
     choice: &WorkloadChoice,
     table: &mut Table,
-) -> Result<(), String> {
+) -> anyhow::Result<()> {
     let mut derived = table.clone();
     if let Some(Value::Table(params)) = derived.get_mut(WORKLOAD_PARAMS) {
         let is_pinned = |name: &str| has_param(&choice.fixed, WORKLOAD_PARAMS, name);

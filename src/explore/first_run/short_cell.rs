@@ -33,7 +33,7 @@ pub(super) fn short_cell(
     space: &Space,
     chosen: &WorkloadChoice,
     faults: &[Table],
-) -> Result<Cell, String> {
+) -> anyhow::Result<Cell> {
     let mut choice = WorkloadChoice {
         workload: chosen.workload,
         fixed: chosen.fixed.clone(),

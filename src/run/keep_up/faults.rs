@@ -2,6 +2,7 @@
 
 use std::sync::{Arc, Mutex, PoisonError};
 
+use anyhow::ensure;
 use nemeses::{Nemesis, PlannedFault, Requirement};
 use tokio::task::JoinSet;
 
@@ -13,6 +14,17 @@ use crate::up::control::{Reply, Request, Status};
 
 /// Resolves the text of a fault for the cluster.
 pub type FaultResolver = Box<dyn Fn(&str) -> Result<PlannedFault, params::SpecError>>;
+
+/// Why a request is refused. The requesting command prints the message as it is.
+#[derive(Debug, thiserror::Error)]
+enum RequestError {
+    #[error("{}", suite::render(.0, false))]
+    Invalid(Box<params::SpecError>),
+    #[error("error: the nodes were not prepared for `{0}`: start the cluster with `--allow {0}`")]
+    NotPrepared(&'static str),
+    #[error("error: there is no fault {0}: `schism status` lists them")]
+    NoSuchFault(u64),
+}
 
 pub(super) struct FaultControl<'a> {
     shared: &'a SharedState<'a>,
@@ -53,7 +65,7 @@ impl<'a> FaultControl<'a> {
         };
         let faults = match outcomes {
             Ok(outcomes) => outcomes.into_iter().map(to_report_outcome).collect(),
-            Err(why) => return Reply::Refused(why),
+            Err(why) => return Reply::Refused(why.to_string()),
         };
         if matches!(request, Request::Fault(_)) {
             return Reply::Faults {
@@ -75,8 +87,8 @@ impl<'a> FaultControl<'a> {
         }
     }
 
-    async fn inject(&self, text: &str) -> Result<Vec<nemeses::FaultOutcome>, String> {
-        let planned = (self.resolve)(text).map_err(|error| suite::render(&error, false))?;
+    async fn inject(&self, text: &str) -> Result<Vec<nemeses::FaultOutcome>, RequestError> {
+        let planned = (self.resolve)(text).map_err(|error| RequestError::Invalid(error.into()))?;
         self.check_prepared(&planned)?;
         let (nemesis, id) = (self.nemesis.clone(), self.nemesis.add(&planned));
         self.shared.system.add_to_plan(planned.clone());
@@ -91,7 +103,7 @@ impl<'a> FaultControl<'a> {
     }
 
     /// Refuses a fault that needs something that only a starting cluster can get.
-    fn check_prepared(&self, planned: &PlannedFault) -> Result<(), String> {
+    fn check_prepared(&self, planned: &PlannedFault) -> Result<(), RequestError> {
         let (fault, prepared) = (planned.fault, &self.prepared);
         let is_allowed =
             (prepared.nemesis.faults.iter()).any(|other| other.fault.name() == fault.name());
@@ -103,19 +115,14 @@ impl<'a> FaultControl<'a> {
             || in_containers && matches!(planned.effect(), nemeses::Effect::ClockMoved { .. });
         match is_allowed || !needs_preparation {
             true => Ok(()),
-            false => Err(format!(
-                "error: the nodes were not prepared for `{0}`: start the cluster with `--allow {0}`",
-                fault.name()
-            )),
+            false => Err(RequestError::NotPrepared(fault.name())),
         }
     }
 
-    async fn heal(&self, mut ids: Vec<u64>) -> Result<Vec<nemeses::FaultOutcome>, String> {
+    async fn heal(&self, mut ids: Vec<u64>) -> Result<Vec<nemeses::FaultOutcome>, RequestError> {
         let all = self.nemesis.outcomes();
         if let Some(id) = ids.iter().find(|&&id| all.iter().all(|it| it.id != id)) {
-            return Err(format!(
-                "error: there is no fault {id}: `schism status` lists them"
-            ));
+            return Err(RequestError::NoSuchFault(*id));
         }
         if ids.is_empty() {
             ids.extend(all.iter().filter(|it| !it.healed).map(|it| it.id));
@@ -125,11 +132,12 @@ impl<'a> FaultControl<'a> {
     }
 
     /// Heals everything, and describes what remains.
-    pub async fn finish(&self) -> Result<(), String> {
+    pub async fn finish(&self) -> anyhow::Result<()> {
         let ids = self.nemesis.outcomes().into_iter().map(|it| it.id);
         futures_util::future::join_all(ids.map(|id| self.nemesis.end(id))).await;
         let unhealed = self.nemesis.heal_all().await.into_iter();
         let unhealed = Vec::from_iter(unhealed.map(|it| format!("{}: {}", it.what, it.reason)));
-        unhealed.is_empty().then_some(()).ok_or(unhealed.join("; "))
+        ensure!(unhealed.is_empty(), unhealed.join("; "));
+        Ok(())
     }
 }

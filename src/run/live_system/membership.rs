@@ -6,13 +6,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use anyhow::{Context as _, anyhow, bail};
 use nemeses::Deployment;
 use params::Params;
 use systems::System;
 use systems::hooks::{Hook, Membership};
 use tokio::time::Instant;
 
-use super::{LiveSystem, error_text};
+use super::LiveSystem;
+use crate::error::error_text;
 use crate::preflight::actions::prepare_node;
 use crate::run::clients::HELLO_WITHIN;
 use crate::run::deploy;
@@ -21,7 +23,7 @@ use crate::run::logs::expected::ExpectedKind;
 const RETRY_AFTER: Duration = Duration::from_millis(300);
 
 impl LiveSystem {
-    pub(super) async fn join_cluster(&self, name: &str) -> Result<(), String> {
+    pub(super) async fn join_cluster(&self, name: &str) -> anyhow::Result<()> {
         // The node is still a member after a failed removal.
         if self.member_names().iter().any(|member| member == name) {
             return Ok(());
@@ -33,7 +35,7 @@ impl LiveSystem {
             self.cell
                 .system
                 .data_dir()
-                .ok_or("the system declares no `data`")?
+                .context("the system declares no `data`")?
         ));
         self.run_script(
             name,
@@ -59,10 +61,7 @@ impl LiveSystem {
         .await?;
         self.set_node_removed(name, false).await?;
         for service in self.service_names(name) {
-            self.supervisor()
-                .restart(name, &service)
-                .await
-                .map_err(error_text)?;
+            self.supervisor().restart(name, &service).await?;
         }
         let observers = self.state().observers.clone();
         if let Some(first) = observers
@@ -74,19 +73,18 @@ impl LiveSystem {
                 .lock()
                 .await
                 .start_on_spare_node(node.clone(), HELLO_WITHIN);
-            self.start_observing(name, Arc::new(starting.await.map_err(error_text)?.into()))
+            self.start_observing(name, Arc::new(starting.await?.into()))
                 .await;
         }
-        self.wait_ready(name).await?;
+        self.wait_ready(name).await.map_err(anyhow::Error::msg)?;
         let actions = self.cell.needed_actions().into_iter();
         for action in actions.filter_map(|(_, action)| action.at_readiness()) {
-            let prepared = prepare_node(node, &action, self.cell.system.data_dir()).await;
-            prepared.map_err(error_text)?;
+            prepare_node(node, &action, self.cell.system.data_dir()).await?;
         }
         Ok(())
     }
 
-    pub(super) async fn leave_cluster(&self, name: &str) -> Result<(), String> {
+    pub(super) async fn leave_cluster(&self, name: &str) -> anyhow::Result<()> {
         let remove = &self.membership_hooks()?.remove;
         self.set_node_removed(name, true).await?;
         let removed = self.change_membership("remove", remove, name, |members| {
@@ -103,7 +101,7 @@ impl LiveSystem {
                     .refusal()
                     .is_none_or(|refusal| refusal.kind != cluster::RefusalKind::NoSuchService)
             {
-                return Err(error_text(error));
+                return Err(error.into());
             }
         }
         Ok(())
@@ -116,7 +114,7 @@ impl LiveSystem {
         hook: &Hook,
         node: &str,
         is_done: impl Fn(Vec<String>) -> bool + Copy,
-    ) -> Result<(), String> {
+    ) -> anyhow::Result<()> {
         self.retry_on_members(node, |via| async move {
             if is_done(self.list_members(&via).await?) {
                 return Ok(());
@@ -124,7 +122,7 @@ impl LiveSystem {
             self.run_hook(name, hook, &via, Some(node)).await?;
             match self.list_members(&via).await.map(is_done) {
                 Ok(true) => Ok(()),
-                Ok(false) => Err(format!(
+                Ok(false) => Err(anyhow!(
                     "`{name}` succeeded for {node}, but `list` does not show the change"
                 )),
                 // The enlarged cluster may have no quorum until the new member starts.
@@ -136,13 +134,13 @@ impl LiveSystem {
     }
 
     /// Waits until the `list` hook reports the expected members, and returns them.
-    pub(super) async fn await_expected_members(&self) -> Result<Vec<String>, String> {
+    pub(super) async fn await_expected_members(&self) -> anyhow::Result<Vec<String>> {
         let expected = self.member_names();
         let expected = &expected;
         self.retry_on_members("", |via| async move {
             match self.list_members(&via).await? {
                 listed if listed == *expected => Ok(listed),
-                listed => Err(format!(
+                listed => Err(anyhow!(
                     "`list` reports [{}], not [{}]",
                     listed.join(", "),
                     expected.join(", ")
@@ -152,12 +150,11 @@ impl LiveSystem {
         .await
     }
 
-    fn membership_hooks(&self) -> Result<&Membership, String> {
-        Ok(self
-            .cell
+    fn membership_hooks(&self) -> anyhow::Result<&Membership> {
+        self.cell
             .system
             .membership()
-            .ok_or("the system has no membership hooks")?)
+            .context("the system has no membership hooks")
     }
 
     pub(super) fn member_names(&self) -> Vec<String> {
@@ -173,7 +170,7 @@ impl LiveSystem {
 
     /// Marks a server as removed or not. A removed server may exit with a fatal error, but must not
     /// crash.
-    async fn set_node_removed(&self, node: &str, removed: bool) -> Result<(), String> {
+    async fn set_node_removed(&self, node: &str, removed: bool) -> anyhow::Result<()> {
         self.exits.set_node_removed(node, removed);
         self.expected_errors
             .set_expected_errors(
@@ -182,17 +179,17 @@ impl LiveSystem {
                 None,
                 removed.then_some(ExpectedKind::FatalErrors),
             )
-            .await
-            .map_err(error_text)
+            .await?;
+        Ok(())
     }
 
     /// Runs `attempt` on each member other than `except` in turn, until it succeeds or the hook
     /// timeout passes.
-    async fn retry_on_members<T, F: Future<Output = Result<T, String>>>(
+    async fn retry_on_members<T, F: Future<Output = anyhow::Result<T>>>(
         &self,
         except: &str,
         attempt: impl Fn(String) -> F,
-    ) -> Result<T, String> {
+    ) -> anyhow::Result<T> {
         let timeout = self.membership_hooks()?.timeout;
         let deadline = Instant::now() + timeout;
         let mut members = self.member_names();
@@ -201,12 +198,12 @@ impl LiveSystem {
             match attempt(via).await {
                 Ok(done) => return Ok(done),
                 Err(error) if Instant::now() >= deadline => {
-                    return Err(format!("{error} (tried for {timeout:?})"));
+                    bail!("{} (tried for {timeout:?})", error_text(error));
                 }
                 Err(_) => tokio::time::sleep(RETRY_AFTER).await,
             }
         }
-        Err("no other member is left".to_owned())
+        Err(anyhow!("no other member is left"))
     }
 
     async fn run_hook(
@@ -215,16 +212,16 @@ impl LiveSystem {
         hook: &Hook,
         via: &str,
         member: Option<&str>,
-    ) -> Result<String, String> {
+    ) -> anyhow::Result<String> {
         let member = member.map(|member| deploy::server_template_vars(&self.nodes[member]));
         let script = self.render_hook(hook, via, member.as_ref(), &Params::default())?;
         self.run_script(via, script, self.membership_hooks()?.timeout)
             .await
-            .map_err(|error| format!("`{name}`: {error}"))
+            .with_context(|| format!("`{name}`"))
     }
 
     /// The sorted names of the nodes that `list` mentions by name or address.
-    async fn list_members(&self, via: &str) -> Result<Vec<String>, String> {
+    async fn list_members(&self, via: &str) -> anyhow::Result<Vec<String>> {
         let printed = self
             .run_hook("list", &self.membership_hooks()?.list, via, None)
             .await?;
@@ -239,7 +236,7 @@ impl LiveSystem {
         });
         servers.sort();
         match servers.is_empty() {
-            true => Err(format!("`list` on {via} printed no node's name or address")),
+            true => Err(anyhow!("`list` on {via} printed no node's name or address")),
             false => Ok(servers),
         }
     }

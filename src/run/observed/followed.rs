@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use anyhow::bail;
 use bytes::Bytes;
 use cluster::Node;
 use systems::lines::LINE_BYTES_MAX;
@@ -44,7 +45,7 @@ impl FollowedFile {
     }
 
     /// The next complete lines; `None` when the run is over and all have been read.
-    pub async fn next(&mut self) -> Result<Option<Bytes>, String> {
+    pub async fn next(&mut self) -> anyhow::Result<Option<Bytes>> {
         while !self.is_finished {
             let (is_stopped, asked_ns) = (*self.stop.borrow(), self.log.now_ns());
             if is_stopped {
@@ -65,15 +66,14 @@ impl FollowedFile {
         Ok(None)
     }
 
-    async fn read_new_bytes(&self) -> Result<(u64, Bytes), String> {
-        let read = self.node.follow(&self.path).await;
-        let (generation, bytes) = read.map_err(|error| error.to_string())?;
+    async fn read_new_bytes(&self) -> anyhow::Result<(u64, Bytes)> {
+        let (generation, bytes) = self.node.follow(&self.path).await?;
         self.log.state().has_input |= !bytes.is_empty();
         Ok((generation, bytes))
     }
 
     /// Buffers the next bytes of a generation, and returns the lines that they complete.
-    fn take_complete_lines(&mut self, generation: u64, bytes: &[u8]) -> Result<Vec<u8>, String> {
+    fn take_complete_lines(&mut self, generation: u64, bytes: &[u8]) -> anyhow::Result<Vec<u8>> {
         let mut lines = Vec::new();
         if generation > self.latest_generation && !bytes.is_empty() {
             self.latest_generation = generation;
@@ -91,9 +91,7 @@ impl FollowedFile {
         partial.extend(&bytes[end..]);
         if partial.len() > LINE_BYTES_MAX {
             let (path, limit) = (&self.path, LINE_BYTES_MAX >> 20);
-            return Err(format!(
-                "{path} has a line of more than {limit} MiB: end each event with a line feed"
-            ));
+            bail!("{path} has a line of more than {limit} MiB: end each event with a line feed");
         }
         Ok(lines)
     }
@@ -110,7 +108,7 @@ impl FollowedFile {
     }
 
     /// Reads what was written before the run ended. The application may still be writing.
-    async fn read_remaining(&mut self) -> Result<Bytes, String> {
+    async fn read_remaining(&mut self) -> anyhow::Result<Bytes> {
         let mut lines = Vec::new();
         loop {
             let (generation, bytes) = self.read_new_bytes().await?;

@@ -6,6 +6,7 @@ use history::Kind;
 use serde_json::json;
 
 use super::line::{Function, GrantEvidence, Operation};
+use crate::run::error::StageError;
 
 fn is_grant(op: &Operation) -> bool {
     op.f == Function::Acquire && op.kind == Kind::Ok
@@ -52,7 +53,7 @@ pub(super) fn mark_writes_without_grant(operations: &mut [Operation], from_start
 
 /// Numbers the grants if no operation has a token, and gives other operations the token and TTL of
 /// their node's latest grant for the same key, or else for its only lock.
-pub(super) fn inherit_tokens_and_ttls(operations: &mut [Operation]) -> Result<(), String> {
+pub(super) fn inherit_tokens_and_ttls(operations: &mut [Operation]) -> Result<(), StageError> {
     // Generated numbers cannot be compared with the application's tokens.
     let has_tokens = operations.iter().any(|op| op.token.is_some());
     let mut order: Vec<&mut Operation> = operations.iter_mut().collect();
@@ -85,11 +86,11 @@ pub(super) fn inherit_tokens_and_ttls(operations: &mut [Operation]) -> Result<()
             op.token.get_or_insert(0);
         }
         if is_write(op) && op.token.is_none() && op.grant != GrantEvidence::Never {
-            result = Err(format!(
+            result = Err(StageError::Events(format!(
                 "`[events]` reported a write by {} without a token: the source \
                  must add `token` or report the `acquire` of the key {}",
                 op.by, op.key
-            ));
+            )));
         }
     }
     result

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use anyhow::{Context as _, anyhow, bail};
 use chrono::DateTime;
 use cluster::Node;
 use history::Kind;
@@ -13,6 +14,7 @@ use super::line::{DEFAULT_LOCK, Function, GrantEvidence, Operation};
 use super::log::ObservedLog;
 use super::source::wall_clock_offset_ns;
 use crate::attach::kubernetes::LivePods;
+use crate::error::error_text;
 
 /// client-go compares renewal times in whole seconds, so a standby may miss the last second's renewals.
 const RENEWAL_SLACK_MS: u64 = 1000;
@@ -25,22 +27,23 @@ pub(super) async fn report(
     log: ObservedLog,
     mut stop: watch::Receiver<bool>,
 ) {
-    let fail = |why: String| log.record_error(format!("the Lease {name}: {why}"));
+    let fail =
+        |why: anyhow::Error| log.record_error(format!("the Lease {name}: {}", error_text(why)));
     let mut lease = Lease::default();
     for node in servers {
         match wall_clock_offset_ns(&node, &log).await {
             Ok(zero_ns) => drop(lease.zero_ns.insert(node.name().to_owned(), zero_ns)),
-            Err(error) => return fail(error.to_string()),
+            Err(error) => return fail(error.into()),
         }
     }
-    let on_change = |spec: &Value, holder: Result<Option<String>, String>| {
+    let on_change = |spec: &Value, holder: anyhow::Result<Option<String>>| {
         let operations = holder.and_then(|holder| lease.change(spec, holder, log.now_ns()));
         let added =
             operations.and_then(|all| all.into_iter().try_for_each(|op| log.add_operation(op)));
         added.unwrap_or_else(fail);
     };
     tokio::select! {
-        why = pods.watch_lease(&name, on_change) => fail(why),
+        why = pods.watch_lease(&name, on_change) => fail(anyhow!(why)),
         _ = stop.wait_for(|&is_stopped| is_stopped) => {}
     }
 }
@@ -64,12 +67,12 @@ impl Lease {
         spec: &Value,
         node: Option<String>,
         now_ns: i64,
-    ) -> Result<Vec<Operation>, String> {
+    ) -> anyhow::Result<Vec<Operation>> {
         let now = spec["leaseTransitions"].as_u64();
         if let (Some(before), Some(now)) = (std::mem::replace(&mut self.transitions, now), now)
             && now > before + 1
         {
-            return Err("it changed hands twice while it could not be watched".to_owned());
+            bail!("it changed hands twice while it could not be watched");
         }
         let operation = |f, by: &str, begin_ns: i64, ttl_ms| Operation {
             f,
@@ -97,9 +100,9 @@ impl Lease {
             });
             return Ok(Vec::from_iter(released));
         };
-        let begin_ns = time_ns("renewTime", &node).ok_or("it has no `renewTime`")?;
+        let begin_ns = time_ns("renewTime", &node).context("it has no `renewTime`")?;
         let seconds = spec["leaseDurationSeconds"].as_u64();
-        let ttl_ms = 1000 * seconds.ok_or("it has no `leaseDurationSeconds`")?;
+        let ttl_ms = 1000 * seconds.context("it has no `leaseDurationSeconds`")?;
         let identity = &spec["holderIdentity"];
         let renewal = operation(
             Function::Renew,

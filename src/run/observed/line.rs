@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use anyhow::{Context as _, anyhow, bail};
 use history::Kind;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
@@ -102,11 +103,11 @@ pub(super) const DEFAULT_LOCK: &str = "L0";
 const FUTURE_NS_MAX: i64 = 1_000_000_000;
 
 /// Strips a byte order mark, and the NUL bytes that a writer leaves in a truncated file.
-pub(super) fn strip_bom_and_nuls(text: &[u8]) -> Result<&[u8], String> {
+pub(super) fn strip_bom_and_nuls(text: &[u8]) -> anyhow::Result<&[u8]> {
     let text = &text[text.iter().take_while(|&&byte| byte == 0).count()..];
     match text {
         [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [_, 0, _, 0, ..] => {
-            Err("it is UTF-16: write UTF-8, or convert it in `run`".to_owned())
+            Err(anyhow!("it is UTF-16: write UTF-8, or convert it in `run`"))
         }
         _ => Ok(text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(text)),
     }
@@ -138,13 +139,13 @@ pub(super) fn parse(
     text: &[u8],
     origin: &SourceContext,
     now_ns: i64,
-) -> Result<Option<Operation>, String> {
+) -> anyhow::Result<Option<Operation>> {
     if matches!(text.trim_ascii(), b"" | b"{}") {
         return Ok(None);
     }
     let mut line: Line = serde_json::from_slice(text).map_err(|error| {
         let error = error.to_string().replace("at line 1 ", "at ");
-        format!("{error}; if the line is not an event, match it with `ignore` in `[events]`")
+        anyhow!("{error}; if the line is not an event, match it with `ignore` in `[events]`")
     })?;
     line.reject_misspelled_fields()?;
     line.key = line.key.take().map(normalize_key);
@@ -160,9 +161,8 @@ pub(super) fn parse(
             Some(&line.value[field]).filter(|inner| line.f != Function::Run && !inner.is_null());
         let parse = |value: &Value| {
             let number = parse_integer(value).and_then(|number| u64::try_from(number).ok());
-            number.ok_or(format!(
-                "`{field}` must be a non-negative integer, found {value}"
-            ))
+            number
+                .with_context(|| format!("`{field}` must be a non-negative integer, found {value}"))
         };
         outer.as_ref().or(inner).map(parse).transpose()
     };
@@ -213,13 +213,13 @@ pub(super) fn parse(
             grant: GrantEvidence::Reported,
         }));
     };
-    Err(problem.to_owned())
+    Err(anyhow!(problem))
 }
 
 impl Line {
     /// Rejects an unknown field that looks like a misspelling of a missing one, because its value
     /// would be ignored.
-    fn reject_misspelled_fields(&self) -> Result<(), String> {
+    fn reject_misspelled_fields(&self) -> anyhow::Result<()> {
         let fields = [
             ("by", self.by.is_some()),
             ("type", self.r#type.is_some()),
@@ -240,9 +240,9 @@ impl Line {
                 .iter()
                 .find(|(field, is_set)| !is_set && resembles(field))
             {
-                return Err(format!(
+                bail!(
                     "unknown field `{other}`: write `{field}`, or rename it if it means something else"
-                ));
+                );
             }
         }
         Ok(())
@@ -252,12 +252,12 @@ impl Line {
         &self,
         origin: &SourceContext,
         now_ns: i64,
-    ) -> Result<Option<(i64, i64)>, String> {
+    ) -> anyhow::Result<Option<(i64, i64)>> {
         let (begin, end) = match (&self.time, &self.begin, &self.end) {
             (None, None, None) => return Ok(None),
             (Some(time), None, None) => (time, time),
             (_, Some(begin), Some(end)) => (begin, end),
-            _ => return Err("give either `time`, or both `begin` and `end`".to_owned()),
+            _ => bail!("give either `time`, or both `begin` and `end`"),
         };
         let convert = |time: &Value| {
             let during_run = origin.earliest_ns..=now_ns + FUTURE_NS_MAX;
@@ -265,11 +265,11 @@ impl Line {
                 .into_iter()
                 .map(|ns| ns.saturating_sub(origin.zero_ns))
                 .find(|ns| during_run.contains(ns))
-                .ok_or(format!("{time} lies outside the run: check its time zone"))
+                .with_context(|| format!("{time} lies outside the run: check its time zone"))
         };
         let (begin_ns, end_ns) = (convert(begin)?, convert(end)?);
         if end_ns < begin_ns {
-            return Err("`end` is before `begin`".to_owned());
+            bail!("`end` is before `begin`");
         }
         // A timestamp in whole seconds may have been truncated. The line order of a single source settles ties.
         let is_coarse = origin.has_peers && (end_ns + origin.zero_ns) % 1_000_000_000 == 0;
@@ -284,7 +284,7 @@ impl Line {
 pub(super) mod tests {
     use super::*;
 
-    pub fn parse_line(text: &str, has_peers: bool) -> Result<Option<Operation>, String> {
+    pub fn parse_line(text: &str, has_peers: bool) -> anyhow::Result<Option<Operation>> {
         let origin = SourceContext {
             node: "n1".to_owned(),
             has_peers,
@@ -326,7 +326,7 @@ pub(super) mod tests {
             (r#"{"f":"put","begin":102,"end":101}"#, false, "before"),
             (r#"{"f":"put","begin":102}"#, false, "either"),
         ] {
-            let error = parse_line(line, has_peers).unwrap_err();
+            let error = crate::error::error_text(parse_line(line, has_peers).unwrap_err());
             assert!(error.contains(message), "{line}: {error}");
         }
     }
@@ -345,8 +345,8 @@ pub(super) mod tests {
             );
         }
         assert_eq!(
-            strip_bom_and_nuls("\0\0\u{feff}{}".as_bytes()),
-            Ok(&b"{}"[..])
+            strip_bom_and_nuls("\0\0\u{feff}{}".as_bytes()).unwrap(),
+            b"{}"
         );
         assert!(strip_bom_and_nuls(b"\xff\xfe{\0}\0").is_err());
     }

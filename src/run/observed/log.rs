@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use anyhow::anyhow;
 use history::Kind;
 use history::clock::Clock;
 use nemeses::TriggerEvent;
@@ -152,7 +153,7 @@ impl ObservedLog {
         tokio::time::sleep_until(at.into()).await;
     }
 
-    pub(super) fn add_operation(&self, op: Operation) -> Result<(), String> {
+    pub(super) fn add_operation(&self, op: Operation) -> anyhow::Result<()> {
         let mut state = self.state();
         state.validate_operation(&op)?;
         if op.kind == Kind::Ok {
@@ -172,18 +173,18 @@ impl LogState {
         self.operations.get(self.claim?)
     }
 
-    fn validate_operation(&self, op: &Operation) -> Result<(), String> {
+    fn validate_operation(&self, op: &Operation) -> anyhow::Result<()> {
         let is_grant = op.f == Function::Acquire && op.kind == Kind::Ok;
         if !self.nodes.contains(&op.by) {
-            Err(format!("`by` must be one of {}", self.nodes.join(", ")))
+            Err(anyhow!("`by` must be one of {}", self.nodes.join(", ")))
         } else if self
             .operations
             .first()
             .is_some_and(|first| first.is_timed != op.is_timed)
         {
-            Err("either all events have times, or none".to_owned())
+            Err(anyhow!("either all events have times, or none"))
         } else if is_grant && self.has_tokens == Some(op.token.is_none()) {
-            Err("either all grants have a `token`, or none".to_owned())
+            Err(anyhow!("either all grants have a `token`, or none"))
         } else {
             Ok(())
         }

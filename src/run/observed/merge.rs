@@ -85,7 +85,7 @@ pub fn merge_observed(
         std::fs::rename(partial, &path)
     };
     write().map_err(failed)?;
-    inherited.map_err(StageError::Events)
+    inherited
 }
 
 /// Describes a node by the services that may hold the lock.
@@ -253,7 +253,7 @@ mod tests {
     use super::super::line::tests::parse_line;
     use super::*;
 
-    fn parse_events(lines: &str, from_start: bool) -> Result<Vec<Event>, String> {
+    fn parse_events(lines: &str, from_start: bool) -> Result<Vec<Event>, StageError> {
         let mut operations: Vec<_> = lines
             .lines()
             .filter_map(|line| parse_line(line, false).unwrap())
@@ -267,7 +267,7 @@ mod tests {
         ))
     }
 
-    fn ok_event_summaries(lines: &str) -> Result<Vec<String>, String> {
+    fn ok_event_summaries(lines: &str) -> Result<Vec<String>, StageError> {
         let events = parse_events(lines, true)?;
         let ok = events.iter().filter(|event| event.kind == Kind::Ok);
         let summary = |event: &Event| {
@@ -334,6 +334,7 @@ mod tests {
         assert!(
             ok_event_summaries(r#"{"f":"put"}"#)
                 .unwrap_err()
+                .to_string()
                 .contains("without a token")
         );
         assert_eq!(

@@ -2,6 +2,7 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use anyhow::{Context as _, anyhow, bail};
 use cluster::{Node, Pipe, ServiceSpec};
 use regex::bytes::RegexSet;
 use systems::hooks::EventSource;
@@ -13,6 +14,7 @@ use tokio::time::sleep;
 use super::followed::FollowedFile;
 use super::line::{self, SourceContext};
 use super::log::{ObservedLog, POLL};
+use crate::error::error_text;
 use crate::run::deploy::{self, EVENTS, NodeDefinition};
 use crate::run::error::StageError;
 use crate::run::exits::Exits;
@@ -92,13 +94,15 @@ impl EventReader {
         };
         if let Err(error) = result {
             let log = deploy::log_tail(&self.node, EVENTS).await;
-            self.parser
-                .log
-                .record_error(format!("`[events]` on {}: {error}{log}", self.node.name()));
+            self.parser.log.record_error(format!(
+                "`[events]` on {}: {}{log}",
+                self.node.name(),
+                error_text(error)
+            ));
         }
     }
 
-    async fn read_file(&mut self, mut file: FollowedFile) -> Result<(), String> {
+    async fn read_file(&mut self, mut file: FollowedFile) -> anyhow::Result<()> {
         while let Some(lines) = file.next().await? {
             self.parser.feed(&lines)?;
         }
@@ -110,14 +114,10 @@ impl EventReader {
         command: &ServiceSpec,
         file: Option<FollowedFile>,
         stop: &watch::Receiver<bool>,
-    ) -> Result<(), String> {
+    ) -> anyhow::Result<()> {
         let Pipe {
             stdin, mut stdout, ..
-        } = self
-            .node
-            .spawn(command)
-            .await
-            .map_err(|error| error.to_string())?;
+        } = self.node.spawn(command).await?;
         let (has_input, is_fed) = (file.is_some(), AtomicBool::new(false));
         let feed = async {
             if let Some(mut file) = file {
@@ -143,7 +143,7 @@ impl EventReader {
                 match self.exits.exit_status(self.node.name(), EVENTS) {
                     Some(how) if was_fed && how == "exit status 0" => return Ok(()),
                     Some(how) => {
-                        return Err(format!("`run` ended ({how}), so events may be missing"));
+                        bail!("`run` ended ({how}), so events may be missing");
                     }
                     None => sleep(POLL).await,
                 }
@@ -184,7 +184,7 @@ struct EventParser {
 
 impl EventParser {
     /// Adds the complete lines to the log, up to the first malformed one.
-    fn feed(&mut self, bytes: &[u8]) -> Result<(), String> {
+    fn feed(&mut self, bytes: &[u8]) -> anyhow::Result<()> {
         let mut result = Ok(());
         let bytes = normalize_newlines(bytes, &mut self.ends_with_return);
         self.lines.take(&bytes, |text| {
@@ -192,7 +192,7 @@ impl EventParser {
                 return;
             }
             self.count += 1;
-            result = text.map_err(|error| error.to_string()).and_then(|text| {
+            result = text.map_err(anyhow::Error::new).and_then(|text| {
                 let text = line::strip_bom_and_nuls(text)?;
                 if self.ignore.is_match(text) {
                     return Ok(());
@@ -204,13 +204,13 @@ impl EventParser {
                         let text = self
                             .secrets
                             .hide(String::from_utf8_lossy(text).into_owned());
-                        format!("{error}\n  {text:.QUOTED_CHARS$}")
+                        anyhow!("{}\n  {text:.QUOTED_CHARS$}", error_text(error))
                     })
             });
         });
-        result.map_err(|error| {
+        result.with_context(|| {
             format!(
-                "line {} is malformed (see `schism docs applications`): {error}",
+                "line {} is malformed (see `schism docs applications`)",
                 self.count
             )
         })

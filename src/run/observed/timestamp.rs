@@ -2,6 +2,7 @@
 
 use std::sync::LazyLock;
 
+use anyhow::{anyhow, bail};
 use chrono::{DateTime, NaiveDateTime};
 use regex::Regex;
 use serde_json::Value;
@@ -15,7 +16,7 @@ static DATE: LazyLock<Regex> = LazyLock::new(|| {
 
 /// The times that a value may mean, in nanoseconds since 1970. A number may count seconds,
 /// milliseconds, microseconds or nanoseconds; at most one of those falls into a run.
-pub(super) fn candidate_times_ns(time: &Value, zone: Option<TimeZone>) -> Result<Vec<i64>, String> {
+pub(super) fn candidate_times_ns(time: &Value, zone: Option<TimeZone>) -> anyhow::Result<Vec<i64>> {
     let text = time.as_str().map(str::trim);
     if let Some(number) = time.as_f64().or_else(|| text?.parse().ok()) {
         let micros = [1e6, 1e3, 1.0, 1e-3].map(|factor| (number * factor).round() as i64);
@@ -25,7 +26,7 @@ pub(super) fn candidate_times_ns(time: &Value, zone: Option<TimeZone>) -> Result
             .collect());
     }
     let malformed = || {
-        format!(
+        anyhow!(
             "{time} is neither a time such as \"2026-01-01T00:00:00.250Z\" nor a number since 1970"
         )
     };
@@ -53,9 +54,7 @@ pub(super) fn candidate_times_ns(time: &Value, zone: Option<TimeZone>) -> Result
             zone.instants(&local.parse::<NaiveDateTime>().map_err(|_| malformed())?)
         }
         (None, None) => {
-            return Err(format!(
-                "{time} has no time zone: set `time-zone` in `[events]`"
-            ));
+            bail!("{time} has no time zone: set `time-zone` in `[events]`");
         }
     };
     Ok(instants

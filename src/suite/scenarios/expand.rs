@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use anyhow::{Context as _, anyhow, bail};
 use dispatcher::state::{ANY_MILESTONE_PATTERN, milestone_pattern};
 use nemeses::Fault;
 use params::exact_ns;
@@ -58,14 +59,14 @@ pub struct Expansion {
 }
 
 /// Every combination of the alternatives in a table, with the first of each list first.
-pub(super) fn alternatives(table: &Table) -> Result<Vec<Table>, String> {
+pub(super) fn alternatives(table: &Table) -> anyhow::Result<Vec<Table>> {
     let mut all = vec![Table::new()];
     for (key, value) in table {
         let values = value
             .as_array()
             .map_or(std::slice::from_ref(value), Vec::as_slice);
         if !(1..=ALTERNATIVES_MAX).contains(&(values.len() * all.len())) {
-            return Err(format!("`{key}` has no alternatives, or too many"));
+            bail!("`{key}` has no alternatives, or too many");
         }
         let with_each = |table: &Table| {
             Vec::from_iter(values.iter().map(|value| {
@@ -147,7 +148,7 @@ impl Expansion {
         scenario: &Scenario,
         cell: &Cell,
         choices: &mut Choices<'_>,
-    ) -> Result<(), String> {
+    ) -> anyhow::Result<()> {
         let start = match self.count {
             0 => ScaledDuration::fixed(WARM_UP_NS),
             _ => self.end.plus(constant(PAUSE)),
@@ -164,7 +165,7 @@ impl Expansion {
         scenario: &Scenario,
         cell: &Cell,
         choices: &mut Choices<'_>,
-    ) -> Result<(), String> {
+    ) -> anyhow::Result<()> {
         self.add_at(ScaledDuration::fixed(WARM_UP_NS), scenario, cell, choices)
     }
 
@@ -174,7 +175,7 @@ impl Expansion {
         scenario: &Scenario,
         cell: &Cell,
         choices: &mut Choices<'_>,
-    ) -> Result<(), String> {
+    ) -> anyhow::Result<()> {
         scenario.check_needs(cell)?;
         let picked = scenario
             .faults
@@ -240,7 +241,7 @@ impl Expansion {
         scenario: &Scenario,
         cell: &Cell,
         choices: &mut Choices<'_>,
-    ) -> Result<(), String> {
+    ) -> anyhow::Result<()> {
         let given = choices
             .pick(alternatives(&scenario.workload_params)?)
             .unwrap_or_default();
@@ -348,16 +349,16 @@ impl Scenario {
         self.needs == Some(Need::Leases) || targets.any(|it| it == "clients")
     }
 
-    fn check_needs(&self, cell: &Cell) -> Result<(), String> {
+    fn check_needs(&self, cell: &Cell) -> anyhow::Result<()> {
         match self.needs {
             _ if cell.cluster.nodes < self.servers => {
-                Err(format!("it needs {} servers", self.servers))
+                Err(anyhow!("it needs {} servers", self.servers))
             }
             Some(Need::Leases) if cell.timing().ttl_ns.is_none() && !cell.is_observed() => {
-                Err("it needs a workload with leases".to_owned())
+                Err(anyhow!("it needs a workload with leases"))
             }
             Some(Need::Reads) if !cell.workload_declaration().reads_servers => {
-                Err("it needs a workload that reads during the faults".to_owned())
+                Err(anyhow!("it needs a workload that reads during the faults"))
             }
             _ => Ok(()),
         }
@@ -373,7 +374,7 @@ impl Choices<'_> {
     }
 
     /// One of a fault's alternatives that applies to the cell.
-    fn pick_fault(&mut self, fault: &Table, cell: &Cell) -> Result<Table, String> {
+    fn pick_fault(&mut self, fault: &Table, cell: &Cell) -> anyhow::Result<Table> {
         let (mut usable, mut reason) = (Vec::new(), None);
         for mut fault in alternatives(fault)? {
             let params = fault.get_mut("params").and_then(Value::as_table_mut);
@@ -389,23 +390,24 @@ impl Choices<'_> {
                 Err(why) => reason = reason.or(Some(why)),
             }
         }
-        self.pick(usable).ok_or(reason.unwrap_or_default())
+        let picked = self.pick(usable);
+        picked.ok_or_else(|| reason.unwrap_or_else(|| anyhow!("it has no fault")))
     }
 
-    fn check_fault(&self, written: &Table, cell: &Cell) -> Result<(), String> {
+    fn check_fault(&self, written: &Table, cell: &Cell) -> anyhow::Result<()> {
         let text = |key: &str| written.get(key).and_then(Value::as_str).map(str::to_owned);
         let name = text("fault").unwrap_or_default();
         let fault = cell
             .find_fault(&name)
-            .ok_or(format!("there is no fault `{name}`"))?;
+            .with_context(|| format!("there is no fault `{name}`"))?;
         if self
             .faults
             .is_some_and(|all| all.iter().all(|it| it.name() != fault.name()))
         {
-            return Err(format!("the search has no `{name}`"));
+            bail!("the search has no `{name}`");
         }
         if let Some((why, _)) = unmet_requirement(fault, &cell.system) {
-            return Err(why);
+            bail!(why);
         }
         let params = written
             .get("params")
@@ -417,28 +419,26 @@ impl Choices<'_> {
             lasts: None,
             params: params.unwrap_or_default(),
         };
-        let planned = cell
-            .plan_fault(fault, raw)
-            .map_err(|error| error.to_string())?;
+        let planned = cell.plan_fault(fault, raw)?;
         cell.check_target_kind(&planned)?;
         let (roster, mut times) = (cell.roster(), ["at", "delay", "for", "every"].into_iter());
         if planned.needs_leader(&roster) && !self.has_leader {
-            Err("the system reports no leader".to_owned())
+            Err(anyhow!("the system reports no leader"))
         } else if cell.has_idle_links(&planned) {
-            Err("the servers send each other nothing".to_owned())
+            Err(anyhow!("the servers send each other nothing"))
         } else if planned.needs_holder(&roster) && !cell.has_holders() {
-            Err("it needs a workload with leases".to_owned())
+            Err(anyhow!("it needs a workload with leases"))
         } else if cell.timing().ttl_ns.is_none()
             && times.any(|key| duration(written, key).is_some_and(ScaledDuration::needs_lease))
         {
-            Err("it needs the length of a lease".to_owned())
+            Err(anyhow!("it needs the length of a lease"))
         } else {
             Ok(())
         }
     }
 
     /// Checks that the events which start and end a fault can occur, and resolves the milestone `any`.
-    fn fit_events(&self, fault: &mut Table, cell: &Cell) -> Result<(), String> {
+    fn fit_events(&self, fault: &mut Table, cell: &Cell) -> anyhow::Result<()> {
         let milestones = cell.system.milestones();
         let has_assertions = cell.system.has_assertions();
         for (_, event) in fault
@@ -449,7 +449,7 @@ impl Choices<'_> {
                 .get_mut("function")
                 .filter(|it| it.as_str() == Some(ANY))
             {
-                *function = self.function.ok_or("it needs the functions of a Go program, which only the profile of a search finds")?.into();
+                *function = self.function.context("it needs the functions of a Go program, which only the profile of a search finds")?.into();
             }
             let has_disk_layer = !self.lacks_disk_layer && cell.system.data_dir().is_some();
             let (lacks, what) = match event.get(MILESTONE).and_then(Value::as_str) {
@@ -473,7 +473,7 @@ impl Choices<'_> {
                 ),
             };
             if lacks {
-                return Err(format!("it needs {what}"));
+                bail!("it needs {what}");
             }
             if event.get(MILESTONE).and_then(Value::as_str) == Some(ANY) {
                 let chosen = milestones

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use anyhow::{Context as _, bail};
 use params::parse_duration;
 use toml::{Table, Value};
 
@@ -23,36 +24,34 @@ pub struct Zones {
 }
 
 impl Zones {
-    pub(super) fn parse(written: &Table) -> Result<Zones, String> {
+    pub(super) fn parse(written: &Table) -> anyhow::Result<Zones> {
         let mut zones = Zones {
             written: written.clone(),
             ..Zones::default()
         };
         for (name, nodes) in written.iter().filter(|(name, _)| *name != LATENCY) {
             if !is_valid_name(name) {
-                return Err("a zone name may contain only letters, digits, - and _".to_owned());
+                bail!("a zone name may contain only letters, digits, - and _");
             }
             let nodes: Vec<String> = nodes.clone().try_into().unwrap_or_default();
             if nodes.is_empty() {
-                return Err(format!(
-                    "`{name}` must list nodes, such as [\"n1\", \"n2\"]"
-                ));
+                bail!("`{name}` must list nodes, such as [\"n1\", \"n2\"]");
             }
             for node in nodes {
                 if let Some(other) = zones.zone_of(&node) {
-                    return Err(format!("{node} is already in the zone `{other}`"));
+                    bail!("{node} is already in the zone `{other}`");
                 }
                 zones.nodes.entry(name.clone()).or_default().push(node);
             }
         }
         if zones.nodes.len() < 2 && !written.is_empty() {
-            return Err("expected at least two zones".to_owned());
+            bail!("expected at least two zones");
         }
         zones.parse_latencies(written.get(LATENCY))?;
         Ok(zones)
     }
 
-    fn parse_latencies(&mut self, written: Option<&Value>) -> Result<(), String> {
+    fn parse_latencies(&mut self, written: Option<&Value>) -> anyhow::Result<()> {
         let names = || self.nodes.keys();
         let pairs = names().flat_map(|a| names().map(move |b| (a, b)));
         let pairs = Vec::from_iter(pairs.filter(|(a, b)| a != b));
@@ -64,16 +63,15 @@ impl Zones {
         for (key, value) in entries {
             let ns = value.as_str().and_then(|text| parse_duration(text).ok());
             let ns = ns.filter(|&ns| ns <= LATENCY_MAX_NS);
-            let ns = ns.ok_or(format!("`latency`: expected 0ms to 500ms, found {value}"))?;
+            let ns =
+                ns.with_context(|| format!("`latency`: expected 0ms to 500ms, found {value}"))?;
             let selects = |(a, b): &&(&String, &String)| {
                 key.is_none_or(|key| [format!("{a}-{b}"), format!("{b}-{a}")].contains(key))
             };
             let selected = Vec::from_iter(pairs.iter().filter(selects));
             if let (Some(key), []) = (key, &selected[..]) {
                 let (a, b) = pairs[0];
-                return Err(format!(
-                    "`latency`: `{key}` is not a pair of zones, such as `{a}-{b}`"
-                ));
+                bail!("`latency`: `{key}` is not a pair of zones, such as `{a}-{b}`");
             }
             for &(a, b) in selected {
                 self.latencies_ns.insert((a.clone(), b.clone()), ns);
