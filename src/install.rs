@@ -21,7 +21,7 @@ use systems::System;
 use systems::software::patches::{Patch, SUFFIX, VARIABLE};
 use systems::software::{DIGESTS, ENVIRONMENT, Installation, Source};
 
-use crate::output;
+use crate::{cleanup, output};
 use digests::{Digests, sha256};
 pub use error::InstallError;
 use error::io_error_at;
@@ -54,8 +54,7 @@ pub fn install(system: &System, installation: &Installation) -> Result<(), Vec<I
             &workspace.dir.join("build"),
             &source.go,
         ));
-        // The next attempt removes what remains.
-        let _ = fs::remove_dir_all(&workspace.dir);
+        cleanup::remove_dir(&workspace.dir).unwrap_or_else(output::warning);
     }
     Err(errors)
 }

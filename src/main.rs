@@ -11,6 +11,7 @@ mod backend;
 mod batch;
 mod bench;
 mod check;
+mod cleanup;
 mod cli;
 mod commands;
 mod completion;

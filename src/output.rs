@@ -45,7 +45,16 @@ fn escape_workflow_commands(text: &str) -> Cow<'_, str> {
 
 fn write_to_stdout(text: impl Display) {
     let mut out = anstream::stdout().lock();
-    let printed = write!(out, "{text}").and_then(|()| out.flush());
+    report_stdout_error(write!(out, "{text}").and_then(|()| out.flush()));
+}
+
+/// Copies the output of another program to standard output, unchanged.
+pub fn print_bytes(bytes: &[u8]) {
+    let mut out = std::io::stdout().lock();
+    report_stdout_error(out.write_all(bytes).and_then(|()| out.flush()));
+}
+
+fn report_stdout_error(printed: std::io::Result<()>) {
     match printed {
         Err(error) if error.kind() != ErrorKind::BrokenPipe => {
             self::error(format_args!("standard output: {error}"));
@@ -57,6 +66,11 @@ fn write_to_stdout(text: impl Display) {
 /// Prints an error to standard error. Control characters are escaped, because it may quote a file.
 pub fn error(text: impl Display) {
     eprintln(printable(&format!("error: {text}")));
+}
+
+/// Prints a warning to standard error. Control characters are escaped, as in an error.
+pub fn warning(text: impl Display) {
+    eprintln(printable(&format!("warning: {text}")));
 }
 
 /// Prints a line for the user to standard error, which keeps standard output for data.

@@ -516,6 +516,7 @@ impl TestCluster<'_> {
             Ok(exit) => Some(format!("exited with {exit:?}; expected exit status 0")),
             Err(_) => {
                 if let Some(client) = self.cluster.node(&self.layout.clients[0]) {
+                    // A client that survives this ends with the cluster.
                     let _ = client.stop(CLIENT_SERVICE).await;
                 }
                 Some("still running after the end of input".to_owned())

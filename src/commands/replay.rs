@@ -116,8 +116,8 @@ fn inspect(replay: &Replay<'_>, at: &str, args: &ReplayArgs) -> Result<u8, Exact
     output::eprintln(format_args!(
         "stopped at {seconds:.6}s; the history up to there is identical"
     ));
-    // The reader of a pipe may have gone.
-    let _ = std::io::stdout().write_all(&found.stdout);
+    output::print_bytes(&found.stdout);
+    // A failure to write to standard error cannot be reported.
     let _ = std::io::stderr().write_all(&found.stderr);
     Ok(found.code)
 }

@@ -11,6 +11,7 @@ use super::prepare::{SuiteSelection, run_suite};
 use super::usage_error;
 use super::violating_plan::ViolatingPlan;
 use crate::batch::{self, Options};
+use crate::cleanup;
 use crate::cli::ShrinkArgs;
 use crate::events::{Events, SuiteOutcome};
 use crate::interrupt::Interrupt;
@@ -170,7 +171,7 @@ impl TrialRunner {
         let violation_ns = ended.and_then(|ended| self.reproduced_violation_ns(&ended));
         let violation_ns = violation_ns.map(|after| after.unwrap_or(cell.times.time_limit));
         // Trial runs take as much disk space as any other.
-        let _ = std::fs::remove_dir_all(&self.dir);
+        cleanup::remove_dir(&self.dir).unwrap_or_else(output::warning);
         violation_ns
     }
 

@@ -77,6 +77,7 @@ pub fn pass(time_ns: u64, before_stop: impl FnOnce()) {
 
 /// Changes the kernel's random numbers, and preempts other threads at random, as a busy host would.
 fn branch(seed: u64) {
+    // The same call succeeded when the guest started.
     let _ = device::seed_kernel(seed);
     std::thread::spawn(move || {
         let mut dice = Seed::new(seed).dice("branch");

@@ -10,6 +10,7 @@ use cluster::vm::{EMULATOR, MKE2FS, find_program};
 
 use super::error::{ExactError, error_at};
 use crate::backend::KERNEL;
+use crate::{cleanup, output};
 
 const ON_DEBIAN: &str =
     "make the run on Debian, for example in a container; its bundle then replays with QEMU alone";
@@ -140,6 +141,7 @@ impl Workshop {
                 .create(true)
                 .open(dir.with_extension("lock"))?;
             lock.lock()?;
+            // If a leftover remains, creating the directory fails.
             let _ = fs::remove_dir_all(&dir);
             fs::create_dir(&dir).map(|()| lock)
         };
@@ -150,8 +152,7 @@ impl Workshop {
 
 impl Drop for Workshop {
     fn drop(&mut self) {
-        // The next user removes what remains.
-        let _ = fs::remove_dir_all(&self.dir);
+        cleanup::remove_dir(&self.dir).unwrap_or_else(output::warning);
     }
 }
 

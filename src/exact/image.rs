@@ -108,7 +108,7 @@ impl Image {
     /// Moves a directory of the [`Workshop`] into the cache.
     pub fn add_to_cache(new: &Path, id: String) -> Result<Image, ExactError> {
         let dir = cache_dir("images")?.join(&id);
-        // An earlier copy is incomplete.
+        // An earlier copy is incomplete. If it remains, the rename fails.
         let _ = fs::remove_dir_all(&dir);
         fs::rename(new, &dir).map_err(error_at(&dir))?;
         Ok(Image { id, dir })

@@ -13,6 +13,7 @@ use std::os::unix::net::UnixStream;
 use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::process::{Child, Command};
+use std::sync::Once;
 use std::time::Duration;
 
 use cluster::vm::{EMULATOR, die_with_parent};
@@ -31,6 +32,7 @@ use super::mailbox::{
     self, Branch, DATA_AT, EXIT_CODE, Inspection, LOG, NEVER, RUN_DIR, Word, phase,
 };
 use super::snapshot::{self, Snapshot};
+use crate::output;
 
 const POLL: Duration = Duration::from_millis(25);
 const CONSOLE_BYTES_MAX: u64 = 16 << 20;
@@ -260,7 +262,11 @@ impl Files {
             monitor.execute_line("savevm state")?;
             monitor.execute("cont")?;
             // A snapshot only saves time, so a full disk is no reason to fail.
-            let _ = snapshot::store(&path_of(&self.state), &path);
+            if let Err(error) = snapshot::store(&path_of(&self.state), &path) {
+                static WARNING: Once = Once::new();
+                let path = path.display();
+                WARNING.call_once(|| output::warning(format_args!("cannot save {path}: {error}")));
+            }
         }
         monitor.execute("cont").or_else(|error| {
             (self.get(Word::Phase)? == phase::DONE)

@@ -13,6 +13,7 @@ use super::host::{cache_dir, is_plain_name};
 use super::job::PackedJob;
 use super::machine::{Launch, Output};
 use super::mailbox::{Branch, RUN_DIR};
+use crate::cleanup;
 use crate::run;
 
 /// The version of the record, the machine, the mailbox and the bundle.
@@ -152,7 +153,9 @@ impl ExactRun {
         archive::unpack(&output.archive, RUN_DIR, dir).map_err(error_at(dir))?;
         // These describe the guest's copy of the system, and the run under another id.
         for name in [report::published::SYSTEM_SOURCE, "result.json"] {
-            let _ = fs::remove_file(dir.join(name));
+            if let Err(error) = cleanup::remove_file(&dir.join(name)) {
+                result.notes.push(error.to_string());
+            }
         }
         let record = serde_json::to_vec_pretty(&self.record).map_err(error_at(dir))?;
         for (name, content) in [(RECORD, &record), (JOB, &self.job.public)] {

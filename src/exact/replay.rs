@@ -15,6 +15,7 @@ use super::machine::{Launch, Order, Output};
 use super::mailbox::{EXIT_CODE, Inspection, NEVER, STDERR, STDOUT};
 use super::record::{ExactRun, HISTORY, history_in};
 use super::snapshot::{self, Snapshot};
+use crate::{cleanup, output};
 
 /// QEMU's CPU time between two snapshots, which bounds the wait for a later inspection.
 const SNAPSHOT_EVERY: Duration = Duration::from_millis(3500);
@@ -123,8 +124,10 @@ impl<'a> Replay<'a> {
         {
             Err(error @ (ExactError::Diverged { .. } | ExactError::Guest(_))) => {
                 // These may be of another run.
-                let _ = fs::remove_dir_all(&self.snapshots);
-                let _ = snapshot::after_boot(&self.image).map(fs::remove_file);
+                cleanup::remove_dir(&self.snapshots).unwrap_or_else(output::warning);
+                if let Ok(path) = snapshot::after_boot(&self.image) {
+                    cleanup::remove_file(&path).unwrap_or_else(output::warning);
+                }
                 self.image.verify().and(Err(error))
             }
             other => other,

@@ -10,6 +10,7 @@ use report::results::digest_of;
 use super::error::{ExactError, error_at};
 use super::host::{cache_dir, qemu_version};
 use super::image::Image;
+use crate::{cleanup, output};
 
 /// The number of runs whose snapshots are kept.
 const RUNS_KEPT: usize = 3;
@@ -70,8 +71,7 @@ pub fn dir_of_run(inputs: &str) -> Result<PathBuf, ExactError> {
     );
     all.sort();
     for (_, old) in all.into_iter().rev().skip(RUNS_KEPT) {
-        // Another replay may be removing it too.
-        let _ = fs::remove_dir_all(old);
+        cleanup::remove_dir(&old).unwrap_or_else(output::warning);
     }
     Ok(dir)
 }
@@ -89,7 +89,7 @@ pub fn store(state: &Path, to: &Path) -> io::Result<()> {
 pub fn restore(path: &Path, state: &File) -> Result<(), ExactError> {
     let file = File::open(path).map_err(error_at(path))?;
     zstd::stream::copy_decode(file, state).map_err(|error| {
-        let _ = fs::remove_file(path);
+        cleanup::remove_file(path).unwrap_or_else(output::warning);
         ExactError::DamagedSnapshot(path.to_owned(), error.to_string())
     })
 }

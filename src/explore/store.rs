@@ -17,6 +17,7 @@ use report::results::write_whole;
 
 use super::record::{SCHEMA, Search, Trial};
 use super::runner::SCRATCH;
+use crate::{cleanup, output};
 
 pub const SEARCH: &str = "search.json";
 const TRIALS: &str = "trials.jsonl";
@@ -95,8 +96,7 @@ impl Store {
     }
 
     pub fn remove_scratch(&self) {
-        // It need not exist.
-        let _ = fs::remove_dir_all(self.dir.join(SCRATCH));
+        cleanup::remove_dir(&self.dir.join(SCRATCH)).unwrap_or_else(output::warning);
     }
 
     pub(super) fn append(&mut self, trial: &Trial) -> Result<(), StoreError> {

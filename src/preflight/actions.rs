@@ -3,6 +3,7 @@
 use cluster::actions::{Action, ActionCall, Stage};
 use cluster::{Backend, ClusterSpec, Node};
 
+use crate::output;
 use crate::suite::Suite;
 
 /// One message for each fault of each cell that its backend cannot inject.
@@ -73,8 +74,11 @@ pub async fn probe_actions(backend: &Backend, actions: &[Action]) -> Vec<Option<
                 .map(|error| error.to_string()),
         );
     }
-    // Leftovers of a failed teardown are removed when the controller exits.
-    let _ = cluster.destroy().await;
+    if let Err(error) = cluster.destroy().await {
+        output::warning(format_args!(
+            "cannot destroy the cluster that probed the faults: {error}"
+        ));
+    }
     reasons
 }
 

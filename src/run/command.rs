@@ -299,7 +299,7 @@ impl CommandRunner {
         let is_kept_failure = error.is_some() && self.failures < FAILURES_KEPT;
         let name = keep_as.map(str::to_owned);
         if self.was_disk_full {
-            // The history and the result need the space.
+            // The history and the result need the space. The full disk is already reported.
             let script = format!("rm -rf {}", script::OUTPUT_DIR);
             let _ = self
                 .node

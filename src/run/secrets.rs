@@ -15,7 +15,10 @@ use super::journal::Journal;
 const USER_CHANGES: &[&str] = &["setpriv", "runuser", "su", "sudo", "gosu", "chown"];
 
 /// Fetches the secrets. Until they are redacted, only this user can open the run's directory.
-pub(super) async fn fetch_secrets(run: &RunContext) -> Result<(), SecretError> {
+pub(super) async fn fetch_secrets(
+    run: &RunContext,
+    journal: &mut Journal,
+) -> Result<(), SecretError> {
     let systems = [&run.cell.system, &run.cell.resource];
     let mut has_secrets = run
         .cell
@@ -27,9 +30,14 @@ pub(super) async fn fetch_secrets(run: &RunContext) -> Result<(), SecretError> {
     let has_other_users = run.cell.cluster.backend == Backend::Local
         && nix::unistd::geteuid().is_root()
         && systems.iter().any(|system| system.mentions(USER_CHANGES));
-    if has_secrets && !has_other_users {
-        // Ignore failure: some file systems have no permissions.
-        let _ = fs::set_permissions(&run.dir, Permissions::from_mode(0o700));
+    // Some file systems have no permissions, so this does not fail the run.
+    if has_secrets
+        && !has_other_users
+        && let Err(error) = fs::set_permissions(&run.dir, Permissions::from_mode(0o700))
+    {
+        journal.notes.push(format!(
+            "cannot make the run's directory private, so other users may read its secrets until they are redacted: {error}"
+        ));
     }
     Ok(())
 }
@@ -74,5 +82,11 @@ pub(super) fn redact(
             permissions = None;
         }
     }
-    let _ = permissions.map(|permissions| fs::set_permissions(&run.dir, permissions));
+    if let Some(permissions) = permissions
+        && fs::metadata(&run.dir).is_ok_and(|dir| dir.permissions() != permissions)
+        && let Err(error) = fs::set_permissions(&run.dir, permissions)
+    {
+        let note = format!("cannot restore the permissions of the run's directory: {error}");
+        journal.notes.push(note);
+    }
 }

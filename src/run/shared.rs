@@ -168,7 +168,7 @@ impl SharedServers {
             journal.notes.push(error_text(error));
         }
         secrets::redact(&run, &mut journal, &mut collected.faults, None);
-        let result = conclude::conclude(
+        let mut result = conclude::conclude(
             &run,
             journal,
             testbed.facts,
@@ -182,8 +182,11 @@ impl SharedServers {
         if has_passed && !run.cell.system.is_built_in() {
             let shared =
                 std::path::Path::new("../..").join(self.run.dir.file_name().unwrap_or_default());
-            // Without the link, running the plan says which directory is missing.
-            let _ = std::os::unix::fs::symlink(shared.join(&copy), run.dir.join(copy));
+            let linked = std::os::unix::fs::symlink(shared.join(&copy), run.dir.join(copy));
+            if let Err(error) = linked {
+                let note = format!("cannot link the system's files, which the plan needs: {error}");
+                result.notes.push(note);
+            }
         }
         conclude::store_result(&run.dir, result)
     }

@@ -15,6 +15,7 @@ use super::journal::{Abort, Journal, abort_in_stage};
 use super::logs::files;
 use super::{attached, deploy, secrets};
 use crate::attach::kubernetes::LivePods;
+use crate::cleanup;
 use crate::error::error_text;
 use crate::suite::Cell;
 
@@ -36,7 +37,7 @@ pub(super) struct Testbed {
 impl Testbed {
     /// Fetches the secrets, copies the system's files and creates the cluster.
     pub async fn create(run: &RunContext, journal: &mut Journal) -> Result<Testbed, Abort> {
-        secrets::fetch_secrets(run)
+        secrets::fetch_secrets(run, journal)
             .await
             .map_err(abort_in_stage("system"))?;
         attached::check_health(&run.cell)
@@ -135,7 +136,9 @@ impl Testbed {
         for (_, dir) in systems_with_copy_dirs(&run.cell).filter(|(system, _)| system.is_built_in())
         {
             let top = dir.split_once('/').map_or(dir.as_str(), |(top, _)| top);
-            let _ = std::fs::remove_dir_all(run.dir.join(top));
+            if let Err(error) = cleanup::remove_dir(&run.dir.join(top)) {
+                journal.notes.push(error.to_string());
+            }
         }
         self.facts
     }

@@ -150,6 +150,7 @@ impl Listener {
 
 impl Drop for Listener {
     fn drop(&mut self) {
+        // The next cluster replaces a socket that remains.
         let _ = fs::remove_file(socket_path_in(&self.dir));
     }
 }

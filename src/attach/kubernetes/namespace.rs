@@ -92,6 +92,7 @@ impl FreshNamespace {
             cleanup: cleanup.context(failed)?,
             log,
         };
+        let mut is_created = false;
         let deployed = async {
             namespace.reach_stage("namespace").await.context(failed)?;
             if let Err(why) = kubectl
@@ -103,6 +104,7 @@ impl FreshNamespace {
                 }
                 bail!(why);
             }
+            is_created = true;
             // It starts only once the cleanup knows its process group.
             let script = format!(
                 "set -e; read -r _; exec </dev/null\n{}",
@@ -129,8 +131,9 @@ impl FreshNamespace {
         };
         match deployed.await {
             Ok(()) => Ok(namespace),
+            Err(why) if is_created => Err(with_failed_cleanup(why, namespace.destroy().await)),
             Err(why) => {
-                // `destroy` may fail for the same reason.
+                // The deletion usually fails for the same reason as the creation.
                 let _ = namespace.destroy().await;
                 Err(why)
             }
