@@ -15,6 +15,8 @@ use super::journal::{Abort, Journal, abort_in_stage};
 use super::logs::files;
 use super::{attached, deploy, secrets};
 use crate::attach::kubernetes::LivePods;
+use crate::cleanup;
+use crate::error::error_text;
 use crate::suite::Cell;
 
 const CLUSTER_WITHIN: Duration = Duration::from_secs(30);
@@ -35,7 +37,7 @@ pub(super) struct Testbed {
 impl Testbed {
     /// Fetches the secrets, copies the system's files and creates the cluster.
     pub async fn create(run: &RunContext, journal: &mut Journal) -> Result<Testbed, Abort> {
-        secrets::fetch_secrets(run)
+        secrets::fetch_secrets(run, journal)
             .await
             .map_err(abort_in_stage("system"))?;
         attached::check_health(&run.cell)
@@ -69,10 +71,7 @@ impl Testbed {
                         )
                         .await
                 }
-                None => match cluster::create_with(&spec, &needs).await {
-                    Ok(cluster) => Ok((cluster, None)),
-                    Err(error) => Err(error.to_string()),
-                },
+                None => Ok((cluster::create_with(&spec, &needs).await?, None)),
             }
         };
         let created = tokio::time::timeout(within, created).await;
@@ -125,7 +124,7 @@ impl Testbed {
         if let Some(pods) = self.pods
             && let Err(why) = pods.destroy().await
         {
-            journal.record_failure("destroy", why);
+            journal.record_failure("destroy", error_text(why));
         }
         if !run.keep_data {
             for name in run.layout.node_names() {
@@ -137,7 +136,9 @@ impl Testbed {
         for (_, dir) in systems_with_copy_dirs(&run.cell).filter(|(system, _)| system.is_built_in())
         {
             let top = dir.split_once('/').map_or(dir.as_str(), |(top, _)| top);
-            let _ = std::fs::remove_dir_all(run.dir.join(top));
+            if let Err(error) = cleanup::remove_dir(&run.dir.join(top)) {
+                journal.notes.push(error.to_string());
+            }
         }
         self.facts
     }
