@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use analysis::damaged_nodes::DamagedNodes;
 use analysis::faults::faults;
-use analysis::fields::list_items;
 use analysis::host;
 use history::{EventRef, History};
 
@@ -111,7 +110,9 @@ fn failures(history: &History) -> (Failures<'_>, Failures<'_>) {
     let (damaged, mut disk_errors) = (DamagedNodes::of(history), faults(history));
     // Only a fault that makes a disk return errors may cause a crash.
     disk_errors.retain(|it| {
-        list_items(it.begin.value().get("exits")).any(|exit| exit.as_str() == Some("crash"))
+        it.event()
+            .exits()
+            .is_some_and(|mut exits| exits.any(|exit| exit == "crash"))
     });
     let (mut counted, mut excused) = (Failures::new(), Failures::new());
     for event in records(history) {

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use history::{EventRef, History, Kind, Meaning, Operations, Outcome, Rule, ValueRef};
+use history::{EventRef, FaultEvent, History, Kind, Meaning, Operations, Outcome, Rule, ValueRef};
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use verdict::params::{self, Param, Takes};
@@ -19,7 +19,7 @@ use crate::{
 };
 use analysis::error_codes::{error_code, is_assumed_refusal};
 use analysis::faults::{ClientFaults, Fault, faults};
-use analysis::fields::{bool_field, param_names};
+use analysis::fields::param_names;
 use analysis::leaders::{Leaders, views};
 use analysis::spans::{Spans, join};
 
@@ -446,16 +446,13 @@ pub fn handovers(history: &History) -> u64 {
 
 /// Whether a fault was verified when it began, and still in effect before it was healed.
 fn stayed_in_effect(fault: &Fault<'_>) -> bool {
-    let at_the_end = fault.end.and_then(|end| bool_field(end, "verified"));
-    fault.verified && at_the_end != Some(false)
+    fault.verified && !FaultEvent::end(fault).is_some_and(FaultEvent::is_unverified)
 }
 
 /// Whether an event is an observation, an unsolicited client report, or a one-off nemesis action.
 fn is_report_or_one_off_fault(event: EventRef<'_>) -> bool {
-    let value = event.value();
-    let is_action = event.is_nemesis()
-        && value.get("phase").is_none()
-        && value.get("verified").and_then(ValueRef::as_bool) != Some(false);
+    let fault = FaultEvent::of(event);
+    let is_action = event.is_nemesis() && fault.phase().is_none() && !fault.is_unverified();
     event.kind() == Kind::Info && (event.is_observer() || event.is_unasked() || is_action)
 }
 

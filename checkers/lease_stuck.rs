@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use history::{EventRef, History, Kind, Meaning, NONE, Op, Outcome, is_grant};
+use history::{EventRef, History, Kind, Lease, Meaning, NONE, Op, Outcome, is_grant};
 use rustc_hash::FxHashMap;
 use verdict::params::{Param, Takes};
 
@@ -301,7 +301,7 @@ impl<'h> LockSweep<'h> {
         LockSweep {
             host,
             meanings: history.meanings(),
-            ttl_default: history.header.param_ms("ttl_ms"),
+            ttl_default: Lease::default_ns(&history.header),
             slack: history.header.param_ms("slack_ms"),
             clocks: ClockError::of_header(history),
             expiry_factor,

@@ -40,8 +40,9 @@ only the last `final-read` of each node, because the node may have been catching
 
 A final read of a set must contain every element whose `add` was acknowledged before the read was
 invoked, unless the element may have been removed since. The read must contain no element that no
-client tried to add. An element whose `add` was reported as failed is only counted, as
-`failed_but_present`.
+client tried to add, and none whose `add` was reported as `fail`: the client was told that it had no
+effect. Other tools use `fail` less strictly, so in an imported history such an element is only counted, as
+`failed_but_present`. The same holds if `fails` is `uncertain`.
 
 If a history has no `final-read` at all, as is usual for Jepsen's histories, the checker uses the
 last `read` of each set instead.
@@ -292,6 +293,10 @@ impl<'h> LossFindings<'h> {
 fn check_sets<'h>(history: &'h History, reads: &[(Op<'h>, usize)], found: &mut LossFindings<'h>) {
     let mut sets = Sets::of(history);
     let removals = Removals::of(history);
+    let header = &history.header;
+    let failures_are_certain = header.is_of_run()
+        && header.follows(Rule::FAILED_ADDS)
+        && params::FAILS.word(header) == "certain";
     // For each element: the numbers of reads that omit it and that should contain it, and the
     // 1-based index of the last read that contains it.
     let mut missing: Vec<(u32, u32)> = vec![(0, 0); sets.element_count()];
@@ -305,7 +310,9 @@ fn check_sets<'h>(history: &'h History, reads: &[(Op<'h>, usize)], found: &mut L
         let response = read.completion.unwrap_or(read.invoke);
         for item in items {
             let element = sets.intern(key, item);
-            match sets[element].best {
+            let best = sets[element].best;
+            found.failed_but_present += u64::from(best == Some(Outcome::Fail));
+            match best.filter(|&best| best != Outcome::Fail || !failures_are_certain) {
                 None => {
                     found.unexpected += 1;
                     found.keep_earliest_loss(Loss {
@@ -316,8 +323,7 @@ fn check_sets<'h>(history: &'h History, reads: &[(Op<'h>, usize)], found: &mut L
                     });
                 }
                 Some(Outcome::Info) => found.recovered += 1,
-                Some(Outcome::Fail) => found.failed_but_present += 1,
-                Some(Outcome::Ok) => {}
+                Some(Outcome::Ok | Outcome::Fail) => {}
             }
             let last = elements::entry_mut(&mut seen, element);
             found.duplicates += u64::from(*last == number);
@@ -537,7 +543,18 @@ fn explain_anomaly<'h>(history: &History, loss: &Loss<'h>, reads: &[Op<'h>]) -> 
     let value = words::value(loss.value);
     let Some(write) = loss.write else {
         story.add(loss.read, format!("the final read{on} returns {value}"));
-        let summary = format!("{UNWRITTEN_VALUE}{on} returned {value}, which nobody wrote");
+        let mut adds = history.ops_of(&["add"]);
+        let failed = adds.find(|add| {
+            add.key_id() == loss.read.key_id() && Ident::of(add.input()) == Ident::of(loss.value)
+        });
+        let why = match failed.and_then(|add| add.completion) {
+            Some(refusal) => {
+                story.add(refusal, format!("the add of {value} is reported as failed"));
+                "although its add failed"
+            }
+            None => "which nobody wrote",
+        };
+        let summary = format!("{UNWRITTEN_VALUE}{on} returned {value}, {why}");
         return Findings::invalid(story.violation(UNWRITTEN_VALUE, Subject::Value(value), summary));
     };
     let who = words::who(write);

@@ -26,8 +26,8 @@ use crate::error::error_text;
 
 pub use self::safety::{ON_PODS, is_supported_on_pods, network_lack, risk_on_pods};
 pub use self::script::run_script;
+pub use self::service::Service;
 use self::service::server_services;
-pub use self::service::{Service, quote};
 use self::target::AttachedCluster;
 use crate::suite::{self, Cell, Suite, print_error};
 use crate::{machines, output};

@@ -50,7 +50,11 @@ const fn generated_page(topic: &'static str, about: &'static str, render: fn() -
 }
 
 pub static PAGES: &[Page] = &[
-    written!("start", "tutorial", "find and fix a stale write with etcd"),
+    written!(
+        "start",
+        "tutorial",
+        "test a Raft service from nothing, in ten chapters"
+    ),
     written!(
         "start",
         "concepts",
@@ -75,7 +79,21 @@ pub static PAGES: &[Page] = &[
         "stability",
         "what an upgrade keeps, and what it may change"
     ),
-    written!("guides", "raft-service", "test your own Raft service"),
+    written!("tutorial", "define", "1. define a system"),
+    written!("tutorial", "client", "2. write a client"),
+    written!("tutorial", "pass", "3. a test that passes"),
+    written!("tutorial", "fail", "4. a test that fails"),
+    written!("tutorial", "report", "5. read the report"),
+    written!("tutorial", "diagnose", "6. from a failed run to its cause"),
+    written!("tutorial", "fix", "7. fix the bug"),
+    written!("tutorial", "search", "8. search for more bugs"),
+    written!("tutorial", "nightly", "9. run every night"),
+    written!("tutorial", "publish", "10. publish the results"),
+    written!(
+        "guides",
+        "fencing",
+        "find and prevent a stale write with etcd"
+    ),
     written!("guides", "lock-library", "test a lock library"),
     written!(
         "guides",
@@ -103,7 +121,6 @@ pub static PAGES: &[Page] = &[
         "inconclusive",
         "read and repair an inconclusive run"
     ),
-    written!("guides", "diagnose", "from a failed run to its cause"),
     written!(
         "guides",
         "exact",
@@ -259,6 +276,14 @@ pub static PAGES: &[Page] = &[
         "how a search shares its time among trials"
     ),
 ];
+
+/// The page that a topic names. A topic of an earlier release names the page that replaced it.
+pub fn current_topic(topic: &str) -> &str {
+    match topic {
+        "raft-service" => "tutorial",
+        other => other,
+    }
+}
 
 /// The topic and text of every generated page.
 fn generated_pages() -> impl Iterator<Item = (String, String)> {

@@ -1,6 +1,6 @@
 //! Determines which observed process exits are explained by a fault.
 
-use history::{EventRef, History, Rule, ValueRef, is_crash_signal};
+use history::{EventRef, FaultEvent, History, Rule, ValueRef, is_crash_signal};
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use crate::damaged_nodes::DamagedNodes;
@@ -86,8 +86,8 @@ pub fn classify_exits(history: &History) -> Vec<(EventRef<'_>, Cause<'_>)> {
 }
 
 fn fault_declares_exit(fault: &Fault<'_>, how: &str) -> bool {
-    let exits = fault.begin.value().get("exits").and_then(ValueRef::as_list);
-    exits.is_some_and(|mut exits| exits.any(|exit| exit.as_str() == Some(how)))
+    let exits = FaultEvent::begin(fault).exits();
+    exits.is_some_and(|mut exits| exits.any(|exit| exit == how))
 }
 
 /// Whether an exit after SIGTERM has the status of an error, which may also be that of a crash.

@@ -9,11 +9,10 @@ mod untyped;
 
 use std::ops::Deref;
 
-use history::{History, RecordedFault, ValueRef};
+use history::{FaultEvent, History, Programs, RecordedFault, ValueRef};
 use quorum::Effect;
 use rustc_hash::FxHashMap;
 
-use crate::fields::bool_field;
 use crate::membership::servers;
 use crate::spans::{Spans, covered_ns, join};
 use verdict::actors::Actors;
@@ -68,14 +67,18 @@ impl<'h> Fault<'h> {
         }
     }
 
+    /// The event that began the fault.
+    pub fn event(&self) -> FaultEvent<'h> {
+        FaultEvent::begin(self)
+    }
+
     /// When the fault's effect ended; `u64::MAX` if it never did. An instant fault ends after one
     /// election timeout at the latest.
     pub fn end_time(&self) -> u64 {
-        let instant = bool_field(self.begin, "instant");
         let header = &self.begin.history().header;
         let reaction = header
             .param_ms(ELECTION_TIMEOUT)
-            .filter(|_| instant == Some(true));
+            .filter(|_| self.event().is_instant());
         let over = reaction.map_or(u64::MAX, |ns| self.begin.time().saturating_add(ns));
         self.recorded.end_time().min(over)
     }
@@ -92,46 +95,35 @@ impl<'h> Fault<'h> {
 
     /// Whether the fault declares that its targets keep running normally, so no outage is allowed.
     pub fn is_non_disruptive(&self) -> bool {
-        let programs = self.begin.value().get("programs");
-        programs.and_then(ValueRef::as_str) == Some("running")
+        self.event().programs() == Some(Programs::Running)
     }
 
     /// The time by which the fault's targets had lost synced data; `None` if they lost none.
     pub fn damage_time(&self) -> Option<u64> {
         let mut events = std::iter::once(self.begin).chain(self.end);
-        let event = events.find(|event| {
-            event.value().get("data").and_then(ValueRef::as_str) == Some("damaged")
-        })?;
+        let event = events.find(|event| FaultEvent::of(*event).data() == Some("damaged"))?;
         self.was_attempted().then(|| event.time())
     }
 
     /// The function at which the fault delays a goroutine, if it does.
     #[doc(hidden)]
     pub fn parked_function(&self) -> Option<&'h str> {
-        self.begin.value().get("parked")?.as_str()
+        self.event().parked_function()
     }
 
     /// Whether the fault permits this exit: one of its `exits`, where `any` is a wildcard. Without
     /// `exits`, a non-degrading fault permits `signal 9`.
     pub fn permits_exit(&self, how: &str) -> bool {
-        let exits = self.begin.value().get("exits").and_then(ValueRef::as_list);
-        match exits {
-            Some(mut exits) => exits
-                .any(|exit| matches!(exit.as_str(), Some(exit) if exit == how || exit == ANY_EXIT)),
+        match self.event().exits() {
+            Some(mut exits) => exits.any(|exit| exit == how || exit == ANY_EXIT),
             None => how == KILLED && !self.degrades_processes(),
         }
     }
 
     /// Whether the fault targets this service on its nodes. Without `services`, it targets all.
     pub fn targets_service(&self, service: &str) -> bool {
-        let listed = self
-            .begin
-            .value()
-            .get("services")
-            .and_then(ValueRef::as_list);
-        listed.is_none_or(|listed| {
+        self.event().services().is_none_or(|mut names| {
             // `db/patroni` is a program of the service `db`.
-            let mut names = listed.filter_map(ValueRef::as_str);
             names.any(|name| name.split('/').next() == Some(service))
         })
     }
@@ -139,12 +131,7 @@ impl<'h> Fault<'h> {
     /// Whether the fault may have been injected. A fault that found no target is recorded with its
     /// declared effect but no `since_ns`.
     pub fn was_attempted(&self) -> bool {
-        self.verified || self.begin.value().get("since_ns").is_some() || !self.declares_effect()
-    }
-
-    fn declares_effect(&self) -> bool {
-        let has = |name| self.begin.value().get(name).is_some();
-        ["programs", "links", "clock"].into_iter().any(has)
+        self.verified || self.event().since_ns().is_some() || !self.event().declares_effect()
     }
 
     /// What the fault did to nodes and links. Its `end` also lists the effects that began later.
@@ -159,7 +146,7 @@ impl<'h> Fault<'h> {
 
     fn recorded_effects(&self) -> Option<ValueRef<'h>> {
         let mut events = self.end.into_iter().chain([self.begin]);
-        events.find_map(|event| event.value().get("effects"))
+        events.find_map(|event| FaultEvent::of(event).effects())
     }
 
     /// The ends of each link that the fault targets.
@@ -203,12 +190,11 @@ impl<'h> Fault<'h> {
 
     pub fn process_effect(&self) -> ProcessEffect {
         let name = self.begin.f();
-        let declared = self.begin.value().get("programs");
-        match declared.and_then(ValueRef::as_str) {
-            Some("frozen") => ProcessEffect::Frozen,
-            Some("ended") => ProcessEffect::Ended,
-            Some("degraded") => ProcessEffect::Degraded,
-            _ if self.declares_effect() => ProcessEffect::Run,
+        match self.event().programs() {
+            Some(Programs::Frozen) => ProcessEffect::Frozen,
+            Some(Programs::Ended) => ProcessEffect::Ended,
+            Some(Programs::Degraded) => ProcessEffect::Degraded,
+            _ if self.event().declares_effect() => ProcessEffect::Run,
             _ if FREEZES.contains(&name) => ProcessEffect::Frozen,
             _ if KILLS.contains(&name) => ProcessEffect::Ended,
             _ => ProcessEffect::Run,
@@ -247,8 +233,7 @@ impl ClientFaults {
         let by_target = actors.by_target(history);
         // A client that was signalled may release its locks even if its exit is not verified.
         let was_signalled = |fault: &Fault<'_>| {
-            fault.process_effect() == ProcessEffect::Ended
-                && fault.begin.value().get("since_ns").is_some()
+            fault.process_effect() == ProcessEffect::Ended && fault.event().since_ns().is_some()
         };
         for fault in faults
             .iter()

@@ -18,7 +18,7 @@
 
 mod reader;
 
-use history::{EventRef, History, Meaning, Op, Outcome, ValueRef, is_grant};
+use history::{EventRef, History, Lease, Meaning, Op, Outcome, ValueRef, is_grant};
 use rustc_hash::FxHashMap;
 use verdict::params::{Param, Takes};
 
@@ -30,7 +30,7 @@ use verdict::{CheckResult, Reason, words};
 
 /// The parameter with the default TTL of leases.
 pub const TTL: Param = Param {
-    name: "ttl_ms",
+    name: Lease::TTL_MS,
     takes: Takes::Ms,
     default: "no expiry",
     about: "lease TTL if the acquire specifies none",
@@ -394,8 +394,7 @@ pub fn is_refused_as_held(op: &Op<'_>) -> bool {
 
 /// The `ttl_ms` field of a value, in nanoseconds.
 pub fn ttl_of(value: ValueRef<'_>) -> Option<u64> {
-    let ms = value.get("ttl_ms").and_then(ValueRef::as_u64)?;
-    Some(ms.saturating_mul(1_000_000))
+    Lease::of(value).map(Lease::ttl_ns)
 }
 
 /// The result for a history without the grants that a checker needs. If clients requested a lock

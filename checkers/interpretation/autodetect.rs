@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use history::{History, MopKind, Op, ValueRef};
+use history::{History, Lease, MopKind, Op, ValueRef};
 use rustc_hash::FxHashSet;
 
 use crate::ident::{Ident, token};
@@ -199,8 +199,10 @@ pub(crate) fn has_leases(history: &History) -> bool {
     let values = history
         .ops_of(&["acquire"])
         .flat_map(|op| [Some(op.input()), op.output()]);
-    history.header.params.contains_key("ttl_ms")
-        || values.flatten().any(|value| value.get("ttl_ms").is_some())
+    history.header.params.contains_key(Lease::TTL_MS)
+        || values
+            .flatten()
+            .any(|value| value.get(Lease::TTL_MS).is_some())
 }
 
 /// Whether grants return tokens that the model of the workload does not check.

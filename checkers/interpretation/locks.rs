@@ -3,7 +3,7 @@
 
 use std::mem::discriminant;
 
-use history::{History, Mapping, Meaning, Op, Outcome};
+use history::{History, Lease, Mapping, Meaning, Op, Outcome};
 use rustc_hash::FxHashSet;
 
 use crate::interpretation::autodetect;
@@ -256,7 +256,7 @@ fn describe_expiry_ambiguity(history: &History, budget: &Budget) -> Option<Strin
     let (leased, why) = with_guessed_ttl(history).or_else(|| {
         let mut leased = autodetect::has_tokens(history).then(|| history.clone())?;
         let params = &mut leased.header.params;
-        params.insert("ttl_ms".to_owned(), UNSTATED_TTL_MS.into());
+        params.insert(Lease::TTL_MS.to_owned(), UNSTATED_TTL_MS.into());
         let why =
             "holds overlap unless leases expire: use --param ttl=DURATION if they do, or --model mutex";
         Some((leased, why.to_owned()))

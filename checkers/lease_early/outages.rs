@@ -10,7 +10,7 @@
 //!                 |<-- remainder -->|             |<--- remainder --->|
 //! ```
 
-use history::{EventRef, History, Meaning, NONE, Op, ValueRef};
+use history::{EventRef, FaultEvent, History, Meaning, NONE, Op};
 use rustc_hash::FxHashMap;
 use serde_json::Value;
 use verdict::params::{Param, Takes};
@@ -204,8 +204,8 @@ impl<'a, 'h> OutageAnalysis<'a, 'h> {
         acknowledged: EventRef<'h>,
     ) -> Option<EventRef<'h>> {
         // A kill is recorded some time after its `since_ns`.
-        let since = hold.end.and_then(|(end, _)| end.value().get("since_ns"));
-        let wanted_until = since.and_then(ValueRef::as_u64).unwrap_or(hold.end_time());
+        let since = hold.end.and_then(|(end, _)| FaultEvent::of(end).since_ns());
+        let wanted_until = since.unwrap_or(hold.end_time());
         let all = &self.holds.holds;
         let later = all.partition_point(|other| other.granted.index() <= acknowledged.index());
         let rival = all[later..]

@@ -8,7 +8,7 @@ use analysis::host_problems::workload_end_time;
 use analysis::leaders::Leaders;
 use analysis::spans::{Spans, join, within};
 use analysis::unknown::not_applicable;
-use history::History;
+use history::{History, Lease};
 use verdict::words::{ms, span};
 use verdict::{
     BlindSpot, BlindSpotKind, Count, Findings, Reason as Undecided, Subject, Violation,
@@ -70,7 +70,8 @@ pub fn accounts(history: &History) -> Vec<Account> {
 /// The bound on write gaps. A run derives its default from the lease and the election timeout.
 fn write_bound(history: &History) -> Bound {
     let ms = |name| history.header.param_ms(name);
-    let derived = ms(ELECTION_TIMEOUT).and_then(|ns| ns.checked_add(ms("ttl_ms").unwrap_or(ns)));
+    let derived =
+        ms(ELECTION_TIMEOUT).and_then(|ns| ns.checked_add(ms(Lease::TTL_MS).unwrap_or(ns)));
     match (ms(AVAILABILITY_BOUND), ms(BOUND)) {
         (None, Some(ns)) if derived == Some(ns) => Bound::derived(ns),
         (explicit, other) => Bound {

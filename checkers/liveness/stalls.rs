@@ -8,7 +8,7 @@ mod weak_signs;
 use analysis::error_codes::has_own_code;
 use analysis::holds::ttl_of;
 use analysis::spans::{covered_ns, join};
-use history::{History, Operations};
+use history::{History, Lease, Operations};
 use quorum::Kind;
 use verdict::Subject;
 use verdict::words::{self, Story};
@@ -75,7 +75,7 @@ impl<'a, 'h> Recovery<'a, 'h> {
         let history = detector.cluster.history;
         let (operations, experiment) = (Operations::of(&history.header)?, Experiment::of(history));
         // The recorded bounds allow for the requested lease, but the system may have granted a longer one.
-        let extra = history.header.param_ms("ttl_ms").map_or(0, |requested| {
+        let extra = Lease::default_ns(&history.header).map_or(0, |requested| {
             let granted = detector
                 .requests
                 .all

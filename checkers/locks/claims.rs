@@ -14,7 +14,7 @@ use analysis::faults::{Fault, ProcessEffect, faults};
 use analysis::holds::{Drift, End, Hold, Holds, RENEWS, verdict_without_grants};
 use analysis::host::downgrade_for_host_problem;
 use analysis::host::runnable::RunnableTime;
-use history::{EventRef, History};
+use history::{EventRef, History, Lease};
 
 pub use self::standstills::SCRIPT_ENDED;
 pub(crate) use self::standstills::check_standstills;
@@ -105,7 +105,7 @@ impl<'h> Claims<'h> {
             host: RunnableTime::of(history),
             renews_itself: RENEWS.word(&history.header) == "background",
             ttl: granted
-                .max(history.header.param_ms("ttl_ms"))
+                .max(Lease::default_ns(&history.header))
                 .unwrap_or(u64::MAX),
         }
     }

@@ -34,6 +34,31 @@ fn an_acknowledged_element_that_is_missing_is_reported() {
     assert_eq!(phantom.counted("unexpected"), Some(1));
 }
 
+#[test]
+fn an_element_whose_add_failed_is_a_violation_in_a_run() {
+    let text = SET.replace("[1,2] @n2", "[1,2,3] @n2");
+    let check_run = |text: &str, rules: u64| {
+        let mut history = script::history("set", text);
+        let extra = &mut history.header.extra;
+        extra.extend([
+            ("end".into(), "marked".into()),
+            ("rules".into(), rules.into()),
+        ]);
+        LOST_WRITES.check(&history, &Budget::unlimited())
+    };
+    assert_eq!(
+        violation_summary(&check_run(&text, 7)),
+        "Final read on n2 returned 3, although its add failed"
+    );
+    assert_valid(&check_run(SET, 7));
+    assert_valid(&check_run(&format!("param fails \"uncertain\"\n{text}"), 7));
+    // A stored run keeps its verdict, and an imported history that of its own tool.
+    assert_valid(&check_run(&text, 6));
+    let imported = check_script(&text);
+    assert_valid(&imported);
+    assert_eq!(imported.counted("failed_but_present"), Some(1));
+}
+
 /// A node that was recently stalled may not have received every write yet.
 #[test]
 fn a_lagging_node_may_catch_up_before_its_last_final_read() {

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use history::{EventRef, History, NONE, Process, ValueRef};
+use history::{EventRef, FaultEvent, FaultPhase, History, NONE, Process, Programs, ValueRef};
 
 use crate::actors;
 pub use crate::violation::slug;
@@ -106,13 +106,12 @@ pub fn ms(ns: u64) -> u64 {
 
 /// Describes a fault event: `fault: freeze of c1 begins`.
 pub fn fault(event: EventRef<'_>) -> String {
-    let target = event
-        .value()
-        .get("target")
+    let target = FaultEvent::of(event)
+        .target()
         .map_or_else(String::new, |target| format!(" of {}", value(target)));
-    let phase = match event.value().get("phase").and_then(ValueRef::as_str) {
-        Some("begin") => " begins",
-        Some("end") => " ends",
+    let phase = match FaultEvent::of(event).phase() {
+        Some(FaultPhase::Begin) => " begins",
+        Some(FaultPhase::End) => " ends",
         _ => "",
     };
     format!("fault: {}{target}{phase}", event.f())
@@ -169,9 +168,9 @@ impl Story {
             if !event.is_nemesis() {
                 continue;
             }
-            let value = event.value();
-            let is_maintenance = value.get("occurrence").is_some()
-                && value.get("programs").and_then(|effect| effect.as_str()) == Some("running");
+            let recorded = FaultEvent::of(event);
+            let is_maintenance =
+                recorded.is_periodic() && recorded.programs() == Some(Programs::Running);
             if !(is_maintenance && has_maintenance) {
                 self.add(event, fault(event));
             }

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use cluster::kubectl::Kubectl;
 use cluster::{Machine, Role};
+use params::shell::quote;
 use params::{Params, SpecError};
 use serde::Deserialize;
 use systems::System;
@@ -16,7 +17,7 @@ use toml::Spanned;
 
 use super::health::HealthCheck;
 use super::kubernetes::{AttachedPods, PodSelection};
-use super::service::{RawService, Service, quote};
+use super::service::{RawService, Service};
 use super::target::AttachedCluster;
 use crate::error::error_text;
 use crate::machines::{hosts_of, read_toml_with_source};

@@ -1,6 +1,7 @@
 //! The ways to name a running service, each translated into shell scripts.
 
 use cluster::attachment::ServiceControl;
+use params::shell::quote;
 use serde::Deserialize;
 
 /// A service's table in the attach file.
@@ -56,11 +57,6 @@ const CONTAINER_LOG_TO_TEXT: &str = r#"/^\{"log":/{
 /// The names of the services of a system's servers.
 pub fn server_services(system: &systems::System) -> Vec<String> {
     Vec::from_iter(system.services_on("n1").map(|(name, _)| name.to_owned()))
-}
-
-/// Quotes text as one shell word.
-pub fn quote(text: &str) -> String {
-    format!("'{}'", text.replace('\'', r"'\''"))
 }
 
 /// A script that fails if a user's script has a syntax error or begins with a missing program.

@@ -6,6 +6,7 @@
 use std::ops::Range;
 use std::path::Path;
 
+use params::shell;
 use params::{ParamKind, SpecError};
 use toml::{Table, Value};
 
@@ -47,7 +48,7 @@ pub(super) fn suite_for_run(system: &str, args: &CellArgs) -> Result<Suite, Spec
         draft.add_flag_as_setting("workload", names, Vec::from_iter(names.split(',')))?;
     }
     if !args.command.is_empty() {
-        let run = shell_words::join(&args.command);
+        let run = shell::join(&args.command);
         let line = format!("command = {}", command_table(&run, &args.artifact));
         draft.add_flag("--", &run, Ok(line))?;
     }

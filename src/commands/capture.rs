@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use params::shell;
 use report::result::Exit;
 
 use super::prepare::{SuiteSelection, run_suite};
@@ -118,8 +119,5 @@ async fn capture_run(args: &CaptureArgs, interrupt: &Interrupt) -> Result<PathBu
 }
 
 fn replay_command(run: &Path) -> String {
-    format!(
-        "schism replay {}",
-        shell_words::quote(&run.to_string_lossy())
-    )
+    format!("schism replay {}", shell::quote(&run.to_string_lossy()))
 }

@@ -6,7 +6,7 @@ use report::result::Exit;
 
 use super::usage_error;
 use crate::cli::{DocsArgs, SchemaOf};
-use crate::docs::{PAGES, all_pages, generated_files};
+use crate::docs::{PAGES, all_pages, current_topic, generated_files};
 use crate::output;
 
 /// Prints a page, lists all of them, or writes the generated ones.
@@ -28,7 +28,7 @@ pub fn docs(args: &DocsArgs) -> Exit {
         return Exit::Passed;
     };
     let pages = all_pages();
-    let Some(page) = pages.get(topic) else {
+    let Some(page) = pages.get(current_topic(topic)) else {
         let known = pages.keys().map(String::as_str);
         return usage_error(params::Error::unknown("topic", topic, known));
     };

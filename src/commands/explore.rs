@@ -6,6 +6,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use cluster::Backend;
+use params::shell;
 use random::Seed;
 use report::result::Exit;
 use report::results::{short_id, wall_clock};
@@ -160,7 +161,7 @@ fn new_search(args: &ExploreArgs, space: &Space, left_out: Vec<String>) -> Searc
     ];
     let options = lists.iter().flat_map(|(flag, values)| {
         let values = values.iter();
-        values.map(move |value| format!("--{flag} {}", shell_words::quote(value)))
+        values.map(move |value| format!("--{flag} {}", shell::quote(value)))
     });
     Search {
         schema: SCHEMA,

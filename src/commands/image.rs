@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
 use cluster::GuestImage;
+use params::shell;
 use report::result::Exit;
 use tokio::process::Command;
 
@@ -53,7 +54,7 @@ pub async fn image(args: ImageArgs) -> CommandResult {
             "--release: expected a Debian codename such as bookworm or trixie, found `{name}`"
         )));
     }
-    let install = format!("schism install {}", shell_words::quote(&system));
+    let install = format!("schism install {}", shell::quote(&system));
     let system = super::load_system(&system)?;
     if let Some(selected) = system
         .installation(system.defaults())

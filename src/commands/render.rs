@@ -6,6 +6,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use clap::Parser;
+use params::shell;
 use report::result::Exit;
 
 use super::adhoc::suite_for_cluster;
@@ -128,7 +129,7 @@ pub fn render(args: &RenderArgs) -> CommandResult {
     }
     let spec = &work.subject;
     let options = work.options.iter();
-    let options = options.map(|word| format!(" {}", shell_words::quote(word)));
+    let options = options.map(|word| format!(" {}", shell::quote(word)));
     let options = match args.scheduler {
         Scheduler::Slurm => options.collect(),
         // GitHub evaluates `${{` in a script too. A word that has it is in single quotes.

@@ -1,5 +1,6 @@
 //! `schism sweep`: tries one fault at every step of a lock client's conversations.
 
+use params::shell;
 use policy::Exit;
 
 use super::prepare::{SuiteSelection, select_runnable_cells};
@@ -64,7 +65,7 @@ fn flags(args: &SweepArgs) -> Vec<String> {
         .flat_map(|(flag, values)| {
             values
                 .iter()
-                .map(move |it| format!("--{flag} {}", shell_words::quote(it)))
+                .map(move |it| format!("--{flag} {}", shell::quote(it)))
         })
         .collect()
 }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use checkers::leaders::Leaders;
-use history::{History, RecordedFault, ValueRef};
+use history::{FaultEvent, History, Programs, RecordedFault, ValueRef};
 use nemeses::{Contact as Counted, Requirement};
 use report::result::RunResult;
 use toml::Value;
@@ -15,7 +15,7 @@ use crate::suite::scenarios::scenario_of_fault;
 use dispatcher::recorded::Contact;
 
 fn contact_of(fault: &RecordedFault<'_>) -> Contact {
-    let touched = fault.end.and_then(|end| end.value().get("touched"));
+    let touched = FaultEvent::end(fault).and_then(FaultEvent::touched);
     serde_json::from_value(touched.map(ValueRef::to_json).unwrap_or_default()).unwrap_or_default()
 }
 
@@ -65,8 +65,8 @@ pub(super) fn effects_until(history: &History, until_ns: u64) -> BTreeSet<Effect
 fn effects_of(recorded: &RecordedFault<'_>, servers: &[&str]) -> Vec<Effect> {
     use nemeses::Effect::{ClockMoved, Ended, MachineClockMoved};
     let Some(fault) = nemeses::find(recorded.begin.f()) else {
-        return match recorded.text("programs") {
-            Some("running") => vec![Effect::Maintenance],
+        return match FaultEvent::begin(recorded).programs() {
+            Some(Programs::Running) => vec![Effect::Maintenance],
             _ => vec![Effect::Reconfiguration],
         };
     };

@@ -11,7 +11,7 @@ use checkers::leaders::{self, Leaders};
 use checkers::progress::{self, Window};
 use checkers::{Counterexample, Reason, Subject, Verdict, log_pattern, suspicions};
 use history::clock::Clock;
-use history::{History, ValueRef};
+use history::{FaultEvent, History, Programs, ValueRef};
 use params::Params;
 use regex::RegexSet;
 use report::night::folders;
@@ -406,8 +406,9 @@ fn is_function_name(word: &str) -> bool {
 fn time_under_faults_ns(history: &History) -> u64 {
     let faults = history.faults().into_iter();
     let faults = faults.filter(|fault| {
-        let is_maintenance = fault.text("programs") == Some("running");
-        fault.is_verified() && (!is_maintenance || fault.text("clock").is_some())
+        let begin = FaultEvent::begin(fault);
+        let is_maintenance = begin.programs() == Some(Programs::Running);
+        fault.is_verified() && (!is_maintenance || begin.moves_clocks())
     });
     let spans = faults.map(|fault| (fault.begin_time(), fault.end_time().min(history.end())));
     covered_ns(spans.collect())

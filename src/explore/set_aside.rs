@@ -3,7 +3,7 @@
 
 use checkers::Counterexample;
 use checkers::leaders::Leaders;
-use history::{EventRef, History, Kind, RecordedFault};
+use history::{EventRef, FaultEvent, History, Kind, Lease, Programs, RecordedFault};
 use params::SpecError;
 use systems::System;
 
@@ -128,13 +128,13 @@ impl<'r> Circumstances<'r> {
         let request = self.events.iter().rfind(|it| it.kind() == Kind::Invoke);
         let node = request.and_then(|it| checkers::node_of_process(self.history, it.process()));
         let (Some(request), Some((node, _)), Some(ttl_ns)) =
-            (request, node, header.param_ms("ttl_ms"))
+            (request, node, Lease::default_ns(header))
         else {
             return false;
         };
         header.param_str("holder").is_some_and(|it| it != "fenced")
             && self.faults.iter().any(|pause| {
-                pause.text("programs") == Some("frozen")
+                FaultEvent::begin(pause).programs() == Some(Programs::Frozen)
                     && pause.targets().contains(&node)
                     && pause.begin.time() >= self.from_ns
                     && pause.end_time().saturating_sub(pause.begin_time()) >= ttl_ns

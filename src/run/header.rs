@@ -2,7 +2,7 @@
 
 use checkers::Situation;
 use checkers::log_pattern::{MUST_NOT, RESOURCE_MUST_NOT};
-use history::{FUNCTIONS, Header, Meaning, WorkloadPart, qualified_function};
+use history::{FUNCTIONS, Header, Lease, Meaning, WorkloadPart, qualified_function};
 use nemeses::PlannedFault;
 use params::Params;
 use policy::{ASSERTS_ALL, Obligations};
@@ -36,7 +36,7 @@ pub(super) fn history_header(
     let mut map = cell.workload_header_params(&cell.workloads()[0]);
     let timing = cell.system_timing();
     let election_ms = timing.election_timeout.map(|ns| ns / 1_000_000);
-    let lease_ms = map.get("ttl_ms").and_then(Value::as_u64);
+    let lease_ms = map.get(Lease::TTL_MS).and_then(Value::as_u64);
     if let Some(election_ms) = election_ms {
         map.insert(ELECTION_TIMEOUT_MS.to_owned(), json!(election_ms));
         // Without a declared lease, a leader's lease is one election timeout.

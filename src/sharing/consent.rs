@@ -1,5 +1,6 @@
 //! Compares the files that need the user's consent with those that `--include` names.
 
+use params::shell;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
@@ -70,7 +71,7 @@ pub fn check(requests: &[Request], included: &[PathBuf], remedy: &str) -> Result
             let name = request.directory.as_ref().unwrap_or(&request.path);
             flags.insert(format!(
                 "--include {}",
-                shell_words::quote(&name.to_string_lossy())
+                shell::quote(&name.to_string_lossy())
             ));
         }
     }

@@ -4,6 +4,7 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use cluster::Backend;
+use history::Lease;
 use nemeses::{PlannedFault, Roster, Timing};
 use params::Params;
 use report::result::Known;
@@ -275,7 +276,7 @@ impl Cell {
         let system = self.system_timing();
         Timing {
             ttl_ns: header
-                .get("ttl_ms")
+                .get(Lease::TTL_MS)
                 .and_then(Value::as_u64)
                 .map(|ms| ms * 1_000_000)
                 .or(self

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::anyhow;
-use history::History;
+use history::{History, Lease};
 use policy::Exit;
 use report::result::RunResult;
 use report::results::{short_id, wall_clock};
@@ -312,7 +312,7 @@ impl Scheduler<'_> {
         let granted = history
             .iter()
             .flat_map(|it| it.ops_of(&["acquire"]))
-            .filter_map(|op| op.output()?.get("ttl_ms")?.as_u64())
+            .filter_map(|op| Some(Lease::of(op.output()?)?.ttl_ms))
             .max();
         let requested = self.pace.ttl_ns.unwrap_or(0) / 1_000_000;
         self.sweep.ttl_ms = granted

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use cluster::{Cluster, Events, Exit, Node, NodeEventKind, PipeReader, PipeWriter, ServiceSpec};
 use nix::sys::signal::Signal;
+use params::shell;
 use systems::secrets::Secrets;
 use tokio::net::UnixStream;
 use tokio::net::unix::{ReadHalf, WriteHalf};
@@ -43,11 +44,7 @@ async fn execute_requested_command(
     let service = format!("{SERVICE_PREFIX}{}", report::results::short_id());
     let spec = ServiceSpec {
         log: format!(".schism-exec/{service}"),
-        ..deploy::shell_service(
-            &service,
-            &format!("exec {}", shell_words::join(argv)),
-            secrets,
-        )
+        ..deploy::shell_service(&service, &format!("exec {}", shell::join(argv)), secrets)
     };
     let events = cluster.events();
     let pipe = node.spawn(&spec).await.map_err(io::Error::other)?;

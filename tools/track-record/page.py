@@ -13,7 +13,7 @@ PAGE = ROOT / "docs/evidence/track-record.md"
 ETCD_ROBUSTNESS = (
     "13766 14370 14571 14685 15220 15271 17247 17529 17780 18055 18089 18667 19179 20221 20271 20418".split()
 )
-KINDS = ("bug", "documented", "unfenced", "observation")
+KINDS = ("bug", "documented", "found", "unfenced", "observation")
 
 
 def stored(rows: list[Row]) -> dict[str, list[Run]]:

@@ -1,25 +1,24 @@
 //! Infers the effects of a fault that recorded none, as in the history of another tool. Only this
 //! module reads a `majority` flag, or links from a target.
 
-use history::EventRef;
+use history::{EventRef, FaultEvent};
 use quorum::{Effect, Kind};
 
 use super::{Fault, ProcessEffect};
-use crate::fields::bool_field;
 use crate::membership::role_nodes;
 
 pub(super) fn effects(fault: &Fault<'_>) -> Vec<Effect> {
     let (history, targets) = (fault.begin.history(), fault.targets());
     let on_nodes = |kind| Effect::on(kind, targets.iter().copied());
-    let lacks_majority = |event: EventRef<'_>| bool_field(event, "majority") == Some(false);
+    let lacks_majority = |event: EventRef<'_>| FaultEvent::of(event).majority() == Some(false);
     let own = match fault.process_effect() {
         ProcessEffect::Degraded => Some(on_nodes(Kind::Degraded)),
         ProcessEffect::Frozen => Some(on_nodes(Kind::Paused)),
         ProcessEffect::Ended => Some(on_nodes(Kind::Killed)),
         ProcessEffect::Run if fault.is_non_disruptive() => None,
-        ProcessEffect::Run if fault.text("clock").is_some() => Some(on_nodes(Kind::Clock)),
+        ProcessEffect::Run if fault.event().moves_clocks() => Some(on_nodes(Kind::Clock)),
         ProcessEffect::Run => {
-            let is_impaired = fault.text("links") == Some("impaired");
+            let is_impaired = fault.event().impairs_links();
             Some(Effect {
                 kind: if is_impaired {
                     Kind::Impaired

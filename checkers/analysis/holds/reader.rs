@@ -3,7 +3,9 @@
 //! A response may arrive after its thread has moved on to the next process, so the operations of
 //! one thread can overlap.
 
-use history::{EventRef, History, Kind, Meaning, NONE, Op, Outcome, ValueRef, is_grant};
+use history::{
+    EventRef, FaultEvent, History, Kind, Lease, Meaning, NONE, Op, Outcome, ValueRef, is_grant,
+};
 use rustc_hash::FxHashMap;
 
 use super::{End, Hold, Holds, Renewal, ttl_of};
@@ -23,7 +25,7 @@ pub(super) fn read_holds(history: &History) -> Holds<'_> {
     let mut reader = HoldBuilder {
         actors,
         meanings: history.meanings(),
-        ttl_default: history.header.param_ms("ttl_ms"),
+        ttl_default: Lease::default_ns(&history.header),
         holds: Vec::new(),
         acts: Vec::new(),
         latest: FxHashMap::default(),
@@ -332,7 +334,7 @@ impl<'h> HoldBuilder<'h> {
         // A kill is recorded once it is verified; the lock may have gone with the connection.
         if end == End::Died
             && hold.end.is_none()
-            && let Some(since) = event.value().get("since_ns").and_then(ValueRef::as_u64)
+            && let Some(since) = FaultEvent::of(event).since_ns()
             && hold
                 .shortened
                 .is_none_or(|(from, ttl)| since < from.saturating_add(ttl))

@@ -7,7 +7,7 @@
 
 use rustc_hash::FxHashMap;
 
-use crate::{EventRef, History, ValueRef};
+use crate::{EventRef, FaultEvent, History, ValueRef};
 
 /// The nemesis functions that end a fault, in histories without a `phase` field.
 const HEALING: &[&str] = &[
@@ -27,7 +27,7 @@ pub struct RecordedFault<'h> {
 impl<'h> RecordedFault<'h> {
     /// The fault's id in the plan; `None` in histories from other tools.
     pub fn id(&self) -> Option<u64> {
-        self.begin.value().get("id")?.as_u64()
+        FaultEvent::begin(self).id()
     }
 
     /// A string field of the `begin` event, such as `programs` or `links`.
@@ -38,8 +38,7 @@ impl<'h> RecordedFault<'h> {
     /// The earliest time at which the fault can have had an effect. The `begin` event is later,
     /// because it is recorded after verification.
     pub fn begin_time(&self) -> u64 {
-        let since = self.begin.value().get("since_ns");
-        let since = since.and_then(ValueRef::as_u64).unwrap_or(u64::MAX);
+        let since = FaultEvent::begin(self).since_ns().unwrap_or(u64::MAX);
         self.begin.time().min(since)
     }
 
@@ -61,7 +60,7 @@ impl<'h> RecordedFault<'h> {
 
     /// The nodes or links that the fault targeted.
     pub fn targets(&self) -> Vec<&'h str> {
-        let Some(target) = self.begin.value().get("target") else {
+        let Some(target) = FaultEvent::begin(self).target() else {
             return Vec::new();
         };
         if let Some(items) = target.as_list() {
@@ -73,7 +72,7 @@ impl<'h> RecordedFault<'h> {
 }
 
 fn is_verified(event: EventRef<'_>) -> bool {
-    event.value().get("verified").and_then(ValueRef::as_bool) != Some(false)
+    !FaultEvent::of(event).is_unverified()
 }
 
 impl History {

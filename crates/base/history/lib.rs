@@ -18,6 +18,7 @@ pub mod docs;
 mod error;
 pub mod event;
 mod exits;
+mod fault_event;
 mod faults;
 mod fields;
 mod format;
@@ -26,6 +27,7 @@ mod fressian;
 pub mod header;
 mod history;
 mod import;
+mod lease;
 mod line;
 mod mapping;
 mod meaning;
@@ -48,12 +50,16 @@ pub use directory::has_history;
 pub use error::Error;
 pub use event::{Event, Kind, Process};
 pub use exits::is_crash_signal;
+#[doc(hidden)]
+pub use fault_event::{FaultEvent, FaultPhase, Programs};
 pub use faults::RecordedFault;
 pub use formats::{
     Options, Read, read_bytes, read_bytes_with, read_path, read_path_mapped, read_path_with,
 };
 pub use header::Header;
 pub use history::{EventRef, History, NONE, Op, Outcome};
+#[doc(hidden)]
+pub use lease::Lease;
 pub use mapping::{Mapping, MappingError};
 pub use meaning::{FUNCTIONS, Meaning, NUMBERED, is_grant};
 pub use member_reads::{MEMBER_READ, MemberRead};

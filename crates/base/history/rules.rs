@@ -61,4 +61,5 @@ rules! {
     6 LOSS_EXTENT            "A lost write names every server that lacks it."
     7 ACCOUNTED_TIME         "Liveness follows from one timeline of quorums, and one account of each gap."
     7 RESTARTED_HOLDERS      "A killed holder that wins its lock again, against a rival, is a new holder."
+    7 FAILED_ADDS            "A final read of a run must lack the elements whose `add` failed."
 }

@@ -2,6 +2,11 @@
 
 use crate::Error;
 
+/// A millisecond, in nanoseconds.
+pub const MS: u64 = 1_000_000;
+/// A second, in nanoseconds.
+pub const SECOND: u64 = 1000 * MS;
+
 const UNITS: &[(&str, u64)] = &[
     ("ns", 1),
     ("us", 1_000),

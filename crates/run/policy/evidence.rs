@@ -2,7 +2,7 @@
 
 use analysis::faults::Fault;
 use checkers::account::{KeptMajority, kept_majority};
-use history::{EventRef, History, Kind, Meaning, Process, RecordedFault, ValueRef};
+use history::{EventRef, FaultEvent, History, Kind, Meaning, Process, RecordedFault, ValueRef};
 
 use crate::faults::optional::OptionalFaults;
 use crate::{Exposure, FaultObligation, MissedFault, Obligations, Observation, Recovery};
@@ -110,7 +110,7 @@ impl<'h> Evidence<'h> {
         fault: &FaultObligation,
     ) -> impl Iterator<Item = Injection<'h>> {
         self.occurrences(fault).filter_map(move |recorded| {
-            let is_killed = end_field(recorded, "ended_by").is_some();
+            let is_killed = FaultEvent::end(recorded).is_some_and(FaultEvent::was_ended_by_kill);
             let downtime_ns = self.downtime_ns(recorded);
             let is_undone = downtime_ns.is_some_and(|ns| ns < fault.effective_ns);
             recorded.text("target")?;
@@ -142,7 +142,7 @@ impl<'h> Evidence<'h> {
 
     /// How long a fault's target was down, if Kubernetes restarted it while the workload ran.
     pub(crate) fn downtime_ns(&self, recorded: &RecordedFault<'_>) -> Option<u64> {
-        let downtime_ns = end_field(recorded, "downtime_ns")?.as_u64()?;
+        let downtime_ns = FaultEvent::end(recorded)?.downtime_ns()?;
         (recorded.end_time() <= self.stopped_ns).then_some(downtime_ns)
     }
 
@@ -171,14 +171,9 @@ impl<'h> Evidence<'h> {
     }
 }
 
-/// A field of a fault's `end` event.
-pub(crate) fn end_field<'h>(fault: &RecordedFault<'h>, field: &str) -> Option<ValueRef<'h>> {
-    fault.end?.value().get(field)
-}
-
 /// Whether a fault's `until` condition was met; `None` if it has none.
 pub(crate) fn was_condition_met(fault: &RecordedFault<'_>) -> Option<bool> {
-    end_field(fault, "until")?.get("met")?.as_bool()
+    FaultEvent::end(fault)?.was_until_met()
 }
 
 fn u64_field(event: EventRef<'_>, field: &str) -> Option<u64> {

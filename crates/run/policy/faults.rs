@@ -6,11 +6,11 @@ pub(crate) mod optional;
 mod tests;
 
 use checkers::{BlindSpot, Checked};
-use history::{RecordedFault, ValueRef};
+use history::{FaultEvent, RecordedFault};
 use params::format_ns;
 
 use crate::FaultObligation;
-use crate::evidence::{Evidence, end_field, was_condition_met};
+use crate::evidence::{Evidence, was_condition_met};
 
 /// A fault still counts as complete if it ends this much early, because injection takes time.
 const TOLERANCE_NS: u64 = 100_000_000;
@@ -129,8 +129,8 @@ fn describe_unmet_condition(evidence: &Evidence<'_>, fault: &FaultObligation) ->
         return None;
     }
     let recorded = evidence.occurrences(fault).find(|one| one.held())?;
-    let condition = end_field(recorded, "until")?.get("condition")?.as_str()?;
-    let failure = end_field(recorded, "until_failure").and_then(ValueRef::as_str);
+    let end = FaultEvent::end(recorded)?;
+    let (condition, failure) = (end.until()?, end.until_failure());
     let limit = match recorded.end_time() >= evidence.stopped_ns {
         true => "time-limit",
         false => "for",

@@ -2,7 +2,9 @@
 //! after the faults, a deposed lock holder reported its actions, and a pause occurred just before a
 //! write.
 
-use history::{EventRef, History, Kind, Meaning, Op, Outcome, Rule, ValueRef};
+use history::{
+    EventRef, FaultEvent, History, Kind, Meaning, Op, Outcome, Programs, Rule, ValueRef,
+};
 
 use crate::evidence::{Evidence, Injection};
 use crate::scenario::is_scenario_missed;
@@ -53,15 +55,15 @@ fn is_write_or_job_execution(event: EventRef<'_>) -> bool {
     event.meaning() == Meaning::Guarded || event.f() == "run"
 }
 
-/// The `begin` event of a fault, if its effect on processes is `process_state`, such as `frozen`.
+/// The `begin` event of a fault, if its effect on processes is `process_state`.
 fn begin_event_of_process_fault<'h>(
     evidence: &Evidence<'h>,
     fault: &FaultObligation,
-    process_state: &str,
+    process_state: Programs,
 ) -> Option<EventRef<'h>> {
     let mut faults = evidence.faults.iter();
     let recorded = faults.find(|recorded| recorded.id() == Some(fault.id))?;
-    (recorded.text("programs") == Some(process_state)).then_some(recorded.begin)
+    (FaultEvent::begin(recorded).programs() == Some(process_state)).then_some(recorded.begin)
 }
 
 /// Finds a deposed lock holder whose own event log ends while it holds the lock, so that stale
@@ -70,8 +72,8 @@ fn find_silent_deposed_holder<'h>(evidence: &Evidence<'h>) -> Option<&'h str> {
     let params = &evidence.history.header.params;
     let sources = params.get(EVENT_SOURCES)?.as_array()?;
     let faults = evidence.obligations.faults.iter();
-    let mut survived =
-        faults.filter(|fault| begin_event_of_process_fault(evidence, fault, "ended").is_none());
+    let mut survived = faults
+        .filter(|fault| begin_event_of_process_fault(evidence, fault, Programs::Ended).is_none());
     survived.find_map(|fault| {
         let injection = evidence.injection(fault)?;
         let last_work = last_work_before_failover(evidence, &injection)?;
@@ -125,7 +127,7 @@ fn all_pauses_missed_write_window(evidence: &Evidence<'_>) -> bool {
                 .is_some_and(|it| it.lease_ns.is_some())
     });
     let in_window = takeovers.filter_map(|fault| {
-        let paused = begin_event_of_process_fault(evidence, fault, "frozen")?;
+        let paused = begin_event_of_process_fault(evidence, fault, Programs::Frozen)?;
         let last_work = last_work_before_failover(evidence, &evidence.injection(fault)?)?;
         let node = evidence.client_of(last_work)?;
         let own = history

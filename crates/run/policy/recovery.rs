@@ -5,7 +5,7 @@ mod leaders;
 use std::collections::BTreeMap;
 
 use checkers::suspicions::unready_servers;
-use history::{History, Meaning, Op};
+use history::{FaultEvent, History, Meaning, Op, Programs};
 
 use crate::evidence::Evidence;
 use crate::{Observation, Recovery, RefusedHeal};
@@ -125,7 +125,8 @@ fn served_request_after_faults(evidence: &Evidence<'_>) -> bool {
 fn last_restart_ns_by_node<'h>(evidence: &Evidence<'h>) -> BTreeMap<&'h str, u64> {
     let mut restarts = BTreeMap::new();
     for fault in &evidence.faults {
-        if let (Some(end), Some("ended")) = (fault.end, fault.text("programs")) {
+        if let (Some(end), Some(Programs::Ended)) = (fault.end, FaultEvent::begin(fault).programs())
+        {
             for node in fault.targets() {
                 let latest = restarts.entry(node).or_default();
                 *latest = end.time().max(*latest);

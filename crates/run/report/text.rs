@@ -6,7 +6,8 @@ use std::borrow::Cow;
 
 use checkers::{Setting, Verdict};
 use history::{
-    EventRef, History, Kind, Meaning, NUMBERED, Op, Outcome as OpOutcome, Process, ValueRef,
+    EventRef, FaultEvent, FaultPhase, History, Kind, Lease, Meaning, NUMBERED, Op,
+    Outcome as OpOutcome, Process, ValueRef,
 };
 use serde_json::Value;
 
@@ -274,8 +275,8 @@ pub fn describe_operation(history: &History, event: EventRef<'_>) -> String {
     let text = match history.header.meaning(f) {
         Meaning::Lost if is_unasked => format!("was notified: {key} is lost"),
         _ if is_unasked => format!("was notified: {f} {key} {}", format_value(event.value())),
-        Meaning::Acquire | Meaning::Renew => match input.get("ttl_ms").and_then(ValueRef::as_u64) {
-            Some(ttl) => format!("{f} {key}, ttl {}", format_duration_ms(ttl)),
+        Meaning::Acquire | Meaning::Renew => match Lease::of(input) {
+            Some(lease) => format!("{f} {key}, ttl {}", format_duration_ms(lease.ttl_ms)),
             None => format!("{f} {key}"),
         },
         Meaning::Guarded => describe_resource_request(f, &key, input),
@@ -309,13 +310,13 @@ fn describe_resource_request(f: &str, key: &str, input: ValueRef<'_>) -> String 
 }
 
 fn describe_fault_event(event: EventRef<'_>) -> String {
-    let target = event.value().get("target");
+    let target = FaultEvent::of(event).target();
     let target = target
         .map(|target| format!("of {}", format_targets(target)))
         .unwrap_or_default();
-    let phase = match event.value().get("phase").and_then(ValueRef::as_str) {
-        Some("begin") => "begins",
-        Some("end") => "is healed",
+    let phase = match FaultEvent::of(event).phase() {
+        Some(FaultPhase::Begin) => "begins",
+        Some(FaultPhase::End) => "is healed",
         _ => "",
     };
     normalize_spaces(&format!("{} {target} {phase}", event.f()))
@@ -332,8 +333,7 @@ pub fn format_targets(target: ValueRef<'_>) -> String {
 /// Describes an event's result: `ok, token 33`, `refused: stale-token`, `leader n1, term 5`.
 pub fn describe_result(history: &History, event: EventRef<'_>) -> String {
     if event.is_nemesis() {
-        let verified = event.value().get("verified").and_then(ValueRef::as_bool);
-        return match verified {
+        return match FaultEvent::of(event).verified() {
             Some(true) => "done, verified".to_owned(),
             Some(false) => "not verified".to_owned(),
             None => String::new(),

@@ -10,6 +10,7 @@ use cluster::clock::monotonic_ns;
 use cluster::kubectl::text;
 use cluster::{Cluster, Events, Node, NodeEventKind, Pipe, PipeWriter, PodAgents, ServiceSpec};
 use futures_util::future::try_join_all;
+use params::shell::quote;
 use systems::System;
 use tokio::time::{sleep, timeout};
 
@@ -17,7 +18,7 @@ use super::exits::{self, ExitCause};
 use super::live::{LivePods, node_name};
 use super::members::container_status;
 use super::state::PodState;
-use crate::attach::service::{Service, quote};
+use crate::attach::service::Service;
 use crate::error::error_text;
 
 const POLL: Duration = Duration::from_millis(150);

@@ -3,12 +3,12 @@
 
 use cluster::Node;
 use cluster::kubectl::{items, text};
+use params::shell::quote;
 use serde_json::Value;
 
 use super::live::LivePods;
 use super::members::{container_status, name_of};
 use crate::attach::script::run_script;
-use crate::attach::service::quote;
 use crate::error::error_text;
 
 /// The kinds of volume that hold settings, and never a server's data.

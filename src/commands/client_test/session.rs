@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use history::Lease;
 use serde_json::{Value, json};
 use systems::LeaseSlack;
 use systems::protocol::Renews;
@@ -278,7 +279,8 @@ impl CheckSession<'_> {
 
 /// How long an abandoned lock may stay taken. The granted TTL may exceed the requested one.
 fn lease_lifetime(grant: &Value, requested_ms: u64, slack: LeaseSlack) -> Duration {
-    let ttl = Duration::from_millis(grant["ttl_ms"].as_u64().unwrap_or(requested_ms));
+    let ttl =
+        Duration::from_millis(Lease::of_json(grant).map_or(requested_ms, |lease| lease.ttl_ms));
     ttl.mul_f64(slack.expiry_factor) + Duration::from_nanos(slack.lock_delay_ns)
 }
 

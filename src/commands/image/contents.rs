@@ -7,6 +7,7 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
+use params::shell;
 use systems::System;
 use systems::software::IN_IMAGES;
 
@@ -76,7 +77,7 @@ impl Contents {
             hooks.push(format!(r#"mkdir -p "$1{to}""#));
             hooks.push(format!(
                 "sync-in {} {to}",
-                shell_words::quote(&from.to_string_lossy())
+                shell::quote(&from.to_string_lossy())
             ));
         }
         Ok(hooks)

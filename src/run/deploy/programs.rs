@@ -62,8 +62,8 @@ pub fn own_executable_on_nodes(cluster: &Cluster) -> Result<String, StageError> 
 
 /// A script that runs a client command in its system's directory.
 fn prefix_with_cd(dir: &Path, line: &str) -> String {
-    let dir = dir.display().to_string().replace('\'', "'\\''");
-    format!("export NODE_DIR=\"$PWD\"\ncd '{dir}' || exit\n{line}")
+    let dir = params::shell::quote(&dir.to_string_lossy());
+    format!("export NODE_DIR=\"$PWD\"\ncd {dir} || exit\n{line}")
 }
 
 /// Copies a system's directory for a run. The copy must be shared with the cluster's nodes.

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fs::File;
 use std::io;
 
-use history::{Event, EventRef, Header, HistoryWriter, Kind, Process};
+use history::{Event, EventRef, Header, HistoryWriter, Kind, Lease, Process};
 use serde_json::{Map, Value, json};
 
 use super::ObservedLog;
@@ -216,12 +216,12 @@ fn invoke_and_completion_values(op: &Operation, zero_ns: i64) -> (Value, Value) 
         Function::Run if op.value.is_null() => return ("once".into(), "once".into()),
         Function::Run => return (op.value.clone(), op.value.clone()),
         Function::Acquire => (
-            json!({ "ttl_ms": op.ttl_ms }),
-            json!({ "token": op.token, "ttl_ms": ttl_ms, history::NUMBERED: op.value[history::NUMBERED] }),
+            json!({ Lease::TTL_MS: op.ttl_ms }),
+            json!({ "token": op.token, Lease::TTL_MS: ttl_ms, history::NUMBERED: op.value[history::NUMBERED] }),
         ),
         Function::Renew => (
-            json!({ "token": op.token, "ttl_ms": ttl_ms }),
-            json!({ "ttl_ms": ttl_ms }),
+            json!({ "token": op.token, Lease::TTL_MS: ttl_ms }),
+            json!({ Lease::TTL_MS: ttl_ms }),
         ),
         Function::Release | Function::Lost => (
             json!({ "token": op.token, "until_ns": lock_held_until_ns(op, zero_ns) }),

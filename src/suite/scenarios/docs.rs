@@ -11,7 +11,8 @@ pub fn markdown() -> String {
         "<!-- Generated from `nemeses/scenarios.toml` by `schism docs --write docs`. -->\n\n{INTRODUCTION}"
     );
     for scenario in built_in() {
-        let servers = (scenario.servers > 1).then(|| format!("{} servers", scenario.servers));
+        let servers =
+            (scenario.servers > 1).then(|| format!("at least {} servers", scenario.servers));
         let workload = scenario.needs.map(|need| match need {
             Need::Leases => "a workload with leases".to_owned(),
             Need::Reads => "a workload that reads".to_owned(),
@@ -19,7 +20,7 @@ pub fn markdown() -> String {
         let _ = write!(page, "\n## {}\n\n{}", scenario.name, scenario.about);
         let needs = Vec::from_iter(servers.into_iter().chain(workload));
         if !needs.is_empty() {
-            let _ = write!(page, " It needs {}.", needs.join(" and "));
+            let _ = write!(page, " The scenario needs {}.", needs.join(" and "));
         }
         let _ = writeln!(page, " Source: {}.\n\n```toml", scenario.source);
         if !scenario.workload_params.is_empty() {

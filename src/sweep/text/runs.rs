@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use params::shell;
 use report::conversation::Conversation;
 use report::{published, results};
 
@@ -41,5 +42,5 @@ impl<'a> Runs<'a> {
 /// The command that repeats a run of the sweep in `dir`.
 pub fn replay_command(dir: &Path, run: &CaseRun) -> String {
     let plan = crate::progress::display_path(&dir.join(&run.dir).join("plan.toml"));
-    format!("schism run {}", shell_words::quote(&plan))
+    format!("schism run {}", shell::quote(&plan))
 }

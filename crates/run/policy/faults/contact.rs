@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use checkers::BlindSpot;
-use history::ValueRef;
+use history::{FaultEvent, ValueRef};
 use serde::Deserialize;
 
 use crate::evidence::Evidence;
@@ -90,7 +90,7 @@ fn measured_fault_effects<'a>(evidence: &'a Evidence<'_>) -> Vec<MeasuredFault<'
     let contact_counts = verified.filter_map(|recorded| {
         let mut planned = evidence.obligations.faults.iter();
         let fault = planned.find(|fault| Some(fault.id) == recorded.id())?;
-        let touched = recorded.end?.value().get("touched").map(ValueRef::to_json);
+        let touched = FaultEvent::end(recorded)?.touched().map(ValueRef::to_json);
         let touched = touched.and_then(|touched| serde_json::from_value(touched).ok());
         Some(MeasuredFault {
             fault,

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use history::{EventRef, History, Kind, Meaning, Process, ValueRef};
+use history::{EventRef, FaultEvent, History, Kind, Meaning, Process, ValueRef};
 
 use crate::text::{self, format_duration, format_seconds};
 
@@ -133,7 +133,7 @@ fn promote_messages_of_faulted_client(rows: &mut [Row]) {
 
 fn fault_row(event: EventRef<'_>) -> Row {
     let mut what = text::describe_operation(event.history(), event);
-    if event.value().get("verified").and_then(ValueRef::as_bool) == Some(false) {
+    if FaultEvent::of(event).is_unverified() {
         what.push_str(", not verified");
     }
     Row::new(event.time(), Source::Fault, "fault", what)

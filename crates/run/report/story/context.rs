@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 
 use checkers::leaders;
-use history::{EventRef, History, ValueRef};
+use history::{EventRef, FaultEvent, FaultPhase, History, ValueRef};
 
 use super::{CounterexampleRow, ROWS_MAX};
 use crate::text;
@@ -54,18 +54,18 @@ pub(super) fn insert_rows(
             exits.iter().any(|&it| covers_exit(band, it)) && stopping_kinds.insert(&band.fault);
         let own = faults
             .iter()
-            .filter(|it| it.value().get("id").and_then(ValueRef::as_u64) == Some(band.id));
-        let phases = Vec::from_iter(own.map(|&it| field(it, "phase")));
+            .filter(|&&it| FaultEvent::of(it).id() == Some(band.id));
+        let phases = Vec::from_iter(own.map(|&it| FaultEvent::of(it).phase()));
         let is_near = next_begins.contains(&band.begin)
             || times
                 .iter()
                 .any(|&at| band.overlaps(at, at.saturating_add(NEAR_NS)));
         let steps = [
-            (Some(band.begin), "begin", "begins"),
-            (band.end, "end", "is healed"),
+            (Some(band.begin), FaultPhase::Begin, "begins"),
+            (band.end, FaultPhase::End, "is healed"),
         ];
         let new = Vec::from_iter(steps.into_iter().filter_map(|(at, phase, word)| {
-            let at = at.filter(|at| span.contains(at) && !phases.contains(&phase))?;
+            let at = at.filter(|at| span.contains(at) && !phases.contains(&Some(phase)))?;
             Some(fault_row(band, at, word))
         }));
         let room = ROWS_MAX.saturating_sub(rows.len());

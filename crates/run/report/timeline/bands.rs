@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use history::{EventRef, History, RecordedFault, ValueRef};
+use history::{EventRef, FaultEvent, History, Programs, RecordedFault, ValueRef};
 
 use crate::result::RunResult;
 use crate::text;
@@ -103,15 +103,18 @@ pub fn fault_bands(run: &RunResult, history: &History) -> Vec<FaultBand> {
             continue;
         };
         // The ledger ends a fault when healing starts, but restoring the members takes seconds.
-        if let Some(restored) = fault.end.filter(|end| end.value().get("members").is_some()) {
+        if let Some(restored) = fault
+            .end
+            .filter(|&end| FaultEvent::of(end).members().is_some())
+        {
             band.end = band.end.map(|end| end.max(restored.time()));
         }
-        let begin = fault.begin.value();
+        let begin = FaultEvent::begin(fault);
         band.begin = band
             .begin
             .min(gradual_fault_start_ns(begin).unwrap_or(u64::MAX));
-        band.ends_programs = fault.text("programs") == Some("ended");
-        band.moves_clocks = fault.text("clock") == Some("moved");
+        band.ends_programs = begin.programs() == Some(Programs::Ended);
+        band.moves_clocks = begin.moves_clocks();
         band.details = describe_fault_details(begin);
     }
     let mut bands: Vec<FaultBand> = bands
@@ -135,7 +138,7 @@ fn split_into_occurrences(
     if occurrences.len() < 2 || is_from_history {
         return vec![band];
     }
-    if occurrences[0].text("programs") == Some("running") {
+    if FaultEvent::begin(occurrences[0]).programs() == Some(Programs::Running) {
         let details = vec![format!("{} occurrences", occurrences.len())];
         return vec![FaultBand { details, ..band }];
     }
@@ -152,20 +155,18 @@ fn split_into_occurrences(
 }
 
 /// When the injection of a gradual fault started, which is earlier than its recorded begin.
-fn gradual_fault_start_ns(begin: ValueRef<'_>) -> Option<u64> {
-    let programs = begin.get("programs")?.as_str()?;
-    let is_gradual = matches!(programs, "degraded" | "running") || begin.get("data").is_some();
-    begin.get("since_ns").filter(|_| is_gradual)?.as_u64()
+fn gradual_fault_start_ns(begin: FaultEvent<'_>) -> Option<u64> {
+    let is_gradual = matches!(begin.programs()?, Programs::Degraded | Programs::Running)
+        || begin.data().is_some();
+    begin.since_ns().filter(|_| is_gradual)
 }
 
-fn describe_fault_details(begin: ValueRef<'_>) -> Vec<String> {
+fn describe_fault_details(begin: FaultEvent<'_>) -> Vec<String> {
     let members = begin
-        .get("members")
+        .members()
         .map(|members| format!("members: {}", text::format_targets(members)));
-    let data = begin
-        .get("data")
-        .map(|data| format!("data {}", text::format_value(data)));
-    let trigger = begin.get("trigger").and_then(describe_trigger);
+    let data = begin.data().map(|data| format!("data {data}"));
+    let trigger = begin.trigger().and_then(describe_trigger);
     [trigger, members, data].into_iter().flatten().collect()
 }
 
@@ -205,7 +206,7 @@ fn describe_trigger(trigger: ValueRef<'_>) -> Option<String> {
 
 /// Builds a fault's band from its history events; `None` if the fault has no id.
 fn band_from_history(fault: &RecordedFault<'_>) -> Option<FaultBand> {
-    let target = fault.begin.value().get("target");
+    let target = FaultEvent::begin(fault).target();
     Some(FaultBand {
         id: fault.id()?,
         fault: fault.begin.f().to_owned(),

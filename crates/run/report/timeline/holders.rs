@@ -7,7 +7,7 @@
 use std::collections::{HashMap, HashSet};
 
 use checkers::Actors;
-use history::{EventRef, History, Kind, Meaning, NONE, ValueRef, is_grant};
+use history::{EventRef, History, Kind, Lease, Meaning, NONE, is_grant};
 
 use super::bands::FaultBand;
 use super::lane::{Lane, Segment, State, push_segment};
@@ -155,9 +155,8 @@ fn ends_lock_ownership(meaning: Meaning, kind: Kind, error: Option<&str>) -> boo
 /// The expiry of the lease that this response grants or renews: the request time plus the TTL.
 fn lease_expiry(history: &History, response: EventRef<'_>) -> Option<u64> {
     let request = response.partner()?;
-    let ttl = |value: ValueRef<'_>| value.get("ttl_ms").and_then(ValueRef::as_u64);
-    let ttl = ttl(request.value()).map(|ms| ms.saturating_mul(1_000_000));
-    let ttl = ttl.or_else(|| history.header.param_ms("ttl_ms"))?;
+    let ttl = Lease::of(request.value()).map(Lease::ttl_ns);
+    let ttl = ttl.or_else(|| Lease::default_ns(&history.header))?;
     Some(request.time().saturating_add(ttl))
 }
 
