@@ -13,6 +13,17 @@ pub(crate) use verdict::ties::{CLOCK_ERROR, TIES, Ties};
 /// Marks a missing completion, transaction, session or key.
 pub(crate) const NEVER: u32 = u32::MAX;
 
+/// Why an operation is not a valid transaction, with the index of its invocation.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum MalformedTxn {
+    #[error("the operation of event {0} does not invoke a transaction")]
+    Argument(usize),
+    #[error("the operation of event {0} has a result that is not a transaction")]
+    Result(usize),
+    #[error("the operation of event {0} completes with different micro-operations than it invoked")]
+    Mismatch(usize),
+}
+
 /// The transactions of a history in the order of their invocations.
 pub(crate) struct Transactions<'h> {
     pub(crate) history: &'h History,
@@ -36,7 +47,7 @@ impl<'h> Transactions<'h> {
     ///
     /// # Errors
     /// If a value is not a transaction, or a completion does not match its invocation.
-    pub(crate) fn of(history: &'h History) -> Result<Transactions<'h>, String> {
+    pub(crate) fn of(history: &'h History) -> Result<Transactions<'h>, MalformedTxn> {
         let likely = history.len().div_ceil(2);
         let mut all = Transactions {
             history,
@@ -61,25 +72,26 @@ impl<'h> Transactions<'h> {
     /// Like [`Transactions::of`], but also rejects a history without transactions. The error is the
     /// reason for an `unknown` verdict.
     pub(crate) fn of_non_empty(history: &'h History) -> Result<Transactions<'h>, Reason> {
-        let txns = Transactions::of(history).map_err(Reason::Coverage)?;
+        let txns =
+            Transactions::of(history).map_err(|error| Reason::Coverage(error.to_string()))?;
         let empty = || Reason::NotApplicable("there are no transactions".to_owned());
         (txns.len() > 0).then_some(txns).ok_or_else(empty)
     }
 
-    fn add_event(&mut self, event: EventRef<'h>, session_of: &mut [u32]) -> Result<(), String> {
+    fn add_event(
+        &mut self,
+        event: EventRef<'h>,
+        session_of: &mut [u32],
+    ) -> Result<(), MalformedTxn> {
         let op = event.op();
         let (outcome, index) = (op.outcome(), event.index());
         let invoked = op.input().txn_range();
-        let invoked =
-            invoked.ok_or_else(|| malformed_op_message(index, "does not invoke a transaction"))?;
+        let invoked = invoked.ok_or(MalformedTxn::Argument(index))?;
         let range_used = match op.output() {
             Some(output) => {
-                let range = output.txn_range().ok_or_else(|| {
-                    malformed_op_message(index, "has a result that is not a transaction")
-                })?;
+                let range = output.txn_range().ok_or(MalformedTxn::Result(index))?;
                 if !matches_invocation(self.history.mops(), &invoked, &range) {
-                    let what = "completes with different micro-operations than it invoked";
-                    return Err(malformed_op_message(index, what));
+                    return Err(MalformedTxn::Mismatch(index));
                 }
                 range
             }
@@ -249,10 +261,6 @@ fn exponential_search<T>(items: &[T], start: usize, found: impl Fn(&T) -> bool) 
     low + items[low..high].partition_point(|item| !found(item))
 }
 
-fn malformed_op_message(index: usize, what: &str) -> String {
-    format!("the operation of event {index} {what}")
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -299,7 +307,10 @@ mod tests {
         ] {
             let text = format!("0-1 A txn - {invoked} -> {completed}");
             let history = script::history("append", &text);
-            let error = Transactions::of(&history).err().expect("an error");
+            let error = Transactions::of(&history)
+                .err()
+                .expect("an error")
+                .to_string();
             assert!(error.contains(expected), "{error}");
             assert!(error.contains("event 0"), "{error}");
         }

@@ -7,7 +7,7 @@
 use rustc_hash::FxHashMap;
 
 use crate::columns::{IdColumn, IntColumn};
-use crate::error::Error;
+use crate::error::{Error, EventError};
 use crate::event::{Event, Kind, Process};
 use crate::header::Header;
 use crate::history::{History, NONE};
@@ -94,6 +94,19 @@ impl HistoryBuilder {
     /// [`Error::Inconsistent`] if time goes backwards, a completion has no invocation, or a process
     /// invokes an operation while another is open.
     pub fn push(&mut self, event: &Event) -> Result<(), Error> {
+        self.append_event(event)
+            .map_err(|error| self.error_at_next_event(&error))
+    }
+
+    /// Adds the index of the event that was just rejected to its error.
+    pub(crate) fn error_at_next_event(&self, error: &EventError) -> Error {
+        Error::Inconsistent {
+            index: self.history.len(),
+            message: error.to_string(),
+        }
+    }
+
+    pub(crate) fn append_event(&mut self, event: &Event) -> Result<(), Box<EventError>> {
         let txn = (event.f == TXN).then(|| self.history.values.pack_txn(&event.value));
         let row = EventRow {
             time: event.time,
@@ -114,21 +127,16 @@ impl HistoryBuilder {
         self.append_row(row)
     }
 
-    pub(crate) fn append_row(&mut self, row: EventRow) -> Result<(), Error> {
+    pub(crate) fn append_row(&mut self, row: EventRow) -> Result<(), Box<EventError>> {
         let index = self.history.len();
-        let inconsistent = |message: String| Error::Inconsistent { index, message };
         if row.time < self.history.end() {
-            return Err(inconsistent(format!(
-                "time goes back from {} to {} ns",
-                self.history.end(),
-                row.time
-            )));
+            return Err(Box::new(EventError::TimeGoesBack {
+                from_ns: self.history.end(),
+                to_ns: row.time,
+            }));
         }
-        let this =
-            u32::try_from(index).map_err(|_| inconsistent("more than 2^32 events".to_owned()))?;
-        let partner = self
-            .pair_with_invocation(this, &row)
-            .map_err(inconsistent)?;
+        let this = u32::try_from(index).map_err(|_| EventError::TooManyEvents)?;
+        let partner = self.pair_with_invocation(this, &row)?;
         let value = self.value_to_store(&row, partner);
         let history = &mut self.history;
         history.times.push(row.time);
@@ -150,7 +158,7 @@ impl HistoryBuilder {
         process: u32,
         kind: Kind,
         txn: Packed,
-    ) -> Result<(), Error> {
+    ) -> Result<(), Box<EventError>> {
         let invoke = EventRow {
             time: self.history.end(),
             process,
@@ -258,7 +266,7 @@ impl HistoryBuilder {
     }
 
     /// Finds the invocation that an event completes, and links it to the event.
-    fn pair_with_invocation(&mut self, this: u32, row: &EventRow) -> Result<u32, String> {
+    fn pair_with_invocation(&mut self, this: u32, row: &EventRow) -> Result<u32, Box<EventError>> {
         let history = &self.history;
         let process = &history.process_names[row.process as usize];
         let is_client = !matches!(process, Process::Name(name)
@@ -274,10 +282,11 @@ impl HistoryBuilder {
                 *open = this;
                 Ok(NONE)
             }
-            Kind::Invoke => Err(format!(
-                "process {process} invokes `{function}` while its operation from event {at} is \
-                 still pending"
-            )),
+            Kind::Invoke => Err(Box::new(EventError::StillPending {
+                process: process.clone(),
+                function: function.to_owned(),
+                pending: at,
+            })),
             Kind::Ok | Kind::Fail | Kind::Info => {
                 if at != NONE && history.fs.get(at as usize) == u64::from(row.function) {
                     *open = NONE;
@@ -287,9 +296,10 @@ impl HistoryBuilder {
                 if row.kind == Kind::Info {
                     return Ok(NONE);
                 }
-                Err(format!(
-                    "process {process} completes `{function}`, which it has not invoked"
-                ))
+                Err(Box::new(EventError::NotInvoked {
+                    process: process.clone(),
+                    function: function.to_owned(),
+                }))
             }
         }
     }

@@ -1,4 +1,6 @@
-//! The error type of this crate.
+//! The error types of this crate.
+
+use crate::event::Process;
 
 /// An error in reading or writing a history.
 #[derive(Debug, thiserror::Error)]
@@ -73,12 +75,40 @@ impl Error {
             message,
         }
     }
+}
 
-    /// The message without an event index, for readers that report their own position.
-    pub(crate) fn into_message(self) -> String {
-        match self {
-            Error::Inconsistent { message, .. } => message,
-            other => other.to_string(),
-        }
-    }
+/// Why an event cannot be added to a history. Each reader adds the event's position in its own way.
+///
+/// Functions that run for every event return it in a box, which keeps their results small.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum EventError {
+    #[error("time goes back from {from_ns} to {to_ns} ns")]
+    TimeGoesBack { from_ns: u64, to_ns: u64 },
+    #[error("more than 2^32 events")]
+    TooManyEvents,
+    #[error("expected event {expected}, found event {found}")]
+    WrongIndex { expected: u64, found: u64 },
+    #[error(
+        "process {process} invokes `{function}` while its operation from event {pending} is \
+         still pending"
+    )]
+    StillPending {
+        process: Process,
+        function: String,
+        pending: u32,
+    },
+    #[error("process {process} completes `{function}`, which it has not invoked")]
+    NotInvoked { process: Process, function: String },
+    #[error("missing type")]
+    MissingType,
+    #[error("unknown type `{0}`; expected invoke, ok, fail or info")]
+    UnknownType(String),
+    #[error("missing function, and the value is not a transaction")]
+    MissingFunction,
+    #[error("expected a transaction completion, because earlier transactions have no invocations")]
+    ExpectedTxnCompletion,
+    #[error("a completion without a process matches several invocations")]
+    AmbiguousCompletion,
+    #[error("a completion without a process matches no invocation")]
+    UnmatchedCompletion,
 }

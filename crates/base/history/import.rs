@@ -16,7 +16,7 @@
 use rustc_hash::FxHashMap;
 
 use crate::builder::{EventRow, HistoryBuilder, TXN};
-use crate::error::Error;
+use crate::error::EventError;
 use crate::event::{Kind, Process};
 use crate::fields::ExtraFields;
 use crate::header::Header;
@@ -96,6 +96,11 @@ struct PairEvidence {
     keyed_read: bool,
 }
 
+/// The options say that the history has keys, but a value has none.
+#[derive(Debug, thiserror::Error)]
+#[error("values are not all pairs of a key and a value")]
+pub(crate) struct NotKeyValuePairs;
+
 /// Process numbers below this limit are stored in an array, others in a hash map.
 const TABLE_MAX: u64 = 1 << 16;
 
@@ -149,9 +154,9 @@ impl Importer {
         ProcessLabel::Name(self.names.intern(name))
     }
 
-    /// Appends an event. Fails with a message if the event is invalid.
-    pub(crate) fn push(&mut self, raw: &RawEvent) -> Result<(), String> {
-        let kind = raw.kind.ok_or("missing type")?;
+    /// Appends an event. Fails if the event is invalid.
+    pub(crate) fn push(&mut self, raw: &RawEvent) -> Result<(), Box<EventError>> {
+        let kind = raw.kind.ok_or(EventError::MissingType)?;
         if self.has_invocations != Some(true)
             && let Some(txn) = self.completion_only_txn(raw, kind)?
         {
@@ -204,14 +209,14 @@ impl Importer {
             error: raw.error,
             value: value.or((open.is_none()).then_some(Packed::NULL)),
         };
-        self.builder.append_row(row).map_err(Error::into_message)
+        self.builder.append_row(row)
     }
 
     /// Like [`Importer::push`], but reports a failure as a syntax error at byte `offset`.
     pub(crate) fn push_or_syntax_error(&mut self, raw: &RawEvent, offset: usize) -> Parsed<()> {
         let index = self.len();
-        self.push(raw).map_err(|message| {
-            SyntaxError::Invalid(Box::new((offset, format!("operation {index}: {message}"))))
+        self.push(raw).map_err(|error| {
+            SyntaxError::Invalid(Box::new((offset, format!("operation {index}: {error}"))))
         })
     }
 
@@ -220,18 +225,16 @@ impl Importer {
         &mut self,
         raw: &RawEvent,
         kind: Kind,
-    ) -> Result<Option<Packed>, String> {
+    ) -> Result<Option<Packed>, Box<EventError>> {
         if self.is_nemesis(raw.process) {
             return Ok(None);
         }
         let txn = raw.value.filter(|value| value.is_txn());
         let txn = txn.filter(|_| kind != Kind::Invoke);
         match *self.has_invocations.get_or_insert(txn.is_none()) {
-            false if txn.is_none() && kind != Kind::Info => Err(
-                "expected a transaction completion, because earlier transactions have no \
-                 invocations"
-                    .to_owned(),
-            ),
+            false if txn.is_none() && kind != Kind::Info => {
+                Err(Box::new(EventError::ExpectedTxnCompletion))
+            }
             false => Ok(txn),
             true => Ok(None),
         }
@@ -243,7 +246,7 @@ impl Importer {
         raw: &RawEvent,
         kind: Kind,
         txn: Packed,
-    ) -> Result<(), String> {
+    ) -> Result<(), Box<EventError>> {
         let process = match raw.process {
             Some(label) => self.resolve_process(label, Kind::Invoke).0,
             None => {
@@ -256,7 +259,7 @@ impl Importer {
         if let (Some(label), Kind::Info) = (raw.process, kind) {
             self.retire_process(label);
         }
-        appended.map_err(Error::into_message)
+        appended
     }
 
     fn is_nemesis(&self, label: Option<ProcessLabel>) -> bool {
@@ -352,17 +355,17 @@ impl Importer {
         &mut self,
         raw: &RawEvent,
         kind: Kind,
-    ) -> Result<Option<u32>, String> {
+    ) -> Result<Option<u32>, Box<EventError>> {
         let match_key = self.invocation_match_key(raw);
         let open = self.anonymous.entry(match_key).or_default();
         match (open.pop(), open.is_empty()) {
             (Some(process), true) => Ok(Some(process)),
             (Some(process), false) => {
                 open.push(process);
-                Err("a completion without a process matches several invocations".to_owned())
+                Err(Box::new(EventError::AmbiguousCompletion))
             }
             (None, _) if kind == Kind::Info => Ok(None),
-            (None, _) => Err("a completion without a process matches no invocation".to_owned()),
+            (None, _) => Err(Box::new(EventError::UnmatchedCompletion)),
         }
     }
 
@@ -379,7 +382,11 @@ impl Importer {
         InvocationKey::Txn(self.values().mops_of(txn).iter().map(blank).collect())
     }
 
-    fn resolve_function(&mut self, raw: &RawEvent, open: Option<usize>) -> Result<u32, String> {
+    fn resolve_function(
+        &mut self,
+        raw: &RawEvent,
+        open: Option<usize>,
+    ) -> Result<u32, Box<EventError>> {
         if let Some(function) = raw.function {
             return Ok(function);
         }
@@ -389,7 +396,7 @@ impl Importer {
         if raw.value.is_some_and(Packed::is_txn) {
             return Ok(self.builder.intern_function(TXN));
         }
-        Err("missing function, and the value is not a transaction".to_owned())
+        Err(Box::new(EventError::MissingFunction))
     }
 
     /// Converts an empty list to an empty transaction if the function is `txn`.
@@ -446,10 +453,10 @@ impl Importer {
     ///
     /// # Errors
     /// If `keyed` is true but some value is not a pair.
-    pub(crate) fn finish(self, keyed: Option<bool>) -> Result<History, String> {
+    pub(crate) fn finish(self, keyed: Option<bool>) -> Result<History, NotKeyValuePairs> {
         let certain = self.shape.pairs && self.shape.keyed_read;
         if keyed == Some(true) && !self.shape.pairs {
-            return Err("values are not all pairs of a key and a value".to_owned());
+            return Err(NotKeyValuePairs);
         }
         let mut history = if keyed.unwrap_or(certain) {
             self.builder.finish_splitting_keys()

@@ -68,6 +68,29 @@ pub struct MappingError {
     message: String,
 }
 
+/// Why one rule cannot be parsed or added.
+#[derive(Debug, thiserror::Error)]
+enum RuleError {
+    #[error("expected FROM=TO, such as `lock=acquire` or `.value=key`")]
+    Syntax,
+    #[error("the field comes first: `{to}={from}`")]
+    Reversed { from: String, to: String },
+    #[error("`{role}` is the role of a field, and a field starts with a dot: `.{field}={role}`")]
+    MissingDot { field: String, role: String },
+    #[error("`{function}` is already mapped to `{earlier}`")]
+    FunctionMappedTwice { function: String, earlier: String },
+    #[error("expected a field name or list index after each dot")]
+    EmptyPathSegment,
+    #[error("unknown role `{0}`; expected one of {known}", known = Vec::from_iter(role_names()).join(", "))]
+    UnknownRole(String),
+    #[error("the {role} is already taken from `{path}`")]
+    RoleAssignedTwice { role: &'static str, path: String },
+}
+
+fn role_names() -> impl Iterator<Item = &'static str> {
+    ROLES.iter().map(|&(role, _)| role)
+}
+
 /// Rules of the form `FUNCTION=FUNCTION` and `[FUNCTION].PATH=ROLE`, separated by commas.
 ///
 /// ```
@@ -108,13 +131,13 @@ impl std::str::FromStr for Mapping {
     fn from_str(rules: &str) -> Result<Mapping, MappingError> {
         let mut mapping = Mapping::default();
         for rule in rules.split(',') {
-            mapping.add_rule(rule).map_err(|message| MappingError {
+            mapping.add_rule(rule).map_err(|error| MappingError {
                 rule: if rule.is_empty() {
                     format!("'{rules}'")
                 } else {
                     rule.to_owned()
                 },
-                message,
+                message: error.to_string(),
             })?;
         }
         mapping.fields.sort_by_key(|rule| !rule.function.is_empty());
@@ -123,47 +146,50 @@ impl std::str::FromStr for Mapping {
 }
 
 impl Mapping {
-    fn add_rule(&mut self, rule: &str) -> Result<(), String> {
-        const FORM: &str = "expected FROM=TO, such as `lock=acquire` or `.value=key`";
-        let (from, to) = rule.split_once('=').ok_or(FORM)?;
+    fn add_rule(&mut self, rule: &str) -> Result<(), RuleError> {
+        let (from, to) = rule.split_once('=').ok_or(RuleError::Syntax)?;
         let is_keyword = from.trim().starts_with(':');
         let [from, to] = [from, to].map(|name| name.trim().trim_start_matches(':'));
         if from.is_empty() || to.is_empty() {
-            return Err(FORM.to_owned());
+            return Err(RuleError::Syntax);
         }
-        let roles = || ROLES.iter().map(|&(role, _)| role);
-        let role = roles().find(|role| *role == to);
+        let role = role_names().find(|role| *role == to);
         let is_role_only = role.is_some() && ![IGNORE, LEADER].contains(&to);
         let Some(dot) = from.find('.').filter(|_| !is_keyword || is_role_only) else {
             if to.starts_with('.') {
-                return Err(format!("the field comes first: `{to}={from}`"));
+                return Err(RuleError::Reversed {
+                    from: from.to_owned(),
+                    to: to.to_owned(),
+                });
             }
             if is_role_only {
-                return Err(format!(
-                    "`{to}` is the role of a field, and a field starts with a dot: `.{from}={to}`"
-                ));
+                return Err(RuleError::MissingDot {
+                    field: from.to_owned(),
+                    role: to.to_owned(),
+                });
             }
             if let Some(other) = self.mapped_function(from).filter(|other| *other != to) {
-                return Err(format!("`{from}` is already mapped to `{other}`"));
+                return Err(RuleError::FunctionMappedTwice {
+                    function: from.to_owned(),
+                    earlier: other.to_owned(),
+                });
             }
             self.functions.push((from.to_owned(), to.to_owned()));
             return Ok(());
         };
         let (function, path) = from.split_at(dot);
         if path[1..].split('.').any(str::is_empty) {
-            return Err("expected a field name or list index after each dot".to_owned());
+            return Err(RuleError::EmptyPathSegment);
         }
-        let role = role.ok_or_else(|| {
-            format!(
-                "unknown role `{to}`; expected one of {}",
-                roles().collect::<Vec<_>>().join(", ")
-            )
-        })?;
+        let role = role.ok_or_else(|| RuleError::UnknownRole(to.to_owned()))?;
         let conflicts = |other: &&FieldRule| {
             role != IGNORE && other.role == role && other.function == function && other.path != path
         };
         if let Some(other) = self.fields.iter().find(conflicts) {
-            return Err(format!("the {role} is already taken from `{}`", other.path));
+            return Err(RuleError::RoleAssignedTwice {
+                role,
+                path: other.path.clone(),
+            });
         }
         self.fields.push(FieldRule {
             function: function.to_owned(),

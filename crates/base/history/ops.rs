@@ -71,7 +71,7 @@ fn finish_history(
         }
         None if expected == EXPECTED_OP => importer
             .finish(options.independent)
-            .map_err(|message| source.syntax_error(len, message)),
+            .map_err(|error| source.syntax_error(len, error.to_string())),
         None => {
             Err(source.syntax_error(len, format!("unexpected end of input; expected {expected}")))
         }

@@ -104,7 +104,9 @@ fn commit_txn(builder: &mut HistoryBuilder, session: u64, start: &mut usize) -> 
     if builder.values().mops_len() > *start {
         let txn = builder.values().end_txn(*start);
         let process = builder.intern_process(&Process::Number(session));
-        builder.append_completion_only_txn(process, Kind::Ok, txn)?;
+        builder
+            .append_completion_only_txn(process, Kind::Ok, txn)
+            .map_err(|error| builder.error_at_next_event(&error))?;
         *start = builder.values().mops_len();
     }
     Ok(())

@@ -222,12 +222,24 @@ struct TxnResult {
     results: Option<Vec<OpResult>>,
 }
 
+/// Why a recorded request cannot be converted.
+#[derive(Debug, thiserror::Error)]
+enum RequestError {
+    #[error("unknown request type `{0}`")]
+    UnknownType(String),
+    #[error("a request of type `{0}` has no body of that type")]
+    MissingBody(String),
+    #[error("unknown transaction operation type `{0}`")]
+    UnknownTxnOp(String),
+}
+
 /// An etcd request, converted to a function, an argument, and a result or error.
 struct ImportedOp {
     time: (u64, u64),
     client: u64,
     f: &'static str,
     input: Value,
+    /// The response, or the error text that etcd's client recorded.
     result: Result<Value, String>,
 }
 
@@ -247,13 +259,13 @@ impl ImportedOps {
         while let Some(operation) = operations.next() {
             let operation =
                 operation.map_err(|error| Error::from_json(error.line().max(1), &error))?;
-            let imported = operation.into_imported_op().map_err(|message| {
+            let imported = operation.into_imported_op().map_err(|error| {
                 let end = &text[..operations.byte_offset()];
                 let line = memchr::memchr_iter(b'\n', end).count() + 1;
                 Error::Malformed {
                     line,
                     column: 0,
-                    message,
+                    message: error.to_string(),
                 }
             })?;
             source.check_memory((self.bytes + self.all.len() * size_of::<ImportedOp>()) as u64)?;
@@ -282,7 +294,7 @@ impl Range {
 }
 
 impl TxnOp {
-    fn function_and_argument(&self) -> Result<(&'static str, Value), String> {
+    fn function_and_argument(&self) -> Result<(&'static str, Value), RequestError> {
         Ok(match self.r#type.as_str() {
             "range-operation" => ("get", self.range.to_json()),
             "put-operation" => {
@@ -293,13 +305,13 @@ impl TxnOp {
                 ("put", put)
             }
             "delete-operation" => ("delete", json!({"key": self.delete.key})),
-            other => return Err(format!("unknown transaction operation type `{other}`")),
+            other => return Err(RequestError::UnknownTxnOp(other.to_owned())),
         })
     }
 }
 
 impl Txn {
-    fn function_and_argument(&self) -> Result<(&'static str, Value), String> {
+    fn function_and_argument(&self) -> Result<(&'static str, Value), RequestError> {
         let conditions = self.conditions.as_deref().unwrap_or_default();
         let success = self.operations_on_success.as_deref().unwrap_or_default();
         let failure = self.operations_on_failure.as_deref().unwrap_or_default();
@@ -311,7 +323,7 @@ impl Txn {
                 let (f, input) = part.function_and_argument()?;
                 Ok(json!({ f: input }))
             });
-            parts.collect::<Result<Vec<Value>, String>>()
+            parts.collect::<Result<Vec<Value>, RequestError>>()
         };
         let compare = conditions
             .iter()
@@ -329,9 +341,9 @@ impl Txn {
 }
 
 impl Request {
-    fn function_and_argument(&self) -> Result<(&'static str, Value), String> {
+    fn function_and_argument(&self) -> Result<(&'static str, Value), RequestError> {
         let kind = self.r#type.as_str();
-        let missing = || format!("a request of type `{kind}` has no body of that type");
+        let missing = || RequestError::MissingBody(kind.to_owned());
         match kind {
             "range" => Ok(("get", self.range.as_ref().ok_or_else(missing)?.to_json())),
             "txn" => self
@@ -349,7 +361,7 @@ impl Request {
             }
             "defragment" => Ok(("defragment", Value::Null)),
             "compact" => Ok(("compact", Value::Null)),
-            other => Err(format!("unknown request type `{other}`")),
+            other => Err(RequestError::UnknownType(other.to_owned())),
         }
     }
 }
@@ -376,7 +388,7 @@ impl OpResult {
 }
 
 impl Operation {
-    fn into_imported_op(self) -> Result<ImportedOp, String> {
+    fn into_imported_op(self) -> Result<ImportedOp, RequestError> {
         let (f, input) = self.input.function_and_argument()?;
         let result = self.output;
         let is_known = !result.persisted && !result.partial_response && result.error.is_empty();

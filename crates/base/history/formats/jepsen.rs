@@ -10,7 +10,7 @@ use crate::blocks::{
     BlockKind, Blocks, MAGIC, convert_decode_error, error_at_offset, read_big_endian,
 };
 use crate::damage::Damage;
-use crate::error::Error;
+use crate::error::{Error, EventError};
 use crate::event::Kind;
 use crate::format::{Format, Options, Reader};
 use crate::fressian::{DecodeError, Decoded, Fressian};
@@ -54,7 +54,7 @@ impl Reader for Jepsen {
         let end = text.len();
         importer
             .finish(options.independent)
-            .map_err(|message| error_at_offset(end, message))
+            .map_err(|error| error_at_offset(end, error.to_string()))
     }
 }
 
@@ -213,8 +213,8 @@ impl<'t> OpReader<'t, '_, '_> {
         let pushed = self
             .build_raw_event(&parsed, value)
             .and_then(|raw| self.importer.push(&raw));
-        if let Err(message) = pushed {
-            return data.error_at(start, format!("operation {index}: {message}"));
+        if let Err(error) = pushed {
+            return data.error_at(start, format!("operation {index}: {error}"));
         }
         // Free the temporary lists; if the value is itself in the arena, only those after it.
         let is_free = value.is_none_or(|value| value.is_txn() || value.is_scalar());
@@ -287,7 +287,7 @@ impl<'t> OpReader<'t, '_, '_> {
         &mut self,
         parsed: &OpFields,
         value: Option<Packed>,
-    ) -> Result<RawEvent, String> {
+    ) -> Result<RawEvent, Box<EventError>> {
         let values = self.importer.values();
         let text = |part: Option<Packed>| {
             let part = values.view(part?);
@@ -299,9 +299,8 @@ impl<'t> OpReader<'t, '_, '_> {
         let number = parsed.process.and_then(Packed::as_int);
         let [kind, process, function, error] =
             [parsed.kind, parsed.process, parsed.function, parsed.error].map(text);
-        let kind = kind.ok_or("missing type")?;
-        let kind = Kind::parse(&kind)
-            .ok_or_else(|| format!("unknown type `{kind}`; expected invoke, ok, fail or info"))?;
+        let kind = kind.ok_or(EventError::MissingType)?;
+        let kind = Kind::parse(&kind).ok_or(EventError::UnknownType(kind))?;
         let process = match (number.map(u64::try_from), process) {
             (Some(Ok(number)), _) => Some(ProcessLabel::Number(number)),
             (_, Some(name)) => Some(self.importer.intern_process_label(&name)),

@@ -76,7 +76,7 @@ impl Reader for Log {
         }
         importer
             .finish(options.independent)
-            .map_err(|message| source.syntax_error(0, message))
+            .map_err(|error| source.syntax_error(0, error.to_string()))
     }
 }
 

@@ -101,7 +101,9 @@ impl Reader for Plume {
                 Err(_) => Process::Name(session.to_string()),
             };
             let process = builder.intern_process(&process);
-            builder.append_completion_only_txn(process, Kind::Ok, txn)?;
+            builder
+                .append_completion_only_txn(process, Kind::Ok, txn)
+                .map_err(|error| builder.error_at_next_event(&error))?;
         }
         let mut history = builder.finish();
         history.disable_realtime_order();

@@ -12,7 +12,7 @@ use serde_json::Value;
 
 use crate::builder::HistoryBuilder;
 use crate::damage::Damage;
-use crate::error::Error;
+use crate::error::{Error, EventError};
 use crate::event::{Event, Kind, Process};
 use crate::format::{Format, Options, Reader};
 use crate::header::{END, FORMAT_VERSION, Header, MARKED};
@@ -110,7 +110,7 @@ fn read_lines_fast(
     let mut result = Ok(());
     while let Some(scanned) = lines.try_parse_event(&source.buffered()[taken..], builder) {
         result = check_event_index(Some(scanned.index), *index)
-            .and_then(|()| builder.append_row(scanned.row).map_err(Error::into_message));
+            .and_then(|()| builder.append_row(scanned.row));
         if result.is_err() {
             break;
         }
@@ -118,7 +118,7 @@ fn read_lines_fast(
         *index += 1;
     }
     source.consume(taken);
-    result.map_err(|message| inconsistent_event_error(source, message))
+    result.map_err(|error| inconsistent_event_error(source, &error))
 }
 
 /// Reads one line with `serde_json`. Returns whether it held an event.
@@ -146,28 +146,27 @@ fn read_line_with_serde(
         Err(error) => return Err(Error::from_json(source.line_number_ahead(0), &error)),
     };
     check_event_index(parsed.i, index)
-        .and_then(|()| {
-            builder
-                .push(&into_event(parsed))
-                .map_err(Error::into_message)
-        })
-        .map_err(|message| inconsistent_event_error(source, message))?;
+        .and_then(|()| builder.append_event(&into_event(parsed)))
+        .map_err(|error| inconsistent_event_error(source, &error))?;
     Ok(true)
 }
 
-fn check_event_index(given: Option<u64>, index: u64) -> Result<(), String> {
+fn check_event_index(given: Option<u64>, index: u64) -> Result<(), Box<EventError>> {
     match given {
-        Some(i) if i != index => Err(format!("expected event {index}, found event {i}")),
+        Some(found) if found != index => Err(Box::new(EventError::WrongIndex {
+            expected: index,
+            found,
+        })),
         _ => Ok(()),
     }
 }
 
 /// The error for a well-formed event that contradicts earlier ones.
-fn inconsistent_event_error(source: &Source<'_>, message: String) -> Error {
+fn inconsistent_event_error(source: &Source<'_>, error: &EventError) -> Error {
     Error::Malformed {
         line: source.line_number_ahead(0),
         column: 0,
-        message,
+        message: error.to_string(),
     }
 }
 
