@@ -347,16 +347,51 @@ struct ReplyLine<'a> {
     group: Option<String>,
 }
 
+/// Why a JSON object is not a message of the protocol. It is returned in a box, which keeps the
+/// results of parsing small.
+#[derive(Debug, thiserror::Error)]
+enum MessageError {
+    #[error("unknown kind `{0}` (hello, invoke)")]
+    UnknownRequest(String),
+    #[error("unknown kind `{0}` (hello, ok, fail, info, event)")]
+    UnknownReply(String),
+    #[error("`{key}` does not belong in a `{kind}` line")]
+    UnexpectedKey { kind: String, key: &'static str },
+    #[error("a `{kind}` line needs `{key}`")]
+    MissingKey {
+        kind: &'static str,
+        key: &'static str,
+    },
+    #[error("`key` is neither a string nor a number")]
+    KeyType,
+    #[error("unsupported protocol {0}, expected {expected}", expected = PROTOCOL)]
+    UnsupportedProtocol(u32),
+    #[error("`max_in_flight` must be at least 1")]
+    ZeroMaxInFlight,
+    #[error("`variants` must be distinct names of letters, digits, `-` and `_`")]
+    InvalidVariants,
+}
+
 /// Fails if a key is present that does not belong in this kind of line.
-fn reject_inapplicable_keys(kind: &str, keys: &[(&str, bool)]) -> Result<(), String> {
+fn reject_inapplicable_keys(
+    kind: &str,
+    keys: &[(&'static str, bool)],
+) -> Result<(), Box<MessageError>> {
     match keys.iter().find(|(_, is_present)| *is_present) {
-        Some((key, _)) => Err(format!("`{key}` does not belong in a `{kind}` line")),
+        Some(&(key, _)) => Err(Box::new(MessageError::UnexpectedKey {
+            kind: kind.to_owned(),
+            key,
+        })),
         None => Ok(()),
     }
 }
 
-fn require_key<T>(value: Option<T>, kind: &str, key: &str) -> Result<T, String> {
-    value.ok_or_else(|| format!("a `{kind}` line needs `{key}`"))
+fn require_key<T>(
+    value: Option<T>,
+    kind: &'static str,
+    key: &'static str,
+) -> Result<T, Box<MessageError>> {
+    value.ok_or_else(|| Box::new(MessageError::MissingKey { kind, key }))
 }
 
 impl<'a> Request<'a> {
@@ -373,14 +408,14 @@ impl<'a> Request<'a> {
             "hello" => parsed
                 .into_hello()
                 .map(|hello| Request::Hello(Box::new(hello))),
-            other => Err(format!("unknown kind `{other}` (hello, invoke)")),
+            other => Err(Box::new(MessageError::UnknownRequest(other.to_owned()))),
         };
         request.map_err(|problem| ProtocolError::new(problem, line))
     }
 }
 
 impl<'a> RequestLine<'a> {
-    fn into_invoke(self) -> Result<Invoke<'a>, String> {
+    fn into_invoke(self) -> Result<Invoke<'a>, Box<MessageError>> {
         reject_inapplicable_keys(
             "invoke",
             &[
@@ -394,7 +429,7 @@ impl<'a> RequestLine<'a> {
             ],
         )?;
         if !matches!(self.key, Value::Null | Value::String(_) | Value::Number(_)) {
-            return Err("`key` is neither a string nor a number".to_owned());
+            return Err(Box::new(MessageError::KeyType));
         }
         let process = require_key(self.process, "invoke", "process")?;
         Ok(Invoke {
@@ -409,7 +444,7 @@ impl<'a> RequestLine<'a> {
         })
     }
 
-    fn into_hello(self) -> Result<Hello, String> {
+    fn into_hello(self) -> Result<Hello, Box<MessageError>> {
         reject_inapplicable_keys(
             "hello",
             &[
@@ -425,9 +460,7 @@ impl<'a> RequestLine<'a> {
         )?;
         let protocol = require_key(self.protocol, "hello", "protocol")?;
         if protocol != PROTOCOL {
-            return Err(format!(
-                "unsupported protocol {protocol}, expected {PROTOCOL}"
-            ));
+            return Err(Box::new(MessageError::UnsupportedProtocol(protocol)));
         }
         Ok(Hello {
             protocol,
@@ -480,15 +513,12 @@ impl<'a> Reply<'a> {
 }
 
 impl<'a> ReplyLine<'a> {
-    fn into_reply(self) -> Result<Reply<'a>, String> {
+    fn into_reply(self) -> Result<Reply<'a>, Box<MessageError>> {
         let is_hello = self.x == "hello";
         let is_event = self.x == "event";
         let has_error = self.x == "fail" || self.x == "info";
         if !is_hello && !is_event && !has_error && self.x != "ok" {
-            let kind = &self.x;
-            return Err(format!(
-                "unknown kind `{kind}` (hello, ok, fail, info, event)"
-            ));
+            return Err(Box::new(MessageError::UnknownReply(self.x.into_owned())));
         }
         reject_inapplicable_keys(
             &self.x,
@@ -534,18 +564,16 @@ impl<'a> ReplyLine<'a> {
         })
     }
 
-    fn into_client_hello(self) -> Result<ClientHello, String> {
+    fn into_client_hello(self) -> Result<ClientHello, Box<MessageError>> {
         let max_in_flight = require_key(self.max_in_flight, "hello", "max_in_flight")?;
         if max_in_flight == 0 {
-            return Err("`max_in_flight` must be at least 1".to_owned());
+            return Err(Box::new(MessageError::ZeroMaxInFlight));
         }
         let mut seen = HashSet::new();
         for name in self.variants.iter().flatten() {
             let is_allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_');
             if name.is_empty() || !name.chars().all(is_allowed) || !seen.insert(name) {
-                return Err(
-                    "`variants` must be distinct names of letters, digits, `-` and `_`".to_owned(),
-                );
+                return Err(Box::new(MessageError::InvalidVariants));
             }
         }
         Ok(ClientHello {

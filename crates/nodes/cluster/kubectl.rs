@@ -1,6 +1,7 @@
 //! Runs `kubectl`, which brings the user's credentials, against one named context.
 
 use std::collections::BTreeMap;
+use std::io;
 use std::process::Stdio;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -30,6 +31,20 @@ const NOT_SERVED: &[&str] = &[
 ];
 /// Parts of the messages for a request that was cut off, and may have been carried out.
 const CUT_OFF: &[&str] = &["connection reset", "EOF", "GOAWAY", "deadline exceeded"];
+
+/// Why a `kubectl` command gave no result.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum KubectlError {
+    #[error("cannot run `kubectl`: {0}; install it")]
+    Spawn(io::Error),
+    #[error("kubectl: {0}")]
+    Wait(io::Error),
+    /// The command exited with an error; `message` is the last line of its standard error.
+    #[error("`kubectl {args}`: {message}")]
+    Failed { args: String, message: String },
+    #[error("kubectl printed no JSON: {0}")]
+    Json(serde_json::Error),
+}
 
 /// The `kubectl` of one context. The current context is never used.
 #[derive(Debug, Clone)]
@@ -74,23 +89,35 @@ impl Kubectl {
     /// # Errors
     /// The message of `kubectl`, or why it cannot run.
     pub async fn run(&self, namespace: &str, args: &[&str], input: &str) -> Result<String, String> {
+        let output = self.run_with_retries(namespace, args, input).await;
+        output.map_err(|error| error.to_string())
+    }
+
+    /// Like [`Kubectl::run`], with a typed error.
+    pub(crate) async fn run_with_retries(
+        &self,
+        namespace: &str,
+        args: &[&str],
+        input: &str,
+    ) -> Result<String, KubectlError> {
         let (deadline, mut was_away) = (Instant::now() + RECONNECT_WITHIN, false);
         loop {
-            let why = match self.run_once(namespace, args, input).await {
-                Err(why) => why,
+            let error = match self.run_once(namespace, args, input).await {
+                Err(error) => error,
                 output => {
                     self.has_answered.store(true, Ordering::Relaxed);
                     return output;
                 }
             };
-            let says = |parts: &[&str]| parts.iter().any(|part| why.contains(part));
+            let message = error.to_string();
+            let says = |parts: &[&str]| parts.iter().any(|part| message.contains(part));
             // A new API server refuses everyone until it has loaded the roles.
             was_away = says(NOT_SERVED)
                 || args.first() == Some(&"get") && says(CUT_OFF)
                 || was_away && says(&["(Forbidden)"]);
             let is_expected_back = was_away && self.has_answered.load(Ordering::Relaxed);
             if !is_expected_back || Instant::now() >= deadline {
-                return Err(why);
+                return Err(error);
             }
             sleep(RECONNECT_PAUSE).await;
         }
@@ -101,26 +128,30 @@ impl Kubectl {
         namespace: &str,
         args: &[&str],
         input: &str,
-    ) -> Result<String, String> {
+    ) -> Result<String, KubectlError> {
         let mut command = self.command(namespace);
         command.arg("--request-timeout=20s").args(args);
         command.stdin(Stdio::piped()).stdout(Stdio::piped());
         let child = command.stderr(Stdio::piped()).kill_on_drop(true).spawn();
-        let mut child = child.map_err(|why| format!("cannot run `kubectl`: {why}; install it"))?;
+        let mut child = child.map_err(KubectlError::Spawn)?;
         if let Some(mut stdin) = child.stdin.take() {
             // Ignore failure: a command that exits early reports its own error.
             let _ = stdin.write_all(input.as_bytes()).await;
         }
         let output = child.wait_with_output().await;
-        let output = output.map_err(|why| format!("kubectl: {why}"))?;
+        let output = output.map_err(KubectlError::Wait)?;
         let stderr = String::from_utf8_lossy(&output.stderr);
         match output.status.success() {
             true => Ok(String::from_utf8_lossy(&output.stdout).into_owned()),
-            false => Err(format!(
-                "`kubectl {}`: {}",
-                args.join(" "),
-                stderr.trim().lines().next_back().unwrap_or("failed")
-            )),
+            false => Err(KubectlError::Failed {
+                args: args.join(" "),
+                message: stderr
+                    .trim()
+                    .lines()
+                    .next_back()
+                    .unwrap_or("failed")
+                    .to_owned(),
+            }),
         }
     }
 
@@ -152,7 +183,7 @@ impl Kubectl {
                         }
                         format!("`kubectl` cannot watch {collection}")
                     }
-                    Err(why) => format!("kubectl printed no JSON: {why}"),
+                    Err(error) => KubectlError::Json(error).to_string(),
                 },
                 Err(why) => why,
             };
@@ -205,9 +236,20 @@ impl Kubectl {
     /// # Errors
     /// As [`Kubectl::run`].
     pub async fn get(&self, namespace: &str, args: &[&str]) -> Result<Value, String> {
+        self.get_json(namespace, args)
+            .await
+            .map_err(|error| error.to_string())
+    }
+
+    /// Like [`Kubectl::get`], with a typed error.
+    pub(crate) async fn get_json(
+        &self,
+        namespace: &str,
+        args: &[&str],
+    ) -> Result<Value, KubectlError> {
         let args = [&["get", "--output=json"], args].concat();
-        let output = self.run(namespace, &args, "").await?;
-        serde_json::from_str(&output).map_err(|why| format!("kubectl printed no JSON: {why}"))
+        let output = self.run_with_retries(namespace, &args, "").await?;
+        serde_json::from_str(&output).map_err(KubectlError::Json)
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use glob::Pattern;
+use glob::{Pattern, PatternError};
 use serde::{Deserialize, Serialize};
 
 /// A kind of damage to the data directory.
@@ -40,7 +40,7 @@ impl Damage {
     /// # Errors
     /// Returns a message if the pattern is invalid.
     pub fn corrupt(files: &str, change: Corruption) -> Result<Damage, String> {
-        parse_glob("files", files)?;
+        parse_glob("files", files).map_err(|error| error.to_string())?;
         Ok(Damage::Corrupt {
             files: files.to_owned(),
             change,
@@ -48,14 +48,27 @@ impl Damage {
     }
 }
 
+/// Why the value of `key` is not a usable glob pattern.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum GlobError {
+    #[error("`{key}` must be relative to the data directory, such as \"*.wal\"; found `{pattern}`")]
+    NotRelative { key: &'static str, pattern: String },
+    #[error("invalid pattern in `{key}`: {}", .error.msg)]
+    Syntax {
+        key: &'static str,
+        error: PatternError,
+    },
+}
+
 /// Parses the glob pattern that is the value of `key`.
-pub(crate) fn parse_glob(key: &str, files: &str) -> Result<Pattern, String> {
+pub(crate) fn parse_glob(key: &'static str, files: &str) -> Result<Pattern, GlobError> {
     if files.split('/').any(|part| matches!(part, "" | "." | "..")) {
-        return Err(format!(
-            "`{key}` must be relative to the data directory, such as \"*.wal\"; found `{files}`"
-        ));
+        return Err(GlobError::NotRelative {
+            key,
+            pattern: files.to_owned(),
+        });
     }
-    Pattern::new(files).map_err(|error| format!("invalid pattern in `{key}`: {}", error.msg))
+    Pattern::new(files).map_err(|error| GlobError::Syntax { key, error })
 }
 
 /// Whether a pattern matches a relative path or its file name.

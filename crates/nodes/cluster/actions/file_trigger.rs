@@ -43,7 +43,9 @@ impl FileTrigger {
     /// # Errors
     /// Returns a message if the pattern is invalid.
     pub fn check(&self) -> Result<(), String> {
-        parse_glob("file", &self.file).map(drop)
+        parse_glob("file", &self.file)
+            .map(drop)
+            .map_err(|error| error.to_string())
     }
 }
 

@@ -112,8 +112,8 @@ impl System {
                 );
             }
         };
-        let defaults =
-            parameters::parse_defaults(&raw.params).map_err(|(span, message)| at(span, message))?;
+        let defaults = parameters::parse_defaults(&raw.params)
+            .map_err(|(span, error)| at(span, error.to_string()))?;
         let defaults = match &raw.software {
             Some(software) => RawSoftware::add_version_param(software, &defaults, &at)?,
             None => defaults,

@@ -51,24 +51,38 @@ impl Default for LeaseSlack {
     }
 }
 
+/// Why a system's parameter is invalid.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum ParamError {
+    #[error("a parameter must be a string, a number or a boolean")]
+    NotScalar,
+    #[error("`{name}` and `{other}` are the same parameter: remove one")]
+    Duplicate { name: String, other: String },
+    #[error("`{name}` must be a duration above zero, such as \"1s\", not {value}")]
+    NotPositiveDuration { name: String, value: Value },
+    #[error("`{name}` must be a duration, such as \"15s\", not {value}")]
+    NotDuration { name: String, value: Value },
+    #[error("`{name}` must be a number from 1 to {max}, not {value}", max = EXPIRY_FACTOR_MAX)]
+    FactorOutOfRange { name: String, value: Value },
+}
+
 /// Parses the table `params`. An error includes its byte range in the file.
 pub(super) fn parse_defaults(
     table: &BTreeMap<Spanned<String>, Spanned<toml::Value>>,
-) -> Result<Params, (Range<usize>, String)> {
+) -> Result<Params, (Range<usize>, ParamError)> {
     let mut defaults: Vec<(String, Value)> = Vec::new();
     for (key, value) in table {
         let name = key.get_ref();
         let mut plain = serde_json::to_value(value.get_ref()).unwrap_or_default();
         if plain.is_object() || plain.is_array() || plain.is_null() {
-            let message = "a parameter must be a string, a number or a boolean";
-            return Err((value.span(), message.to_owned()));
+            return Err((value.span(), ParamError::NotScalar));
         }
-        validate_harness_param(name, &plain).map_err(|message| (value.span(), message))?;
+        validate_harness_param(name, &plain).map_err(|error| (value.span(), error))?;
         let mut others = defaults.iter().map(|(other, _)| other);
         if let Some(other) = others.find(|other| variable_name_of(other) == variable_name_of(name))
         {
-            let message = format!("`{name}` and `{other}` are the same parameter: remove one");
-            return Err((key.span(), message));
+            let (name, other) = (name.clone(), other.clone());
+            return Err((key.span(), ParamError::Duplicate { name, other }));
         }
         if variable_name_of(name) == EXPIRY_FACTOR {
             // A default of 2 must not restrict suites to integers.
@@ -80,19 +94,19 @@ pub(super) fn parse_defaults(
 }
 
 /// Validates the value of a parameter that the harness itself reads.
-fn validate_harness_param(name: &str, value: &Value) -> Result<(), String> {
+fn validate_harness_param(name: &str, value: &Value) -> Result<(), ParamError> {
     let is_factor = |factor| (1.0..=EXPIRY_FACTOR_MAX).contains(&factor);
-    let expected = match variable_name_of(name).as_str() {
-        ELECTION_TIMEOUT | RECOVERY_TIME if duration_ns(value).is_none_or(|ns| ns == 0) => {
-            "a duration above zero, such as \"1s\"".to_owned()
+    let (name, value) = (name.to_owned(), value.clone());
+    match variable_name_of(&name).as_str() {
+        ELECTION_TIMEOUT | RECOVERY_TIME if duration_ns(&value).is_none_or(|ns| ns == 0) => {
+            Err(ParamError::NotPositiveDuration { name, value })
         }
-        LOCK_DELAY if duration_ns(value).is_none() => "a duration, such as \"15s\"".to_owned(),
+        LOCK_DELAY if duration_ns(&value).is_none() => Err(ParamError::NotDuration { name, value }),
         EXPIRY_FACTOR if !value.as_f64().is_some_and(is_factor) => {
-            format!("a number from 1 to {EXPIRY_FACTOR_MAX}")
+            Err(ParamError::FactorOutOfRange { name, value })
         }
-        _ => return Ok(()),
-    };
-    Err(format!("`{name}` must be {expected}, not {value}"))
+        _ => Ok(()),
+    }
 }
 
 fn duration_ns(value: &Value) -> Option<u64> {
@@ -199,7 +213,8 @@ impl System {
         }
         params
             .iter()
-            .try_for_each(|(name, value)| validate_harness_param(name, value).map_err(error))
+            .try_for_each(|(name, value)| validate_harness_param(name, value))
+            .map_err(|invalid| error(invalid.to_string()))
     }
 
     /// Warnings about parameters that may not have the intended effect. An unused parameter is not

@@ -141,7 +141,13 @@ pub(crate) fn without_preamble(command: &str) -> &str {
     }
 }
 
-fn check_version_syntax(version: &str) -> Result<(), String> {
+#[derive(Debug, thiserror::Error)]
+#[error("`{version}` is not a version: expected letters, digits and `._+-`, such as 3.8.4")]
+struct InvalidVersion {
+    version: String,
+}
+
+fn check_version_syntax(version: &str) -> Result<(), InvalidVersion> {
     let is_valid = version.starts_with(|c: char| c.is_ascii_alphanumeric())
         && version.len() <= 64
         && version
@@ -149,9 +155,9 @@ fn check_version_syntax(version: &str) -> Result<(), String> {
             .all(|c| c.is_ascii_alphanumeric() || "._+-".contains(c));
     match is_valid {
         true => Ok(()),
-        false => Err(format!(
-            "`{version}` is not a version: expected letters, digits and `._+-`, such as 3.8.4"
-        )),
+        false => Err(InvalidVersion {
+            version: version.to_owned(),
+        }),
     }
 }
 
@@ -201,7 +207,8 @@ impl RawSoftware {
             }
         }
         if let Some(version) = &software.version {
-            check_version_syntax(version.get_ref()).map_err(|why| at(version.span(), why))?;
+            check_version_syntax(version.get_ref())
+                .map_err(|error| at(version.span(), error.to_string()))?;
         }
         let default = software.version.as_ref().map_or("", |it| it.get_ref());
         Ok(defaults.merged(&version_param(default)))
@@ -237,7 +244,7 @@ impl System {
                 self.name
             ));
         }
-        check_version_syntax(version)?;
+        check_version_syntax(version).map_err(|error| error.to_string())?;
         Ok(Arc::new(System {
             defaults: self.defaults.merged(&version_param(version)),
             ..self.clone()
@@ -296,7 +303,7 @@ impl System {
             return Ok(None);
         };
         let patches = patches::select(&self.patches, params)
-            .map_err(|why| self.error_at(table.span(), why))?;
+            .map_err(|error| self.error_at(table.span(), error.to_string()))?;
         let Some(version) = self.selected_version(params) else {
             let message =
                 "a patch applies only to installed software: select a version, or remove `patch`";
@@ -305,7 +312,8 @@ impl System {
                 false => Err(self.error_at(table.span(), message)),
             };
         };
-        check_version_syntax(version).map_err(|why| self.error_at(table.span(), why))?;
+        check_version_syntax(version)
+            .map_err(|error| self.error_at(table.span(), error.to_string()))?;
         let alternatives = table.get_ref().alternatives.iter();
         let written = [table].into_iter().chain(alternatives);
         let mut sources = Vec::new();

@@ -267,7 +267,8 @@ fn matching_files<'a>(
     data: &'a Snapshot,
     files: &str,
 ) -> Result<BTreeMap<&'a Path, &'a [Extent]>, Refusal> {
-    let pattern = parse_glob("files", files).map_err(Refusal::not_verified)?;
+    let pattern =
+        parse_glob("files", files).map_err(|error| Refusal::not_verified(error.to_string()))?;
     let found = data.files(|path| glob_matches(&pattern, path));
     if found.is_empty() {
         let all = data.files(|_| true).into_keys().take(PATHS_MAX);

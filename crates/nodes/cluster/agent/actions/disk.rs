@@ -96,7 +96,8 @@ impl FileTrigger {
             Stage::Arm => {
                 let (fired, path) = mpsc::channel();
                 let watch = Watch {
-                    pattern: parse_glob("file", &self.file).map_err(Refusal::not_verified)?,
+                    pattern: parse_glob("file", &self.file)
+                        .map_err(|error| Refusal::not_verified(error.to_string()))?,
                     call: self.call,
                     left: self.nth,
                     fired,

@@ -22,7 +22,7 @@ use crate::attachment::MARKER;
 use crate::emulation::step::{StepError, StepResult, step};
 use crate::error::{Refusal, RefusalKind};
 use crate::lock::lock;
-use crate::protocol::ShellCommand;
+use crate::protocol::{CommandOutput, ShellCommand};
 
 /// The directory of restore plans. It is a tmpfs, because a plan contains the client's secrets.
 const PLAN_DIR: &str = "/run";
@@ -30,6 +30,17 @@ const PLAN_DIR: &str = "/run";
 const ERROR_LOG: &str = "/var/lib/schism/attach.log";
 /// The interval between cleanup attempts, which lets in-flight requests take effect.
 const CLEANUP_EVERY: Duration = Duration::from_secs(1);
+
+/// Why one attempt to delete the run's keys failed.
+#[derive(Debug, thiserror::Error)]
+enum KeyCleanupError {
+    #[error(transparent)]
+    Script(#[from] io::Error),
+    #[error("the client sent no response and {0}")]
+    NoResponse(CommandOutput),
+    #[error("expected the number of deleted keys, found {0}")]
+    UnexpectedResponse(Value),
+}
 
 /// Everything needed to restore a host after its agent has died.
 #[derive(Serialize, Deserialize)]
@@ -80,30 +91,30 @@ impl RestorePlan {
         if self.cleanup.script.is_empty() {
             return Ok(());
         }
-        let mut last = Err(String::new());
+        let mut last = None;
         let is_clean = poll_until_some(self.cleanup.timeout, CLEANUP_EVERY, || {
-            let previous = std::mem::replace(&mut last, self.run_key_cleanup_script(node));
-            (previous.is_ok() && last == Ok(0)).then_some(())
+            let previous = last.replace(self.run_key_cleanup_script(node));
+            matches!((previous, &last), (Some(Ok(_)), Some(Ok(0)))).then_some(())
         });
         is_clean.ok_or_else(|| {
-            let why = last
-                .err()
-                .unwrap_or_else(|| "more keep appearing".to_owned());
+            let why = match last {
+                Some(Err(error)) => error.to_string(),
+                _ => "more keep appearing".to_owned(),
+            };
             Refusal::not_verified(format!("cannot remove the run's keys: {why}"))
         })
     }
 
-    fn run_key_cleanup_script(&self, node: &Shell) -> Result<u64, String> {
-        let output = node.run(&self.cleanup).map_err(|error| error.to_string())?;
+    fn run_key_cleanup_script(&self, node: &Shell) -> Result<u64, KeyCleanupError> {
+        let output = node.run(&self.cleanup)?;
         let mut messages = output
             .stdout
             .lines()
             .filter_map(|line| serde_json::from_str::<Value>(line).ok());
         let response = messages.find(|message| message["id"].is_u64());
-        let response =
-            response.ok_or_else(|| format!("the client sent no response and {output}"))?;
+        let response = response.ok_or(KeyCleanupError::NoResponse(output))?;
         let count = response["value"].as_u64().filter(|_| response["x"] == "ok");
-        count.ok_or_else(|| format!("expected the number of deleted keys, found {response}"))
+        count.ok_or(KeyCleanupError::UnexpectedResponse(response))
     }
 }
 

@@ -1,7 +1,7 @@
 //! Prepares an SSH host: checks its architecture, root access and clock, and copies schism to it.
 
 use std::fs::File;
-use std::io::{BufRead, BufReader};
+use std::io::{self, BufRead, BufReader};
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -20,6 +20,47 @@ use crate::spec::Machine;
 /// The largest tolerated difference between wall clocks before a test, in seconds. Only faults may
 /// skew clocks further.
 const CLOCK_OFF_MAX_S: i64 = 10;
+
+/// Why an SSH host is unusable. An `output` is that of the remote command.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum HostError {
+    #[error(transparent)]
+    Ssh(#[from] SshError),
+    #[error("unexpected output from the remote shell: {output}")]
+    UnexpectedOutput { output: String },
+    #[error(
+        "the host is {arch}, but schism was built for {ours}: use a build for {arch}",
+        ours = std::env::consts::ARCH
+    )]
+    OtherArchitecture { arch: String },
+    #[error(
+        "cannot become root without a password: {output}\n  add this line to \
+         /etc/sudoers.d/schism: `USER ALL=(root) NOPASSWD: ALL`, or set `user` to root"
+    )]
+    NoRoot { output: String },
+    #[error("cannot read the schism executable: {0}")]
+    ReadExecutable(io::Error),
+    #[error("cannot copy the schism executable ({size_mib} MiB) to {dir}: {output}")]
+    CopyExecutable {
+        size_mib: usize,
+        dir: String,
+        output: String,
+    },
+    #[error("its wall clock is {ahead_s} s ahead of this host's and cannot be reset: {output}")]
+    ResetClock { ahead_s: i64, output: String },
+    #[error(
+        "its wall clock is {ahead_s} s ahead of this host's (behind if negative)\n  enable NTP on both: \
+         `timedatectl set-ntp true`"
+    )]
+    ClockSkewed { ahead_s: i64 },
+    #[error("cannot parse the address and port in $SSH_CONNECTION: {output}")]
+    InvalidAddress { output: String },
+    #[error("cannot parse the host's capability report: {output}")]
+    InvalidCapabilities {
+        output: String,
+        source: serde_json::Error,
+    },
+}
 
 /// The schism executable that is copied to hosts.
 #[derive(Debug)]
@@ -45,7 +86,7 @@ impl SchismExecutable {
         program.map_err(Error::io("read the schism executable"))
     }
 
-    fn read_file(source: PathBuf) -> std::io::Result<SchismExecutable> {
+    fn read_file(source: PathBuf) -> io::Result<SchismExecutable> {
         let mut file = BufReader::with_capacity(256 << 10, File::open(&source)?);
         let mut digest = Sha256::new();
         while !file.fill_buf()?.is_empty() {
@@ -80,35 +121,31 @@ pub(super) fn prepare_host(
     machine: &Machine,
     program: &SchismExecutable,
     controller: &str,
-) -> Result<PreparedHost, String> {
-    let failed = |error: SshError| error.to_string();
+) -> Result<PreparedHost, HostError> {
     let path = &program.path;
     // Use a single command: the user's shell may start slowly, and may print output first.
     let check = format!(
         "/bin/sh -c 'sudo=; [ $(id -u) = 0 ] || sudo=\"sudo -n\"; $sudo true && root=yes || root=no; echo; \
          echo schism $(date +%s) $(uname -m) $root $(test -x {path} && echo has || echo lacks) $SSH_CONNECTION $sudo'"
     );
-    let (_, output) = login.run(&check, &[]).map_err(failed)?;
+    let (_, output) = login.run(&check, &[])?;
     let (before, line) = output.rsplit_once("schism ").unwrap_or((&output, ""));
     let words: Vec<&str> = line.split(' ').collect();
     let [time, arch, is_root, has, _, _, addr, port, ref sudo @ ..] = words[..] else {
-        return Err(format!("unexpected output from the remote shell: {output}"));
+        return Err(HostError::UnexpectedOutput { output });
     };
     if arch != std::env::consts::ARCH {
-        let ours = std::env::consts::ARCH;
-        return Err(format!(
-            "the host is {arch}, but schism was built for {ours}: use a build for {arch}"
-        ));
+        return Err(HostError::OtherArchitecture {
+            arch: arch.to_owned(),
+        });
     }
     let now_s = || read_ns(ClockId::CLOCK_REALTIME) / 1_000_000_000;
     let ahead = |time: &str| time.parse().unwrap_or(0) - now_s();
     let mut ahead_s = ahead(time);
     if is_root == "no" {
-        return Err(format!(
-            "cannot become root without a password: {}\n  add this line to \
-             /etc/sudoers.d/schism: `USER ALL=(root) NOPASSWD: ALL`, or set `user` to root",
-            before.trim()
-        ));
+        return Err(HostError::NoRoot {
+            output: before.trim().to_owned(),
+        });
     }
     let sudo = if sudo.is_empty() { "" } else { "sudo -n " };
     if has == "lacks" {
@@ -117,15 +154,15 @@ pub(super) fn prepare_host(
             "{sudo}/bin/sh -c 'umask 022 && mkdir -p {dir} && cat >{path}.$$ && chmod 755 {path}.$$ && \
              mv {path}.$$ {path} || {{ cat >/dev/null; rm -f {path}.$$; exit 1; }}'"
         );
-        let bytes = std::fs::read(&program.source);
-        let bytes = bytes.map_err(|error| format!("cannot read the schism executable: {error}"))?;
+        let bytes = std::fs::read(&program.source).map_err(HostError::ReadExecutable)?;
         // The command drains its input even on failure, because the upload would block otherwise.
-        let (is_copied, output) = login.run(&put, &bytes).map_err(failed)?;
+        let (is_copied, output) = login.run(&put, &bytes)?;
         if !is_copied {
-            let mb = bytes.len() >> 20;
-            return Err(format!(
-                "cannot copy the schism executable ({mb} MiB) to {dir}: {output}"
-            ));
+            return Err(HostError::CopyExecutable {
+                size_mib: bytes.len() >> 20,
+                dir: dir.to_owned(),
+                output,
+            });
         }
     }
     if ahead_s.abs() > CLOCK_OFF_MAX_S {
@@ -135,24 +172,17 @@ pub(super) fn prepare_host(
             remote::SUBCOMMAND,
             remote::RECOVER
         );
-        let (is_restored, output) = login.run(&recover_clock, &[]).map_err(failed)?;
+        let (is_restored, output) = login.run(&recover_clock, &[])?;
         if !is_restored {
-            return Err(format!(
-                "its wall clock is {ahead_s} s ahead of this host's and cannot be reset: {output}"
-            ));
+            return Err(HostError::ResetClock { ahead_s, output });
         }
         ahead_s = ahead(output.lines().last().unwrap_or_default());
     }
     if ahead_s.abs() > CLOCK_OFF_MAX_S {
-        return Err(format!(
-            "its wall clock is {ahead_s} s ahead of this host's (behind if negative)\n  enable NTP on both: \
-             `timedatectl set-ntp true`"
-        ));
+        return Err(HostError::ClockSkewed { ahead_s });
     }
     let (Ok(own), Ok(port)) = (addr.parse(), port.parse()) else {
-        return Err(format!(
-            "cannot parse the address and port in $SSH_CONNECTION: {output}"
-        ));
+        return Err(HostError::InvalidAddress { output });
     };
     Ok(PreparedHost {
         sudo,

@@ -42,7 +42,7 @@ use futures_util::future::join_all;
 use tokio::sync::{Semaphore, oneshot};
 use tokio::task::JoinHandle;
 
-use self::host::{PreparedHost, SchismExecutable, prepare_host, run_blocking};
+use self::host::{HostError, PreparedHost, SchismExecutable, prepare_host, run_blocking};
 use self::links::HostLinks;
 use self::overlay::{Endpoint, Overlay};
 pub use self::probes::{CUT_LINKS, MACHINE_CLOCK, NODE_NETWORKS, SLOW_LINKS};
@@ -160,9 +160,9 @@ async fn connect_all(
         let (program, controller) = (Arc::clone(program), controller.to_owned());
         let (to, is_first) = (assignments[at].1.clone(), first_on(at) == at);
         run_blocking(move || {
-            let login = SshSession::connect(&to).map_err(|error| error.to_string())?;
+            let login = SshSession::connect(&to)?;
             let host = is_first.then(|| prepare_host(&login, &to, &program, &controller));
-            Ok::<_, String>((login, host.transpose()?))
+            Ok::<_, HostError>((login, host.transpose()?))
         })
         .await
     });
@@ -231,22 +231,21 @@ pub async fn look(machines: &[Machine]) -> Result<Vec<Result<Vec<Capability>, Er
     let probes = machines.iter().map(async |machine| {
         let (program, to) = (Arc::clone(&program), machine.clone());
         let found = run_blocking(move || {
-            let login = SshSession::connect(&to).map_err(|error| error.to_string())?;
+            let login = SshSession::connect(&to)?;
             let ready = prepare_host(&login, &to, &program, &new_controller_id())?;
             let command = format!(
                 "{} {PROBE} {}",
                 ready.agent_command_line(&program),
                 boot_id()
             );
-            let output = login.run(&command, &[]);
-            let (_, output) = output.map_err(|error| error.to_string())?;
+            let (_, output) = login.run(&command, &[])?;
             let line = output.lines().last().unwrap_or_default();
             serde_json::from_str(line)
-                .map_err(|_| format!("cannot parse the host's capability report: {output}"))
+                .map_err(|source| HostError::InvalidCapabilities { output, source })
         });
-        found.await.map_err(|why| Error::Machine {
+        found.await.map_err(|error| Error::Machine {
             at: machine.name().to_owned(),
-            why,
+            why: error.to_string(),
         })
     });
     Ok(join_all(probes).await)

@@ -26,6 +26,14 @@ pub struct Patch {
     pub text: String,
 }
 
+/// The parameter [`PATCH`] names a patch that the system does not have.
+#[derive(Debug, thiserror::Error)]
+#[error("there is no {DIRECTORY}/{name}{SUFFIX}: choose `{PATCH}` from {}", .known.join(", "))]
+pub(super) struct UnknownPatch {
+    name: String,
+    known: Vec<String>,
+}
+
 /// The name of the patch in this file of a system's directory, if it is one.
 pub(super) fn name_of(file: &Path) -> Option<&str> {
     let name = file.strip_prefix(DIRECTORY).ok()?.to_str()?;
@@ -49,16 +57,16 @@ pub(crate) fn param(selection: &str) -> Params {
 }
 
 /// The patches that the parameters select, in the order of `all`.
-pub(super) fn select(all: &[Patch], params: &Params) -> Result<Vec<Patch>, String> {
+pub(super) fn select(all: &[Patch], params: &Params) -> Result<Vec<Patch>, UnknownPatch> {
     let given = params.iter().find(|it| it.0 == PATCH && !all.is_empty());
     let names = given.and_then(|it| it.1.as_str()).unwrap_or_default();
     let names = BTreeSet::from_iter(names.split(',').map(str::trim).filter(|it| !it.is_empty()));
     let known = Vec::from_iter(all.iter().map(|it| it.name.as_str()).chain([ALL]));
     if let Some(name) = names.iter().find(|it| !known.contains(it)) {
-        return Err(format!(
-            "there is no {DIRECTORY}/{name}{SUFFIX}: choose `{PATCH}` from {}",
-            known.join(", ")
-        ));
+        return Err(UnknownPatch {
+            name: (*name).to_owned(),
+            known: known.into_iter().map(str::to_owned).collect(),
+        });
     }
     let is_selected = |it: &&Patch| names.contains(ALL) || names.contains(it.name.as_str());
     Ok(all.iter().filter(is_selected).cloned().collect())

@@ -13,10 +13,19 @@ pub(crate) struct User {
     pub(super) home: String,
 }
 
+/// A name in an image's `USER` that the image does not define.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum UnknownName {
+    #[error("no user `{0}` in its /etc/passwd; use a numeric id")]
+    User(String),
+    #[error("no group `{0}` in its /etc/group; use a numeric id")]
+    Group(String),
+}
+
 impl User {
     /// Resolves `user[:group]` against the content of `/etc/passwd` and `/etc/group`. The C library
     /// cannot do this: it is the host's, and would load the image's NSS modules.
-    pub(super) fn resolve(spec: &str, passwd: &str, groups: &str) -> Result<User, String> {
+    pub(super) fn resolve(spec: &str, passwd: &str, groups: &str) -> Result<User, UnknownName> {
         let (user, group) = spec.split_once(':').unwrap_or((spec, ""));
         let user = if user.is_empty() { "0" } else { user };
         let account = parse_records(passwd).find(|fields| fields[0] == user || fields[2] == user);
@@ -26,8 +35,7 @@ impl User {
                 .and_then(|fields| fields.get(index).copied())
         };
         let uid = field(2).unwrap_or(user).parse();
-        let uid =
-            uid.map_err(|_| format!("no user `{user}` in its /etc/passwd; use a numeric id"))?;
+        let uid = uid.map_err(|_| UnknownName::User(user.to_owned()))?;
         let gid = match group {
             "" => field(3).unwrap_or("0"),
             group => parse_records(groups)
@@ -36,7 +44,7 @@ impl User {
         };
         let gid: u32 = gid
             .parse()
-            .map_err(|_| format!("no group `{gid}` in its /etc/group; use a numeric id"))?;
+            .map_err(|_| UnknownName::Group(gid.to_owned()))?;
         // An explicit group replaces all memberships.
         let memberships = parse_records(groups)
             .filter(|fields| {
@@ -120,7 +128,17 @@ mod tests {
             );
             assert_eq!(user.groups, groups, "{spec}");
         }
-        assert!(resolve("web").unwrap_err().contains("no user `web`"));
-        assert!(resolve("app:web").unwrap_err().contains("no group `web`"));
+        assert!(
+            resolve("web")
+                .unwrap_err()
+                .to_string()
+                .contains("no user `web`")
+        );
+        assert!(
+            resolve("app:web")
+                .unwrap_err()
+                .to_string()
+                .contains("no group `web`")
+        );
     }
 }

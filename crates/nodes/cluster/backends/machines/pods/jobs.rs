@@ -15,7 +15,7 @@ use crate::agent::links::OWNED_TABLE;
 use crate::attachment::MARKER;
 use crate::backends::machines::new_controller_id;
 use crate::backends::machines::remote::HOME;
-use crate::kubectl::{Kubectl, items, text};
+use crate::kubectl::{Kubectl, KubectlError, items, text};
 
 /// The directory in which each session creates a file that is named after its process id.
 pub(super) const SESSIONS: &str = "/run/schism-sessions";
@@ -62,6 +62,26 @@ pub struct PodOptions {
     pub annotations: BTreeMap<String, String>,
     /// Further labels of all pods.
     pub labels: BTreeMap<String, String>,
+}
+
+/// Why the pods of the Jobs did not start.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum StartError {
+    #[error(transparent)]
+    Kubectl(#[from] KubectlError),
+    #[error("not running after {waited_s} s: {explanation}")]
+    Timeout { waited_s: u64, explanation: String },
+    #[error(
+        "{pod}: {message}\nhint: check `agent-image`; `schism image build SYSTEM --backend kubernetes` builds it. \
+         A private registry needs `pull-secrets` in `[kubernetes.agents]`"
+    )]
+    Image { pod: String, message: String },
+    #[error(
+        "the pod of {node} is not on an {ARCHITECTURE} node: run a schism and an image that are built for that node"
+    )]
+    OtherArchitecture { node: String },
+    #[error("{pod} failed: {status}")]
+    PodFailed { pod: String, status: Value },
 }
 
 #[derive(Debug, Clone)]
@@ -202,12 +222,17 @@ impl Jobs {
         })
     }
 
-    async fn kubectl(&self, args: &[&str], input: &str) -> Result<String, String> {
-        self.kubectl.run(&self.namespace, args, input).await
+    async fn kubectl(&self, args: &[&str], input: &str) -> Result<String, KubectlError> {
+        self.kubectl
+            .run_with_retries(&self.namespace, args, input)
+            .await
     }
 
     /// Creates the Jobs, and returns the name and address of each node's pod once all are running.
-    pub async fn start(&self, nodes: &[Placement<'_>]) -> Result<Vec<(String, IpAddr)>, String> {
+    pub async fn start(
+        &self,
+        nodes: &[Placement<'_>],
+    ) -> Result<Vec<(String, IpAddr)>, StartError> {
         let jobs = Vec::from_iter(nodes.iter().map(|node| self.manifest(node)));
         let list = json!({ "apiVersion": "v1", "kind": "List", "items": jobs }).to_string();
         let args = ["create", "--validate=false", "--filename=-"];
@@ -216,7 +241,9 @@ impl Jobs {
         let started = tokio::time::Instant::now();
         loop {
             tokio::time::sleep(POLL).await;
-            let listed = kubectl.get(namespace, &["pods", &self.selector()]).await?;
+            let listed = kubectl
+                .get_json(namespace, &["pods", &self.selector()])
+                .await?;
             let running = nodes.iter().map(|(node, _)| running_pod(&listed, node));
             if let Some(all) = running.collect::<Result<Option<Vec<_>>, _>>()? {
                 return Ok(all);
@@ -224,13 +251,19 @@ impl Jobs {
             let has_pod = |(node, _): &Placement<'_>| pod_of(&listed, node).is_some();
             let waited_s = started.elapsed().as_secs();
             if waited_s > STARTUP_DEADLINE_S / 2 || waited_s > 15 && !nodes.iter().all(has_pod) {
-                let why = self.explain_delay(&listed).await;
-                return Err(format!("not running after {waited_s} s: {why}"));
+                let explanation = self.explain_delay(&listed).await;
+                return Err(StartError::Timeout {
+                    waited_s,
+                    explanation,
+                });
             }
         }
     }
 
-    pub async fn remove_startup_deadline(&self, nodes: &[Placement<'_>]) -> Result<(), String> {
+    pub async fn remove_startup_deadline(
+        &self,
+        nodes: &[Placement<'_>],
+    ) -> Result<(), KubectlError> {
         let names = Vec::from_iter(nodes.iter().map(|(node, _)| self.name(node)));
         let patch = r#"--patch={"spec":{"activeDeadlineSeconds":null}}"#;
         let mut args = vec!["patch", "--type=merge", patch, "jobs"];
@@ -260,7 +293,7 @@ impl Jobs {
     /// Why a Job's pod was not admitted; `None` if none was refused, or events may not be read.
     async fn refusal(&self) -> Option<String> {
         let args = ["events", "--field-selector=reason=FailedCreate"];
-        let events = self.kubectl.get(&self.namespace, &args).await.ok()?;
+        let events = self.kubectl.get_json(&self.namespace, &args).await.ok()?;
         let is_ours = |event: &&Value| text(&event["involvedObject"]["name"]).contains(&self.id);
         let message = text(&items(&events["items"]).find(is_ours)?["message"]);
         let remedy = match message.contains("quota") {
@@ -282,26 +315,28 @@ fn pod_of<'a>(listed: &'a Value, node: &str) -> Option<&'a Value> {
 }
 
 /// The name and address of a node's pod; `None` while it is starting.
-fn running_pod(listed: &Value, node: &str) -> Result<Option<(String, IpAddr)>, String> {
+fn running_pod(listed: &Value, node: &str) -> Result<Option<(String, IpAddr)>, StartError> {
     let Some(pod) = pod_of(listed, node) else {
         return Ok(None);
     };
     let (name, status) = (text(&pod["metadata"]["name"]), &pod["status"]);
     let waiting = &status["containerStatuses"][0]["state"]["waiting"];
     if FATAL_REASONS.contains(&text(&waiting["reason"])) {
-        return Err(format!(
-            "{name}: {}\nhint: check `agent-image`; `schism image build SYSTEM --backend kubernetes` builds it. \
-             A private registry needs `pull-secrets` in `[kubernetes.agents]`",
-            text(&waiting["message"])
-        ));
+        return Err(StartError::Image {
+            pod: name.to_owned(),
+            message: text(&waiting["message"]).to_owned(),
+        });
     }
     if status["reason"] == "NodeAffinity" {
-        return Err(format!(
-            "the pod of {node} is not on an {ARCHITECTURE} node: run a schism and an image that are built for that node"
-        ));
+        return Err(StartError::OtherArchitecture {
+            node: node.to_owned(),
+        });
     }
     if status["phase"] == "Failed" {
-        return Err(format!("{name} failed: {status}"));
+        return Err(StartError::PodFailed {
+            pod: name.to_owned(),
+            status: status.clone(),
+        });
     }
     let addr = text(&status["podIP"]).parse().ok();
     let addr = addr.filter(|_| status["phase"] == "Running");

@@ -50,9 +50,12 @@ pub(super) fn inner_name(node: &str, generation: u64) -> String {
     format!("{node}-pod{generation}")
 }
 
-pub(super) fn pods_error(why: String) -> Error {
+pub(super) fn pods_error(why: impl ToString) -> Error {
     let at = "the agents' pods".to_owned();
-    Error::Machine { at, why }
+    Error::Machine {
+        at,
+        why: why.to_string(),
+    }
 }
 
 /// A script that waits for the network of the pod with this uid, prints its addresses, and sets the
