@@ -8,6 +8,7 @@ use cluster::actions::{Action, ActionCall, Stage};
 use futures_util::future::{join_all, try_join_all};
 use serde_json::json;
 
+use crate::deployment::DeploymentError;
 use crate::effect::{ANY_EXIT, CRASH, Effect};
 use crate::evidence::{Evidence, Proof};
 use crate::fault::Injection;
@@ -72,13 +73,32 @@ impl ServiceState {
     }
 }
 
+/// Why a node's action cannot be built.
+#[derive(Debug, Clone, thiserror::Error)]
+pub(crate) enum ActionError {
+    /// The fault's specification rejected the parameters with this message.
+    #[error("{0}")]
+    Params(String),
+    #[error(transparent)]
+    Script(#[from] DeploymentError),
+}
+
+/// Why a stage of an action failed on a node.
+#[derive(Debug, thiserror::Error)]
+enum StageError {
+    #[error(transparent)]
+    Action(#[from] ActionError),
+    #[error(transparent)]
+    Cluster(#[from] cluster::Error),
+}
+
 /// The injection of a fault that node agents carry out as an [`Action`].
 pub(crate) struct ActionInjection {
     processes: ServiceTermination,
     services: ServiceState,
     lead: Duration,
     /// Each node's action, or the error in building it.
-    actions: Vec<(String, Result<Action, String>)>,
+    actions: Vec<(String, Result<Action, ActionError>)>,
 }
 
 impl ActionInjection {
@@ -86,7 +106,7 @@ impl ActionInjection {
         strike: Strike,
         services: ServiceState,
         lead: Duration,
-        action: impl Fn(&str) -> Result<Action, String>,
+        action: impl Fn(&str) -> Result<Action, ActionError>,
     ) -> ActionInjection {
         let actions = strike
             .nodes()
@@ -107,7 +127,10 @@ impl ActionInjection {
             Effect::Degraded { exits: [_, ..] } => ServiceState::MayStop,
             effect => ServiceState::Running(effect),
         };
-        let script = |node: &str| strike.deployment()?.script(strike.id(), node);
+        let script = |node: &str| {
+            let script = strike.deployment()?.script(strike.id(), node);
+            Ok(script.map_err(DeploymentError::Failed)?)
+        };
         ActionInjection::new(strike.clone(), services, Duration::ZERO, script)
     }
 
@@ -129,11 +152,10 @@ impl ActionInjection {
             let report = strike
                 .cluster_changes()
                 .run_action_stage(node, call)
-                .await
-                .map_err(|error| error.to_string())?;
+                .await?;
             Ok(json!({ "node": node, "summary": report.summary, "facts": report.facts }))
         });
-        let reports: Vec<Result<_, String>> = join_all(reports).await;
+        let reports: Vec<Result<_, StageError>> = join_all(reports).await;
         combine_service_results(reports, |done| {
             let lines = done.iter().map(|report| {
                 ["node", "summary"]
@@ -144,19 +166,22 @@ impl ActionInjection {
         })
     }
 
-    async fn set_system_errors_expected(&self, expected: bool) -> Result<(), String> {
+    async fn set_system_errors_expected(&self, expected: bool) -> Result<(), DeploymentError> {
         let strike = self.strike();
         let system = strike.deployment()?;
         let nodes = self
             .actions
             .iter()
             .map(|(node, _)| system.expect_errors(strike.id(), node, expected));
-        try_join_all(nodes).await.map(drop)
+        try_join_all(nodes)
+            .await
+            .map(drop)
+            .map_err(DeploymentError::Failed)
     }
 
     /// Records on which nodes healing restored the damaged data; errors are no longer expected
     /// there.
-    async fn record_restored_data(&self, healed: &Evidence) -> Result<(), String> {
+    async fn record_restored_data(&self, healed: &Evidence) -> Result<(), DeploymentError> {
         let strike = self.strike();
         let mut restored = serde_json::Map::new();
         for ((node, _), report) in self
@@ -168,7 +193,8 @@ impl ActionInjection {
                 strike
                     .deployment()?
                     .expect_errors(strike.id(), node, false)
-                    .await?;
+                    .await
+                    .map_err(DeploymentError::Failed)?;
                 restored.insert(node.clone(), strike.now().into());
             } else if report["facts"]["outdated"] == true {
                 strike.annotate("outdated", true);

@@ -4,6 +4,24 @@
 use async_trait::async_trait;
 use cluster::actions::Action;
 
+use crate::evidence::Evidence;
+
+/// Why an operation on the deployed system failed.
+#[derive(Debug, Clone, thiserror::Error)]
+pub(crate) enum DeploymentError {
+    #[error("the nemesis was given no system definition")]
+    Missing,
+    /// A method of [`Deployment`] returned this message.
+    #[error("{0}")]
+    Failed(String),
+}
+
+impl From<DeploymentError> for Evidence {
+    fn from(error: DeploymentError) -> Evidence {
+        Evidence::says(error.to_string())
+    }
+}
+
 /// The operations on a deployed system under test that faults need, such as membership changes.
 #[async_trait]
 pub trait Deployment: Send + Sync {

@@ -6,7 +6,7 @@ use cluster::actions::disk::Operations;
 use futures_util::future::join_all;
 use params::{Param, ParamKind, Params};
 
-use crate::deployment::Requirement;
+use crate::deployment::{DeploymentError, Requirement};
 use crate::installed::SIGTERM;
 use crate::processes::ServiceTermination;
 use crate::strike::Strike;
@@ -33,7 +33,7 @@ pub(crate) fn disk_operations_param(params: &Params) -> Operations {
 
 /// Stops the servers that keep running but stay unready after I/O errors, so that healing restarts
 /// them, as an operator would. The fault's `end` event lists them as `unready`.
-pub(crate) async fn stop_unready_servers(strike: &Strike) -> Result<(), String> {
+pub(crate) async fn stop_unready_servers(strike: &Strike) -> Result<(), DeploymentError> {
     let system = strike.deployment()?;
     let waits = strike.nodes().into_iter().map(async |node| {
         // The wait ends early if a service has exited.

@@ -4,6 +4,7 @@
 //! faults, the ledger) is in [`RunState`]. Tasks stop only while waiting, never during a step, so
 //! an interrupted run heals in the same way as a completed one.
 
+mod error;
 mod held_call;
 mod holding;
 mod on_demand;
@@ -17,6 +18,7 @@ use std::time::Duration;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use tokio::sync::watch;
 
+use self::error::ClaimError;
 use self::held_call::HeldCall;
 use self::targeting::Claim;
 use crate::access::{ClusterAccess, Targets};
@@ -304,12 +306,13 @@ impl Nemesis {
         let is_late =
             planned.optional && planned.trigger.is_some() && !(self.has_time_for)(planned);
         let claimed = match is_late {
-            true => Err("its trigger fired too close to the time limit".to_owned()),
+            true => Err(ClaimError::TooLate),
             false => self.claim_target(id, planned, claim).await,
         };
         match claimed {
             Ok(strike) => self.inject_and_heal(planned, strike, held).await,
-            Err(reason) => {
+            Err(error) => {
+                let reason = error.to_string();
                 run.update_outcome(id, |outcome| outcome.evidence.clone_from(&reason));
                 run.write_ledger(Some(id), Step::NotLanded, &Err(Evidence::says(reason)));
                 if !planned.optional {

@@ -7,6 +7,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use serde_json::json;
 
+use crate::deployment::DeploymentError;
 use crate::evidence::{Evidence, Proof};
 use crate::fault::Injection;
 use crate::strike::Strike;
@@ -53,7 +54,11 @@ impl MembershipInjection {
         self.strike.run.active_faults().servers.clone()
     }
 
-    async fn apply_change(&self, change: MembershipChange, node: &str) -> Result<(), String> {
+    async fn apply_change(
+        &self,
+        change: MembershipChange,
+        node: &str,
+    ) -> Result<(), DeploymentError> {
         let (strike, system) = (&self.strike, self.strike.deployment()?);
         if change == MembershipChange::Remove && !self.has_failed {
             system
@@ -78,7 +83,7 @@ impl MembershipInjection {
         }
         strike.release_claim();
         strike.annotate("members", self.current_members());
-        done
+        done.map_err(DeploymentError::Failed)
     }
 }
 

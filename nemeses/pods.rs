@@ -1,6 +1,7 @@
 //! Ends the services of Kubernetes pods. Nothing can keep them down, so such a fault lasts until
 //! Kubernetes has restarted them.
 
+use std::convert::Infallible;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -8,11 +9,13 @@ use cluster::ProcessState;
 use futures_util::future::{join_all, try_join_all};
 use tokio::time::sleep;
 
-use crate::deployment::PodRemoval;
+use crate::deployment::{DeploymentError, PodRemoval};
 use crate::evidence::{Evidence, Proof};
 use crate::fault::Injection;
 use crate::installed::{SIGKILL, any_still_alive};
-use crate::processes::{combine_service_results, describe_processes, process_states_json};
+use crate::processes::{
+    ServiceError, combine_service_results, describe_processes, process_states_json,
+};
 use crate::strike::Strike;
 
 /// The expected exits after the kubelet's SIGTERM: those of the fault `restart`, and 2. A signal's
@@ -50,6 +53,23 @@ pub(crate) fn terminate(strike: Strike, removal: Option<PodRemoval>) -> Box<dyn 
     })
 }
 
+/// Why the targets could not be ended or watched.
+#[derive(Debug, thiserror::Error)]
+enum PodError {
+    #[error(transparent)]
+    ListProcesses(cluster::Error),
+    #[error(transparent)]
+    Kill(ServiceError<cluster::Error>),
+    #[error(transparent)]
+    Deployment(#[from] DeploymentError),
+}
+
+impl From<PodError> for Evidence {
+    fn from(error: PodError) -> Evidence {
+        Evidence::says(error.to_string())
+    }
+}
+
 struct PodTermination {
     strike: Strike,
     removal: Option<PodRemoval>,
@@ -60,30 +80,31 @@ struct PodTermination {
 }
 
 impl PodTermination {
-    async fn live_processes(&self) -> Result<Vec<Vec<ProcessState>>, String> {
+    async fn live_processes(&self) -> Result<Vec<Vec<ProcessState>>, PodError> {
         let changes = self.strike.cluster_changes();
         let all = self.strike.processes().iter();
         let all = all.map(|(node, process)| changes.live_processes(node, process));
-        try_join_all(all).await.map_err(|error| error.to_string())
+        try_join_all(all).await.map_err(PodError::ListProcesses)
     }
 
     /// Waits until `is_done` holds for the node, the earlier and the present processes of each target.
     async fn wait_for(
         &self,
         is_done: impl Fn(&str, &[ProcessState], &[ProcessState]) -> bool,
-    ) -> Result<Vec<Vec<ProcessState>>, String> {
+    ) -> Result<Vec<Vec<ProcessState>>, PodError> {
         loop {
             let now = self.live_processes().await?;
             let mut all = self.strike.processes().iter().zip(&self.before).zip(&now);
             if all.all(|(((node, _), before), now)| is_done(node, before, now)) {
                 return Ok(now);
             }
-            self.strike.deployment()?.check_pods_followed()?;
+            let followed = self.strike.deployment()?.check_pods_followed();
+            followed.map_err(DeploymentError::Failed)?;
             sleep(POLL).await;
         }
     }
 
-    async fn wait_for_restart(&self) -> Result<(), String> {
+    async fn wait_for_restart(&self) -> Result<(), PodError> {
         let restarted = self.wait_for(|node, before, now| {
             !is_pod(&self.strike, node) || !now.is_empty() && !any_still_alive(before, now)
         });
@@ -92,22 +113,27 @@ impl PodTermination {
 
     fn evidence(&self, states: &[Vec<ProcessState>], what: &str) -> Proof {
         let all = self.strike.processes().iter().zip(states);
-        let all = all.map(|((node, name), states)| Ok(process_states_json(node, name, states)));
-        combine_service_results(all, |done| format!("{} {what}", describe_processes(done)))
+        let all = all.map(|((node, name), states)| process_states_json(node, name, states));
+        combine_service_results(all.map(Ok::<_, Infallible>), |done| {
+            format!("{} {what}", describe_processes(done))
+        })
     }
 
     /// Ends the targets, and returns a result for each: the name of a removed pod, or nothing.
-    async fn end_targets(&self) -> Vec<Result<String, String>> {
+    async fn end_targets(&self) -> Vec<Result<String, PodError>> {
         let strike = &self.strike;
         if let Some(removal) = self.removal {
-            let remove = async |node| strike.deployment()?.remove_pod(node, removal).await;
+            let remove = async |node| {
+                let removed = strike.deployment()?.remove_pod(node, removal).await;
+                Ok(removed.map_err(DeploymentError::Failed)?)
+            };
             return join_all(strike.nodes().into_iter().map(remove)).await;
         }
         let kills = strike.processes().iter().map(async |(node, process)| {
             let (changes, is_ours) = (strike.cluster_changes(), !is_pod(strike, node));
             let killed = changes.terminate(node, process, SIGKILL, Duration::ZERO, is_ours);
             (killed.await.map(|_| String::new()))
-                .map_err(|error| format!("{process} on {node}: {error}"))
+                .map_err(|error| PodError::Kill(ServiceError::new(node, process, error)))
         });
         join_all(kills).await
     }
@@ -179,7 +205,7 @@ impl Injection for PodTermination {
             .filter(|it| !is_pod(strike, &it.0))
         {
             let restarted = strike.cluster_changes().restart(node, process).await;
-            restarted.map_err(|error| format!("{process} on {node}: {error}"))?;
+            restarted.map_err(|error| ServiceError::new(node, process, error))?;
         }
         let Some(since_ns) = self.down_since_ns else {
             return Ok(Evidence::says("nothing was ended".to_owned()));

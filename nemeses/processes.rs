@@ -1,5 +1,6 @@
 //! Shared by process faults: process selection, evidence, and stopping and restarting services.
 
+use std::fmt::Display;
 use std::slice;
 use std::time::Duration;
 
@@ -27,21 +28,63 @@ pub(crate) const COMMAND: Param = Param {
     about: "target only this program of a service, named as in `ps -o comm`; empty for all",
 };
 
+/// An error that concerns one service or client on a node.
+#[derive(Debug, thiserror::Error)]
+#[error("{process} on {node}: {cause}")]
+pub(crate) struct ServiceError<E> {
+    node: String,
+    process: String,
+    cause: E,
+}
+
+impl<E> ServiceError<E> {
+    pub(crate) fn new(node: &str, process: &str, cause: E) -> ServiceError<E> {
+        ServiceError {
+            node: node.to_owned(),
+            process: process.to_owned(),
+            cause,
+        }
+    }
+}
+
+impl<E: Display> From<ServiceError<E>> for Evidence {
+    fn from(error: ServiceError<E>) -> Evidence {
+        Evidence::says(error.to_string())
+    }
+}
+
+/// Why a service was not terminated or restarted as planned.
+#[derive(Debug, thiserror::Error)]
+enum TerminationError {
+    #[error(transparent)]
+    Cluster(cluster::Error),
+    #[error("did not exit within {grace:?} and was killed")]
+    Killed { grace: Duration },
+    #[error("some processes are still running")]
+    StillRunning,
+    #[error("{command} ({pid}) is alive")]
+    Alive { command: String, pid: i32 },
+    #[error("exited immediately after starting")]
+    ExitedAtStart,
+    #[error("an old process is still running")]
+    OldProcess,
+}
+
 /// The process states of one service, as JSON for the ledger.
 pub(crate) fn process_states_json<T: Serialize>(node: &str, process: &str, states: &[T]) -> Value {
     json!({ "node": node, "process": process, "states": states })
 }
 
 /// Combines per-service results into the result of one step, which fails if any of them failed.
-pub(crate) fn combine_service_results(
-    parts: impl IntoIterator<Item = Result<Value, String>>,
+pub(crate) fn combine_service_results<E: Display>(
+    parts: impl IntoIterator<Item = Result<Value, E>>,
     says: impl FnOnce(&[Value]) -> String,
 ) -> Proof {
     let (mut done, mut failed) = (Vec::new(), Vec::new());
     for part in parts {
         match part {
             Ok(facts) => done.push(facts),
-            Err(why) => failed.push(why),
+            Err(error) => failed.push(error.to_string()),
         }
     }
     if failed.is_empty() {
@@ -104,21 +147,22 @@ impl ServiceTermination {
             let ended = installed
                 .terminate(node, process, signal, grace, restarted)
                 .await;
-            ended.map_err(|error| format!("{process} on {node}: {error}"))
+            ended
+                .map_err(|error| ServiceError::new(node, process, TerminationError::Cluster(error)))
         });
         let ended = join_all(ended).await;
         let mut parts = Vec::new();
         let all = ended.into_iter().zip(self.strike.processes());
         for (before, (ended, (node, process))) in self.before.iter_mut().zip(all) {
             parts.push(ended.and_then(|ended| {
-                let in_context = |what: String| Err(format!("{process} on {node}: {what}"));
+                let in_context = |cause| Err(ServiceError::new(node, process, cause));
                 let (gone, by) = (ended.gone, ended.signal);
                 let seen = process_states_json(node, process, &ended.processes);
                 *before = ended.processes;
                 match gone {
                     true if by == signal => Ok(seen),
-                    true => in_context(format!("did not exit within {grace:?} and was killed")),
-                    false => in_context("some processes are still running".to_owned()),
+                    true => in_context(TerminationError::Killed { grace }),
+                    false => in_context(TerminationError::StillRunning),
                 }
             }));
         }
@@ -132,23 +176,23 @@ impl ServiceTermination {
         let installed = self.strike.cluster_changes();
         let all = self.strike.processes().iter().zip(&self.before);
         let live_processes = all.map(async |((node, process), before)| {
-            let in_context = |what: String| format!("{process} on {node}: {what}");
+            let in_context = |cause| ServiceError::new(node, process, cause);
             let live_processes = installed.live_processes(node, process).await;
             let mut live_processes =
-                live_processes.map_err(|error| in_context(error.to_string()))?;
+                live_processes.map_err(|error| in_context(TerminationError::Cluster(error)))?;
             if service_and_program(process).1.is_some() {
                 // A service may legitimately respawn one of its own programs.
                 live_processes.retain(|process| any_still_alive(slice::from_ref(process), before));
             }
             match live_processes.first() {
-                Some(alive) => Err(in_context(format!(
-                    "{} ({}) is alive",
-                    alive.command, alive.pid
-                ))),
+                Some(alive) => Err(in_context(TerminationError::Alive {
+                    command: alive.command.clone(),
+                    pid: alive.pid,
+                })),
                 None => Ok(json!({ "node": node, "process": process, "living": 0 })),
             }
         });
-        let live_processes: Vec<Result<_, String>> = join_all(live_processes).await;
+        let live_processes = join_all(live_processes).await;
         combine_service_results(live_processes, |_| {
             let ended: usize = self.before.iter().map(Vec::len).sum();
             format!("all processes exited: {ended}")
@@ -163,10 +207,10 @@ impl ServiceTermination {
         let installed = self.strike.cluster_changes();
         let started = self.strike.processes().iter().map(async |(node, process)| {
             let started = installed.restart(node, process).await;
-            let started = started.map_err(|error| format!("{process} on {node}: {error}"))?;
+            let started = started.map_err(|error| ServiceError::new(node, process, error))?;
             Ok(json!({ "node": node, "process": process, "started": started }))
         });
-        let started: Vec<Result<_, String>> = join_all(started).await;
+        let started: Vec<Result<_, ServiceError<cluster::Error>>> = join_all(started).await;
         combine_service_results(started, |done| {
             let started = done.iter().filter(|service| service["started"] == true);
             format!("services started: {}", started.count())
@@ -181,7 +225,7 @@ impl ServiceTermination {
         let installed = self.strike.cluster_changes();
         let mut parts = Vec::new();
         for ((node, process), before) in self.strike.processes().iter().zip(&self.before) {
-            let in_context = |what: &str| format!("{process} on {node}: {what}");
+            let in_context = |cause| ServiceError::new(node, process, cause);
             // A start script may take a while to reach the program that was killed.
             let (service, _) = service_and_program(process);
             let may_exit =
@@ -194,13 +238,13 @@ impl ServiceTermination {
                         self.strike.id(),
                     );
             parts.push(match installed.live_processes(node, service).await {
-                Err(error) => Err(in_context(&error.to_string())),
+                Err(error) => Err(in_context(TerminationError::Cluster(error))),
                 Ok(now) if now.is_empty() && !may_exit => {
                     self.strike.attribute_heal_failure_to_system();
-                    Err(in_context("exited immediately after starting"))
+                    Err(in_context(TerminationError::ExitedAtStart))
                 }
                 Ok(now) if any_still_alive(before, &now) => {
-                    Err(in_context("an old process is still running"))
+                    Err(in_context(TerminationError::OldProcess))
                 }
                 Ok(now) => Ok(process_states_json(node, process, &now)),
             });

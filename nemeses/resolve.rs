@@ -31,7 +31,54 @@ pub(crate) enum ResolvedTarget {
 }
 
 /// Why a target matches nothing at this moment.
-pub(crate) type ResolveError = String;
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ResolveError {
+    #[error("no leader is known")]
+    NoLeader,
+    #[error("the system's `status` reports no `groups`; use `leader` or `follower`")]
+    NoGroups,
+    #[error(transparent)]
+    UnknownGroup(Box<params::Error>),
+    #[error("no leader of {group} is known")]
+    NoGroupLeader { group: String },
+    #[error("no client is known to hold the lock")]
+    NoHolder,
+    #[error("no client is known to wait for a lock")]
+    NoWaiter,
+    #[error("no zone matches")]
+    NoZone,
+    #[error("{0} has no node of the system")]
+    NoSystemNode(NodeTarget),
+    #[error("no {target} is left after excluding {}", .taken.join(","))]
+    AllTaken {
+        target: NodeTarget,
+        taken: Vec<String>,
+    },
+    #[error("the target selects no links")]
+    NoLinks,
+    #[error("{node} is not a member of the cluster")]
+    NotMember { node: String },
+    #[error("{node} has no process")]
+    NoProcess { node: String },
+    #[error("{node} has no process `{selector}`; set `process` to one of: {}", .known.join(", "))]
+    UnknownProcess {
+        node: String,
+        selector: String,
+        known: Vec<String>,
+    },
+    #[error("{service} on {node}: {error}")]
+    ListProcesses {
+        node: String,
+        service: String,
+        error: Box<cluster::Error>,
+    },
+    #[error("`{program}` is not running on {node} (running: {})", .running.join(", "))]
+    ProgramNotRunning {
+        node: String,
+        program: String,
+        running: Vec<String>,
+    },
+}
 
 /// The dynamic roles, such as leader or lock holder, that must be looked up to resolve a target.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -109,7 +156,7 @@ pub(crate) fn resolve_target(
                 chosen.retain(|node| is_system_node(roster, node));
             }
             match chosen.is_empty() {
-                true => Err(format!("{nodes} has no node of the system")),
+                true => Err(ResolveError::NoSystemNode(nodes.clone())),
                 false => Ok(ResolvedTarget::Nodes(chosen)),
             }
         }
@@ -120,7 +167,7 @@ pub(crate) fn resolve_target(
                 LinkTarget::Shape(shape) => resolver.links_blocked_by_shape(*shape, params)?,
             };
             match links.is_empty() {
-                true => Err("the target selects no links".to_owned()),
+                true => Err(ResolveError::NoLinks),
                 false => Ok(ResolvedTarget::Links(links)),
             }
         }
@@ -143,25 +190,26 @@ impl TargetResolver<'_> {
         let known =
             |leader: &&String| self.roster.is_server(leader) || self.roster.others.contains(leader);
         let leader = self.now.leader.as_ref().filter(known);
-        Ok(leader.ok_or("no leader is known")?.clone())
+        Ok(leader.ok_or(ResolveError::NoLeader)?.clone())
     }
 
     /// The leader and the replicas of a consensus group.
     fn leader_and_replicas(&self, name: &str) -> Result<(String, &[String]), ResolveError> {
         let groups = &self.now.groups;
         if groups.is_empty() {
-            return Err(
-                "the system's `status` reports no `groups`; use `leader` or `follower`".to_owned(),
-            );
+            return Err(ResolveError::NoGroups);
         }
         let group = groups.get(name).ok_or_else(|| {
-            params::Error::unknown("group", name, groups.keys().map(String::as_str)).to_string()
+            let error = params::Error::unknown("group", name, groups.keys().map(String::as_str));
+            ResolveError::UnknownGroup(Box::new(error))
         })?;
         let leader = group
             .leader
             .clone()
             .filter(|leader| self.roster.is_server(leader));
-        let leader = leader.ok_or_else(|| format!("no leader of {name} is known"))?;
+        let leader = leader.ok_or_else(|| ResolveError::NoGroupLeader {
+            group: name.to_owned(),
+        })?;
         Ok((leader, &group.replicas))
     }
 
@@ -186,7 +234,7 @@ impl TargetResolver<'_> {
                 self.dice.pick(&Vec::from_iter(free)).copied()
             }
         };
-        let nodes = nodes.ok_or("no zone matches")?.iter();
+        let nodes = nodes.ok_or(ResolveError::NoZone)?.iter();
         Ok(nodes
             .filter(|it| self.roster.has_node(it))
             .cloned()
@@ -225,11 +273,11 @@ impl TargetResolver<'_> {
             NodeTarget::Holder => {
                 let holder = self.now.holder.clone();
                 let holder = holder.filter(|name| self.roster.has_node(name));
-                let holder = holder.ok_or("no client is known to hold the lock")?;
+                let holder = holder.ok_or(ResolveError::NoHolder)?;
                 (vec![holder], 1)
             }
             NodeTarget::Waiter if self.now.waiters.is_empty() => {
-                return Err("no client is known to wait for a lock".to_owned());
+                return Err(ResolveError::NoWaiter);
             }
             NodeTarget::Waiter => (self.now.waiters.clone(), 1),
             NodeTarget::OneClient => (self.roster.clients.clone(), 1),
@@ -253,10 +301,10 @@ impl TargetResolver<'_> {
         // Sort in cluster order, so that the recorded target does not depend on the shuffle.
         chosen.sort_by_key(|name| servers.iter().position(|server| server == name));
         match chosen.is_empty() {
-            true => Err(format!(
-                "no {target} is left after excluding {}",
-                taken.join(",")
-            )),
+            true => Err(ResolveError::AllTaken {
+                target: target.clone(),
+                taken: taken.to_vec(),
+            }),
             false => Ok(chosen),
         }
     }

@@ -6,7 +6,7 @@ use cluster::LinkPolicy;
 use cluster::actions::Action;
 use params::{Param, Params};
 
-use crate::actions::{ActionInjection, EXIT_GRACE, ServiceState};
+use crate::actions::{ActionError, ActionInjection, EXIT_GRACE, ServiceState};
 use crate::deployment::Requirement;
 use crate::effect::Effect;
 use crate::error::Error;
@@ -189,7 +189,7 @@ impl Fault for FaultSpec {
                 action,
             } => {
                 let (action, lead) = (
-                    action(strike.params()),
+                    action(strike.params()).map_err(ActionError::Params),
                     duration_param_or_zero(lead, strike.params()),
                 );
                 Box::new(ActionInjection::new(strike, services, lead, |_| {

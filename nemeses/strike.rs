@@ -9,7 +9,7 @@ use quorum::Kind;
 
 use crate::access::Targets;
 use crate::active_faults::FaultImpact;
-use crate::deployment::Deployment;
+use crate::deployment::{Deployment, DeploymentError};
 use crate::evidence::Proof;
 use crate::installed::ClusterChanges;
 use crate::ledger::Step;
@@ -60,10 +60,8 @@ impl Strike {
         &self.run.installed
     }
 
-    pub(crate) fn deployment(&self) -> Result<&dyn Deployment, String> {
-        self.deployment
-            .as_deref()
-            .ok_or_else(|| "the nemesis was given no system definition".to_owned())
+    pub(crate) fn deployment(&self) -> Result<&dyn Deployment, DeploymentError> {
+        self.deployment.as_deref().ok_or(DeploymentError::Missing)
     }
 
     /// How Kubernetes ended the fault early, if it did. A recheck that passed rules that out for

@@ -266,9 +266,27 @@ pub(crate) static ROLE_DOCS: [(&str, &str); 17] = [
 /// The prefix that makes a link target intermittent.
 const FLAPPING: &str = "flapping";
 
+/// Why a target can never match in a cluster.
+#[derive(Debug, thiserror::Error)]
+enum NoMatchError {
+    #[error("expected at least {least} servers, found {found}")]
+    TooFewServers { least: usize, found: usize },
+    #[error("there are no client nodes")]
+    NoClients,
+    #[error("expected at least 2 client nodes, found 1")]
+    OnlyOneClient,
+    #[error(
+        "there is no other server to partition these nodes from; `all-all` selects the links \
+         between all servers"
+    )]
+    NoOtherServer,
+    #[error("both ends are the same")]
+    SameEnds,
+}
+
 impl Target {
     /// Checks that the cluster has enough nodes for this target to ever match.
-    fn check_enough_nodes(&self, roster: &Roster) -> Result<(), String> {
+    fn check_enough_nodes(&self, roster: &Roster) -> Result<(), NoMatchError> {
         match self {
             Target::Nodes(nodes) => nodes.check_enough_nodes(roster),
             Target::Links {
@@ -284,8 +302,7 @@ impl Target {
                     return Ok(());
                 }
                 if *nodes == NodeTarget::All {
-                    return Err("there is no other server to partition these nodes from; `all-all` selects \
-                         the links between all servers".to_owned());
+                    return Err(NoMatchError::NoOtherServer);
                 }
                 match nodes.selects_only_servers(roster) {
                     true => require_servers(roster, 2),
@@ -304,7 +321,7 @@ impl Target {
                     NodeTarget::All if between.to == NodeTarget::All => require_servers(roster, 2),
                     NodeTarget::OfRole(..) if between.from.selects_one_node() => Ok(()),
                     _ if between.from != between.to => Ok(()),
-                    _ => Err("both ends are the same".to_owned()),
+                    _ => Err(NoMatchError::SameEnds),
                 }
             }),
         }
@@ -348,7 +365,7 @@ impl NodeTarget {
         }
     }
 
-    fn check_enough_nodes(&self, roster: &Roster) -> Result<(), String> {
+    fn check_enough_nodes(&self, roster: &Roster) -> Result<(), NoMatchError> {
         match self {
             NodeTarget::Leader
             | NodeTarget::LeaderOf(_)
@@ -367,11 +384,9 @@ impl NodeTarget {
                 require_servers(roster, 2)
             }
             NodeTarget::Waiter if roster.clients.is_empty() => require_servers(roster, 2),
-            NodeTarget::Waiter if roster.clients.len() == 1 => {
-                Err("expected at least 2 client nodes, found 1".to_owned())
-            }
+            NodeTarget::Waiter if roster.clients.len() == 1 => Err(NoMatchError::OnlyOneClient),
             NodeTarget::Clients | NodeTarget::OneClient if roster.clients.is_empty() => {
-                Err("there are no client nodes".to_owned())
+                Err(NoMatchError::NoClients)
             }
             NodeTarget::Holder
             | NodeTarget::Waiter
@@ -385,7 +400,7 @@ impl NodeTarget {
 }
 
 impl Shape {
-    fn check_enough_nodes(self, roster: &Roster) -> Result<(), String> {
+    fn check_enough_nodes(self, roster: &Roster) -> Result<(), NoMatchError> {
         let least = match self {
             Shape::Halves | Shape::Isolate | Shape::Partial | Shape::OneWay => 2,
             Shape::MajorityRing | Shape::Bridge | Shape::LeaderMinority | Shape::Hub => 3,
@@ -421,9 +436,9 @@ impl Shape {
     }
 }
 
-fn require_servers(roster: &Roster, least: usize) -> Result<(), String> {
+fn require_servers(roster: &Roster, least: usize) -> Result<(), NoMatchError> {
     match roster.servers.len() {
-        have if have < least => Err(format!("expected at least {least} servers, found {have}")),
+        found if found < least => Err(NoMatchError::TooFewServers { least, found }),
         _ => Ok(()),
     }
 }

@@ -9,6 +9,7 @@ use futures_util::stream::{FuturesUnordered, StreamExt};
 use serde_json::json;
 
 use super::Nemesis;
+use super::error::TriggerError;
 use crate::access::ClusterAccess;
 use crate::effect::Effect;
 use crate::evidence::{Evidence, Proof};
@@ -91,7 +92,7 @@ impl Nemesis {
         event: &TriggerEvent,
         trigger: Action,
         nodes: Vec<String>,
-    ) -> Result<(Occurrence, Option<HeldCall>), String> {
+    ) -> Result<(Occurrence, Option<HeldCall>), TriggerError> {
         let call = |node: &str, stage| ActionCall {
             fault: id,
             stage,
@@ -115,7 +116,7 @@ impl Nemesis {
         let mut errors = Vec::new();
         while let Some((server, fired)) = waits.next().await {
             match fired {
-                Err(error) => errors.push(error.to_string()),
+                Err(error) => errors.push(error),
                 Ok(report) => {
                     let occurrence = Occurrence {
                         event: event.clone(),
@@ -132,7 +133,7 @@ impl Nemesis {
                 }
             }
         }
-        Err(format!("no server counts its calls: {}", errors.join("; ")))
+        Err(TriggerError::NotArmed(errors))
     }
 
     /// Releases the call that triggered a fault, and records in its events what became of it.

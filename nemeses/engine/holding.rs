@@ -79,7 +79,7 @@ impl Nemesis {
                     loop {
                         let result = match strike.deployment() {
                             Ok(system) => system.run_command(node, command).await,
-                            Err(why) => Err(why),
+                            Err(missing) => Err(missing.to_string()),
                         };
                         let Err(why) = result else { return };
                         strike.annotate("until_failure", why);

@@ -36,7 +36,8 @@ impl Nemesis {
             match self.claim_target(id, planned, Claim::immediate(&[])).await {
                 Ok(strike) => break self.inject_and_heal(planned, strike, None).await,
                 Err(_) if run.now() < give_up_ns => tokio::time::sleep(POLL_INTERVAL).await,
-                Err(reason) => {
+                Err(error) => {
+                    let reason = error.to_string();
                     run.update_outcome(id, |outcome| outcome.evidence.clone_from(&reason));
                     break run.write_ledger(
                         Some(id),

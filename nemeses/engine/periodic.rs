@@ -2,6 +2,7 @@
 //! of history events.
 
 use super::Nemesis;
+use super::error::ClaimError;
 use super::targeting::Claim;
 use crate::evidence::Evidence;
 use crate::ledger::{FaultOutcome, Step};
@@ -15,7 +16,7 @@ struct Series {
     injected: Vec<FaultOutcome>,
     /// The number of occurrences whose target was absent or occupied.
     skipped: u64,
-    last_skip_reason: Option<String>,
+    last_skip_reason: Option<ClaimError>,
 }
 
 impl Nemesis {

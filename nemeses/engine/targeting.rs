@@ -11,6 +11,7 @@ use random::Seed;
 use tokio::time::timeout;
 
 use super::Nemesis;
+use super::error::{ClaimError, TriggerError};
 use super::held_call::HeldCall;
 use crate::active_faults::FaultImpact;
 use crate::evidence::Evidence;
@@ -75,14 +76,14 @@ impl Nemesis {
             biased;
             _ = run.wait_until(None) => {
                 Err(match &trigger.on {
-                    TriggerEvent::Step(step) => format!("its step was not reached: {step}"),
-                    on => format!("the run ended while it was waiting for {on}"),
+                    TriggerEvent::Step(step) => TriggerError::StepNotReached(Box::new(step.clone())),
+                    on => TriggerError::RunEnded(Box::new(on.clone())),
                 })
             }
             fired = self.wait_for_trigger(id, planned, trigger) => fired,
         };
         let (occurrence, mut held) = fired
-            .map_err(|why| run.update_outcome(id, |outcome| outcome.evidence = why))
+            .map_err(|error| run.update_outcome(id, |outcome| outcome.evidence = error.to_string()))
             .ok()?;
         let mut described = serde_json::json!(occurrence);
         if let Some(path) = held.as_ref().and_then(|held| held.path.clone()) {
@@ -101,7 +102,7 @@ impl Nemesis {
         id: u64,
         planned: &PlannedFault,
         trigger: &Trigger,
-    ) -> Result<(Occurrence, Option<HeldCall>), String> {
+    ) -> Result<(Occurrence, Option<HeldCall>), TriggerError> {
         let mut from_ns = planned.at_ns;
         let earlier = &self.plan.faults()[..id as usize - 1];
         if let Some(previous) = earlier
@@ -165,9 +166,9 @@ impl Nemesis {
         &self,
         id: u64,
         planned: &PlannedFault,
-    ) -> Result<Vec<String>, String> {
+    ) -> Result<Vec<String>, TriggerError> {
         let Some(Ok(watched)) = planned.watched(&self.plan.roster) else {
-            return Err("the target of its trigger is invalid".to_owned());
+            return Err(TriggerError::InvalidTarget);
         };
         loop {
             let now = ClusterState {
@@ -213,7 +214,7 @@ impl Nemesis {
         id: u64,
         planned: &PlannedFault,
         claim: Claim<'_>,
-    ) -> Result<Strike, String> {
+    ) -> Result<Strike, ClaimError> {
         let run = &self.run;
         let wait_ns = planned.params.duration_ns(WAIT.name);
         let mut give_up_ns = run.now().saturating_add(wait_ns);
@@ -228,21 +229,15 @@ impl Nemesis {
             ended.as_mut().enable();
             match self.resolve_target(id, planned, claim).await {
                 Err(missing) if !claim.waits => {
-                    return Err(format!("the target matched nothing: {missing}"));
+                    return Err(ClaimError::NoMatch(missing));
                 }
                 Err(missing) if run.now() >= give_up_ns => {
-                    let waited = params::format_ns(wait_ns);
-                    return Err(format!(
-                        "the target matched nothing within {waited}: {missing}; start the fault \
-                         later, or raise its parameter `wait`"
-                    ));
+                    return Err(ClaimError::NoMatchInTime { wait_ns, missing });
                 }
                 Err(missing) => {
                     let next = run.now().saturating_add(POLL_INTERVAL.as_nanos() as u64);
                     if run.wait_until(Some(next)).await {
-                        return Err(format!(
-                            "the run ended before the target matched: {missing}"
-                        ));
+                        return Err(ClaimError::EndedBeforeMatch(missing));
                     }
                 }
                 Ok((resolved, impact)) => {
@@ -267,7 +262,7 @@ impl Nemesis {
                         return Ok(strike);
                     };
                     if !claim.waits {
-                        return Err(wait.to_string());
+                        return Err(ClaimError::Conflict(wait));
                     }
                     if !postponed {
                         postponed = true;
@@ -277,10 +272,7 @@ impl Nemesis {
                     tokio::select! {
                         () = ended => {}
                         _ = run.wait_until(None) => {
-                            return Err(format!(
-                                "the run ended while the fault was waiting: {wait}; \
-                                 change `at`, `max-harmed` or `time-limit`"
-                            ));
+                            return Err(ClaimError::EndedDuringConflict(wait));
                         }
                     }
                     give_up_ns = run.now().saturating_add(wait_ns);
@@ -340,17 +332,18 @@ impl Nemesis {
             let selector = text_param_or_empty(params, &PROCESS);
             for node in nodes {
                 if !roster.has_node(node) {
-                    return Err(format!("{node} is not a member of the cluster"));
+                    return Err(ResolveError::NotMember { node: node.clone() });
                 }
                 let mut here = self.targets.processes(node);
                 here.retain(|process| selector.is_empty() || process == selector);
                 if here.is_empty() {
                     return Err(match selector {
-                        "" => format!("{node} has no process"),
-                        selector => format!(
-                            "{node} has no process `{selector}`; set `process` to one of: {}",
-                            self.targets.processes(node).join(", ")
-                        ),
+                        "" => ResolveError::NoProcess { node: node.clone() },
+                        selector => ResolveError::UnknownProcess {
+                            node: node.clone(),
+                            selector: selector.to_owned(),
+                            known: self.targets.processes(node),
+                        },
                     });
                 }
                 let program = text_param_or_empty(params, &COMMAND);
@@ -376,19 +369,22 @@ impl Nemesis {
         let (mut parts, mut others) = (Vec::new(), BTreeSet::new());
         for service in services {
             let live_processes = self.run.installed.live_processes(node, &service).await;
-            let live_processes =
-                live_processes.map_err(|error| format!("{service} on {node}: {error}"))?;
+            let live_processes = live_processes.map_err(|error| ResolveError::ListProcesses {
+                node: node.to_owned(),
+                service: service.clone(),
+                error: Box::new(error),
+            })?;
             if live_processes.iter().any(|process| process.runs(program)) {
                 parts.push(format!("{service}/{program}"));
             }
             others.extend(live_processes.into_iter().map(|process| process.command));
         }
         if parts.is_empty() {
-            let others: Vec<String> = others.into_iter().collect();
-            let others = others.join(", ");
-            return Err(format!(
-                "`{program}` is not running on {node} (running: {others})"
-            ));
+            return Err(ResolveError::ProgramNotRunning {
+                node: node.to_owned(),
+                program: program.to_owned(),
+                running: others.into_iter().collect(),
+            });
         }
         Ok(parts)
     }

@@ -13,7 +13,9 @@ use crate::clock_jumps::{
 use crate::effect::Effect;
 use crate::evidence::{Evidence, Proof};
 use crate::fault::Injection;
-use crate::processes::{PROCESS, combine_service_results, describe_processes, process_states_json};
+use crate::processes::{
+    PROCESS, ServiceError, combine_service_results, describe_processes, process_states_json,
+};
 use crate::spec::{FaultSpec, Mechanism};
 use crate::strike::Strike;
 
@@ -61,6 +63,36 @@ pub(super) static FAULT: FaultSpec = FaultSpec {
         },
     },
 };
+
+/// Why the clocks of a service were not changed or verified.
+#[derive(Debug, thiserror::Error)]
+enum ClockError {
+    #[error(transparent)]
+    Cluster(ClusterError),
+    #[error("no process is running")]
+    NoProcess,
+    #[error("{command} ({pid}) {mismatch}")]
+    Mismatch {
+        command: String,
+        pid: i32,
+        mismatch: ClockMismatch,
+    },
+}
+
+/// How the clock of one process differs from its expected state.
+#[derive(Debug, thiserror::Error)]
+enum ClockMismatch {
+    #[error("has an unpatched clock")]
+    Unpatched,
+    #[error("has no clock reading")]
+    NoReading,
+    #[error("is {}", describe_clock_offset(*.ahead_ns))]
+    WrongOffset { ahead_ns: i64 },
+    #[error("still has a patched clock")]
+    StillPatched,
+    #[error("is still {}", describe_clock_offset(*.ahead_ns))]
+    StillSkewed { ahead_ns: i64 },
+}
 
 struct ClockInjection {
     strike: Strike,
@@ -142,26 +174,26 @@ impl ClockInjection {
         node: &str,
         process: &str,
         evidence: Result<Option<ClockEvidence>, ClusterError>,
-    ) -> Result<Value, String> {
+    ) -> Result<Value, ServiceError<ClockError>> {
         let facts = check_clock_reading(node, process, evidence, |clock| {
             self.check_clock_skewed(clock)
         })?;
         match facts["states"].as_array().is_some_and(Vec::is_empty) {
-            true => Err(format!("{process} on {node}: no process is running")),
+            true => Err(ServiceError::new(node, process, ClockError::NoProcess)),
             false => Ok(facts),
         }
     }
 
-    fn check_clock_skewed(&self, clock: &ProcessClock) -> Result<(), String> {
+    fn check_clock_skewed(&self, clock: &ProcessClock) -> Result<(), ClockMismatch> {
         match clock.ahead_ns {
-            _ if clock.own => Err("has an unpatched clock".to_owned()),
+            _ if clock.own => Err(ClockMismatch::Unpatched),
             Some(ahead_ns)
                 if is_clock_error_tolerable(ahead_ns - self.offset_ns, clock.within_ns) =>
             {
                 Ok(())
             }
-            Some(ahead_ns) => Err(format!("is {}", describe_clock_offset(ahead_ns))),
-            None => Err("has no clock reading".to_owned()),
+            Some(ahead_ns) => Err(ClockMismatch::WrongOffset { ahead_ns }),
+            None => Err(ClockMismatch::NoReading),
         }
     }
 
@@ -179,11 +211,11 @@ impl ClockInjection {
     }
 }
 
-fn check_clock_restored(clock: &ProcessClock) -> Result<(), String> {
+fn check_clock_restored(clock: &ProcessClock) -> Result<(), ClockMismatch> {
     match clock.ahead_ns {
-        _ if !clock.own => Err("still has a patched clock".to_owned()),
+        _ if !clock.own => Err(ClockMismatch::StillPatched),
         Some(ahead_ns) if !is_clock_error_tolerable(ahead_ns, clock.within_ns) => {
-            Err(format!("is still {}", describe_clock_offset(ahead_ns)))
+            Err(ClockMismatch::StillSkewed { ahead_ns })
         }
         _ => Ok(()),
     }
@@ -195,17 +227,20 @@ fn check_clock_reading(
     node: &str,
     process: &str,
     evidence: Result<Option<ClockEvidence>, ClusterError>,
-    check: impl Fn(&ProcessClock) -> Result<(), String>,
-) -> Result<Value, String> {
-    let in_context = |what: String| format!("{process} on {node}: {what}");
-    let evidence = evidence.map_err(|error| in_context(error.to_string()))?;
+    check: impl Fn(&ProcessClock) -> Result<(), ClockMismatch>,
+) -> Result<Value, ServiceError<ClockError>> {
+    let in_context = |cause| ServiceError::new(node, process, cause);
+    let evidence = evidence.map_err(|error| in_context(ClockError::Cluster(error)))?;
     let Some(evidence) = evidence else {
         return Ok(process_states_json::<ProcessClock>(node, process, &[]));
     };
     for clock in &evidence.processes {
-        check(clock).map_err(|what| {
-            let process = &clock.process;
-            in_context(format!("{} ({}) {what}", process.command, process.pid))
+        check(clock).map_err(|mismatch| {
+            in_context(ClockError::Mismatch {
+                command: clock.process.command.clone(),
+                pid: clock.process.pid,
+                mismatch,
+            })
         })?;
     }
     let mut facts = process_states_json(node, process, &evidence.processes);

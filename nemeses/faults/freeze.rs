@@ -1,6 +1,7 @@
 //! Process pause: a process tree stops, keeps its connections and memory, and resumes later. Models
 //! a garbage collector or hypervisor pause.
 
+use std::convert::Infallible;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -12,7 +13,8 @@ use crate::effect::Effect;
 use crate::evidence::{Evidence, Proof};
 use crate::fault::Injection;
 use crate::processes::{
-    COMMAND, PROCESS, combine_service_results, describe_processes, process_states_json,
+    COMMAND, PROCESS, ServiceError, combine_service_results, describe_processes,
+    process_states_json,
 };
 use crate::spec::{FaultSpec, Mechanism};
 use crate::strike::Strike;
@@ -42,6 +44,17 @@ pub(super) static FAULT: FaultSpec = FaultSpec {
         },
     },
 };
+
+/// How the processes of a service differ from their expected state.
+#[derive(Debug, thiserror::Error)]
+enum StateMismatch {
+    #[error("{} ({}) is in state {}", .0.command, .0.pid, .0.state)]
+    NotStopped(ProcessState),
+    #[error("no process is running")]
+    NoProcess,
+    #[error("{} ({}) is still stopped", .0.command, .0.pid)]
+    StillStopped(ProcessState),
+}
 
 struct FreezeInjection {
     strike: Strike,
@@ -75,11 +88,8 @@ impl Injection for FreezeInjection {
         };
         self.check_process_states(
             |states| match states.iter().find(|process| !stopped(process)) {
-                Some(running) => Err(format!(
-                    "{} ({}) is in state {}",
-                    running.command, running.pid, running.state
-                )),
-                None if states.is_empty() => Err("no process is running".to_owned()),
+                Some(running) => Err(StateMismatch::NotStopped(running.clone())),
+                None if states.is_empty() => Err(StateMismatch::NoProcess),
                 None => Ok("stopped"),
             },
         )
@@ -90,13 +100,13 @@ impl Injection for FreezeInjection {
         let installed = self.strike.cluster_changes();
         let thawed = self.strike.processes().iter().map(async |(node, process)| {
             let thawed = installed.resume_process(node, process).await;
-            let thawed = thawed.map_err(|error| format!("{process} on {node}: {error}"))?;
+            let thawed = thawed.map_err(|error| ServiceError::new(node, process, error))?;
             Ok(match thawed {
                 Some(thawed) => process_states_json(node, process, &thawed.processes),
                 None => json!({ "node": node, "process": process, "gone": true }),
             })
         });
-        let thawed: Vec<Result<_, String>> = join_all(thawed).await;
+        let thawed: Vec<Result<_, ServiceError<cluster::Error>>> = join_all(thawed).await;
         combine_service_results(thawed, |done| {
             format!("{} resumed", describe_processes(done))
         })
@@ -108,10 +118,7 @@ impl Injection for FreezeInjection {
                 .iter()
                 .find(|process| matches!(process.state, 'T' | 't'))
             {
-                Some(still) => Err(format!(
-                    "{} ({}) is still stopped",
-                    still.command, still.pid
-                )),
+                Some(still) => Err(StateMismatch::StillStopped(still.clone())),
                 None => Ok("running or exited"),
             }
         })
@@ -124,13 +131,13 @@ impl FreezeInjection {
         let installed = self.strike.cluster_changes();
         let frozen = self.strike.processes().iter().map(async |(node, process)| {
             let frozen = installed.pause_process(node, process).await;
-            let frozen = frozen.map_err(|error| format!("{process} on {node}: {error}"))?;
+            let frozen = frozen.map_err(|error| ServiceError::new(node, process, error))?;
             Ok((
                 frozen.method,
                 process_states_json(node, process, &frozen.processes),
             ))
         });
-        let frozen: Vec<Result<_, String>> = join_all(frozen).await;
+        let frozen: Vec<Result<_, ServiceError<cluster::Error>>> = join_all(frozen).await;
         if let Some((method, _)) = frozen.iter().flatten().next() {
             self.method = *method;
         }
@@ -151,18 +158,20 @@ impl FreezeInjection {
 
     async fn check_process_states(
         &self,
-        check: impl Fn(&[ProcessState]) -> Result<&'static str, String>,
+        check: impl Fn(&[ProcessState]) -> Result<&'static str, StateMismatch>,
     ) -> Proof {
         let installed = self.strike.cluster_changes();
         let mut seen = Vec::new();
         let mut word = "";
         for (node, process) in self.strike.processes() {
-            let in_context = |what: String| format!("{process} on {node}: {what}");
             let states = installed.live_processes(node, process).await;
-            let states = states.map_err(|error| Evidence::says(in_context(error.to_string())))?;
+            let states = states.map_err(|error| ServiceError::new(node, process, error))?;
             let facts = process_states_json(node, process, &states);
-            word = check(&states).map_err(|what| Evidence::new(in_context(what), facts.clone()))?;
-            seen.push(Ok(facts));
+            word = check(&states).map_err(|mismatch| {
+                let error = ServiceError::new(node, process, mismatch);
+                Evidence::new(error.to_string(), facts.clone())
+            })?;
+            seen.push(Ok::<_, Infallible>(facts));
         }
         combine_service_results(seen, |done| format!("{} {word}", describe_processes(done)))
     }

@@ -101,6 +101,29 @@ pub(super) static FAULT: FaultSpec = FaultSpec {
     },
 };
 
+/// Why the clock of a node's host was not changed or verified.
+#[derive(Debug, thiserror::Error)]
+enum HostClockError {
+    #[error("the host of {node}: {error}")]
+    Cluster { node: String, error: ClusterError },
+    #[error("the host of {node}: its clock {mismatch}")]
+    Mismatch {
+        node: String,
+        mismatch: ClockMismatch,
+    },
+}
+
+/// How a host's clock differs from its expected state.
+#[derive(Debug, thiserror::Error)]
+enum ClockMismatch {
+    #[error("drifts by {found_ppm} ppm, expected {expected_ppm} ppm")]
+    WrongDrift { found_ppm: i64, expected_ppm: i64 },
+    #[error("is {}", describe_clock_offset(*.ahead_ns))]
+    WrongOffset { ahead_ns: i64 },
+    #[error("is still {}", describe_clock_offset(*.ahead_ns))]
+    StillSkewed { ahead_ns: i64 },
+}
+
 struct MachineClockInjection {
     strike: Strike,
     /// The configured offset from the true time.
@@ -194,20 +217,24 @@ impl MachineClockInjection {
     }
 
     /// Checks that a clock has the expected offset and drift.
-    fn check_clock_skewed(&self, node: &str, reading: &ClockReading) -> Result<(), String> {
+    fn check_clock_skewed(&self, node: &str, reading: &ClockReading) -> Result<(), ClockMismatch> {
         let set_ns = self.set_ns.get(node).copied().unwrap_or(reading.at_ns);
         let since_ns = reading.at_ns.saturating_sub(set_ns).cast_signed();
         let drifted_ns = since_ns / 1_000_000 * self.fast_ppm;
         if reading.fast_ppm != self.fast_ppm {
-            let (is, should) = (reading.fast_ppm, self.fast_ppm);
-            return Err(format!("drifts by {is} ppm, expected {should} ppm"));
+            return Err(ClockMismatch::WrongDrift {
+                found_ppm: reading.fast_ppm,
+                expected_ppm: self.fast_ppm,
+            });
         }
         match is_clock_error_tolerable(
             reading.ahead_ns - self.offset_ns - drifted_ns,
             reading.within_ns,
         ) {
             true => Ok(()),
-            false => Err(format!("is {}", describe_clock_offset(reading.ahead_ns))),
+            false => Err(ClockMismatch::WrongOffset {
+                ahead_ns: reading.ahead_ns,
+            }),
         }
     }
 
@@ -224,13 +251,12 @@ impl MachineClockInjection {
     }
 }
 
-fn check_clock_restored(reading: &ClockReading) -> Result<(), String> {
+fn check_clock_restored(reading: &ClockReading) -> Result<(), ClockMismatch> {
     match is_clock_error_tolerable(reading.ahead_ns, reading.within_ns) && reading.fast_ppm == 0 {
         true => Ok(()),
-        false => Err(format!(
-            "is still {}",
-            describe_clock_offset(reading.ahead_ns)
-        )),
+        false => Err(ClockMismatch::StillSkewed {
+            ahead_ns: reading.ahead_ns,
+        }),
     }
 }
 
@@ -245,10 +271,15 @@ fn describe_hosts(done: &[Value]) -> String {
 fn check_clock_reading(
     node: &str,
     reading: Result<ClockReading, ClusterError>,
-    check: impl Fn(&ClockReading) -> Result<(), String>,
-) -> Result<Value, String> {
-    let in_context = |what: String| format!("the host of {node}: {what}");
-    let reading = reading.map_err(|error| in_context(error.to_string()))?;
-    check(&reading).map_err(|what| in_context(format!("its clock {what}")))?;
+    check: impl Fn(&ClockReading) -> Result<(), ClockMismatch>,
+) -> Result<Value, HostClockError> {
+    let reading = reading.map_err(|error| HostClockError::Cluster {
+        node: node.to_owned(),
+        error,
+    })?;
+    check(&reading).map_err(|mismatch| HostClockError::Mismatch {
+        node: node.to_owned(),
+        mismatch,
+    })?;
     Ok(json!({ "node": node, "clock": reading }))
 }

@@ -54,9 +54,9 @@ impl Target {
         };
         target
             .check_enough_nodes(roster)
-            .map_err(|why| Error::MatchesNothing {
+            .map_err(|error| Error::MatchesNothing {
                 target: text.to_owned(),
-                why,
+                why: error.to_string(),
             })?;
         Ok(target)
     }
