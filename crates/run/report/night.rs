@@ -24,6 +24,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::fs;
+use std::io;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
@@ -251,7 +252,7 @@ impl Night {
                     dir: cell.to_owned(),
                     result,
                 })),
-                Err(why) => skipped.push(why),
+                Err(error) => skipped.push(error.to_string()),
             }
         });
         night.map(|mut night| {
@@ -529,7 +530,7 @@ fn find_runs(dir: &Path, cell: &mut Vec<String>, runs: &mut Vec<Run>, skipped: &
         match read_run(&path, &id) {
             Ok(None) => {}
             Ok(Some(result)) => return runs.push(Run { dir: id, result }),
-            Err(why) => return skipped.push(why),
+            Err(error) => return skipped.push(error.to_string()),
         }
     }
     if cell.len() >= DEPTH_MAX {
@@ -545,26 +546,51 @@ fn find_runs(dir: &Path, cell: &mut Vec<String>, runs: &mut Vec<Run>, skipped: &
     }
 }
 
+/// A file of a suite run that cannot be used.
+#[derive(Debug, thiserror::Error)]
+#[error("{}: {problem}", .path.display())]
+struct UnreadableFile {
+    path: PathBuf,
+    problem: FileProblem,
+}
+
+#[derive(Debug, thiserror::Error)]
+enum FileProblem {
+    #[error("not a regular file")]
+    NotRegular,
+    #[error("file is too large")]
+    TooLarge,
+    #[error(transparent)]
+    Io(io::Error),
+    #[error("missing, although the run has reports")]
+    MissingResult,
+    #[error(transparent)]
+    InvalidResult(serde_json::Error),
+    #[error("expected a result of cell `{expected}`, found `{found}`")]
+    OtherCell { expected: String, found: String },
+}
+
 /// Reads the result of a cell from its directory; `None` if there is none.
-fn read_run(dir: &Path, cell: &str) -> Result<Option<RunResult>, String> {
+fn read_run(dir: &Path, cell: &str) -> Result<Option<RunResult>, UnreadableFile> {
     let path = dir.join(RESULT);
-    let Some(text) = read_file(&path)? else {
+    let unreadable = |problem| UnreadableFile {
+        path: path.clone(),
+        problem,
+    };
+    let Some(text) = read_regular_file(&path)? else {
         // Only a run that reached a verdict has a report.
         return match ["report.md", "report.html"].map(|report| dir.join(report).is_file()) {
-            [true, true] => Err(format!(
-                "{}: missing, although the run has reports",
-                path.display()
-            )),
+            [true, true] => Err(unreadable(FileProblem::MissingResult)),
             _ => Ok(None),
         };
     };
-    let why = |why: &dyn fmt::Display| format!("{}: {why}", path.display());
-    let result = RunResult::from_json(&text).map_err(|error| why(&error))?;
+    let result = RunResult::from_json(&text)
+        .map_err(|error| unreadable(FileProblem::InvalidResult(error)))?;
     if result.cell != cell {
-        return Err(why(&format_args!(
-            "expected a result of cell `{cell}`, found `{}`",
-            result.cell
-        )));
+        return Err(unreadable(FileProblem::OtherCell {
+            expected: cell.to_owned(),
+            found: result.cell,
+        }));
     }
     Ok(Some(result))
 }
@@ -575,13 +601,20 @@ fn read_run(dir: &Path, cell: &str) -> Result<Option<RunResult>, String> {
 /// # Errors
 /// A message with the path, if the file is not regular, too large or unreadable.
 pub fn read_file(path: &Path) -> Result<Option<Vec<u8>>, String> {
-    let why = |why: &dyn fmt::Display| format!("{}: {why}", path.display());
-    match fs::symlink_metadata(path) {
+    read_regular_file(path).map_err(|error| error.to_string())
+}
+
+fn read_regular_file(path: &Path) -> Result<Option<Vec<u8>>, UnreadableFile> {
+    let read = match fs::symlink_metadata(path) {
         Err(_) => Ok(None),
-        Ok(file) if !file.is_file() => Err(why(&"not a regular file")),
-        Ok(file) if file.len() > BYTES_MAX => Err(why(&"file is too large")),
-        Ok(_) => fs::read(path).map(Some).map_err(|error| why(&error)),
-    }
+        Ok(file) if !file.is_file() => Err(FileProblem::NotRegular),
+        Ok(file) if file.len() > BYTES_MAX => Err(FileProblem::TooLarge),
+        Ok(_) => fs::read(path).map(Some).map_err(FileProblem::Io),
+    };
+    read.map_err(|problem| UnreadableFile {
+        path: path.to_owned(),
+        problem,
+    })
 }
 
 #[cfg(test)]

@@ -20,37 +20,64 @@ pub(super) struct MergeInput {
     pub(super) identity: Identity,
 }
 
-/// Checks that all parts belong to one run; the error names two that do not, and the remedy.
-pub(super) fn check_same_suite_run(parts: &[MergeInput]) -> Result<(), String> {
+/// Two inputs of a merge that belong to different suite runs.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "{} and {} {mismatch}\nhint: give all shards of a run the same `schism run --run-id ID`, and \
+     select them with `schism merge --run-id ID`",
+    .first.display(),
+    .second.display()
+)]
+pub(super) struct DifferentRuns {
+    first: PathBuf,
+    second: PathBuf,
+    mismatch: Mismatch,
+}
+
+#[derive(Debug, thiserror::Error)]
+enum Mismatch {
+    #[error("are runs of different suites")]
+    Suite,
+    #[error("have different run ids")]
+    RunId,
+    #[error("ran different versions of the suite")]
+    SuiteVersion,
+    #[error("belong to different runs: they started more than 12 hours apart")]
+    StartTime,
+    #[error(
+        "belong to different runs: the second repeats cells after the first had completed them"
+    )]
+    RepeatedCells,
+}
+
+/// Checks that all parts belong to one run.
+pub(super) fn check_same_suite_run(parts: &[MergeInput]) -> Result<(), DifferentRuns> {
     for (a, b) in parts.iter().flat_map(|a| parts.iter().map(move |b| (a, b))) {
-        if let Some(why) = mismatch_reason(a, b) {
-            return Err(format!(
-                "{} and {} {why}\nhint: give all shards of a run the same `schism run --run-id ID`, and \
-                 select them with `schism merge --run-id ID`",
-                a.dir.display(),
-                b.dir.display()
-            ));
+        if let Some(mismatch) = find_mismatch(a, b) {
+            return Err(DifferentRuns {
+                first: a.dir.clone(),
+                second: b.dir.clone(),
+                mismatch,
+            });
         }
     }
     Ok(())
 }
 
-fn mismatch_reason(a: &MergeInput, b: &MergeInput) -> Option<&'static str> {
+fn find_mismatch(a: &MergeInput, b: &MergeInput) -> Option<Mismatch> {
     let [digest_a, digest_b] = [a, b].map(|input| input.identity.suite_digest.as_ref());
     if a.night.planned.suite != b.night.planned.suite {
-        Some("are runs of different suites")
+        Some(Mismatch::Suite)
     } else if a.identity.run_id != b.identity.run_id {
-        Some("have different run ids")
+        Some(Mismatch::RunId)
     } else if digest_a.zip(digest_b).is_some_and(|(a, b)| a != b) {
-        Some("ran different versions of the suite")
+        Some(Mismatch::SuiteVersion)
     } else if a.identity.run_id.is_some() {
         None
     } else if b.night.planned.started - a.night.planned.started > SPREAD_MAX {
-        Some("belong to different runs: they started more than 12 hours apart")
+        Some(Mismatch::StartTime)
     } else {
-        reruns_completed_cells(&a.night, &b.night).then_some(
-            "belong to different runs: the second repeats cells after the first had completed them",
-        )
+        reruns_completed_cells(&a.night, &b.night).then_some(Mismatch::RepeatedCells)
     }
 }
 

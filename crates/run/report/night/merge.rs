@@ -98,11 +98,11 @@ pub fn merge_run(
         // The first shard itself is stored there.
         target.as_mut_os_string().push("m");
     }
-    membership::check_same_suite_run(&parts).map_err(MergeError::Suites)?;
+    check_same_suite_run(&parts)?;
     let _lock = lock_directory(&target).map_err(Error::io_at(&target))?;
     let earlier_merge = find(std::slice::from_ref(&target));
     parts.extend(read_merge_inputs(earlier_merge, &mut skipped));
-    membership::check_same_suite_run(&parts).map_err(MergeError::Suites)?;
+    check_same_suite_run(&parts)?;
     let (planned, identity) = merged_plan(&parts);
     identity.write(&planned, &target)?;
     copy_missing_runs(&target, &parts)
@@ -116,6 +116,10 @@ pub fn merge_run(
     let night =
         Night::read(&target).ok_or_else(|| MergeError::NoNight(target.display().to_string()))?;
     Ok((target, night))
+}
+
+fn check_same_suite_run(parts: &[MergeInput]) -> Result<(), MergeError> {
+    membership::check_same_suite_run(parts).map_err(|error| MergeError::Suites(error.to_string()))
 }
 
 /// Reads the suite runs to merge, skipping any whose name or suite name would escape the results
