@@ -544,7 +544,7 @@ mod tests {
             let mut dice = random::Seed::new(1).dice("test");
             let found = resolve_target(&target, &params, &roster, &now, &mut dice);
             assert_eq!(
-                found.map_or_else(|why| why, |resolved| resolved.to_string()),
+                found.map_or_else(|error| error.to_string(), |resolved| resolved.to_string()),
                 expected
             );
         }

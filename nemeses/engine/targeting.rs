@@ -76,7 +76,9 @@ impl Nemesis {
             biased;
             _ = run.wait_until(None) => {
                 Err(match &trigger.on {
-                    TriggerEvent::Step(step) => TriggerError::StepNotReached(Box::new(step.clone())),
+                    TriggerEvent::Step(step) => {
+                        TriggerError::StepNotReached(Box::new(step.clone()))
+                    }
                     on => TriggerError::RunEnded(Box::new(on.clone())),
                 })
             }

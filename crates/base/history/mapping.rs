@@ -81,7 +81,10 @@ enum RuleError {
     FunctionMappedTwice { function: String, earlier: String },
     #[error("expected a field name or list index after each dot")]
     EmptyPathSegment,
-    #[error("unknown role `{0}`; expected one of {known}", known = Vec::from_iter(role_names()).join(", "))]
+    #[error(
+        "unknown role `{0}`; expected one of {known}",
+        known = Vec::from_iter(role_names()).join(", ")
+    )]
     UnknownRole(String),
     #[error("the {role} is already taken from `{path}`")]
     RoleAssignedTwice { role: &'static str, path: String },
