@@ -42,6 +42,7 @@ mod remedy;
 mod rhythm;
 mod spec;
 mod static_link;
+mod stderr;
 mod tap;
 mod traffic;
 mod vitals;

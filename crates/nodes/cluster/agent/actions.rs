@@ -22,6 +22,7 @@ use crate::actions::names::Names;
 use crate::actions::{Action, ActionCall, ActionReport, Stage};
 use crate::error::Refusal;
 use crate::lock::lock;
+use crate::stderr;
 
 #[derive(Default)]
 pub(super) struct Actions {
@@ -98,10 +99,10 @@ impl Actions {
         let undo = std::mem::take(&mut *lock(&self.undo));
         for call in undo.values().rev() {
             if let Err(refusal) = self.run_stage(node, call).await {
-                eprintln!(
+                stderr::log(format_args!(
                     "agent {}: cannot heal fault {}: {refusal}",
                     node.name, call.fault
-                );
+                ));
             }
         }
     }

@@ -23,6 +23,7 @@ use super::Agent;
 use super::blocking::run_blocking;
 use crate::attachment::{Attachment, Inspection, ServiceControl};
 use crate::error::Refusal;
+use crate::stderr;
 
 /// How long an exiting agent waits for a `start` or `stop` command.
 const RELEASE_WITHIN: Duration = Duration::from_secs(15);
@@ -105,7 +106,15 @@ impl Agent {
                 service.disable_control_scripts();
                 Ok(())
             });
-            let _ = tokio::time::timeout(RELEASE_WITHIN, released).await;
+            if tokio::time::timeout(RELEASE_WITHIN, released)
+                .await
+                .is_err()
+            {
+                stderr::log(format_args!(
+                    "agent {}: a `start` or `stop` command is still running after {RELEASE_WITHIN:?}",
+                    self.name
+                ));
+            }
         }
     }
 }

@@ -19,6 +19,7 @@ use crate::links::LinkPolicy;
 use crate::lock::lock;
 use crate::ports::Ports;
 use crate::protocol::links::{LinkUpdate, NodeLink, NodeLinks};
+use crate::stderr;
 
 /// The environment variable that makes the table end with the agent.
 pub(crate) const OWNED_TABLE: &str = "SCHISM_OWNED_TABLE";
@@ -92,14 +93,25 @@ impl Links {
                 require_default_qdisc(device)?;
                 let result = run_with_input("tc", &["-batch", "-"], &next);
                 if result.is_err() {
-                    // Remove a partial setup. Ignore failure: there may be nothing to remove.
-                    let _ = run_checked("tc", &["qdisc", "del", "dev", device, "root"]);
+                    remove_partial_qdiscs(device);
                 }
                 result?;
             }
             *delays = next;
         }
         Ok(())
+    }
+}
+
+/// Removes what a failed `tc` script has installed on a device.
+fn remove_partial_qdiscs(device: &str) {
+    // The command also fails if there is nothing to remove.
+    if let Err(refusal) = run_checked("tc", &["qdisc", "del", "dev", device, "root"])
+        && require_default_qdisc(device).is_err()
+    {
+        stderr::log(format_args!(
+            "agent: a network fault may remain on {device}: {refusal}"
+        ));
     }
 }
 

@@ -25,7 +25,6 @@ mod stdio;
 pub(crate) mod tree;
 
 use std::ffi::CString;
-use std::io::Write as _;
 use std::net::{IpAddr, SocketAddr};
 use std::os::fd::RawFd;
 use std::os::unix::net::UnixStream as StdUnixStream;
@@ -55,6 +54,7 @@ use crate::emulation::step::{StepResult, step};
 use crate::error::{Refusal, RefusalKind};
 use crate::journal::{self, Change};
 use crate::protocol::{AgentEvent, FromPeer, Request, ToPeer, to_raw_json};
+use crate::stderr;
 
 pub(crate) const SUBCOMMAND: &str = "agent";
 
@@ -159,13 +159,12 @@ fn run_agent(
             reason = receive => format!("channel closed: {reason}"),
             () = watchdog.wait_until_expired(), if is_stdio && std::env::var_os(RELAYED).is_none() => "timed out waiting for the controller".to_owned(),
         };
-        // `eprintln!` would panic if standard error was closed with the channel.
-        let _ = writeln!(std::io::stderr(), "agent {}: {reason}", agent.name);
+        stderr::log(format_args!("agent {}: {reason}", agent.name));
         agent.actions.heal_all(&agent.context()).await;
         agent.services.kill_all();
         agent.disable_control_scripts().await;
         if let Err(refusal) = agent.system_clock.heal() {
-            eprintln!("agent {}: {refusal}", agent.name);
+            stderr::log(format_args!("agent {}: {refusal}", agent.name));
         }
         Ok(())
     });

@@ -129,6 +129,7 @@ impl ServiceTable {
             .await?
             .is_empty()
         {
+            // If the shim outlasts this wait, the start is refused.
             let _ = tokio::time::timeout(KILL_LIMIT, service.wait_until_gone()).await;
         }
         Ok(())

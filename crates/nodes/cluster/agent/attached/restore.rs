@@ -23,6 +23,7 @@ use crate::emulation::step::{StepError, StepResult, step};
 use crate::error::{Refusal, RefusalKind};
 use crate::lock::lock;
 use crate::protocol::{CommandOutput, ShellCommand};
+use crate::stderr;
 
 /// The directory of restore plans. It is a tmpfs, because a plan contains the client's secrets.
 const PLAN_DIR: &str = "/run";
@@ -202,7 +203,15 @@ impl RestorePlanFile {
             self.set_service_stopping(service.name(), false)
         }))?;
         plan.clean_up(node)?;
-        fs::remove_file(&self.path).map_err(Refusal::io("remove the restore plan"))
+        self.remove()
+    }
+
+    /// Removes the plan file, if it exists.
+    fn remove(&self) -> Result<(), Refusal> {
+        match fs::remove_file(&self.path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            removed => removed.map_err(Refusal::io("remove the restore plan")),
+        }
     }
 }
 
@@ -242,35 +251,51 @@ impl RestoreGuard {
     }
 
     /// Kills the node's processes, as the kernel would if the node had a pid namespace.
-    fn kill_node_processes(&self) {
-        poll_until_some(LIMIT, Duration::from_millis(10), || {
+    fn kill_node_processes(&self) -> Result<(), Refusal> {
+        let all_gone = poll_until_some(LIMIT, Duration::from_millis(10), || {
             let processes = self.node.processes().unwrap_or_default();
             for &pid in &processes {
+                // A process that survives is listed again.
                 let _ = freeze::send_signal(pid, Signal::SIGKILL);
             }
             processes.is_empty().then_some(())
         });
+        all_gone.ok_or_else(|| {
+            Refusal::not_verified(format!(
+                "the node's processes are still running {LIMIT:?} after SIGKILL"
+            ))
+        })
     }
 }
 
 impl Drop for RestoreGuard {
     fn drop(&mut self) {
-        self.kill_node_processes();
-        // The cleanup needs a quorum. The caller clears the links again and reports a failure.
-        let _ = links::remove_all_link_faults();
+        // The second call below reports the processes that remain.
+        let _ = self.kill_node_processes();
         let plan = RestorePlanFile::for_agent_parent(getpid());
-        if let Err(error) = combine_errors([
+        let restored = combine_errors([
+            // This comes first, because deleting the run's keys needs a quorum.
+            links::remove_all_link_faults().map_err(Refusal::io("clear network faults")),
             plan.undo_pauses_and_skews(&self.host),
             plan.restart_and_clean_up(&self.host, &self.node),
-        ]) {
-            let log = File::options()
-                .append(true)
-                .create(true)
-                .mode(0o600)
-                .open(ERROR_LOG);
-            let _ = log.and_then(|mut log| writeln!(log, "{error}"));
-            let _ = fs::remove_file(&plan.path);
+            // The plan contains secrets, so it is removed even after a failure.
+            plan.remove(),
+            self.kill_node_processes(),
+        ]);
+        if let Err(error) = restored {
+            log_restore_failure(&error);
         }
-        self.kill_node_processes();
+    }
+}
+
+/// Appends a failure to [`ERROR_LOG`], or else writes it to standard error.
+fn log_restore_failure(failure: &Refusal) {
+    let log = File::options()
+        .append(true)
+        .create(true)
+        .mode(0o600)
+        .open(ERROR_LOG);
+    if let Err(error) = log.and_then(|mut log| writeln!(log, "{failure}")) {
+        stderr::log(format_args!("{failure}; cannot write {ERROR_LOG}: {error}"));
     }
 }

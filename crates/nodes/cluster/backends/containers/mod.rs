@@ -47,6 +47,7 @@ use crate::emulation::{Emulated, attach};
 use crate::error::Error;
 use crate::node::{CreatedNode, Node};
 use crate::spec::{ClusterSpec, Engine, NodeNeeds};
+use crate::stderr;
 
 const DESTROY_LIMIT: Duration = Duration::from_secs(30);
 
@@ -78,8 +79,11 @@ pub(crate) async fn create(
     match started {
         Ok(made) => Cluster::assemble(Box::new(containers), made).await,
         Err(error) => {
-            // The first error is the informative one.
-            let _ = containers.destroy().await;
+            if let Err(cleanup) = containers.destroy().await {
+                stderr::log(format_args!(
+                    "warning: containers may remain; `schism clean` removes them: {cleanup}"
+                ));
+            }
             Err(error)
         }
     }

@@ -30,6 +30,7 @@ use crate::agent::{self, Machine};
 use crate::backends::local::namespaces::{die_with_parent, fork_into_namespaces, isolate_mounts};
 use crate::backends::local::probes::{PROBE, run_capability_probes};
 use crate::emulation::step::{StepError, StepResult, step};
+use crate::stderr;
 
 /// The hidden subcommand that sets up a node on an SSH host.
 pub(crate) const SUBCOMMAND: &str = "machine";
@@ -138,7 +139,14 @@ fn lock_host_and_run_node() -> StepResult<()> {
         )
     };
     retain_logs()?;
-    let _ = fs::remove_dir_all(&dir);
+    if let Err(error) = fs::remove_dir_all(&dir)
+        && error.kind() != io::ErrorKind::NotFound
+    {
+        stderr::log(format_args!(
+            "cannot remove the files of an earlier run from {}: {error}",
+            dir.display()
+        ));
+    }
     let made = run_node(&dir, &config, &archive);
     // Undo the node's changes to the host, and remove its files.
     let cleared = restore_network();

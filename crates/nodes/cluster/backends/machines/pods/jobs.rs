@@ -6,6 +6,7 @@ use std::io;
 use std::net::IpAddr;
 use std::process::Stdio;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use serde_json::{Value, json};
@@ -16,6 +17,7 @@ use crate::attachment::MARKER;
 use crate::backends::machines::new_controller_id;
 use crate::backends::machines::remote::HOME;
 use crate::kubectl::{Kubectl, KubectlError, items, text};
+use crate::stderr;
 
 /// The directory in which each session creates a file that is named after its process id.
 pub(super) const SESSIONS: &str = "/run/schism-sessions";
@@ -91,6 +93,8 @@ pub(super) struct Jobs {
     image: String,
     options: PodOptions,
     id: String,
+    /// Whether any Jobs were created, so that a failed deletion leaves some behind.
+    were_created: Arc<AtomicBool>,
     /// Deletes the Jobs when its input closes, and so at once if the controller is killed. Their
     /// agents would otherwise take that for a lost connection, and keep the faults for a while.
     _deleter: Arc<tokio::process::Child>,
@@ -142,6 +146,7 @@ impl Jobs {
             image: image.to_owned(),
             options: options.clone(),
             id,
+            were_created: Arc::default(),
             _deleter: Arc::new(deleter),
         })
     }
@@ -237,6 +242,7 @@ impl Jobs {
         let list = json!({ "apiVersion": "v1", "kind": "List", "items": jobs }).to_string();
         let args = ["create", "--validate=false", "--filename=-"];
         self.kubectl(&args, &list).await?;
+        self.were_created.store(true, Ordering::Relaxed);
         let (kubectl, namespace) = (&self.kubectl, &self.namespace);
         let started = tokio::time::Instant::now();
         loop {
@@ -303,10 +309,18 @@ impl Jobs {
         Some(format!("{message}\nhint: {remedy}"))
     }
 
+    /// Deletes the Jobs, and warns if some may remain.
     pub async fn delete(&self) {
         let args = ["delete", "jobs", "--wait=false", &self.selector()];
-        // Ignore failure: the Jobs also end by themselves.
-        let _ = self.kubectl(&args, "").await;
+        if let Err(error) = self.kubectl(&args, "").await
+            && self.were_created.load(Ordering::Relaxed)
+        {
+            stderr::log(format_args!(
+                "warning: the agents' Jobs may remain in the namespace {} until they end by \
+                 themselves: {error}",
+                self.namespace
+            ));
+        }
     }
 }
 

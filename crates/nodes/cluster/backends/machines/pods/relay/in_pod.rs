@@ -69,7 +69,7 @@ fn connect_stdio(socket: StdUnixStream) -> io::Result<()> {
 fn start_session(socket: &Path, command: &[OsString]) -> io::Result<()> {
     fs::create_dir_all(SOCKETS)?;
     fs::create_dir_all(SESSIONS)?;
-    // An abandoned attempt to enter a pod may have used the name.
+    // An abandoned attempt to enter a pod may have used the name. If it stays, `bind` fails.
     let _ = fs::remove_file(socket);
     let listener = StdUnixListener::bind(socket)?;
     // SAFETY: this process has one thread.
