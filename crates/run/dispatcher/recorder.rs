@@ -129,17 +129,20 @@ impl Recorder {
         self.write_error.as_ref()
     }
 
-    /// Appends the end marker, at the time of the last event, and syncs the file.
+    /// Appends the end marker, at the time of the last event, and syncs the file. A failure of one
+    /// file does not keep the other from being completed.
     pub fn finish(mut self) -> io::Result<()> {
         self.stop_condensing();
-        // Ignore failure: the event stays buffered, and the sync retries it.
-        let _ = self.writer.append(&Event::end(self.last));
-        self.writer.sync()?;
+        let end = Event::end(self.last);
+        // If `append` fails, the event stays buffered. The final flush retries it, and reports a
+        // failure that lasts.
+        let _ = self.writer.append(&end);
+        let synced = self.writer.sync();
         let Some((mut full, _)) = self.full else {
-            return Ok(());
+            return synced;
         };
-        let _ = full.append(&Event::end(self.last));
-        full.into_inner()?.finish()
+        let _ = full.append(&end);
+        synced.and(full.into_inner().and_then(HistoryFile::finish))
     }
 
     fn store_write_error(&mut self, result: io::Result<()>) {

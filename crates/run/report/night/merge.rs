@@ -6,7 +6,7 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::io;
+use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
 use super::identity::{self, Identity};
@@ -150,7 +150,13 @@ fn lock_directory(target: &Path) -> io::Result<fs::File> {
         .append(true)
         .open(target.join(".lock"))?;
     // A file system without locks can still do one merge at a time.
-    let _ = file.lock();
+    if let Err(error) = file.lock() {
+        let _ = writeln!(
+            io::stderr(),
+            "warning: cannot lock {}: {error}; run only one merge into it at a time",
+            crate::printable(&target.display().to_string())
+        );
+    }
     Ok(file)
 }
 

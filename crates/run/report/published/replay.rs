@@ -83,6 +83,7 @@ impl Definitions {
                     for file in publishable_files(&dir)? {
                         fs::remove_file(dir.join(file)).map_err(Error::io_at(&dir))?;
                     }
+                    // A directory stays if it has other files.
                     let _ = fs::remove_dir(&dir)
                         .and_then(|()| fs::remove_dir(report.join(SYSTEMS).join(&hash)));
                 }
