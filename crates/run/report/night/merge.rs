@@ -6,7 +6,7 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::io;
+use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
 use super::identity::{self, Identity};
@@ -98,11 +98,11 @@ pub fn merge_run(
         // The first shard itself is stored there.
         target.as_mut_os_string().push("m");
     }
-    membership::check_same_suite_run(&parts).map_err(MergeError::Suites)?;
+    check_same_suite_run(&parts)?;
     let _lock = lock_directory(&target).map_err(Error::io_at(&target))?;
     let earlier_merge = find(std::slice::from_ref(&target));
     parts.extend(read_merge_inputs(earlier_merge, &mut skipped));
-    membership::check_same_suite_run(&parts).map_err(MergeError::Suites)?;
+    check_same_suite_run(&parts)?;
     let (planned, identity) = merged_plan(&parts);
     identity.write(&planned, &target)?;
     copy_missing_runs(&target, &parts)
@@ -116,6 +116,10 @@ pub fn merge_run(
     let night =
         Night::read(&target).ok_or_else(|| MergeError::NoNight(target.display().to_string()))?;
     Ok((target, night))
+}
+
+fn check_same_suite_run(parts: &[MergeInput]) -> Result<(), MergeError> {
+    membership::check_same_suite_run(parts).map_err(|error| MergeError::Suites(error.to_string()))
 }
 
 /// Reads the suite runs to merge, skipping any whose name or suite name would escape the results
@@ -146,7 +150,13 @@ fn lock_directory(target: &Path) -> io::Result<fs::File> {
         .append(true)
         .open(target.join(".lock"))?;
     // A file system without locks can still do one merge at a time.
-    let _ = file.lock();
+    if let Err(error) = file.lock() {
+        let _ = writeln!(
+            io::stderr(),
+            "warning: cannot lock {}: {error}; run only one merge into it at a time",
+            crate::printable(&target.display().to_string())
+        );
+    }
     Ok(file)
 }
 

@@ -22,7 +22,8 @@ use crate::attachment::MARKER;
 use crate::emulation::step::{StepError, StepResult, step};
 use crate::error::{Refusal, RefusalKind};
 use crate::lock::lock;
-use crate::protocol::ShellCommand;
+use crate::protocol::{CommandOutput, ShellCommand};
+use crate::stderr;
 
 /// The directory of restore plans. It is a tmpfs, because a plan contains the client's secrets.
 const PLAN_DIR: &str = "/run";
@@ -30,6 +31,17 @@ const PLAN_DIR: &str = "/run";
 const ERROR_LOG: &str = "/var/lib/schism/attach.log";
 /// The interval between cleanup attempts, which lets in-flight requests take effect.
 const CLEANUP_EVERY: Duration = Duration::from_secs(1);
+
+/// Why one attempt to delete the run's keys failed.
+#[derive(Debug, thiserror::Error)]
+enum KeyCleanupError {
+    #[error(transparent)]
+    Script(#[from] io::Error),
+    #[error("the client sent no response and {0}")]
+    NoResponse(CommandOutput),
+    #[error("expected the number of deleted keys, found {0}")]
+    UnexpectedResponse(Value),
+}
 
 /// Everything needed to restore a host after its agent has died.
 #[derive(Serialize, Deserialize)]
@@ -80,30 +92,30 @@ impl RestorePlan {
         if self.cleanup.script.is_empty() {
             return Ok(());
         }
-        let mut last = Err(String::new());
+        let mut last = None;
         let is_clean = poll_until_some(self.cleanup.timeout, CLEANUP_EVERY, || {
-            let previous = std::mem::replace(&mut last, self.run_key_cleanup_script(node));
-            (previous.is_ok() && last == Ok(0)).then_some(())
+            let previous = last.replace(self.run_key_cleanup_script(node));
+            matches!((previous, &last), (Some(Ok(_)), Some(Ok(0)))).then_some(())
         });
         is_clean.ok_or_else(|| {
-            let why = last
-                .err()
-                .unwrap_or_else(|| "more keep appearing".to_owned());
+            let why = match last {
+                Some(Err(error)) => error.to_string(),
+                _ => "more keep appearing".to_owned(),
+            };
             Refusal::not_verified(format!("cannot remove the run's keys: {why}"))
         })
     }
 
-    fn run_key_cleanup_script(&self, node: &Shell) -> Result<u64, String> {
-        let output = node.run(&self.cleanup).map_err(|error| error.to_string())?;
+    fn run_key_cleanup_script(&self, node: &Shell) -> Result<u64, KeyCleanupError> {
+        let output = node.run(&self.cleanup)?;
         let mut messages = output
             .stdout
             .lines()
             .filter_map(|line| serde_json::from_str::<Value>(line).ok());
         let response = messages.find(|message| message["id"].is_u64());
-        let response =
-            response.ok_or_else(|| format!("the client sent no response and {output}"))?;
+        let response = response.ok_or(KeyCleanupError::NoResponse(output))?;
         let count = response["value"].as_u64().filter(|_| response["x"] == "ok");
-        count.ok_or_else(|| format!("expected the number of deleted keys, found {response}"))
+        count.ok_or(KeyCleanupError::UnexpectedResponse(response))
     }
 }
 
@@ -191,7 +203,15 @@ impl RestorePlanFile {
             self.set_service_stopping(service.name(), false)
         }))?;
         plan.clean_up(node)?;
-        fs::remove_file(&self.path).map_err(Refusal::io("remove the restore plan"))
+        self.remove()
+    }
+
+    /// Removes the plan file, if it exists.
+    fn remove(&self) -> Result<(), Refusal> {
+        match fs::remove_file(&self.path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            removed => removed.map_err(Refusal::io("remove the restore plan")),
+        }
     }
 }
 
@@ -231,35 +251,51 @@ impl RestoreGuard {
     }
 
     /// Kills the node's processes, as the kernel would if the node had a pid namespace.
-    fn kill_node_processes(&self) {
-        poll_until_some(LIMIT, Duration::from_millis(10), || {
+    fn kill_node_processes(&self) -> Result<(), Refusal> {
+        let all_gone = poll_until_some(LIMIT, Duration::from_millis(10), || {
             let processes = self.node.processes().unwrap_or_default();
             for &pid in &processes {
+                // A process that survives is listed again.
                 let _ = freeze::send_signal(pid, Signal::SIGKILL);
             }
             processes.is_empty().then_some(())
         });
+        all_gone.ok_or_else(|| {
+            Refusal::not_verified(format!(
+                "the node's processes are still running {LIMIT:?} after SIGKILL"
+            ))
+        })
     }
 }
 
 impl Drop for RestoreGuard {
     fn drop(&mut self) {
-        self.kill_node_processes();
-        // The cleanup needs a quorum. The caller clears the links again and reports a failure.
-        let _ = links::remove_all_link_faults();
+        // The second call below reports the processes that remain.
+        let _ = self.kill_node_processes();
         let plan = RestorePlanFile::for_agent_parent(getpid());
-        if let Err(error) = combine_errors([
+        let restored = combine_errors([
+            // This comes first, because deleting the run's keys needs a quorum.
+            links::remove_all_link_faults().map_err(Refusal::io("clear network faults")),
             plan.undo_pauses_and_skews(&self.host),
             plan.restart_and_clean_up(&self.host, &self.node),
-        ]) {
-            let log = File::options()
-                .append(true)
-                .create(true)
-                .mode(0o600)
-                .open(ERROR_LOG);
-            let _ = log.and_then(|mut log| writeln!(log, "{error}"));
-            let _ = fs::remove_file(&plan.path);
+            // The plan contains secrets, so it is removed even after a failure.
+            plan.remove(),
+            self.kill_node_processes(),
+        ]);
+        if let Err(error) = restored {
+            log_restore_failure(&error);
         }
-        self.kill_node_processes();
+    }
+}
+
+/// Appends a failure to [`ERROR_LOG`], or else writes it to standard error.
+fn log_restore_failure(failure: &Refusal) {
+    let log = File::options()
+        .append(true)
+        .create(true)
+        .mode(0o600)
+        .open(ERROR_LOG);
+    if let Err(error) = log.and_then(|mut log| writeln!(log, "{failure}")) {
+        stderr::log(format_args!("{failure}; cannot write {ERROR_LOG}: {error}"));
     }
 }
