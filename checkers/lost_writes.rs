@@ -13,6 +13,7 @@ use crate::collections::elements::{self, event_index};
 use crate::collections::sets::{Removals, Sets, last_read_per_node};
 use crate::ident::Ident;
 use crate::recovery::rules;
+use crate::registers::anomalies::LOST_WRITE;
 use crate::registry::property::Property;
 use crate::ties::{self, CLOCK_ERROR, TIES, Ties};
 use crate::words::{self, Story};
@@ -25,7 +26,6 @@ use analysis::unknown::not_applicable;
 use liveness::final_reads::require_confirmation;
 
 const UNWRITTEN_VALUE: ViolationKind = ViolationKind::new("final-read", "Final read");
-const LOST_WRITE: ViolationKind = ViolationKind::new("lost-write", "Lost write");
 
 pub(crate) static LOST_WRITES: Property = Property {
     name: "lost-writes",

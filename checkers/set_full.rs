@@ -8,8 +8,10 @@ use history::{EventRef, History, NONE, Op, Outcome};
 use rustc_hash::FxHashMap;
 use verdict::params::{self, Param, Takes};
 
+use crate::collections::LOST_ELEMENT;
 use crate::collections::elements::entry_mut;
 use crate::collections::sets::{Removals, Sets, last_read_per_node};
+use crate::registers::anomalies::STALE_READ;
 use crate::registry::property::Property;
 use crate::ties::{self, CLOCK_ERROR, TIES, Ties};
 use crate::words::{self, Story};
@@ -24,8 +26,6 @@ const DUPLICATE_ELEMENT: ViolationKind =
     ViolationKind::new("duplicate-element", "Duplicate element");
 const UNEXPECTED_ELEMENT: ViolationKind =
     ViolationKind::new("unexpected-element", "Unexpected element");
-const LOST_ELEMENT: ViolationKind = ViolationKind::new("lost-element", "Lost element");
-const STALE_READ: ViolationKind = ViolationKind::new("stale-read", "Stale read");
 
 const READS: &[&str] = &["read", "final-read"];
 

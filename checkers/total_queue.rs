@@ -5,6 +5,7 @@
 use history::{EventRef, History, Kind, NONE, Op, Outcome};
 use verdict::params;
 
+use crate::collections::LOST_ELEMENT;
 use crate::collections::deliveries::{self, Anomaly, DELIVERY, DeliveryGuarantees, FUNCTIONS};
 use crate::collections::elements::{self, Elements};
 use crate::registry::property::Property;
@@ -20,7 +21,6 @@ const UNEXPECTED_ELEMENT: ViolationKind =
     ViolationKind::new("unexpected-element", "Unexpected element");
 const DUPLICATE_DELIVERY: ViolationKind =
     ViolationKind::new("duplicate-delivery", "Duplicate delivery");
-const LOST_ELEMENT: ViolationKind = ViolationKind::new("lost-element", "Lost element");
 
 /// Errors of a `dequeue` that found the queue empty.
 const EMPTY: &[&str] = &["empty", "exhausted"];

@@ -8,6 +8,7 @@
 use std::collections::BTreeMap;
 
 use cluster::actions::file_trigger::{FileCall, FileTrigger};
+use params::MS;
 use random::{Dice, Seed};
 
 use crate::deployment::Requirement;
@@ -21,7 +22,6 @@ use crate::target::Roster;
 use crate::timing::Timing;
 use crate::trigger::{OpTrigger, OpType, Trigger, TriggerEvent};
 
-const MS: u64 = 1_000_000;
 const DURATION_MIN_NS: u64 = 50 * MS;
 const SINGLE_SERVER_TIMEOUT_NS: u64 = 1000 * MS;
 /// The target that stands for the nodes of a trigger event.

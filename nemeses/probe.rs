@@ -30,7 +30,7 @@ use crate::routes::Routes;
 type Link = (String, String);
 
 /// The number of datagrams sent on each link.
-const PROBES: u32 = 3;
+pub(crate) const PROBES: u32 = 3;
 /// The maximum number of probing rounds if the link matrix keeps changing.
 const ROUNDS_MAX: usize = 5;
 /// How long to wait for datagrams.

@@ -1,6 +1,7 @@
 //! What a network lets through before any fault. A Kubernetes network policy often admits only the
 //! system's TCP ports, and only from some pods.
 
+use crate::probe::PROBES;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -12,7 +13,6 @@ use tokio::time::{Instant, sleep};
 /// Long enough for a connection's first packet to be sent again.
 const ANSWER_WITHIN: Duration = Duration::from_millis(1500);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
-const PROBES: u32 = 3;
 
 /// The ways in which the links of a cluster can be probed. By default, only by datagrams.
 #[derive(Debug, Clone, Default)]

@@ -91,7 +91,7 @@ pub enum Command {
     Compare(CompareArgs),
     /// Browse results in a web browser, including runs in progress.
     Serve(ServeArgs),
-    /// Delete old passing suite runs; violations and published runs are kept.
+    /// Delete old suite runs; those with a violation and published runs are kept.
     Prune(PruneArgs),
     /// Write a report that others can verify and cite.
     Publish(PublishArgs),

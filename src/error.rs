@@ -5,8 +5,7 @@
 
 /// The message of an error, followed by its causes, which are separated by colons.
 ///
-/// Unlike `{:#}`, this does not repeat a cause that the message already ends with. A
-/// [`cluster::Error`] ends the chain, so that it reads as it does inside other error types.
+/// Unlike `{:#}`, this does not repeat a cause that the message already ends with.
 pub fn error_text(error: impl Into<anyhow::Error>) -> String {
     let (error, mut text) = (error.into(), String::new());
     for cause in error.chain() {
@@ -15,9 +14,6 @@ pub fn error_text(error: impl Into<anyhow::Error>) -> String {
             text = message;
         } else if text != message && !text.ends_with(&format!(": {message}")) {
             text = format!("{text}: {message}");
-        }
-        if cause.is::<cluster::Error>() {
-            break;
         }
     }
     text
@@ -45,12 +41,12 @@ mod tests {
     }
 
     #[test]
-    fn a_cluster_error_keeps_its_message() {
+    fn a_cluster_error_names_its_cause() {
         let error = cluster::Error::Io {
             what: "copy a log".to_owned(),
             source: io::Error::other("disk full"),
         };
-        let expected = error.to_string();
-        assert_eq!(error_text(error), expected);
+        assert_eq!(error.to_string(), "cannot copy a log: disk full");
+        assert_eq!(error_text(error), "cannot copy a log: disk full");
     }
 }

@@ -35,7 +35,7 @@ struct CellProgress {
 impl CellProgress {
     /// The status text during the workload: `12/26 s · freeze c1 · 118 ok`.
     fn workload_status(&self, elapsed: u64, ok: u64) -> String {
-        const SECOND: u64 = 1_000_000_000;
+        use params::SECOND;
         let seconds = format!(
             "{}/{} s",
             elapsed / SECOND,
@@ -295,7 +295,7 @@ mod tests {
     }
     #[test]
     fn status_shows_elapsed_time_active_faults_and_successes() {
-        const SECOND: u64 = 1_000_000_000;
+        use params::SECOND;
         let mut cell = CellProgress {
             bar: None,
             time_limit: 26 * SECOND,

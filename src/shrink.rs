@@ -88,7 +88,7 @@ pub fn describe_size(cell: &Cell) -> String {
 mod tests {
     use super::*;
 
-    const SECOND: u64 = 1_000_000_000;
+    use params::SECOND;
     const PLAN: &str = r#"
         name = "s"
         [[cell]]

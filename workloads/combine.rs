@@ -185,7 +185,7 @@ mod tests {
     use crate::simulate::{perfect, simulate};
     use crate::workload::Setup;
 
-    const SECOND: u64 = 1_000_000_000;
+    use params::SECOND;
 
     fn placement(client_nodes: usize, processes_per_node: usize) -> Placement {
         Placement {

@@ -6,7 +6,7 @@ mod script;
 #[cfg(test)]
 mod tests;
 
-use history::Meaning;
+use history::{Lease, Meaning};
 use params::{Param, ParamKind};
 use serde_json::{Map, json};
 
@@ -135,7 +135,7 @@ pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {
     },
     header_params: |params| {
         let entries = [
-            ("ttl_ms", json!(params.duration_ms("ttl"))),
+            (Lease::TTL_MS, json!(params.duration_ms("ttl"))),
             ("variant", json!(params.text("variant"))),
             (HOLDER_KEY, json!(params.text("key"))),
             ("evidence", json!("claims")),

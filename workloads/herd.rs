@@ -1,6 +1,6 @@
 //! `herd`: candidates queue for leadership, and block until their watch fires.
 
-use history::{Access, Meaning};
+use history::{Access, Lease, Meaning};
 use params::{Param, ParamKind, Params};
 use serde_json::{Value, json};
 
@@ -109,7 +109,7 @@ fn client_checks() -> ClientChecks {
     let enter = || {
         call(
             "acquire",
-            json!({"ttl_ms": LONG_TTL_MS, "watch": "predecessor"}),
+            json!({Lease::TTL_MS: LONG_TTL_MS, "watch": "predecessor"}),
         )
     };
     let wait = |ms: u64| call(WAIT, json!({ "wait_ms": ms }));

@@ -9,7 +9,7 @@ pub(crate) mod settings;
 
 use std::collections::BTreeMap;
 
-use history::Meaning;
+use history::{Lease, Meaning};
 use params::Params;
 use serde_json::{Map, Value, json};
 
@@ -146,7 +146,7 @@ pub(crate) fn declaration(params: &Params) -> Declaration {
 /// The parameters for the history header and the clients.
 pub(crate) fn header_params(params: &Params) -> Map<String, Value> {
     let header = json!({
-        "ttl_ms": params.duration_ms("ttl"),
+        Lease::TTL_MS: params.duration_ms("ttl"),
         // Clients treat an advisory holder like a naive one.
         "holder": if is_advisory(params) { "naive" } else { params.text("holder") },
         "check-to-write-pause": params.text("check-to-write-pause"),
@@ -195,7 +195,7 @@ pub(crate) fn final_reads(params: &Params, prefix: &str) -> EachOk {
 pub(crate) fn recovery_probe(params: &Params, prefix: &str) -> EachOk {
     let acquire = op("acquire").key(format!("{prefix}{}", usize_param(params, "keys")));
     each_ok(
-        [acquire.value(json!({ "ttl_ms": params.duration_ms("ttl") }))],
+        [acquire.value(json!({ Lease::TTL_MS: params.duration_ms("ttl") }))],
         4,
         100_000_000,
     )
@@ -437,9 +437,12 @@ impl Holders {
             State::Unlocking { token, .. } => token.clone(),
             State::Idle { .. } => Value::Null,
         };
+        let lease = Lease {
+            ttl_ms: self.config.ttl_ms,
+        };
         let (value, server) = match action {
-            HolderOp::Acquire => (json!({"ttl_ms": self.config.ttl_ms}), true),
-            HolderOp::Renew => (json!({"ttl_ms": self.config.ttl_ms, "token": token}), true),
+            HolderOp::Acquire => (lease.acquire(), true),
+            HolderOp::Renew => (lease.renew(&token), true),
             HolderOp::Release => (json!({"token": token}), true),
             HolderOp::Put => (json!({"v": self.next_value, "token": token}), false),
             HolderOp::Get => (Value::Null, false),
@@ -607,7 +610,7 @@ impl Holder {
 
     fn start_holding(&mut self, update: &Update<'_>, config: &HolderSettings) {
         let token = update.value.get("token").cloned().unwrap_or(Value::Null);
-        let granted_ms = update.value.get("ttl_ms").and_then(Value::as_u64);
+        let granted_ms = Lease::of_json(update.value).map(|lease| lease.ttl_ms);
         let mean = config.writes_per_hold;
         // Most holds are long, so that a fault is likely to interrupt one.
         let writes_left = if self.random.chance(0.2) {

@@ -409,7 +409,7 @@ mod tests {
     use crate::workload::Workload;
     use std::collections::{BTreeMap, BTreeSet};
 
-    const S: u64 = 1_000_000_000;
+    use params::SECOND;
 
     fn resolve_params(given: Value) -> Params {
         Params::resolve(PARAMS, given.as_object().unwrap().clone()).unwrap()
@@ -417,7 +417,7 @@ mod tests {
 
     fn simulate_register(given: Value) -> Trace {
         let generator = WORKLOAD.generator(&resolve_params(given), &Setup::with_servers(3, 6, 7));
-        simulate(generator, 6, 100 * S, perfect(1_000_000))
+        simulate(generator, 6, 100 * SECOND, perfect(1_000_000))
     }
 
     fn count_calls(trace: &Trace, f: &str) -> usize {
@@ -545,7 +545,7 @@ mod tests {
         let generator = WORKLOAD
             .final_generator(&resolve_params(json!({})), &Setup::with_servers(3, 6, 7))
             .unwrap();
-        let trace = simulate(generator, 6, 100 * S, model);
+        let trace = simulate(generator, 6, 100 * SECOND, model);
         assert_eq!(trace.ended, crate::simulate::StopReason::Done);
         let succeeded: BTreeSet<(u64, Option<usize>)> = trace
             .events

@@ -188,13 +188,13 @@ mod tests {
     use crate::simulate::{StopReason, imperfect, perfect, simulate};
     use crate::workload::Workload;
 
-    const S: u64 = 1_000_000_000;
+    use params::SECOND;
 
     #[test]
     fn elements_are_distinct_and_follow_the_rate() {
         let params = Params::resolve(PARAMS, []).unwrap();
         let generator = WORKLOAD.generator(&params, &Setup::with_servers(3, 6, 7));
-        let trace = simulate(generator, 6, 60 * S, perfect(1_000_000));
+        let trace = simulate(generator, 6, 60 * SECOND, perfect(1_000_000));
         let total = trace.invocations().count();
         assert!(total.abs_diff(3000) < 200, "{total}");
         let elements: BTreeSet<u64> = trace
@@ -213,7 +213,7 @@ mod tests {
     fn dedicated_threads_read_every_server_during_the_run() {
         let params = Params::resolve(PARAMS, [("read-rate".to_owned(), json!(10))]).unwrap();
         let generator = WORKLOAD.generator(&params, &Setup::with_servers(3, 9, 7));
-        let trace = simulate(generator, 9, 60 * S, perfect(1_000_000));
+        let trace = simulate(generator, 9, 60 * SECOND, perfect(1_000_000));
         assert!((trace.invocations()).all(|call| (call.f == READ) == (call.thread < 3)));
         let reads = Vec::from_iter(trace.invocations().filter(|call| call.f == READ));
         assert!(reads.len().abs_diff(600) < 60, "{}", reads.len());
@@ -229,7 +229,7 @@ mod tests {
         let generator = WORKLOAD
             .final_generator(&params, &Setup::with_servers(3, 6, 7))
             .unwrap();
-        let trace = simulate(generator, 6, 60 * S, imperfect(1_000_000));
+        let trace = simulate(generator, 6, 60 * SECOND, imperfect(1_000_000));
         assert_eq!(trace.ended, StopReason::Done);
         let mut read: Vec<Option<usize>> = trace
             .events

@@ -327,7 +327,7 @@ mod tests {
     use crate::simulate::{Completion, simulate};
     use crate::workload::Workload;
 
-    const SECOND: u64 = 1_000_000_000;
+    use params::SECOND;
 
     /// Simulates a correct lock service, and returns its grants of tablet leases as (time, thread,
     /// key). The server on thread 3 hangs after two seconds.

@@ -3,3 +3,7 @@
 pub(crate) mod deliveries;
 pub(crate) mod elements;
 pub(crate) mod sets;
+
+use verdict::ViolationKind;
+
+pub(crate) const LOST_ELEMENT: ViolationKind = ViolationKind::new("lost-element", "Lost element");

@@ -1,5 +1,7 @@
 //! The header parameters that liveness depends on.
 
+pub(crate) use ::params::SECOND;
+
 pub use analysis::faults::ELECTION_TIMEOUT;
 
 pub const AVAILABILITY_BOUND: &str = "availability_bound_ms";
@@ -13,5 +15,3 @@ pub const RECOVERY_TIME: &str = "recovery_time_ms";
 pub const REDIRECTS: &str = "redirects";
 /// The `nodes` and the `quorum` of each role.
 pub const ROLE_QUORUMS: &str = "role_quorums";
-
-pub(crate) const SECOND: u64 = 1_000_000_000;

@@ -17,9 +17,9 @@ use crate::words::{self, Story};
 use crate::{Counterexample, Subject, Violation, ViolationKind};
 use analysis::fields::param_names;
 
-const LOST_WRITE: ViolationKind = ViolationKind::new("lost-write", "Lost write");
+pub(crate) const LOST_WRITE: ViolationKind = ViolationKind::new("lost-write", "Lost write");
 const REPEATED_WRITE: ViolationKind = ViolationKind::new("repeated-write", "Repeated write");
-const STALE_READ: ViolationKind = ViolationKind::new("stale-read", "Stale read");
+pub(crate) const STALE_READ: ViolationKind = ViolationKind::new("stale-read", "Stale read");
 const STALE_SERIALIZABLE_READ: ViolationKind =
     ViolationKind::new("stale-serializable-read", "Stale serializable read");
 const UNWRITTEN_VALUE: ViolationKind = ViolationKind::new("unwritten-value", "Unwritten value");

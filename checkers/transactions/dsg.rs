@@ -11,6 +11,7 @@
 //!                   4  5  6               7 ...
 //! ```
 
+use history::NONE;
 use verdict::{Budget, Exhausted};
 
 use super::graph::{Dep, Edge, Edges, Graph};
@@ -24,9 +25,6 @@ pub(crate) struct Dsg {
     /// [`super::input::Transactions::realtime_successors`].
     pub(crate) after: Vec<u32>,
 }
-
-/// Marks a vertex that is absent or removed.
-const NONE: u32 = u32::MAX;
 
 /// The number of vertices processed between budget checks.
 const SPEND_EVERY: usize = 1 << 14;

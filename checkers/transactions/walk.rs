@@ -1,20 +1,18 @@
 //! Finds the shortest cycle of a class within one component, by breadth-first search from each edge
 //! of the kind that the class requires. The depth bound shrinks until no shorter cycle is possible.
 
+pub(crate) use history::NONE;
 use verdict::{Budget, Exhausted};
 
 use super::anomalies::{AnomalyKind, OrderKind};
 use super::graph::{Dep, Deps, Edge, Graph};
 
-/// Marks a missing transaction or index.
-pub(crate) const NONE: u32 = u32::MAX;
-
 /// The number of edges to visit per class before the search is abandoned.
-const VISITS_MAX: u64 = 1 << 26;
+pub(crate) const VISITS_MAX: u64 = 1 << 26;
 /// The number of edges to visit with a depth limit before the search continues without one.
 const VISITS_SHORT_MAX: u64 = 1 << 22;
 /// The number of edges visited between budget checks.
-const SPEND_EVERY: u64 = 1 << 14;
+pub(crate) const SPEND_EVERY: u64 = 1 << 14;
 
 /// A cycle of transactions, each with the kind of its edge to the next.
 #[derive(Debug, Clone, PartialEq, Eq)]

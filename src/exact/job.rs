@@ -9,6 +9,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use regex::bytes::Regex;
+pub use report::result::PLAN;
 use serde::{Deserialize, Serialize};
 use systems::secrets::Exposure;
 use systems::software::{ENVIRONMENT, IN_IMAGES};
@@ -22,7 +23,6 @@ use crate::suite::{self, Cell, Derivations, Suite};
 /// The directory of the job's files in the guest.
 pub const JOB_DIR: &str = "/run/job";
 pub const SETTINGS: &str = ".job.json";
-pub const PLAN: &str = "plan.toml";
 
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Job {

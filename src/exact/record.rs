@@ -3,6 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+pub(super) use report::published::HISTORY;
 use report::result::{EXACT, RunResult};
 use report::results::{digest_of, short_id};
 use serde::{Deserialize, Serialize};
@@ -20,7 +21,6 @@ use crate::run;
 pub const FORMAT: u32 = 1;
 pub(super) const RECORD: &str = "exact.json";
 pub(super) const JOB: &str = "exact-job.tar";
-pub(super) const HISTORY: &str = "history.jsonl";
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Record {

@@ -141,7 +141,7 @@ mod tests {
 
     #[test]
     fn a_follow_up_that_has_had_the_host_to_itself_waits_for_twice_as_long() {
-        const SECOND: u64 = 1_000_000_000;
+        use params::SECOND;
         let mut credit = FollowUpCredit::default();
         credit.update(0, 1, 10 * SECOND);
         credit.update(4, 0, 29 * SECOND);

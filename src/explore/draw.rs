@@ -13,6 +13,7 @@ mod workloads;
 use std::collections::BTreeSet;
 
 use anyhow::{Context as _, anyhow, bail};
+use params::SECOND;
 use random::{Dice, Seed};
 use toml::{Table, Value};
 
@@ -26,7 +27,6 @@ use crate::shrink::settings::{SYSTEM_PARAMS, WORKLOAD_PARAMS};
 use crate::suite::scenarios::{Choices, Expansion, Scenario};
 use crate::suite::{Cell, DENSE_WITH_CLIENTS};
 
-const SECOND: u64 = 1_000_000_000;
 /// One trial in this many may contain the plan of a finding, because another bug may need it too.
 const UNRESTRICTED_EVERY: u64 = 5;
 /// A varied scenario that is repeated fills this time, because a fault costs less than a new cluster.

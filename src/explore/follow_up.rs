@@ -1,6 +1,7 @@
 //! Follows up a finding: repeats its plan, minimizes it, measures how often the smallest plan shows
 //! it, and reruns that plan with the `--control` parameters.
 
+use params::SECOND;
 use std::collections::BTreeSet;
 
 use super::record::{Anomaly, Evidence, Finding, Rate, Stage, Violation};
@@ -10,7 +11,6 @@ use crate::shrink::settings::{CLIENTS, WORKLOAD_PARAMS};
 use crate::shrink::{TrialOutcome, describe_size, minimize};
 use crate::suite::Cell;
 
-const SECOND: u64 = 1_000_000_000;
 /// A plan that has not shown its finding again in this many runs is not minimized.
 const REPEATS_MAX: u32 = 6;
 /// A candidate gets this many times the runs that the original plan needed, up to `TRIES_MAX`.

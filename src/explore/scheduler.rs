@@ -9,6 +9,7 @@ use futures_util::FutureExt;
 use futures_util::future::LocalBoxFuture;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use history::clock::Clock;
+use params::MS;
 use report::result::Outcome;
 
 use super::capacity::{Capacity, FollowUpCredit};
@@ -23,7 +24,6 @@ use super::store::Store;
 use crate::interrupt::Interrupt;
 use crate::suite::Cell;
 
-const MS: u64 = 1_000_000;
 const TICK: Duration = Duration::from_millis(100);
 /// How often the report is rewritten while the search runs.
 const PUBLISH_EVERY_NS: u64 = 30_000 * MS;

@@ -10,6 +10,7 @@ use cluster::attachment::Attachment;
 use cluster::{Cluster, Node, ServiceSpec, ShellCommand};
 use futures_util::future::join_all;
 use history::clock::Clock;
+use params::shell::quote;
 use serde_json::Value;
 use systems::protocol::{DELETE_PREFIX, Hello, Invoke, KEY_PREFIX};
 
@@ -21,7 +22,7 @@ use super::journal::Journal;
 use super::{clients, deploy, observe};
 use crate::attach::kubernetes::LivePods;
 use crate::attach::target::AttachedCluster;
-use crate::attach::{Service, inspect, quote, run_script};
+use crate::attach::{Service, inspect, run_script};
 use crate::error::error_text;
 use crate::suite::Cell;
 use dispatcher::state::RunState;

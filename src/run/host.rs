@@ -472,7 +472,7 @@ mod tests {
 
     #[test]
     fn injected_vm_suspensions_are_subtracted_from_stalls() {
-        const MS: u64 = 1_000_000;
+        use params::MS;
         let gap = |from: u64, until: u64| Gap {
             from_ns: from * MS,
             until_ns: until * MS,

@@ -11,6 +11,7 @@ use nemeses::{
     ConsensusGroup, Effect, Ledger, Nemesis, NemesisEvent, NemesisOutcome, OnCluster, Phase, Plan,
     Targets,
 };
+use params::SECOND;
 use policy::{Observation, RefusedHeal};
 use report::result::FaultOutcome;
 use tokio::sync::oneshot;
@@ -26,8 +27,6 @@ use crate::events::CellEvent;
 use crate::suite::VAULT;
 use dispatcher::holders::HolderTracker;
 use dispatcher::leaders::LeaderTracker;
-
-const SECOND: u64 = 1_000_000_000;
 
 /// The faults whose healing the system refused, each with the reason.
 type RefusedHeals = Vec<(u64, String)>;

@@ -27,7 +27,7 @@ use dispatcher::drive::{Driver, FunctionNames};
 
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// How long to wait for a reply beyond the request's own time limit.
-const RESPONSE_SLACK: Duration = Duration::from_millis(500);
+pub(super) const RESPONSE_SLACK: Duration = Duration::from_millis(500);
 /// How many differing entries are recorded for each pair of servers.
 const DIFFERENCES_MAX: usize = 20;
 /// Most replicas catch up within this time, so the logs are followed only afterwards.

@@ -3,14 +3,12 @@
 use std::collections::BTreeSet;
 
 use nemeses::{Effect, Fault, PlannedFault, RawFault, Requirement, TriggerEvent};
+use params::SECOND;
 use params::format_ns;
 
 use super::settings::{CLIENTS, WORKLOAD_PARAMS, changed_settings};
 use crate::suite::default_params;
 use crate::suite::{Cell, Checks, ClusterSetup, NemesisPlan};
-
-/// The shortest time limit, and the unit to which limits are rounded.
-const SECOND: u64 = 1_000_000_000;
 
 /// A smaller plan.
 pub(super) struct Candidate {

@@ -2,13 +2,13 @@
 
 use checkers::linearizable::models;
 use history::{Header, Meaning};
+use params::SECOND;
 use params::format_ns;
 use serde_json::Value;
 
 use super::Cell;
 use crate::check::parts::sees_all_workloads;
 
-const SECOND: u64 = 1_000_000_000;
 /// The operations per second that are assumed for `rate = 0`.
 const UNLIMITED_RATE: u64 = 20_000;
 /// The memory that a built-in checker needs for each operation, approximately.

@@ -3,6 +3,7 @@
 use cluster::actions::Action;
 use nemeses::{DenseOptions, Effect, Fault, PlannedFault, RawFault};
 use params::Params;
+use params::SECOND;
 
 use super::{Cell, default_params, needs_own_host};
 
@@ -14,7 +15,6 @@ pub const DENSE_WITH_CLIENTS: usize = 5;
 /// The parameter that selects the calls which a disk fault affects.
 const OPERATIONS: &str = "operations";
 
-const SECOND: u64 = 1_000_000_000;
 /// The shortest derived time limit.
 const TIME_LIMIT_MIN_NS: u64 = 6 * SECOND;
 /// With a derived time limit, new faults start for this long, and for at least two timeouts.

@@ -3,12 +3,10 @@
 
 use checkers::Situation;
 use nemeses::{Effect, PlannedFault};
+use policy::ASSUMED_ELECTION_NS;
 use policy::{Exposure, FaultObligation, Obligations, OptionalFaults, Scenario};
 
 use super::{Cell, CellWorkload, Expect};
-
-/// The election timeout assumed for a system that declares none.
-const ELECTION_NS: u64 = 1_000_000_000;
 
 impl Cell {
     /// The coverage that a run needs in order to pass. The random faults must have been drawn.
@@ -56,7 +54,10 @@ impl Cell {
             .zip(&self.nemesis.faults)
             .filter(|(_, it)| it.effect().stops() && !it.is_flapping());
         exposure.silencing = silencing.map(|(id, _)| id).collect();
-        let lease_ns = self.effective_timing().ttl_ns.unwrap_or(ELECTION_NS);
+        let lease_ns = self
+            .effective_timing()
+            .ttl_ns
+            .unwrap_or(ASSUMED_ELECTION_NS);
         exposure.lease_ns = self.needs_lock_contention().then_some(lease_ns);
         exposure.reading = self.reading_workloads();
         exposure
@@ -88,7 +89,10 @@ impl Cell {
     /// Whether the plan may require a read of an isolated server, although its clients are free to
     /// avoid that server.
     pub fn may_avoid_isolated_read(&self) -> bool {
-        let election_ns = self.timing().election_timeout_ns.unwrap_or(ELECTION_NS);
+        let election_ns = self
+            .timing()
+            .election_timeout_ns
+            .unwrap_or(ASSUMED_ELECTION_NS);
         let may_isolate = |it: &PlannedFault| {
             it.effect() == Effect::Cut
                 && !it.is_flapping()
@@ -124,7 +128,7 @@ impl Cell {
         let planned_ns = fault.for_ns.unwrap_or(u64::MAX);
         let election_ns = timing
             .election_timeout_ns
-            .or(fault.for_ns.is_none().then_some(ELECTION_NS));
+            .or(fault.for_ns.is_none().then_some(ASSUMED_ELECTION_NS));
         let timeouts = lease_ns.into_iter().chain(election_ns);
         timeouts
             .filter(|&ns| ns < planned_ns)
@@ -136,7 +140,7 @@ impl Cell {
         // The requested lease shows what the fault is meant to do, whichever lease was granted.
         let timing = self.timing();
         let outlasts =
-            |ns: Option<u64>| fault.for_ns.unwrap_or(u64::MAX) > ns.unwrap_or(ELECTION_NS);
+            |ns: Option<u64>| fault.for_ns.unwrap_or(u64::MAX) > ns.unwrap_or(ASSUMED_ELECTION_NS);
         if fault.silences_holder() && self.needs_lock_contention() && outlasts(timing.ttl_ns) {
             return Some(Scenario::Takeover);
         }

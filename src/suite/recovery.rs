@@ -2,10 +2,10 @@
 
 use checkers::suspicions::Bounds;
 use nemeses::Effect;
+use params::SECOND;
 
 use super::Cell;
 
-const SECOND: u64 = 1_000_000_000;
 /// How long a replica, lock or consumer may be stuck in a system without a `recovery-time`. It
 /// outlasts the usual retry backoffs and session timeouts.
 const STUCK_NS: u64 = 30 * SECOND;

@@ -3,7 +3,9 @@
 use std::fmt;
 
 use nemeses::{PlannedFault, Timing};
+use params::MS;
 use params::{Param, SpecError, exact_ns, parse_duration};
+use policy::ASSUMED_ELECTION_NS;
 use serde::{Deserialize, Serialize};
 use toml::Spanned;
 
@@ -11,9 +13,6 @@ use super::context::SuiteResolver;
 use super::fields;
 use super::raw::RawFault;
 
-const MS: u64 = 1_000_000;
-/// The election timeout assumed for a system that declares none.
-const ELECTION_NS: u64 = 1000 * MS;
 const UNITS: [&str; 3] = ["election", "lease", "timeout"];
 
 /// A fixed time plus a multiple of each of the [`UNITS`].
@@ -71,7 +70,7 @@ impl ScaledDuration {
     /// The length with these timeouts, in nanoseconds. The scaled part is whole milliseconds.
     pub fn ns(self, timing: &Timing) -> u64 {
         let units = [
-            timing.election_timeout_ns.unwrap_or(ELECTION_NS),
+            timing.election_timeout_ns.unwrap_or(ASSUMED_ELECTION_NS),
             timing.ttl_ns.unwrap_or(0),
             timing.longest_ns(),
         ];

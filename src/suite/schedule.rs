@@ -6,6 +6,7 @@
 use std::ops::Range;
 
 use nemeses::{Choices, DenseOptions, Plan, PlannedFault, Timing};
+use params::SECOND;
 use params::{Params, exact_ns, format_ns};
 use random::Seed;
 use serde::{Deserialize, Serialize};
@@ -14,7 +15,6 @@ use super::Cell;
 use super::lifetime::derived_duration_ns;
 use super::scaled::ScaledTimes;
 
-const SECOND: u64 = 1_000_000_000;
 /// How long the workload runs before a fault that has no `at`.
 pub const WARM_UP_NS: u64 = 2 * SECOND;
 /// How long a standby of an observed application may take to notice a free lock and start working.

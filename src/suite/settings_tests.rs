@@ -2,8 +2,7 @@
 //! the cell.
 
 use super::*;
-
-const SECOND: u64 = 1_000_000_000;
+use params::SECOND;
 
 fn suite_text(workload: &str, rest: &str) -> String {
     format!("name = 's'\n[[cell]]\nid = 'a'\nsystem = 'conclave'\nworkload = '{workload}'\n{rest}")

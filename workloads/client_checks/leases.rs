@@ -1,5 +1,6 @@
 //! The client checks shared by the lease workloads.
 
+use history::Lease;
 use serde_json::{Value, json};
 
 use super::{ClientChecks, Repeat, Request, Results, Step, call, require};
@@ -11,11 +12,11 @@ const SHORT_TTL_MS: u64 = 2_000;
 
 /// An `acquire` request with a TTL that outlasts the checks.
 pub(crate) fn acquire_request() -> Request {
-    call("acquire", json!({ "ttl_ms": LONG_TTL_MS }))
+    call("acquire", json!({ Lease::TTL_MS: LONG_TTL_MS }))
 }
 
 pub(crate) fn renew_request() -> Request {
-    call("renew", json!({ "ttl_ms": LONG_TTL_MS }))
+    call("renew", json!({ Lease::TTL_MS: LONG_TTL_MS }))
 }
 
 pub(crate) fn release_request() -> Request {
@@ -75,5 +76,5 @@ pub(crate) fn single_lock_checks() -> ClientChecks {
 }
 
 fn short_ttl_acquire_request() -> Request {
-    call("acquire", json!({ "ttl_ms": SHORT_TTL_MS }))
+    call("acquire", json!({ Lease::TTL_MS: SHORT_TTL_MS }))
 }

@@ -1,6 +1,8 @@
 //! Performs the script of a conversation, and ends it if the lock stands still.
 
+use history::Lease;
 use params::Params;
+use params::SECOND;
 use serde_json::{Value, json};
 
 use super::script::{self, BYSTANDER, Cue, Line, Mark, SUBJECT, THREADS};
@@ -10,7 +12,6 @@ use crate::holder::{CLIENT_EXITED, FAULT_ENDED, is_grant, is_loss};
 /// The function of the unsolicited update that tells a script of the start of a fault.
 pub const FAULT_BEGAN: &str = "fault-began";
 
-const SECOND: u64 = 1_000_000_000;
 /// A client may have to start a JVM.
 const WARM_UP_WITHIN: u64 = 40 * SECOND;
 /// How long a standstill outlasts its bound, to make up for delays of the host. The bystander then
@@ -148,7 +149,7 @@ impl Player {
             };
             when_due(
                 "acquire",
-                json!({ "ttl_ms": ttl_ms, "wait_ms": wait_ms }),
+                json!({ Lease::TTL_MS: ttl_ms, "wait_ms": wait_ms }),
                 until,
             )
         };
@@ -168,7 +169,7 @@ impl Player {
             Some(Line::Hold(cue) | Line::Wait(cue)) => match self.time_of(cue, client) {
                 until if until <= now => Move::Skip(1),
                 until if holds && self.is_renewable => {
-                    when_due("renew", with_token(json!({ "ttl_ms": ttl_ms })), until)
+                    when_due("renew", with_token(json!({ Lease::TTL_MS: ttl_ms })), until)
                 }
                 until => Move::Sleep(until),
             },

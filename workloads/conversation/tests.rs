@@ -1,3 +1,4 @@
+use params::MS;
 use params::Params;
 use serde_json::Value;
 
@@ -5,8 +6,6 @@ use super::*;
 use crate::driver::{Driver, Step};
 use crate::generator::{Outcome, Update};
 use crate::holder::{CLIENT_EXITED, FAULT_ENDED};
-
-const MS: u64 = 1_000_000;
 
 /// The threads that get the lock, and the duration. With `fault`, one lasts from 0.3 s to 4.3 s. With
 /// `leaks`, the subject's release frees nothing.

@@ -3,12 +3,12 @@
 use super::*;
 use crate::error::Error;
 use crate::simulate::{Completion, Event, StopReason, Trace, crashing, simulate};
+use params::MS;
+use params::SECOND;
 use proptest::prelude::*;
 use std::collections::{BTreeMap, BTreeSet};
 
-const MS: u64 = 1_000_000;
-const S: u64 = 1_000_000_000;
-const TTL: u64 = 3 * S;
+const TTL: u64 = 3 * SECOND;
 
 fn resolve_params(given: Value) -> Params {
     Params::resolve(PARAMS, given.as_object().unwrap().clone()).unwrap()
@@ -39,7 +39,7 @@ impl LockService {
     fn new(fencing: bool, freeze: (u64, u64)) -> LockService {
         LockService {
             fencing,
-            timeout: 2 * S,
+            timeout: 2 * SECOND,
             freeze,
             frozen: None,
             lease: None,
@@ -143,7 +143,7 @@ fn count_stale_writes(trace: &Trace) -> (usize, usize) {
 #[test]
 fn without_faults_all_threads_get_the_lock_and_no_write_is_stale() {
     let service = LockService::new(true, (0, 0));
-    let trace = simulate_holders(json!({"writes-per-hold": 50}), service, 120 * S);
+    let trace = simulate_holders(json!({"writes-per-hold": 50}), service, 120 * SECOND);
     assert_eq!(trace.ended, StopReason::TimeUp);
     assert_eq!(count_stale_writes(&trace), (0, 0));
     let holders: BTreeSet<usize> = trace
@@ -169,7 +169,7 @@ fn without_faults_all_threads_get_the_lock_and_no_write_is_stale() {
 #[test]
 fn a_new_holder_reads_first_only_after_an_indeterminate_write() {
     let first_requests = |given: Value, pause| {
-        let trace = simulate_holders(given, LockService::new(false, pause), 30 * S);
+        let trace = simulate_holders(given, LockService::new(false, pause), 30 * SECOND);
         let grants = trace.events.iter().enumerate();
         let grants =
             grants.filter(|(_, event)| event.f == "acquire" && event.outcome == Outcome::Ok);
@@ -181,18 +181,22 @@ fn a_new_holder_reads_first_only_after_an_indeterminate_write() {
         next.filter(|event| event.f == "get").count()
     };
     let rare_reads = || json!({"get-ratio": 0.001});
-    assert_eq!(first_requests(rare_reads(), (10 * S, 16 * S)), 1);
+    assert_eq!(first_requests(rare_reads(), (10 * SECOND, 16 * SECOND)), 1);
     assert_eq!(first_requests(rare_reads(), (0, 0)), 0);
     assert_eq!(
-        first_requests(json!({"get-ratio": 0.0}), (10 * S, 16 * S)),
+        first_requests(json!({"get-ratio": 0.0}), (10 * SECOND, 16 * SECOND)),
         0
     );
 }
 
 #[test]
 fn a_resumed_naive_holder_writes_until_its_renewal_fails() {
-    let thaw = 16 * S;
-    let trace = simulate_holders(json!({}), LockService::new(false, (10 * S, thaw)), 60 * S);
+    let thaw = 16 * SECOND;
+    let trace = simulate_holders(
+        json!({}),
+        LockService::new(false, (10 * SECOND, thaw)),
+        60 * SECOND,
+    );
     let (accepted, refused) = count_stale_writes(&trace);
     assert!(accepted >= 1, "{accepted}");
     assert_eq!(refused, 0);
@@ -203,7 +207,7 @@ fn a_resumed_naive_holder_writes_until_its_renewal_fails() {
         .position(|event| event.f == "renew" && event.error == Some("not-held"))
         .unwrap();
     let (failure, after) = (&trace.events[failure], &trace.events[failure + 1..]);
-    assert!(failure.time > thaw && failure.time < thaw + 2 * S);
+    assert!(failure.time > thaw && failure.time < thaw + 2 * SECOND);
     let old = fencing_token(failure).unwrap();
     let late = after
         .iter()
@@ -224,15 +228,18 @@ fn a_resumed_naive_holder_writes_until_its_renewal_fails() {
 fn nearly_every_paused_naive_holder_makes_a_stale_write() {
     let (mut frozen, mut caught) = (0, 0);
     // Operations time out either during the pause or only after it.
-    for (seed, timeout) in (0..150).flat_map(|seed| [(seed, 2 * S), (seed, 12 * S)]) {
-        let from = 10 * S + seed * 17 * MS;
+    for (seed, timeout) in (0..150).flat_map(|seed| [(seed, 2 * SECOND), (seed, 12 * SECOND)]) {
+        let from = 10 * SECOND + seed * 17 * MS;
         let mut service = LockService {
             timeout,
-            ..LockService::new(false, (from, from + 5 * S + seed * 7 * MS))
+            ..LockService::new(false, (from, from + 5 * SECOND + seed * 7 * MS))
         };
-        let trace = simulate(new_holders(json!({}), 3, seed), 3, 30 * S, |now, op| {
-            service.respond_with_holder_paused(now, op)
-        });
+        let trace = simulate(
+            new_holders(json!({}), 3, seed),
+            3,
+            30 * SECOND,
+            |now, op| service.respond_with_holder_paused(now, op),
+        );
         frozen += u32::from(service.frozen.is_some());
         caught += u32::from(count_stale_writes(&trace).0 > 0);
     }
@@ -243,7 +250,11 @@ fn nearly_every_paused_naive_holder_makes_a_stale_write() {
 #[test]
 fn a_paused_fenced_holder_stops_after_one_rejected_write() {
     let given = json!({"holder": "fenced"});
-    let trace = simulate_holders(given, LockService::new(true, (10 * S, 16 * S)), 60 * S);
+    let trace = simulate_holders(
+        given,
+        LockService::new(true, (10 * SECOND, 16 * SECOND)),
+        60 * SECOND,
+    );
     assert_eq!(count_stale_writes(&trace), (0, 1));
 }
 
@@ -251,17 +262,17 @@ fn a_paused_fenced_holder_stops_after_one_rejected_write() {
 fn resumed_holders_take_turns_to_write_release_and_renew() {
     let mut puts = 0;
     let generator = new_holders(json!({"get-ratio": 0.0}), 1, 7);
-    let trace = simulate(generator, 1, 60 * S, |_, op| {
+    let trace = simulate(generator, 1, 60 * SECOND, |_, op| {
         puts += u32::from(op.f == "put");
         match op.f {
-            "put" if puts % 100 == 1 => Completion::after(5 * S, Outcome::Ok),
+            "put" if puts % 100 == 1 => Completion::after(5 * SECOND, Outcome::Ok),
             _ => Completion::after(MS, Outcome::Ok),
         }
     });
     let calls: Vec<&Event> = trace.invocations().collect();
     let resumed = calls
         .windows(2)
-        .filter(|pair| pair[1].time - pair[0].time >= 5 * S);
+        .filter(|pair| pair[1].time - pair[0].time >= 5 * SECOND);
     let first_acts: Vec<&str> = resumed.map(|pair| pair[1].f).take(3).collect();
     assert_eq!(first_acts, ["put", "release", "renew"]);
 }
@@ -269,8 +280,8 @@ fn resumed_holders_take_turns_to_write_release_and_renew() {
 #[test]
 fn a_holder_that_resumes_after_its_last_write_renews_before_it_releases() {
     let generator = new_holders(json!({"get-ratio": 0.0, "writes-per-hold": 1}), 1, 7);
-    let trace = simulate(generator, 1, 7 * S, |_, op| {
-        Completion::after(if op.f == "put" { 5 * S } else { MS }, Outcome::Ok)
+    let trace = simulate(generator, 1, 7 * SECOND, |_, op| {
+        Completion::after(if op.f == "put" { 5 * SECOND } else { MS }, Outcome::Ok)
     });
     let calls: Vec<&str> = trace.invocations().map(|event| event.f).take(4).collect();
     assert_eq!(calls, ["acquire", "put", "renew", "release"]);
@@ -280,12 +291,12 @@ fn a_holder_that_resumes_after_its_last_write_renews_before_it_releases() {
 fn a_lease_lost_event_applies_only_to_the_matching_key_and_token() {
     let mut generator = new_holders(json!({}), 1, 1);
     let mut context = Context::new(1);
-    context.time = S;
+    context.time = SECOND;
     let acquire = generator.next(&context);
     assert!(matches!(&acquire, Next::Op { op, .. } if op.f == "acquire"));
     generator.accept();
     let event = |f, value, outcome| Update {
-        time: S,
+        time: SECOND,
         thread: 0,
         f,
         key: const { &Value::Null },
@@ -318,7 +329,7 @@ fn a_lease_lost_event_applies_only_to_the_matching_key_and_token() {
 #[test]
 fn an_indeterminate_acquire_is_retried_without_writes() {
     let generator = new_holders(json!({"get-ratio": 0.0}), 2, 1);
-    let trace = simulate(generator, 2, 20 * S, crashing(S));
+    let trace = simulate(generator, 2, 20 * SECOND, crashing(SECOND));
     assert!(trace.invocations().count() > 20);
     assert!(trace.invocations().all(|event| event.f == "acquire"));
 }
@@ -327,7 +338,7 @@ fn an_indeterminate_acquire_is_retried_without_writes() {
 fn keys_and_servers_are_divided_among_the_threads() {
     let given = json!({"keys": 2, "clients": 4, "route": "fixed", "ttl": "1s"});
     let mut services = [(); 2].map(|()| LockService::new(true, (0, 0)));
-    let trace = simulate(new_holders(given, 4, 1), 4, 30 * S, move |now, op| {
+    let trace = simulate(new_holders(given, 4, 1), 4, 30 * SECOND, move |now, op| {
         services[op.thread % 2].respond_with_holder_paused(now, op)
     });
     for event in trace.invocations() {
@@ -375,7 +386,7 @@ fn random_replies(seed: u64) -> impl FnMut(u64, &Invocation) -> Completion {
     move |_, op| {
         let after = random.below(400 * MS);
         match random.below(10) {
-            0 => Completion::after(2 * S, Outcome::Info).error("timeout"),
+            0 => Completion::after(2 * SECOND, Outcome::Info).error("timeout"),
             1 => Completion::after(after, Outcome::Fail).error("not-held"),
             2 => Completion::after(after, Outcome::Fail).error("refused"),
             3 => Completion::after(after, Outcome::Fail).error("stale-token"),
@@ -396,7 +407,7 @@ proptest! {
         let trace = simulate(
             new_holders(json!({"writes-per-hold": 20}), threads, seed),
             threads,
-            60 * S,
+            60 * SECOND,
             random_replies(seed),
         );
         let mut beliefs: BTreeMap<usize, Option<u64>> = BTreeMap::new();
@@ -436,10 +447,10 @@ proptest! {
 fn a_holder_reacquires_the_lock_after_its_client_exits() {
     for (event, expected) in [("event", "put"), (CLIENT_EXITED, "acquire")] {
         let mut driver = crate::Driver::new(new_holders(json!({}), 1, 7).boxed(), 1);
-        assert!(matches!(driver.step(S), crate::Step::Invoke(_)));
+        assert!(matches!(driver.step(SECOND), crate::Step::Invoke(_)));
         for (f, outcome) in [("acquire", Outcome::Ok), (event, Outcome::Unasked)] {
             driver.report(&Update {
-                time: S,
+                time: SECOND,
                 thread: 0,
                 f,
                 key: &Value::Null,
@@ -448,7 +459,7 @@ fn a_holder_reacquires_the_lock_after_its_client_exits() {
                 outcome,
             });
         }
-        assert!(matches!(driver.step(2 * S), crate::Step::Invoke(op) if op.f == expected));
+        assert!(matches!(driver.step(2 * SECOND), crate::Step::Invoke(op) if op.f == expected));
     }
 }
 
@@ -457,16 +468,16 @@ fn a_handover_follows_the_end_of_a_fault_only_on_request() {
     let releases = |handovers: &str| {
         let given = json!({"writes-per-hold": 1_000_000, "handovers": handovers});
         let mut holders = new_holders(given, 3, 7);
-        for ended in [5 * S, 9 * S] {
+        for ended in [5 * SECOND, 9 * SECOND] {
             holders.update(&Update::unasked(ended, FAULT_ENDED, &json!(1)));
         }
         let mut service = LockService::new(true, (0, 0));
-        let trace = simulate(holders, 3, 20 * S, move |now, op| {
+        let trace = simulate(holders, 3, 20 * SECOND, move |now, op| {
             service.respond_with_holder_paused(now, op)
         });
         let events = trace.events.iter();
         let released = events.filter(|it| it.f == "release" && it.outcome == Outcome::Ok);
-        Vec::from_iter(released.map(|it| it.time / S))
+        Vec::from_iter(released.map(|it| it.time / SECOND))
     };
     assert_eq!(releases("2s"), [2]);
     assert_eq!(releases("2s, after-faults"), [2, 10]);
@@ -484,7 +495,7 @@ fn a_late_grant_is_released_unless_the_next_acquire_succeeds() {
         let update = Update {
             thread: 0,
             key: &key,
-            ..Update::unasked(S, LATE_GRANT, &late)
+            ..Update::unasked(SECOND, LATE_GRANT, &late)
         };
         if next.is_some() {
             holders.accept();

@@ -1,6 +1,7 @@
 //! A tablet server: one thread that acquires, renews and releases the leases of its tablets.
 //! Each step takes logarithmic time in their number.
 
+use history::Lease;
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
@@ -89,11 +90,13 @@ impl TabletServer {
     }
 
     pub(super) fn lease_invocation(&self, tablet: usize) -> Invocation {
-        let ttl_ms = self.ttl / 1_000_000;
+        let lease = Lease {
+            ttl_ms: self.ttl / 1_000_000,
+        };
         let (f, value) = match self.tokens.get(&tablet) {
-            None => ("acquire", json!({ "ttl_ms": ttl_ms })),
+            None => ("acquire", lease.acquire()),
             Some(token) if self.assigned.contains(&tablet) && !self.lost.contains(&tablet) => {
-                ("renew", json!({"ttl_ms": ttl_ms, "token": token}))
+                ("renew", lease.renew(token))
             }
             Some(token) => ("release", json!({ "token": token })),
         };
@@ -161,8 +164,8 @@ impl TabletServer {
                 self.tokens.insert(tablet, update.value["token"].clone());
             }
             // A service may grant a shorter lease than requested.
-            let granted = update.value["ttl_ms"].as_u64().unwrap_or(u64::MAX);
-            self.ttl.min(granted.saturating_mul(1_000_000)) / 3
+            let granted = Lease::of_json(update.value).map_or(u64::MAX, Lease::ttl_ns);
+            self.ttl.min(granted) / 3
         } else {
             0
         };

@@ -164,7 +164,7 @@ mod tests {
     use super::*;
     use crate::simulate::{Completion, perfect, simulate};
 
-    const SECOND: u64 = 1_000_000_000;
+    use params::SECOND;
 
     fn generator(functions: Vec<Function>, threads: usize) -> Box<dyn Generator> {
         let definition = Definition {

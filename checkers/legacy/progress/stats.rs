@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 
+use ::params::SECOND;
 use history::{EventRef, Op, Outcome};
 
 use super::units::{Scope, Unit};
@@ -10,7 +11,6 @@ use liveness::FinalState;
 use liveness::streaks::Streak;
 use liveness::suspicion::Symptom;
 
-const SECOND: u64 = 1_000_000_000;
 /// The minimum number of failures for a stall; fewer may be due to stale connections.
 const FAILURES_MIN: usize = 3;
 /// A unit without requests for this long is considered unused.

@@ -1,11 +1,11 @@
 //! Requests that are all answered, but get their client nowhere.
 
+use ::params::SECOND;
 use history::{EventRef, Op};
 use verdict::Subject;
 
 use crate::suspicion::Symptom;
 
-const SECOND: u64 = 1_000_000_000;
 /// Fewer requests, or those of less than a second, may have lost a race.
 const REQUESTS_MIN: usize = 3;
 /// Clients have given up after this time without a request, or after twice their longest pause.

@@ -1,5 +1,6 @@
 //! The laws of the account of availability, and what it must not excuse. All bounds are defaults.
 
+use ::params::MS;
 use checkers::account::{NOTE, Reason, accounts};
 use checkers::{Checked, Verdict};
 use history::History;
@@ -9,7 +10,6 @@ use serde_json::{Value, json};
 use crate::made::cases;
 use crate::{run_checker, script};
 
-const MS: u64 = 1_000_000;
 const HEADER: &str = r#"nodes n1 n2 n3 n4 n5
     param bound_ms 2000
     param election_timeout_ms 1000

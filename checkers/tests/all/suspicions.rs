@@ -1,5 +1,6 @@
 //! What the experiments after healing confirm and clear, on quiet and on noisy hosts.
 
+use ::params::SECOND;
 use checkers::progress::{Window, stalls};
 use checkers::suspicions::{Symptom, missing_data, unready_servers};
 use checkers::{Budget, Checked, Verdict, find};
@@ -7,7 +8,6 @@ use history::History;
 use serde_json::json;
 use testing::script;
 
-const SECOND: u64 = 1_000_000_000;
 /// The experiments begin at 10 s.
 const RUN: &str = r#"nodes n1 n2
     param operations {"keys":"key","functions":{"enqueue":{"access":"write","steady":true},"dequeue":{"access":"write","steady":true},"acquire":{"access":"write","steady":false},"drain":{"access":"read","steady":false}}}

@@ -24,6 +24,8 @@ use super::schedule::{Premises, Schedule};
 use crate::anomalies::OrderKind;
 use crate::input::NEVER;
 use crate::registers::{INIT, Read};
+use crate::walk::SPEND_EVERY;
+use crate::walk::VISITS_MAX;
 use crate::weak::TopoSort;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -39,10 +41,6 @@ pub(super) enum OrderOutcome {
         limit: Option<Exhausted>,
     },
 }
-
-/// The number of read and commit points to visit before the search is abandoned.
-const VISITS_MAX: u64 = 1 << 26;
-const SPEND_EVERY: u64 = 1 << 14;
 
 /// The number of conflicts before the first restart; it grows by half after each restart.
 const RESTART_AFTER: u64 = 100;

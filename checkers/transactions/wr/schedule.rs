@@ -10,6 +10,7 @@
 //! w1 w2 r a b        link r before w2:        w1 r w2 a b
 //! ```
 
+use history::NONE;
 use std::collections::BTreeSet;
 
 use super::points::{OrderQuery, Precedence, TxnModel};
@@ -47,7 +48,6 @@ struct Link {
     other: Option<Precedence>,
 }
 
-const NONE: u32 = u32::MAX;
 /// The constraint index that denotes a real-time edge.
 const TIME: u32 = u32::MAX - 1;
 

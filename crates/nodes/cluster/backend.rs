@@ -12,6 +12,9 @@ use crate::links::{Applied, LinkCounters, LinkMatrix};
 use crate::node::Node;
 use crate::traffic::Traffic;
 
+/// How long a backend waits for its nodes to end.
+pub(crate) const DESTROY_LIMIT: std::time::Duration = std::time::Duration::from_secs(30);
+
 /// A backend's resources for the nodes of one cluster.
 #[async_trait]
 pub(crate) trait Nodes: Debug + Send + Sync {

@@ -12,6 +12,9 @@ use nix::time::{ClockId, clock_gettime};
 
 use crate::lock::lock;
 
+/// A second, for arithmetic on signed offsets in nanoseconds.
+pub(crate) const SECOND_NS: i64 = params::SECOND.cast_signed();
+
 /// Whether this process uses `CLOCK_MONOTONIC_RAW`, which rate changes do not affect.
 static IS_RAW: AtomicBool = AtomicBool::new(false);
 

@@ -120,7 +120,7 @@ pub enum Error {
         what: String,
     },
     /// An I/O error on the controller.
-    #[error("cannot {what}")]
+    #[error("cannot {what}: {source}")]
     Io {
         /// The operation that failed.
         what: String,

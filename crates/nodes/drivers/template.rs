@@ -129,13 +129,10 @@ fn new_environment() -> Environment<'static> {
 
 /// Quotes text as one shell word. Only a leading `~/` is still expanded.
 pub fn quote(text: &str) -> String {
-    let (home, rest) = text
-        .strip_prefix("~/")
-        .map_or(("", text), |rest| ("~/", rest));
-    let is_plain = |c: char| c.is_ascii_alphanumeric() || "_-./:,+@%".contains(c);
-    match !text.is_empty() && rest.chars().all(is_plain) {
-        true => text.to_owned(),
-        false => format!("{home}'{}'", rest.replace('\'', r"'\''")),
+    match text.strip_prefix("~/") {
+        Some("") => text.to_owned(),
+        Some(rest) => format!("~/{}", params::shell::quote(rest)),
+        None => params::shell::quote(text),
     }
 }
 

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use history::{Event, Kind, Meaning, Process};
+use history::{Event, Kind, Lease, Meaning, Process};
 use nemeses::Effect;
 use serde_json::Value;
 use tokio::sync::{oneshot, watch};
@@ -260,7 +260,7 @@ impl Holder {
 }
 
 fn ttl_ns(event: &Event) -> Option<u64> {
-    Some(event.value["ttl_ms"].as_u64()?.saturating_mul(1_000_000))
+    Lease::of_json(&event.value).map(Lease::ttl_ns)
 }
 
 fn key_of(event: &Event) -> String {

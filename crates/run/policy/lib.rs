@@ -41,3 +41,7 @@ pub use outcome::{Exit, Outcome};
 pub use phases::PhaseProgress;
 pub use property::{Known, Property, Stage};
 pub use recovery::{has_failed_recovery, is_serving};
+
+/// The election timeout assumed for a system that declares none.
+#[doc(hidden)]
+pub const ASSUMED_ELECTION_NS: u64 = params::SECOND;

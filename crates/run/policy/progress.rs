@@ -5,11 +5,10 @@ use checkers::progress::{self, Window};
 use history::{Operations, RecordedFault, Rule};
 use params::format_ns;
 
+use crate::ASSUMED_ELECTION_NS;
 use crate::Property;
 use crate::evidence::Evidence;
 
-/// A system that declares no election timeout is assumed to need this long to react to a fault.
-const REACTION_NS: u64 = 1_000_000_000;
 /// The maximum number of stalls that a message describes; the rest are only counted.
 const NAMED_MAX: usize = 2;
 
@@ -69,7 +68,7 @@ fn long_faults_with_late_request_flag<'h>(
         return Vec::new();
     }
     let election_ns = evidence.obligations.election_ns.unwrap_or(0);
-    let reaction_ns = election_ns.max(REACTION_NS * 9 / 10);
+    let reaction_ns = election_ns.max(ASSUMED_ELECTION_NS * 9 / 10);
     let starts: Vec<u64> = history.ops().map(|op| op.start()).collect();
     let judge = |fault: &RecordedFault<'h>| {
         let from = fault.begin.time();
@@ -122,7 +121,7 @@ mod tests {
     use crate::tests::{fault_event, workload_stop_event};
     use crate::{Obligations, Observation};
 
-    const MS: u64 = 1_000_000;
+    use params::MS;
 
     /// The unmet obligations of a run of 20 s with a partition from 2 s to 6 s. `reply` gives the
     /// outcome of the write that is due at a time, if one is sent.

@@ -2,11 +2,10 @@
 
 use checkers::{Checked, Counterexample, Reason};
 use history::{Event, Header, HistoryWriter, Kind, Process};
+use params::MS;
 use serde_json::{Value, json};
 
 use crate::*;
-
-const MS: u64 = 1_000_000;
 
 /// A run of 10 s in which c1 holds a lock, is paused from 2 s to 6 s, and c2 takes over.
 struct TestRun {

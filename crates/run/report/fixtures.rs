@@ -6,15 +6,14 @@ use std::ops::Range;
 use checkers::{Budget, Checked, Reason};
 use chrono::{DateTime, Utc};
 use history::{Event, Header, History, HistoryBuilder, Kind, Process};
+use params::MS;
+use params::SECOND;
 use serde_json::{Value, json};
 
 use crate::night::{Night, Run, SuitePlan};
 use crate::result::{
     FaultOutcome, NodeInfo, Outcome, Property, RESULT_SCHEMA, RunResult, Stage, SystemInfo,
 };
-
-const MS: u64 = 1_000_000;
-const S: u64 = 1_000_000_000;
 
 /// One example run each for a violation, a pass, an inconclusive result and a harness failure.
 pub fn all_outcomes() -> Vec<(RunResult, History)> {
@@ -160,18 +159,18 @@ fn lock_run(cell: &str, fenced: bool) -> (RunResult, History) {
         let io = [json!({"ttl_ms": 3000}), json!({"token": token})];
         script.push_op(actor, time, Kind::Ok, "acquire", "L", io);
     };
-    acquire(&mut script, "c1", S / 5..S / 5 + 40 * MS, 33);
-    acquire(&mut script, "c2", 4 * S..8 * S + 900 * MS, 34);
+    acquire(&mut script, "c1", SECOND / 5..SECOND / 5 + 40 * MS, 33);
+    acquire(&mut script, "c2", 4 * SECOND..8 * SECOND + 900 * MS, 34);
     let mut puts: Vec<(&str, Range<u64>, u64, u64)> = Vec::new();
     for n in 0..56 {
-        let from = S / 2 + n * 60 * MS;
+        let from = SECOND / 2 + n * 60 * MS;
         puts.push(("c1", from..from + 2 * MS + n % 7 * MS / 3, n, 33));
     }
     for n in 0..170 {
-        let from = 9 * S + n * 60 * MS;
+        let from = 9 * SECOND + n * 60 * MS;
         puts.push(("c2", from..from + 3 * MS + n % 5 * MS / 2, 100 + n, 34));
     }
-    let late = 11 * S + 515 * MS;
+    let late = 11 * SECOND + 515 * MS;
     puts.push(("c1", late..late + 6 * MS, 57, 33));
     puts.push(("c1", late + 85 * MS..late + 92 * MS, 58, 33));
     let is_refused = |time: &Range<u64>, token| fenced && token == 33 && time.start >= late;
@@ -182,7 +181,7 @@ fn lock_run(cell: &str, fenced: bool) -> (RunResult, History) {
         script.push_op(actor, time.clone(), kind, "put", "r", [io.clone(), io]);
     }
     let c1 = Process::Name("c1".to_owned());
-    script.push(Event::new(12 * S, c1, Kind::Info, "lost", Value::Null).with_key("L"));
+    script.push(Event::new(12 * SECOND, c1, Kind::Info, "lost", Value::Null).with_key("L"));
     for n in 0..30 {
         let time = n * 600 * MS..n * 600 * MS + 500 * MS;
         let accepted = puts
@@ -198,15 +197,15 @@ fn lock_run(cell: &str, fenced: bool) -> (RunResult, History) {
         json!({"id": 1, "phase": phase, "target": ["c1", "n1"], "majority": true,
             "verified": true, "programs": "frozen"})
     };
-    script.push_fault(4 * S, "freeze", event("begin"));
-    script.push_fault(11 * S + 300 * MS, "freeze", event("end"));
-    script.poll_leaders(20 * S, |node, at| {
-        let frozen = (4 * S..11 * S + 300 * MS).contains(&at);
+    script.push_fault(4 * SECOND, "freeze", event("begin"));
+    script.push_fault(11 * SECOND + 300 * MS, "freeze", event("end"));
+    script.poll_leaders(20 * SECOND, |node, at| {
+        let frozen = (4 * SECOND..11 * SECOND + 300 * MS).contains(&at);
         match node {
             "n1" if frozen => None,
-            "n1" if at < 12 * S => Some((Some("n1"), 4)),
-            _ if at < 4 * S + 900 * MS => Some((Some("n1"), 4)),
-            _ if at < 5 * S + 200 * MS => Some((None, 4)),
+            "n1" if at < 12 * SECOND => Some((Some("n1"), 4)),
+            _ if at < 4 * SECOND + 900 * MS => Some((Some("n1"), 4)),
+            _ if at < 5 * SECOND + 200 * MS => Some((None, 4)),
             _ => Some((Some("n2"), 5)),
         }
     });
@@ -251,9 +250,10 @@ fn register_run_asserting(cell: &str, asserted: &[&str]) -> (RunResult, History)
     let mut writes: Vec<(u64, u64)> = Vec::new();
     for n in 0..6000u64 {
         let from = n * 10 * MS;
-        let slow = u64::from((12 * S..20 * S).contains(&from)) * 30 + 1;
+        let slow = u64::from((12 * SECOND..20 * SECOND).contains(&from)) * 30 + 1;
         let to = from + (2 * MS + script.random_below(4 * MS)) * slow;
-        let no_leader = (27 * S..28 * S).contains(&from) || (44 * S..45 * S).contains(&from);
+        let no_leader = (27 * SECOND..28 * SECOND).contains(&from)
+            || (44 * SECOND..45 * SECOND).contains(&from);
         let kind = match (no_leader, n % 5) {
             (true, 0) => Kind::Info,
             (true, _) => Kind::Fail,
@@ -275,9 +275,9 @@ fn register_run_asserting(cell: &str, asserted: &[&str]) -> (RunResult, History)
         script.push_op(&n.to_string(), from..to, kind, f, "x", io);
     }
     let faults = [
-        (1, "slow", "n1-n2", 12 * S, 20 * S),
-        (2, "cut", "n2", 27 * S, 38 * S),
-        (3, "kill", "n3", 44 * S, 47 * S),
+        (1, "slow", "n1-n2", 12 * SECOND, 20 * SECOND),
+        (2, "cut", "n2", 27 * SECOND, 38 * SECOND),
+        (3, "kill", "n3", 44 * SECOND, 47 * SECOND),
     ];
     for (id, f, target, from, to) in faults {
         for (at, phase) in [(from, "begin"), (to, "end")] {
@@ -290,7 +290,7 @@ fn register_run_asserting(cell: &str, asserted: &[&str]) -> (RunResult, History)
             script.push_fault(at, f, value);
         }
     }
-    script.poll_leaders(60 * S, |node, at| match (node, at / MS) {
+    script.poll_leaders(60 * SECOND, |node, at| match (node, at / MS) {
         ("n3", 44_000..47_400) => None,
         ("n2", 27_000..30_000) => Some((Some("n2"), 7)),
         ("n2", 30_000..38_500) => Some((None, 7)),
@@ -335,19 +335,19 @@ pub fn lost_quorum_run(recovery_s: u64) -> (RunResult, History) {
                 .with_node("n1")
         };
         let mut completion = event(from + MS, Kind::Ok);
-        if (5 * S..recovery_s * S).contains(&from) {
+        if (5 * SECOND..recovery_s * SECOND).contains(&from) {
             completion = event(from + MS, Kind::Fail);
             completion.error = Some("unavailable".to_owned());
         }
         script.push(event(from, Kind::Invoke));
         script.push(completion);
     }
-    for (at, phase) in [(5 * S, "begin"), (12 * S, "end")] {
+    for (at, phase) in [(5 * SECOND, "begin"), (12 * SECOND, "end")] {
         let value = json!({"id": 1, "phase": phase, "target": ["n2", "n3"], "verified": true, "programs": "frozen"});
         script.push_fault(at, "freeze", value);
     }
-    script.poll_leaders(30 * S, |node, at| {
-        (node == "n1" || !(5 * S..12 * S).contains(&at)).then_some((Some("n1"), 1))
+    script.poll_leaders(30 * SECOND, |node, at| {
+        (node == "n1" || !(5 * SECOND..12 * SECOND).contains(&at)).then_some((Some("n1"), 1))
     });
     let history = script.finish();
     let mut run = base_run_result("register/lost-quorum", "register", &history);
@@ -367,8 +367,8 @@ pub fn transactions_run() -> (RunResult, History) {
     ];
     for ((kind, mops), n) in txns.into_iter().zip(1..) {
         let event = |at, kind| Event::new(at, Process::Number(n), kind, "txn", mops.clone());
-        script.push(event(n * S, Kind::Invoke).with_node("n2"));
-        let mut completion = event(n * S + MS, kind);
+        script.push(event(n * SECOND, Kind::Invoke).with_node("n2"));
+        let mut completion = event(n * SECOND + MS, kind);
         completion.error = (kind == Kind::Fail).then(|| "conflict".to_owned());
         script.push(completion);
     }
@@ -438,10 +438,10 @@ fn set_outcome(run: &mut RunResult) {
 /// 400 faults.
 pub fn huge_run(ops: u64) -> (RunResult, History) {
     let mut script = HistoryScript::new("register", 25);
-    let end = 600 * S;
+    let end = 600 * SECOND;
     let mut faults = Vec::new();
     script.poll_leaders(end, |node, at| {
-        let term = at / S;
+        let term = at / SECOND;
         let leader = ["n1", "n2", "n3", "n4"][(term % 4) as usize];
         (!(node.len() as u64 + at / MS).is_multiple_of(13)).then_some((Some(leader), term))
     });
@@ -449,7 +449,7 @@ pub fn huge_run(ops: u64) -> (RunResult, History) {
         let begin = id * 1500 * MS;
         let value = |phase| json!({"id": id, "phase": phase, "target": "n1", "verified": true});
         script.push_fault(begin, "cut", value("begin"));
-        script.push_fault(begin + S, "cut", value("end"));
+        script.push_fault(begin + SECOND, "cut", value("end"));
         faults.push(FaultOutcome {
             id,
             fault: ["cut", "slow", "freeze"][(id % 3) as usize].to_owned(),

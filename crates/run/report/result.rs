@@ -41,6 +41,10 @@ pub const BASELINE: &str = "baseline";
 /// The directory of a run with the output and the files of its command.
 pub const ARTIFACTS: &str = "artifacts";
 
+/// The file with the plan of a run.
+#[doc(hidden)]
+pub const PLAN: &str = "plan.toml";
+
 /// The file with every event of a run whose `history.jsonl` is condensed.
 pub const FULL_HISTORY: &str = "full-history.jsonl";
 

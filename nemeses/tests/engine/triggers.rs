@@ -6,13 +6,12 @@ use std::time::Duration;
 use nemeses::{
     Every, Occurrences, OpTrigger, OpType, PlannedFault, Step, Timing, Trigger, TriggerEvent, Until,
 };
+use params::SECOND;
 use tokio::time::sleep;
 
 use crate::fake::FakeCluster;
 use crate::fixture::{Fixture, assert_unverified, assert_verified_and_healed, outcome, roster};
 use crate::support::simple_fault;
-
-const SECOND: u64 = 1_000_000_000;
 
 fn planned(at: &str, fault: &str, target: &str, lasts: &str) -> PlannedFault {
     let roster = roster(&FakeCluster::new(3, 0));

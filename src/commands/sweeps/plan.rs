@@ -6,14 +6,13 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, anyhow, bail};
 use cluster::actions::step::{Direction, StepTrigger};
 use params::Params;
+pub(super) use report::result::PLAN;
 use report::result::RunResult;
 use report::results::digest_of;
 use serde::Deserialize;
 
 use crate::sweep::columns::COLUMNS;
 use crate::sweep::record::{Aim, Case, Step, Sweep};
-
-pub(super) const PLAN: &str = "plan.toml";
 
 #[derive(Deserialize)]
 #[serde(rename_all = "kebab-case")]

@@ -5,6 +5,7 @@
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
+use report::night::RESULT;
 use report::published::{self, HISTORY};
 use report::{conversation, inventory, results};
 use tempfile::TempDir;
@@ -19,7 +20,6 @@ use crate::sharing::runs::{Changes, copy_files};
 use crate::sweep::record::{CaseRun, Status, Sweep};
 use crate::sweep::store::{self, SWEEP};
 
-const RESULT: &str = "result.json";
 /// The directories with the user's system, for ordinary runs and for controls.
 const SHARED: [&str; 2] = ["cluster", "control"];
 

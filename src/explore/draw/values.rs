@@ -1,12 +1,12 @@
 //! Draws parameter values from their declarations alone, so that a new parameter is searched
 //! without a rule of its own.
 
+use params::MS;
 use params::{Param, ParamKind, exact_ns, parse_duration};
 use random::Dice;
 use serde_json::Value;
 use systems::ValueRange;
 
-const MS: u64 = 1_000_000;
 /// The range of a count that is off by default.
 const COUNTS: (u64, u64) = (1, 1000);
 /// The range of an interval that is off by default, in milliseconds: a trial sees it several times.

@@ -1,13 +1,13 @@
 //! The cell of a run before the trials, which lasts until a few operations have succeeded.
 
 use nemeses::Requirement;
+pub(super) use params::SECOND;
 use toml::Table;
 
 use crate::explore::space::{Space, WorkloadChoice, set_param};
 use crate::shrink::settings::WORKLOAD_PARAMS;
 use crate::suite::{Cell, Profiling};
 
-pub(super) const SECOND: u64 = 1_000_000_000;
 /// The run goes on until this many operations have succeeded.
 const MIN_OK: u64 = 10;
 

@@ -18,13 +18,12 @@ use workloads::{Driver, Step};
 use super::{LiveSystem, SharedObserver};
 use crate::run::client_session::{Request, Response};
 use crate::run::exits::observer_event;
+use crate::run::replicas::RESPONSE_SLACK;
 use dispatcher::drive::FunctionNames;
 use dispatcher::state::RunState;
 
 /// How long to wait for the recorder to write the history.
 const FLUSH_POLL: Duration = Duration::from_millis(25);
-/// How long to wait for a reply beyond an operation's own time limit.
-const RESPONSE_SLACK: Duration = Duration::from_millis(500);
 
 /// Access to the history that is being recorded.
 pub struct LiveHistory {

@@ -148,18 +148,18 @@ mod tests {
     use super::*;
     use crate::run::exits::observer_event;
 
-    const S: u64 = 1_000_000_000;
+    use params::SECOND;
 
     fn exit_event(second: u64, service: &str) -> Event {
         let mut event = observer_event(EXPECTED_EXIT, "n1", json!({ "service": service }));
-        event.time = second * S;
+        event.time = second * SECOND;
         event
     }
 
     /// The values of the `lost` events of a node that acquires the lock at 0 s, and performs
     /// `later` at 5 s.
     fn lost_event_values(services: &[&str], recorded: &mut [Event], later: &str) -> Vec<Value> {
-        let observed = [(0, "acquire"), (5 * S, later)].map(|(time, f)| {
+        let observed = [(0, "acquire"), (5 * SECOND, later)].map(|(time, f)| {
             [Kind::Invoke, Kind::Ok]
                 .map(|kind| Event::new(time, Process::Number(0), kind, f, Value::Null))
         });
@@ -184,7 +184,7 @@ mod tests {
         let both = ["app", "sidecar"];
         let doubt = |until_ns: u64| json!({ "until_ns": until_ns, "service": "sidecar" });
         let after_sidecar_exit = |f| lost_event_values(&both, &mut [exit_event(1, "sidecar")], f);
-        assert_eq!(after_sidecar_exit("release"), [doubt(5 * S)]);
+        assert_eq!(after_sidecar_exit("release"), [doubt(5 * SECOND)]);
         assert_eq!(after_sidecar_exit("put"), [doubt(u64::MAX)]);
         assert!(after_sidecar_exit("renew").is_empty());
         assert_eq!(
@@ -193,7 +193,7 @@ mod tests {
                 &mut [exit_event(1, "sidecar"), exit_event(2, "app")],
                 "put"
             ),
-            [doubt(2 * S - EXIT_DELAY_NS), Value::Null]
+            [doubt(2 * SECOND - EXIT_DELAY_NS), Value::Null]
         );
     }
 
@@ -201,7 +201,13 @@ mod tests {
     fn killing_another_service_does_not_lose_the_lock() {
         for (service, ends) in [("sidecar", false), ("app/worker", true)] {
             let value = json!({"phase": "begin", "target": "n1", "programs": "ended", "services": [service]});
-            let mut kill = [Event::new(S, Process::nemesis(), Kind::Info, "kill", value)];
+            let mut kill = [Event::new(
+                SECOND,
+                Process::nemesis(),
+                Kind::Info,
+                "kill",
+                value,
+            )];
             assert_eq!(
                 lost_event_values(&["app"], &mut kill, "put").len(),
                 usize::from(ends)

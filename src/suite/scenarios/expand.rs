@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use anyhow::{Context as _, anyhow, bail};
 use dispatcher::state::{ANY_MILESTONE_PATTERN, milestone_pattern};
 use nemeses::Fault;
+use params::SECOND;
 use params::exact_ns;
 use random::Dice;
 use toml::{Table, Value};
@@ -16,7 +17,6 @@ use crate::suite::fault_catalog::unmet_requirement;
 use crate::suite::scaled::ScaledDuration;
 use crate::suite::triggers::MILESTONE;
 
-const SECOND: u64 = 1_000_000_000;
 /// The time before the first scenario, in which locks change hands, and the time between two.
 const WARM_UP_NS: u64 = 1_500_000_000;
 const PAUSE: &str = "1 election";

@@ -6,6 +6,7 @@ use crate::simulate::Completion;
 use crate::simulate::tests::{
     invocation_times, invocation_times_with_model, trace, trace_with_model,
 };
+use params::MS;
 
 #[test]
 fn a_limit_counts_operations() {
@@ -29,8 +30,6 @@ fn a_time_limit_starts_at_the_first_poll() {
         ["0 0 a", "5 0 a", "10 0 a", "15 0 b", "21 0 b", "27 0 c"]
     );
 }
-
-const MS: u64 = 1_000_000;
 
 #[test]
 fn delay_spaces_operations_exactly_across_threads() {

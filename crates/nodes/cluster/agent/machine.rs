@@ -365,7 +365,7 @@ mod tests {
 
     #[test]
     fn true_time_includes_the_kernels_rate_correction() {
-        const SECOND_NS: i64 = 1_000_000_000;
+        use crate::clock::SECOND_NS;
         let baseline = |tick_us, frequency| ClockBaseline {
             seen: ClockSample {
                 raw_ns: 5 * SECOND_NS,

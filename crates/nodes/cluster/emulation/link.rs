@@ -279,7 +279,7 @@ mod tests {
 
     use super::*;
 
-    const MS: u64 = 1_000_000;
+    use params::MS;
 
     /// A TCP frame of 1000 bits.
     fn tcp_frame(port: u16) -> [u8; 125] {

@@ -1,13 +1,12 @@
 //! Tests the obligations of optional and periodic faults, and of those that an event ends.
 
 use history::{Header, HistoryBuilder};
+use params::SECOND;
 use serde_json::{Value, json};
 
 use super::*;
 use crate::tests::{fault_event, workload_stop_event};
 use crate::{MissedFault, Obligations, Observation, OptionalFaults};
-
-const SECOND: u64 = 1_000_000_000;
 
 /// A run of 10 s whose faults are planned to last 4 s, and are all healed after `lasted_ms`.
 #[derive(Default)]

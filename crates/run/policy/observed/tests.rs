@@ -1,13 +1,12 @@
 //! Tests the obligations of runs that observe an application, on small histories.
 
 use history::{Event, Header, HistoryWriter, Process};
+use params::MS;
 use serde_json::{Value, json};
 
 use super::*;
 use crate::tests::fault_event;
 use crate::{Obligations, Observation};
-
-const MS: u64 = 1_000_000;
 
 /// The unmet obligations if n1 performs `ops`, is paused from 2 s to 6 s, and n2 takes over.
 fn unmet_obligations_for(source: &str, ops: &[(u64, &str, Kind)]) -> String {

@@ -7,12 +7,10 @@ use checkers::leaders::views;
 use history::{Kind, Meaning, Rule};
 use quorum::{Conditions, Effect, Group};
 
+use crate::ASSUMED_ELECTION_NS;
 use crate::evidence::{Evidence, Injection, is_grant};
 use crate::obligations::Exposure;
 use crate::{FaultObligation, Scenario};
-
-/// The election timeout assumed for a system that declares none.
-const ELECTION_NS: u64 = 1_000_000_000;
 
 /// The verified injections that owe a scenario.
 pub(crate) fn owing<'h>(evidence: &Evidence<'h>, scenario: Scenario) -> Vec<Injection<'h>> {
@@ -40,7 +38,12 @@ pub(crate) fn owing<'h>(evidence: &Evidence<'h>, scenario: Scenario) -> Vec<Inje
                     }
                     Scenario::IsolatedRead => {
                         checks_reads(evidence, exposure)
-                            && outlasts(evidence.obligations.election_ns.unwrap_or(ELECTION_NS))
+                            && outlasts(
+                                evidence
+                                    .obligations
+                                    .election_ns
+                                    .unwrap_or(ASSUMED_ELECTION_NS),
+                            )
                             && (is_planned || may_owe && isolated_leader(evidence, it))
                     }
                 }

@@ -1,10 +1,9 @@
 use history::{Event, Header, HistoryBuilder, Kind, Process};
+use params::MS;
 use serde_json::{Value, json};
 
 use super::*;
 use crate::{diagnostics, fixtures};
-
-const MS: u64 = 1_000_000;
 
 /// A history of successful calls, each as time, function and key, and of messages, each as the
 /// time and the fields that differ from a delivered request.

@@ -107,7 +107,7 @@ fn keep_first(
 mod tests {
     use super::*;
 
-    const MS: u64 = 1_000_000;
+    use params::MS;
 
     /// The times of the lines that are kept of a 100 s run, in ms.
     fn kept(times_ms: impl Iterator<Item = u64>) -> Vec<u64> {

@@ -181,7 +181,7 @@ fn labels_that_fit(positions: impl Iterator<Item = f64>, width: f64) -> Vec<bool
 
 /// A round distance between ticks, in ns, that gives at most twelve ticks.
 fn tick_step(end: u64) -> u64 {
-    const MS: u64 = 1_000_000;
+    use params::MS;
     const STEPS_MS: &[u64] = &[
         1, 2, 5, 10, 20, 50, 100, 200, 500, 1_000, 2_000, 5_000, 10_000, 20_000, 30_000, 60_000,
         120_000, 300_000, 600_000, 1_200_000, 1_800_000, 3_600_000,

@@ -9,10 +9,9 @@ use super::manifest::{MANIFEST, Manifest};
 use super::replay;
 use super::report::{PublishedRun, Report};
 use crate::night::RESULT;
+use crate::result::PLAN;
 use crate::result::RunResult;
 use crate::results::{Error, digest, read_result, write_whole};
-
-const PLAN: &str = "plan.toml";
 
 /// The files that an earlier `publish` wrote and that are unchanged.
 fn unmodified_generated_files(report: &Path) -> BTreeSet<String> {

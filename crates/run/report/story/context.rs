@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 
 use checkers::leaders;
-use history::{EventRef, FaultEvent, FaultPhase, History, ValueRef};
+use history::{EventRef, FaultEvent, FaultPhase, History};
 
 use super::{CounterexampleRow, ROWS_MAX};
 use crate::text;
@@ -103,14 +103,6 @@ fn covers_exit(band: &FaultBand, exit: EventRef<'_>) -> bool {
             .any(|it| Some(it) == exit.node())
 }
 
-fn field<'h>(event: EventRef<'h>, name: &str) -> &'h str {
-    event
-        .value()
-        .get(name)
-        .and_then(ValueRef::as_str)
-        .unwrap_or_default()
-}
-
 fn fault_row(band: &FaultBand, at: u64, word: &str) -> CounterexampleRow {
     CounterexampleRow {
         at,
@@ -147,7 +139,7 @@ mod tests {
 
     use super::*;
 
-    const SECOND: u64 = 1_000_000_000;
+    use params::SECOND;
 
     /// The seconds of the rows between events at 5 s and 60 s, and the number of omitted faults.
     /// A fault from 50 s on is a power loss.

@@ -101,7 +101,7 @@ fn segment_of(part: &Part, counted: State) -> Segment {
 mod tests {
     use super::*;
 
-    const SECOND: u64 = 1_000_000_000;
+    use params::SECOND;
 
     #[test]
     fn a_gap_over_its_bound_has_the_first_of_a_limited_number_of_lanes() {

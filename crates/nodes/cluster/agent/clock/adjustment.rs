@@ -2,9 +2,9 @@
 
 use nix::time::ClockId;
 
+use crate::clock::SECOND_NS;
 use crate::clock::read_ns;
 
-const SECOND_NS: i64 = 1_000_000_000;
 /// The byte offset of the rate field in a parameter slot.
 pub(super) const RATE: u64 = 16;
 

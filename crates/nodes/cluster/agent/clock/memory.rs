@@ -16,9 +16,9 @@ use super::stub::{self, JUMP, PAGE, Prologue, READS, RESULT, SEQUENCE, SLOT, SLO
 use super::tracee::{PatchSite, RemoteThread};
 use super::usage::Reads;
 use super::vdso::{self, Vdso};
+use crate::clock::SECOND_NS;
 use crate::clock::read_ns;
 
-const SECOND_NS: i64 = 1_000_000_000;
 /// The resolution of the coarse clock that `time` reads: one tick at the lowest `CONFIG_HZ`.
 const TICK_NS: i64 = 10_000_000;
 

@@ -296,7 +296,7 @@ mod tests {
 
     /// The environment variable that selects the role of a re-executed test process.
     const ROLE: &str = "SCHISM_CLOCK_ROLE";
-    const SECOND_NS: i64 = 1_000_000_000;
+    use crate::clock::SECOND_NS;
     const AHEAD_NS: i64 = 1000 * SECOND_NS;
     const KILLS: u64 = 100;
 

@@ -21,7 +21,6 @@ use std::net::{IpAddr, Shutdown};
 use std::os::unix::net::UnixStream as StdUnixStream;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -38,6 +37,7 @@ pub use self::privileges::Privileges;
 use super::files::log_tail;
 use super::local::into_async_socket;
 use crate::agent::{self, Machine};
+use crate::backend::DESTROY_LIMIT;
 use crate::backend::{Fabric, Nodes};
 use crate::channel::{Peer, PeerEvent};
 use crate::cluster::Cluster;
@@ -48,8 +48,6 @@ use crate::error::Error;
 use crate::node::{CreatedNode, Node};
 use crate::spec::{ClusterSpec, Engine, NodeNeeds};
 use crate::stderr;
-
-const DESTROY_LIMIT: Duration = Duration::from_secs(30);
 
 pub(crate) async fn create(
     spec: &ClusterSpec,

@@ -31,7 +31,6 @@ use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{ExitStatus, Stdio};
 use std::sync::Arc;
-use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -42,6 +41,7 @@ use tokio::sync::oneshot;
 
 use self::protocol::{NodeKind, SandboxSetup, SetupNode};
 use super::files::log_tail;
+use crate::backend::DESTROY_LIMIT;
 use crate::backend::{Fabric, Nodes};
 use crate::channel::{Peer, PeerEvent};
 use crate::cluster::Cluster;
@@ -50,10 +50,6 @@ use crate::emulation::addresses::node_addr;
 use crate::error::Error;
 use crate::node::{CreatedNode, Node};
 use crate::spec::ClusterSpec;
-
-/// The time limit for the sandbox to exit. The kernel must kill every process in it, and waits for
-/// those in uninterruptible sleep.
-const DESTROY_LIMIT: Duration = Duration::from_secs(30);
 
 /// The given executable, or else `/proc/self/exe`, which works even if the file was replaced.
 fn executable_or_self(exe: Option<&Path>) -> PathBuf {

@@ -35,7 +35,6 @@ use std::os::unix::net::UnixStream as StdUnixStream;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
-use std::time::Duration;
 
 use async_trait::async_trait;
 use futures_util::future::join_all;
@@ -54,14 +53,13 @@ use super::local::probes::{Capability, PROBE};
 use crate::Interruptions;
 use crate::agent::boot_id;
 use crate::agent::tree::start_time;
+use crate::backend::DESTROY_LIMIT;
 use crate::backend::{Fabric, Nodes};
 use crate::cluster::Cluster;
 use crate::error::Error;
 use crate::lock::lock;
 use crate::node::{CreatedNode, Node};
 use crate::spec::{ClusterSpec, Machine};
-
-const DESTROY_LIMIT: Duration = Duration::from_secs(30);
 
 /// By default, sshd starts dropping connections when ten are unauthenticated.
 const CONCURRENT_LOGINS: usize = 8;

@@ -9,6 +9,7 @@
 //! /.schism/entry/         `entrypoint`; first in PATH
 //! ```
 
+use params::shell;
 use std::fs::{self, Permissions};
 use std::io;
 use std::os::unix::fs::{PermissionsExt, symlink};
@@ -104,7 +105,7 @@ fn install_program(host: &HostFiles, name: &str, program: &Path) -> io::Result<(
         format!("{LOADER}/{name}"),
     )?;
     symlink(program, format!("{PROGRAMS}/{name}"))?;
-    let libraries = shell_quote(&library_path(host));
+    let libraries = shell::quote(&library_path(host));
     let script = format!(
         "#!{INTERPRETER} {PROGRAMS}/sh\n\
          exec {LOADER}/{name} --library-path {libraries} {PROGRAMS}/{name} \"$@\"\n"
@@ -114,10 +115,6 @@ fn install_program(host: &HostFiles, name: &str, program: &Path) -> io::Result<(
 
 /// A script that combines `ENTRYPOINT`, `CMD` and its arguments as the engine's `run` does.
 fn entrypoint_script(image: &Image) -> String {
-    let words = |words: &[String]| {
-        let quoted: Vec<_> = words.iter().map(|word| shell_quote(word)).collect();
-        quoted.join(" ")
-    };
     let mut env: Vec<String> = image
         .non_shell_env()
         .map(|(name, value)| format!("{name}={value}"))
@@ -133,10 +130,10 @@ set -- {entrypoint} "$@"
 case $PATH in *{ENTRY}:*) PATH=${{PATH%%{ENTRY}:*}}${{PATH#*{ENTRY}:}} ;; esac
 cd {workdir} && exec {env} "$@"
 "#,
-        cmd = words(&image.cmd),
-        entrypoint = words(&image.entrypoint),
-        workdir = shell_quote(&image.workdir),
-        env = words(&env),
+        cmd = shell::join(&image.cmd),
+        entrypoint = shell::join(&image.entrypoint),
+        workdir = shell::quote(&image.workdir),
+        env = shell::join(&env),
     )
 }
 
@@ -161,8 +158,4 @@ fn write_executable(path: &str, content: &str) -> io::Result<()> {
 
 pub(super) fn create_parent(path: &Path) -> io::Result<()> {
     path.parent().map_or(Ok(()), fs::create_dir_all)
-}
-
-fn shell_quote(word: &str) -> String {
-    format!("'{}'", word.replace('\'', r"'\''"))
 }
