@@ -25,12 +25,11 @@ use tokio::time::{Instant, sleep};
 pub(crate) use self::bursts::Symptom;
 use crate::evidence::{Evidence, Proof};
 use crate::installed::{ClusterChanges, LinkSnapshot};
+pub(crate) use crate::routes::PROBES;
 use crate::routes::Routes;
 
 type Link = (String, String);
 
-/// The number of datagrams sent on each link.
-pub(crate) const PROBES: u32 = 3;
 /// The maximum number of probing rounds if the link matrix keeps changing.
 const ROUNDS_MAX: usize = 5;
 /// How long to wait for datagrams.

@@ -1,7 +1,6 @@
 //! What a network lets through before any fault. A Kubernetes network policy often admits only the
 //! system's TCP ports, and only from some pods.
 
-use crate::probe::PROBES;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -9,6 +8,9 @@ use std::time::Duration;
 use cluster::{Error, Node};
 use futures_util::future::{join, join_all, try_join_all};
 use tokio::time::{Instant, sleep};
+
+/// The number of datagrams that a probe sends on each link.
+pub(crate) const PROBES: u32 = 3;
 
 /// Long enough for a connection's first packet to be sent again.
 const ANSWER_WITHIN: Duration = Duration::from_millis(1500);

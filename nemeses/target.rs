@@ -269,7 +269,9 @@ const FLAPPING: &str = "flapping";
 /// Why a target can never match in a cluster.
 #[derive(Debug, thiserror::Error)]
 enum NoMatchError {
-    #[error("expected at least {least} servers, found {found}")]
+    #[error(
+        "expected at least {least} servers, found {found}; raise `nodes`, or partition a server from its clients with `clients-n1`"
+    )]
     TooFewServers { least: usize, found: usize },
     #[error("there are no client nodes")]
     NoClients,

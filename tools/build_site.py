@@ -7,6 +7,7 @@ The site has the manual and every file of the repository that the manual links t
 """
 
 import argparse
+import os
 import re
 import shutil
 import subprocess
@@ -65,7 +66,7 @@ class Sources:
 
     def add_target(self, page: Path, link: str) -> str:
         """Adds what a link leads to, and returns the link as the site needs it."""
-        target = (ROOT / page.parent / link).resolve().relative_to(ROOT)
+        target = Path(os.path.normpath(page.parent / link))
         if target.is_relative_to(PUBLISHED):
             for file in tracked(Path(*target.parts[:3])):
                 self.write(file, (ROOT / file).read_bytes())

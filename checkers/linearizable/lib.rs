@@ -28,11 +28,11 @@
 //! # Ok::<(), history::Error>(())
 //! ```
 //!
-//! Internally, [`parts`] parses a history with its model and splits it into independent parts.
-//! [`decide`] decides each by the model's fast path ([`zones`], [`permits`], [`cores`], [`queues`],
-//! [`order`], [`revisions`], [`strings`]) or by search: [`search`] interns states and operations,
-//! and [`frontier`] advances the possible configurations at each completion. [`forget`] minimizes a
-//! counterexample, and [`explain`] renders it.
+//! Internally, `parts` parses a history with its model and splits it into independent parts.
+//! `decide` decides each by the model's fast path (`zones`, `permits`, `cores`, `queues`,
+//! `order`, `revisions`, `strings`) or by search: `search` interns states and operations,
+//! and `frontier` advances the possible configurations at each completion. `forget` minimizes a
+//! counterexample, and `explain` renders it.
 
 mod check;
 mod configs;

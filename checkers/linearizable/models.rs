@@ -1,7 +1,7 @@
 //! The built-in models, one file each, and their registry.
 //!
 //! To add a model, add its file here and an entry in [`MODELS`]; unregistered models can be used
-//! with [`check()`]. Search can decide any model; [`Model::shortcut`] provides an optional fast
+//! with `check`. Search can decide any model; [`Model::shortcut`] provides an optional fast
 //! path.
 
 mod append_log;

@@ -31,9 +31,9 @@
 //! # Ok::<(), history::Error>(())
 //! ```
 //!
-//! Internally, [`input`] indexes the transactions, [`registers`] matches reads to writes, [`graph`]
-//! stores dependencies, [`cycles`] and [`walk`] find cycles, [`anomalies`] defines the anomalies,
-//! and [`levels`] lists those that each level forbids. [`weak`] decides weak levels by their
+//! Internally, `input` indexes the transactions, `registers` matches reads to writes, `graph`
+//! stores dependencies, `cycles` and `walk` find cycles, `anomalies` defines the anomalies,
+//! and `levels` lists those that each level forbids. `weak` decides weak levels by their
 //! axioms.
 
 mod anomalies;

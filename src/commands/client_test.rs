@@ -323,7 +323,7 @@ impl TestCluster<'_> {
             {
                 let (name, other) = (workload.name(), other.name());
                 output::eprintln(format_args!(
-                    "{name} is left out: the client has its function names, but for {other}; `--workload {name}` tests it anyway"
+                    "{name} is left out: its functions have the same names as those of {other}, and the client implements them for {other}; `--workload {name}` tests it anyway"
                 ));
                 checks.retain(|check| check.workload != name);
                 continue;

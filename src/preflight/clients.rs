@@ -146,7 +146,7 @@ pub(super) fn check_system_functions(
             cell.system.name()
         );
         let error = suite.error_at(cell, Setting::System, &message);
-        errors.push(error.help("give each fault a `target` such as `one` or `n1`"));
+        errors.push(error.help("give each fault a `target` such as `one` or `n1`, or `clients-n1` for the network of a single server"));
     }
     errors
 }

@@ -10,6 +10,9 @@ use systems::transport::{Message, TransportError};
 
 use super::clients::ClientConnection;
 
+/// How long to wait for a reply beyond the request's own time limit.
+pub const RESPONSE_SLACK: Duration = Duration::from_millis(500);
+
 /// The outcome of an operation, as the client reports it.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Response {

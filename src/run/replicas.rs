@@ -23,11 +23,10 @@ use super::context::RunContext;
 use super::experiment::Experiment;
 use super::live_system::LiveSystem;
 use super::observe::Observer;
+use crate::run::client_session::RESPONSE_SLACK;
 use dispatcher::drive::{Driver, FunctionNames};
 
 const TIMEOUT: Duration = Duration::from_secs(5);
-/// How long to wait for a reply beyond the request's own time limit.
-pub(super) const RESPONSE_SLACK: Duration = Duration::from_millis(500);
 /// How many differing entries are recorded for each pair of servers.
 const DIFFERENCES_MAX: usize = 20;
 /// Most replicas catch up within this time, so the logs are followed only afterwards.

@@ -98,7 +98,7 @@ const CELL: &[DocumentedKey] = &[
         "workload",
         "\"lock\"",
         "`status`; `observed` if the system has `[events]`",
-        "what clients do: one of `schism list workloads` or of [the system's own](own-workloads.md), or a list of them. `status` sends no operations",
+        "what clients do: one of `schism list workloads` or of [the system's own](own-workloads.md), or a list of them, such as `[\"register\", \"set\"]`. `status` sends no operations",
     ),
     Plain(
         "command",

@@ -226,7 +226,7 @@ fn the_first_runs_tell_a_set_from_a_counter_and_notice_that_nothing_is_synced() 
     );
     assert_contains(
         &String::from_utf8_lossy(&out.stdout),
-        &["function names, but for set", "no server synced"],
+        &["implements them for set", "no server synced"],
     );
 }
 

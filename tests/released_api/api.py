@@ -53,31 +53,43 @@ class Crate:
         self.doc = json.loads(file.read_text())
         self.name, self.public, self.workspace = file.stem, public, workspace
         self.self_type = ""
-        self.exports = list(self.walk())
-        for path, item in self.exports:
-            if item and str(item["id"]) in self.doc["paths"]:
-                public.setdefault(tuple(self.doc["paths"][str(item["id"])]["path"]), path)
+        self.exports: list[tuple[str, Crate, Json]] = []
+        self.defined = {(*entry["path"], entry["kind"]): number for number, entry in self.doc["paths"].items()}
 
-    def item(self, number: int | None) -> Json:
+    def export(self, internal: dict[str, "Crate"]) -> None:
+        """Records the public paths of a released crate."""
+        self.exports = list(self.walk(internal))
+        for path, owner, item in self.exports:
+            if item and str(item["id"]) in owner.doc["paths"]:
+                self.public.setdefault(tuple(owner.doc["paths"][str(item["id"])]["path"]), path)
+
+    def item(self, number: int | str | None) -> Json:
         return self.doc["index"].get(str(number))
 
-    def walk(self) -> Iterator[tuple[str, Json]]:
-        """Every public path, shortest first, with its item unless another crate defines that."""
-        modules = deque([(f"::{self.name}", self.item(self.doc["root"]))])
+    def resolve(self, number: int | None, internal: dict[str, "Crate"]) -> tuple["Crate", Json]:
+        """A re-exported item with its crate. No other module guards the items of an internal crate."""
+        entry = self.doc["paths"].get(str(number))
+        if self.item(number) is None and entry and (owner := internal.get(entry["path"][0])):
+            return owner, owner.item(owner.defined[*entry["path"], entry["kind"]])
+        return self, self.item(number)
+
+    def walk(self, internal: dict[str, "Crate"]) -> Iterator[tuple[str, "Crate", Json]]:
+        """Every public path, shortest first, with its item unless another released crate defines that."""
+        modules = deque([(f"::{self.name}", self, self.item(self.doc["root"]))])
         while modules:
-            prefix, module = modules.popleft()
-            for item in map(self.item, module["inner"]["module"]["items"]):
+            prefix, crate, module = modules.popleft()
+            for item in map(crate.item, module["inner"]["module"]["items"]):
                 kind, inner = parts(item["inner"])
-                name = item["name"]
+                name, owner = item["name"], crate
                 if kind == "use":
-                    name, item = inner["name"], self.item(inner["id"])
+                    name, (owner, item) = inner["name"], crate.resolve(inner["id"], internal)
                     if inner["is_glob"]:
                         if item and "module" in item["inner"]:
-                            modules.appendleft((prefix, item))
+                            modules.appendleft((prefix, owner, item))
                         continue
                 if item and "module" in item["inner"]:
-                    modules.append((f"{prefix}::{name}", item))
-                yield f"{prefix}::{identifier(name)}", item
+                    modules.append((f"{prefix}::{name}", owner, item))
+                yield f"{prefix}::{identifier(name)}", owner, item
 
     def path(self, reference: Json) -> str:
         defined = self.doc["paths"].get(str(reference["id"]), {}).get("path")
@@ -273,12 +285,12 @@ class Crate:
 
     def lines(self) -> Iterator[str]:
         seen = set()
-        for path, item in self.exports:
+        for path, owner, item in self.exports:
             yield f"use {path} as _;"
-            if item is None or item["id"] in seen:
+            if item is None or (owner.name, item["id"]) in seen:
                 continue
-            seen.add(item["id"])
-            for render in self.uses(path, item):
+            seen.add((owner.name, item["id"]))
+            for render in owner.uses(path, item):
                 try:
                     yield f"const _: () = {{ {render()} }};"
                 except Unnameable as error:
@@ -290,7 +302,12 @@ def main() -> None:
     if not files:
         sys.exit(f"{sys.argv[2]} has no JSON files of rustdoc; see CONTRIBUTING.md")
     public: dict[tuple[str, ...], str] = {}
-    crates = [Crate(file, public, {file.stem for file in files}) for file in files]
+    listed = Path(__file__).with_name("main.rs").read_text().partition("const UNRELEASED")[2].partition("];")[0]
+    everything = [Crate(file, public, {file.stem for file in files}) for file in files]
+    internal = {crate.name: crate for crate in everything if f'"{crate.name}"' in listed}
+    crates = [crate for crate in everything if crate.name not in internal]
+    for crate in crates:
+        crate.export(internal)
     lines = [f"//! Uses the Rust API of release {release}. `api.py` wrote it. Never edit it to follow a change:",
              "//! if it no longer compiles, the change breaks users.",
              '#![allow(warnings, clippy::all, clippy::undocumented_unsafe_blocks, reason = "generated")]',

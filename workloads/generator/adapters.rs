@@ -90,7 +90,7 @@ impl<G: Generator + Clone + 'static> Generator for TimeLimit<G> {
 /// [`Generator::rate`].
 ///
 /// The schedule is fixed: a slow operation does not shift later ones. Operations missed within the
-/// last [`CATCH_UP_NS`] are invoked late, so that a caller with a coarse timer keeps the rate.
+/// last `CATCH_UP_NS` are invoked late, so that a caller with a coarse timer keeps the rate.
 /// Older ones are skipped, so an outage is not followed by a burst.
 #[derive(Debug, Clone)]
 pub struct Paced<G> {

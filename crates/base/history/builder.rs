@@ -1,6 +1,6 @@
 //! Builds a [`History`] event by event, pairing every completion with its invocation.
 //!
-//! All readers write through [`HistoryBuilder::append_row`], with names already interned. An
+//! All readers write through `HistoryBuilder::append_row`, with names already interned. An
 //! invoked transaction's micro-operations are buffered until it completes: if the completion is the
 //! same transaction with its reads filled in, only that copy is stored.
 

@@ -79,7 +79,11 @@ mod tests {
         for at in (8..packed.len()).step_by(97) {
             let mut flipped = packed.clone();
             flipped[at] ^= 0x10;
-            assert!(unpack(&flipped).is_err(), "byte {at}");
+            // Some bits of a frame are unused.
+            assert!(
+                unpack(&flipped).ok().is_none_or(|it| it == text),
+                "byte {at}"
+            );
         }
     }
 }

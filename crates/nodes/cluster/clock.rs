@@ -2,7 +2,7 @@
 //! time nor relative to a run; the history recorder subtracts the run's start time.
 //!
 //! Nodes on this host share that clock. Every other host has its own, which starts at boot.
-//! [`RemoteClock`] estimates its offset, and [`Timed`] responses are converted on arrival (see
+//! `RemoteClock` estimates its offset, and `Timed` responses are converted on arrival (see
 //! `node.rs`), so callers only see controller time.
 
 use std::sync::Mutex;

@@ -177,7 +177,7 @@ impl Driver {
         }
     }
 
-    /// Sets [`Driver::names`], [`Driver::wake`] and [`Driver::fault_events`].
+    /// Sets `Driver::names`, `Driver::wake` and `Driver::fault_events`.
     pub fn connect_workloads(
         &mut self,
         names: Vec<FunctionNames>,

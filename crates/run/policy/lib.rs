@@ -33,6 +33,8 @@ pub use faults::optional::OptionalFaults;
 pub use fingerprint::covers;
 pub use healing::RefusedHeal;
 pub use judge::{ASSERTS_ALL, Judgement, RunStatus, judge};
+#[doc(hidden)]
+pub use obligations::ASSUMED_ELECTION_NS;
 pub use obligations::{
     Exposure, FaultObligation, MissedFault, Obligations, Observation, Recovery, Scenario,
 };
@@ -41,7 +43,3 @@ pub use outcome::{Exit, Outcome};
 pub use phases::PhaseProgress;
 pub use property::{Known, Property, Stage};
 pub use recovery::{has_failed_recovery, is_serving};
-
-/// The election timeout assumed for a system that declares none.
-#[doc(hidden)]
-pub const ASSUMED_ELECTION_NS: u64 = params::SECOND;

@@ -5,6 +5,9 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
+/// The election timeout assumed for a system that declares none.
+pub const ASSUMED_ELECTION_NS: u64 = params::SECOND;
+
 /// A value that is stored as an observer event.
 pub trait Observation: Serialize + DeserializeOwned {
     /// The function name (`f`) of the observer event.

@@ -5,9 +5,9 @@ use checkers::progress::{self, Window};
 use history::{Operations, RecordedFault, Rule};
 use params::format_ns;
 
-use crate::ASSUMED_ELECTION_NS;
 use crate::Property;
 use crate::evidence::Evidence;
+use crate::obligations::ASSUMED_ELECTION_NS;
 
 /// The maximum number of stalls that a message describes; the rest are only counted.
 const NAMED_MAX: usize = 2;

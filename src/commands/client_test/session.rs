@@ -259,6 +259,7 @@ impl CheckSession<'_> {
             let failure = "`fail`, but the value was written later; expected `info`";
             self.record_check(format!("the update {when}"), Some(failure.to_owned()));
         }
+        let mut latest = "no response".to_owned();
         let back = async {
             loop {
                 let response = self.send_update(checks, 1, TIMEOUT).await;
@@ -267,12 +268,14 @@ impl CheckSession<'_> {
                 if matches!(response, Ok(Response::Ok(_))) {
                     break;
                 }
+                latest = describe_response(&response);
                 tokio::time::sleep(SHORT_TIMEOUT / 5).await;
             }
         };
         let has_recovered = tokio::time::timeout(RECONNECT_WITHIN, back).await.is_ok();
-        let failure =
-            (!has_recovered).then(|| format!("no update succeeded within {RECONNECT_WITHIN:?}"));
+        let failure = (!has_recovered).then(|| {
+            format!("no update succeeded within {RECONNECT_WITHIN:?}; the last one got {latest}")
+        });
         self.record_check(format!("recovers {when}"), failure);
     }
 }

@@ -16,9 +16,9 @@ use workloads::generator::{Generator, Invocation, Outcome, Update};
 use workloads::{Driver, Step};
 
 use super::{LiveSystem, SharedObserver};
+use crate::run::client_session::RESPONSE_SLACK;
 use crate::run::client_session::{Request, Response};
 use crate::run::exits::observer_event;
-use crate::run::replicas::RESPONSE_SLACK;
 use dispatcher::drive::FunctionNames;
 use dispatcher::state::RunState;
 

@@ -17,7 +17,7 @@ pub struct FunctionNames {
     /// The workload's [`sent_as`](workloads::Declaration::sent_as).
     pub sent_as: Vec<(&'static str, &'static str)>,
     pub keys: KeySpace,
-    /// The workload's writes that have the name of one of [`ASSUMED_READS`].
+    /// The workload's writes that have the name of one of `ASSUMED_READS`.
     pub writes_named_as_reads: Vec<&'static str>,
 }
 

@@ -7,8 +7,8 @@ use checkers::leaders::views;
 use history::{Kind, Meaning, Rule};
 use quorum::{Conditions, Effect, Group};
 
-use crate::ASSUMED_ELECTION_NS;
 use crate::evidence::{Evidence, Injection, is_grant};
+use crate::obligations::ASSUMED_ELECTION_NS;
 use crate::obligations::Exposure;
 use crate::{FaultObligation, Scenario};
 
