@@ -28,7 +28,7 @@ both an earlier and a later firing succeeded, and every `run` of the firing itse
 was none. A `run` that comes late, or whose outcome is unknown, is enough to count the firing as
 not skipped.
 
-The checker does not detect a job that stops for good, because no later firing succeeds.
+The checker sees a skipped firing only if a later one succeeds, so it misses a job that stops for good.
 [`lease-stuck`](lease-stuck.md) checks whether the job's lock is stuck in that case.
 
 The checker sorts the firings, which takes O(n log n) time.

@@ -88,9 +88,8 @@ for at least 1 s:
 
 With `survives-outages`, the verdict is `unknown` in two more cases:
 
-- The history never shows a lease surviving: no lease was renewed after an outage in which it
-  would otherwise have expired. A lease may normally last for its TTL times the system's
-  `lease-expiry-factor`, so the outage must outlast that.
+- No outage tested the guarantee. A pass needs a lease that was still renewed after an outage longer
+  than its normal lifetime, which is its TTL times the system's `lease-expiry-factor`.
 - A lease was lost, but the loss was seen only after its extended deadline, so the lease may have
   expired legitimately after the quorum returned.
 

@@ -78,13 +78,14 @@ Sequence numbers can also clear a write that timed out: if other writes have tak
 that it could have had, it was not accepted. If a `get` returned no value and a `seq` of 0, the
 checker also knows that the numbers start at 1, so that no write can have a lower one.
 
-The verdict is `unknown` if a write may have been accepted after a larger token, and neither real
-time nor reads nor `seq` show whether it was.
+A write without a reply may have been accepted after a write with a larger token, which would make
+it stale. If the times of the operations, the reads and the resource's sequence numbers (`seq`) all
+leave that possible, the verdict is `unknown`.
 
 ### Tokens of grants
 
-The lock service must issue increasing tokens. It is a violation if a grant has a smaller token
-than a grant of the same lock that completed before it was requested. It is also a violation if
+The lock service must issue increasing tokens. If one grant of a lock completed before a second was
+requested, and the second has the smaller token, that is a violation. It is also a violation if
 two different clients are granted the same token.
 
 Some locks return an owner id, such as a random value, in place of a fencing token, and ids need
