@@ -86,12 +86,24 @@ fn run_steps(dir: &Path, steps: &[Step]) -> Result<(), Failed> {
     let args = ["-ec", &script, env!("CARGO_BIN_EXE_schism")];
     let out = run_to_exit(program_command(dir, "bash", &args).env("CLONE", ROOT));
     assert_eq!(out.code, 0, "unexpected exit code after:\n{}", out.stdout);
-    for (step, printed) in steps.iter().zip(out.stdout.split(SEPARATOR)) {
-        if let Some(line) = first_missing(&step.shown, printed) {
-            return Err(format!("not printed: {line}\n{}\n{printed}", step.commands).into());
-        }
+    let outputs = steps.iter().zip(out.stdout.split(SEPARATOR));
+    let stale: String = outputs
+        .filter_map(|(step, printed)| {
+            let line = first_missing(&step.shown, printed)?;
+            Some(format!(
+                "not printed: {line}
+{}
+{printed}
+",
+                step.commands
+            ))
+        })
+        .collect();
+    if stale.is_empty() {
+        Ok(())
+    } else {
+        Err(stale.into())
     }
-    Ok(())
 }
 
 /// The first shown line that does not follow the earlier ones in the output.
