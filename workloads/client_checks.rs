@@ -23,6 +23,9 @@ pub struct ClientChecks {
     pub update_prepares: bool,
     /// The client function that reads back the number written by the latest update.
     pub read_back: Option<&'static str>,
+    /// The client function that returns a list with the argument of every update that took effect.
+    #[doc(hidden)]
+    pub list_updates: Option<&'static str>,
     /// Another workload that may use the same function names with different semantics. If a client
     /// supports both, failed steps show only that it was not written for this workload.
     pub resembles: Option<&'static str>,
@@ -41,6 +44,7 @@ impl ClientChecks {
             fixed_update: None,
             update_prepares: false,
             read_back: None,
+            list_updates: None,
             resembles: None,
             is_own_reply: None,
         }

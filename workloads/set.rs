@@ -112,7 +112,10 @@ fn client_checks() -> ClientChecks {
         call(ADD, 2).by(2).succeeds("add by another thread"),
         call(FINAL_READ, Value::Null).returns("final-read", [json!([1, 2]), json!([2, 1])]),
     ];
-    ClientChecks::new(steps, |number| call(ADD, number + 2))
+    ClientChecks {
+        list_updates: Some(FINAL_READ),
+        ..ClientChecks::new(steps, |number| call(ADD, number + 2))
+    }
 }
 
 fn generator(params: &Params, setup: &Setup) -> Box<dyn Generator> {

@@ -111,6 +111,11 @@ impl Account {
         self.counted() + self.time_for(Some(Reason::BusyHost))
     }
 
+    /// The time in which clients wanted service, whether or not it counts.
+    pub(crate) fn waited(&self) -> u64 {
+        self.length() - self.time_for(Some(Reason::NoDemand))
+    }
+
     pub fn is_exceeded(&self) -> bool {
         self.bound.is_some_and(|bound| self.counted() > bound)
     }

@@ -24,7 +24,7 @@ use crate::explain::{
 use crate::params::{
     AVAILABILITY_BOUND, BOUND, ELECTION_TIMEOUT, LEADERLESS_BOUND, OUTAGE_BOUND, SECOND,
 };
-use crate::reason::{Reason, Strictness};
+use crate::reason::Strictness;
 use crate::requests::{HANG, Reply, Request};
 use crate::stalls::{Recovery, detector_at};
 use crate::suspicion::reported_by;
@@ -61,7 +61,7 @@ pub fn violations(history: &History) -> Vec<Violation> {
     Audit::of(history).violations
 }
 
-/// The accounts of the gaps that were longer than their bound, and of the worst one.
+/// The accounts of the gaps that were longer than their bound, and of the worst shorter ones.
 pub fn accounts(history: &History) -> Vec<Account> {
     let audit = Audit::of(history);
     [audit.gaps, audit.others].concat()
@@ -84,7 +84,7 @@ fn write_bound(history: &History) -> Bound {
 #[derive(Default)]
 struct Audit {
     has_writes: bool,
-    /// The long gaps between the writes of the system and of its groups, and the worst one.
+    /// The long gaps between the writes of the system and of its groups, and the worst shorter ones.
     gaps: Vec<Account>,
     /// The accounts of the other violations.
     others: Vec<Account>,
@@ -384,17 +384,9 @@ impl Audit {
         result = add_gap_counts(result, history, longest.from, longest.to)
             .with(Count::ms("longest_leaderless", ms(self.longest_leaderless)));
 
-        let is_idle =
-            |part: &&crate::Part| part.excuse.is_some_and(|it| it.reason == Reason::NoDemand);
-        let waited = |gap: &Account| {
-            gap.parts
-                .iter()
-                .filter(|it| !is_idle(it))
-                .map(|it| it.to - it.from)
-                .sum::<u64>()
-        };
         let all = self.others.iter().chain(&self.gaps);
-        if let Some(gap) = all.max_by_key(|it| (it.is_exceeded().then(|| it.counted()), waited(it)))
+        if let Some(gap) =
+            all.max_by_key(|it| (it.is_exceeded().then(|| it.counted()), it.waited()))
         {
             let parts = totals(&gap.parts)
                 .into_iter()

@@ -129,7 +129,7 @@ impl<'h> Detector<'h> {
     }
 
     /// The accounts of a unit's gaps that are longer than `shortest`. If `finds_worst`, they include the
-    /// gap with the most counted time, however short.
+    /// gap with the most counted time and the one in which clients waited longest, however short.
     pub(crate) fn gaps(
         &self,
         unit: &Unit<'_, 'h>,
@@ -142,6 +142,7 @@ impl<'h> Detector<'h> {
         };
         let last = unit.requests.iter().map(|it| it.end).max();
         let (mut accounts, mut worst, mut most) = (Vec::new(), None, 0);
+        let mut slowest = Account::default();
         let (mut pending, mut later) = (Vec::<&Request<'h>>::new(), &unit.requests[..]);
         let (mut next, is_constant) = (first.op.start(), self.has_constant_demand());
         for to in unit.service_times().into_iter().chain(last) {
@@ -159,12 +160,18 @@ impl<'h> Detector<'h> {
                 accounts.push(self.account(unit, &pending, (from, to), bound));
             } else if is_constant || pending.iter().any(|it| to.saturating_sub(it.start) > most) {
                 let account = self.account(unit, &pending, (from, to), bound);
+                if account.waited() > slowest.waited() {
+                    slowest = account.clone();
+                }
                 if account.counted_at_most() > most {
                     (most, worst) = (account.counted_at_most(), Some(account));
                 }
             }
         }
         accounts.extend(worst);
+        if slowest.waited() > accounts.iter().map(Account::waited).max().unwrap_or(0) {
+            accounts.push(slowest);
+        }
         accounts
     }
 

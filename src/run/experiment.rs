@@ -98,7 +98,11 @@ impl Experiment<'_> {
         let open = suspicions.iter().find(|one| one.is_open);
         let open = open.filter(|_| !suspicions.iter().any(is_final));
         if let Some(open) = open.filter(|_| self.elapsed_ns() > EXPLAIN_AFTER_NS) {
-            let text = format!("waiting for recovery: {}", open.description);
+            let purpose = match open.symptom {
+                Symptom::MissingData => "waiting to see whether missing data is lost or only late",
+                _ => "waiting for recovery",
+            };
+            let text = format!("{purpose}: {}", open.description);
             let warning = CellEvent::Warning(self.run.cell.system.secrets().hide(text));
             self.explained.call_once(|| self.run.events.emit(warning));
         }

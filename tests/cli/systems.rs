@@ -165,6 +165,30 @@ fn client_test_detects_a_wrong_reply() {
     assert_contains(&out.stdout, &["another id"]);
 }
 
+#[test]
+fn client_test_detects_a_failed_add_that_took_effect() {
+    let dir = scaffold_system();
+    let set = r#"    elements = set()
+
+    def add(self, op):
+        self.elements.add(op.value)
+        try:
+            return self.write(op)
+        except OSError:
+            raise schism.Fail("unavailable")
+
+    def final_read(self, op):
+        return sorted(self.elements)
+
+    def read("#;
+    replace_in_file(&dir.path().join("db/client.py"), "    def read(", set);
+    let out = assert_exits(1, &dir, &["client-test", "db", "--workload", "set"]);
+    assert_contains(
+        &out.stdout,
+        &["the update after a partition", "`fail`, but"],
+    );
+}
+
 /// The service, the client and the client's error messages all print the password.
 #[test]
 fn secrets_are_masked_in_all_results_and_output() {

@@ -195,6 +195,18 @@ fn a_verdict_prints_its_account() {
 }
 
 #[test]
+fn a_short_excused_outage_is_shown_instead_of_a_slow_request() {
+    let run = Run {
+        outage: (5000, 5500),
+        ..Run::refusing(vec![(4901, 500, on("killed", &["n1", "n2", "n3"]))])
+    };
+    let passed = run.check("20010-20050 3 write x 1 -> 1 @n1");
+    let expected = format!("{NOTE}no write for 600 ms: 500 ms without a quorum");
+    assert!(passed.notes[0].starts_with(&expected), "{:?}", passed.notes);
+    assert_eq!(passed.counted("longest_gap"), Some(40));
+}
+
+#[test]
 fn the_manual_lists_every_reason() {
     let manual = include_str!("../../../docs/reference/verdicts.md");
     for reason in Reason::ALL {

@@ -165,11 +165,17 @@ impl System {
     }
 
     /// Whether any of the system's files contains one of these words, such as a program's name.
+    /// Lines that are comments do not count, because a mention can grant privileges.
     pub fn mentions(&self, words: &[&str]) -> bool {
+        let is_comment = |line: &[u8]| {
+            line.starts_with(b"//") || line.starts_with(b"#") && !line.starts_with(b"#!")
+        };
         let mut all = self
             .folder
             .files()
-            .flat_map(|(_, content)| content.split(|byte| !byte.is_ascii_alphanumeric()));
+            .flat_map(|(_, content)| content.split(|&byte| byte == b'\n'))
+            .filter(|line| !is_comment(line.trim_ascii_start()))
+            .flat_map(|line| line.split(|byte| !byte.is_ascii_alphanumeric()));
         all.any(|word| words.iter().any(|other| other.as_bytes() == word))
     }
 
@@ -546,5 +552,12 @@ user = "root"
         );
         let none = System::load(Path::new("/nowhere")).unwrap_err();
         assert!(none.to_string().contains("/nowhere"), "{none}");
+    }
+
+    #[test]
+    fn a_comment_mentions_nothing() {
+        let system = parse_definition(&format!("  # sudo apt install db\n{GOOD}")).unwrap();
+        assert!(system.mentions(&["mkdir"]));
+        assert!(!system.mentions(&["sudo"]));
     }
 }

@@ -237,7 +237,7 @@ fn cell_row(cell: &Cell<'_>, night: &Night) -> Markup {
             th scope="row" {
                 a href=(report(cell.dir)) { (run.cell) }
                 br;
-                small { (run.workload) " on " (run.system.name) " " (run.system.version) }
+                small { (crate::settings::describe_workloads(run)) " on " (run.system.name) " " (run.system.version) }
             }
             td { span.v.(label.style) { (label) }
                 @for again in night.attempts_of(&run.cell) {

@@ -64,7 +64,7 @@ fn write_run_details(out: &mut String, run: &RunResult) -> fmt::Result {
             "system",
             format!("{} {}", run.system.name, run.system.version),
         ),
-        ("workload", run.workload.clone()),
+        ("workload", crate::settings::describe_workloads(run)),
         (
             "backend",
             format!(

@@ -20,7 +20,15 @@ pub fn sentence_in_order(run: &RunResult, properties: Vec<&Property>) -> String 
             format!("{violation} {}", describe_known_violations(&run.properties))
         }
         Outcome::Passed => describe_pass(run),
-        Outcome::Inconclusive => describe_inconclusive(&run.properties, &run.coverage),
+        Outcome::Inconclusive => {
+            let reasons = describe_inconclusive(&run.properties, &run.coverage);
+            // Any other new violation would have decided the run.
+            let expected = properties.iter().filter(|property| property.is_red());
+            match distinct(expected.map(|property| property.name.as_str())).as_slice() {
+                [] => reasons,
+                names => format!("{reasons} Violated as expected: {}.", names.join(", ")),
+            }
+        }
         Outcome::HarnessFailed => describe_harness_failure(&run.harness),
         Outcome::Interrupted => format!(
             "The run was interrupted after {}; it has no verdict.",
@@ -232,5 +240,14 @@ mod tests {
         other.name = "linearizable".to_owned();
         let told = describe_violation(vec![&first, &other, &other]);
         assert!(told.ends_with("Also violated: linearizable."), "{told}");
+    }
+
+    #[test]
+    fn an_inconclusive_run_names_its_expected_violation() {
+        let (mut run, _) = fixtures::inconclusive_run();
+        run.properties
+            .push(fixtures::stale_write_run().0.properties.remove(0));
+        let expected = format!("{} Violated as expected: stale-writes.", run.sentence);
+        assert_eq!(sentence(&run), expected);
     }
 }

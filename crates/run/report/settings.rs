@@ -12,12 +12,31 @@ const NAMED_MAX: usize = 6;
 /// The settings of a plan's cell by dotted name, excluding the id, seed and resolved fault targets.
 pub(crate) fn parse_settings(plan: &str) -> BTreeMap<String, String> {
     let mut settings = BTreeMap::new();
-    let table = plan.parse::<toml::Table>().unwrap_or_default();
-    if let Some(cell) = table.get("cell").and_then(|cells| cells.get(0)) {
-        flatten_toml("", cell, &mut settings);
+    if let Some(cell) = parse_cell(plan) {
+        flatten_toml("", &cell, &mut settings);
     }
     settings.retain(|name, _| name != "seed" && name != "id" && !name.ends_with("].hit"));
     settings
+}
+
+fn parse_cell(plan: &str) -> Option<Value> {
+    plan.parse::<toml::Table>()
+        .ok()?
+        .get("cell")?
+        .get(0)
+        .cloned()
+}
+
+/// All workloads of a run: `register + set`. The result's own field names only the first.
+pub(crate) fn describe_workloads(run: &RunResult) -> String {
+    let cell = parse_cell(&run.plan);
+    match cell
+        .as_ref()
+        .and_then(|cell| cell.get("workload")?.as_array())
+    {
+        Some(names) => Vec::from_iter(names.iter().filter_map(Value::as_str)).join(" + "),
+        None => run.workload.clone(),
+    }
 }
 
 /// The parameters of a run that are not at their defaults: `compact-every = 65`.
@@ -72,4 +91,15 @@ pub(crate) fn describe_changes(before: &str, after: &str) -> Vec<String> {
         changes.push(format!("and {more} more"));
     }
     changes
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn reports_name_every_workload() {
+        let (mut run, history) = crate::fixtures::passing_register_run();
+        assert_eq!(super::describe_workloads(&run), "register");
+        run.plan = "[[cell]]\nworkload = ['register', 'set']".to_owned();
+        assert!(crate::html::render(&run, &history, None).contains("register + set on "));
+    }
 }

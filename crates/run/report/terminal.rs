@@ -231,7 +231,11 @@ fn cell_table_row(cell: &Cell<'_>, with_dir: bool) -> Vec<String> {
         _ => run.cell.clone(),
     };
     vec![
-        format!("{id}\n{} on {}", run.workload, run.system.name),
+        format!(
+            "{id}\n{} on {}",
+            crate::settings::describe_workloads(run),
+            run.system.name
+        ),
         outcome_label(run),
         text::format_duration_ms(run.duration_ms),
         describe_evidence(cell, with_dir),
@@ -243,7 +247,7 @@ fn cell_list_item(cell: &Cell<'_>, width: usize, with_dir: bool) -> String {
     let run = cell.run;
     let on = format!(
         "{} on {}, {}",
-        run.workload,
+        crate::settings::describe_workloads(run),
         run.system.name,
         text::format_duration_ms(run.duration_ms)
     );

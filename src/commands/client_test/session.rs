@@ -245,13 +245,14 @@ impl CheckSession<'_> {
         response: &Result<Response, CallError>,
     ) {
         // Read the value before another update overwrites it.
-        let took_effect = match (checks.read_back, response) {
+        let took_effect = match (checks.read_back.or(checks.list_updates), response) {
             (Some(read), Ok(Response::Fail(_))) => {
                 tokio::time::sleep(2 * SHORT_TIMEOUT).await;
-                let found = self
-                    .call(5, read, &(checks.update)(value).key, Value::Null)
-                    .await;
-                found == Ok(Response::Ok(json!(value)))
+                let update = (checks.update)(value);
+                match self.call(5, read, &update.key, Value::Null).await {
+                    Ok(Response::Ok(Value::Array(all))) => all.contains(&update.value),
+                    found => found == Ok(Response::Ok(update.value)),
+                }
             }
             _ => false,
         };

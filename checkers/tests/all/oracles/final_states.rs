@@ -84,9 +84,13 @@ fn is_set_read_invalid(history: &History, invoked: usize, value: &Value) -> bool
     let lacks = adds.iter().any(|add| {
         add.is_ok() && completion_index(*add) < invoked && !items.contains(&add.input().to_json())
     });
-    let invents = items
-        .iter()
-        .any(|item| adds.iter().all(|add| add.input().to_json() != *item));
+    let may_apply =
+        |add: &&history::Op<'_>| add.outcome() != Outcome::Fail || !history.header.is_of_run();
+    let invents = items.iter().any(|item| {
+        adds.iter()
+            .filter(may_apply)
+            .all(|add| add.input().to_json() != *item)
+    });
     lacks || invents
 }
 
@@ -145,8 +149,12 @@ proptest! {
     #![proptest_config(cases())]
 
     #[test]
-    fn lost_writes_matches_the_oracle(steps in final_state_steps()) {
-        let sample = history(header("set", Value::Null), &steps);
+    fn lost_writes_matches_the_oracle(steps in final_state_steps(), is_of_run: bool) {
+        let mut header = header("set", Value::Null);
+        if is_of_run {
+            header = header.with_end().with_rules();
+        }
+        let sample = history(header, &steps);
         prop_assert_eq!(is_invalid("lost-writes", &sample), has_lost_or_unwritten_value(&sample));
     }
 

@@ -175,7 +175,7 @@ impl Page<'_> {
                     h3 { "Run" }
                     table { tbody {
                         (key_value_row("system", &format!("{} {}", run.system.name, run.system.version)))
-                        (key_value_row("workload", &run.workload))
+                        (key_value_row("workload", &crate::settings::describe_workloads(run)))
                         (key_value_row("backend", &run.backend))
                         (key_value_row("seed", &run.seed.to_string()))
                         @for (name, value) in &run.environment { (key_value_row(name, value)) }
