@@ -20,6 +20,7 @@ use crate::files::{read, read_json_lines, write};
 use crate::lifecycle::read_result;
 use crate::support::{program_command, run_to_exit, suite_run_dir};
 
+const SCHISM: &str = env!("CARGO_BIN_EXE_schism");
 const TOOLS: &str = "sshd ssh-keygen sudo ip nft nsenter unshare";
 
 /// Six SSH hosts in network namespaces, which exit with the test.
@@ -27,7 +28,6 @@ pub struct SshHosts {
     machines: Child,
     /// The controller's home directory, with the SSH keys.
     home: PathBuf,
-    schism: PathBuf,
 }
 
 impl Drop for SshHosts {
@@ -61,9 +61,6 @@ impl SshHosts {
             let args = ["-q", "-t", "ed25519", "-N", "", "-f", key];
             run_tool(&home, "ssh-keygen", &args);
         }
-        // A stripped binary uploads faster.
-        let (built, schism) = (env!("CARGO_BIN_EXE_schism"), home.join("schism"));
-        run_tool(&home, "strip", &["-o", schism.to_str().unwrap(), built]);
         let namespaces = ["--net", "--mount", "--pid", "--fork", "--mount-proc", "sh"];
         let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/cli/machines.sh");
         let mut machines = program_command(&home, "unshare", &namespaces);
@@ -74,16 +71,13 @@ impl SshHosts {
         let mut lines = BufReader::new(machines.stdout.as_mut().unwrap());
         lines.read_line(&mut printed).unwrap();
         assert_eq!(printed, "ready\n");
-        let lab = SshHosts {
-            machines,
-            home,
-            schism,
-        };
+        let lab = SshHosts { machines, home };
         for host_id in 1..=6 {
             // Port 22, in hexadecimal.
             let script = "until grep -q ':0016 ' /proc/net/tcp; do sleep 0.05; done";
             lab.exec(host_id, &format!("timeout 60 sh -c \"{script}\""));
         }
+        lab.install_schism();
         lab.write_known_hosts(Some("host.pub"));
         let key = lab.home.join("key").display().to_string();
         let config = format!(
@@ -91,6 +85,19 @@ impl SshHosts {
         );
         write(&lab.home, ".ssh/config", config);
         lab
+    }
+
+    /// Leaves schism on every host, as an earlier run would. Six uploads take longer than most tests.
+    fn install_schism(&self) {
+        let bytes = fs::read(SCHISM).unwrap();
+        let build = format!("{:08x}{:08x}", bytes.len(), crc32fast::hash(&bytes));
+        let run = PathBuf::from(format!("/proc/{}/root/run", self.init_pid()));
+        fs::copy(SCHISM, run.join("executable")).unwrap();
+        for host_id in 1..=6 {
+            let dir = run.join(format!("m{host_id}/{build}"));
+            fs::create_dir(&dir).unwrap();
+            fs::hard_link(run.join("executable"), dir.join("schism")).unwrap();
+        }
     }
 
     /// Writes `known_hosts`. `first` is the key file for the first host; `None` omits that host.
@@ -155,7 +162,7 @@ impl SshHosts {
         let network = format!("--net=/proc/{}/ns/net", self.machines.id());
         let mut command = program_command(dir, "nsenter", &[&network]);
         command
-            .arg(&self.schism)
+            .arg(SCHISM)
             .args(args)
             .args(["--machines", "machines.toml"]);
         command.env("HOME", &self.home).env_remove("SSH_AUTH_SOCK");
@@ -260,8 +267,12 @@ fn ssh_runs_reach_their_verdicts_and_copy_the_logs() {
     let dir = tempfile::tempdir().unwrap();
     // The first host is reached through the second, by `ProxyJump` in the user's SSH configuration.
     let first = [("host", "gated")];
+    lab.exec(1, "rm -r /run/m[12]/*");
     let out = run_to_exit(&mut lab.suite_command(dir.path(), SUITE, &first));
     assert_eq!(out.code, 0, "{}{}", out.stdout, out.stderr);
+    // Those two hosts got an upload. The others still share one file.
+    let links = lab.exec(1, "stat -c %h /run/m?/*/schism | xargs");
+    assert_eq!(links, "1 1 5 5 5 5\n");
     for cell in ["cut", "frozen"] {
         let run = suite_run_dir(&dir, "t").join(cell);
         let fault = &read_result(&run)["faults"][0];

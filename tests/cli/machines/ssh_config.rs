@@ -1,7 +1,7 @@
 //! Tests that schism honours the user's SSH configuration, or names the option that it does not
 //! support.
 
-use super::{SshHosts, run_tool};
+use super::{SCHISM, SshHosts, run_tool};
 use crate::assertions::assert_contains;
 use crate::files::write;
 use crate::support::{ProcessOutput, program_command, run_to_exit};
@@ -18,7 +18,7 @@ fn run_doctor(lab: &SshHosts, config: &str, setup: &str) -> ProcessOutput {
     write(&ssh, "m.toml", "[[machine]]\nhost = 'db'");
     let script = format!(
         "cp \"$LAB/key\" id_ed25519; cp \"$LAB/.ssh/known_hosts\" .; KEY=$(cat \"$LAB/host.pub\")\n\
-         {setup}\n\"$LAB/schism\" doctor --machines m.toml 2>&1"
+         {setup}\n'{SCHISM}' doctor --machines m.toml 2>&1"
     );
     let network = format!("--net=/proc/{}/ns/net", lab.machines.id());
     let mut command = program_command(&ssh, "nsenter", &[&network, "sh", "-ec", &script]);

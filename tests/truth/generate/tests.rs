@@ -1,12 +1,14 @@
 //! Tests that the generator covers every documented key and registry entry.
 
 use std::collections::BTreeSet;
-use std::sync::LazyLock;
 
 use super::*;
 use crate::case::{parse_duration_ms, str_or_empty};
 
-static CASES: LazyLock<Vec<Case>> = LazyLock::new(|| (0..8000).map(generate_case).collect());
+/// Each test is a process of its own, and generates only the cases that it reads.
+fn cases() -> impl Iterator<Item = Case> {
+    (0..8000).map(generate_case)
+}
 
 /// Every key of `docs/reference/suites.md` and every parameter of the registries, as a dotted path.
 fn documented_keys() -> BTreeSet<String> {
@@ -59,7 +61,8 @@ fn generated_keys() -> BTreeSet<String> {
         paths.extend(table_entries(table).map(|(key, _)| format!("{owner}.{key}")));
         paths.insert(owner.to_owned());
     };
-    for Case { cell, files, .. } in CASES.iter() {
+    for case in cases() {
+        let Case { cell, files, .. } = &case;
         for (_, suite) in files {
             add("suite", suite);
             add("cell", &suite["cell"][0]);
@@ -83,7 +86,7 @@ fn generated_keys() -> BTreeSet<String> {
 }
 
 #[test]
-fn every_documented_key_is_generated_or_excluded() {
+fn every_documented_key_is_generated_transformed_or_excluded() {
     let (documented_keys, generated_keys) = (documented_keys(), generated_keys());
     let missing = documented_keys.difference(&generated_keys);
     let missing: Vec<_> = missing
@@ -110,6 +113,7 @@ fn every_documented_key_is_generated_or_excluded() {
             "{path} is generated, but {reason}"
         );
     }
+    assert_keys_that_affect_verdicts_are_transformed(&documented_keys - &generated_keys);
 }
 
 #[path = "../matrix/transform/keys.rs"]
@@ -123,15 +127,13 @@ const NEUTRAL: &[(&str, &str)] = &[
     ("cell.claims", "it is read as `asserts`, which is generated"),
 ];
 
-#[test]
-fn every_suite_key_that_can_affect_a_verdict_is_generated_or_transformed() {
+fn assert_keys_that_affect_verdicts_are_transformed(mut missing: BTreeSet<String>) {
     let is_covered = |path: &str| {
         let mut tops = transformed::TRANSFORMED_KEYS
             .iter()
             .chain(NEUTRAL.iter().map(|it| &it.0));
         tops.any(|top| format!("{path}.").starts_with(&format!("{top}.")))
     };
-    let mut missing = &documented_keys() - &generated_keys();
     missing.retain(|path| {
         (path.starts_with("cell.") || path.starts_with("suite.")) && !is_covered(path)
     });
@@ -143,8 +145,8 @@ fn every_suite_key_that_can_affect_a_verdict_is_generated_or_transformed() {
 
 #[test]
 fn the_first_500_suites_contain_the_edge_cases() {
-    let cells: String = CASES[..500]
-        .iter()
+    let cells: String = cases()
+        .take(500)
         .map(|case| case.cell.to_string())
         .collect();
     for fragment in [
@@ -162,23 +164,25 @@ fn the_first_500_suites_contain_the_edge_cases() {
 
 #[test]
 fn most_suites_have_a_time_limit_and_test_a_correct_system() {
-    let percent = |is: fn(&&Case) -> bool| CASES.iter().filter(is).count() * 100 / CASES.len();
+    let all = Vec::from_iter(cases().take(1000));
+    let percent = |is: fn(&&Case) -> bool| all.iter().filter(is).count() * 100 / all.len();
     assert!((60..85).contains(&percent(|case| case.is_correct_system())));
     assert!((10..20).contains(&percent(|case| case.cell["time-limit"].is_null())));
 }
 
 #[test]
 fn correct_system_suites_cover_every_workload_and_fault_and_are_short() {
-    let correct = CASES.iter().filter(|case| case.is_correct_system());
-    let campaign: Vec<&Case> = correct.take(300).collect();
+    let correct = Vec::from_iter(cases().take(2000).filter(Case::is_correct_system));
+    let campaign = &correct[..300];
     let cells: String = campaign.iter().map(|case| case.cell.to_string()).collect();
     let workloads = workloads::driven().map(|workload| ("workload", workload.name()));
     let systems = REAL.iter().map(|real| ("system", real.name));
     for (key, name) in workloads.chain(systems) {
         assert!(cells.contains(&format!(r#""{key}":"{name}""#)), "{name}");
     }
-    let all = CASES.iter().filter(|case| case.is_correct_system());
-    let injected = all.flat_map(|case| array_or_empty(&case.cell["faults"]));
+    let injected = correct
+        .iter()
+        .flat_map(|case| array_or_empty(&case.cell["faults"]));
     let injected: BTreeSet<&str> = injected
         .map(|fault| str_or_empty(&fault["fault"]))
         .collect();
@@ -186,14 +190,14 @@ fn correct_system_suites_cover_every_workload_and_fault_and_are_short() {
         injected,
         injectable_faults().map(|fault| fault.name()).collect()
     );
-    let limit_ms = |case: &&Case| parse_duration_ms(&case.cell["time-limit"]).unwrap_or(25_000);
+    let limit_ms = |case: &Case| parse_duration_ms(&case.cell["time-limit"]).unwrap_or(25_000);
     let mean_ms = campaign.iter().map(limit_ms).sum::<u64>() / 300;
     assert!(mean_ms <= 15_000, "{mean_ms}");
 }
 
 #[test]
 fn the_same_seed_generates_the_same_suite() {
-    for seed in 0..50 {
-        assert_eq!(generate_case(seed), CASES[seed as usize]);
+    for (seed, case) in (0..50).zip(cases()) {
+        assert_eq!(generate_case(seed), case);
     }
 }

@@ -7,7 +7,6 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use nix::time::ClockId;
-use sha2::{Digest, Sha256};
 use tokio::sync::OnceCell;
 use tokio::task::spawn_blocking;
 
@@ -86,15 +85,16 @@ impl SchismExecutable {
         program.map_err(Error::io("read the schism executable"))
     }
 
+    /// The path only has to tell builds apart, for which the size and a checksum suffice. SHA-256 would
+    /// delay every command by a second on a CPU without instructions for it.
     fn read_file(source: PathBuf) -> io::Result<SchismExecutable> {
         let mut file = BufReader::with_capacity(256 << 10, File::open(&source)?);
-        let mut digest = Sha256::new();
+        let (size, mut checksum) = (file.get_ref().metadata()?.len(), crc32fast::Hasher::new());
         while !file.fill_buf()?.is_empty() {
-            digest.update(file.buffer());
+            checksum.update(file.buffer());
             file.consume(file.buffer().len());
         }
-        let digest = format!("{:x}", digest.finalize());
-        let path = format!("{HOME}/{}/schism", &digest[..16]);
+        let path = format!("{HOME}/{size:08x}{:08x}/schism", checksum.finalize());
         Ok(SchismExecutable { source, path })
     }
 }

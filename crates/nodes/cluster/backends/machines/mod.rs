@@ -12,7 +12,7 @@
 //! ```
 //!
 //! The schism executable is copied to each host once, into a root-owned directory named after its
-//! digest. The remote process undoes its changes when its channel closes or has been silent for ten
+//! checksum. The remote process undoes its changes when its channel closes or has been silent for ten
 //! seconds.
 
 mod host;
