@@ -196,6 +196,8 @@ Then 501 ms pass between the completions of the two writes, and the bound is 500
 #[cfg(test)]
 mod host_tests;
 #[cfg(test)]
+mod outage_tests;
+#[cfg(test)]
 mod stall_tests;
 #[cfg(test)]
 mod tests;

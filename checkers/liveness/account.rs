@@ -4,7 +4,7 @@
 
 use std::fmt;
 
-use analysis::spans::{Spans, within};
+use analysis::spans::{Spans, covered_ns, join, within};
 use verdict::words::{ms, span};
 
 use crate::reason::{Excuse, Reason};
@@ -129,19 +129,21 @@ impl Account {
 }
 
 /// The excused time by reason, in order of first occurrence. A fault is named if it is the only one.
+/// Overlapping parts count once: an outage of the system is also one of each of its groups.
 pub(crate) fn totals<'a>(parts: impl IntoIterator<Item = &'a Part>) -> Vec<(Excuse, u64)> {
-    let mut totals: Vec<(Excuse, u64)> = Vec::new();
+    let mut totals: Vec<(Excuse, Spans)> = Vec::new();
     for part in parts {
         let Some(excuse) = part.excuse else { continue };
         match totals.iter_mut().find(|it| it.0.reason == excuse.reason) {
-            Some((first, ns)) => {
+            Some((first, spans)) => {
                 first.fault = first.fault.filter(|_| *first == excuse);
-                *ns = ns.saturating_add(part.to - part.from);
+                spans.push((part.from, part.to));
             }
-            None => totals.push((excuse, part.to - part.from)),
+            None => totals.push((excuse, vec![(part.from, part.to)])),
         }
     }
-    totals
+    let total = |(excuse, spans)| (excuse, covered_ns(&join(spans), 0, u64::MAX));
+    totals.into_iter().map(total).collect()
 }
 
 pub(crate) fn describe_totals(totals: &[(Excuse, u64)]) -> Vec<String> {

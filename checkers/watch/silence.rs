@@ -245,4 +245,27 @@ mod tests {
         };
         assert!(with("n3") && !with("n1"));
     }
+
+    #[test]
+    fn starvation_does_not_hide_the_silence_of_a_server_that_completes_writes() {
+        let with_writes_at = |node: &str, waited_s: u64| {
+            let starved = serde_json::json!({
+                "why": "starved",
+                "from_ns": 0,
+                "until_ns": 40 * params::SECOND,
+                "waited_ns": waited_s * params::SECOND,
+            });
+            let mut text = SILENT
+                .replace("9500-9501", "39500-39501")
+                .replace("9600", "39600");
+            for second in 2..40 {
+                let (at, result) = (1000 * second, serde_json::json!({"revision": 5 + second}));
+                text += &format!("\n{at}-{} A write k 3 -> {result} @{node}", at + 1);
+            }
+            has_silent_watch(&format!("{text}\n40000 observer host - {starved} @n1"))
+        };
+        assert!(with_writes_at("n1", 24));
+        assert!(!with_writes_at("n2", 24));
+        assert!(!with_writes_at("n1", 36));
+    }
 }

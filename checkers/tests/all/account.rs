@@ -207,6 +207,24 @@ fn a_short_excused_outage_is_shown_instead_of_a_slow_request() {
 }
 
 #[test]
+fn an_outage_of_the_system_and_of_its_group_is_excused_once() {
+    let run = Run {
+        outage: (5000, 13_000),
+        ..Run::refusing(vec![(4901, 8000, on("killed", &["n3", "n4", "n5"]))])
+    };
+    let group = "50-51 3 write x 1 -> 1 @n1\n51 observer group g";
+    let gaps = accounts(&run.history(group));
+    assert_eq!(
+        gaps.iter().filter(|it| it.to - it.from > 8000 * MS).count(),
+        2
+    );
+    assert_eq!(
+        run.check(group).counted_of("no-quorum", "excused"),
+        Some(8000)
+    );
+}
+
+#[test]
 fn the_manual_lists_every_reason() {
     let manual = include_str!("../../../docs/reference/verdicts.md");
     for reason in Reason::ALL {
