@@ -546,8 +546,8 @@ async fn send_and_count_probes(
     }
 }
 
-/// The maximum number of attempts to measure a link's delay. On a busy host, polls are so far apart
-/// that one attempt gives a poor lower bound.
+/// The maximum number of attempts to measure a link's delay. On a busy host, the first poll can come
+/// after the delayed probes.
 const DELAY_TRIES: usize = 6;
 /// The number of datagrams per delay measurement; several, because another fault may drop some.
 const DELAY_PROBES: u32 = 16;
@@ -563,7 +563,8 @@ async fn measure_delay(
 ) -> Result<Option<Duration>, Error> {
     let (mut longest, baseline) = (None, installed.access.baseline_latency(&link.0, &link.1));
     for _ in 0..DELAY_TRIES {
-        let delay = measure_delay_once(installed, port, link, timeout + baseline).await?;
+        let (wanted_in_total, timeout) = (wanted + baseline, timeout + baseline);
+        let delay = measure_delay_once(installed, port, link, wanted_in_total, timeout).await?;
         longest = longest.max(delay.map(|delay| delay.saturating_sub(baseline)));
         if longest.is_none_or(|longest| longest >= wanted) {
             break;
@@ -572,23 +573,27 @@ async fn measure_delay(
     Ok(longest)
 }
 
+/// Polls only a few times, because all links are measured at once. Frequent polls on hundreds of
+/// links would starve the host, and with it the system under test.
 async fn measure_delay_once(
     installed: &ClusterChanges,
     port: Option<u16>,
     link: &Link,
+    wanted: Duration,
     timeout: Duration,
 ) -> Result<Option<Duration>, Error> {
     let nonce = installed.next_nonce();
     send_probes_from_port(installed, port, link, nonce, DELAY_PROBES).await?;
     let sent = Instant::now();
     let mut missing = Duration::ZERO;
-    while sent.elapsed() < timeout {
+    sleep(wanted).await;
+    while missing < timeout {
         let polled_at = sent.elapsed();
         if installed.access.probes_received(&link.1, nonce).await? > 0 {
             return Ok(Some(missing));
         }
         missing = polled_at;
-        sleep(POLL_INTERVAL).await;
+        sleep(POLL_INTERVAL.max(missing / 5)).await;
     }
     Ok(None)
 }

@@ -57,6 +57,7 @@ struct State {
     dropped: BTreeMap<(usize, usize), u64>,
     /// Probes by receiver and nonce, including those still in flight.
     received: BTreeMap<(usize, u64), Vec<ProbeArrival>>,
+    probe_polls: usize,
     services: BTreeMap<String, Service>,
     /// The offset of each skewed process clock, by node.
     clocks: BTreeMap<String, i64>,
@@ -114,6 +115,11 @@ impl FakeCluster {
     /// The changes requested from the cluster so far, in order.
     pub fn calls(&self) -> Vec<String> {
         self.state.lock().unwrap().calls.clone()
+    }
+
+    /// How often an agent was asked for its number of received probes.
+    pub fn probe_polls(&self) -> usize {
+        self.state.lock().unwrap().probe_polls
     }
 
     /// The cut links of every matrix that was applied, in order.
@@ -253,6 +259,7 @@ impl ClusterAccess for FakeCluster {
     }
 
     async fn probes_received(&self, at: &str, nonce: u64) -> Result<u64, Error> {
+        self.state.lock().unwrap().probe_polls += 1;
         Ok(self.probe_arrivals(at, nonce).await?.len() as u64)
     }
 

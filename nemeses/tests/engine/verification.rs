@@ -89,6 +89,16 @@ async fn latency_without_a_measured_delay_is_unverified() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn latency_is_verified_with_few_requests_to_the_agents() {
+    let cluster = FakeCluster::new(3, 0);
+    let fixture = Fixture::new(&cluster, [simple_fault("1s", "slow", "n1>n3", "1s")]);
+    fixture.run().await;
+    assert_eq!(fixture.ledger_steps(1), LIFECYCLE);
+    let polls = cluster.probe_polls();
+    assert!(polls <= 15, "{polls} polls");
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_partition_is_unverified_if_the_control_link_fails() {
     let cluster = FakeCluster::new(3, 0);
     cluster.set_misbehavior(|misbehavior| misbehavior.drops_everything = true);
