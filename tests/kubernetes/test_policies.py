@@ -3,6 +3,7 @@
 import base64
 import json
 import os
+import signal
 import subprocess
 from pathlib import Path
 
@@ -79,12 +80,29 @@ def test_network_faults_are_verified_on_the_ports_of_etcd(hardened):
 
 
 def test_no_fault_is_injected_for_a_user_who_cannot_write(hardened):
-    for line in ("user add reader:only-reads", "role add reader", "role grant-permission reader read schism/ --prefix", "user grant-role reader reader"):
+    def etcdctl(line):
         hardened.execute(f"etcdctl --user root:{hardened.password} {line}")
+
+    def permit(access):
+        etcdctl(f"role grant-permission reader {access} schism/ --prefix")
+
+    for line in ("user add reader:only-reads", "role add reader", "user grant-role reader reader"):
+        etcdctl(line)
+    permit("read")
     hardened.describe(f"{RESOURCES}\n[environment]\netcd-user = 'echo reader'\n[secrets]\netcd-password = 'echo only-reads'")
-    # Transactions that only read succeed.
-    output = hardened.run(4, "run", "--system=etcd", "--workload=wr", "--fault=pause:n1")
-    assert "no fault was injected, because no write succeeded" in output
+    command = ("run", "--system=etcd", "--workload=wr", "--fault=pause:n1")
+    assert "must name a user who may read and write the key prefix" in hardened.run(2, *command)
+
+    # The user loses the permission after that check. Transactions that only read still succeed.
+    permit("readwrite")
+    run = hardened.start(*command)
+    assert any(line.endswith(": starting\n") for line in run.stdout)
+    run.send_signal(signal.SIGSTOP)
+    try:
+        permit("read")
+    finally:
+        run.send_signal(signal.SIGCONT)
+    assert "no fault was injected, because no write succeeded" in hardened.finish(4, run)
     assert not any(it.get("p") == "nemesis" for it in hardened.events())
 
 
