@@ -254,6 +254,22 @@ fn a_client_that_takes_the_servers_in_turn_may_be_waiting_for_a_paused_follower(
 }
 
 #[test]
+fn brief_pauses_of_a_follower_lose_no_request() {
+    let has_outage_under = |pause_ms: u64, statuses: &str| {
+        let pause = |at: u64| fault_events(at..at + pause_ms, "freeze", "n2");
+        let pauses = Vec::from_iter((1000..12_000).step_by(1500).map(pause));
+        has_outage(&[
+            &pauses.join("\n"),
+            statuses,
+            "2400-9400 1 write x 1 -> info timeout",
+        ])
+    };
+    assert!(has_outage_under(100, ""));
+    assert!(!has_outage_under(600, ""), "n2 may have lost its leader");
+    assert!(!has_outage_under(100, &status_reports(2550, "n1 n1 n1", 2)));
+}
+
+#[test]
 fn one_paused_follower_explains_one_timeout_of_each_client() {
     let has_outage_of = |clients: &[u64], served_ms: u64| {
         let requests = clients.iter().map(|it| {

@@ -24,6 +24,14 @@ pub(crate) struct Episode {
     pub(crate) effect: Effect,
 }
 
+impl Episode {
+    /// Whether it kills nothing, and ends before the other servers would start an election.
+    pub(crate) fn is_brief(&self, election: u64) -> bool {
+        self.to - self.from < election / 2
+            && !matches!(self.effect.kind, Kind::Killed | Kind::Changing)
+    }
+}
+
 /// A time in which no effect begins or ends, and the members stay the same.
 pub(crate) struct Period<'h> {
     pub(crate) from: u64,

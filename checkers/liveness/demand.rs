@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use analysis::spans::{Spans, difference, join};
-use quorum::{Cause, Conditions, Impairment, Leader, majority};
+use quorum::{Cause, Conditions, Impairment, Kind, Leader, majority};
 
 use crate::cluster::Period;
 use crate::detector::Detector;
@@ -199,11 +199,14 @@ impl<'a, 'h> Paths<'a, 'h> {
                         .excuse
                         .is_some_and(|it| it.reason <= Reason::UnstableLinks)
                 || self.may_be_astray(request, it);
-            lost = lost
+            let held_up = lost
                 .or(obstacle)
                 .or(is_astray.then(|| Reason::OtherServer.by(None)));
+            if held_up != lost && !self.is_only_delayed(request, it) {
+                lost = held_up;
+            }
             // Without a leader, no server could have served it.
-            let excuse = obstacle.or(lost.filter(|_| !it.is_leaderless()));
+            let excuse = obstacle.or(held_up.filter(|_| !it.is_leaderless()));
             self.add(
                 demand,
                 request,
@@ -211,6 +214,23 @@ impl<'a, 'h> Paths<'a, 'h> {
                 excuse,
             );
         }
+    }
+
+    /// Whether an interval is a brief pause, far from any election. Such a pause loses no request, because
+    /// the process finds it in its socket afterwards. Any other obstacle outlasts the interval.
+    fn is_only_delayed(&self, request: &Request<'h>, interval: &Interval<'h>) -> bool {
+        let (cluster, election) = (&self.detector.cluster, self.detector.election);
+        let both_ends = cluster.periods[interval.period..].iter().take(2);
+        let mut changes =
+            both_ends.flat_map(|it| it.changes.iter().map(|&at| &cluster.episodes[at]));
+        let since = request.start.saturating_sub(election);
+        let terms = &self.timeline.terms;
+        matches!(interval.leader, Leader::Node(_))
+            && (changes.clone()).all(|it| it.effect.kind == Kind::Paused && it.is_brief(election))
+            && changes.any(|it| it.from <= interval.from && interval.to <= it.to)
+            && self.timeline.at(since).leader == interval.leader
+            && (terms.get(terms.partition_point(|&at| at < since)))
+                .is_none_or(|&at| at > request.end)
     }
 
     /// Whether a request may be waiting at a server that need not answer.

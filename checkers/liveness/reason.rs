@@ -59,7 +59,7 @@ reasons! {
     Starting         "starting"          Doubt    "while servers were starting"
     Recovery         "recovery"          Doubt    "for recovery"
     Election         "election"          Doubt    "for an election"
-    OtherServer      "other-server"      Explicit "with requests only at other servers"
+    OtherServer      "other-server"      Explicit "with requests that no server had to serve"
     ClientFault      "client-fault"      Explicit "with impaired clients"
     ShortTimeout     "short-timeout"     Explicit "with too short a timeout"
     Retrying         "retrying"          Explicit "between retries"

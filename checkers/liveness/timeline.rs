@@ -237,8 +237,6 @@ impl<'h> Timeline<'h> {
             let is_certain = changes_quorum
                 || it.effect.kind == Kind::Changing
                 || changes_leader && matches!(last.leader, Leader::Node(_));
-            let is_brief = it.to - it.from < election / 2
-                && !matches!(it.effect.kind, Kind::Killed | Kind::Changing);
             let is_mild = matches!(
                 it.effect.kind,
                 Kind::Impaired | Kind::Clock | Kind::Degraded
@@ -247,7 +245,7 @@ impl<'h> Timeline<'h> {
                 self.disruptions.push(Disruption {
                     at: period.from,
                     episode,
-                    is_doubtful: !is_certain || is_brief || is_mild,
+                    is_doubtful: !is_certain || it.is_brief(election) || is_mild,
                 });
             }
         }

@@ -20,8 +20,8 @@ use crate::summary::Report;
 use crate::testbed::Testbed;
 use crate::transform::{PROGRAMS, Transformation};
 
-/// Several times the duration of the longest run.
-const TIMEOUT: Duration = Duration::from_secs(300);
+/// On a starved host, schism alone waits for up to four minutes for a recovery.
+const TIMEOUT: Duration = Duration::from_secs(600);
 const LEDGER_POLL: Duration = Duration::from_millis(50);
 /// The delay between a fault's verification and the start of a defect during that fault.
 const INTO_FAULT: Duration = Duration::from_millis(500);
