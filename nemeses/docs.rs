@@ -97,7 +97,7 @@ A test lists its faults in a [suite file](suites.md#a-fault), each with a start 
 duration. This list is the test's *plan*:
 
 ```toml
-[[faults]]
+[[cell.faults]]
 at = "5s"
 fault = "cut"
 target = "isolate"
@@ -297,7 +297,8 @@ counts as complete.
 
 A fault's `at`, `delay`, `for` and `every` can be written as multiples of the system's own timeouts,
 so that one plan fits both fast and slow systems. Examples are `for = "2 leases"` and
-`at = "1s + 1.5 elections"`.
+`at = "1s + 1.5 elections"`. In a cell, the values in a fault's `params` do not scale, so the
+latency of `slow`, which is also named `delay`, must be a plain duration.
 
 | unit | length |
 |---|---|

@@ -102,9 +102,10 @@ paused, the workload therefore picks the next of these behaviours, in rotation:
 | fourth | releases at once |
 
 **A holder does not catch up on a missed renewal.** If an operation takes longer than `renew-every`,
-the `renew` that became due meanwhile is skipped, and the next is due one period later. A ticker
-that drops missed ticks behaves in the same way. A paused holder therefore resumes by writing,
-before a failed renewal can warn it, which is the bug that this workload looks for.
+the `renew` that became due meanwhile is skipped, and the next is due one period later. Many real
+clients behave like this, because their timers drop missed ticks. A holder whose lease expired during
+a pause therefore resumes by writing, before a failed renewal can warn it. That stale write is the
+bug that this workload looks for.
 
 **A holder that a fault is about to target** keeps its lock for two lease durations, regardless of
 `writes-per-hold`, so that it still holds the lock when the fault begins. The fault `freeze` pauses

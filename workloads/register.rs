@@ -74,7 +74,7 @@ const DETAILS: &str = r#"| function | value of the invocation | value when ok |
 | `read` | null | v, or null if never written |
 | `read-serializable` | null | v, possibly stale |
 | `write` | v | v |
-| `cas` | [old, new] | [old, new]; `fail` means that it did not match |
+| `cas` | [old, new] | [old, new]; `fail` with the code `mismatch` if the value was not old |
 
 So that many compare-and-set operations succeed, each `cas` expects the value that was last seen on
 its key. If no value has been seen on that key yet, the workload sends a `write` instead.

@@ -12,7 +12,7 @@ use crate::spec::{FaultSpec, Mechanism};
 const PROBABILITY: Param = Param {
     name: "probability",
     kind: ParamKind::Ratio(0.25),
-    about: "probability of delivering a frame twice, from 0.05 to 1",
+    about: "probability of delivering a frame twice; below 0.05 it cannot be verified, and is refused",
 };
 
 /// The range of probabilities that a few bursts of probes can reliably verify.

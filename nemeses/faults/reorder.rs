@@ -13,7 +13,7 @@ use crate::spec::{FaultSpec, Mechanism};
 const PROBABILITY: Param = Param {
     name: "probability",
     kind: ParamKind::Ratio(0.25),
-    about: "probability of holding back a frame, from 0.05 to 0.95",
+    about: "probability of holding back a frame; outside 0.05 to 0.95 it cannot be verified, and is refused",
 };
 
 /// The range of probabilities that a few bursts of probes can reliably verify.

@@ -509,7 +509,8 @@ TCP may back off for that long before it retransmits.
 - `availability`, `server-recovery`, `crash` and `log-pattern`;
 - `replicas`, if there are several servers and the client has the function `replica-state`;
 - `assertions`, if the system declares that it emits [assertions](assertions.md);
-- `election-churn`, `split-brain` or `stats`, if `checker-params` sets a parameter of that checker.
+- `election-churn`, `split-brain` or `stats` in any workload, if `checker-params` sets a parameter of that checker. `election-churn` has no default
+  bound, so it needs a parameter even if the workload lists it.
 
 Some parameters of [workloads](workloads.md) and of the built-in protected resource are derived too:
 

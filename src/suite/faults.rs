@@ -305,10 +305,12 @@ impl SuiteResolver<'_> {
             let message = "`hit` only records the resolved target of an earlier run; set `target`";
             return Err(self.error_at(hit.span(), message));
         }
-        let span = raw.target.as_ref().map_or(entry.span(), Spanned::span);
-        let planned = cell
-            .plan_fault(fault, plain)
-            .map_err(|error| self.nemesis_error(&error, span))?;
+        let planned = cell.plan_fault(fault, plain).map_err(|error| {
+            // A contradiction can involve any of the fault's keys.
+            let is_contradiction = matches!(error, nemeses::Error::Contradiction { .. });
+            let target = raw.target.as_ref().filter(|_| !is_contradiction);
+            self.nemesis_error(&error, target.map_or(entry.span(), Spanned::span))
+        })?;
         for param in fault
             .params()
             .iter()

@@ -155,10 +155,8 @@ impl SuiteResolver<'_> {
         let raw = &with_params(own_params);
         let zones = self.resolve_zones(raw, &system)?;
         let workload_params = self.resolve_params(workload.params(), &raw.workload_params)?;
-        let nodes = match (
-            &raw.nodes,
-            zones.zones.server_count().or(system.default_nodes()),
-        ) {
+        let declared_nodes = zones.zones.server_count().or(system.default_nodes());
+        let nodes = match (&raw.nodes, declared_nodes) {
             (None, Some(declared)) => declared,
             (given, _) => self.parse_count(given.as_ref(), &fields::NODES)?,
         };
@@ -171,6 +169,13 @@ impl SuiteResolver<'_> {
         let mut warnings = self
             .validate_system(&system, nodes, &system_params)
             .map_err(misconfigured)?;
+        // The default stays, because released suites may name the other servers.
+        if raw.nodes.is_none() && declared_nodes.is_none() && system.node_counts() == [1] {
+            warnings.push(format!(
+                "the system is a single server, but a cell starts {nodes} by default, and a fault \
+                 on an unused server tests nothing: set `nodes = 1`, or pass `--nodes 1`"
+            ));
+        }
         let (resource, resource_params) =
             self.resolve_resource(raw, workload.vault(&workload_params), usage)?;
         warnings.extend(

@@ -285,3 +285,35 @@ fn duration_without_a_unit_gets_a_hint() {
         );
     }
 }
+
+#[test]
+fn unused_servers_of_a_single_server_system_get_a_warning() {
+    for (system, rest, is_warned) in [
+        ("redis", "", true),
+        ("postgres-lease", "", true),
+        ("redis", "nodes = 1", false),
+        ("redis-py", "", false),
+        ("conclave", "", false),
+    ] {
+        let text = suite_text("lock", rest).replace("conclave", system);
+        let warnings = parse("s.toml", &text).unwrap().warnings.concat();
+        assert_eq!(warnings.contains("`nodes = 1`"), is_warned, "{text}");
+    }
+}
+
+#[test]
+fn an_error_in_the_parameters_of_a_fault_does_not_blame_its_target() {
+    for (params, message) in [
+        ("jitter = '1s'", "`delay` minus `jitter`"),
+        ("port = 2380", "write it in quotes: \"2380\""),
+        ("delay = 'soon'", "found that `soon` is not a duration"),
+    ] {
+        let fault = format!("[[cell.faults]]\nfault = 'slow'\nparams.{params}\ntarget = 'n1'");
+        let shown = expect_parse_error("register", &fault).to_string();
+        assert!(shown.contains(message), "{shown}");
+        assert!(
+            shown.contains("s.toml:") && !shown.contains("s.toml:9"),
+            "{shown}"
+        );
+    }
+}

@@ -257,11 +257,14 @@ impl Param {
             ParamKind::Duration { least, most, .. } => match value.as_str().map(parse_duration) {
                 None => false,
                 Some(given) => {
-                    let given = given.map_err(|error| self.value_error(error.to_string()))?;
+                    let given = given.map_err(|error| self.value_error(format!("that {error}")))?;
                     (parse_duration(least)?..=parse_duration(most)?).contains(&given)
                 }
             },
             ParamKind::Choice(words) => value.as_str().is_some_and(|word| words.contains(&word)),
+            ParamKind::Text(_) if value.is_number() => {
+                return Err(self.value_error(format!("{value}; write it in quotes: \"{value}\"")));
+            }
             ParamKind::Text(_) => value.is_string(),
         };
         if fits {

@@ -150,6 +150,9 @@ fn write_system_section(page: &mut String, system: &System, shared: &ParamOwners
     if system.base().is_some() {
         return;
     }
+    if let port @ 1.. = system.port_of("n1") {
+        let _ = writeln!(page, "\nIts client port is {port}.");
+    }
     if system.faults().next().is_some() {
         page.push_str("\n| fault | what it does |\n|---|---|\n");
     }
