@@ -367,6 +367,10 @@ impl FaultPlanner {
             || (needs_server
                 && (planned.is_aimed_at_clients(&self.roster) || written["target"] == "vault"));
         let ends_the_workload = written["target"] == "clients" && planned.for_ns.is_none();
-        (!invalid && !ends_the_workload).then_some(planned)
+        // conclave's servers send one-way messages, and a lone server sends none.
+        let awaits_no_reply = planned.fault.name() == "lose-reply"
+            && !planned.is_aimed_at_clients(&self.roster)
+            && (self.is_conclave || self.roster.servers.len() == 1);
+        (!invalid && !ends_the_workload && !awaits_no_reply).then_some(planned)
     }
 }
