@@ -4,7 +4,7 @@
 //! version. A change that would alter a stored verdict gets an entry here.
 
 /// The version that new runs record.
-pub(crate) const LATEST: u64 = 7;
+pub(crate) const LATEST: u64 = 8;
 
 /// A verdict rule; see [`Header::follows`](crate::Header::follows).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -62,4 +62,11 @@ rules! {
     7 ACCOUNTED_TIME         "Liveness follows from one timeline of quorums, and one account of each gap."
     7 RESTARTED_HOLDERS      "A killed holder that wins its lock again, against a rival, is a new holder."
     7 FAILED_ADDS            "A final read of a run must lack the elements whose `add` failed."
+    8 TIMELY_GRANTS          "A grant that precedes its successor's does not excuse a late signal of loss."
+    8 WORKING_CONVERSATIONS  "A conversation passes only if the calls that no fault touched work."
+    8 MISSED_WINDOWS         "A fault that missed the window at which it was aimed is no pass."
+    8 MEMORY_ERRORS          "A disk fault excuses no segmentation fault or nil dereference."
+    8 QUOTED_EXITS           "A crash verdict quotes its reason from the log."
+    8 REQUEST_IDENTITIES     "Requests on the wire are compared by the switch, not by their recorded text."
+    8 TRUNCATED_ASSERTIONS   "A file of assertions that ends inside a record is no pass."
 }
