@@ -110,8 +110,8 @@ unnoticed:
 
 - Two nodes without terms both still claim to lead when the history ends, so it is too early to
   tell whether one of them would step down.
-- Two followers name different leaders for the same term, and neither name can be left over from
-  another term.
+- Two followers name different leaders for the same term. A report does not count here if its
+  leader is also named in another term, because the follower may just be out of date.
 - Nodes name a leader, but no report proves who led, and no node ever names itself. Check that the
   client's `status` returns the leader's node name.
 - A node's status is unreadable for 2 s in a row, or for half of the run, and no fault or host

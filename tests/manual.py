@@ -41,6 +41,25 @@ class Manual(unittest.TestCase):
         ):
             self.assertTrue(figure in readme, f"README.md lacks: {figure}")
 
+    def test_the_claims_about_findings_follow_from_their_table(self):
+        page = (ROOT / "findings/README.md").read_text()
+        row = r"^\|.*\]\(([\w-]+)/([\w-]+)/report.md\) \| (new bug|known bug|arguable|documented|misuse) \| (.+?) \|"
+        drafts = [path.parts[-3:-1] for path in ROOT.glob("findings/*/*/report.md")]
+        self.assertCountEqual([found[:2] for found in re.findall(row, page, re.M)], drafts)
+        rows = re.findall(row, page.split("## In lock")[1], re.M)
+        bugs = [library.replace("etcd-election", "etcd-mutex") for library, _, kind, _ in rows if kind.endswith("bug")]
+        new = sum(kind == "new bug" for _, _, kind, _ in rows)
+        searched = sum(origin.startswith(("`sweep`", "`explore`")) for *_, origin in rows)
+        for name in ("README.md", "findings/README.md"):
+            text = " ".join((ROOT / name).read_text().split())
+            for claim in (
+                f"{len(bugs)} bugs in {len(set(bugs))} lock libraries",
+                f"{new} of them with no earlier report",
+                f"{len(rows) - len(bugs)} weaknesses",
+                f"first showed {searched} of these {len(rows)} findings",
+            ):
+                self.assertTrue(re.search(rf"\b{claim}", text), f"{name} lacks: {claim}")
+
 
 if __name__ == "__main__":
     unittest.main()
