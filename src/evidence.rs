@@ -1,11 +1,15 @@
 //! The archive with the runs and systems of a published report.
 
+mod limits;
+
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 
 use report::published::{EVIDENCE, RUNS};
 use tempfile::TempDir;
+
+pub use self::limits::check_histories;
 
 const LEVEL: i32 = 12;
 
@@ -40,6 +44,7 @@ pub fn compress_history(from: &Path, run: &Path) -> io::Result<()> {
 
 /// Unpacks a report's archive into a new directory in `parent`.
 pub fn unpack(report: &Path, parent: &Path) -> io::Result<TempDir> {
+    limits::check_archive(&report.join(EVIDENCE))?;
     let dir = tempfile::tempdir_in(parent)?;
     let mut archive = tar::Archive::new(zstd::Decoder::new(File::open(report.join(EVIDENCE))?)?);
     for entry in archive.entries()? {

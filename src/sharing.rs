@@ -6,5 +6,6 @@ pub mod consent;
 pub mod host_paths;
 pub mod installation;
 pub mod kind;
+pub mod payloads;
 pub mod runs;
 pub mod staging;

@@ -19,7 +19,7 @@ use history::{EventRef, History, Lease};
 pub use self::standstills::SCRIPT_ENDED;
 pub(crate) use self::standstills::check_standstills;
 use self::standstills::thread_name;
-pub use self::wire::MESSAGE;
+pub use self::wire::{FormsOfText, MESSAGE};
 use crate::words::{self, Story};
 use crate::{Findings, Subject, ViolationKind, actors};
 
@@ -62,6 +62,14 @@ pub(crate) fn check_exclusion(history: &History) -> Findings {
         result = result.count("lease_limits", overlaps.len() as u64).blind_spot(
             "a holder with a fault still claimed the lock when another got it, which only a fencing token makes safe",
         );
+        if overlaps
+            .iter()
+            .any(|(_, second)| wire::hides_decision(history, second))
+        {
+            result = result.blind_spot(
+                "a wrong grant cannot be told from a late one, because the messages do not show which request acquired the lock",
+            );
+        }
     }
     result
 }

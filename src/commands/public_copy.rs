@@ -14,6 +14,7 @@ use crate::cli::PublishArgs;
 use crate::explore::merge::copy_tree;
 use crate::output;
 use crate::sharing::host_paths::HostPaths;
+use crate::sharing::payloads;
 use crate::sharing::runs::Changes;
 
 /// The empty directory for the copy, by default with this name. `findings` says what would need
@@ -69,9 +70,14 @@ pub(super) fn deliver(
         return harness_error(format_args!("{}: {error}", out.display()));
     }
     let (mut definitions, mut left_out) = (BTreeSet::new(), BTreeSet::new());
+    let mut without_payloads = 0;
     for one in changes {
+        without_payloads += one.without_payloads;
         definitions.extend(one.definitions);
         left_out.extend(one.left_out);
+    }
+    if without_payloads > 0 {
+        output::eprintln(payloads::NOTICE);
     }
     for (names, what) in [
         (

@@ -5,11 +5,11 @@ use std::path::{Path, PathBuf};
 
 use report::night::Night;
 use report::published::{
-    self, ABOUT, CLAIMS, Definitions, EVIDENCE, Facts, Manifest, NO_RESULT, OTHER_SHARD,
+    self, ABOUT, CLAIMS, Definitions, EVIDENCE, Facts, HISTORY, Manifest, NO_RESULT, OTHER_SHARD,
     PublishedRun, RUNS, Report, SYSTEM_SOURCE,
 };
 use report::result::{Exit, RunResult};
-use report::results::{Error, PUBLISHED};
+use report::results::{Error, PUBLISHED, digest_of};
 use report::{plural, printable};
 use serde::de::DeserializeOwned;
 use tempfile::TempDir;
@@ -17,6 +17,7 @@ use tempfile::TempDir;
 use super::recheck::{Rechecked, recheck};
 use crate::check::custom::Permission;
 use crate::cli::PublishArgs;
+use crate::sharing::payloads;
 use crate::{evidence, output};
 
 /// An error that prevents publishing a report.
@@ -148,10 +149,47 @@ fn collect_runs(
     Ok(found)
 }
 
+/// The directory with the history to publish, for each run id. A history with payloads gets a copy
+/// without them in `scratch`, and its run the digest of that copy.
+fn public_histories(
+    found: &mut [(PathBuf, RunResult)],
+    scratch: &Path,
+) -> Result<BTreeMap<String, PathBuf>, Error> {
+    let mut dirs = BTreeMap::new();
+    let copies = scratch.join("histories");
+    for (at, (dir, run)) in found.iter_mut().enumerate() {
+        // An unreadable history is reported when it is rechecked.
+        let text = published::history_of(dir)
+            .and_then(|it| history::read_unpacked(&it).ok())
+            .unwrap_or_default();
+        let Some(public) = payloads::remove(&text) else {
+            dirs.insert(run.id.clone(), dir.clone());
+            continue;
+        };
+        if let Some(digest) = run
+            .digests
+            .get_mut(HISTORY)
+            .filter(|it| **it == digest_of(&text))
+        {
+            *digest = digest_of(&public);
+        }
+        let copy = copies.join(at.to_string());
+        std::fs::create_dir_all(&copy)
+            .and_then(|()| std::fs::write(copy.join(HISTORY), public))
+            .map_err(io_error_at(&copy))?;
+        dirs.insert(run.id.clone(), copy);
+    }
+    if copies.exists() {
+        output::eprintln(payloads::NOTICE);
+    }
+    Ok(dirs)
+}
+
 async fn write_report(args: &PublishArgs) -> Result<PathBuf, PublishError> {
     let mut report = Report::default();
     let scratch = TempDir::new().map_err(io_error_at(&std::env::temp_dir()))?;
-    let found = collect_runs(args, &mut report, scratch.path())?;
+    let mut found = collect_runs(args, &mut report, scratch.path())?;
+    let histories = public_histories(&mut found, scratch.path())?;
     let Some((_, first)) = found.first() else {
         return Err(PublishError::Nothing(args.dirs[0].clone()));
     };
@@ -168,7 +206,8 @@ async fn write_report(args: &PublishArgs) -> Result<PathBuf, PublishError> {
                 .facts
                 .insert(name.clone(), read_claims_file(dir, name)?);
         }
-        let mut kept = recheck_for_report(dir, run, args.custom.permission()).await?;
+        let mut kept =
+            recheck_for_report(dir, &histories[&run.id], run, args.custom.permission()).await?;
         kept.voided = report.about.voided.get(&run.id).cloned();
         report.runs.push(kept);
     }
@@ -184,6 +223,7 @@ async fn write_report(args: &PublishArgs) -> Result<PathBuf, PublishError> {
     stage_evidence(
         &mut report,
         &found,
+        &histories,
         &staged,
         args.history_max.saturating_mul(1024),
     )?;
@@ -199,6 +239,7 @@ async fn write_report(args: &PublishArgs) -> Result<PathBuf, PublishError> {
 fn stage_evidence(
     report: &mut Report,
     found: &[(PathBuf, RunResult)],
+    histories: &BTreeMap<String, PathBuf>,
     staged: &Path,
     history_bytes_max: u64,
 ) -> Result<(), Error> {
@@ -217,7 +258,7 @@ fn stage_evidence(
     }
     std::fs::create_dir_all(staged).map_err(io_error_at(staged))?;
     for PublishedRun { run, .. } in &report.runs {
-        let dir = dirs[&run.id];
+        let dir = &histories[&run.id];
         if let Some(history) = published::history_of(dir) {
             evidence::compress_history(&history, &staged.join(RUNS).join(&run.id))
                 .map_err(io_error_at(&history))?;
@@ -239,10 +280,11 @@ fn stage_evidence(
 /// violation, the run keeps its stored result and is marked as doubtful.
 async fn recheck_for_report(
     dir: &Path,
+    history_dir: &Path,
     run: &RunResult,
     permission: Permission,
 ) -> Result<PublishedRun, PublishError> {
-    let doubt = match recheck(dir, run, permission).await {
+    let doubt = match recheck(history_dir, run, permission).await {
         Ok(Rechecked { unconfirmed, .. }) if !unconfirmed.is_empty() => {
             return Err(PublishError::Unconfirmed(
                 dir.to_owned(),

@@ -180,7 +180,7 @@ pub(super) async fn publish(args: &PublishArgs) -> Exit {
     };
     if changes.has_changed_history {
         output::eprintln(
-            "paths of this host were removed from histories, so the copy is checked too",
+            "payloads or paths of this host were removed from histories, so the copy is checked too",
         );
         if verify(staged.path(), args.custom.permission()).await != Exit::Passed {
             output::error(

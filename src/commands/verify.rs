@@ -32,6 +32,10 @@ struct Verification<'a> {
 /// results with its pages.
 pub async fn verify(args: VerifyArgs) -> Exit {
     let dir = args.report.as_path();
+    if let Err(why) = evidence::check_histories(dir) {
+        output::error(why);
+        return Exit::Inconclusive;
+    }
     if super::searches::is_search(dir) {
         return super::searches::verify(dir, args.custom.permission()).await;
     }

@@ -1,7 +1,7 @@
 //! Taps the connections of a cell's clients, and adds their messages to the history.
 
 use cluster::Cluster;
-use cluster::actions::step::Message;
+use cluster::actions::step::{Message, Recording};
 use dispatcher::steps::Steps;
 use history::clock::Clock;
 use history::{Event, Kind, Process};
@@ -10,7 +10,7 @@ use systems::secrets::Secrets;
 
 use crate::suite::Cell;
 
-/// How much of a payload a history keeps.
+/// How much of a message's text or payload a history keeps.
 const TEXT_CHARS: usize = 240;
 
 /// Starts the taps. They miss the connections that a client has opened before.
@@ -18,10 +18,19 @@ pub async fn start(cell: &Cell, cluster: &Cluster) -> Result<Steps, cluster::Err
     let (mut steps, tapped) = (Steps::default(), cell.tapped_clients());
     let mut params = cell.workload.header_params(&cell.workload_params);
     steps.key = params.remove(workloads::HOLDER_KEY);
+    let recording = Recording {
+        lock: steps
+            .key
+            .as_ref()
+            .and_then(|it| it.as_str())
+            .unwrap_or_default()
+            .to_owned(),
+        has_payloads: cell.system.records_payloads(),
+    };
     for (index, name) in cell.roster().clients.into_iter().enumerate() {
         if let Some(node) = cluster.node(&name).filter(|_| tapped.contains(&name)) {
             let tap = cluster.network().tap(node.index())?;
-            tap.take_messages().await?;
+            tap.start(recording.clone()).await?;
             steps.taps.insert(index, (name, tap));
         }
     }
@@ -43,7 +52,12 @@ pub async fn take_messages(
         for mut message in tap.take_messages().await? {
             message.at_ns = message.at_ns.saturating_sub(began_ns);
             message.delivered_ns = message.delivered_ns.map(|ns| ns.saturating_sub(began_ns));
-            message.text = masked_text(&message, &secrets);
+            // A secret that the switch has cut short could not be recognized.
+            if message.bytes > Message::PAYLOAD_BYTES && secrets.iter().any(|it| !it.is_empty()) {
+                message.payload.clear();
+            }
+            message.text = masked(message.text, &secrets);
+            message.payload = masked(message.payload, &secrets);
             events.push(
                 Event::new(
                     0,
@@ -59,16 +73,10 @@ pub async fn take_messages(
     Ok(events)
 }
 
-/// The printable words at the start of a payload, without secrets.
-fn masked_text(message: &Message, secrets: &[&Secrets]) -> String {
-    // A secret that the switch has cut short could not be recognized.
-    if message.bytes > Message::TEXT_BYTES && secrets.iter().any(|it| !it.is_empty()) {
-        return String::new();
-    }
-    let payload = secrets
-        .iter()
-        .fold(message.text.clone(), |text, it| it.hide(text));
-    let start = String::from_iter(payload.chars().take(TEXT_CHARS));
+/// The printable words at the start of a text, without secrets.
+fn masked(text: String, secrets: &[&Secrets]) -> String {
+    let text = secrets.iter().fold(text, |text, it| it.hide(text));
+    let start = String::from_iter(text.chars().take(TEXT_CHARS));
     Vec::from_iter(
         start
             .split(|c: char| !c.is_ascii_graphic())

@@ -1,4 +1,5 @@
-//! Copies a run for publication: the files that the run wrote, without the author's paths.
+//! Copies a run for publication: the files that the run wrote, without the author's paths and without
+//! the payloads of wire messages.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -6,11 +7,12 @@ use std::{fs, io};
 
 use regex::bytes::Regex;
 use report::inventory;
-use report::published::{CLAIMS, HISTORY, SYSTEM_SOURCE};
-use report::results::digest_of;
+use report::published::{self, CLAIMS, HISTORY, SYSTEM_SOURCE};
+use report::results::{digest_of, read_result};
 
 use super::host_paths::HostPaths;
 use super::kind::{Kind, has_extension, is_hidden};
+use super::payloads;
 
 /// The files that have the digests of the others.
 const WITH_DIGESTS: [&str; 3] = ["result.json", "report.html", "report.md"];
@@ -19,6 +21,8 @@ const WITH_DIGESTS: [&str; 3] = ["result.json", "report.html", "report.md"];
 #[derive(Debug, Default)]
 pub struct Changes {
     pub has_changed_history: bool,
+    /// How many histories have lost payloads.
+    pub without_payloads: usize,
     /// The plans and definitions in which a path was replaced.
     pub definitions: BTreeSet<PathBuf>,
     /// Keys, and binary files with a path.
@@ -26,8 +30,28 @@ pub struct Changes {
 }
 
 pub fn copy(from: &Path, to: &Path, paths: &HostPaths, changes: &mut Changes) -> io::Result<()> {
+    let before = changes.without_payloads;
     copy_files(from, to, inventory::generated_files(from)?, paths, changes)?;
+    if changes.without_payloads > before {
+        render_again(to)?;
+    }
     inventory::record(to).map_err(io::Error::other)
+}
+
+/// Replaces a copy's page, which shows the payloads too.
+fn render_again(run: &Path) -> io::Result<()> {
+    let page = run.join("report.html");
+    if page.exists() {
+        fs::remove_file(&page)?;
+    }
+    let history = published::history_of(run).and_then(|it| history::read_path(&it).ok());
+    match (read_result(run), history) {
+        (Ok(Some(result)), Some(read)) => fs::write(
+            page,
+            report::html::render(&result, &read.history, Some(run)),
+        ),
+        _ => Ok(()),
+    }
 }
 
 /// Copies those of the named files that exist and are not private.
@@ -62,7 +86,12 @@ pub fn copy_files(
         } else {
             fs::read(&source)?
         };
-        let mut text = paths.remove_from(&original).into_owned();
+        let is_history = is_packed || has_extension(&name, "jsonl");
+        let public = is_history.then(|| payloads::remove(&original)).flatten();
+        changes.without_payloads += usize::from(public.is_some());
+        let mut text = paths
+            .remove_from(public.as_ref().unwrap_or(&original))
+            .into_owned();
         let is_binary = original.contains(&0) && !has_extension(&name, "log");
         let is_key = name.iter().count() > 1 && Kind::of(&name, 0, &original) == Kind::Key;
         if is_key || (is_binary && text != original) {

@@ -1,9 +1,13 @@
 //! Tells a wrong grant from a late one, by the client's messages.
+//!
+//! The request that decides a grant is the last one of the client's first acquire, which no fault has
+//! touched. Others, such as a clean-up, may follow a decision that was right when the server made it.
+//! Renewals are left out, because a library's thread may send one before `acquire` has returned.
 
 use std::collections::BTreeSet;
 
-use analysis::holds::Hold;
-use history::{History, ValueRef};
+use analysis::holds::{Hold, RENEWS};
+use history::{History, Rule, ValueRef};
 use serde::Deserialize;
 
 use crate::actors;
@@ -26,75 +30,222 @@ struct Message {
     delivered_ns: Option<u64>,
     #[serde(default)]
     step: String,
+    /// The numbers that requests of the same kind share: a coarse one, and a fine one.
+    #[serde(default)]
+    form: Vec<usize>,
+    /// Only runs of schism 0.4.0 are judged by it.
     #[serde(default)]
     text: String,
 }
 
-impl Message {
-    /// What a request asks for: its command, and the long words before the lock's name, such as the
-    /// digest of a script. `None` for a reply, or without a decoder.
-    fn purpose(&self, key: &str) -> Option<(String, String)> {
-        let text = self.text.to_lowercase();
-        let words = text.split(' ').take_while(|it| !it.contains(key));
+/// Numbers the requests of schism 0.4.0, which recorded their text in place of their form.
+#[derive(Default)]
+pub struct FormsOfText(Vec<String>);
+
+impl FormsOfText {
+    /// Requests share a number if they have the same long words before the lock's name, such as the
+    /// digest of a script. Without such words there is none.
+    pub fn form(&mut self, text: &str, key: &str) -> Vec<usize> {
+        let text = text.to_lowercase();
+        let key = key.to_lowercase();
+        let words = text.split(' ').take_while(|it| !it.contains(&key));
         let words = String::from_iter(words.filter(|it| it.len() > FRAMING_CHARS_MAX));
-        (self.direction == "request" && !self.command.is_empty())
-            .then(|| (self.command.clone(), words))
+        if !words.is_empty() && !self.0.contains(&words) {
+            self.0.push(words.clone());
+        }
+        Vec::from_iter(self.0.iter().position(|it| *it == words).map(|at| at + 1))
     }
 }
 
-/// Drops keep-alives and renewals. A library's thread may send one before `acquire` has returned.
-fn drop_background_requests(messages: &mut Vec<Message>, key: &str) {
-    let renewals = messages.iter().filter(|it| it.step == "renew");
-    let renewals = BTreeSet::from_iter(renewals.filter_map(|it| it.purpose(key)));
-    messages
-        .retain(|it| !it.keep_alive && it.purpose(key).is_none_or(|it| !renewals.contains(&it)));
+/// The messages of a holder's node, without keep-alives.
+struct Exchange<'a> {
+    requests: Vec<Message>,
+    replies: Vec<Message>,
+    hold: &'a Hold<'a>,
+    first_acquire_end: u64,
+    has_forms: bool,
+    renews_itself: bool,
+}
+
+impl<'a> Exchange<'a> {
+    /// `None` if the node was not tapped.
+    fn of(history: &History, hold: &'a Hold<'a>) -> Option<Exchange<'a>> {
+        let node_of = |process| actors::node(history, process).map(|(node, _)| node);
+        let node = node_of(hold.granted.process());
+        let (mut requests, replies): (Vec<_>, Vec<_>) = history
+            .harness_events()
+            .filter(|it| it.is_observer() && it.f() == MESSAGE && it.node() == node)
+            .filter_map(|it| serde_json::from_value::<Message>(it.value().to_json()).ok())
+            .filter(|it| !it.keep_alive)
+            .partition(|it| it.direction == "request");
+        let has_forms = history.header.follows(Rule::REQUEST_IDENTITIES);
+        if !has_forms {
+            let key = hold.acquire.invoke.key().and_then(ValueRef::as_str);
+            let mut forms = FormsOfText::default();
+            for request in requests.iter_mut().filter(|it| !it.text.is_empty()) {
+                request.form = forms.form(&request.text, key.unwrap_or_default());
+            }
+        }
+        let first = history
+            .ops_of(&["acquire"])
+            .find(|op| op.is_ok() && node_of(op.invoke.process()) == node)?;
+        (!requests.is_empty()).then_some(Exchange {
+            requests,
+            replies,
+            hold,
+            first_acquire_end: first.end()?,
+            has_forms,
+            renews_itself: RENEWS.word(&history.header) == "background",
+        })
+    }
+
+    fn is_answered(&self, request: &Message, by: u64) -> bool {
+        self.replies.iter().any(|it| {
+            (it.connection, &it.command) == (request.connection, &request.command)
+                && Some(it.at_ns) >= request.delivered_ns
+                && it.delivered_ns.is_some_and(|at| at <= by)
+        })
+    }
+
+    /// The deciding request of the hold under each way to tell it from a renewal.
+    fn deciding_requests(&self) -> Vec<&Message> {
+        let renewals = self
+            .requests
+            .iter()
+            .filter(|it| it.step == "renew" && !it.command.is_empty());
+        let renewals = Vec::from_iter(renewals);
+        let levels = if self.has_forms { 0..2 } else { 0..1 };
+        let mut found =
+            Vec::from_iter(levels.filter_map(|level| self.deciding_request(&renewals, level)));
+        // A library that renews only when it is asked may use one request for both.
+        if found.is_empty() && self.has_forms && !self.renews_itself {
+            found.extend(self.deciding_request(&[], 0));
+        }
+        found
+    }
+
+    /// The hold's last answered request that is like the deciding one of the first acquire. Forms are
+    /// compared by their number at `level`.
+    fn deciding_request(&self, renewals: &[&Message], level: usize) -> Option<&Message> {
+        let form = |it: &Message| it.form.get(level).copied();
+        let of_renewals = BTreeSet::from_iter(renewals.iter().map(|it| (&it.command, form(it))));
+        let mut requests = self
+            .requests
+            .iter()
+            .filter(|it| !of_renewals.contains(&(&it.command, form(it))));
+        let end = self.first_acquire_end;
+        let first = requests
+            .clone()
+            .rfind(|it| it.at_ns <= end && self.is_answered(it, end))?;
+        // A random word can make a renewal unlike all others, so to differ from them is not enough.
+        let needs_form = self.has_forms && renewals.iter().any(|it| it.command == first.command);
+        let is_alike = |it: &Message| {
+            it.command == first.command
+                && (!needs_form || form(it) == form(first))
+                && (!it.command.is_empty() || it.bytes.abs_diff(first.bytes) <= SIZE_TOLERANCE)
+        };
+        requests.rfind(|it| {
+            it.at_ns >= self.hold.acquire.start()
+                && is_alike(it)
+                && it.delivered_ns.is_some()
+                && self.is_answered(it, self.hold.granted.time())
+        })
+    }
 }
 
 /// Names the request that decides a grant, if a server received it after `since` and its reply
-/// preceded this grant. It is the last request of the client's first acquire. Others, such as a
-/// clean-up, may follow a decision that was right when the server made it.
+/// preceded this grant.
 pub(super) fn deciding_request_since(
     history: &History,
     hold: &Hold<'_>,
     since: u64,
 ) -> Option<String> {
-    let node_of = |process| actors::node(history, process).map(|(node, _)| node);
-    let node = node_of(hold.granted.process());
-    let events = history
-        .harness_events()
-        .filter(|it| it.is_observer() && it.f() == MESSAGE && it.node() == node);
-    let mut all: Vec<Message> = events
-        .filter_map(|it| serde_json::from_value(it.value().to_json()).ok())
-        .collect();
-    let key = hold.acquire.invoke.key().and_then(ValueRef::as_str);
-    drop_background_requests(&mut all, &key.unwrap_or_default().to_lowercase());
-    let first = history
-        .ops_of(&["acquire"])
-        .find(|op| op.is_ok() && node_of(op.invoke.process()) == node)?;
-    let (requests, replies): (Vec<_>, Vec<_>) =
-        all.iter().partition(|it| it.direction == "request");
-    let is_answered = |request: &Message, by: u64| {
-        replies.iter().any(|it| {
-            (it.connection, &it.command) == (request.connection, &request.command)
-                && Some(it.at_ns) >= request.delivered_ns
-                && it.delivered_ns.is_some_and(|at| at <= by)
-        })
-    };
-    let deciding = requests.iter().rfind(|it| {
-        first
-            .end()
-            .is_some_and(|end| it.at_ns <= end && is_answered(it, end))
-    })?;
-    let is_alike = |it: &Message| {
-        it.command == deciding.command
-            && (!it.command.is_empty() || it.bytes.abs_diff(deciding.bytes) <= SIZE_TOLERANCE)
-    };
-    let mut own = requests
-        .iter()
-        .filter(|it| it.at_ns >= hold.acquire.start() && is_alike(it));
-    let last = own.rfind(|it| it.delivered_ns.is_some() && is_answered(it, hold.granted.time()))?;
-    (last.delivered_ns > Some(since)).then(|| match last.command.as_str() {
-        "" => "its request".to_owned(),
-        command => format!("its `{command}`"),
-    })
+    let exchange = Exchange::of(history, hold)?;
+    let mut requests = exchange.deciding_requests().into_iter();
+    Some(
+        match requests
+            .find(|it| it.delivered_ns > Some(since))?
+            .command
+            .as_str()
+        {
+            "" => "its request".to_owned(),
+            command => format!("its `{command}`"),
+        },
+    )
+}
+
+/// Whether the holder's messages were recorded, and yet do not show which request decided its grant.
+pub(super) fn hides_decision(history: &History, hold: &Hold<'_>) -> bool {
+    Exchange::of(history, hold).is_some_and(|it| it.has_forms && it.deciding_requests().is_empty())
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use crate::{Budget, Findings, script};
+
+    /// A is frozen in its acquire while B gets the lock, and then sends a request of the form `late`.
+    fn judge(renews: &str, acquire: [u8; 2], renew: [u8; 2], late: [u8; 2]) -> Findings {
+        let mut text = format!(
+            r#"nodes n1
+            param evidence "claims"
+            param ttl_ms 2000
+            param renews "{renews}"
+            param holder_key "L"
+            param clients {{"A":"c1","B":"c2"}}
+            0-10 A acquire W null -> null
+            990-5100 A acquire L null -> null
+            4500-4510 B acquire L null -> null
+            1000 nemesis f - {{"id":1,"phase":"begin","target":"c1","programs":"frozen"}}
+            5000 nemesis f - {{"id":1,"phase":"end","target":"c1"}}"#
+        );
+        for (ms, step, form) in [
+            (5_u64, "", acquire),
+            (995, "acquire", acquire),
+            (5050, "acquire", late),
+            (5300, "renew", renew),
+        ] {
+            for direction in ["request", "reply"] {
+                let value = json!({"at_ns": ms * 1_000_000, "delivered_ns": ms * 1_000_000, "connection": 1,
+                    "direction": direction, "command": "POST", "keep_alive": false, "bytes": 9, "step": step,
+                    "form": form, "text": format!("random{ms}")});
+                text += &format!("\n9000 observer message - {value} @c1");
+            }
+        }
+        let mut history = script::history("conversation", &text);
+        history.header = history.header.clone().with_rules();
+        crate::find("mutual-exclusion")
+            .unwrap()
+            .findings(&history, &Budget::unlimited())
+    }
+
+    #[test]
+    fn an_acquire_is_told_from_a_renewal_by_its_form_alone() {
+        for (renews, renew, late, is_wrong) in [
+            ("background", [3, 4], [1, 2], true),
+            ("background", [3, 4], [1, 5], true),
+            ("background", [3, 4], [3, 4], false),
+            ("background", [3, 4], [5, 6], false),
+            ("background", [1, 3], [1, 2], true),
+            ("background", [1, 3], [1, 3], false),
+            ("background", [1, 3], [1, 4], false),
+            ("asked", [1, 2], [1, 2], true),
+        ] {
+            let found = judge(renews, [1, 2], renew, late);
+            assert_eq!(
+                found.counterexample.is_some(),
+                is_wrong,
+                "{renews} {renew:?} {late:?}"
+            );
+        }
+    }
+
+    #[test]
+    fn requests_that_cannot_be_told_apart_are_a_blind_spot() {
+        let says_so = |renew| {
+            format!("{:?}", judge("background", [1, 2], renew, renew)).contains("a wrong grant")
+        };
+        assert!(says_so([1, 2]) && !says_so([3, 4]));
+    }
 }

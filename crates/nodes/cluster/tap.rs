@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
 
-use crate::actions::step::Message;
+use crate::actions::step::{Message, Recording};
 use crate::actions::{ActionCall, ActionReport};
 use crate::channel::Peer;
 use crate::emulation::protocol::{SwitchRequest, TapRequest};
@@ -20,6 +20,11 @@ pub struct Tap {
 }
 
 impl Tap {
+    /// Forgets the messages so far, and begins a recording.
+    pub async fn start(&self, recording: Recording) -> Result<(), Error> {
+        self.call(TapRequest::Start(recording)).await
+    }
+
     /// Counts the node's messages from 1 again, as those of this step.
     pub async fn begin_step(&self, step: String) -> Result<(), Error> {
         self.call(TapRequest::Step(step)).await

@@ -86,6 +86,7 @@ pub struct System {
     layout: layout::Layout,
     is_confined: bool,
     has_assertions: bool,
+    records_payloads: bool,
     extra_ports: Vec<NonZeroU16>,
     defaults: Params,
     ranges: ranges::Ranges,
@@ -213,6 +214,12 @@ impl System {
     /// The pattern of the log lines that mark each milestone, such as a snapshot, by its name.
     pub fn milestones(&self) -> &BTreeMap<String, String> {
         &self.milestones
+    }
+
+    /// Whether a history keeps the payloads of its clients' messages, which may have credentials.
+    #[doc(hidden)]
+    pub fn records_payloads(&self) -> bool {
+        self.records_payloads
     }
 
     /// Whether the services emit assertions through an Antithesis SDK.

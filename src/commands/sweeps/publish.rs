@@ -59,7 +59,7 @@ pub async fn publish(args: &PublishArgs) -> CommandResult {
         staged.path(),
         &out,
         changes,
-        "wire messages, the server's keys",
+        "the client's errors, the server's keys",
     ))
 }
 
@@ -117,7 +117,9 @@ async fn write_copy(
         .extend(check_runs(staged.evidence.path(), &staged.sweep, permission).await);
     if print_problems(dir, &staged.problems) != Exit::Passed {
         if staged.changes.has_changed_history {
-            output::eprintln("paths of this host were removed from its histories before the check");
+            output::eprintln(
+                "payloads or paths of this host were removed from its histories before the check",
+            );
         }
         return Ok(None);
     }

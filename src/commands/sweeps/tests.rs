@@ -28,7 +28,7 @@ const HISTORY: &str = r#"{"schism":1,"kind":"history","workload":"ids","checkers
 {"i":1,"t":2,"p":0,"type":"ok","f":"generate","value":7}
 {"i":2,"t":3,"p":0,"type":"invoke","f":"generate","value":null}
 {"i":3,"t":4,"p":0,"type":"ok","f":"generate","value":7}
-{"i":4,"t":5,"p":"observer","type":"info","f":"message","value":{"step":"acquire","text":"SET /home/ann/key"}}
+{"i":4,"t":5,"p":"observer","type":"info","f":"message","value":{"step":"acquire","command":"SET /home/ann/key","text":"AUTH sesame"}}
 "#;
 
 /// Stores a sweep of a user's system, with one violated case.
@@ -165,6 +165,13 @@ async fn a_census_has_only_what_readers_need_and_can_be_published_again() {
             .contains("SET .../key")
     );
     let archive = evidence::unpack(&again.join("db"), results.path()).unwrap();
+    for file in [
+        out.join("db/index.html"),
+        out.join("db/summary.md"),
+        archive.path().join("runs/L1/history.jsonl"),
+    ] {
+        assert!(!fs::read_to_string(file).unwrap().contains("sesame"));
+    }
     let expected = [
         "cluster/db/system.toml",
         "runs/L1/history.jsonl",

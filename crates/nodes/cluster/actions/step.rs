@@ -68,6 +68,15 @@ pub enum MessageFault {
     Refuse,
 }
 
+/// What a tap records.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub struct Recording {
+    /// The name of the workload's lock, if it has only one.
+    pub lock: String,
+    /// Whether the user has asked for whole payloads, which may have credentials.
+    pub has_payloads: bool,
+}
+
 /// A message that the switch has seen. Times are those of `CLOCK_MONOTONIC`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Message {
@@ -82,8 +91,16 @@ pub struct Message {
     pub nth: u64,
     pub keep_alive: bool,
     pub bytes: usize,
-    /// The start of the payload; empty if it has credentials.
+    /// The fields that a decoder knows to be harmless, and the lengths of others.
     pub text: String,
+    /// The start of the payload, only with [`Recording::has_payloads`].
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub payload: String,
+    /// Two numbers for a decoded request. Requests of one client share the first if they call the same
+    /// script, statement or route, and the second if all their plain words agree too. The numbers count
+    /// from 1, so unlike a digest they do not let a reader test a guessed password.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub form: Vec<usize>,
     /// `None` if the message was lost.
     pub delivered_ns: Option<u64>,
     /// The fault that the message triggered.
@@ -93,7 +110,7 @@ pub struct Message {
 
 impl Message {
     /// How much of a payload the switch keeps.
-    pub const TEXT_BYTES: usize = 1024;
+    pub const PAYLOAD_BYTES: usize = 1024;
 
     /// A keep-alive is noise, except as the renewal of a lease.
     pub fn counts_in(&self, step: &str) -> bool {

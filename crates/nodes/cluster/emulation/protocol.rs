@@ -21,6 +21,8 @@ pub(crate) enum SwitchRequest {
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum TapRequest {
+    /// Forgets the messages so far, and begins a recording.
+    Start(crate::actions::step::Recording),
     /// Begins the step with this name.
     Step(String),
     /// Returns the messages so far, and forgets them.

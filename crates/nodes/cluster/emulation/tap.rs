@@ -7,6 +7,7 @@
 
 mod decode;
 mod flow;
+mod form;
 pub(super) mod segment;
 #[cfg(test)]
 mod tests;
@@ -23,7 +24,7 @@ use self::segment::{ACK, RST, SYN, Segment};
 use self::transcript::Transcript;
 use super::protocol::TapRequest;
 use crate::actions::file_trigger::{Hold, HoldEnd};
-use crate::actions::step::{Direction, MessageFault};
+use crate::actions::step::{Direction, MessageFault, Recording};
 use crate::actions::{Action, ActionCall, ActionReport, Stage};
 use crate::error::Refusal;
 
@@ -36,6 +37,7 @@ pub(super) type Response = (u64, Result<Value, Refusal>);
 pub(super) struct Tap {
     flows: BTreeMap<FlowKey, Flow>,
     opened: u64,
+    recording: Recording,
     transcript: Transcript,
     /// The id of each trigger's unanswered `Arm` request, by fault number.
     armed: BTreeMap<u64, u64>,
@@ -59,7 +61,8 @@ struct Queued {
     flow: FlowKey,
     direction: Direction,
     frame: Vec<u8>,
-    end_seq: u32,
+    /// `None` for a bare acknowledgement or keep-alive, which does not advance its stream.
+    end_seq: Option<u32>,
     message: Option<usize>,
 }
 
@@ -111,16 +114,27 @@ impl Tap {
                 .extend((!segment.has(RST)).then(|| (peer.0, back, reset.to_frame())));
             return true;
         }
-        let message = match flow.advance(direction, &segment) {
+        let bytes = match flow.advance(direction, &segment) {
             Novelty::Early => return true,
             Novelty::Retransmission => return self.is_blocked(key, direction),
-            Novelty::Empty if !segment.has(RST) => return false,
-            Novelty::Empty => None,
-            Novelty::New(bytes) => flow.read(direction, bytes, now_ns),
+            Novelty::Empty if !segment.has(RST) => {
+                return self.hold_if_silent(key, direction, frame);
+            }
+            Novelty::Empty => &[],
+            Novelty::New(bytes) => bytes,
         };
-        let (message, fired) = message
-            .map(|it| self.transcript.record(it))
+        let begun = flow.read(direction, bytes, &self.recording, now_ns);
+        let target = begun.as_ref().map(|(_, target)| *target);
+        let (message, fired) = begun
+            .map(|(message, _)| self.transcript.record(message))
             .unwrap_or_default();
+        if direction == Direction::Request {
+            let forms = &mut self.transcript.forms;
+            if let Some(target) = target {
+                forms.begin(flow.number, message.zip(target));
+            }
+            forms.extend(flow.number, bytes, &self.recording.lock);
+        }
         for (fault, trigger) in fired {
             self.blocks.insert(
                 fault,
@@ -140,16 +154,38 @@ impl Tap {
             flow: key,
             direction,
             frame: frame.to_vec(),
-            end_seq: segment.end(),
+            end_seq: Some(segment.end()),
             message,
         });
         self.deliver_unblocked(now_ns);
         true
     }
 
+    /// Holds a segment without data if its connection must be silent, because a server takes the answer
+    /// to a TCP keep-alive as a sign of life. Returns whether it did.
+    fn hold_if_silent(&mut self, flow: FlowKey, direction: Direction, frame: &[u8]) -> bool {
+        let is_silent = self.blocks.values().any(|block| match block.fault {
+            Some(MessageFault::Drop) => block.flow == flow,
+            fault => fault == Some(MessageFault::Isolate),
+        });
+        self.queue.extend(is_silent.then(|| Queued {
+            flow,
+            direction,
+            frame: frame.to_vec(),
+            end_seq: None,
+            message: None,
+        }));
+        is_silent
+    }
+
     /// Handles a request. A trigger is answered when it fires, and everything else at once.
     pub fn handle(&mut self, id: u64, request: TapRequest, now_ns: u64) {
         let result = match request {
+            TapRequest::Start(recording) => {
+                self.recording = recording;
+                self.transcript = Transcript::default();
+                Ok(Value::Null)
+            }
             TapRequest::Step(step) => {
                 self.transcript.begin_step(step);
                 self.flows
@@ -157,7 +193,7 @@ impl Tap {
                     .for_each(|flow| flow.last_data = None);
                 Ok(Value::Null)
             }
-            TapRequest::TakeMessages => Ok(json!(std::mem::take(&mut self.transcript).messages)),
+            TapRequest::TakeMessages => Ok(json!(std::mem::take(&mut self.transcript).finish())),
             TapRequest::Act(call) => {
                 if let (Action::StepTrigger(trigger), Stage::Arm) = (&call.action, call.stage) {
                     self.transcript.triggers.insert(call.fault, trigger.clone());
@@ -253,7 +289,9 @@ impl Tap {
             if self.is_blocked(queued.flow, queued.direction) {
                 self.queue.push(queued);
             } else if let Some(flow) = self.flows.get_mut(&queued.flow) {
-                flow.delivered[queued.direction as usize] = queued.end_seq;
+                if let Some(end_seq) = queued.end_seq {
+                    flow.delivered[queued.direction as usize] = end_seq;
+                }
                 if let Some(message) = queued
                     .message
                     .and_then(|at| self.transcript.messages.get_mut(at))

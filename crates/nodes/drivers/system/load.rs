@@ -190,6 +190,7 @@ impl System {
             files: raw.files,
             layout,
             has_assertions: raw.assertions,
+            records_payloads: raw.record_payloads,
             is_confined: raw.confined.unwrap_or(true),
             extra_ports: raw.extra_ports,
             defaults,

@@ -43,6 +43,8 @@ pub(super) struct RawDefinition {
     #[serde(default)]
     pub(super) assertions: bool,
     #[serde(default)]
+    pub(super) record_payloads: bool,
+    #[serde(default)]
     pub(super) extra_ports: Vec<NonZeroU16>,
     #[serde(default)]
     pub(super) files: BTreeMap<String, Spanned<String>>,

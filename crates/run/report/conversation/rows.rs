@@ -235,9 +235,9 @@ fn message_rows(event: EventRef<'_>) -> Vec<Row> {
         None if is_marked => "TRIGGERS THE FAULT".to_owned(),
         None => String::new(),
     };
-    row.payload = match word("text") {
-        "" => text::plural(number("bytes").unwrap_or(0), "byte"),
-        payload => payload.to_owned(),
+    row.payload = match (word("payload"), word("text")) {
+        ("", "") => text::plural(number("bytes").unwrap_or(0), "byte"),
+        ("", content) | (content, _) => content.to_owned(),
     };
     [row].into_iter().chain(arrival).collect()
 }

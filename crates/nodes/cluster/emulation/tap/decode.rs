@@ -3,6 +3,9 @@
 //!
 //! A name has no keys or ids, so it is the same in every run. This code runs in the switch: payloads
 //! are skipped, all state is bounded, and a connection that cannot be followed becomes opaque.
+//!
+//! Any byte may be a credential. A parser therefore describes a message only by the fields that it
+//! knows to be harmless, which `docs/guides/sharing.md` lists.
 
 mod grpc;
 mod http;
@@ -22,12 +25,13 @@ pub(super) enum Decoded {
     /// An unknown protocol, or TLS application data.
     Opaque,
     /// Transport chatter, a TLS handshake, or part of a message that is named at another segment.
-    /// It may contain credentials.
     Chatter,
     Message {
         command: String,
         is_keep_alive: bool,
-        has_credentials: bool,
+        text: String,
+        /// The digest of the command, with the script, statement or route that it calls.
+        target: u64,
     },
 }
 
@@ -47,12 +51,14 @@ struct Stream {
     unread: Vec<u8>,
     /// How many bytes of the last unit are still to come.
     skip: usize,
-    skips_credentials: bool,
 }
 
 impl Decoder {
-    pub(super) fn decode(&mut self, is_request: bool, bytes: &[u8]) -> Decoded {
-        let mut segment = Segment::default();
+    pub(super) fn decode(&mut self, is_request: bool, bytes: &[u8], lock: &str) -> Decoded {
+        let mut segment = Segment {
+            lock: lock.to_owned(),
+            ..Segment::default()
+        };
         if self.is_opaque || self.read(is_request, bytes, &mut segment).is_err() {
             *self = Decoder {
                 is_opaque: true,
@@ -62,9 +68,10 @@ impl Decoder {
         }
         match segment.command {
             Some(command) => Decoded::Message {
+                target: super::form::digest((&command.name, command.target)),
                 command: command.name,
                 is_keep_alive: command.rank == Rank::KeepAlive,
-                has_credentials: segment.has_credentials,
+                text: segment.descriptions.join("; "),
             },
             None if segment.is_encrypted => Decoded::Opaque,
             None => Decoded::Chatter,
@@ -73,7 +80,6 @@ impl Decoder {
 
     fn read(&mut self, is_request: bool, bytes: &[u8], segment: &mut Segment) -> Result<(), Stop> {
         let stream = &mut self.streams[usize::from(is_request)];
-        segment.has_credentials = stream.skip > 0 && stream.skips_credentials;
         let joined = [&stream.unread, bytes].concat();
         let mut input = &joined[..];
         loop {
@@ -97,7 +103,6 @@ impl Decoder {
             }
         }
         stream.unread = input.to_vec();
-        stream.skips_credentials = segment.has_credentials;
         Ok(())
     }
 }

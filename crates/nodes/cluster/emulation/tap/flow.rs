@@ -2,7 +2,7 @@
 
 use super::decode::{Decoded, Decoder};
 use super::segment::{Endpoint, Segment};
-use crate::actions::step::{Direction, Message};
+use crate::actions::step::{Direction, Message, Recording};
 
 /// Without a decoder, a silence of this length also begins a message, as before a notification.
 const SILENCE_NS: u64 = 100_000_000;
@@ -63,19 +63,29 @@ impl Flow {
         Novelty::New(segment.payload.get(repeated..).unwrap_or_default())
     }
 
-    /// The message that these new bytes begin, if they begin one.
-    pub fn read(&mut self, direction: Direction, bytes: &[u8], now_ns: u64) -> Option<Message> {
+    /// The message that these new bytes begin, if they begin one, and its target if it is decoded.
+    pub fn read(
+        &mut self,
+        direction: Direction,
+        bytes: &[u8],
+        recording: &Recording,
+        now_ns: u64,
+    ) -> Option<(Message, Option<u64>)> {
         if bytes.is_empty() {
             return None;
         }
-        let (command, keep_alive, has_credentials) =
-            match self.decoder.decode(direction == Direction::Request, bytes) {
+        let (command, keep_alive, text, target) =
+            match self
+                .decoder
+                .decode(direction == Direction::Request, bytes, &recording.lock)
+            {
                 Decoded::Chatter => return None,
                 Decoded::Message {
                     command,
                     is_keep_alive,
-                    has_credentials,
-                } => (command, is_keep_alive, has_credentials),
+                    text,
+                    target,
+                } => (command, is_keep_alive, text, Some(target)),
                 Decoded::Opaque => match self.last_data.replace((direction, now_ns)) {
                     Some((last, at_ns)) if last == direction && now_ns - at_ns < SILENCE_NS => {
                         return None;
@@ -83,12 +93,11 @@ impl Flow {
                     _ => Default::default(),
                 },
             };
-        let shown = if has_credentials {
-            0
-        } else {
-            bytes.len().min(Message::TEXT_BYTES)
+        let payload = match recording.has_payloads {
+            true => &bytes[..bytes.len().min(Message::PAYLOAD_BYTES)],
+            false => &[],
         };
-        Some(Message {
+        let message = Message {
             at_ns: now_ns,
             server: self.peer.1.clone(),
             connection: self.number,
@@ -98,9 +107,12 @@ impl Flow {
             nth: 0,
             keep_alive,
             bytes: bytes.len(),
-            text: String::from_utf8_lossy(&bytes[..shown]).into_owned(),
+            text,
+            payload: String::from_utf8_lossy(payload).into_owned(),
+            form: Vec::new(),
             delivered_ns: None,
             fault: None,
-        })
+        };
+        Some((message, target))
     }
 }

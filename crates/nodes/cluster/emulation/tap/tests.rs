@@ -1,5 +1,6 @@
 use super::segment::{Endpoint, FIN};
 use super::*;
+use crate::actions::step::Message;
 use Direction::{Reply, Request};
 
 /// The client's sequence numbers wrap around during a test.
@@ -43,6 +44,23 @@ fn delivered(tap: &mut Tap) -> Vec<(u8, Vec<u8>)> {
                 .unwrap()
         })
         .collect()
+}
+
+/// What a tap records of one connection. Each segment says whether it is a request.
+pub(super) fn record<'a>(
+    recording: Recording,
+    segments: impl Iterator<Item = (bool, &'a [u8])>,
+) -> Vec<Message> {
+    let mut tap = Tap::default();
+    tap.handle(1, TapRequest::Start(recording), 0);
+    send(&mut tap, Request, 0, SYN, &[]);
+    let mut offsets = [1; 2];
+    for (is_request, bytes) in segments {
+        let direction = if is_request { Request } else { Reply };
+        send(&mut tap, direction, offsets[direction as usize], ACK, bytes);
+        offsets[direction as usize] += bytes.len() as u32;
+    }
+    tap.transcript.finish()
 }
 
 fn act(tap: &mut Tap, action: Action, stage: Stage) {
@@ -142,4 +160,20 @@ fn a_refusing_server_accepts_no_connection_until_it_is_healed() {
     );
     act(&mut tap, fault, Stage::Heal);
     assert_eq!(send(&mut tap, Request, 900, SYN, &[]), [(SYN, Vec::new())]);
+}
+
+#[test]
+fn a_silent_connection_passes_no_keep_alive() {
+    for (fault, passed) in [
+        (MessageFault::Isolate, 0),
+        (MessageFault::Drop, 0),
+        (MessageFault::Delay, 1),
+    ] {
+        let (mut tap, _) = holding();
+        act(&mut tap, Action::Message(fault), Stage::Install);
+        assert_eq!(send(&mut tap, Reply, 40, ACK, &[]).len(), passed);
+        assert_eq!(send(&mut tap, Request, 81, ACK, &[]).len(), passed);
+        act(&mut tap, Action::Message(fault), Stage::Heal);
+        assert_eq!(tap.flows.values().next().unwrap().delivered[1], 541);
+    }
 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use super::form::Forms;
 use crate::actions::step::{Direction, Message, StepTrigger};
 
 /// A run keeps its first messages, and those from each trigger on.
@@ -17,10 +18,18 @@ pub(super) struct Transcript {
     /// The triggers that wait for their message, by fault number.
     pub triggers: BTreeMap<u64, StepTrigger>,
     pub messages: Vec<Message>,
+    pub forms: Forms,
     kept_until: usize,
 }
 
 impl Transcript {
+    pub fn finish(mut self) -> Vec<Message> {
+        for (index, form) in self.forms.into_numbers() {
+            self.messages[index].form = form.to_vec();
+        }
+        self.messages
+    }
+
     pub fn begin_step(&mut self, step: String) {
         self.step = step;
         self.counts.clear();

@@ -1,12 +1,14 @@
 //! gRPC over HTTP/2 (RFC 9113). A message is named by its method, at its first byte in a DATA frame,
 //! because headers and control frames share its segment only by chance.
 
+mod etcd;
+mod hpack;
+
 use std::collections::BTreeMap;
 
-use super::http::{SECRET_FIELDS, SECRET_PATHS};
 use super::parser::{
-    BUFFER_BYTES_MAX, Command, PENDING_MAX, Parser, Rank, Segment, Stop, identifier, mentions,
-    number, require,
+    BUFFER_BYTES_MAX, Command, PENDING_MAX, Parser, Rank, Segment, Stop, identifier, number,
+    require,
 };
 
 pub(super) const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
@@ -46,6 +48,7 @@ struct Call {
     command: Command,
     messages: [Messages; 2],
     has_reply: bool,
+    is_etcd: bool,
 }
 
 /// The messages in one direction of a call. Each begins with a flag and four bytes of length.
@@ -109,7 +112,11 @@ impl Parser for Grpc {
         // Data may still arrive for a call that was cancelled.
         if let Some(call) = self.calls.get_mut(&frame.stream) {
             call.has_reply |= !is_request;
-            segment.has_credentials |= call.command.has_credentials;
+            let messages = &call.messages[side];
+            if call.is_etcd && messages.left == 0 && messages.prefix.is_empty() {
+                segment
+                    .describe(|_| etcd::describe(&call.command.name, is_request, &input[..length]));
+            }
             if call.messages[side].advance(&input[..length]) {
                 segment.add(&call.command);
             }
@@ -149,11 +156,9 @@ impl Grpc {
             HEADERS | CONTINUATION if is_request => {
                 require(self.header_block.len() + left <= BUFFER_BYTES_MAX)?;
                 let fragment = input.get(start..start + left);
-                // Headers that cannot be decoded yet may be secret.
-                segment.has_credentials |= fragment.is_none() || !has(END_HEADERS);
                 self.header_block.extend(fragment.ok_or(Stop::Incomplete)?);
                 if has(END_HEADERS) {
-                    self.begin_call(stream, segment)?;
+                    self.begin_call(stream)?;
                 }
             }
             HEADERS if has(END_STREAM) => {
@@ -168,16 +173,17 @@ impl Grpc {
         Ok(length)
     }
 
-    fn begin_call(&mut self, stream: usize, segment: &mut Segment) -> Result<(), Stop> {
+    fn begin_call(&mut self, stream: usize) -> Result<(), Stop> {
         let (mut path, mut is_grpc, mut decoded_bytes) = (Vec::new(), false, 0);
-        let block = std::mem::take(&mut self.header_block);
+        let block =
+            hpack::without_huffman(&std::mem::take(&mut self.header_block)).ok_or(Stop::Unknown)?;
         let decoded = self.hpack.decode_with_cb(&block, |name, value| {
             decoded_bytes += name.len() + value.len();
             match &*name {
                 _ if decoded_bytes > BUFFER_BYTES_MAX => is_grpc = false,
                 b":path" => path = value.into_owned(),
                 b"content-type" => is_grpc = value.starts_with(b"application/grpc"),
-                other => segment.has_credentials |= mentions(other, SECRET_FIELDS),
+                _ => {}
             }
         });
         require(decoded.is_ok() && is_grpc && self.calls.len() < PENDING_MAX)?;
@@ -187,12 +193,19 @@ impl Grpc {
             _ => Rank::Ordinary,
         };
         let call = Call {
-            command: Command::new(method.ok_or(Stop::Unknown)?, rank)
-                .with_credentials_if(mentions(&path, SECRET_PATHS)),
+            command: Command::new(method.ok_or(Stop::Unknown)?, rank),
+            is_etcd: path.starts_with(b"/etcdserverpb."),
             messages: Default::default(),
             has_reply: false,
         };
         self.calls.insert(stream, call);
         Ok(())
     }
+}
+
+/// Takes a number in base 128 from the input, as HPACK and Protocol Buffers write it.
+fn varint(input: &mut &[u8]) -> Option<u64> {
+    let last = input.iter().take(10).position(|&it| it < 0x80)?;
+    let digits = input.split_off(..=last)?.iter().rev();
+    Some(digits.fold(0, |sum, it| sum << 7 | u64::from(it & 0x7f)))
 }

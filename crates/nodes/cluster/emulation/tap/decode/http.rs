@@ -5,31 +5,26 @@ use std::collections::VecDeque;
 use httparse::{EMPTY_HEADER, Header, Status};
 
 use super::parser::{
-    Command, PENDING_MAX, Parser, Rank, Segment, Stop, identifier, line, mentions, require,
+    Command, PENDING_MAX, Parser, Rank, Segment, Stop, identifier, line, require, withheld,
 };
+use crate::emulation::tap::form::{digest_of_words, mentions};
 
 pub(super) const OPENINGS: &[&[u8]] = &[
     b"GET /",
     b"PUT /",
     b"POST /",
     b"HEAD /",
+    b"LIST /",
     b"PATCH /",
     b"DELETE /",
     b"OPTIONS /",
 ];
 
-/// Parts of the names of headers and query parameters that carry a secret.
-pub(super) const SECRET_FIELDS: &[&str] =
-    &["authorization", "cookie", "token", "password", "api-key"];
-/// Parts of the paths whose bodies carry a secret.
-pub(super) const SECRET_PATHS: &[&str] = &["auth", "login", "token", "secret"];
-
-const HEADERS_MAX: usize = 128;
+pub(super) const HEADERS_MAX: usize = 128;
 
 #[derive(Default)]
 pub(super) struct Http {
     next: [Part; 2],
-    has_credentials: [bool; 2],
     asked: VecDeque<Command>,
 }
 
@@ -53,19 +48,9 @@ impl Parser for Http {
         segment: &mut Segment,
     ) -> Result<usize, Stop> {
         let side = usize::from(is_request);
-        segment.has_credentials |= self.next[side] != Part::Head && self.has_credentials[side];
         let (length, next) = match self.next[side] {
-            Part::Head => {
-                let end = input.windows(4).position(|it| it == b"\r\n\r\n");
-                let head = &input[..end.unwrap_or(input.len())];
-                segment.has_credentials |= mentions(head, SECRET_FIELDS);
-                let read = match is_request {
-                    true => self.request(input, segment)?,
-                    false => self.response(input, segment)?,
-                };
-                self.has_credentials[side] = segment.has_credentials;
-                read
-            }
+            Part::Head if is_request => self.request(input, segment)?,
+            Part::Head => self.response(input, segment)?,
             Part::Chunk { follows_line } => match complete(httparse::parse_chunk_size(input))? {
                 (length, 0) => (length, Part::Trailer),
                 (length, size) => {
@@ -97,7 +82,11 @@ impl Http {
         let mut request = httparse::Request::new(&mut headers);
         let length = complete(request.parse(input))?;
         let method = request.method.and_then(|it| identifier(it.as_bytes()));
-        let command = command(method.ok_or(Stop::Unknown)?, request.path.unwrap_or("/"));
+        let target = request.path.unwrap_or("/");
+        let path = target.split('?').next().unwrap_or_default();
+        let command = command(method.ok_or(Stop::Unknown)?, path)
+            .calling(digest_of_words(target.as_bytes(), &segment.lock));
+        segment.describe(|lock| Some(describe_path(path, lock)));
         require(self.asked.len() < PENDING_MAX)?;
         segment.add(&command);
         self.asked.push_back(command);
@@ -115,6 +104,7 @@ impl Http {
         }
         let command = self.asked.pop_front().ok_or(Stop::Unknown)?;
         segment.add(&command);
+        segment.describe(|_| Some(format!("status {}", response.code?)));
         if command.name.starts_with("HEAD ") || matches!(response.code, Some(204 | 304)) {
             return Ok((length, Part::Head));
         }
@@ -134,7 +124,7 @@ fn complete<T, E>(parsed: Result<Status<T>, E>) -> Result<T, Stop> {
 /// How much to skip from the start of a head, and what follows, if the headers announce a body.
 fn with_body(head_bytes: usize, headers: &[Header<'_>]) -> Option<(usize, Part)> {
     let find = |name| headers.iter().find(|it| it.name.eq_ignore_ascii_case(name));
-    if find("transfer-encoding").is_some_and(|it| mentions(it.value, &["chunked"])) {
+    if find("transfer-encoding").is_some_and(|it| mentions(it.value, "chunked")) {
         return Some((
             head_bytes,
             Part::Chunk {
@@ -146,7 +136,8 @@ fn with_body(head_bytes: usize, headers: &[Header<'_>]) -> Option<(usize, Part)>
     Some((head_bytes.saturating_add(length.parse().ok()?), Part::Head))
 }
 
-fn command(method: &str, target: &str) -> Command {
+/// The leading parts of a path that look like the names of an API, and not like keys or ids.
+fn fixed_parts(path: &str) -> Vec<&str> {
     let is_fixed = |part: &&str| {
         let is_version = part
             .strip_prefix('v')
@@ -154,12 +145,26 @@ fn command(method: &str, target: &str) -> Command {
         let is_word = part.bytes().all(|it| it.is_ascii_lowercase());
         identifier(part.as_bytes()).is_some() && (is_word || is_version)
     };
-    let path = target.split('?').next().unwrap_or_default();
-    let parts = Vec::from_iter(path.split('/').skip(1).take(3).take_while(is_fixed));
+    Vec::from_iter(path.split('/').skip(1).take(3).take_while(is_fixed))
+}
+
+/// A path may have a token, so only its fixed parts and the lock's name are shown.
+fn describe_path(path: &str, lock: &str) -> String {
+    let fixed = fixed_parts(path).len();
+    let parts = path.splitn(12, '/').enumerate().map(|(at, part)| {
+        match (1..=fixed).contains(&at) || part.is_empty() || part == lock {
+            true => part.to_owned(),
+            false => withheld(part.len()),
+        }
+    });
+    Vec::from_iter(parts).join("/")
+}
+
+fn command(method: &str, path: &str) -> Command {
+    let parts = fixed_parts(path);
     let rank = match parts.last() {
         Some(&"keepalive" | &"ping") => Rank::KeepAlive,
         _ => Rank::Ordinary,
     };
     Command::new(&format!("{method} /{}", parts.join("/")), rank)
-        .with_credentials_if(mentions(path.as_bytes(), SECRET_PATHS))
 }

@@ -5,6 +5,9 @@ pub(super) const BUFFER_BYTES_MAX: usize = 64 << 10;
 /// How many open requests or prepared statements a parser keeps.
 pub(super) const PENDING_MAX: usize = 4_096;
 pub(super) const NAME_BYTES_MAX: usize = 64;
+const FIELD_BYTES_MAX: usize = 200;
+/// How many commands of a segment are described.
+const DESCRIPTIONS_MAX: usize = 8;
 
 pub(super) trait Parser: Send + Sync {
     /// Reads the unit at the start of `input`, which is not empty, and returns its length. That must
@@ -38,8 +41,8 @@ pub(super) enum Rank {
 pub(super) struct Command {
     pub name: String,
     pub rank: Rank,
-    /// Whether the request or its reply may contain a secret.
-    pub has_credentials: bool,
+    /// The digest of the script, statement or route that it calls.
+    pub target: u64,
 }
 
 impl Command {
@@ -47,15 +50,12 @@ impl Command {
         Command {
             name: name.to_owned(),
             rank,
-            has_credentials: false,
+            target: 0,
         }
     }
 
-    pub fn with_credentials_if(self, has_credentials: bool) -> Command {
-        Command {
-            has_credentials,
-            ..self
-        }
+    pub fn calling(self, target: u64) -> Command {
+        Command { target, ..self }
     }
 }
 
@@ -63,13 +63,21 @@ impl Command {
 #[derive(Default)]
 pub(super) struct Segment {
     pub command: Option<Command>,
-    pub has_credentials: bool,
+    pub descriptions: Vec<String>,
+    /// The name of the workload's lock, or nothing.
+    pub lock: String,
     pub is_encrypted: bool,
 }
 
 impl Segment {
+    /// Adds the description of a command, which `describe` writes with the lock's name at hand.
+    pub fn describe(&mut self, describe: impl FnOnce(&str) -> Option<String>) {
+        if self.descriptions.len() < DESCRIPTIONS_MAX {
+            self.descriptions.extend(describe(&self.lock));
+        }
+    }
+
     pub fn add(&mut self, command: &Command) {
-        self.has_credentials |= command.has_credentials;
         if self
             .command
             .as_ref()
@@ -105,8 +113,16 @@ pub(super) fn identifier(bytes: &[u8]) -> Option<&str> {
     str::from_utf8(bytes).ok().filter(|_| fits)
 }
 
-/// Whether the text contains one of the lowercase words, in any case.
-pub(super) fn mentions(text: &[u8], words: &[&str]) -> bool {
-    let text = String::from_utf8_lossy(text).to_ascii_lowercase();
-    words.iter().any(|word| text.contains(word))
+/// What stands for a field that may be a credential.
+pub(super) fn withheld(bytes: usize) -> String {
+    format!("<{bytes} byte{}>", if bytes == 1 { "" } else { "s" })
+}
+
+/// A harmless field, if it is short and printable. It is never cut or escaped, because a declared secret
+/// in it could then not be masked.
+pub(super) fn harmless(field: &[u8]) -> String {
+    match (1..=FIELD_BYTES_MAX).contains(&field.len()) && field.iter().all(u8::is_ascii_graphic) {
+        true => String::from_utf8_lossy(field).into_owned(),
+        false => withheld(field.len()),
+    }
 }

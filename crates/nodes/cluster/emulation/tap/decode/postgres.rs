@@ -4,9 +4,10 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use super::parser::{
-    Command, PENDING_MAX, Parser, Rank, Segment, Stop, identifier, mentions, number, require,
+    Command, PENDING_MAX, Parser, Rank, Segment, Stop, harmless, identifier, number, require,
 };
 use super::tls::Tls;
+use crate::emulation::tap::form::digest_of_words;
 
 /// A StartupMessage, or a request for encryption or cancellation.
 pub(super) const OPENINGS: &[&[u8]] = &[b"\0\0??\0\x03\0?a", b"\0\0??\x04\xd2\x16"];
@@ -45,7 +46,6 @@ impl Parser for Postgres {
         require(input[0].is_ascii_alphanumeric() && (5..1 << 30).contains(&length))?;
         if is_request {
             let head = &input[5..length.min(HEAD_BYTES).min(input.len())];
-            segment.has_credentials |= input[0] == b'p' || mentions(head, &["password"]);
             if input.len() < length.min(HEAD_BYTES) {
                 return Err(Stop::Incomplete);
             }
@@ -53,6 +53,7 @@ impl Parser for Postgres {
             require(self.batches.len() <= PENDING_MAX)?;
         } else {
             self.reply(input[0], segment);
+            segment.describe(|_| describe_reply(input[0], input.get(5..length)?));
         }
         Ok(length)
     }
@@ -78,10 +79,7 @@ impl Postgres {
             _ => "startup",
         };
         self.has_started = true;
-        self.ask(
-            &Command::new(name, Rank::Ordinary).with_credentials_if(true),
-            segment,
-        );
+        self.ask(&Command::new(name, Rank::Ordinary), segment);
         Ok(length)
     }
 
@@ -100,16 +98,17 @@ impl Postgres {
         let second = strings.next().unwrap_or_default();
         let ordinary = |name| Command::new(name, Rank::Ordinary);
         let command = match kind {
-            b'Q' => Some(sql_command(first)),
+            b'Q' => Some(sql_command(first, &segment.lock)),
             b'P' => {
                 if self.statements.len() == PENDING_MAX {
                     self.statements.pop_last();
                 }
-                let command = sql_command(second);
+                let command = sql_command(second, &segment.lock);
+                let target = command.target;
                 let is_ordinary = command.rank == Rank::Ordinary;
                 self.statements.insert(first.to_vec(), command);
                 // A prefix or a keep-alive is named at its Bind, which would not outrank this.
-                is_ordinary.then(|| Command::new("prepare", Rank::Prefix))
+                is_ordinary.then(|| Command::new("prepare", Rank::Prefix).calling(target))
             }
             b'B' => (self.statements.get(second).cloned()).or_else(|| Some(ordinary("EXECUTE"))),
             b'C' => {
@@ -119,7 +118,7 @@ impl Postgres {
                 None
             }
             b'F' => Some(ordinary("function")),
-            b'p' => Some(ordinary("password").with_credentials_if(true)),
+            b'p' => Some(ordinary("password")),
             b'X' => Some(ordinary("terminate")),
             _ => None,
         };
@@ -132,7 +131,6 @@ impl Postgres {
     }
 
     fn reply(&mut self, kind: u8, segment: &mut Segment) {
-        segment.has_credentials |= matches!(kind, b'R' | b'K');
         match (
             kind,
             self.batches.front().unwrap_or(&self.open_batch.command),
@@ -156,8 +154,33 @@ impl Postgres {
     }
 }
 
+/// The tag of a finished statement, such as `UPDATE 0`, or the code of an error. Statements, parameters,
+/// rows and the text of an error may have credentials.
+fn describe_reply(kind: u8, body: &[u8]) -> Option<String> {
+    let mut strings = body.split(|&it| it == 0);
+    match kind {
+        b'C' => Some(
+            Vec::from_iter(
+                strings
+                    .next()?
+                    .split(|&it| it == b' ')
+                    .take(4)
+                    .map(harmless),
+            )
+            .join(" "),
+        ),
+        b'E' => {
+            let code = strings
+                .find_map(|it| it.strip_prefix(b"C"))
+                .filter(|it| it.len() == 5)?;
+            Some(format!("error {}", harmless(code)))
+        }
+        _ => None,
+    }
+}
+
 /// Names a query by its first statement that does more than begin a transaction.
-fn sql_command(sql: &[u8]) -> Command {
+fn sql_command(sql: &[u8], lock: &str) -> Command {
     fn after<'a>(text: &'a str, end: &str) -> &'a str {
         text.split_once(end).map_or("", |(_, rest)| rest)
     }
@@ -176,8 +199,9 @@ fn sql_command(sql: &[u8]) -> Command {
                 after(rest, ";")
             }
             keyword => {
+                let without_literals = Vec::from_iter(rest.split('\'').step_by(2)).join(" ");
                 return Command::new(keyword.unwrap_or("query"), Rank::Ordinary)
-                    .with_credentials_if(text.contains("PASSWORD"));
+                    .calling(digest_of_words(without_literals.as_bytes(), lock));
             }
         };
     }

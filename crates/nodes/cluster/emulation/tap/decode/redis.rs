@@ -1,6 +1,8 @@
 //! Redis's protocols RESP2 and RESP3, read one element at a time. Replies come in the order of their
 //! requests, with pushes in between.
 
+mod describe;
+
 use std::collections::VecDeque;
 
 use super::parser::{
@@ -18,7 +20,6 @@ const CONTAINERS: &[&str] = &[
 pub(super) struct Redis {
     /// How many elements the current reply and the current request still lack.
     missing: [usize; 2],
-    has_credentials: [bool; 2],
     asked: VecDeque<Command>,
     has_subscribed: bool,
 }
@@ -32,17 +33,17 @@ impl Parser for Redis {
     ) -> Result<usize, Stop> {
         let side = usize::from(is_request);
         let is_first = self.missing[side] == 0;
-        segment.has_credentials |= !is_first && self.has_credentials[side];
         let (length, children) = element(input)?;
         if is_first {
             let rest = input.get(length..).unwrap_or_default();
             let command = if is_request {
                 require(input[0] == b'*' && children > 0)?;
-                self.request(children, rest)?
+                self.request(children, rest, segment)?
             } else {
-                self.reply(input[0], children, rest)?
+                let command = self.reply(input[0], children, rest)?;
+                segment.describe(|_| describe::reply(&command.name, input));
+                command
             };
-            self.has_credentials[side] = command.has_credentials;
             segment.add(&command);
         }
         self.missing[side] = self.missing[side]
@@ -53,9 +54,13 @@ impl Parser for Redis {
 }
 
 impl Redis {
-    fn request(&mut self, words: usize, input: &[u8]) -> Result<Command, Stop> {
+    fn request(
+        &mut self,
+        words: usize,
+        input: &[u8],
+        segment: &mut Segment,
+    ) -> Result<Command, Stop> {
         let (mut name, rest) = word(input)?.ok_or(Stop::Unknown)?;
-        let is_secret = matches!(&*name, "AUTH" | "HELLO" | "ACL" | "CONFIG" | "MIGRATE");
         if words > 1
             && CONTAINERS.contains(&&*name)
             && let Some((second, _)) = word(rest)?
@@ -71,7 +76,9 @@ impl Redis {
         };
         require(self.asked.len() < PENDING_MAX)?;
         self.has_subscribed |= is_subscription(&name);
-        let command = Command::new(&name, rank).with_credentials_if(is_secret);
+        let request = describe::Request::read(&name, words, input);
+        segment.describe(|lock| Some(request.describe(lock)));
+        let command = Command::new(&name, rank).calling(request.target());
         self.asked.push_back(command.clone());
         Ok(command)
     }

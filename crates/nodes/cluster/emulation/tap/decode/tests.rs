@@ -1,5 +1,7 @@
 //! Conversations in each protocol: whole, split and damaged.
 
+mod fields;
+
 use proptest::prelude::*;
 use proptest::sample::Index;
 
@@ -17,7 +19,7 @@ fn reply(bytes: impl AsRef<[u8]>, expected: &'static str) -> Row {
     (false, bytes.as_ref().to_vec(), expected)
 }
 
-/// The command, with `~` for a keep-alive and `!` for credentials. Chatter is empty, and `?` is opaque.
+/// The command, with `~` for a keep-alive. Chatter is empty, and `?` is opaque.
 fn label(decoded: Decoded) -> String {
     match decoded {
         Decoded::Opaque => "?".to_owned(),
@@ -25,15 +27,15 @@ fn label(decoded: Decoded) -> String {
         Decoded::Message {
             command,
             is_keep_alive,
-            has_credentials,
-        } => command + &"~".repeat(is_keep_alive.into()) + &"!".repeat(has_credentials.into()),
+            ..
+        } => command + &"~".repeat(is_keep_alive.into()),
     }
 }
 
 fn check(rows: &[Row]) {
     let mut decoder = Decoder::default();
     for (is_request, bytes, expected) in rows {
-        let found = label(decoder.decode(*is_request, bytes));
+        let found = label(decoder.decode(*is_request, bytes, "L1"));
         assert_eq!(found, *expected, "{}", bytes.escape_ascii());
     }
 }
@@ -53,8 +55,8 @@ fn resp(pipeline: &str) -> String {
 
 fn redis() -> Vec<Row> {
     vec![
-        request(resp("HELLO 3 AUTH user secret"), "HELLO!"),
-        reply("%1\r\n+modules\r\n*0\r\n", "HELLO!"),
+        request(resp("HELLO 3 AUTH user secret"), "HELLO"),
+        reply("%1\r\n+modules\r\n*0\r\n", "HELLO"),
         request(resp("PING; client caching yes; MULTI; get L1; EXEC"), "GET"),
         reply("+PONG\r\n", "PING~"),
         reply(">2\r\n$10\r\ninvalidate\r\n_\r\n", "push"),
@@ -75,9 +77,9 @@ fn zookeeper() -> Vec<Row> {
         Vec::from_iter(all.into_iter().flat_map(i32::to_be_bytes))
     };
     vec![
-        request(frame(&[0; 11]), "connect!"),
-        reply(frame(&[0; 9]), "connect!"),
-        request(frame(&[-4, 100, 0]), "auth!"),
+        request(frame(&[0; 11]), "connect"),
+        reply(frame(&[0; 9]), "connect"),
+        request(frame(&[-4, 100, 0]), "auth"),
         request(frame(&[-2, 11]), "ping~"),
         request([frame(&[-2, 11]), frame(&[1, 15, 7])].concat(), "create"),
         reply(frame(&[-2, 0, 0, 0]), "ping~"),
@@ -118,25 +120,27 @@ fn grpc() -> Vec<Row> {
             frame(1, 4, 5, &block("/etcdserverpb.Auth/Authenticate")),
             "",
         ),
-        request(data(5), "Authenticate!"),
-        reply(frame(1, 5, 5, b""), "Authenticate!"),
+        request(data(5), "Authenticate"),
+        reply(frame(1, 5, 5, b""), "Authenticate"),
     ]
 }
 
 const SSL_REQUEST: &[u8] = b"\0\0\0\x08\x04\xd2\x16\x2f";
 
+/// PostgreSQL's messages, each written as its type and its content.
+fn messages(texts: &str) -> Vec<u8> {
+    let encode = |it: &[u8]| [&[it[0], 0, 0, 0, it.len() as u8 + 3], &it[1..]].concat();
+    Vec::from_iter(texts.split('|').map(str::as_bytes).flat_map(encode))
+}
+
 fn postgres() -> Vec<Row> {
-    let messages = |texts: &str| {
-        let encode = |it: &[u8]| [&[it[0], 0, 0, 0, it.len() as u8 + 3], &it[1..]].concat();
-        Vec::from_iter(texts.split('|').map(str::as_bytes).flat_map(encode))
-    };
     vec![
         request(SSL_REQUEST, ""),
         reply("N", ""),
-        request("\0\0\0\x10\0\x03\0\0user\0u\0\0", "startup!"),
-        reply(messages("R\0\0\0\x03"), "startup!"),
-        request(messages("psecret\0"), "password!"),
-        reply(messages("R\0\0\0\0|Sa\0b\0|ZI"), "password!"),
+        request("\0\0\0\x10\0\x03\0\0user\0u\0\0", "startup"),
+        reply(messages("R\0\0\0\x03"), "startup"),
+        request(messages("psecret\0"), "password"),
+        reply(messages("R\0\0\0\0|Sa\0b\0|ZI"), "password"),
         request(messages("Qbegin; /* a */ -- b\n (select 1)\0"), "SELECT"),
         reply(messages("CBEGIN\0"), "SELECT"),
         reply(messages("T|D|C|ZT"), ""),
@@ -164,7 +168,7 @@ fn http() -> Vec<Row> {
         ),
         request(
             "HEAD /a/b/c/d HTTP/1.1\r\nAuthorization: x\r\n\r\n",
-            "HEAD /a/b/c!",
+            "HEAD /a/b/c",
         ),
         reply(
             "HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\n",
@@ -222,24 +226,12 @@ fn a_split_message_is_named_once() {
             for (is_request, bytes, expected) in &rows {
                 let pieces = bytes.chunks(size);
                 let labels =
-                    Vec::from_iter(pieces.map(|it| label(decoder.decode(*is_request, it))));
+                    Vec::from_iter(pieces.map(|it| label(decoder.decode(*is_request, it, "L1"))));
                 let times = if expected.is_empty() { labels.len() } else { 1 };
                 let found = labels.iter().filter(|it| it == expected).count();
                 assert_eq!(found, times, "{expected} in {labels:?}");
             }
         }
-    }
-}
-
-#[test]
-fn the_rest_of_a_password_marks_the_next_command_of_its_segment() {
-    let bytes = resp("AUTH secret; GET a");
-    for cut in 14..24 {
-        check(&[
-            request(&bytes[..cut], "AUTH!"),
-            request(&bytes[cut..], "GET!"),
-            request(resp("GET a"), "GET"),
-        ]);
     }
 }
 
@@ -282,7 +274,7 @@ proptest! {
             let mut decoder = Decoder::default();
             for (is_request, bytes, _) in rows {
                 for piece in bytes.chunks(size) {
-                    let name = label(decoder.decode(is_request, piece));
+                    let name = label(decoder.decode(is_request, piece, "L1"));
                     prop_assert!(name.len() < 300 && name.bytes().all(|it| (b' '..=b'~').contains(&it)));
                 }
             }
