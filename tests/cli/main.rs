@@ -10,6 +10,7 @@ mod check;
 mod code_points;
 mod combinations;
 mod containers;
+mod credentials;
 mod custom_checkers;
 mod deploy;
 mod disks;
