@@ -177,6 +177,35 @@ pub(super) fn run_go(
     workspace.run(step, go.args(arguments).args(modules))
 }
 
+/// Gives the client a `go.mod` if it has none, and points that to the copy of schism's module.
+pub(super) fn prepare_go_module(workspace: &Workspace) -> Result<(), InstallError> {
+    let path = workspace.dir.join("build/go.mod");
+    if !path.exists() {
+        run_go(
+            workspace,
+            "creating a Go module",
+            &["mod", "init", "client"],
+            &[],
+        )?;
+    }
+    let text = fs::read_to_string(&path).map_err(io_error_at(&path))?;
+    if has_go_package(workspace) && !text.lines().any(systems::replaces_go_module) {
+        let edit = [
+            "mod",
+            "edit",
+            "-require=schism@v0.0.0",
+            "-replace=schism=./schism",
+        ];
+        run_go(workspace, "adding schism's Go module", &edit, &[])?;
+    }
+    Ok(())
+}
+
+/// Whether the client has a copy of schism's Go module.
+pub(super) fn has_go_package(workspace: &Workspace) -> bool {
+    workspace.dir.join("build/schism/go.mod").exists()
+}
+
 /// Adds modules, and whatever else the client imports, to the module in `build`. Their digests are
 /// those of `go.sum`.
 pub(super) fn go(workspace: &Workspace, modules: &[String]) -> Result<Digests, InstallError> {
@@ -184,9 +213,7 @@ pub(super) fn go(workspace: &Workspace, modules: &[String]) -> Result<Digests, I
     let run = |step: &str, arguments: &[&str], modules: &[String]| {
         run_go(workspace, step, arguments, modules)
     };
-    if !build.join("go.mod").exists() {
-        run("creating a Go module", &["mod", "init", "client"], &[])?;
-    }
+    prepare_go_module(workspace)?;
     run(&format!("Go: {}", modules.join(" ")), &["get"], modules)?;
     run("Go: the client's other imports", &["get", "./..."], &[])?;
     let sums = build.join("go.sum");

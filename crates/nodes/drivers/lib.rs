@@ -40,6 +40,8 @@ mod vault;
 mod watch;
 
 pub use client_protocol::{lines, protocol};
+#[doc(hidden)]
+pub use modules::replaces_go_module;
 
 pub use crate::built_in::{PROGRAMS, SYSTEMS, VAULT, find, is_untested, names};
 pub use crate::error::Error;

@@ -51,8 +51,15 @@ pub(crate) fn missing(files: &[(&Path, &[u8])]) -> Vec<(&'static str, &'static s
     let is_required = ["./schism\"", "./schism'", "./schism/schism.js"]
         .iter()
         .any(|path| contains("js", path));
+    let has_line = |ending: &str, is_wanted: fn(&str) -> bool| {
+        files.iter().any(|(name, bytes)| {
+            name.to_string_lossy().ends_with(ending)
+                && String::from_utf8_lossy(bytes).lines().any(is_wanted)
+        })
+    };
+    let is_imported = has_line(".go", imports_go_module) && !has_line("go.mod", replaces_go_module);
     for (is_used, package) in [
-        (contains("go.mod", "=> ./schism"), GO),
+        (is_imported || contains("go.mod", "=> ./schism"), GO),
         (is_required, NODE),
         (contains("Cargo.toml", "path = \"schism\""), RUST),
     ] {
@@ -66,9 +73,49 @@ pub(crate) fn missing(files: &[(&Path, &[u8])]) -> Vec<(&'static str, &'static s
     used
 }
 
+/// Whether a line of Go imports the module: alone or in a group, and under any name.
+fn imports_go_module(line: &str) -> bool {
+    let code = line.split("//").next().unwrap_or_default();
+    match Vec::from_iter(code.split_whitespace())[..] {
+        ["import" | "import(", ..] => code.contains("\"schism\""),
+        [name, "\"schism\""] => name != "return",
+        ["\"schism\""] => true,
+        _ => false,
+    }
+}
+
+/// Whether a line of a `go.mod` says where the module is.
+#[doc(hidden)]
+pub fn replaces_go_module(line: &str) -> bool {
+    line.contains("=>") && line.split_whitespace().find(|&word| word != "replace") == Some("schism")
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_import_brings_the_go_module_unless_the_client_has_it_elsewhere() {
+        for (code, go_mod, is_added) in [
+            ("import \"schism\"", "", true),
+            (
+                "import (\n\t\"os\"\n\t\"schism\" // the harness\n)",
+                "module mine",
+                true,
+            ),
+            ("import (\n\ts \"schism\"\n)", "require schism v0.4.0", true),
+            (
+                "import \"schism\"",
+                "replace schism => /src/clients/go",
+                false,
+            ),
+            ("const user = \"schism\"", "", false),
+        ] {
+            let files = [("c.go", code), ("go.mod", go_mod)]
+                .map(|(name, text)| (Path::new(name), text.as_bytes()));
+            assert_eq!(missing(&files) == GO, is_added, "{code}");
+        }
+    }
 
     #[test]
     fn a_client_gets_the_form_of_the_module_that_it_uses() {

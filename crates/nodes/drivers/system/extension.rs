@@ -7,7 +7,7 @@ use std::ops::Range;
 use params::SpecError;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
-use toml_edit::{DocumentMut, Item, Table, value};
+use toml_edit::{DocumentMut, Item, Table, TableLike, value};
 
 use crate::folder::{DEFINITION_FILE, Folder};
 
@@ -175,12 +175,41 @@ fn take_client(base: &mut Table, own: &mut Table) -> Option<String> {
     let mut can_run = true;
     if let Some(libraries) = own.get_mut("software").and_then(Item::as_table_like_mut) {
         can_run = !needs_installation;
-        if runs_on_host && keeps_servers {
+        if runs_on_host && keeps_servers && !lists_server(libraries, base) {
             libraries.entry("client-only").or_insert(value(true));
         }
     }
     let client = base.get("client").filter(|_| has_status && can_run);
     Some(base.get("status").or(client)?.as_str()?.to_owned())
+}
+
+/// Whether a `[software]` table lists a package of programs that the base's servers come from. Other
+/// registries say nothing: ZooKeeper's jar, for example, is also its client library.
+fn lists_server(software: &dyn TableLike, base: &Table) -> bool {
+    let of_base = base.get("software").and_then(Item::as_table_like);
+    let of_servers =
+        of_base.filter(|it| it.get("client-only").and_then(Item::as_bool) != Some(true));
+    let mut servers = of_servers.map(program_packages).unwrap_or_default();
+    // The other packages of the host may be those of the base's client.
+    servers.extend(
+        package_names(base.get("packages"))
+            .filter(|it| !it.starts_with("python"))
+            .take(1),
+    );
+    program_packages(software)
+        .iter()
+        .any(|it| servers.contains(it))
+}
+
+fn program_packages(software: &dyn TableLike) -> Vec<&str> {
+    let lists = ["conda", "debian"].map(|registry| software.get(registry));
+    lists.into_iter().flat_map(package_names).collect()
+}
+
+/// The names in a list of packages, without their versions.
+fn package_names(list: Option<&Item>) -> impl Iterator<Item = &str> {
+    let entries = list.and_then(Item::as_array).into_iter().flatten();
+    entries.filter_map(|it| it.as_str()?.split(['=', '<', '>', '~', '!', ' ']).next())
 }
 
 /// Makes the base's only service an entry of `[services]`, so that others can run beside it.
@@ -339,6 +368,26 @@ mod tests {
         let system = parse_definition("extends = 'redis@7.2'\nservices.proxy = 'p'").unwrap();
         assert_eq!(system.selected_version(system.defaults()), Some("7.2"));
         assert_eq!(system.services_on("n1").count(), 2);
+    }
+
+    #[test]
+    fn the_servers_use_an_installation_that_lists_their_package() {
+        for (base, software, installs_servers) in [
+            ("consul", "conda = ['consul']", true),
+            ("consul", "conda = ['go', 'consul=1.7.3']", true),
+            ("postgres", "conda = ['postgresql>=16']", true),
+            ("etcd", "debian = ['etcd-server=3.4.23']", true),
+            ("consul", "conda = ['consul']\nclient-only = true", false),
+            ("consul", "conda = ['go']\npypi = ['consul']", false),
+        ] {
+            let text =
+                format!("extends = '{base}'\nclient = 'c'\n[software]\nversion = '1'\n{software}");
+            assert_eq!(
+                parse_definition(&text).unwrap().installs_servers(),
+                installs_servers,
+                "{text}"
+            );
+        }
     }
 
     #[test]
