@@ -118,6 +118,14 @@ at 1601 ms must not be refused.",
     ],
     counts: &[
         Metric::number("grants", "locks granted"),
+        Metric::number(
+            "broken_calls",
+            "calls of a conversation that raised an exception, or waited in vain, without a fault",
+        ),
+        Metric::number(
+            "missed_grants",
+            "faults of a conversation that hit a refusal instead of a handover",
+        ),
         Metric::number("refused", "acquires refused because the lock was held"),
         Metric::number(
             "refused_too_late",

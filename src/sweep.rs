@@ -18,6 +18,7 @@ pub mod page;
 pub mod plan;
 mod progress;
 pub mod record;
+mod repetitions;
 mod scheduler;
 pub mod status;
 mod steps;

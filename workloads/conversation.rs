@@ -19,7 +19,18 @@ use crate::workload::{HOLDER_KEY, Placement};
 /// The name of the workload whose runs are the cases of a sweep.
 pub const CONVERSATION: &str = "conversation";
 /// The values of the parameter `script`.
-pub const SCRIPTS: &[&str] = &["alone", "waits", "gives-up", "waits-long", "contended"];
+pub const SCRIPTS: &[&str] = &[
+    "alone",
+    "waits",
+    "gives-up",
+    "waits-long",
+    "contended",
+    TAKES_OVER,
+];
+/// The script in which a fault must kill the first holder.
+pub const TAKES_OVER: &str = "takes-over";
+/// Which successful `acquire` of a run is that of the first holder. Three warm-ups precede it.
+pub const HOLDER_GRANT: u64 = 4;
 
 const PARAMS: &[Param] = &[
     Param {
@@ -89,6 +100,11 @@ that its connections are already open. The parameter `script` selects what `c1` 
 | `gives-up` | waits briefly while a rival holds the lock, and gives up |
 | `waits-long` | waits for two leases, and then holds the lock for more than one |
 | `contended` | is refused without waiting, while a second rival keeps trying for two leases |
+| `takes-over` | asks for the lock when the lease of a killed holder has run out |
+
+In `takes-over`, the holder dies of a fault that the cell must have, and that a sweep adds:
+`{ on = { op = \"acquire\", nth = 4 }, fault = \"kill\", target = \"c2\", for = \"100ms\" }`. The rest of
+this section is about the faults that follow it.
 
 As soon as a fault begins, the rivals try to get the lock. If one of its calls fails, `c1` stays
 alive but does not retry, so that a lock that it left behind by mistake is noticed. `c1` repeats
@@ -96,6 +112,9 @@ only a `release` with an unknown outcome and, with `persistent = true`, its `acq
 
 After the fault is healed, the lock must still be usable. First a rival must be able to acquire it.
 Then `c1` must be able to acquire it again, and keep it for longer than one lease.
+
+A run is inconclusive if a call ends with an error before any fault, or if `c1` has no fault and
+waits in vain, because the script then did not test what it describes.
 ";
 
 pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {
@@ -144,7 +163,11 @@ pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {
                 json!(player::free_within_ns(params) / 1_000_000),
             ),
         ];
-        Map::from_iter(entries.map(|(name, value)| (name.to_owned(), value)))
+        let mut map = Map::from_iter(entries.map(|(name, value)| (name.to_owned(), value)));
+        if params.text("script") == TAKES_OVER {
+            map.insert("holder_dies".to_owned(), json!(true));
+        }
+        map
     },
     placement: |_| Placement {
         client_nodes: 2,

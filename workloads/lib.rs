@@ -44,7 +44,7 @@ mod wr;
 
 pub use combine::{Combined, PHASE, combine, combined_placement};
 #[doc(hidden)]
-pub use conversation::{CONVERSATION, FAULT_BEGAN, SCRIPTS};
+pub use conversation::{CONVERSATION, FAULT_BEGAN, HOLDER_GRANT, SCRIPTS, TAKES_OVER};
 pub use declaration::Declaration;
 pub use driver::{Driver, Step};
 pub use error::Error;

@@ -14,7 +14,7 @@ use analysis::faults::{Fault, ProcessEffect, faults};
 use analysis::holds::{Drift, End, Hold, Holds, RENEWS, verdict_without_grants};
 use analysis::host::downgrade_for_host_problem;
 use analysis::host::runnable::RunnableTime;
-use history::{EventRef, History, Lease};
+use history::{EventRef, History, Lease, Rule};
 
 pub use self::standstills::SCRIPT_ENDED;
 pub(crate) use self::standstills::check_standstills;
@@ -243,6 +243,18 @@ impl<'h> Claims<'h> {
         self.stale_claim(UNNOTICED_LOSS, (loser, winner), healed, self.ttl)
     }
 
+    /// Whether a fault may have delayed a grant until its lock was lost: beyond the successor's grant,
+    /// or for a whole lease.
+    fn is_granted_late(&self, loser: &Hold<'h>, winner: &Hold<'h>) -> bool {
+        let granted = loser.granted.time();
+        self.faults_on(loser, granted).any(|fault| {
+            let delayed_since = fault.begin_time().max(loser.acquire.start());
+            !self.history.header.follows(Rule::TIMELY_GRANTS)
+                || winner.granted.time() <= granted
+                || granted.saturating_sub(delayed_since) >= self.ttl
+        })
+    }
+
     /// No library can give a signal while it is paused or parked, or before a grant that arrives late.
     fn late_signal(&self, loser: &Hold<'h>, winner: &Hold<'h>) -> Option<Findings> {
         let is_unfair = |fault: &Fault<'_>| {
@@ -250,7 +262,7 @@ impl<'h> Claims<'h> {
                 || fault.parked_function().is_some()
                 || fault.affects_servers()
         };
-        if !self.is_healthy(loser, loser.granted.time())
+        if self.is_granted_late(loser, winner)
             || self.faults_on(loser, loser.end_time()).any(is_unfair)
         {
             return None;

@@ -16,6 +16,13 @@ pub struct Pace {
     pub lacks_renewal: bool,
 }
 
+impl Case {
+    /// Whether its plan begins with a fault that belongs to the script, and kills the first holder.
+    pub fn kills_holder(&self) -> bool {
+        self.script == workloads::TAKES_OVER
+    }
+}
+
 /// The cell of a case on the system of `base`, with `key` as the name of its lock.
 pub fn cell_of(base: &Cell, case: &Case, key: &str, pace: Pace) -> Result<Cell, SpecError> {
     let system = match base.system.directory() {
@@ -36,6 +43,11 @@ pub fn cell_of(base: &Cell, case: &Case, key: &str, pace: Pace) -> Result<Cell, 
     if let Some(ns) = pace.ttl_ns {
         cell["workload-params"]["ttl"] = exact_ns(ns).into();
     }
+    let mut faults = Vec::new();
+    if case.kills_holder() {
+        let on = json!({ "op": "acquire", "nth": workloads::HOLDER_GRANT });
+        faults.push(json!({ "on": on, "fault": "kill", "target": "c2", "for": "100ms" }));
+    }
     if let Some(aim) = &case.aim
         && let Some(column) = COLUMNS.iter().find(|it| it.name == aim.column)
     {
@@ -55,8 +67,11 @@ pub fn cell_of(base: &Cell, case: &Case, key: &str, pace: Pace) -> Result<Cell, 
         if let Some(ns) = pace.ttl_ns.filter(|_| column.is_brief) {
             fault["for"] = exact_ns((ns / 3).next_multiple_of(1_000_000)).into();
         }
-        (cell["faults"], cell["workload-params"]["rivals"]) =
-            (json!([fault]), column.rivals.into());
+        faults.push(fault);
+        cell["workload-params"]["rivals"] = column.rivals.into();
+    }
+    if !faults.is_empty() {
+        cell["faults"] = faults.into();
     }
     let table = toml::Table::try_from(cell).expect("resolved settings came from TOML");
     Ok(

@@ -18,6 +18,8 @@ use super::options::{Options, selects};
 use super::plan::{self, Pace};
 use super::progress::Progress;
 use super::record::{Aim, Case, CaseRun, SCHEMA, Status, Sweep};
+use super::repetitions::REPETITIONS;
+use super::status::has_broken_calls;
 use super::{steps, store};
 use crate::error::error_text;
 use crate::interrupt::Interrupt;
@@ -27,8 +29,6 @@ use crate::{backend, output};
 /// How often a script with steps is recorded, and a case without a verdict is tried.
 const RECORDINGS: usize = 3;
 const ATTEMPTS: usize = 3;
-/// How often a finding is repeated with new clients.
-const REPETITIONS: usize = 2;
 /// A script without steps, whose violation does not recur in the others.
 const WAITS_LONG: &str = "waits-long";
 
@@ -56,6 +56,8 @@ struct Scheduler<'a> {
     sweep: Sweep,
     pace: Pace,
     keys: usize,
+    /// The directories of the runs in which the library failed without any fault.
+    broken: BTreeSet<String>,
     is_control: bool,
     progress: Progress,
     cancel: watch::Receiver<bool>,
@@ -100,6 +102,7 @@ pub async fn run(
         sweep,
         pace,
         keys: 0,
+        broken: BTreeSet::new(),
         is_control: false,
         progress: Progress::start(),
         cancel,
@@ -162,6 +165,7 @@ impl Scheduler<'_> {
         let mut lanes = self.start_servers("cluster", count).await?;
         lanes.servers.version().clone_into(&mut self.sweep.version);
         let swept = self.sweep_on(&mut lanes).await;
+        self.sweep.separate_runs(&self.broken);
         let failure = lanes.stop().await;
         self.sweep.duration_ms = self.progress.clock.now() / 1_000_000;
         swept.and(failure.map_or(Ok(()), |why| Err(Stop::Harness(why))))?;
@@ -204,7 +208,7 @@ impl Scheduler<'_> {
     }
 
     async fn sweep_on(&mut self, lanes: &mut Lanes) -> Result<(), Stop> {
-        let first_violation = self.learn_about_client(lanes).await?;
+        let first_failure = self.learn_about_client(lanes).await?;
         let declared = lanes.lock_use.clone();
         if let Some(name) = self
             .options
@@ -250,7 +254,7 @@ impl Scheduler<'_> {
             .flat_map(|(at, case)| vec![at; times(case)])
             .collect();
         let recorded = self.run_cases(lanes, recordings).await;
-        if let Some(run) = first_violation {
+        if let Some(run) = first_failure {
             let first = quiet("", FIRST_SCRIPT);
             let mut cases = self.sweep.cases.iter_mut();
             match cases.find(|it| it.script == first.script && it.variant.is_empty()) {
@@ -270,12 +274,37 @@ impl Scheduler<'_> {
             report::plural((self.sweep.cases.len() - first) as u64, "case")
         ));
         self.run_cases(lanes, (first..self.sweep.cases.len()).collect())
-            .await
+            .await?;
+        loop {
+            let cases = self.sweep.cases_to_repeat();
+            if cases.is_empty() || self.is_late() {
+                return Ok(());
+            }
+            for case in cases {
+                self.queue_repetitions(lanes, case)?;
+            }
+            self.run_cases(lanes, Vec::new()).await?;
+        }
+    }
+
+    fn queue_repetitions(&mut self, lanes: &mut Lanes, case: usize) -> Result<(), Stop> {
+        for _ in 0..REPETITIONS {
+            lanes.queue.push_front(self.job_for(case, true)?);
+        }
+        Ok(())
+    }
+
+    fn is_late(&self) -> bool {
+        let spent_ns = u128::from(self.progress.clock.now());
+        self.options
+            .within
+            .is_some_and(|it| spent_ns > it.as_nanos())
     }
 
     /// Runs a first conversation, which is not recorded, because a new server may have to load scripts.
     /// It shows the granted lease, and whether a client without a waiting `acquire` stays in the queue
-    /// after a refusal. Such a client must not be left idle. Returns the run if it has any other violation.
+    /// after a refusal. Such a client must not be left idle. Returns the run if it has any other violation,
+    /// or a broken call.
     async fn learn_about_client(&mut self, lanes: &mut Lanes) -> Result<Option<CaseRun>, Stop> {
         lanes.queue.push_back(Job {
             case: 0,
@@ -296,9 +325,11 @@ impl Scheduler<'_> {
         let history = self.history_of(&dir);
         self.pace.is_persistent =
             !lanes.lock_use.waits && status.label().starts_with("lease-stuck");
-        let is_finding = matches!(status, Status::Violated(_)) && !self.pace.is_persistent;
+        let is_broken = has_grants && has_broken_calls(&result);
+        self.broken.extend(is_broken.then(|| dir.clone()));
+        let counts = is_broken || matches!(status, Status::Violated(_)) && !self.pace.is_persistent;
         let kept = self.dir.join("first-run");
-        if !is_finding {
+        if !counts {
             std::fs::rename(self.dir.join(&dir), &kept).map_err(Stop::harness)?;
         }
         if let Status::Undecided(why) = &status
@@ -319,7 +350,7 @@ impl Scheduler<'_> {
             .filter(|&ms| ms > requested)
             .map_or(requested, |ms| ms.min(3_600_000).next_multiple_of(500));
         self.pace.ttl_ns = Some(self.sweep.ttl_ms * 1_000_000);
-        Ok(is_finding.then_some(CaseRun {
+        Ok(counts.then_some(CaseRun {
             dir,
             is_control: false,
             status,
@@ -359,6 +390,7 @@ impl Scheduler<'_> {
         );
         if own.iter().any(|it| {
             it.script != WAITS_LONG
+                && !it.kills_holder()
                 && it
                     .runs
                     .iter()
@@ -382,11 +414,10 @@ impl Scheduler<'_> {
             );
             (case.script.as_str(), steps::stable(&recordings))
         }));
-        let of_waiting = stable.get("waits").map_or(&[][..], Vec::as_slice);
         for case in &own {
             for step in stable[&*case.script]
                 .iter()
-                .filter(|step| steps::is_swept(&case.script, step, of_waiting))
+                .filter(|step| steps::is_swept(&case.script, step, &stable))
             {
                 let columns = COLUMNS.iter().filter(|it| {
                     if step.is_request {
@@ -419,14 +450,18 @@ impl Scheduler<'_> {
             self.progress.count(&status, lanes.remaining());
             let case = &mut self.sweep.cases[job.case];
             let missed_step = status == Status::NotReached;
+            let dir = format!("runs/{}", job.cell.id);
+            let is_broken = has_broken_calls(&result);
+            self.broken.extend(is_broken.then(|| dir.clone()));
             let lacks_verdict = (missed_step || matches!(status, Status::Undecided(_)))
                 && (self.is_control || !is_violated(case));
             case.runs.push(CaseRun {
-                dir: format!("runs/{}", job.cell.id),
+                dir,
                 is_control: self.is_control,
                 status,
             });
             if lacks_verdict
+                && !is_broken
                 && case
                     .runs
                     .iter()
@@ -437,20 +472,15 @@ impl Scheduler<'_> {
                 // Only a new client may send the step, such as a script that it later calls by its digest.
                 lanes.queue.push_back(self.job_for(job.case, missed_step)?);
             } else if self.sweep.findings().len() > known {
-                for _ in 0..REPETITIONS {
-                    lanes.queue.push_front(self.job_for(job.case, true)?);
-                }
+                self.queue_repetitions(lanes, job.case)?;
             }
-            let is_late = self
-                .options
-                .within
-                .is_some_and(|it| u128::from(self.progress.clock.now()) > it.as_nanos());
             stop = stop
                 .or(self
                     .cancel
                     .borrow()
                     .then(|| "it was interrupted".to_owned()))
-                .or((is_late && !lanes.queue.is_empty()).then(|| "its time was up".to_owned()))
+                .or((self.is_late() && !lanes.queue.is_empty())
+                    .then(|| "its time was up".to_owned()))
                 .or_else(|| lanes.servers.failure());
             lanes.queue.retain(|_| stop.is_none());
         }

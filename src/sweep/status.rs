@@ -22,6 +22,12 @@ pub(super) fn precedence(fingerprint: &str) -> usize {
         .unwrap_or(PRECEDENCE.len())
 }
 
+/// Whether a run shows that the library fails without any fault, which no other run makes up for.
+pub(super) fn has_broken_calls(result: &RunResult) -> bool {
+    let mut properties = result.properties.iter();
+    properties.any(|it| it.checked.counted("broken_calls") > Some(0))
+}
+
 impl Status {
     /// `documented` returns what the system's definition says about a fingerprint.
     pub fn of(result: &RunResult, documented: impl Fn(&str) -> Option<String>) -> Status {
@@ -45,9 +51,12 @@ impl Status {
         {
             return Status::Violated(first);
         }
-        let is_valid = |it: &Property| !it.asserted || it.checked.verdict == Verdict::Valid;
+        let hit_refusal = |it: &Property| it.checked.counted("missed_grants") > Some(0);
+        let is_valid =
+            |it: &Property| !it.asserted || it.checked.verdict == Verdict::Valid || hit_refusal(it);
         let has_lease_limit = |it: &Property| it.checked.counted("lease_limits") > Some(0);
-        let missed_its_step = result.faults.iter().any(|it| it.begin_ms.is_none())
+        let missed_its_step = (result.faults.iter().any(|it| it.begin_ms.is_none())
+            || result.properties.iter().any(hit_refusal))
             && result.harness.iter().all(|it| it.error.is_none())
             && result.properties.iter().all(is_valid);
         match result.outcome {
@@ -154,6 +163,14 @@ pub mod tests {
                 expected
             );
         }
+    }
+
+    #[test]
+    fn a_fault_that_hit_a_refusal_has_not_reached_its_step() {
+        let mut stuck = property("lease-stuck", "unknown", 0);
+        stuck["counts"] = json!([checkers::Count::number("missed_grants", 1)]);
+        let result = result_of("inconclusive", json!([stuck]), Some(1));
+        assert_eq!(Status::of(&result, |_| None), Status::NotReached);
     }
 
     #[test]

@@ -1,5 +1,7 @@
 //! Chooses the steps to sweep from recordings of quiet conversations.
 
+use std::collections::BTreeMap;
+
 use cluster::actions::step::{Direction, HANDOVER, Message};
 use history::History;
 
@@ -45,13 +47,15 @@ pub(super) fn stable(recordings: &[Vec<Step>]) -> Vec<Step> {
         .collect()
 }
 
-/// Whether a script sweeps a step. Holding and releasing are the same in all scripts, and giving up
-/// begins like waiting.
-pub(super) fn is_swept(script: &str, step: &Step, of_waiting: &[Step]) -> bool {
+/// Whether a script sweeps a step. Holding and releasing are the same in all scripts, giving up
+/// begins like waiting, and a takeover like taking a free lock. `stable` has the steps of each script.
+pub(super) fn is_swept(script: &str, step: &Step, stable: &BTreeMap<&str, Vec<Step>>) -> bool {
+    let is_in = |other| stable.get(other).is_some_and(|steps| steps.contains(step));
     match script {
         "alone" => true,
         "waits" => step.step == "acquire" || step.step == HANDOVER,
-        "gives-up" => step.step == "acquire" && !of_waiting.contains(step),
+        "gives-up" => step.step == "acquire" && !is_in("waits"),
+        workloads::TAKES_OVER => step.step == "acquire" && !is_in("alone"),
         _ => false,
     }
 }

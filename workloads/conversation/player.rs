@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::script::{self, BYSTANDER, Cue, Line, Mark, SUBJECT, THREADS};
 use crate::generator::{Context, Generator, Invocation, Next, Outcome, Update};
-use crate::holder::{CLIENT_EXITED, FAULT_ENDED, is_grant, is_loss};
+use crate::holder::{CLIENT_EXITED, FAULT_ENDED, is_grant, is_lock_busy_response, is_loss};
 
 /// The function of the unsolicited update that tells a script of the start of a fault.
 pub const FAULT_BEGAN: &str = "fault-began";
@@ -113,7 +113,8 @@ impl Player {
             places.all(|(place, at)| place.is_none_or(|place| place < at))
         };
         match cue {
-            Cue::For(leases) => client.since + self.leases(leases),
+            Cue::Exit(_) if client.has_exited => 0,
+            Cue::For(leases) | Cue::Exit(leases) => client.since + self.leases(leases),
             Cue::Healed(leases) if self.active_faults == 0 => {
                 self.healed.map_or(0, |at| at + self.leases(leases))
             }
@@ -155,7 +156,9 @@ impl Player {
         };
         match client.lines.get(client.at).copied() {
             None => Move::Sleep(u64::MAX),
-            Some(Line::Ask(wait) | Line::Insist(wait)) => acquire(wait, u64::MAX),
+            Some(Line::Ask(wait) | Line::Insist(wait) | Line::Poll(wait)) => {
+                acquire(wait, u64::MAX)
+            }
             Some(Line::Hold(_)) if !holds && !takes_turns => Move::Skip(1),
             Some(Line::Hold(cue)) if !self.is_renewable => {
                 let turn_ends = client.granted_at + self.leases(TURN);
@@ -208,9 +211,11 @@ impl Player {
                     client.advance(1, now);
                 }
             }
-            "acquire" if matches!(client.lines.get(client.at), Some(Line::Ask(_))) => {
-                client.advance(1, now)
-            }
+            "acquire" => match client.lines.get(client.at) {
+                Some(Line::Poll(_)) if self.healed.is_none() && is_lock_busy_response(update) => {}
+                Some(Line::Ask(_) | Line::Poll(_)) => client.advance(1, now),
+                _ => {}
+            },
             "renew" => {
                 client.is_lost |=
                     update.outcome == Outcome::Fail && update.error.is_some_and(is_loss)
@@ -260,6 +265,7 @@ impl Generator for Player {
                     let client = &mut self.clients[at];
                     match client.lines[client.at] {
                         Line::UseSharedKey => client.key = self.key.clone(),
+                        Line::ForgetFaults => self.healed = None,
                         Line::IfRestarted(_) if client.has_exited => {
                             client.key = warm_up_key(at, self.key.as_str().unwrap_or_default());
                         }
@@ -268,7 +274,7 @@ impl Generator for Player {
                     client.advance(lines, now);
                     if matches!(
                         client.lines.get(client.at),
-                        Some(Line::Ask(_) | Line::Insist(_))
+                        Some(Line::Ask(_) | Line::Insist(_) | Line::Poll(_))
                     ) {
                         self.moved = now
                             + if client.key == self.key {

@@ -2,6 +2,8 @@
 
 use params::Params;
 
+use super::TAKES_OVER;
+
 /// The threads of the subject on c1, of its two rivals on c2, and of a bystander there.
 pub(super) const THREADS: [usize; 4] = [0, 1, 3, 5];
 pub(super) const SUBJECT: usize = 0;
@@ -16,6 +18,8 @@ pub(super) enum Line {
     Ask(f64),
     /// Acquires that may each wait this long, until one is granted.
     Insist(f64),
+    /// Like `Ask`, but is repeated after a refusal until a fault begins.
+    Poll(f64),
     /// Renews while waiting, if the client has the lock.
     Wait(Cue),
     /// Like `Wait`, but ends at once if the client does not have the lock.
@@ -29,6 +33,8 @@ pub(super) enum Line {
     IfRestarted(usize),
     /// Ends the warm-up, in which each client has its own key.
     UseSharedKey,
+    /// Goes on as if no fault had begun, because the faults so far only set the scene.
+    ForgetFaults,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -40,11 +46,14 @@ pub(super) enum Cue {
     All(Mark),
     /// A fault has begun, or the subject has finished without one.
     Fault,
+    /// The client has exited, or else this much time has passed.
+    Exit(f64),
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Mark {
     Warm,
+    HolderGone,
     Ready,
     SubjectDone,
     AllDone,
@@ -61,6 +70,7 @@ pub(super) fn lines(params: &Params) -> [Vec<Line>; 4] {
     let (script, rivals) = (params.text("script"), params.text("rivals"));
     let (wait, hold, rival_holds) = match script {
         "alone" => (LONG_WAIT, 1.1, None),
+        TAKES_OVER => (LONG_WAIT, 0.2, None),
         "waits" => (LONG_WAIT, 0.2, Some(0.6)),
         "gives-up" => (0.2, 0.2, Some(0.8)),
         "waits-long" => (LONG_WAIT, 1.1, Some(2.0)),
@@ -93,10 +103,16 @@ pub(super) fn lines(params: &Params) -> [Vec<Line>; 4] {
         Wait(For(0.05)),
         UseSharedKey,
     ];
-    let [mut subject, mut first, mut second] = [(); 3].map(|()| warm_up.to_vec());
+    // The trigger of the holder's death counts the grants, so it must be armed before the first.
+    let lead_in = (script == TAKES_OVER).then_some(Wait(For(0.1)));
+    let [mut subject, mut first, mut second] =
+        [(); 3].map(|()| Vec::from_iter(lead_in.into_iter().chain(warm_up)));
 
     let ask = if params.bool("persistent") {
         Insist(wait)
+    } else if script == TAKES_OVER {
+        // Some libraries count a foreign lease from the moment at which they first see it.
+        Poll(wait)
     } else {
         Ask(wait)
     };
@@ -131,6 +147,11 @@ pub(super) fn lines(params: &Params) -> [Vec<Line>; 4] {
         Reach(SubjectBack),
     ]);
 
+    if script == TAKES_OVER {
+        let [holder, other] = death_of_holder(params);
+        first.extend(holder);
+        second.extend(other);
+    }
     match rival_holds {
         Some(leases) => first.extend([
             Insist(LONG_WAIT),
@@ -158,6 +179,7 @@ pub(super) fn lines(params: &Params) -> [Vec<Line>; 4] {
             Hold(For(0.2)),
             Release,
         ]),
+        TAKES_OVER => second.extend([Wait(All(Ready))].iter().chain(compete)),
         _ => second.extend(compete),
     }
     second.extend([
@@ -176,4 +198,28 @@ pub(super) fn lines(params: &Params) -> [Vec<Line>; 4] {
         second,
         vec![UseSharedKey, Insist(0.0), Release],
     ]
+}
+
+/// The lines of the two rivals until the lease of the killed holder has run out. If the subject asked
+/// earlier, timing would decide which of its polls takes over, and no fault could be aimed at it.
+fn death_of_holder(params: &Params) -> [Vec<Line>; 2] {
+    use {Cue::*, Line::*, Mark::*};
+    let expiry = params.duration_ns("expiry") as f64 / params.duration_ns("ttl") as f64;
+    let restart = [
+        Wait(All(HolderGone)),
+        Wait(Healed(0.0)),
+        IfRestarted(3),
+        Insist(LONG_WAIT),
+        Release,
+        UseSharedKey,
+    ];
+    let mut holder = vec![
+        Insist(LONG_WAIT),
+        Wait(Exit(2.0)),
+        Release,
+        Reach(HolderGone),
+    ];
+    holder.extend(restart);
+    holder.extend([Wait(Healed(expiry.max(1.0) + 0.25)), ForgetFaults]);
+    [holder, restart.to_vec()]
 }

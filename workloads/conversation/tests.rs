@@ -62,7 +62,7 @@ fn a_quiet_conversation_ends_once_a_rival_has_found_the_lock_free() {
 
 #[test]
 fn after_a_fault_the_subject_must_get_the_lock_again() {
-    for script in SCRIPTS {
+    for script in SCRIPTS.iter().filter(|&&it| it != TAKES_OVER) {
         let (grants, _) = play(script, true, false);
         assert!(grants.ends_with(&[3, 0, 1]), "{script}: {grants:?}");
     }
@@ -72,7 +72,7 @@ fn after_a_fault_the_subject_must_get_the_lock_again() {
 fn rivals_that_cannot_renew_take_turns_until_after_the_fault() {
     let given = |script| [("script", json!(script)), ("renewable", json!(false))];
     assert_eq!(play_with(given("alone"), false, false).0, [0, 3]);
-    for script in SCRIPTS {
+    for script in SCRIPTS.iter().filter(|&&it| it != TAKES_OVER) {
         let (grants, _) = play_with(given(script), true, false);
         assert!(grants.ends_with(&[3, 0, 1]), "{script}: {grants:?}");
         // The fault and the calm after it last for more than five turns.
@@ -109,4 +109,50 @@ fn a_standstill_ends_the_conversation_after_its_bound() {
     let (grants, ms) = play("alone", false, true);
     assert_eq!(grants, [0]);
     assert!((12_000..13_000).contains(&ms), "{ms}");
+}
+
+#[test]
+fn the_subject_is_the_first_to_ask_for_a_dead_holders_lock_and_does_so_after_its_expiry() {
+    let given = [("script", TAKES_OVER), ("expiry", "4s")];
+    let given = given.map(|(name, value)| (name.to_owned(), json!(value)));
+    let params = Params::resolve(PARAMS, given).unwrap();
+    let mut driver = Driver::new(player::Player::new(&params).boxed(), 6);
+    let mut grants = 0;
+    let mut calls = Vec::new();
+    for now in (0..20_000).map(|ms| ms * MS) {
+        let Step::Invoke(op) = driver.step(now) else {
+            continue;
+        };
+        if op.key == "L0000" && op.f != "renew" {
+            calls.push((op.thread, op.f, now > 4_000 * MS));
+        }
+        driver.report(&Update {
+            thread: op.thread,
+            key: &op.key,
+            outcome: Outcome::Ok,
+            ..Update::unasked(now, op.f, &Value::Null)
+        });
+        grants += u64::from(op.f == "acquire");
+        if op.f == "acquire" && grants == HOLDER_GRANT {
+            for (thread, f) in [
+                (0, FAULT_BEGAN),
+                (1, CLIENT_EXITED),
+                (3, CLIENT_EXITED),
+                (0, FAULT_ENDED),
+            ] {
+                driver.report(&Update {
+                    thread,
+                    ..Update::unasked(now, f, &Value::Null)
+                });
+            }
+        }
+    }
+    let expected = [
+        (1, "acquire", false),
+        (0, "acquire", true),
+        (0, "release", true),
+        (3, "acquire", true),
+        (3, "release", true),
+    ];
+    assert_eq!(calls, expected);
 }

@@ -1,6 +1,9 @@
 //! Finds the times in a conversation in which a client waited, although nobody used the lock and no
 //! fault was active.
 
+mod handover;
+mod obligations;
+
 use std::collections::BTreeMap;
 
 use analysis::faults::faults;
@@ -17,6 +20,8 @@ use crate::{Actors, Findings, Reason, Subject, Violation, ViolationKind};
 pub const SCRIPT_ENDED: &str = "script-ended";
 /// The header parameter with the bound, which only a conversation has.
 const FREE_WITHIN: &str = "free_within_ms";
+/// The node of the client under test.
+const SUBJECT: &str = "c1";
 
 const ORPHANED_LOCK: ViolationKind = ViolationKind::new("orphaned-lock", "Orphaned lock");
 const SLEEPING_WAITER: ViolationKind = ViolationKind::new("sleeping-waiter", "Sleeping waiter");
@@ -49,6 +54,11 @@ fn is_granted(op: &Op<'_>) -> bool {
 
 fn end_of(op: &Op<'_>) -> u64 {
     op.completion.map_or(u64::MAX, |it| it.time())
+}
+
+fn is_of_subject(op: &Op<'_>) -> bool {
+    crate::node_of_process(op.invoke.history(), op.invoke.process())
+        .is_none_or(|it| it.0 == SUBJECT)
 }
 
 /// `lease-stuck` for a conversation; `None` for any other history.
@@ -114,9 +124,7 @@ pub(crate) fn check_standstills(history: &History) -> Option<Findings> {
         });
     }
     let unfinished = |why: String| Findings::unknown(Reason::Coverage(why));
-    let has_subject = ops.iter().any(|op| {
-        crate::node_of_process(history, op.invoke.process()).is_none_or(|it| it.0 == "c1")
-    });
+    let has_subject = ops.iter().any(is_of_subject);
     let result = match found
         .into_iter()
         .min_by_key(|it| it.counterexample.is_none())
@@ -133,7 +141,7 @@ pub(crate) fn check_standstills(history: &History) -> Option<Findings> {
         None if history.harness_events().all(|it| it.f() != SCRIPT_ENDED) => {
             unfinished("the script did not end: raise or remove `time-limit`".to_owned())
         }
-        None => Findings::valid(),
+        None => obligations::first_unmet(history, &ops).unwrap_or_else(Findings::valid),
     };
     Some(result.count(
         "grants",

@@ -175,3 +175,124 @@ fn a_newcomer_tells_an_orphaned_lock_from_a_sleeping_waiter() {
     );
     assert_eq!(with("1100- A release L"), ["stuck-client"]);
 }
+
+#[test]
+fn a_grant_during_the_fault_excuses_a_late_signal_only_if_it_may_have_been_lost_on_arrival() {
+    let with = |own_ms: u64, rival_ms: u64| {
+        let calls = format!(
+            "990-{own_ms} A acquire L null -> null\n1100-{rival_ms} B acquire L null -> null\n4800-4801 A renew L null -> null"
+        );
+        under("degraded", &calls)
+    };
+    for own_ms in [999, 1001, 2999] {
+        assert_eq!(with(own_ms, 3500), ["late-signal"], "{own_ms}");
+    }
+    assert!(with(3000, 3500).is_empty());
+    assert!(with(2500, 2400).is_empty());
+}
+
+/// A count of `lease-stuck` under a version of the rules; `None` if the history is valid.
+fn unmet(count: &str, rules: u64, text: &str) -> Option<u64> {
+    let mut history = script::history("conversation", &format!("{HEADER}\n{text}"));
+    history.header.extra.insert("rules".into(), rules.into());
+    let checked = crate::find("lease-stuck")
+        .unwrap()
+        .check(&history, &Budget::unlimited());
+    (checked.verdict != Verdict::Valid).then(|| checked.counted(count).unwrap_or(0))
+}
+
+#[test]
+fn a_conversation_passes_only_if_its_calls_work_until_the_fault() {
+    let rival = "0-10 B acquire L null -> null\n500-510 B release L null -> null";
+    let holder = "600-610 A acquire L null -> null";
+    for (before, call, broken) in [
+        (
+            rival,
+            "20-30 A acquire L null -> info unknown: TypeError()",
+            Some(1),
+        ),
+        (rival, "20-30 A acquire L null -> info timeout", Some(0)),
+        (
+            rival,
+            r#"20-30 A acquire L {"wait_ms":30000} -> fail held"#,
+            Some(1),
+        ),
+        (
+            rival,
+            r#"20-420 A acquire L {"wait_ms":400} -> fail held"#,
+            None,
+        ),
+        (
+            rival,
+            r#"20-520 A acquire L {"wait_ms":30000} -> null"#,
+            None,
+        ),
+        (
+            holder,
+            "700-710 A renew L null -> info unknown: KeyError()",
+            Some(1),
+        ),
+        (holder, "700-710 A renew L null -> fail no-script", Some(1)),
+        (holder, "700-710 A renew L null -> fail not-leader", None),
+        (holder, "700-710 A release L null -> fail not-held", Some(0)),
+        (
+            holder,
+            "700-710 B acquire L null -> info unknown: TypeError()",
+            Some(1),
+        ),
+    ] {
+        let text = format!("{before}\n{call}");
+        assert_eq!(unmet("broken_calls", 8, &text), broken, "{call}");
+        assert_eq!(unmet("broken_calls", 7, &text), None, "{call}");
+    }
+    let fails_at = |ms| {
+        under(
+            "degraded",
+            &format!("{holder}\n900-{ms} A renew L null -> info unknown"),
+        )
+    };
+    assert_eq!(fails_at(999), ["unknown"]);
+    assert!(fails_at(1001).is_empty());
+    assert_eq!(
+        judge(&format!("param holder_dies true\n{rival}\n{holder}")),
+        ["unknown"]
+    );
+}
+
+#[test]
+fn a_fault_on_a_refusal_that_overtook_the_release_is_no_pass() {
+    let message = |direction: &str, command: &str, ms: u64| {
+        let value = serde_json::json!({"at_ns": ms * 1_000_000, "server": "n1", "connection": 1, "step": "handover",
+            "direction": direction, "command": command, "keep_alive": false, "fault": (ms == 1000).then_some(1)});
+        format!("9000 observer message - {value} @c1\n")
+    };
+    let missed = |request_ms: u64, rest: &str| {
+        let calls = "0-10 B acquire L null -> null\n980-990 B release L null -> null";
+        let poll = message("request", "SET", request_ms) + &message("reply", "SET", 1000);
+        unmet("missed_grants", 8, &format!("{calls}\n{poll}{rest}"))
+    };
+    let rival_at =
+        |ms| format!("20-5000 A acquire L null -> fail held\n1001-{ms} C acquire L null -> null\n");
+    assert_eq!(missed(985, &rival_at(1010)), Some(1));
+    assert_eq!(
+        missed(985, &rival_at(3000)),
+        None,
+        "the poll had won the lock"
+    );
+    assert_eq!(
+        missed(995, &rival_at(1010)),
+        None,
+        "it followed the release"
+    );
+    assert_eq!(missed(25, &rival_at(1010)), None, "it waited in the server");
+    assert_eq!(
+        missed(985, &(rival_at(1010) + &message("reply", "push", 983))),
+        None
+    );
+    let own = "20-1800 A acquire L null -> null\n".to_owned();
+    assert_eq!(missed(985, &own), None);
+    assert_eq!(
+        missed(985, &(own + &message("request", "SET", 1790))),
+        Some(1)
+    );
+}

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use cluster::Tap;
-use cluster::actions::step::HANDOVER;
+use cluster::actions::step::{HANDOVER, RELEASED};
 use serde_json::Value;
 use workloads::generator::Invocation;
 
@@ -40,8 +40,13 @@ impl Steps {
         }
     }
 
-    pub fn on_completion(&mut self, client: usize) {
+    pub fn on_completion(&mut self, client: usize, op: &Invocation) {
         self.waiting.remove(&client);
+        for (&waiter, key) in &self.waiting {
+            if op.f == "release" && *key == op.key {
+                self.begun.entry(waiter).or_insert(RELEASED);
+            }
+        }
     }
 
     pub fn has_news(&self) -> bool {

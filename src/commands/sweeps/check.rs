@@ -126,7 +126,8 @@ async fn check_run(
         ));
     }
     if let Some(history::Read { history, .. }) = &history {
-        let has_its_fault = history.faults().is_empty() == case.aim.is_none();
+        let has_its_fault =
+            (history.faults().len() > usize::from(case.kills_holder())) == case.aim.is_some();
         if history.header.param_str("holder_key") != Some(&plan.workload_params.key)
             || run.status.is_pass() && !has_its_fault
         {

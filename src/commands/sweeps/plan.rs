@@ -4,7 +4,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, anyhow, bail};
-use cluster::actions::step::{Direction, StepTrigger};
+use cluster::actions::step::Direction;
+use nemeses::TriggerEvent;
 use params::Params;
 pub(super) use report::result::PLAN;
 use report::result::RunResult;
@@ -34,7 +35,7 @@ pub(super) struct Script {
 #[derive(Deserialize)]
 struct Fault {
     fault: String,
-    on: StepTrigger,
+    on: TriggerEvent,
     #[serde(default)]
     params: toml::Table,
 }
@@ -64,7 +65,16 @@ impl Plan {
             ..
         } = &self.workload_params;
         let is_default = |it: &String| it.is_empty() || sweep.variants.first() == Some(it);
-        let has_its_fault = match (&case.aim, &self.faults[..]) {
+        let aimed = match &self.faults[..] {
+            all if !case.kills_holder() => all,
+            [first, rest @ ..]
+                if first.fault == "kill" && matches!(first.on, TriggerEvent::Op(_)) =>
+            {
+                rest
+            }
+            _ => return false,
+        };
+        let has_its_fault = match (&case.aim, aimed) {
             (None, []) => true,
             (Some(aim), [fault]) => fault.is_at(aim, rivals),
             _ => false,
@@ -77,11 +87,14 @@ impl Plan {
 
 impl Fault {
     fn is_at(&self, aim: &Aim, rivals: &str) -> bool {
+        let TriggerEvent::Step(on) = &self.on else {
+            return false;
+        };
         let step = Step {
-            step: self.on.step.clone(),
-            is_request: self.on.message == Direction::Request,
-            command: self.on.command.clone(),
-            nth: self.on.nth,
+            step: on.step.clone(),
+            is_request: on.message == Direction::Request,
+            command: on.command.clone(),
+            nth: on.nth,
         };
         let action = self.params.get("action").and_then(toml::Value::as_str);
         let planned = (&*aim.column, &*self.fault, action, rivals);

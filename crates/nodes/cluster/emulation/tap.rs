@@ -8,6 +8,7 @@
 mod decode;
 mod flow;
 mod form;
+mod refusals;
 pub(super) mod segment;
 #[cfg(test)]
 mod tests;
@@ -19,12 +20,13 @@ use std::net::SocketAddrV4;
 use serde_json::{Value, json};
 
 use self::flow::{Flow, Novelty};
+use self::refusals::Refusals;
 pub(super) use self::segment::VNET_HEAD_BYTES;
 use self::segment::{ACK, RST, SYN, Segment};
 use self::transcript::Transcript;
 use super::protocol::TapRequest;
 use crate::actions::file_trigger::{Hold, HoldEnd};
-use crate::actions::step::{Direction, MessageFault, Recording};
+use crate::actions::step::{Direction, MessageFault, RELEASED, Recording};
 use crate::actions::{Action, ActionCall, ActionReport, Stage};
 use crate::error::Refusal;
 
@@ -39,6 +41,7 @@ pub(super) struct Tap {
     opened: u64,
     recording: Recording,
     transcript: Transcript,
+    refusals: Refusals,
     /// The id of each trigger's unanswered `Arm` request, by fault number.
     armed: BTreeMap<u64, u64>,
     blocks: BTreeMap<u64, Block>,
@@ -123,7 +126,9 @@ impl Tap {
             Novelty::Empty => &[],
             Novelty::New(bytes) => bytes,
         };
-        let begun = flow.read(direction, bytes, &self.recording, now_ns);
+        let begun = flow
+            .read(direction, bytes, &self.recording, now_ns)
+            .filter(|(it, _)| !self.refusals.is_overtaking(it, bytes));
         let target = begun.as_ref().map(|(_, target)| *target);
         let (message, fired) = begun
             .map(|(message, _)| self.transcript.record(message))
@@ -186,7 +191,12 @@ impl Tap {
                 self.transcript = Transcript::default();
                 Ok(Value::Null)
             }
+            TapRequest::Step(step) if step == RELEASED => {
+                self.refusals.end_release();
+                Ok(Value::Null)
+            }
             TapRequest::Step(step) => {
+                self.refusals.begin_step(&step);
                 self.transcript.begin_step(step);
                 self.flows
                     .values_mut()

@@ -205,7 +205,8 @@ impl Driver {
             return;
         };
         self.open -= 1;
-        self.steps.on_completion(self.threads[index].client);
+        self.steps
+            .on_completion(self.threads[index].client, &open.op);
         self.record_completion(&open, kind, value, error);
         let outcome = match kind {
             Kind::Ok => Outcome::Ok,
