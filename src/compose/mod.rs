@@ -6,6 +6,7 @@
 mod error;
 mod group;
 mod hosts;
+mod mounts;
 mod product;
 mod project;
 mod references;
@@ -13,6 +14,7 @@ mod render;
 mod script;
 mod select;
 mod service;
+mod sidecars;
 mod text;
 mod variables;
 mod yaml;

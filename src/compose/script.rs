@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use regex::Captures;
 
 use super::group::ServiceGroup;
+use super::mounts::is_linked;
 use super::references::{REFERENCE_MARK, SPLIT};
 use super::service::Service;
 use super::text::WORD;
@@ -81,8 +82,9 @@ impl<'g> StartScripts<'g> {
                 self.shell_word_template(target),
             );
             let is_script = text.starts_with("#!");
+            let may_move = !is_script && !is_linked(&service.files, target);
             // An argument can point into the node's directory, which any USER may read.
-            if let Some(word) = words.iter_mut().find(|word| **word == path && !is_script) {
+            if let Some(word) = words.iter_mut().find(|word| **word == path && may_move) {
                 *word = format!("{{{{dir | quote}}}}/{file}");
                 continue;
             }

@@ -7,6 +7,7 @@ use super::group::ServiceGroup;
 use super::product::KnownProduct;
 use super::project::Project;
 use super::service::{Service, repository_or_build_context};
+use super::sidecars::is_sidecar;
 use super::text::WORD;
 use super::yaml::Node;
 
@@ -140,6 +141,7 @@ fn add_to_groups(groups: &mut Vec<ServiceGroup>, replicas: Vec<Service>) {
         let other = &group.services[0];
         let has_one_primary = group.product.is_some_and(KnownProduct::has_one_primary);
         other.origin == service.origin
+            && is_sidecar(other) == is_sidecar(service)
             && (has_one_primary
                 || identifying_command_words(other) == identifying_command_words(service))
     };
@@ -183,13 +185,17 @@ fn identifying_command_words(service: &Service) -> Vec<&str> {
     job
 }
 
-/// The index of the largest group. Ties go to a group that no other uses, unless that is a single
-/// service and another is a known product.
+/// The index of the largest group, with sidecars as the last resort. Ties go to a group that no
+/// other uses, unless that is a single service and another is a known product.
 fn guess_server_group(groups: &[ServiceGroup]) -> Option<usize> {
+    let serves = |group: &ServiceGroup| !is_sidecar(&group.services[0]);
     let rank = |&(_, group): &(usize, &ServiceGroup)| {
-        let is_unused = !groups.iter().any(|other| other.refers_to_group(group));
+        let is_unused = !groups
+            .iter()
+            .any(|other| serves(other) && other.refers_to_group(group));
         let size = group.services.len();
         (
+            serves(group),
             size,
             is_unused && size > 1,
             group.product.is_some(),

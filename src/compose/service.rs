@@ -3,16 +3,14 @@
 use std::collections::BTreeMap;
 
 use super::error::{ComposeError, FLATTEN};
+use super::mounts::{TMPFS, Usage};
 use super::project::Project;
 use super::references::{REFERENCE_MARK, SPLIT, is_credential};
-use super::text::{WORD, read_text};
+use super::text::WORD;
 use super::variables::is_shell_variable_name;
 use super::yaml::{Node, Value};
 use crate::error::error_text;
 
-const MOUNT_BYTES_MAX: u64 = 256 << 10;
-const TMPFS: &str =
-    "its content would survive a kill, unlike in Compose; delete it at the top of `start`";
 const REPLICAS_MAX: usize = 25;
 
 /// A service that becomes a node.
@@ -180,13 +178,21 @@ impl Project<'_> {
                 .get("entrypoint")
                 .and(node.text_of("working_dir"))
                 .map(str::to_owned),
-            files: self.mounted_files(name, node)?,
+            files: BTreeMap::new(),
             port: node
                 .items_of("ports")
                 .iter()
                 .chain(node.items_of("expose"))
                 .find_map(container_port),
         };
+        let usage = Usage {
+            text: self
+                .variables
+                .references
+                .substitute_values(&service.settings_as_text()),
+            dir: node.text_of("working_dir").unwrap_or("/").into(),
+        };
+        service.files = self.mounted_files(name, node, usage)?;
         service.settings = self
             .variables
             .references
@@ -297,68 +303,6 @@ impl Project<'_> {
             is_shell_variable_name(name)
         });
         Ok(environment)
-    }
-
-    fn mounted_files(
-        &mut self,
-        service: &str,
-        node: &Node,
-    ) -> Result<BTreeMap<String, String>, ComposeError> {
-        let mut files = BTreeMap::new();
-        for volume in node.items_of("volumes") {
-            let (source, target) = match volume.get("target") {
-                Some(target) => (volume.text_of("source").unwrap_or_default(), target.text()?),
-                None => {
-                    let text = volume.text()?;
-                    let (source, rest) = text.split_once(':').unwrap_or(("", text));
-                    (source, rest.split(':').next().unwrap_or(rest))
-                }
-            };
-            let text = match source.starts_with(['.', '/', '~'])
-                || volume.text_of("type") == Some("bind")
-            {
-                true => self.read_mount(source),
-                false if volume.text_of("type") == Some("tmpfs") => Err(TMPFS),
-                false => Err(
-                    "data stays in the container, where it survives kills; disk faults need `data` in system.toml",
-                ),
-            };
-            match text {
-                Ok(text) => drop(files.insert(target.to_owned(), text)),
-                Err(why) => self
-                    .omissions
-                    .add(service, format!("volume {target}: {why}")),
-            }
-        }
-        Ok(files)
-    }
-
-    fn read_mount(&self, source: &str) -> Result<String, &'static str> {
-        let path = self
-            .dir
-            .join(source)
-            .canonicalize()
-            .map_err(|_| "its source does not exist")?;
-        if !self
-            .dir
-            .canonicalize()
-            .is_ok_and(|dir| path.starts_with(dir))
-        {
-            return Err("its source is outside the Compose file's directory");
-        }
-        if path.is_dir() {
-            return Err("directories are not mounted; add configuration files under `[files]`");
-        }
-        let is_small = path
-            .metadata()
-            .is_ok_and(|file| file.is_file() && file.len() <= MOUNT_BYTES_MAX);
-        match is_small.then(|| read_text(&path)) {
-            Some(Ok(text)) if text.contains("PRIVATE KEY-----") => {
-                Err("it is a private key; add it under `[secrets]`")
-            }
-            Some(Ok(text)) => Ok(text),
-            _ => Err("only readable text files of up to 256 KiB are copied"),
-        }
     }
 }
 

@@ -287,3 +287,67 @@ fn a_port_for_tls_is_not_given_to_a_plaintext_client() {
     assert_contains(&summary, &["neither TLS"]);
     assert_eq!(System::load(&dir.path().join("db")).unwrap().port(), 2181);
 }
+
+#[test]
+fn sidecars_do_not_become_the_servers() {
+    for (other, first) in [
+        ("image: alpine, command: sleep infinity", "db"),
+        ("image: alpine", "db"),
+        ("image: redis, entrypoint: tail -f /dev/null", "db"),
+        (
+            "image: a, command: [sh, -c, 'while :; do nc -z db 1; sleep 1; done']",
+            "db",
+        ),
+        ("image: a/redis_exporter", "db"),
+        (
+            "image: alpine, command: [sh, -c, 'sleep 1; exec /app']",
+            "other",
+        ),
+        ("image: app, command: --fast", "other"),
+    ] {
+        let dir = tempfile::tempdir().unwrap();
+        let compose =
+            format!("services:\n  other: {{ scale: 3, {other} }}\n  db: {{ image: redis }}");
+        let summary = convert_compose_file(dir.path(), compose, 0);
+        assert_contains(&summary, &[&format!("Nodes: n1 = {first}")]);
+    }
+}
+
+#[test]
+fn only_named_files_are_copied_from_a_mounted_directory() {
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    std::fs::create_dir_all(dir.join("s/more")).unwrap();
+    write(
+        dir,
+        "s/main.conf",
+        "include ./part.conf\n# include old.conf",
+    );
+    write(dir, "s/part.conf", "by-include");
+    write(dir, "s/variable.conf", "by-variable");
+    write(dir, "s/more/a.json", "by-directory");
+    for file in ["s/old.conf", "s/more/state", "s/pw", "s/a.log", "beside"] {
+        write(dir, file, "Marmalade");
+    }
+    let compose = "
+services:
+  a:
+    image: app
+    command: -c /s/main.conf --config-dir=/s/more --password-file /s/pw --data /s /s/a.log /s/../beside
+    environment: [OPTIONS=-Dfile=/s/variable.conf]
+    volumes: ['./s:/s/:ro']
+";
+    let summary = convert_compose_file(dir, compose, 0);
+    assert_contains(&summary, &["/s/pw: it may be a credential"]);
+    let written = read(dir.join("db/system.toml"));
+    assert_contains(
+        &written,
+        &[
+            "by-include",
+            "by-variable",
+            "by-directory",
+            "-c /s/main.conf",
+        ],
+    );
+    assert!(!written.contains("Marmalade"));
+}
