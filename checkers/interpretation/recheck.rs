@@ -115,6 +115,7 @@ fn recheck_violation(
     {
         return found.open(why.to_owned());
     }
+    let mut remaining = None;
     for (name, value, default) in alternative_params(history) {
         if !uses_param(checker, history, name) || history.header.params.contains_key(name) {
             continue;
@@ -126,16 +127,44 @@ fn recheck_violation(
         }
         let mut other = history.clone();
         other.header.params.insert(name.to_owned(), value.clone());
-        if is_valid(&other) {
-            let value = value.as_str().map_or(value.to_string(), str::to_owned);
-            let name = name.replace('_', "-");
+        let rechecked = check_with_initial_state(checker, &other, budget);
+        // One initial value for several registers would blame the reads of those that had another.
+        let is_initial_state = name == STARTS_EMPTY.name
+            || name == INITIAL.name
+                && history.key_count() <= 1
+                && history.ops_of(&["txn"]).next().is_none();
+        let value = value.as_str().map_or(value.to_string(), str::to_owned);
+        let name = name.replace('_', "-");
+        if rechecked.verdict == Verdict::Valid {
             return found.open(format!(
                 "the verdict depends on a parameter that this history does not set: there is no \
                  violation with --param {name}={value}; pass that, or --param {name}={default}"
             ));
         }
+        if is_initial_state && remaining.is_none() && gets_further(history, &found, &rechecked) {
+            remaining = Some(rechecked.note(format!(
+                "the history seems not to start empty, so the counterexample assumes \
+                 --param {name}={value}; there is a violation with --param {name}={default} too"
+            )));
+        }
     }
-    found
+    remaining.unwrap_or(found)
+}
+
+/// Whether a recheck accepts the event that the first check blamed, and fails at a later one or on
+/// another key. Only then is its counterexample the better one: an initial state that was inferred
+/// from a corrupt read would move the blame to the correct reads before it.
+fn gets_further(history: &History, first: &Findings, recheck: &Findings) -> bool {
+    let blamed = |found: &Findings| {
+        let rows = found.counterexample.as_ref()?.rows.iter();
+        rows.map(|row| history.event(row.event))
+            .rfind(|event| !event.is_nemesis())
+    };
+    blamed(first)
+        .zip(blamed(recheck))
+        .is_some_and(|(old, new)| {
+            new.index() > old.index() || new.to_event().key != old.to_event().key
+        })
 }
 
 /// The alternative interpretations of an imported history: a parameter, its alternative value, and
@@ -385,6 +414,30 @@ mod tests {
             let stale = leftover.replace(r#"["b" 2]}"#, wrong);
             assert_eq!(check_edn(&stale, &[]), Verdict::Invalid);
             assert_eq!(check_edn(&stale, &not_empty), Verdict::Invalid);
+        }
+    }
+
+    #[test]
+    fn a_read_of_the_initial_state_is_not_blamed_for_a_later_violation() {
+        for (ops, blamed) in [
+            (":read nil 0, :write 1 1, :write 2 2, :read nil 1", 3),
+            (":cas [0 1] [0 1], :write 2 2, :read nil 1", 2),
+            (
+                r#":read ["a" nil] ["a" 7], :read ["b" nil] ["b" 8], :write ["b" 1] ["b" 1], :read ["b" nil] ["b" 8]"#,
+                3,
+            ),
+            (":read nil nil, :write 1 1, :read nil 9", 2),
+        ] {
+            let history = history::read_bytes(sequential_edn(ops).as_bytes())
+                .unwrap()
+                .history;
+            let found = run(
+                autodetect::suited(&history)[0],
+                &history,
+                &Budget::unlimited(),
+            );
+            let rows = found.counterexample.unwrap().rows;
+            assert_eq!(rows.last().unwrap().event / 2, blamed, "{ops}");
         }
     }
 }
