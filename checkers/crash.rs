@@ -6,12 +6,14 @@ use history::{EventRef, History, Rule};
 use rustc_hash::FxHashSet;
 use serde_json::Value;
 
+use crate::log_pattern::normalize;
 use crate::registry::property::Property;
 use crate::words::{self, Story};
 use crate::{
     BlindSpot, BlindSpotKind, Budget, Declaration, Evidence, Example, Findings, Functions, Metric,
     Reason, Scope, Subject, Violation,
 };
+use analysis::exit_reasons::ExitReasons;
 use analysis::exits::{
     Cause, UNEXPECTED_EXIT, classify_exits, describe_exit, text_field, unexplained_exits,
 };
@@ -54,6 +56,17 @@ has begun, so that it cannot hide a crash which the next fault causes.
 A fault that allows `any` exit still does not allow a crash signal. Only an injected disk error
 allows that. The crash signals are SIGSEGV, SIGABRT, SIGBUS, SIGILL, SIGFPE, SIGTRAP and SIGSYS,
 also when they appear as an exit status of 128 plus the signal's number.
+
+Not even a disk error excuses a segmentation fault or a nil dereference, because that is no
+deliberate refusal to go on. It shows as SIGSEGV, or as the runtime's report in the last output of
+the process, such as Go's `nil pointer dereference` or a fatal `NullPointerException`.
+
+### The reason for a crash
+
+The verdict quotes the last output of the process: a panic, a failed assertion, an exception with
+its root cause, or a fatal log line. That text is also the last part of the fingerprint, so that a
+known crash hides no other. Without such a text, the verdict quotes the last error or the last
+line. If the service stays down, the node's other log files are searched too.
 
 ### Other exits that are not crashes
 
@@ -115,6 +128,7 @@ fn check(history: &History, _budget: &Budget) -> Findings {
         .map(|event| (event.node().unwrap_or("?"), text_field(event, "service")))
         .collect();
     let causes = classify_exits(history);
+    let reasons = ExitReasons::of(history);
     let unexplained = causes
         .iter()
         .filter(|(_, cause)| matches!(cause, Cause::Unexplained));
@@ -124,7 +138,7 @@ fn check(history: &History, _budget: &Budget) -> Findings {
         .filter(|&&exit| is_checked_exit(exit))
         .partition(|&&exit| host::problem_causing_exit(history, exit).is_some());
     let result = if let Some(&first) = crashes.first() {
-        Findings::invalid(explain_crash(history, first))
+        Findings::invalid(explain_crash(history, &reasons, first))
     } else if let Some(&first) = by_host.first() {
         let why = host::problem_causing_exit(history, first).unwrap_or_default();
         Findings::unknown(Reason::Host(format!("{}: {why}", describe_exit(first))))
@@ -153,13 +167,14 @@ fn check(history: &History, _budget: &Budget) -> Findings {
 
 fn violations(history: &History, _budget: &Budget) -> Vec<Violation> {
     let mut services = FxHashSet::default();
+    let reasons = ExitReasons::of(history);
     unexplained_exits(history)
         .into_iter()
         .filter(|&exit| {
             is_checked_exit(exit) && host::problem_causing_exit(history, exit).is_none()
         })
-        .filter(|&exit| services.insert((text_field(exit, "service"), text_field(exit, "how"))))
-        .map(|exit| explain_crash(history, exit))
+        .filter(|&exit| services.insert((text_field(exit, "service"), detail(&reasons, exit))))
+        .map(|exit| explain_crash(history, &reasons, exit))
         .collect()
 }
 
@@ -238,20 +253,39 @@ fn is_checked_exit(exit: EventRef<'_>) -> bool {
     asserts_all != Some(&Value::Bool(true)) || !is_client_exit(exit)
 }
 
-fn explain_crash(history: &History, exit: EventRef<'_>) -> Violation {
+/// The end of a crash's fingerprint. The reason is a part of its own, so that a `known` entry
+/// without it still matches.
+fn detail(reasons: &ExitReasons<'_>, exit: EventRef<'_>) -> String {
+    let how = words::slug(text_field(exit, "how"));
+    let fatal = reasons.quotation(exit).filter(|it| it.is_fatal);
+    match fatal.map(|it| normalize(it.text)) {
+        Some(reason) if !reason.is_empty() => format!("{how}:{reason}"),
+        _ => how,
+    }
+}
+
+fn explain_crash(history: &History, reasons: &ExitReasons<'_>, exit: EventRef<'_>) -> Violation {
     let mut story = Story::default();
     let (service, how) = (text_field(exit, "service"), text_field(exit, "how"));
     let node = exit.node().unwrap_or("a node");
     story.add(exit, format!("{service} on {node} exits: {how}"));
     story.add_faults(history, 0..exit.index());
-    let summary = describe_exit(exit);
+    let mut summary = describe_exit(exit);
+    if let Some(quoted) = reasons.quotation(exit) {
+        let place = if quoted.is_fatal {
+            "in"
+        } else {
+            "at the end of"
+        };
+        summary += &format!("; {place} {}: {}", quoted.file, quoted.text);
+    }
     story
         .violation(
             UNEXPECTED_EXIT.of(service),
             Subject::node(exit.node()),
             summary,
         )
-        .with_detail(words::slug(how))
+        .with_detail(detail(reasons, exit))
 }
 
 #[cfg(test)]
@@ -313,7 +347,7 @@ mod tests {
     fn only_disk_errors_excuse_a_crash_signal() {
         let (any, errors) = (r#""exits":["any"]"#, r#""exits":["any","crash"]"#);
         assert_valid(&check_exit_with_fault(any, "", 2000, "exit status 1"));
-        for how in ["signal 11", "signal 6", "exit status 139"] {
+        for how in ["signal 7", "signal 6", "exit status 134"] {
             assert_invalid(&check_exit_with_fault(any, "", 2000, how));
             assert_invalid(&check_exit_with_fault(errors, "", 3100, how));
             let excused = check_exit_with_fault(errors, "", 2000, how);
@@ -457,5 +491,48 @@ mod tests {
         assert_invalid(&CRASH.check(&history, &Budget::unlimited()));
         history.header.extra.insert("rules".into(), 5.into());
         assert_valid(&CRASH.check(&history, &Budget::unlimited()));
+    }
+
+    #[test]
+    fn a_disk_error_excuses_no_memory_error() {
+        for (how, is_logged, expected) in [
+            ("signal 11", false, Verdict::Invalid),
+            ("exit status 139", false, Verdict::Invalid),
+            ("exit status 2", true, Verdict::Invalid),
+            ("exit status 2", false, Verdict::Valid),
+        ] {
+            let text = format!(
+                r#"0 observer start - {{"service":"db"}} @n1
+                1 nemesis f - {{"id":1,"phase":"begin","target":"n1","programs":"degraded","exits":["any","crash"]}}
+                2 observer exit - {{"service":"db","how":"{how}"}} @n1
+                3 observer exit-reason - {{"service":"db","nth":1,"memory_error":{is_logged}}} @n1"#
+            );
+            let mut history = script::history("register", &text);
+            assert_eq!(
+                CRASH.check(&history, &Budget::unlimited()).verdict,
+                expected
+            );
+            history.header.extra.insert("rules".into(), 7.into());
+            assert_valid(&CRASH.check(&history, &Budget::unlimited()));
+        }
+    }
+
+    #[test]
+    fn crashes_with_different_reasons_are_different_violations() {
+        let text = r#"
+            1 observer expected-exit - {"service":"db","how":"exit status 3"} @n1
+            2 observer exit - {"service":"db","how":"exit status 1"} @n1
+            3 observer exit - {"service":"db","how":"exit status 1"} @n2
+            4 observer exit-reason - {"service":"db","nth":2,"file":"db.log","text":"no epoch 7","fatal":true} @n1
+            5 observer exit-reason - {"service":"db","nth":1,"file":"db.log","text":"bye"} @n2"#;
+        let all = violations(&script::history("register", text), &Budget::unlimited());
+        assert!(
+            all[0]
+                .summary
+                .ends_with("exit status 1; in db.log: no epoch 7")
+        );
+        assert!(all[1].summary.ends_with("; at the end of db.log: bye"));
+        let details = Vec::from_iter(all.iter().filter_map(|it| it.detail.as_deref()));
+        assert_eq!(details, ["exit-status-1:no-epoch", "exit-status-1"]);
     }
 }

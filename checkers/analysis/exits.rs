@@ -4,6 +4,7 @@ use history::{EventRef, FaultEvent, History, Rule, ValueRef, is_crash_signal};
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use crate::damaged_nodes::DamagedNodes;
+use crate::exit_reasons::ExitReasons;
 use crate::faults::{Fault, faults};
 use crate::host_problems;
 use crate::spans::covered_ns;
@@ -131,6 +132,7 @@ impl<'a, 'h> NodeFaults<'a, 'h> {
 /// that it targets.
 fn attribute_exits_to_faults(history: &History) -> Vec<(EventRef<'_>, Cause<'_>)> {
     let faults = faults(history);
+    let reasons = ExitReasons::of(history);
     let stalls = host_problems::stalls(history);
     let mut by_node: FxHashMap<&str, NodeFaults<'_, '_>> = FxHashMap::default();
     let mut explained: FxHashSet<(&str, &str, usize)> = FxHashSet::default();
@@ -147,6 +149,7 @@ fn attribute_exits_to_faults(history: &History) -> Vec<(EventRef<'_>, Cause<'_>)
             };
             let how = text_field(event, "how");
             let is_crash = is_crash_signal(how) && history.header.follows(Rule::NARROW_EXCUSES);
+            let is_memory_error = reasons.is_memory_error(event);
             let begun = &of_node.faults[..of_node.first_begins.partition_point(|&at| at <= time)];
             let latest = begun.iter().rfind(|fault| {
                 fault.begin_time() <= time
@@ -166,6 +169,7 @@ fn attribute_exits_to_faults(history: &History) -> Vec<(EventRef<'_>, Cause<'_>)
                     && fault.targets_service(service)
                     && fault.permits_exit(how)
                     && !is_superseded(fault)
+                    && (!is_memory_error || fault_declares_exit(fault, how))
                     // The `end` follows the last disk error by more than the recording delay.
                     && (!is_crash || fault_declares_exit(fault, how) || fault_declares_exit(fault, CRASH) && time <= fault.end_time())
             };

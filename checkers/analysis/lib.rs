@@ -10,6 +10,7 @@
 
 pub mod damaged_nodes;
 pub mod error_codes;
+pub mod exit_reasons;
 pub mod exits;
 pub mod faults;
 pub mod fields;

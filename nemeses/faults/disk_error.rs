@@ -15,9 +15,10 @@ A call that fails has no effect. After a failed sync, for example, the written d
 readable and still unsynced, so a later sync can make it durable. Set `discard` to make a failed
 sync give up on that data instead, as Linux does.
 
-A service may exit or crash because of these errors, and is then restarted after healing. A server
+A service may exit or panic because of these errors, and is then restarted after healing. A server
 that keeps running but is not ready 6 s after healing is restarted too, as an operator would do. The
-verdict lists such a restart as a [blind spot](verdicts.md#blind-spots).
+verdict lists such a restart as a [blind spot](verdicts.md#blind-spots). A segmentation fault or a
+nil dereference is still a violation, because it is no deliberate refusal.
 
 [Disk faults](#disk-faults) describes the requirements and the probe file.";
 

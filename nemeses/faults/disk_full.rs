@@ -14,9 +14,10 @@ write beyond a file's length and allocated space. Removing files frees no space.
 not really filled. To verify the fault, schism checks that a write to its probe file fails with
 ENOSPC.
 
-A service may exit or crash because of these errors, and is then restarted after healing. A server
+A service may exit or panic because of these errors, and is then restarted after healing. A server
 that keeps running but is not ready 6 s after healing is restarted too, as an operator would do. The
-verdict lists such a restart as a [blind spot](verdicts.md#blind-spots).
+verdict lists such a restart as a [blind spot](verdicts.md#blind-spots). A segmentation fault or a
+nil dereference is still a violation, because it is no deliberate refusal.
 
 [Disk faults](#disk-faults) describes the requirements and the probe file.";
 

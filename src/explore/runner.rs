@@ -343,6 +343,7 @@ fn violations(result: &RunResult, dir: &Path) -> Vec<Violation> {
             true => wording_of_gap,
             // An assertion's details vary, and its fingerprint has its message.
             false if property.name == "assertions" => |_: &Counterexample| String::new(),
+            false if property.name == "crash" => wording_of_crash,
             false => wording,
         };
         Violation {
@@ -392,6 +393,15 @@ fn wording_of_gap(counterexample: &Counterexample) -> String {
     wording(&Counterexample {
         summary: gap.unwrap_or_default().to_owned(),
         rows: Vec::new(),
+    })
+}
+
+/// The [`wording`] without the quoted log. A fatal error is in the fingerprint, and other lines vary.
+fn wording_of_crash(counterexample: &Counterexample) -> String {
+    let exit = counterexample.summary.split(';').next().unwrap_or_default();
+    wording(&Counterexample {
+        summary: exit.to_owned(),
+        rows: counterexample.rows.clone(),
     })
 }
 

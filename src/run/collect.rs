@@ -69,6 +69,11 @@ pub(super) async fn collect(
         ))
         .await;
     journal.record_result("logs", &logs);
+    let output = shared.exits.supervisor().last_output();
+    let reasons = logs::exit_reasons(shared.cluster, &run.cell, output);
+    for event in driver.record_events_until(reasons).await {
+        driver.record_external_event(event);
+    }
     match super::steps::take_messages(&driver.steps, &run.cell, shared.clock).await {
         Ok(messages) => messages
             .into_iter()

@@ -8,8 +8,9 @@ use history::{Event, Kind, Process};
 use serde_json::{Value, json};
 use tokio::sync::{mpsc, oneshot};
 
-use super::deploy::{Programs, is_helper};
+use super::deploy::{Programs, is_helper, log_file};
 use super::error::StageError;
+use super::logs::last_output::LastOutput;
 use super::supervisor::Supervisor;
 
 use crate::attach::kubernetes::{ExitCause, ServiceChange};
@@ -21,8 +22,10 @@ pub struct Exits(Arc<Mutex<ExitsState>>, Supervisor);
 /// The name of the observer event for an exit that the service's `restart` setting allows.
 pub const EXPECTED_EXIT: &str = "expected-exit";
 
-#[derive(Debug, Default)]
+#[derive(Default)]
 struct ExitsState {
+    nodes: Vec<Node>,
+    last_output: LastOutput,
     unexpected: Vec<ExitRecord>,
     /// Nodes that are leaving the cluster, or have left it.
     removed: BTreeSet<String>,
@@ -60,7 +63,13 @@ impl ExitsState {
                 value["excuse"] = excuse.into();
             }
             // The recorder is gone when the run is being torn down.
-            let _ = sink.send(observer_event(f, &exited.node, value));
+            let is_recorded = sink.send(observer_event(f, &exited.node, value)).is_ok();
+            if is_recorded && let Some(node) = self.nodes.iter().find(|it| it.name() == exited.node)
+            {
+                let ExitRecord { service, how, .. } = exited;
+                self.last_output
+                    .note_exit(node, service, log_file(service), how);
+            }
         }
     }
 }
@@ -211,7 +220,13 @@ pub(super) fn observer_event(f: &str, node: &str, value: Value) -> Event {
 /// Starts a task that tracks the service exits that agents report. Those of the services in pods
 /// arrive through [`Exits::handle_pod_change`] instead.
 pub fn watch_exits(cluster: &Cluster) -> Exits {
-    let exits = Exits::default();
+    let supervisor = Supervisor::default();
+    let state = ExitsState {
+        nodes: cluster.nodes().to_vec(),
+        last_output: supervisor.last_output(),
+        ..ExitsState::default()
+    };
+    let exits = Exits(Arc::new(Mutex::new(state)), supervisor);
     let own = exits.clone();
     let mut events = cluster.events();
     let pods = Vec::from_iter(cluster.nodes().iter().filter_map(Node::pod));

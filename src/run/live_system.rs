@@ -389,7 +389,8 @@ impl Deployment for LiveSystem {
 
     async fn expect_errors(&self, fault: u64, node: &str, expected: bool) -> Result<(), String> {
         let planned = self.planned_fault(fault).map_err(error_text)?;
-        let excuse = match planned.fault.damages_data() || planned.effect().excuses_crashes() {
+        let excuse = match planned.effect().excuses_crashes() {
+            _ if planned.fault.damages_data() => ExpectedKind::MemoryErrors,
             true => ExpectedKind::Panics,
             false => ExpectedKind::FatalErrors,
         };

@@ -4,9 +4,11 @@
 //! module records its input: for each log, the patterns searched for and the first matching line of
 //! each kind.
 
+mod exit_reason;
 pub mod expected;
 pub mod files;
 pub mod follow;
+pub mod last_output;
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -25,6 +27,7 @@ use super::error::StageError;
 use super::exits::observer_event;
 use crate::suite::{Cell, VAULT};
 use expected::{ExpectedErrors, ExpectedKind};
+use last_output::LastOutput;
 
 /// The time limit for reading one log.
 const READ_WITHIN: Duration = Duration::from_secs(20);
@@ -59,6 +62,21 @@ pub async fn lengths_before_workload(
                 node.name(),
                 Value::from_iter(sizes),
             ));
+        }
+    }
+    events
+}
+
+/// The events that say why services exited.
+pub async fn exit_reasons(cluster: &Cluster, cell: &Cell, output: LastOutput) -> Vec<Event> {
+    let mut events = Vec::new();
+    for node in cluster.nodes() {
+        let services = deploy::service_names(cell, node.name());
+        let services = services.iter().map(String::as_str).chain(deploy::HELPERS);
+        let outputs = Vec::from_iter(services.map(deploy::log_file));
+        let system = cell.system_on_node(node.name());
+        for value in output.reasons(node, system, &outputs).await {
+            events.push(observer_event("exit-reason", node.name(), value));
         }
     }
     events
@@ -162,8 +180,10 @@ async fn scan_log<'p>(
             chunk.truncate((next - offset) as usize);
         }
         let current = expected.iter().filter(|(range, _)| range.contains(&offset));
-        log.excused = match current.map(|(_, excuse)| excuse).max() {
-            Some(ExpectedKind::Panics) => system.bad_log(),
+        let excuse = current.map(|(_, excuse)| *excuse).max();
+        log.excuses_memory_errors = excuse == Some(ExpectedKind::MemoryErrors);
+        log.excused = match excuse {
+            Some(ExpectedKind::Panics | ExpectedKind::MemoryErrors) => system.bad_log(),
             Some(ExpectedKind::FatalErrors) => system.own_bad_log(),
             None => &[],
         };
@@ -177,6 +197,7 @@ struct LogScan<'p> {
     patterns: &'p LogPatterns,
     /// The patterns that are expected to match at the current offset because of a fault.
     excused: &'p [String],
+    excuses_memory_errors: bool,
     excused_matches: u64,
     first_excused: Option<String>,
     lines: u64,
@@ -224,6 +245,7 @@ impl<'p> LogScan<'p> {
         LogScan {
             patterns,
             excused: &[],
+            excuses_memory_errors: false,
             excused_matches: 0,
             first_excused: None,
             lines: 0,
@@ -292,7 +314,9 @@ impl<'p> LogScan<'p> {
 
     fn match_patterns(&mut self, line: &[u8], from: usize) {
         for pattern in &self.patterns.set.matches_at(line, from) {
-            if self.excused.contains(&self.patterns.texts[pattern]) {
+            if self.excused.contains(&self.patterns.texts[pattern])
+                && (self.excuses_memory_errors || !exit_reason::is_memory_error(line))
+            {
                 self.excused_matches += 1;
                 self.first_excused
                     .get_or_insert_with(|| truncate_line(line));
@@ -440,6 +464,18 @@ mod tests {
             for line in *others {
                 assert!(!is_found(line), "{name}: {line}");
             }
+        }
+    }
+
+    #[test]
+    fn only_damaged_data_excuses_the_line_of_a_nil_dereference() {
+        let patterns = LogPatterns::new(vec!["^panic: ".to_owned()]).unwrap();
+        for (is_damaged, excused) in [(false, 1), (true, 2)] {
+            let mut log = LogScan::new(&patterns);
+            log.excused = &patterns.texts;
+            log.excuses_memory_errors = is_damaged;
+            log.feed(b"panic: no space\npanic: runtime error: nil pointer dereference\n");
+            assert_eq!(log.excused_matches, excused);
         }
     }
 }

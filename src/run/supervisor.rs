@@ -14,6 +14,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use super::assertions::AssertionFiles;
 use super::deploy::{log_file, shell_service};
+use super::logs::last_output::LastOutput;
 use crash_loops::{ExitLog, Purpose};
 
 /// The pause between two attempts of a hook.
@@ -68,6 +69,7 @@ struct State {
     pending: BTreeMap<ServiceKey, (Symptom, String)>,
     expected: ExitLog,
     assertions: AssertionFiles,
+    last_output: LastOutput,
     is_set_up: bool,
     keeps_down: Option<KeepsDown>,
     tasks: JoinSet<()>,
@@ -101,6 +103,10 @@ impl Supervisor {
 
     pub fn assertions(&self) -> AssertionFiles {
         self.state().assertions.clone()
+    }
+
+    pub fn last_output(&self) -> LastOutput {
+        self.state().last_output.clone()
     }
 
     /// Stops all hooks and restarts.
@@ -255,6 +261,7 @@ impl Supervisor {
             spec.env
                 .extend(self.assertions().create(&policy.node, &policy.name).await?);
         }
+        self.last_output().wait_until_read(key).await;
         self.state().expected.record_start(key, Instant::now());
         let pid = policy.node.start(&spec).await?;
         *latest = Some((pid, Instant::now()));

@@ -99,7 +99,7 @@ impl Logs {
 
 /// The timestamp of a log line in ns on the run's clock, if it has one.
 pub fn time_of(zero: DateTime<Utc>, line: &str) -> Option<u64> {
-    elapsed_ns(zero, time::parse_timestamp(line.as_bytes())?)
+    elapsed_ns(zero, time::parse_timestamp(line.as_bytes(), zero)?)
 }
 
 fn elapsed_ns(zero: DateTime<Utc>, time: DateTime<Utc>) -> Option<u64> {
@@ -162,6 +162,7 @@ impl Scanner {
         let (mut number, mut timed) = (0, false);
         // A line without a timestamp takes that of the previous line.
         let mut last = None;
+        let mut near = self.zero;
         let mut line = Vec::new();
         loop {
             line.clear();
@@ -173,7 +174,8 @@ impl Scanner {
                 break;
             }
             number += 1;
-            if let Some(time) = time::parse_timestamp(&line) {
+            if let Some(time) = time::parse_timestamp(&line, near) {
+                near = time.max(self.zero);
                 timed = true;
                 last = elapsed_ns(self.zero, time);
             }

@@ -17,6 +17,8 @@ pub enum ExpectedKind {
     FatalErrors,
     /// The lines that match `bad-log`, and the panic and crash messages of language runtimes.
     Panics,
+    /// Also the lines that report a segmentation fault or a nil dereference.
+    MemoryErrors,
 }
 
 /// The periods of a run in which errors were expected.

@@ -23,19 +23,40 @@ static EPOCH: LazyLock<Regex> = LazyLock::new(|| {
         .expect("the pattern is a constant")
 });
 
+/// Matches a time of day near the start of a line, as in `05:59:46.057`, glog and syslog.
+static TIME_OF_DAY: LazyLock<Regex> = LazyLock::new(|| {
+    let time = r"(?<hour>\d\d):(?<min>\d\d):(?<s>\d\d)(?:[.,](?<part>\d{1,9}))?";
+    Regex::new(&format!(r"^(?:[^:]{{0,24}}[ \[])?{time}[ \]]")).expect("the pattern is a constant")
+});
+
 const MONTHS: [&[u8]; 12] = [
     b"Jan", b"Feb", b"Mar", b"Apr", b"May", b"Jun", b"Jul", b"Aug", b"Sep", b"Oct", b"Nov", b"Dec",
 ];
 
-/// Parses the timestamp of a line; `None` if it has none in a known format.
-pub fn parse_timestamp(line: &[u8]) -> Option<DateTime<Utc>> {
+/// Parses the timestamp of a line; `None` if it has none in a known format. A time without a date
+/// is on the day that puts it closest to `near`.
+pub fn parse_timestamp(line: &[u8], near: DateTime<Utc>) -> Option<DateTime<Utc>> {
     let head = &line[..line.len().min(HEAD_BYTES)];
     if let Some(captures) = CALENDAR.captures(head) {
         return parse_calendar_time(&captures);
     }
-    let captures = EPOCH.captures(head)?;
+    let Some(captures) = EPOCH.captures(head) else {
+        return parse_time_of_day(&TIME_OF_DAY.captures(head)?, near);
+    };
     let seconds = i64::from(captured_number(&captures, "s")?);
     DateTime::from_timestamp(seconds, fractional_nanoseconds(&captures))
+}
+
+fn parse_time_of_day(captures: &Captures<'_>, near: DateTime<Utc>) -> Option<DateTime<Utc>> {
+    let number = |name| captured_number(captures, name);
+    let time = near.date_naive().and_hms_nano_opt(
+        number("hour")?,
+        number("min")?,
+        number("s")?,
+        fractional_nanoseconds(captures),
+    )?;
+    let days = (-1..=1).filter_map(|days| time.and_utc().checked_add_signed(TimeDelta::days(days)));
+    days.min_by_key(|time| (*time - near).abs())
 }
 
 fn parse_calendar_time(captures: &Captures<'_>) -> Option<DateTime<Utc>> {
@@ -83,7 +104,9 @@ mod tests {
 
     #[test]
     fn timestamps_of_all_supported_systems_are_parsed() {
-        let time = |line: &str| parse_timestamp(line.as_bytes()).map(|time| time.to_rfc3339());
+        let near = "2026-12-16T23:59:00Z".parse().unwrap();
+        let time =
+            |line: &str| parse_timestamp(line.as_bytes(), near).map(|time| time.to_rfc3339());
         for line in [
             "2026-12-17T05:59:46.057Z INFO n1 did not run for a while ms=4003",
             "2026-12-17 05:59:46.057 I | embed: advertise client URLs = http://localhost:2379",
@@ -95,6 +118,8 @@ mod tests {
             "2026-12-17 05:59:46.057 UTC [412] LOG:  database system is ready",
             "2026-12-17T06:59:46.057+0100 [INFO]  agent: Synced node info",
             "2026-12-17 00:29:46,057 -05:30 INFO: no action",
+            "05:59:46.057 [main] ERROR Store - cannot start",
+            "I1217 05:59:46.057000 1 main.go:7] started",
         ] {
             assert_eq!(
                 time(line).as_deref(),
