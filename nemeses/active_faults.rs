@@ -96,6 +96,10 @@ pub(crate) struct ActiveFaults {
     pub(crate) killable: BTreeSet<u64>,
     /// The ids of planned faults that kill services at an event.
     pub(crate) triggered_kills: BTreeSet<u64>,
+    /// The ids of planned faults that may begin on the processes of an `enclosing` one.
+    pub(crate) nested: BTreeSet<u64>,
+    /// The ids of planned faults that change only the disk or the clock of running processes.
+    pub(crate) enclosing: BTreeSet<u64>,
     /// The ids of planned faults that run beside any other, unless their processes are stopped.
     pub(crate) background: BTreeSet<u64>,
     /// The ids of planned faults that suspend a node's agent.
@@ -131,6 +135,8 @@ impl ActiveFaults {
             sharing: BTreeSet::new(),
             killable: BTreeSet::new(),
             triggered_kills: BTreeSet::new(),
+            nested: BTreeSet::new(),
+            enclosing: BTreeSet::new(),
             background: BTreeSet::new(),
             stop_agents: BTreeSet::new(),
             need_agents: BTreeSet::new(),
@@ -193,6 +199,7 @@ impl ActiveFaults {
         (self.shared.contains(&by) && new.stops())
             || self.sharing.contains(&id)
             || self.sharing.contains(&by)
+            || (self.enclosing.contains(&by) && self.nested.contains(&id))
             || (self.killable.contains(&by) && self.triggered_kills.contains(&id))
             || (self.background.contains(&by) && !is_maintenance(new))
             || (self.background.contains(&id) && !is_maintenance(active) && !active.stops())
@@ -245,6 +252,7 @@ impl ActiveFaults {
             );
             *id != except
                 && !self.background.contains(id)
+                && !self.nested.contains(id)
                 && !restarts_nothing
                 && active.impact.affects_process(process)
         })
@@ -561,5 +569,22 @@ mod tests {
         assert!(active.has_majority());
         active.register(2, flapping("n3")).unwrap();
         assert!(!active.has_majority());
+    }
+
+    #[test]
+    fn a_nested_fault_overlaps_a_disk_fault_and_leaves_the_restart_to_it() {
+        let impact = |effect| FaultImpact {
+            effect,
+            ..pause_impact("n1")
+        };
+        let mut active = empty_active_faults(&Roster::with_size(3, 0), None);
+        active.enclosing.insert(1);
+        active
+            .register(1, impact(Effect::Degraded { exits: &["any"] }))
+            .unwrap();
+        assert!(active.register(2, impact(Effect::Transparent)).is_err());
+        active.nested.insert(2);
+        active.register(2, impact(Effect::Transparent)).unwrap();
+        assert!(active.hand_over_shared_processes(1).is_empty());
     }
 }

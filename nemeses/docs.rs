@@ -165,6 +165,8 @@ is healed, and its target is called *occupied* meanwhile. The exceptions are:
 - A process can be paused or killed while `disk-slow` delays its disk.
 - A [triggered kill](#a-kill-inside-another-fault) does not wait for a pause or a clock fault on its
   target.
+- A triggered fault that neither stops nor restarts its target, such as `reset` or etcd's `defrag`,
+  does not wait for `disk-slow`, `disk-error`, `disk-full` or a clock fault.
 - The faults `park`, `dns` and `connection-limit` can overlap other faults on the same process.
 - A [user-defined fault](systems.md#user-defined-faults) with `effect = "none"`, such as a
   compaction, stops occupying its target as soon as it is verified. If it is
@@ -238,8 +240,23 @@ starts before it. The event that fired the trigger is recorded in the field `tri
 history events.
 
 With `repeat = 3`, a triggered fault is injected three times, each time at a new event. If the next
-event comes before the previous injection has ended, the injections overlap. If the trigger fires
-fewer than `repeat` times (once by default), the run is inconclusive.
+event comes before the previous injection has ended, the injections overlap, or the event is skipped
+if the target stays occupied. If the trigger fires fewer than `repeat` times (once by default), the
+run is inconclusive.
+
+### Missed windows
+
+A fault that has to wait is still injected, but it may no longer test what the plan asks for. Unless
+the fault is optional, a run without a violation is inconclusive in these cases:
+
+| trigger | the fault |
+|---|---|
+| `start` | waited until the named fault had ended, or `until` ended that fault during the `delay` |
+| `end`, or a step of `phases` | waited for another fault for more than 500 ms |
+| any other | waited that long for another fault, or for longer than `wait` for its target |
+
+Other waits for a fault are listed as blind spots. A fault without a trigger is aimed at no event,
+so it is listed only after 500 ms. To run one fault after another, use `on = { end = "NAME" }`.
 
 ### File triggers
 

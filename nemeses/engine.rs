@@ -80,6 +80,9 @@ impl ActiveFaults {
             .extend(planned.shares_processes().then_some(id));
         self.background
             .extend(planned.is_background().then_some(id));
+        self.nested
+            .extend(planned.runs_inside_others().then_some(id));
+        self.enclosing.extend(planned.admits_others().then_some(id));
         self.triggered_kills
             .extend(planned.kills_on_trigger().then_some(id));
     }
@@ -295,19 +298,32 @@ impl Nemesis {
         if let Some(every) = planned.every {
             return self.run_periodically(id, planned, every).await;
         }
-        let Some((trigger, held)) = self.wait_until_fault_is_due(id, planned).await else {
-            return;
-        };
-        run.write_ledger(Some(id), Step::Asked, &Ok(Evidence::says(String::new())));
-        let claim = match held {
-            Some(_) => Claim::immediate(&trigger),
-            None => Claim::patient(&trigger),
-        };
-        let is_late =
-            planned.optional && planned.trigger.is_some() && !(self.has_time_for)(planned);
-        let claimed = match is_late {
-            true => Err(ClaimError::TooLate),
-            false => self.claim_target(id, planned, claim).await,
+        let mut from_ns = planned.at_ns;
+        let (claimed, held) = loop {
+            let Some((trigger, held)) = self.wait_until_fault_is_due(id, planned, from_ns).await
+            else {
+                return;
+            };
+            run.write_ledger(Some(id), Step::Asked, &Ok(Evidence::says(String::new())));
+            let claim = match held {
+                Some(_) => Claim::immediate(&trigger),
+                None => Claim::patient(&trigger),
+            };
+            let is_late =
+                planned.optional && planned.trigger.is_some() && !(self.has_time_for)(planned);
+            let claimed = match is_late {
+                true => Err(ClaimError::TooLate),
+                false => self.claim_target(id, planned, claim).await,
+            };
+            let Err(skipped @ ClaimError::EventSkipped(_)) = claimed else {
+                break (claimed, held);
+            };
+            run.write_ledger(
+                Some(id),
+                Step::Postponed,
+                &Ok(Evidence::says(skipped.to_string())),
+            );
+            from_ns = run.now();
         };
         match claimed {
             Ok(strike) => self.inject_and_heal(planned, strike, held).await,

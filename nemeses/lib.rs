@@ -51,6 +51,7 @@ mod strike;
 mod target;
 mod timing;
 mod trigger;
+mod window;
 
 pub use access::{ClusterAccess, ConsensusGroup, DropCounts, Targets};
 #[expect(deprecated, reason = "kept for compatibility")]

@@ -30,6 +30,29 @@ impl PlannedFault {
         !self.effect().stops() && self.fault.requirements().iter().any(is_partial)
     }
 
+    /// Whether the fault is aimed at an event, and neither stops nor restarts its processes, so
+    /// that it need not wait for a fault that [admits others](Self::admits_others).
+    pub(crate) fn runs_inside_others(&self) -> bool {
+        self.trigger.is_some()
+            && !self.fault.is_gradual()
+            && matches!(
+                self.effect(),
+                Effect::Transparent | Effect::Degraded { exits: [] }
+            )
+    }
+
+    /// Whether the fault changes only how the disk or the clock of running processes behaves.
+    pub(crate) fn admits_others(&self) -> bool {
+        match self.effect() {
+            Effect::ClockMoved { .. } | Effect::MachineClockMoved { .. } => true,
+            Effect::Degraded { .. } => {
+                self.fault.requirements().contains(&Requirement::DataDir)
+                    && !self.fault.damages_data()
+            }
+            _ => false,
+        }
+    }
+
     /// Whether the effect is a state of the target processes, which a kill ends.
     pub(crate) fn ends_with_processes(&self) -> bool {
         matches!(self.effect(), Effect::Frozen | Effect::ClockMoved { .. })

@@ -17,6 +17,7 @@ use crate::event::{NemesisEvent, Phase};
 use crate::evidence::{Evidence, Proof};
 use crate::installed::{ClusterChanges, Unhealed};
 use crate::ledger::{Entry, FaultOutcome, Ledger, Step, success_and_evidence};
+use crate::window::Window;
 
 /// Returns the nanoseconds since the run began.
 pub type Clock = Arc<dyn Fn() -> u64 + Send + Sync>;
@@ -69,6 +70,8 @@ pub(crate) struct FaultRecord {
     pub(crate) takeover: Takeover,
     /// Whether an earlier occurrence was verified, after which the ledger omits routine steps.
     pub(crate) is_repeating: bool,
+    /// When the fault is meant to begin, once it is due.
+    pub(crate) window: Option<Window>,
 }
 
 /// The progress of a kill that lands inside a fault, and ends it.
@@ -110,6 +113,7 @@ impl FaultRecord {
             awaits_condition: false,
             takeover: Takeover::None,
             is_repeating: false,
+            window: None,
             effects: Vec::new(),
         }
     }
@@ -140,6 +144,14 @@ impl FaultRecords {
         others.any(|record| {
             record.since_ns.is_some() && !record.over && record.effect != Effect::Transparent
         })
+    }
+
+    /// When the last of these faults ended; `None` if one is in place, or none has begun.
+    pub(crate) fn last_end_ns(&self, ids: &[u64]) -> Option<u64> {
+        let outcomes = self.faults.iter().map(|record| &record.outcome);
+        let begun = outcomes.filter(|it| ids.contains(&it.id) && it.begin_ns.is_some());
+        let ends: Option<Vec<u64>> = begun.map(|it| it.end_ns).collect();
+        ends?.into_iter().max()
     }
 
     /// The record of a fault; ids start at 1.

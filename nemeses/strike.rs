@@ -14,6 +14,7 @@ use crate::evidence::Proof;
 use crate::installed::ClusterChanges;
 use crate::ledger::Step;
 use crate::run::RunState;
+use crate::window::Obstacle;
 
 /// The context of one fault injection.
 #[derive(Clone)]
@@ -117,16 +118,34 @@ impl Strike {
         let mut narrowed = self.clone();
         let services = self.targets.processes(node).into_iter();
         narrowed.impact.processes = services.map(|service| (node.to_owned(), service)).collect();
+        let mut obstacle = None;
         loop {
             let changed = self.run.ended.notified();
             let impact = narrowed.impact.clone();
-            if self.run.active_faults().register(self.id, impact).is_ok() {
+            let Err(conflict) = self.run.active_faults().register(self.id, impact) else {
+                if obstacle.is_some() {
+                    self.record_lateness(obstacle.as_ref());
+                }
+                // A gradual fault begins with its first node.
+                self.run.records().get_mut(self.id).window = None;
                 let mut effect = quorum::Effect::on(Kind::Changing, [node]);
                 effect.from_ns = Some(self.now());
                 self.record_effects(|all| all.push(effect));
                 return narrowed;
-            }
+            };
+            obstacle = Some(Obstacle::Fault(conflict.to_string()));
             changed.await;
+        }
+    }
+
+    /// Records that the fault, which begins now, is late, if it is.
+    pub(crate) fn record_lateness(&self, obstacle: Option<&Obstacle>) {
+        let Some(window) = self.run.records().get_mut(self.id).window.clone() else {
+            return;
+        };
+        let closed_ns = self.run.records().last_end_ns(&window.outer);
+        if let Some(late) = window.lateness(self.now(), closed_ns, obstacle) {
+            self.annotate("late", serde_json::json!(late));
         }
     }
 

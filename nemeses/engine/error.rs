@@ -41,6 +41,8 @@ pub(super) enum ClaimError {
     EndedBeforeMatch(ResolveError),
     #[error(transparent)]
     Conflict(Conflict),
+    #[error("it waits for the next event: {0}")]
+    EventSkipped(Conflict),
     #[error(
         "the run ended while the fault was waiting: {0}; change `at`, `max-harmed` or `time-limit`"
     )]

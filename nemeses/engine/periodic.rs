@@ -23,7 +23,14 @@ impl Nemesis {
     pub(super) async fn run_periodically(&self, id: u64, planned: &PlannedFault, every: Every) {
         let run = &self.run;
         let first_ns = match planned.trigger {
-            Some(_) if self.wait_until_fault_is_due(id, planned).await.is_none() => return,
+            Some(_)
+                if self
+                    .wait_until_fault_is_due(id, planned, planned.at_ns)
+                    .await
+                    .is_none() =>
+            {
+                return;
+            }
             Some(_) => run.now(),
             None => planned.at_ns,
         };

@@ -25,6 +25,7 @@ use crate::resolve::{
 use crate::strike::Strike;
 use crate::target::{Roster, Target};
 use crate::trigger::{Occurrence, Trigger, TriggerEvent};
+use crate::window::{Obstacle, TOLERANCE_NS, Window};
 
 /// The interval between attempts to resolve a target that matches nothing.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -59,17 +60,27 @@ impl<'a> Claim<'a> {
 
 impl Nemesis {
     /// Waits until a fault is due, and returns the nodes of its trigger event and any call that is
-    /// held for it; `None` if the run stops first.
+    /// held for it; `None` if the run stops first. Events before `from_ns` are ignored.
     pub(super) async fn wait_until_fault_is_due(
         &self,
         id: u64,
         planned: &PlannedFault,
+        from_ns: u64,
     ) -> Option<(Vec<String>, Option<HeldCall>)> {
         let run = &self.run;
         if run.wait_until(Some(planned.at_ns)).await {
             return None;
         }
+        let set_window = |due_ns| {
+            // The occurrences of a periodic fault never wait.
+            let window = planned
+                .every
+                .is_none()
+                .then(|| self.window(planned, due_ns));
+            run.records().get_mut(id).window = window;
+        };
         let Some(trigger) = &planned.trigger else {
+            set_window(planned.at_ns);
             return Some((Vec::new(), None));
         };
         let fired = tokio::select! {
@@ -82,7 +93,7 @@ impl Nemesis {
                     on => TriggerError::RunEnded(Box::new(on.clone())),
                 })
             }
-            fired = self.wait_for_trigger(id, planned, trigger) => fired,
+            fired = self.wait_for_trigger(id, planned, trigger, from_ns) => fired,
         };
         let (occurrence, mut held) = fired
             .map_err(|error| run.update_outcome(id, |outcome| outcome.evidence = error.to_string()))
@@ -93,10 +104,35 @@ impl Nemesis {
         }
         self.targets.annotate(id, "trigger", described);
         held = held.filter(|_| planned.holds_call());
-        let stopped = run
-            .wait_until(Some(occurrence.at_ns + trigger.delay_ns))
-            .await;
+        let due_ns = occurrence.at_ns + trigger.delay_ns;
+        set_window(due_ns);
+        let stopped = run.wait_until(Some(due_ns)).await;
         (!stopped).then_some((occurrence.nodes, held))
+    }
+
+    fn window(&self, planned: &PlannedFault, due_ns: u64) -> Window {
+        let event = planned.trigger.as_ref().map(|it| it.on.clone());
+        let delay_ns = planned.trigger.as_ref().map_or(0, |it| it.delay_ns);
+        let outer = Vec::from_iter(self.plan.faults_with_ids().filter(|(_, other)| {
+            event.is_some() && other.name.clone().map(TriggerEvent::Start) == event
+        }));
+        let may_end_early = outer.iter().any(|(_, other)| {
+            other.until.is_some() && (1..other.for_ns.unwrap_or(u64::MAX)).contains(&delay_ns)
+        });
+        Window {
+            due_ns,
+            event,
+            outer: outer.iter().map(|(id, _)| *id).collect(),
+            may_end_early,
+            target_wait_ns: planned.params.duration_ns(WAIT.name),
+        }
+    }
+
+    /// The index of the fault that this one repeats, at a later occurrence of its trigger.
+    fn previous_repetition(&self, id: u64, planned: &PlannedFault) -> Option<usize> {
+        let trigger = planned.trigger.as_ref()?;
+        let mut earlier = self.plan.faults()[..id as usize - 1].iter();
+        earlier.rposition(|other| other.trigger.as_ref() == Some(trigger))
     }
 
     async fn wait_for_trigger(
@@ -104,14 +140,10 @@ impl Nemesis {
         id: u64,
         planned: &PlannedFault,
         trigger: &Trigger,
+        mut from_ns: u64,
     ) -> Result<(Occurrence, Option<HeldCall>), TriggerError> {
-        let mut from_ns = planned.at_ns;
-        let earlier = &self.plan.faults()[..id as usize - 1];
-        if let Some(previous) = earlier
-            .iter()
-            .rposition(|other| other.trigger.as_ref() == Some(trigger))
-        {
-            from_ns = loop {
+        if let Some(previous) = self.previous_repetition(id, planned) {
+            let begun_ns = loop {
                 let changed = self.run.ended.notified();
                 {
                     let record = &self.run.records().faults[previous];
@@ -122,6 +154,7 @@ impl Nemesis {
                 }
                 changed.await;
             };
+            from_ns = from_ns.max(begun_ns);
         }
         let occurrence = match &trigger.on {
             TriggerEvent::File(file) => {
@@ -220,7 +253,15 @@ impl Nemesis {
         let run = &self.run;
         let wait_ns = planned.params.duration_ns(WAIT.name);
         let mut give_up_ns = run.now().saturating_add(wait_ns);
-        let mut postponed = false;
+        let mut obstacle = None;
+        // The events of a system recur, so a repetition takes the next one rather than be late.
+        let may_skip = self.previous_repetition(id, planned).is_some()
+            && planned.started_by_phase().is_none()
+            && planned
+                .trigger
+                .as_ref()
+                .is_some_and(|it| it.on.fault().is_none());
+        let skip_ns = may_skip.then(|| run.now() + TOLERANCE_NS / 2);
         let roster = &self.plan.roster;
         let needs_role = planned.needs_leader(roster) || planned.needs_holder(roster);
         loop {
@@ -237,6 +278,7 @@ impl Nemesis {
                     return Err(ClaimError::NoMatchInTime { wait_ns, missing });
                 }
                 Err(missing) => {
+                    obstacle.get_or_insert_with(|| Obstacle::Target(missing.to_string()));
                     let next = run.now().saturating_add(POLL_INTERVAL.as_nanos() as u64);
                     if run.wait_until(Some(next)).await {
                         return Err(ClaimError::EndedBeforeMatch(missing));
@@ -261,20 +303,24 @@ impl Nemesis {
                             deployment: self.deployment.clone(),
                         };
                         strike.record_effects(|all| *all = Vec::from_iter(effect));
+                        strike.record_lateness(obstacle.as_ref());
                         return Ok(strike);
                     };
                     if !claim.waits {
                         return Err(ClaimError::Conflict(wait));
                     }
-                    if !postponed {
-                        postponed = true;
+                    if !matches!(obstacle, Some(Obstacle::Fault(_))) {
+                        obstacle = Some(Obstacle::Fault(wait.to_string()));
                         let why = Evidence::says(wait.to_string());
                         run.write_ledger(Some(id), Step::Postponed, &Ok(why));
                     }
                     tokio::select! {
                         () = ended => {}
-                        _ = run.wait_until(None) => {
-                            return Err(ClaimError::EndedDuringConflict(wait));
+                        stopped = run.wait_until(skip_ns) => {
+                            return Err(match stopped {
+                                true => ClaimError::EndedDuringConflict(wait),
+                                false => ClaimError::EventSkipped(wait),
+                            });
                         }
                     }
                     give_up_ns = run.now().saturating_add(wait_ns);

@@ -4,6 +4,7 @@ mod contact;
 pub(crate) mod optional;
 #[cfg(test)]
 mod tests;
+mod windows;
 
 use checkers::{BlindSpot, Checked};
 use history::{FaultEvent, RecordedFault};
@@ -31,8 +32,8 @@ pub(crate) fn describe_missed_faults(evidence: &Evidence<'_>) -> Vec<String> {
     unmet
 }
 
-/// Describes the faults that were healed too early to take effect, or that did not affect the
-/// system, and a plan of optional faults of which none took effect.
+/// Describes the faults that began too late, were healed too early or did not affect the system,
+/// and a plan of optional faults of which none took effect.
 pub(crate) fn describe_ineffective_faults(evidence: &Evidence<'_>) -> Vec<String> {
     let incomplete = required_faults(evidence).filter_map(|fault| {
         let gap = describe_unmet_condition(evidence, fault)
@@ -53,6 +54,7 @@ pub(crate) fn describe_ineffective_faults(evidence: &Evidence<'_>) -> Vec<String
         let why = numbered(first, why);
         unmet.extend(why.map(|why| format!("none of the optional faults took effect; {why}")));
     }
+    unmet.extend(windows::find_late_faults(evidence).unmet);
     unmet.extend(contact::find_faults_without_effect(evidence).unmet);
     unmet
 }
@@ -76,6 +78,7 @@ pub(crate) fn notes_on_short_or_ineffective_faults(evidence: &Evidence<'_>) -> V
         .filter_map(|fault| weak(fault, describe_early_restart(evidence, fault)));
     let blind_spots = tolerated
         .chain(restarted)
+        .chain(windows::find_late_faults(evidence).blind_spots)
         .chain(contact::find_faults_without_effect(evidence).blind_spots);
     let blind_spots = blind_spots.fold(Checked::valid(), Checked::blind_spot);
     let describe = |fault: &FaultObligation| {

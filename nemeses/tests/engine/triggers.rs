@@ -123,3 +123,18 @@ async fn a_process_that_was_killed_while_paused_is_restarted_after_a_cancelled_r
     assert_eq!(fixture.nemesis.heal_all().await, []);
     fixture.assert_restored();
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_repetition_skips_the_events_for_which_it_would_be_late() {
+    let on = TriggerEvent::Op(OpTrigger::new("write", OpType::Ok, 1));
+    let mut fault = triggered("freeze", on, 0);
+    fault.for_ns = Some(3 * SECOND);
+    let fixture = Fixture::of_planned(&FakeCluster::new(3, 0), vec![fault.clone(), fault], None);
+    let finished = fixture
+        .nemesis
+        .run(write_forever(&fixture.occurrences))
+        .await;
+    assert_verified_and_healed(&finished);
+    assert_eq!(event_seconds(&fixture, 1), [2, 5]);
+    assert_eq!(event_seconds(&fixture, 2), [6, 9]);
+}

@@ -194,6 +194,7 @@ impl FaultPlanner {
     fn draw_schedule(&self, dice: &mut Dice, available_ms: u64) -> Schedule {
         let mut schedule = Schedule::default();
         let mut previous: Option<(u64, Effect)> = None;
+        let mut previous_end_ms = 0;
         for _ in 0..dice.one_of(&[1, 1, 2, 2, 3]) {
             let (mut written, planned) =
                 dice.draw_until_valid(|dice| self.draw_fault(dice, available_ms));
@@ -231,11 +232,12 @@ impl FaultPlanner {
                 .written
                 .last_mut()
                 .filter(|_| at_ms > schedule.end_ms)
-                && dice.chance_percent(30)
+                // A timed fault could overtake a triggered one, which would then miss its event.
+                && (dice.chance_percent(30) || last.get("on").is_some())
             {
                 last["name"] = format!("until {}", schedule.end_ms).into();
                 written["on"] = json!({"end": last["name"]});
-                written["delay"] = format_duration(at_ms - schedule.end_ms);
+                written["delay"] = format_duration(at_ms - previous_end_ms);
                 // `at` keeps the fault's position in plan.toml.
                 written["at"] = last["at"].clone();
             }
@@ -244,6 +246,7 @@ impl FaultPlanner {
                 && for_ms.is_none_or(|ms| ms >= self.longest_timeout_ms() + 1000);
             schedule.written.push(written);
             schedule.end_ms = schedule.end_ms.max(end_ms);
+            previous_end_ms = end_ms;
             previous = Some((at_ms, planned.effect()));
             if for_ms.is_none() || self.is_single {
                 break;

@@ -48,7 +48,7 @@ impl Run<'_> {
                 events.push(fault_event((number + step) * self.lasted_ms, "kill", value));
             }
         }
-        let mut builder = HistoryBuilder::new(Header::new("register", &[]));
+        let mut builder = HistoryBuilder::new(Header::new("register", &[]).with_rules());
         for event in &events {
             builder.push(event).unwrap();
         }
@@ -167,4 +167,28 @@ fn an_early_restart_by_kubernetes_is_a_blind_spot() {
         judge(json!({ "downtime_ns": 5 * SECOND }), 5000),
         Default::default()
     );
+}
+
+#[test]
+fn only_a_required_fault_must_hit_its_window() {
+    let judge = |missed: Option<&str>, optional: &[u64]| {
+        let late = json!({ "by_ns": 3 * SECOND, "why": "occupied", "missed": missed });
+        let run = Run {
+            planned: 2,
+            optional,
+            missed: &[],
+            injected: &[(1, json!({})), (2, json!({ "late": late }))],
+            lasted_ms: 4000,
+        };
+        run.judge()
+    };
+    let (unmet, _) = judge(Some("a grant"), &[]);
+    assert!(
+        unmet.starts_with("fault 2 (kill) missed a grant"),
+        "{unmet}"
+    );
+    for (unmet, notes) in [judge(Some("a grant"), &[2]), judge(None, &[])] {
+        assert_eq!(unmet, "");
+        assert!(notes.contains("3s late (occupied)"), "{notes}");
+    }
 }
