@@ -161,12 +161,11 @@ fn install_from(
     }
     if let Some(script) = &source.build {
         let mut shell = tools::find(&["sh"], "install a POSIX shell")?;
-        if source.applies_patches_itself() {
-            let path = dir.join("selected.patch");
-            let text = String::from_iter(selected.iter().map(|it| it.text.as_str()));
-            fs::write(&path, text).map_err(io_error_at(&path))?;
-            shell.env(VARIABLE, path);
-        }
+        let patch_file = source
+            .applies_patches_itself()
+            .then(|| patches::PatchFile::write(dir, selected))
+            .transpose()?;
+        shell.envs(patch_file.iter().map(|it| (VARIABLE, &it.path)));
         shell.args(["-ec", &format!("{ENVIRONMENT}; {script}")]);
         workspace
             .run("`build`", shell.current_dir(&build).env("SOFTWARE", dir))
@@ -174,6 +173,7 @@ fn install_from(
                 InstallError::Step { .. } => InstallError::Build(error.into()),
                 other => other,
             })?;
+        patch_file.map_or(Ok(()), |it| it.check_read(selected))?;
     }
     if let Some(hidden) = hidden {
         hidden.remove_unchanged().map_err(io_error_at(&build))?;

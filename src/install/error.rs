@@ -32,9 +32,17 @@ pub enum InstallError {
 pub enum PatchError {
     #[error("it is not a unified diff: create it with `diff -u`")]
     NotUnified,
-    #[error("it renames a file or changes a binary one: use `diff -u` on text files")]
-    Unsupported,
-    #[error("expected a path such as b/package/file, without `..`, found `{0}`")]
+    #[error("`{0}` is not a change to the text of a regular file: use `diff -ruN` on text files")]
+    Unsupported(String),
+    #[error("it deletes {}, which has more lines: select the version that it was written for", .0.display())]
+    NotEmptied(PathBuf),
+    #[error("it creates {}, which could belong to the packages or to the system's directory: change an existing file of only one of them in the same patch", .0.display())]
+    Ambiguous(PathBuf),
+    #[error(
+        "`build` names SCHISM_PATCH, but did not read that file: apply it there, or remove the name so that schism applies it"
+    )]
+    Unread,
+    #[error("expected a path such as b/package/file, without `..` or quotes, found `{0}`")]
     Path(String),
     #[error("the hunk `{0}` is malformed: create the patch with `diff -u`")]
     MalformedHunk(String),

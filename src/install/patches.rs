@@ -1,7 +1,9 @@
 //! Applies the selected patches to the sources of an installation, before its `build`.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
+use std::time::UNIX_EPOCH;
 use std::{fs, io};
 
 use report::inventory::files_below;
@@ -46,6 +48,47 @@ pub(super) fn apply(
         replace_go_modules(workspace, diffs)?;
     }
     change_files(&workspace.dir, diffs)
+}
+
+/// The selected patches in one file, for a `build` that applies them itself.
+pub(super) struct PatchFile {
+    pub path: PathBuf,
+    /// Whether the file system records that a file has been read.
+    records_reads: bool,
+}
+
+impl PatchFile {
+    pub fn write(dir: &Path, selected: &[Patch]) -> Result<PatchFile, InstallError> {
+        let path = dir.join("selected.patch");
+        let text = String::from_iter(selected.iter().map(|it| it.text.as_str()));
+        fs::write(&path, text).map_err(io_error_at(&path))?;
+        let mark_unread =
+            || fs::File::open(&path)?.set_times(fs::FileTimes::new().set_accessed(UNIX_EPOCH));
+        let records_reads = mark_unread().is_ok()
+            && fs::read(&path).is_ok()
+            && !is_unread(&path)
+            && mark_unread().is_ok();
+        Ok(PatchFile {
+            path,
+            records_reads,
+        })
+    }
+
+    /// Fails if `build` has ignored the patches, because a control would then test unfixed code.
+    pub fn check_read(&self, selected: &[Patch]) -> Result<(), InstallError> {
+        match selected.first() {
+            Some(patch) if self.records_reads && is_unread(&self.path) => {
+                Err(error_in(&patch.name)(PatchError::Unread))
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+fn is_unread(path: &Path) -> bool {
+    path.metadata()
+        .and_then(|it| it.accessed())
+        .is_ok_and(|it| it == UNIX_EPOCH)
 }
 
 /// Makes the client use a copy of each module that is to be patched. The others stay in Go's module
@@ -95,21 +138,33 @@ fn write_file(path: &Path, content: &[u8]) -> io::Result<()> {
     fs::write(path, content)
 }
 
-/// The file that a diff changes or creates. It is never behind a link that leaves the installation.
-fn find_file(dir: &Path, diff: &FileDiff<'_>) -> Result<PathBuf, PatchError> {
+/// The root of the file that a diff changes or creates, which is never behind a link that leaves the
+/// installation. A new file with several possible roots goes where its patch changes other files.
+fn find_root(
+    dir: &Path,
+    diff: &FileDiff<'_>,
+    is_changed: impl Fn(&str) -> bool,
+) -> Result<&'static str, PatchError> {
     let is_inside = |path: &Path| {
         let real = path.canonicalize().ok().zip(dir.canonicalize().ok());
         real.is_some_and(|(path, dir)| path.starts_with(dir))
     };
-    let mut candidates = ROOTS.iter().map(|root| dir.join(root).join(&diff.path));
-
-    match diff.creates {
-        true => candidates
-            .find(|it| it.symlink_metadata().is_err() && it.parent().is_some_and(is_inside))
-            .ok_or_else(|| PatchError::CannotCreate(diff.path.clone())),
-        false => candidates
-            .find(|it| it.is_file() && is_inside(it))
-            .ok_or_else(|| PatchError::NoFile(diff.path.clone())),
+    let below = |root: &str| dir.join(root).join(&diff.path);
+    if !diff.creates {
+        let root = ROOTS
+            .into_iter()
+            .find(|it| below(it).is_file() && is_inside(&below(it)));
+        return root.ok_or_else(|| PatchError::NoFile(diff.path.clone()));
+    }
+    let mut roots = Vec::from(ROOTS);
+    roots.retain(|it| below(it).parent().is_some_and(is_inside));
+    if roots.iter().any(|it| is_changed(it)) {
+        roots.retain(|it| is_changed(it));
+    }
+    match roots[..] {
+        [root] if below(root).symlink_metadata().is_err() => Ok(root),
+        [] | [_] => Err(PatchError::CannotCreate(diff.path.clone())),
+        _ => Err(PatchError::Ambiguous(diff.path.clone())),
     }
 }
 
@@ -118,11 +173,18 @@ fn change_files(dir: &Path, diffs: &[NamedDiff<'_>]) -> Result<(), InstallError>
     struct Change<'p> {
         original: String,
         edits: Vec<Edit<'p>>,
-        deletes: bool,
+        deleted_by: Option<&'p str>,
+        mode: Option<u32>,
     }
+    let changed_roots = BTreeSet::from_iter(
+        diffs
+            .iter()
+            .filter_map(|(name, diff)| Some((*name, find_root(dir, diff, |_| false).ok()?))),
+    );
     let mut changes: BTreeMap<PathBuf, Change<'_>> = BTreeMap::new();
     for (name, diff) in diffs {
-        let path = find_file(dir, diff).map_err(error_in(name))?;
+        let root = find_root(dir, diff, |root| changed_roots.contains(&(*name, root)));
+        let path = dir.join(root.map_err(error_in(name))?).join(&diff.path);
         let change = changes.entry(path.clone()).or_default();
         if !diff.creates {
             change.original = fs::read_to_string(&path).map_err(io_error_at(&path))?;
@@ -131,18 +193,22 @@ fn change_files(dir: &Path, diffs: &[NamedDiff<'_>]) -> Result<(), InstallError>
             diff.locate(name, &change.original)
                 .map_err(error_in(name))?,
         );
-        change.deletes |= diff.deletes;
+        change.deleted_by = change.deleted_by.or(diff.deletes.then_some(*name));
+        change.mode = change.mode.or(diff.mode);
     }
     for (path, change) in changes {
+        let file = || path.strip_prefix(dir).unwrap_or(&path).to_owned();
         let text = diff::apply(&change.original, change.edits).map_err(|[one, other]| {
             error_in(one)(PatchError::Conflict {
                 other: other.to_owned(),
-                file: path.strip_prefix(dir).unwrap_or(&path).to_owned(),
+                file: file(),
             })
         })?;
-        let changed = match change.deletes && text.is_empty() {
-            true => fs::remove_file(&path),
-            false => fs::write(&path, text),
+        let set_mode = |mode| fs::set_permissions(&path, fs::Permissions::from_mode(mode));
+        let changed = match change.deleted_by {
+            Some(_) if text.is_empty() => fs::remove_file(&path),
+            Some(name) => return Err(error_in(name)(PatchError::NotEmptied(file()))),
+            None => fs::write(&path, text).and_then(|()| change.mode.map_or(Ok(()), set_mode)),
         };
         changed
             .and_then(|()| remove_bytecode(&path))
@@ -208,5 +274,58 @@ mod tests {
                 );
             }
         }
+    }
+
+    fn fix(text: &str) -> [Patch; 1] {
+        [Patch {
+            name: "fix".to_owned(),
+            text: text.to_owned(),
+        }]
+    }
+
+    #[test]
+    fn changes_without_a_hunk_are_applied_beside_the_other_files_of_their_patch() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = |name| dir.path().join(name);
+        for (name, text) in [
+            ("python/lock.py", "a"),
+            ("build/tool", "a"),
+            ("build/empty", ""),
+        ] {
+            write_file(&path(name), text.as_bytes()).unwrap();
+        }
+        let git = |name, header| format!("diff --git a/{name} b/{name}\n{header}\n");
+        let patch = |text: &str| change_files(dir.path(), &parse(&fix(text))?);
+        let create = git("new file", "new file mode 100644");
+        for (text, expected) in [
+            (&create, "could belong"),
+            (&git("tool", "deleted file mode 100644"), "has more lines"),
+        ] {
+            assert!(patch(text).unwrap_err().to_string().contains(expected));
+        }
+        patch(
+            &[
+                create,
+                git("tool", "old mode 100644\nnew mode 100755"),
+                git("empty", "deleted file mode 100644"),
+            ]
+            .concat(),
+        )
+        .unwrap();
+        assert!(path("build/new file").exists() && !path("build/empty").exists());
+        assert_eq!(
+            path("build/tool").metadata().unwrap().permissions().mode() & 0o777,
+            0o755
+        );
+    }
+
+    #[test]
+    fn a_build_must_read_the_patches_that_it_is_given() {
+        let dir = tempfile::tempdir().unwrap();
+        let selected = fix("a diff");
+        let file = PatchFile::write(dir.path(), &selected).unwrap();
+        assert_eq!(file.check_read(&selected).is_err(), file.records_reads);
+        fs::read(&file.path).unwrap();
+        file.check_read(&selected).unwrap();
     }
 }

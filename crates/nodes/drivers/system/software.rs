@@ -61,7 +61,7 @@ impl Source {
     pub fn applies_patches_itself(&self) -> bool {
         self.build
             .as_ref()
-            .is_some_and(|it| it.contains(patches::VARIABLE))
+            .is_some_and(|it| patches::names_variable(it))
     }
 
     fn has_source_code(&self) -> bool {

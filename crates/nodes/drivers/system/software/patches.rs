@@ -3,8 +3,10 @@
 
 use std::collections::BTreeSet;
 use std::path::Path;
+use std::sync::LazyLock;
 
 use params::Params;
+use regex::Regex;
 
 use crate::folder::Folder;
 
@@ -75,4 +77,30 @@ pub(super) fn select(all: &[Patch], params: &Params) -> Result<Vec<Patch>, Unkno
 /// The value of the parameter that selects these patches.
 pub(super) fn selection(patches: &[Patch]) -> String {
     Vec::from_iter(patches.iter().map(|it| it.name.as_str())).join(",")
+}
+
+/// Whether a shell script has [`VARIABLE`] as a whole word outside its comments.
+pub(super) fn names_variable(script: &str) -> bool {
+    static QUOTED_OR_COMMENT: LazyLock<Regex> = LazyLock::new(|| {
+        Regex::new(r#"(?s)(\\.|'[^']*'|"(?:\\.|[^"\\])*")|(?:^|[\s;&|(])#[^\n]*"#)
+            .expect("a valid pattern")
+    });
+    let code = QUOTED_OR_COMMENT.replace_all(script, "$1");
+    code.split(|c: char| !c.is_ascii_alphanumeric() && c != '_')
+        .any(|word| word == VARIABLE)
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_comment_or_a_longer_name_is_no_use_of_the_variable() {
+        for (script, expected) in [
+            ("# $SCHISM_PATCH\nmake # SCHISM_PATCH", false),
+            ("echo $SCHISM_PATCHES", false),
+            ("# It's needed.\npatch <\"${SCHISM_PATCH}\"", true),
+            ("echo ' #' \" #\" $#; patch <$SCHISM_PATCH", true),
+        ] {
+            assert_eq!(super::names_variable(script), expected, "{script}");
+        }
+    }
 }
