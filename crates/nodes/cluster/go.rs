@@ -1,7 +1,8 @@
 //! Reads the functions of a Go executable for x86-64. Go's runtime needs their table, so stripping
 //! leaves it. Its layout is in Go's `runtime/symtab.go`.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::path::Path;
 
 use elf::endian::LittleEndian;
@@ -18,6 +19,13 @@ const ENTRIES: usize = 64;
 /// The offset of the address of the code in the runtime's `moduledata`.
 const TEXT: usize = 22 * 8;
 const IMAGE_BYTES_MAX: u64 = 1 << 31;
+/// Each place that looks like the table costs a search. A real program has one, and one more for
+/// each Go program that it embeds.
+const TABLES_MAX: usize = 64;
+/// Begins each type argument in the name of the code that instances of a generic function share.
+const SHAPE: &str = "go.shape.";
+/// A wrapper only passes its arguments on, so its call is near its start.
+const WRAPPER_BYTES_MAX: usize = 1024;
 const SUGGESTIONS_MAX: usize = 5;
 const STANDARD_LIBRARY: &str = "archive bufio bytes cmp compress container context crypto database debug embed encoding errors \
     expvar flag fmt go hash html image index internal io iter log maps math mime net os path plugin reflect regexp runtime slices \
@@ -59,6 +67,8 @@ pub struct GoProgram {
     pub entry: u64,
     pub base: u64,
     functions: Vec<(String, Option<StackCheck>)>,
+    /// The shared code that each instance of a generic function calls. Direct calls skip the wrapper.
+    wrappers: BTreeMap<String, String>,
     /// Also has the functions that exist only inside their callers.
     all_names: String,
 }
@@ -81,37 +91,34 @@ impl GoProgram {
             .ok()
             .filter(|it| it.ehdr.e_machine == abi::EM_X86_64)?;
         file.section_header_by_name(".go.buildinfo").ok()??;
-        let (base, image) = load(&file)?;
-        // The table does not always have a section, and from Go 1.26 on only `moduledata` knows where the code begins.
-        memmem::find_iter(&image, HEADER).find_map(|at| {
-            let at = at.checked_sub(1).filter(|&at| image[at] | 1 == 0xf1)?;
-            let (table, address) = (&image[at..], base + at as u64);
-            let field = |offset| Some(word(table, offset)? as usize);
-            let names = table.get(field(NAMES)?..field(NAMES_END)?)?;
-            let pointers = [address, address + word(table, NAMES)?].map(u64::to_le_bytes);
-            let text = word(
-                &image,
-                memmem::find(&image, pointers.as_flattened())? + TEXT,
-            )?;
-            let entries = table.get(field(ENTRIES)?..)?;
-            let function = |index: usize| {
-                let start = text.checked_add(half_word(entries, 8 * index)? as u64)?;
-                let name =
-                    names.get(half_word(entries, half_word(entries, 8 * index + 4)? + 4)?..)?;
-                let name = String::from_utf8_lossy(&name[..memchr::memchr(0, name)?]).into_owned();
-                let check =
-                    StackCheck::decode(image.get(start.checked_sub(base)? as usize..)?, start);
-                let is_runtime = ["runtime.", "runtime/", "internal/"]
-                    .iter()
-                    .any(|it| name.starts_with(it));
-                Some((name, check.filter(|_| !is_runtime)))
-            };
-            Some(GoProgram {
-                entry: file.ehdr.e_entry,
-                base,
-                functions: (0..field(COUNT)?).map(function).collect::<Option<_>>()?,
-                all_names: String::from_utf8_lossy(names).into_owned(),
+        let image = load(&file, bytes.len())?;
+        let (table, text) = image.find_table()?;
+        let field = |offset| Some(word(table, offset)? as usize);
+        let names = table.get(field(NAMES)?..field(NAMES_END)?)?;
+        let entries = table.get(field(ENTRIES)?..)?;
+        // In a damaged table, all functions could share one long name.
+        let mut name_bytes_left = bytes.len();
+        let function = |index: usize| {
+            let offset = half_word(entries, 8 * index)?;
+            let length = half_word(entries, 8 * index + 8)?.saturating_sub(offset);
+            let start = text.checked_add(offset as u64)?;
+            let name = names.get(half_word(entries, half_word(entries, 8 * index + 4)? + 4)?..)?;
+            let name = String::from_utf8_lossy(&name[..memchr::memchr(0, name)?]).into_owned();
+            name_bytes_left = name_bytes_left.checked_sub(name.len())?;
+            let code = image.bytes.get(start.checked_sub(image.base)? as usize..)?;
+            Some(Function {
+                name,
+                start,
+                code: &code[..length.min(code.len())],
             })
+        };
+        let functions: Vec<_> = (0..field(COUNT)?).map(function).collect::<Option<_>>()?;
+        Some(GoProgram {
+            entry: file.ehdr.e_entry,
+            base: image.base,
+            wrappers: wrappers(&functions),
+            functions: functions.into_iter().map(Function::into_place).collect(),
+            all_names: String::from_utf8_lossy(names).into_owned(),
         })
     }
 
@@ -131,31 +138,38 @@ impl GoProgram {
     fn usable(&self) -> impl Iterator<Item = (&str, StackCheck)> {
         self.functions
             .iter()
+            .filter(|it| !self.wrappers.contains_key(&it.0))
             .filter_map(|(name, check)| Some((name.as_str(), (*check)?)))
     }
 
     /// The places of the function whose name is `wanted`, or ends with it. A generic one has several.
     pub fn find(&self, wanted: &str) -> Result<Vec<StackCheck>, GoError> {
-        let matches = |name: &&str| {
+        let spelled = |name: &str| spelled_like(wanted, name);
+        let matches = |name: &String| {
             name.strip_suffix(wanted)
                 .is_some_and(|rest| rest.is_empty() || rest.ends_with(['/', '.']))
         };
-        let names = BTreeSet::from_iter(
-            self.functions
-                .iter()
-                .map(|it| it.0.as_str())
-                .filter(matches),
-        );
-        let name = match Vec::from_iter(names.iter().copied().take(SUGGESTIONS_MAX))[..] {
+        let all = self.functions.iter().map(|it| &it.0);
+        let names = BTreeSet::from_iter(all.clone().map(|it| spelled(it)).filter(matches));
+        let name = match Vec::from_iter(names.iter().map(String::as_str).take(SUGGESTIONS_MAX))[..]
+        {
             _ if names.contains(wanted) => wanted,
             [only] => only,
-            [] if self.all_names.split('\0').any(|it| matches(&it)) => {
+            [] if self.all_names.split('\0').any(|it| matches(&spelled(it))) => {
                 return Err(GoError::Inlined(wanted.to_owned(), self.closest(wanted)));
             }
             [] => return Err(GoError::Unknown(wanted.to_owned(), self.closest(wanted))),
             ref several => return Err(GoError::Ambiguous(wanted.to_owned(), several.join(", "))),
         };
-        let places = Vec::from_iter(self.usable().filter(|it| it.0 == name).map(|it| it.1));
+        let selected = BTreeSet::from_iter(
+            all.filter(|it| spelled(it) == name)
+                .map(|it| self.wrappers.get(it).unwrap_or(it).as_str()),
+        );
+        let places = Vec::from_iter(
+            self.usable()
+                .filter(|it| selected.contains(it.0))
+                .map(|it| it.1),
+        );
         match places.is_empty() {
             true => Err(GoError::CannotYield(name.to_owned())),
             false => Ok(places),
@@ -172,13 +186,119 @@ impl GoProgram {
     }
 }
 
-/// The lowest address of a program, and its memory from there on, with its pointers relocated.
-fn load(file: &ElfBytes<'_, LittleEndian>) -> Option<(u64, Vec<u8>)> {
+/// A name as stack dumps print it, with `...` for its type arguments.
+fn generic_name(name: &str) -> Option<String> {
+    let (before, rest) = name.split_once('[')?;
+    Some(format!("{before}[...]{}", rest.rsplit_once(']')?.1))
+}
+
+/// A name with its type arguments in the form that `model` has: as `...`, as shapes or as types.
+fn spelled_like(model: &str, name: &str) -> String {
+    match generic_name(name) {
+        Some(generic) if model.contains("[...]") => generic,
+        Some(_) if !model.contains(SHAPE) => name.replace(SHAPE, ""),
+        _ => name.to_owned(),
+    }
+}
+
+struct Function<'i> {
+    name: String,
+    start: u64,
+    code: &'i [u8],
+}
+
+impl Function<'_> {
+    fn into_place(self) -> (String, Option<StackCheck>) {
+        let is_runtime = ["runtime.", "runtime/", "internal/"]
+            .iter()
+            .any(|it| self.name.starts_with(it));
+        (
+            self.name,
+            StackCheck::decode(self.code, self.start).filter(|_| !is_runtime),
+        )
+    }
+
+    /// The targets of all bytes near the start that look like a call or a jump.
+    fn targets(&self) -> impl Iterator<Item = u64> {
+        let instructions = (5..).zip(self.code.windows(5).take(WRAPPER_BYTES_MAX));
+        instructions.filter_map(|(end, code)| match *code {
+            [0xe8 | 0xe9, a, b, c, d] => self
+                .start
+                .checked_add_signed(end + i64::from(i32::from_le_bytes([a, b, c, d]))),
+            _ => None,
+        })
+    }
+}
+
+/// The instances of generic functions that call the code of their shape, with the name of that code.
+fn wrappers(functions: &[Function<'_>]) -> BTreeMap<String, String> {
+    let generic = functions
+        .iter()
+        .filter_map(|it| Some((it.start, (generic_name(&it.name)?, it))));
+    let (shapes, instances): (BTreeMap<_, _>, BTreeMap<_, _>) =
+        generic.partition(|(_, (_, it))| it.name.contains(SHAPE));
+    let wrapped = instances.values().filter_map(|(name, instance)| {
+        let (_, shape) = instance
+            .targets()
+            .filter_map(|it| shapes.get(&it))
+            .find(|it| it.0 == *name)?;
+        Some((instance.name.clone(), shape.name.clone()))
+    });
+    wrapped.collect()
+}
+
+/// The memory of a program from its lowest address on, with its pointers relocated.
+struct Image {
+    base: u64,
+    bytes: Vec<u8>,
+    /// The parts of `bytes` that come from the file. The gaps may be much larger.
+    segments: Vec<Range<usize>>,
+}
+
+impl Image {
+    /// Each place of `wanted`, up to the end of its segment.
+    fn search(&self, wanted: &[u8]) -> impl Iterator<Item = Range<usize>> {
+        self.segments.iter().flat_map(move |it| {
+            memmem::find_iter(&self.bytes[it.clone()], wanted).map(|at| it.start + at..it.end)
+        })
+    }
+
+    /// The table of functions and the address of their code. The table does not always have a
+    /// section, and from Go 1.26 on only `moduledata` knows where the code begins.
+    fn find_table(&self) -> Option<(&[u8], u64)> {
+        let tables = self.search(HEADER).filter_map(|found| {
+            let at = found
+                .start
+                .checked_sub(1)
+                .filter(|&at| self.bytes[at] | 1 == 0xf1)?;
+            Some((&self.bytes[at..found.end], self.base + at as u64))
+        });
+        tables.take(TABLES_MAX).find_map(|(table, address)| {
+            let pointers =
+                [address, address.checked_add(word(table, NAMES)?)?].map(u64::to_le_bytes);
+            let module = self.search(pointers.as_flattened()).next()?;
+            Some((table, word(&self.bytes[module], TEXT)?))
+        })
+    }
+}
+
+fn load(file: &ElfBytes<'_, LittleEndian>, file_bytes: usize) -> Option<Image> {
     let segments = Vec::from_iter(
         file.segments()?
             .iter()
             .filter(|it| it.p_type == abi::PT_LOAD),
     );
+    let relocations = Vec::from_iter(
+        file.section_headers()?
+            .iter()
+            .filter(|it| it.sh_type == abi::SHT_RELA),
+    );
+    // A damaged file could list the same bytes any number of times.
+    let mut sizes = segments
+        .iter()
+        .map(|it| it.p_filesz)
+        .chain(relocations.iter().map(|it| it.sh_size));
+    sizes.try_fold(3 * file_bytes as u64, u64::checked_sub)?;
     let base = segments.iter().map(|it| it.p_vaddr).min()?;
     let end = segments
         .iter()
@@ -193,11 +313,7 @@ fn load(file: &ElfBytes<'_, LittleEndian>) -> Option<(u64, Vec<u8>)> {
     for segment in &segments {
         put(segment.p_vaddr, file.segment_data(segment).ok()?)?;
     }
-    for section in file
-        .section_headers()?
-        .iter()
-        .filter(|it| it.sh_type == abi::SHT_RELA)
-    {
+    for section in relocations {
         for it in file
             .section_data_as_relas(&section)
             .ok()?
@@ -206,7 +322,15 @@ fn load(file: &ElfBytes<'_, LittleEndian>) -> Option<(u64, Vec<u8>)> {
             put(it.r_offset, &it.r_addend.to_le_bytes());
         }
     }
-    Some((base, image))
+    let ranges = segments.iter().map(|it| {
+        let start = (it.p_vaddr - base) as usize;
+        start..start + it.p_filesz as usize
+    });
+    Some(Image {
+        base,
+        bytes: image,
+        segments: ranges.collect(),
+    })
 }
 
 impl StackCheck {
@@ -283,6 +407,7 @@ mod tests {
             functions: functions
                 .map(|(name, check)| (name.to_owned(), check))
                 .into(),
+            wrappers: BTreeMap::new(),
             all_names: "main.small\0".to_owned(),
         };
         assert_eq!(program.own_functions().count(), 2);
@@ -302,5 +427,48 @@ mod tests {
             GoProgram::read(Path::new("/bin/sh")),
             Err(GoError::NotGo)
         ));
+    }
+
+    #[test]
+    fn a_generic_function_is_found_by_each_of_its_names_and_counted_once() {
+        let check = [0x49, 0x3b, 0x66, 0x10, 0x76, 0x20];
+        let wrapper = [&check[..], &[0xe8, 89, 0, 0, 0]].concat();
+        let functions = [
+            ("main.Key", 0, &wrapper[..]),
+            ("go.shape.string", 100, &check),
+            ("go.shape.int", 200, &check),
+        ]
+        .map(|(argument, start, code)| Function {
+            name: format!("main.(*Log[{argument}]).Append"),
+            start,
+            code,
+        });
+        let program = GoProgram {
+            entry: 0,
+            base: 0,
+            wrappers: wrappers(&functions),
+            functions: functions.map(Function::into_place).into(),
+            all_names: String::new(),
+        };
+        for (argument, expected) in [
+            ("...", &[100, 200][..]),
+            ("main.Key", &[100]),
+            ("int", &[200]),
+            ("go.shape.int", &[200]),
+        ] {
+            let places = program.find(&format!("(*Log[{argument}]).Append")).unwrap();
+            assert_eq!(Vec::from_iter(places.iter().map(|it| it.address)), expected);
+        }
+    }
+
+    #[test]
+    fn a_file_full_of_table_headers_is_refused_in_linear_time() {
+        let bytes = [&[0xf1], HEADER, &[0; 32]].concat().repeat(100_000);
+        let image = Image {
+            base: 1 << 30,
+            segments: std::iter::once(0..bytes.len()).collect(),
+            bytes,
+        };
+        assert!(image.find_table().is_none());
     }
 }

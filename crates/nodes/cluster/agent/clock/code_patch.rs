@@ -10,4 +10,6 @@ pub(crate) struct CodePatch {
     pub image: Vec<u8>,
     /// The address, code and target of each jump. A target begins with the instructions that the jump replaces.
     pub jumps: Vec<(u64, Vec<u8>, u64)>,
+    /// The code that must still be at these addresses, because the process may have called `exec`.
+    pub expected: Vec<(u64, Vec<u8>)>,
 }

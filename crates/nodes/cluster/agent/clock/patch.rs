@@ -71,6 +71,12 @@ pub(super) fn skew(process: &ProcessState, offset_ns: i64) -> Result<ProcessCloc
 pub(super) fn add_code(process: &ProcessState, code: &CodePatch) -> Result<(), ClockError> {
     let stopped = StoppedProcess::new(process, Tracee::stop)?;
     let (memory, state) = stopped.vdso_state()?.ok_or_else(modified_vdso_error)?;
+    for (at, expected) in &code.expected {
+        let mut found = vec![0; expected.len()];
+        if memory.read_partial(*at, &mut found) != found.len() || found != *expected {
+            return Err(ClockError::Permanent("its code has changed".to_owned()));
+        }
+    }
     match state {
         VdsoState::Unpatched(None) => memory.install_stub()?,
         VdsoState::Foreign => return Err(modified_vdso_error()),

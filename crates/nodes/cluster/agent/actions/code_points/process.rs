@@ -51,11 +51,30 @@ impl Drop for Slot {
     }
 }
 
+/// Identifies the content of a file. Its inode does not, because `cp` overwrites a file in place,
+/// and file systems reuse the inode of a deleted one.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct FileVersion {
+    inode: [u64; 2],
+    bytes: u64,
+    changed: [i64; 2],
+}
+
+impl FileVersion {
+    fn of(file: &File) -> Option<FileVersion> {
+        file.metadata().ok().map(|it| FileVersion {
+            inode: [it.dev(), it.ino()],
+            bytes: it.len(),
+            changed: [it.ctime(), it.ctime_nsec()],
+        })
+    }
+}
+
 /// The programs of a node, and what has been added to its processes.
 #[derive(Default)]
 pub(super) struct Processes {
-    /// By device and inode; `None` if it is not a Go program.
-    programs: Mutex<BTreeMap<[u64; 2], Option<Arc<GoProgram>>>>,
+    /// `None` if it is not a Go program.
+    programs: Mutex<BTreeMap<FileVersion, Option<Arc<GoProgram>>>>,
     /// By pid and start time.
     patched: Mutex<BTreeMap<(i32, u64), Patched>>,
 }
@@ -71,7 +90,7 @@ impl Processes {
     pub fn program_of(&self, process: &ProcessState) -> Option<Arc<GoProgram>> {
         // The process may execute another program at any time.
         let file = File::open(format!("/proc/{}/exe", process.pid)).ok()?;
-        let id = file.metadata().map(|it| [it.dev(), it.ino()]).ok()?;
+        let id = FileVersion::of(&file)?;
         let path = format!("/proc/self/fd/{}", std::os::fd::AsRawFd::as_raw_fd(&file));
         let read = || GoProgram::read(Path::new(&path)).ok().map(Arc::new);
         lock(&self.programs).entry(id).or_insert_with(read).clone()
@@ -111,6 +130,7 @@ impl Processes {
         let mut image = stub::slot(nth).repeat(functions.len());
         image.resize(image.len().next_multiple_of(PAGE as usize), 0);
         let mut jumps = Vec::new();
+        let mut expected = Vec::new();
         let addresses = || (start..).step_by(SLOT_BYTES as usize).zip(functions);
         for (address, places) in addresses() {
             for check in places {
@@ -132,6 +152,17 @@ impl Processes {
                     slow_path: check.slow_path + shift,
                     ..*check
                 };
+                let mut code = [0; 5];
+                memory
+                    .read_exact_at(&mut code, moved.address)
+                    .map_err(failed())?;
+                if !is_patchable(code, moved, origin + DISTANCE.start..start) {
+                    return Err(Refusal::not_verified(format!(
+                        "the code of {} differs from its file; detach any debugger",
+                        process.command
+                    )));
+                }
+                expected.push((moved.address, code.to_vec()));
                 let at = start + image.len() as u64;
                 image.extend(stub::assemble(at, moved, &slots));
                 image.resize(image.len().next_multiple_of(ALIGNMENT as usize), 0);
@@ -150,6 +181,7 @@ impl Processes {
                 start,
                 image,
                 jumps,
+                expected,
             },
         )?;
         let register = |(address, places): (u64, &Vec<StackCheck>)| {
@@ -170,6 +202,15 @@ impl Processes {
     }
 }
 
+/// Whether `code` is the stack check, or an earlier jump from there to one of the `stubs`.
+fn is_patchable(code: [u8; 5], check: StackCheck, stubs: std::ops::Range<u64>) -> bool {
+    let [_, distance @ ..] = code;
+    let target = (check.address + code.len() as u64)
+        .wrapping_add_signed(i32::from_le_bytes(distance).into());
+    code.starts_with(&check.comparison)
+        || stubs.contains(&target) && stub::jump(check.address, target) == code
+}
+
 fn entry_point(pid: i32) -> io::Result<u64> {
     let bytes = fs::read(format!("/proc/{pid}/auxv"))?;
     let words = Vec::from_iter(bytes.as_chunks().0.iter().map(|it| u64::from_le_bytes(*it)));
@@ -179,4 +220,38 @@ fn entry_point(pid: i32) -> io::Result<u64> {
         .iter()
         .find(|[key, _]| *key == libc::AT_ENTRY);
     entry.map(|it| it[1]).ok_or(io::ErrorKind::NotFound.into())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_that_is_overwritten_in_place_is_another_program() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let before = FileVersion::of(file.as_file());
+        fs::write(file.path(), "version 2").unwrap();
+        assert_ne!(FileVersion::of(file.as_file()), before);
+    }
+
+    #[test]
+    fn only_a_stack_check_or_a_jump_to_a_stub_is_replaced() {
+        let check = StackCheck {
+            address: 100,
+            comparison: [0x49, 0x3b, 0x66, 0x10],
+            body: 106,
+            slow_path: 120,
+        };
+        let jump = |to| stub::jump(100, to).try_into().unwrap();
+        let codes = [
+            [0x49, 0x3b, 0x66, 0x10, 0x76],
+            jump(1000),
+            jump(200),
+            [0x90; 5],
+        ];
+        assert_eq!(
+            codes.map(|it| is_patchable(it, check, 1000..2000)),
+            [true, true, false, false]
+        );
+    }
 }
