@@ -141,7 +141,8 @@ impl Progress {
                 if let Some(cell) = self.running.get(id)
                     && let Some(bar) = &cell.bar
                 {
-                    bar.set_message(cell.workload_status(*elapsed, *ok));
+                    let status = cell.workload_status(*elapsed, *ok);
+                    bar.set_message(report::printable(&status).into_owned());
                 }
             }
             CellEvent::Fault { id: fault, what } => {
@@ -180,6 +181,7 @@ impl Progress {
     }
 
     fn print_line(&self, text: &str) {
+        let text = report::printable(&text.replace('\t', "    ")).into_owned();
         match &self.bars {
             // Ignore failure: the terminal may be gone.
             Some(bars) => drop(bars.println(text)),

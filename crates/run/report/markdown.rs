@@ -229,15 +229,19 @@ fn write_coverage(out: &mut String, coverage: &Checked) -> fmt::Result {
     Ok(())
 }
 
-/// Escapes Markdown and HTML syntax in text.
+/// Escapes control characters other than newlines and tabs, because Markdown is also read in terminals.
+fn printable(raw: &str) -> String {
+    Vec::from_iter(raw.split('\t').map(text::printable)).join("\t")
+}
+
+/// Escapes Markdown syntax, HTML syntax and control characters in text.
 pub fn text(raw: &str) -> String {
     let mut out = String::with_capacity(raw.len());
-    for c in raw.chars() {
+    for c in printable(&raw.replace(['\n', '\r'], " ")).chars() {
         match c {
             '<' => out.push_str("&lt;"),
             '>' => out.push_str("&gt;"),
             '&' => out.push_str("&amp;"),
-            '\n' | '\r' => out.push(' '),
             '\\' | '`' | '*' | '_' | '[' | ']' | '#' | '|' | '~' => {
                 out.push('\\');
                 out.push(c);
@@ -263,7 +267,7 @@ fn escape_table_cell(raw: &str) -> String {
 pub(crate) fn code_block(raw: &str) -> String {
     let longest = raw.split(|c| c != '`').map(str::len).max().unwrap_or(0);
     let fence = "`".repeat(longest.max(2) + 1);
-    format!("{fence}text\n{raw}\n{fence}")
+    format!("{fence}text\n{}\n{fence}", printable(raw))
 }
 
 #[cfg(test)]
@@ -302,5 +306,12 @@ mod tests {
             page.contains("````text\n```\n# not a heading\n````"),
             "{page}"
         );
+    }
+
+    #[test]
+    fn control_characters_are_escaped_in_text_and_code() {
+        let raw = "\u{1b}\u{9b}\u{202e}";
+        assert_eq!(text(raw), r"\\u{1b}\\u{9b}\\u{202e}");
+        assert!(code_block(raw).contains(r"\u{1b}\u{9b}\u{202e}"));
     }
 }

@@ -6,8 +6,8 @@ pub fn error(cell: &str, message: &str) -> String {
     format!("::error title={title}::{}", escape(message))
 }
 
-/// Escapes `%` and line breaks, which would end the workflow command.
+/// Escapes `%` and line breaks, which would end the workflow command, and other control characters.
 fn escape(text: &str) -> String {
     let text = text.replace('%', "%25");
-    text.replace('\r', "%0D").replace('\n', "%0A")
+    crate::printable(&text.replace('\r', "%0D")).replace('\n', "%0A")
 }
