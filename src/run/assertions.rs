@@ -1,6 +1,8 @@
 //! Collects the assertions that services emit through an Antithesis SDK, as events of the history.
 
+mod output;
 mod records;
+mod repair;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -12,8 +14,13 @@ use history::{Event, Kind, Process};
 use serde_json::{Value, json};
 use tokio::sync::mpsc::UnboundedSender;
 
+use self::output::Output;
+
 const POLL: Duration = Duration::from_millis(20);
-const RECORD_BYTES_MAX: usize = 16 << 20;
+/// How many polls a running program gets to complete its last record.
+const LAST_POLLS: u32 = 10;
+const MALFORMED: &str = "a line is not a record of the SDKs";
+const TRUNCATED: &str = "the output ends inside a record; make the program flush it after each one";
 
 /// The output files of a cluster's services, by node. Clones share them.
 #[derive(Clone, Default)]
@@ -30,10 +37,9 @@ struct NodeFiles {
 struct OutputFile {
     service: String,
     path: String,
-    /// Whether its service has been started again.
+    /// Whether its service has been started again, or the run is over.
     is_complete: bool,
-    generation: u64,
-    pending: Vec<u8>,
+    output: Output,
     /// The SDKs report one evaluation with each result, but a program without one may repeat them.
     seen: BTreeSet<String>,
 }
@@ -77,13 +83,21 @@ impl AssertionFiles {
 
     pub async fn follow(self, node: Node, sink: UnboundedSender<Event>) {
         loop {
-            self.read(&node, &sink).await;
+            self.poll(&node, &sink).await;
             tokio::time::sleep(POLL).await;
         }
     }
 
+    /// Records the rest of a node's assertions, at the end of a run.
+    pub async fn finish(&self, node: &Node, sink: &UnboundedSender<Event>) {
+        for file in &mut self.of(node).lock().await.open {
+            file.is_complete = true;
+        }
+        self.poll(node, sink).await;
+    }
+
     /// Records what a node's services have emitted since the last call.
-    pub async fn read(&self, node: &Node, sink: &UnboundedSender<Event>) {
+    async fn poll(&self, node: &Node, sink: &UnboundedSender<Event>) {
         let (files, node, sink) = (self.of(node), node.clone(), sink.clone());
         // A read that was cancelled would lose what the agent has handed over.
         let task = tokio::spawn(async move { files.lock().await.read(&node, &sink).await });
@@ -97,55 +111,56 @@ impl NodeFiles {
             Event::new(0, Process::observer(), Kind::Info, ASSERTION, value).with_node(node.name())
         };
         for file in &mut self.open {
-            let service = file.service.clone();
-            let unreadable = |why: &str| {
-                event(Value::Null).with_error(format!(
-                    "the assertions of {service} on {} cannot be read: {why}",
-                    node.name()
-                ))
+            let unreadable = format!(
+                "the assertions of {} on {} cannot be read",
+                file.service,
+                node.name()
+            );
+            let mut record = |value: Result<Value, String>| {
+                let key =
+                    json!(
+                        value
+                            .as_ref()
+                            .map(|it| [&it["message"], &it["kind"], &it["condition"]])
+                    );
+                let seen = match value.as_ref().is_ok_and(|it| it["condition"].is_null()) {
+                    true => &mut self.declared,
+                    false => &mut file.seen,
+                };
+                if seen.insert(key.to_string()) {
+                    let failure =
+                        |why| event(Value::Null).with_error(format!("{unreadable}: {why}"));
+                    // The recorder is gone only during teardown.
+                    drop(sink.send(value.map_or_else(failure, event)));
+                }
             };
-            let mut events = Vec::new();
-            loop {
-                match node.follow(&file.path).await {
-                    Ok((_, bytes)) if bytes.is_empty() => break,
-                    Ok((generation, bytes)) => {
-                        if std::mem::replace(&mut file.generation, generation) != generation {
-                            file.pending.clear();
+            let read = async {
+                for _ in 0..LAST_POLLS {
+                    let buffers = node.unflushed(&file.path, file.is_complete).await?;
+                    while let (generation, bytes) = node.follow(&file.path).await?
+                        && !bytes.is_empty()
+                    {
+                        for value in file.output.append(generation, &bytes) {
+                            record(value.ok_or_else(|| MALFORMED.to_owned()));
                         }
-                        // A process goes on at its old offset after a child has emptied the file.
-                        file.pending.extend(bytes.iter().filter(|&&byte| byte != 0));
-                        file.pending
-                            .extend((file.pending.len() > RECORD_BYTES_MAX).then_some(b'\n'));
                     }
-                    Err(error) => {
-                        file.is_complete = true;
-                        events.push(unreadable(&error.to_string()));
-                        break;
+                    for value in file.output.look_ahead(&buffers.unwrap_or_default()) {
+                        record(value.ok_or_else(|| MALFORMED.to_owned()));
                     }
+                    if !file.is_complete || !file.output.ends_inside_record() {
+                        return Ok(());
+                    }
+                    tokio::time::sleep(POLL).await;
                 }
-                for value in records::take_records(&mut file.pending) {
-                    let key = json!(value.as_ref().map(|it| [
-                        &it["message"],
-                        &it["kind"],
-                        &it["condition"]
-                    ]))
-                    .to_string();
-                    let is_declaration = value.as_ref().is_some_and(|it| it["condition"].is_null());
-                    let seen = if is_declaration {
-                        &mut self.declared
-                    } else {
-                        &mut file.seen
-                    };
-                    if seen.insert(key) {
-                        events.push(value.map_or_else(
-                            || unreadable("a line is not a record of the SDKs"),
-                            event,
-                        ));
-                    }
+                for value in file.output.end_line() {
+                    record(value.ok_or_else(|| TRUNCATED.to_owned()));
                 }
+                Ok::<_, cluster::Error>(())
+            };
+            if let Err(error) = read.await {
+                file.is_complete = true;
+                record(Err(error.to_string()));
             }
-            // The recorder is gone only during teardown.
-            events.into_iter().for_each(|it| drop(sink.send(it)));
         }
         self.open.retain(|it| !it.is_complete);
     }

@@ -54,7 +54,7 @@ pub(super) async fn collect(
         .filter(|_| run.cell.system.has_assertions())
     {
         driver
-            .record_events_until(assertions.read(node, &shared.sink))
+            .record_events_until(assertions.finish(node, &shared.sink))
             .await;
     }
     journal.announce_stage("logs");

@@ -546,6 +546,22 @@ impl Node {
             .await
     }
 
+    /// What processes have written to a file through glibc's stdio and not flushed, each with the
+    /// length that the file had then; `None` if nothing has changed since the last call. With
+    /// `is_last`, the agent looks at every process, and then forgets the file.
+    ///
+    /// # Errors
+    /// [`Error::Refused`] if the path leaves the node's directory.
+    #[doc(hidden)]
+    pub async fn unflushed(
+        &self,
+        path: &str,
+        is_last: bool,
+    ) -> Result<Option<Vec<(u64, Vec<u8>)>>, Error> {
+        let path = path.to_owned();
+        self.call_agent(Request::Unflushed { path, is_last }).await
+    }
+
     /// Copies the files with this suffix to the controller, if the node is remote.
     pub(crate) async fn download_files_by_suffix(&self, ending: &str) -> Result<(), Error> {
         match self.is_remote() {

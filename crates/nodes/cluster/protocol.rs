@@ -187,6 +187,11 @@ pub(crate) enum Request {
     Follow {
         path: String,
     },
+    /// Returns the stdio buffers of a file: see `Node::unflushed`.
+    Unflushed {
+        path: String,
+        is_last: bool,
+    },
     /// Returns the paths of all files with this suffix, a list of strings.
     Find {
         ending: String,

@@ -16,6 +16,7 @@ mod freeze;
 pub(crate) mod links;
 pub(crate) mod machine;
 mod measure;
+mod mounted_files;
 mod probe;
 mod pulse;
 mod service;
@@ -23,6 +24,7 @@ pub(crate) mod shim;
 mod skews;
 mod stdio;
 pub(crate) mod tree;
+mod unflushed;
 
 use std::ffi::CString;
 use std::net::{IpAddr, SocketAddr};
@@ -131,6 +133,7 @@ fn run_agent(
         let services = Arc::new(service::ServiceTable::new(Arc::clone(&wire)));
         let agent = Arc::new(Agent {
             name: name.to_owned(),
+            mounted: mounted_files::MountedFiles::new(&dir),
             dir,
             pulse: pulse::VitalsCollector::new(Arc::clone(&services)),
             skews: skews::ClockSkews::new(Arc::clone(&services), Arc::clone(&waits)),
@@ -141,6 +144,7 @@ fn run_agent(
             system_clock,
             actions: actions::Actions::default(),
             followers: Arc::default(),
+            unflushed: unflushed::UnflushedFiles::default(),
             waits: Arc::clone(&waits),
             wire: Arc::clone(&wire),
         });
@@ -157,6 +161,7 @@ fn run_agent(
         });
         let reason = tokio::select! {
             reason = receive => format!("channel closed: {reason}"),
+            why = agent.mounted.keep() => format!("the host has removed a file that the node needs to resolve names: {why}"),
             () = watchdog.wait_until_expired(), if is_stdio && std::env::var_os(RELAYED).is_none() => "timed out waiting for the controller".to_owned(),
         };
         stderr::log(format_args!("agent {}: {reason}", agent.name));
@@ -237,6 +242,8 @@ struct Agent {
     system_clock: machine::SystemClock,
     actions: actions::Actions,
     followers: Arc<std::sync::Mutex<std::collections::BTreeMap<PathBuf, follow::LogFollower>>>,
+    unflushed: unflushed::UnflushedFiles,
+    mounted: mounted_files::MountedFiles,
     /// Held while waiting for children or for ptrace stops.
     waits: Arc<tokio::sync::Mutex<()>>,
     wire: Arc<ChannelEnd>,
@@ -252,6 +259,7 @@ impl Agent {
             dir: &self.dir,
             services: &self.services,
             skews: &self.skews,
+            mounted: &self.mounted,
         }
     }
 
@@ -267,6 +275,9 @@ impl Agent {
     async fn execute(&self, request: Request, blob: Bytes) -> Response {
         let (services, skews) = (&self.services, &self.skews);
         let change = Change::from_request(&self.name, &request);
+        if matches!(request, Request::Kill { .. } | Request::Stop { .. }) {
+            self.unflushed.save().await;
+        }
         let reply = match request {
             Request::PutFile {
                 path,
@@ -342,6 +353,10 @@ impl Agent {
                 };
                 let (generation, bytes) = run_blocking(read).await?;
                 return Ok((to_raw_json(&generation), bytes));
+            }
+            Request::Unflushed { path, is_last } => {
+                let path = files::confined_path(&self.dir, &path)?;
+                to_raw_json(&self.unflushed.read(path, is_last).await?)
             }
             Request::Tail { path, lines } => {
                 let path = files::confined_path(&self.dir, &path)?;

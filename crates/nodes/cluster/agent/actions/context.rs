@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use crate::agent::mounted_files::MountedFiles;
 use crate::agent::service::ServiceTable;
 use crate::agent::skews::ClockSkews;
 
@@ -11,4 +12,5 @@ pub(crate) struct Context<'a> {
     pub dir: &'a Path,
     pub services: &'a Arc<ServiceTable>,
     pub skews: &'a ClockSkews,
+    pub mounted: &'a MountedFiles,
 }

@@ -79,7 +79,7 @@ async fn start(node: &Context<'_>, names: &[String]) -> Result<Arc<DnsServer>, R
             batch.add_neighbour(device, address, node_mac(peer));
         }
     })?;
-    let server = DnsServer::start(zone, node.dir)
+    let server = DnsServer::start(zone, node.mounted)
         .await
         .map_err(Refusal::io("start the DNS server"))?;
     let found = tokio::net::lookup_host((names[own].as_str(), 0)).await;

@@ -152,6 +152,17 @@ pub(crate) async fn nodes_have_separate_namespaces(env: &TestCluster) {
     let net = |pid: &String| fs::read_link(format!("/proc/{pid}/ns/net")).ok();
     let nets: BTreeSet<Option<PathBuf>> = cluster_processes.iter().map(net).collect();
     assert!(nets.len() >= 3, "the sandbox and two nodes: {nets:?}");
+
+    // The kernel removes this mount when the host replaces its file.
+    let script =
+        "umount -l /etc/hosts; until mountpoint -q /etc/hosts; do sleep 0.01; done; echo restored";
+    start_shell_service(n2, "unmount", script).await;
+    wait_until("the node's hosts file", || async {
+        n2.tail("unmount.log", 1)
+            .await
+            .is_ok_and(|output| output.contains("restored"))
+    })
+    .await;
 }
 
 pub(crate) async fn no_resources_leak_after_destroy_or_drop() {

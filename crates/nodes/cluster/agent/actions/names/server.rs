@@ -1,17 +1,16 @@
 //! A node's DNS server. Each node has its own, so that a partition does not also fail lookups.
 
 use std::net::{Ipv4Addr, SocketAddr};
-use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use std::{fs, io};
 
-use nix::mount::{MsFlags, mount};
 use simple_dns::rdata::RData;
 use simple_dns::{CLASS, Name, Packet, Question, RCODE, TYPE};
 use tokio::net::UdpSocket;
 
 use super::zone::{Answer, Zone};
+use crate::agent::mounted_files::MountedFiles;
 use crate::lock::lock;
 
 const ADDRESS: (Ipv4Addr, u16) = (Ipv4Addr::new(127, 0, 0, 53), 53);
@@ -27,7 +26,7 @@ pub(crate) struct DnsServer {
 
 impl DnsServer {
     /// Starts the server, and makes it the resolver in the node's mount namespace.
-    pub(super) async fn start(zone: Zone, dir: &Path) -> io::Result<Arc<DnsServer>> {
+    pub(super) async fn start(zone: Zone, mounted: &MountedFiles) -> io::Result<Arc<DnsServer>> {
         let socket = UdpSocket::bind(ADDRESS).await?;
         let mut files = vec![("/etc/resolv.conf", format!("nameserver {}\n", ADDRESS.0))];
         // Another source, such as systemd-resolved, would ask the host's servers.
@@ -39,16 +38,7 @@ impl DnsServer {
             ));
         }
         for (path, content) in files {
-            let own = dir.join(path.replace('/', "."));
-            fs::write(&own, content)?;
-            mount(
-                Some(&own),
-                path,
-                None::<&str>,
-                MsFlags::MS_BIND,
-                None::<&str>,
-            )
-            .map_err(|why| io::Error::other(format!("{path}: {why}")))?;
+            mounted.add(path, content.into_bytes())?;
         }
         let server = Arc::new(DnsServer {
             socket,

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 
 use simple_dns::rdata::RData;
-use simple_dns::{CLASS, Packet, PacketFlag, RCODE, ResourceRecord, TYPE};
+use simple_dns::{CLASS, Name, Packet, PacketFlag, RCODE, ResourceRecord};
 
 use crate::actions::names::Lookup;
 
@@ -56,14 +56,12 @@ impl Zone {
         let query = Packet::parse(query).ok()?;
         let question = query.questions.first()?.clone();
         let name = question.qname.to_string();
-        let index = self
-            .names
-            .iter()
-            .position(|it| it.eq_ignore_ascii_case(&name));
-        let mut found = index.map(|at| self.addresses[at]).ok_or(RCODE::NameError);
-        if let Some((fault, at)) = self.faults.values_mut().next_back().zip(index) {
+        let mut found = record(&self.names, &self.addresses, &name);
+        if let Some(fault) = self.faults.values_mut().next_back()
+            && (found.is_ok() || fault.lookup == Lookup::Stale)
+        {
             let impaired = match fault.lookup {
-                Lookup::Stale => Ok(fault.former[at]),
+                Lookup::Stale => record(&self.names, &fault.former, &name),
                 Lookup::NotFound => Err(RCODE::NameError),
                 Lookup::Fail | Lookup::Hang => Err(RCODE::ServerFailure),
             };
@@ -80,18 +78,81 @@ impl Zone {
                 | PacketFlag::RECURSION_AVAILABLE,
         );
         match found {
-            Ok(address) if question.qtype == TYPE::A.into() => {
-                reply.answers.push(ResourceRecord::new(
-                    question.qname.clone(),
-                    CLASS::IN,
-                    TTL_S,
-                    RData::A(address.into()),
-                ))
-            }
+            Ok(data) if question.qtype == data.type_code().into() => reply.answers.push(
+                ResourceRecord::new(question.qname.clone(), CLASS::IN, TTL_S, data),
+            ),
             Ok(_) => {}
             Err(code) => *reply.rcode_mut() = code,
         }
         reply.questions.push(question);
         reply.build_bytes_vec().ok().map(Answer::Now)
+    }
+}
+
+/// The address of a node's name, or the node's name for the reverse name of its address.
+fn record<'z>(
+    names: &'z [String],
+    addresses: &[Ipv4Addr],
+    wanted: &str,
+) -> Result<RData<'z>, RCODE> {
+    for (name, &address) in names.iter().zip(addresses) {
+        if wanted.eq_ignore_ascii_case(name) {
+            return Ok(RData::A(address.into()));
+        }
+        let [a, b, c, d] = address.octets();
+        if wanted.eq_ignore_ascii_case(&format!("{d}.{c}.{b}.{a}.in-addr.arpa")) {
+            return Ok(RData::PTR(Name::new_unchecked(name).into()));
+        }
+    }
+    Err(RCODE::NameError)
+}
+
+#[cfg(test)]
+mod tests {
+    use simple_dns::{Question, TYPE};
+
+    use super::*;
+
+    fn reverse(zone: &mut Zone, name: &str) -> String {
+        let mut query = Packet::new_query(1);
+        query.questions.push(Question::new(
+            Name::new_unchecked(name),
+            TYPE::PTR.into(),
+            CLASS::IN.into(),
+            false,
+        ));
+        let Some(Answer::Now(reply)) = zone.answer(&query.build_bytes_vec().unwrap(), false) else {
+            return "no answer".to_owned();
+        };
+        let reply = Packet::parse(&reply).unwrap();
+        match reply.answers.first().map(|it| &it.rdata) {
+            Some(RData::PTR(name)) => name.0.to_string(),
+            _ => format!("{:?}", reply.rcode()),
+        }
+    }
+
+    #[test]
+    fn reverse_lookups_follow_moves_and_faults() {
+        for (lookup, expected) in [
+            (None, ["NameError", "n1.cluster.test"]),
+            (Some(Lookup::Stale), ["n1.cluster.test", "NameError"]),
+            (Some(Lookup::Fail), ["NameError", "ServerFailure"]),
+            (Some(Lookup::Hang), ["NameError", "no answer"]),
+        ] {
+            let mut zone = Zone::new(vec!["n1.cluster.test".to_owned()]);
+            let former = std::mem::replace(&mut zone.addresses, vec![Ipv4Addr::new(10, 10, 1, 1)]);
+            zone.faults.extend(lookup.map(|lookup| {
+                (
+                    1,
+                    Impairment {
+                        lookup,
+                        former,
+                        lookups: 0,
+                    },
+                )
+            }));
+            let names = ["1.0.10.10.in-addr.arpa", "1.1.10.10.IN-ADDR.ARPA"];
+            assert_eq!(names.map(|it| reverse(&mut zone, it)), expected);
+        }
     }
 }
