@@ -67,7 +67,17 @@ fn check_with_initial_state(checker: &dyn Checker, history: &History, budget: &B
     };
     match extended {
         Some((extended, before)) => {
-            verdict::findings(checker, &extended, budget).without_first(before)
+            let mut found = verdict::findings(checker, &extended, budget).without_first(before);
+            // In a history without times, a note names the invocation by its index.
+            for row in found.counterexample.iter_mut().flat_map(|it| &mut it.rows) {
+                if let Some(invoke) = history.event(row.event).partner() {
+                    let shifted = format!("at event {}", invoke.index() + before);
+                    row.note = row
+                        .note
+                        .replace(&shifted, &format!("at event {}", invoke.recorded()));
+                }
+            }
+            found
         }
         None => verdict::findings(checker, history, budget),
     }
@@ -128,11 +138,11 @@ fn recheck_violation(
         let mut other = history.clone();
         other.header.params.insert(name.to_owned(), value.clone());
         let rechecked = check_with_initial_state(checker, &other, budget);
-        // One initial value for several registers would blame the reads of those that had another.
+        // Several registers may have started with different values, if the checker can infer them.
+        let is_one_register = history.key_count() <= 1 && history.ops_of(&["txn"]).next().is_none();
         let is_initial_state = name == STARTS_EMPTY.name
             || name == INITIAL.name
-                && history.key_count() <= 1
-                && history.ops_of(&["txn"]).next().is_none();
+                && (is_one_register || !uses_param(checker, history, STARTS_EMPTY.name));
         let value = value.as_str().map_or(value.to_string(), str::to_owned);
         let name = name.replace('_', "-");
         if rechecked.verdict == Verdict::Valid {
@@ -427,6 +437,10 @@ mod tests {
                 3,
             ),
             (":read nil nil, :write 1 1, :read nil 9", 2),
+            (
+                ":txn [[:r 1 nil]] [[:r 1 0]], :txn [[:w 1 1]] [[:w 1 1]], :txn [[:w 1 2] [:r 1 nil]] [[:w 1 2] [:r 1 1]]",
+                2,
+            ),
         ] {
             let history = history::read_bytes(sequential_edn(ops).as_bytes())
                 .unwrap()

@@ -111,7 +111,7 @@ pub fn find(output: &[u8]) -> Option<ExitReason> {
         .or_else(|| last_line(start_of_last(ERROR_ENTRIES), Weight::Error, is_error))
         .or_else(|| {
             last_line(0, Weight::LastLine, |it| {
-                !it.trim().is_empty() && !CONSEQUENCE.is_match(it)
+                !it.trim().is_empty() && frame(it).is_none() && !CONSEQUENCE.is_match(it)
             })
         })
 }
