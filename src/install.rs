@@ -160,6 +160,10 @@ fn install_from(
         digests.insert(format!("{name}{SUFFIX}"), sha256(text.as_bytes()));
     }
     if let Some(script) = &source.build {
+        // A script that creates the module itself would fail if it found one.
+        if registries::has_go_package(workspace) && !script.contains("go mod init") {
+            registries::prepare_go_module(workspace)?;
+        }
         let mut shell = tools::find(&["sh"], "install a POSIX shell")?;
         let patch_file = source
             .applies_patches_itself()

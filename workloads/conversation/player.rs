@@ -266,7 +266,7 @@ impl Generator for Player {
                     match client.lines[client.at] {
                         Line::UseSharedKey => client.key = self.key.clone(),
                         Line::ForgetFaults => self.healed = None,
-                        Line::IfRestarted(_) if client.has_exited => {
+                        Line::UseOwnKey => {
                             client.key = warm_up_key(at, self.key.as_str().unwrap_or_default());
                         }
                         _ => {}

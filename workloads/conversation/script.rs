@@ -29,8 +29,10 @@ pub(super) enum Line {
     Reach(Mark),
     /// Skips this many lines if no fault has begun.
     IfFaulted(usize),
-    /// Begins another warm-up if the client has been restarted, and otherwise skips this many lines.
+    /// Skips this many lines unless the client has been restarted.
     IfRestarted(usize),
+    /// Begins another warm-up.
+    UseOwnKey,
     /// Ends the warm-up, in which each client has its own key.
     UseSharedKey,
     /// Goes on as if no fault had begun, because the faults so far only set the scene.
@@ -116,13 +118,18 @@ pub(super) fn lines(params: &Params) -> [Vec<Line>; 4] {
     } else {
         Ask(wait)
     };
-    subject.extend([
-        Wait(All(Ready)),
-        ask,
-        Hold(For(hold)),
-        Hold(Healed(CALM)),
-        Release,
-    ]);
+    subject.push(Wait(All(Ready)));
+    if script == TAKES_OVER {
+        // The subject has been idle for a lease, so its own session may have expired too.
+        subject.extend([
+            UseOwnKey,
+            Insist(LONG_WAIT),
+            Release,
+            Wait(For(0.05)),
+            UseSharedKey,
+        ]);
+    }
+    subject.extend([ask, Hold(For(hold)), Hold(Healed(CALM)), Release]);
     // Some libraries clean up in the background.
     subject.extend([
         Wait(For(0.15)),
@@ -133,7 +140,8 @@ pub(super) fn lines(params: &Params) -> [Vec<Line>; 4] {
         Wait(For(0.1)),
         Wait(Healed(CALM)),
         // The first call of a new JVM can outlast the lease that it asks for.
-        IfRestarted(3),
+        IfRestarted(4),
+        UseOwnKey,
         Ask(LONG_WAIT),
         Release,
         UseSharedKey,
@@ -208,7 +216,8 @@ fn death_of_holder(params: &Params) -> [Vec<Line>; 2] {
     let restart = [
         Wait(All(HolderGone)),
         Wait(Healed(0.0)),
-        IfRestarted(3),
+        IfRestarted(4),
+        UseOwnKey,
         Insist(LONG_WAIT),
         Release,
         UseSharedKey,

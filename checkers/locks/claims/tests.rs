@@ -245,6 +245,14 @@ fn a_conversation_passes_only_if_its_calls_work_until_the_fault() {
         assert_eq!(unmet("broken_calls", 8, &text), broken, "{call}");
         assert_eq!(unmet("broken_calls", 7, &text), None, "{call}");
     }
+    let idle_rival = format!("{rival}\n{holder}\n2600-2610 B acquire L null -> info unknown");
+    assert!(judge(&idle_rival).is_empty());
+    assert_eq!(
+        judge(&format!(
+            "{idle_rival}\n2300-2310 B acquire L null -> fail held"
+        )),
+        ["unknown"]
+    );
     let fails_at = |ms| {
         under(
             "degraded",

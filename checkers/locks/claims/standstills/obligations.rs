@@ -62,6 +62,20 @@ fn is_untouched(op: &Op<'_>, faults: &[Fault<'_>]) -> bool {
     })
 }
 
+/// Whether this is a rival's first acquire after about a lease without a call. The server may have ended
+/// its idle session, and the script repeats the call.
+fn wakes_rival(history: &History, op: &Op<'_>) -> bool {
+    if op.f() != "acquire" || is_of_subject(op) {
+        return false;
+    }
+    let thread = thread_name(op.invoke);
+    let earlier = history.ops().take_while(|it| it.start() < op.start());
+    let previous = earlier.filter(|it| thread_name(it.invoke) == thread).last();
+    previous
+        .zip(Lease::default_ns(&history.header))
+        .is_some_and(|(previous, ttl)| op.start().saturating_sub(end_of(&previous)) >= ttl / 4 * 3)
+}
+
 /// A call that ended with an error, although no fault had touched it.
 fn failed_call(history: &History, ops: &[Op<'_>], faults: &[Fault<'_>]) -> Option<Findings> {
     let ended = history.harness_events().find(|it| it.f() == SCRIPT_ENDED)?;
@@ -77,10 +91,12 @@ fn failed_call(history: &History, ops: &[Op<'_>], faults: &[Fault<'_>]) -> Optio
         }
         _ => true,
     };
-    let failed = Vec::from_iter(
-        ops.iter()
-            .filter(|op| end_of(op) < ended.time() && is_error(op) && is_untouched(op, faults)),
-    );
+    let failed = Vec::from_iter(ops.iter().filter(|op| {
+        end_of(op) < ended.time()
+            && is_error(op)
+            && is_untouched(op, faults)
+            && !wakes_rival(history, op)
+    }));
     let is_broken = |op: &Op<'_>| !has_code(op, &TRANSIENT) && !has_code(op, &LOSSES);
     let shown = failed.iter().min_by_key(|op| !is_broken(op))?;
     let why = format!(
