@@ -24,7 +24,8 @@ pub(super) fn recorded_steps(history: &History) -> Vec<Step> {
         } else {
             REPETITIONS_MAX
         };
-        let is_wanted = !it.step.is_empty() && it.nth <= most && it.counts_in(&it.step);
+        let is_wanted =
+            !it.step.is_empty() && (1..=most).contains(&it.nth) && it.counts_in(&it.step);
         let step = Step {
             step: it.step,
             is_request: it.direction == Direction::Request,

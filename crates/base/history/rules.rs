@@ -68,5 +68,4 @@ rules! {
     8 MEMORY_ERRORS          "A disk fault excuses no segmentation fault or nil dereference."
     8 QUOTED_EXITS           "A crash verdict quotes its reason from the log."
     8 REQUEST_IDENTITIES     "Requests on the wire are compared by the switch, not by their recorded text."
-    8 TRUNCATED_ASSERTIONS   "A file of assertions that ends inside a record is no pass."
 }

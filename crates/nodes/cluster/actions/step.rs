@@ -90,7 +90,7 @@ pub struct Message {
     pub step: String,
     /// Empty if no decoder knows the protocol.
     pub command: String,
-    /// The `nth` of a trigger with this step and command.
+    /// The `nth` of a trigger with this step and command; 0 if no trigger counts the message.
     pub nth: u64,
     pub keep_alive: bool,
     pub bytes: usize,

@@ -26,7 +26,7 @@ use self::segment::{ACK, RST, SYN, Segment};
 use self::transcript::Transcript;
 use super::protocol::TapRequest;
 use crate::actions::file_trigger::{Hold, HoldEnd};
-use crate::actions::step::{Direction, MessageFault, RELEASED, Recording};
+use crate::actions::step::{Direction, Message, MessageFault, RELEASED, Recording};
 use crate::actions::{Action, ActionCall, ActionReport, Stage};
 use crate::error::Refusal;
 
@@ -126,12 +126,21 @@ impl Tap {
             Novelty::Empty => &[],
             Novelty::New(bytes) => bytes,
         };
-        let begun = flow
-            .read(direction, bytes, &self.recording, now_ns)
-            .filter(|(it, _)| !self.refusals.is_overtaking(it, bytes));
+        let begun = flow.read(direction, bytes, &self.recording, now_ns);
         let target = begun.as_ref().map(|(_, target)| *target);
         let (message, fired) = begun
-            .map(|(message, _)| self.transcript.record(message))
+            .map(
+                |(message, _)| match self.refusals.is_overtaking(&message, bytes) {
+                    true => (
+                        self.transcript.keep(Message {
+                            step: "acquire".to_owned(),
+                            ..message
+                        }),
+                        Vec::new(),
+                    ),
+                    false => self.transcript.record(message),
+                },
+            )
             .unwrap_or_default();
         if direction == Direction::Request {
             let forms = &mut self.transcript.forms;

@@ -1,6 +1,5 @@
 use super::segment::{Endpoint, FIN};
 use super::*;
-use crate::actions::step::Message;
 use Direction::{Reply, Request};
 
 /// The client's sequence numbers wrap around during a test.

@@ -64,16 +64,21 @@ impl Transcript {
             fired.extend(fires.then(|| (fault, trigger.clone())));
             !fires
         });
-        let index = self.messages.len();
         if !fired.is_empty() {
-            self.kept_until = index + KEPT_AFTER_TRIGGER;
-        } else if index >= self.kept_until.max(FIRST_KEPT) {
-            return (None, fired);
+            self.kept_until = self.messages.len() + KEPT_AFTER_TRIGGER;
         }
         message.step.clone_from(&self.step);
         message.nth = of_command.or(of_all).unwrap_or(0);
         message.fault = fired.first().map(|(fault, _)| *fault);
-        self.messages.push(message);
-        (Some(index), fired)
+        (self.keep(message), fired)
+    }
+
+    /// Adds a message as it is, without counting it. Returns its index if there is room.
+    pub fn keep(&mut self, message: Message) -> Option<usize> {
+        let index = self.messages.len();
+        (index < self.kept_until.max(FIRST_KEPT)).then(|| {
+            self.messages.push(message);
+            index
+        })
     }
 }
