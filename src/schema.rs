@@ -326,7 +326,7 @@ pub fn system() -> Value {
         ),
         ("params ranges zones", of("object")),
         ("nodes", integer()),
-        ("confined assertions", boolean()),
+        ("confined assertions record-payloads", boolean()),
         ("port", one_or_list(integer())),
         ("extra-ports", list(integer())),
         ("start-order", list(names())),

@@ -168,6 +168,7 @@ pub mod tests {
     #[test]
     fn a_fault_that_hit_a_refusal_has_not_reached_its_step() {
         let mut stuck = property("lease-stuck", "unknown", 0);
+        stuck["reason"] = json!(checkers::Reason::Coverage(String::new()));
         stuck["counts"] = json!([checkers::Count::number("missed_grants", 1)]);
         let result = result_of("inconclusive", json!([stuck]), Some(1));
         assert_eq!(Status::of(&result, |_| None), Status::NotReached);

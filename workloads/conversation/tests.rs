@@ -120,8 +120,10 @@ fn the_subject_is_the_first_to_ask_for_a_dead_holders_lock_and_does_so_after_its
     let mut grants = 0;
     let mut calls = Vec::new();
     for now in (0..20_000).map(|ms| ms * MS) {
-        let Step::Invoke(op) = driver.step(now) else {
-            continue;
+        let op = match driver.step(now) {
+            Step::Invoke(op) => op,
+            Step::Wait(_) => continue,
+            Step::Done => break,
         };
         if op.key == "L0000" && op.f != "renew" {
             calls.push((op.thread, op.f, now > 4_000 * MS));

@@ -133,30 +133,6 @@ fn a_late_grant_is_wrong_only_if_the_server_decided_it_during_another_hold() {
 }
 
 #[test]
-fn a_renewal_that_overtakes_a_late_grant_did_not_decide_it() {
-    let exchange = |step: &str, text: &str, ms: u64| {
-        let line = |direction| {
-            let value = serde_json::json!({"at_ns": ms * 1_000_000, "delivered_ns": ms * 1_000_000, "connection": 1,
-                "direction": direction, "command": "EVAL", "keep_alive": false, "bytes": 9, "step": step, "text": text});
-            format!("9000 observer message - {value} @c1\n")
-        };
-        ["request", "reply"].map(line).concat()
-    };
-    let calls = "0-10 A acquire W null -> null\n990-5100 A acquire L null -> null\n1100-3000 B acquire L null -> null";
-    let with = |script: &str| {
-        let messages = [
-            exchange("", "grant $2 WL", 5),
-            exchange("acquire", "grant $1 L", 995),
-            exchange("acquire", &format!("{script} $1 L 7050"), 5050),
-            exchange("renew", "extend $1 L 7300", 5300),
-        ];
-        under("frozen", &format!("{calls}\n{}", messages.concat()))
-    };
-    assert!(with("extend").is_empty());
-    assert_eq!(with("grant"), ["two-holders"]);
-}
-
-#[test]
 fn a_newcomer_tells_an_orphaned_lock_from_a_sleeping_waiter() {
     let with = |rest: &str| {
         under(

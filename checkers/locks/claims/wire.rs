@@ -181,12 +181,23 @@ pub(super) fn hides_decision(history: &History, hold: &Hold<'_>) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use serde_json::{Value, json};
 
     use crate::{Budget, Findings, script};
 
-    /// A is frozen in its acquire while B gets the lock, and then sends a request of the form `late`.
     fn judge(renews: &str, acquire: [u8; 2], renew: [u8; 2], late: [u8; 2]) -> Findings {
+        judge_under(
+            8,
+            renews,
+            "form",
+            [acquire, renew, late].map(|it| json!(it)),
+        )
+    }
+
+    /// A is frozen in its acquire while B gets the lock, and then sends a late request. `values` are
+    /// those of `field` in an acquire, a renewal and that request.
+    fn judge_under(rules: u64, renews: &str, field: &str, values: [Value; 3]) -> Findings {
+        let [acquire, renew, late] = &values;
         let mut text = format!(
             r#"nodes n1
             param evidence "claims"
@@ -200,7 +211,7 @@ mod tests {
             1000 nemesis f - {{"id":1,"phase":"begin","target":"c1","programs":"frozen"}}
             5000 nemesis f - {{"id":1,"phase":"end","target":"c1"}}"#
         );
-        for (ms, step, form) in [
+        for (ms, step, content) in [
             (5_u64, "", acquire),
             (995, "acquire", acquire),
             (5050, "acquire", late),
@@ -209,12 +220,12 @@ mod tests {
             for direction in ["request", "reply"] {
                 let value = json!({"at_ns": ms * 1_000_000, "delivered_ns": ms * 1_000_000, "connection": 1,
                     "direction": direction, "command": "POST", "keep_alive": false, "bytes": 9, "step": step,
-                    "form": form, "text": format!("random{ms}")});
+                    "text": format!("random{ms}"), field: content});
                 text += &format!("\n9000 observer message - {value} @c1");
             }
         }
         let mut history = script::history("conversation", &text);
-        history.header = history.header.clone().with_rules();
+        history.header.extra.insert("rules".into(), rules.into());
         crate::find("mutual-exclusion")
             .unwrap()
             .findings(&history, &Budget::unlimited())
@@ -238,6 +249,15 @@ mod tests {
                 is_wrong,
                 "{renews} {renew:?} {late:?}"
             );
+        }
+    }
+
+    #[test]
+    fn a_stored_run_tells_them_apart_by_their_text() {
+        for (late, is_wrong) in [("grant $1 L 7050", true), ("extend $1 L 7050", false)] {
+            let texts = ["grant $2 WL", "extend $1 L 7300", late];
+            let found = judge_under(7, "background", "text", texts.map(Value::from));
+            assert_eq!(found.counterexample.is_some(), is_wrong, "{late}");
         }
     }
 

@@ -38,7 +38,7 @@ history calls: `acquire` and `release`, for example, are checked as a mutex. To 
 `--level NAME` for an isolation level, and `--param NAME=VALUE`.
 
 A verdict may depend on a fact that the history lacks, such as the initial value of a register or set. The verdict is then `unknown`, and it names
-the parameter to set, as in `--param initial=0`.
+the parameter to set, as in `--param initial=0`. If a violation remains with the inferred initial state, the counterexample shows that violation.
 
 Some histories of transactions, such as Elle's examples, record only completions and no invocations. They do not show when a transaction began,
 so schism assumes no real-time order between their transactions.

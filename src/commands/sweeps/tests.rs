@@ -23,7 +23,7 @@ faults = [{ fault = "kill", on = { step = "acquire", command = "SET" } }]
 "#;
 
 /// Any violation serves, and a duplicate id has the shortest history.
-const HISTORY: &str = r#"{"schism":1,"kind":"history","workload":"ids","checkers":["unique-ids"],"asserts":["unique-ids"],"params":{"holder_key":"L1"}}
+const HISTORY: &str = r#"{"schism":1,"kind":"history","workload":"ids","checkers":["unique-ids"],"asserts":["unique-ids"],"params":{"holder_key":"L1"},"rules":7}
 {"i":0,"t":1,"p":0,"type":"invoke","f":"generate","value":null}
 {"i":1,"t":2,"p":0,"type":"ok","f":"generate","value":7}
 {"i":2,"t":3,"p":0,"type":"invoke","f":"generate","value":null}

@@ -28,7 +28,13 @@ const WITHOUT_DEFECT: &[(&str, &str)] = &[
 ];
 
 /// Built-in systems whose servers Debian does not package.
-const NOT_IN_DEBIAN: &[&str] = &["consul", "hashicorp-vault", "kubernetes-lease", "mongodb"];
+const NOT_IN_DEBIAN: &[&str] = &[
+    "consul",
+    "hashicorp-vault",
+    "kafka",
+    "kubernetes-lease",
+    "mongodb",
+];
 
 fn default_params(workload: &dyn Workload) -> Params {
     Params::resolve(workload.params(), []).unwrap()

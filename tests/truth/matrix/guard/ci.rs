@@ -13,6 +13,18 @@ use crate::pairs::Matrix;
 /// The cells of shipped suites that run as tests.
 pub const CELLS: &str = include_str!("../../../suites/cells.txt");
 
+/// Whether `./test all` runs the test with this name, and does not leave it to a nightly step.
+fn is_in_gate(test: &str) -> bool {
+    let lines = include_str!("../../../nightly.txt")
+        .lines()
+        .filter(|line| !line.starts_with('#'));
+    let mut matching = lines
+        .filter_map(|line| line.split_once(' '))
+        .filter(|(_, start)| test.starts_with(start.trim()))
+        .peekable();
+    matching.peek().is_none() || matching.any(|(step, _)| step == "gate")
+}
+
 /// The names of the registry entries that some cell uses.
 #[derive(Default)]
 pub struct Coverage {
@@ -30,13 +42,16 @@ impl Coverage {
         let mut coverage = Coverage::default();
         let lines = cells.lines().filter(|line| !line.starts_with('#'));
         for (suite, cell) in lines.filter_map(|line| line.split_once(' ')) {
-            coverage.add_suite(&root.join(format!("suites/{suite}.toml")), &[cell.trim()]);
+            coverage.add_suite(&root.join(format!("suites/{suite}.toml")), &|id| {
+                id.contains(cell.trim()) && is_in_gate(&format!("{suite}::{}", cell.trim()))
+            });
         }
         for suite in suites_in(&root.join("tests/faults")) {
-            coverage.add_suite(&suite, &[]);
+            let name = suite.file_stem().unwrap().display();
+            coverage.add_suite(&suite, &|id| is_in_gate(&format!("run::{name}::{id}")));
         }
-        coverage.add_suite(&root.join("tests/cli/vm.toml"), &[]);
-        coverage.add_suite(&root.join("tests/kubernetes/replacement.toml"), &[]);
+        coverage.add_suite(&root.join("tests/cli/vm.toml"), &|_| true);
+        coverage.add_suite(&root.join("tests/kubernetes/replacement.toml"), &|_| true);
         coverage.add_matrix_sample();
         coverage
     }
@@ -49,16 +64,16 @@ impl Coverage {
         }
     }
 
-    /// Adds the cells whose ids contain one of `selected`, or all cells if it is empty.
-    fn add_suite(&mut self, path: &Path, selected: &[&str]) {
+    /// Adds the cells whose ids are selected.
+    fn add_suite(&mut self, path: &Path, is_selected: &dyn Fn(&str) -> bool) {
         let text = fs::read_to_string(path).unwrap();
         let suite = serde_json::to_value(text.parse::<toml::Table>().unwrap()).unwrap();
         let dir = path.parent().unwrap();
         for included in array_items(&suite["include"]) {
-            self.add_suite(&dir.join(included.as_str().unwrap()), selected);
+            self.add_suite(&dir.join(included.as_str().unwrap()), is_selected);
         }
         for (id, cell) in expand_cells(&suite) {
-            if selected.is_empty() || selected.iter().any(|part| id.contains(part)) {
+            if is_selected(&id) {
                 self.add_cell(&cell, dir);
             }
         }
