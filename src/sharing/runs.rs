@@ -165,4 +165,28 @@ mod tests {
         );
         assert!(changes.has_changed_history);
     }
+
+    #[test]
+    fn a_copy_has_payloads_neither_in_its_histories_nor_on_its_page() {
+        let [from, to] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+        let text = r#"{"schism":1,"kind":"history","workload":"conversation","rules":7}
+{"i":0,"t":1,"p":"observer","type":"info","f":"message","value":{"step":"acquire","command":"CONNECT","text":"sesame"}}
+"#;
+        let names = [HISTORY, "full-history.jsonl", "report.html"];
+        for name in names {
+            fs::write(from.path().join(name), text).unwrap();
+        }
+        let result = crate::sweep::status::tests::result_of("passed", serde_json::json!([]), None);
+        report::results::write_result(from.path(), &result).unwrap();
+        inventory::record(from.path()).unwrap();
+        let paths = HostPaths::new(&[], &[]).unwrap();
+        copy(from.path(), to.path(), &paths, &mut Changes::default()).unwrap();
+        for name in names {
+            let copy = fs::read_to_string(to.path().join(name)).unwrap();
+            assert!(
+                copy.contains("CONNECT") && !copy.contains("sesame"),
+                "{name}"
+            );
+        }
+    }
 }
