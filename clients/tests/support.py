@@ -43,7 +43,8 @@ class Program:
         self._id = 0
         threading.Thread(target=self._read, daemon=True).start()
         nodes = [{"id": "n1", "addr": addr}, {"id": "n2", "addr": addr}]
-        self._write(x="hello", protocol=1, system="test", nodes=nodes, workload=workload, seed=0, vault={"addr": addr}, **more)
+        more.setdefault("nodes", nodes)
+        self._write(x="hello", protocol=1, system="test", workload=workload, seed=0, vault={"addr": addr}, **more)
         assert self.reply()[0] == "hello"
 
     def _read(self) -> None:
@@ -101,15 +102,20 @@ class Case(unittest.TestCase):
     def shipped(self, folder: str, addr: str, *args: str) -> Program:
         return self.start([sys.executable, str(ROOT / folder / "client.py"), *args], addr)
 
-    def serve(self, handler: type[socketserver.BaseRequestHandler], tls: ssl.SSLContext | None = None) -> str:
-        self.server = server = socketserver.ThreadingTCPServer(("127.0.0.1", 0), handler)
+    def serve(
+        self,
+        handler: type[socketserver.BaseRequestHandler],
+        tls: ssl.SSLContext | None = None,
+        address: tuple[str, int] = ("127.0.0.1", 0),
+    ) -> str:
+        self.server = server = socketserver.ThreadingTCPServer(address, handler)
         server.daemon_threads = True
         if tls:
             server.socket = tls.wrap_socket(server.socket, server_side=True)
         threading.Thread(target=server.serve_forever, args=(0.02,), daemon=True).start()
         self.addCleanup(server.server_close)
         self.addCleanup(server.shutdown)
-        return f"127.0.0.1:{server.server_address[1]}"
+        return f"{address[0]}:{server.server_address[1]}"
 
     def serve_http(
         self, routes: Routes, on_request: Callable[[str, bytes], None] | None = None, tls: ssl.SSLContext | None = None

@@ -81,6 +81,45 @@ class Redis(Case):
         self.assertEqual(client.ask("status", node="n2"), ("ok", {"leader": "n1"}))
 
 
+@unittest.skipUnless(importlib.util.find_spec("redis"), "needs redis-py")
+class RedisSentinel(Case):
+    def client(self, *delays_s: float) -> Program:
+        """Each sentinel answers after its delay. Their port is fixed, so each has a loopback address of its own."""
+        self.asked: list[int] = []
+        asked = self.asked
+        hosts = [f"127.{10 + index}.{os.getpid() // 250 % 250}.{os.getpid() % 250 + 1}" for index in range(len(delays_s))]
+
+        class Handler(socketserver.StreamRequestHandler):
+            def handle(self) -> None:
+                for count in self.rfile:
+                    lines = [self.rfile.readline().strip() for _ in range(2 * int(count[1:]))]
+                    if lines[1] != b"SENTINEL":
+                        self.wfile.write(b"+OK\r\n")
+                        continue
+                    asked.append(index := hosts.index(self.connection.getsockname()[0]))
+                    time.sleep(delays_s[index])
+                    words = f"name it ip 127.0.0.1 port {port} flags master num-other-sentinels 1".split()
+                    self.wfile.write(f"*1\r\n*{len(words)}\r\n".encode() + b"".join(f"+{it}\r\n".encode() for it in words))
+
+        port = self.serve(Handler).split(":")[1]
+        with mock.patch.object(socketserver.ThreadingTCPServer, "allow_reuse_address", True):
+            for host in hosts:
+                self.serve(Handler, address=(host, 26379))
+        nodes = [{"id": f"n{index + 1}", "addr": f"{host}:{port}"} for index, host in enumerate(hosts)]
+        return self.start([sys.executable, str(ROOT / "systems/redis-sentinel/client.py"), "0"], nodes=nodes)
+
+    def test_a_silent_sentinel_is_passed_over_unless_the_request_names_it(self) -> None:
+        client = self.client(HANG_S, 0)
+        self.assertEqual(client.ask("acquire", TTL), ("ok", None))
+        self.asked.clear()
+        self.assertEqual(client.ask("acquire", TTL), ("ok", None))
+        self.assertEqual(self.asked[0], 1)
+        self.assertNotEqual(client.ask("acquire", TTL, timeout_ms=600, node="n1")[0], "ok")
+
+    def test_slow_sentinels_are_not_given_up(self) -> None:
+        self.assertEqual(self.client(0.5, 0.5).ask("acquire", TTL), ("ok", None))
+
+
 class Etcd(Case):
     def setUp(self) -> None:
         lease = {"ID": "1", "TTL": "600"}
@@ -304,6 +343,49 @@ class Nats(Case):
         self.server.shutdown()
         self.server.server_close()
         self.assertEqual(self.client.ask("acquire", TTL), ("fail", "unreachable"))
+
+
+class NatsStatusReplies(Case):
+    def client(self, system: str, workload: str, *statuses: int | None, **more: Any) -> Program:
+        """Streams and consumers exist. Each other request gets the next of `statuses`, where None is silence."""
+        self.subjects: list[str] = []
+        subjects = self.subjects
+        replies = iter(statuses)
+
+        class Handler(socketserver.StreamRequestHandler):
+            def handle(self) -> None:
+                for request in (line for line in self.rfile if line.startswith((b"PUB", b"HPUB"))):
+                    _, subject, inbox, *_ = request.decode().split()
+                    subjects.append(subject)
+                    if ".INFO." in subject:
+                        self.wfile.write(f"MSG {inbox} 1 2\r\n{{}}\r\n".encode())
+                    elif status := next(replies):
+                        self.wfile.write(f"HMSG {inbox} 1 16 16\r\nNATS/1.0 {status}\r\n\r\n\r\n".encode())
+
+        argv = [sys.executable, str(ROOT / "systems" / system / "client.py"), "3"]
+        return self.start(argv, self.serve(Handler), workload, **more)
+
+    def test_only_no_responders_is_a_definite_failure(self) -> None:
+        for system, workload, f in ("nats", "set", "add"), ("nats", "queue", "enqueue"), ("nats-streams", "set", "add"):
+            client = self.client(system, workload, 503, 500)
+            self.assertEqual(client.ask(f, 1), ("fail", "unavailable"))
+            self.assertEqual(client.ask(f, 2), ("info", "unknown"))
+
+    def test_no_responders_for_a_second_copy_is_indefinite(self) -> None:
+        client = self.client("nats", "message-log", None, 503, params={"resend": "plain"})
+        self.assertEqual(client.ask("send", [["send", 0, 1]], timeout_ms=2000)[0], "info")
+
+    def test_a_consumer_without_a_leader_is_not_an_empty_queue(self) -> None:
+        client = self.client("nats", "queue", 404, 503, 409)
+        for code in "no-message", "unavailable", "unavailable":
+            self.assertEqual(client.ask("dequeue"), ("fail", code))
+
+    def test_sets_with_different_keys_have_different_subjects(self) -> None:
+        for system in "nats", "nats-streams":
+            client = self.client(system, "set", 503, 503)
+            for key in "a", "a b":
+                client.ask("add", 1, key=key)
+            self.assertEqual(len(set(self.subjects)), 2)
 
 
 class NatsStreams(Case):

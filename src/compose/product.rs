@@ -216,6 +216,8 @@ impl KnownProduct {
         match self.name {
             "etcd" => Some(number("election.timeout", 1000)),
             "zookeeper" => Some(number("tick_?time", 2000) * number("sync_?limit", 5)),
+            // NATS has no setting, and waits for up to twice this.
+            "nats" => Some(4500),
             _ => None,
         }
     }

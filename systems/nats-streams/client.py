@@ -3,6 +3,7 @@
 import json
 import socket
 import sys
+import urllib.parse
 import urllib.request
 import uuid
 from typing import Any
@@ -30,6 +31,8 @@ class Client:
             connection.sendall(f"{CONNECT}\r\nSUB {inbox} 1\r\n{publish}\r\n".encode())
             header = next(line for line in lines if line.startswith((b"MSG", b"HMSG")))
             text = lines.read(int(header.split()[-1]))
+        if text.startswith(b"NATS/1.0 503"):  # the server delivered the request to no subscriber
+            raise schism.Fail("unavailable: no responders")
         if header.startswith(b"HMSG") or "error" in (reply := json.loads(text)):
             raise RuntimeError(text.decode())
         return reply
@@ -44,23 +47,23 @@ class Client:
     def add(self, op: schism.Op) -> Any:
         stream = STREAMS[op.value % len(STREAMS)]
         op.served_by(group=stream)
-        self._request(op, f"{stream}.{op.value}")
+        self._request(op, f"{stream}.{urllib.parse.quote(op.key)}.{op.value}")
         return op.value
 
     def final_read(self, op: schism.Op) -> list[int]:
         elements: list[int] = []
         for stream in STREAMS:
-            info = self._info(op, stream, {"subjects_filter": f"{stream}.*"})
+            info = self._info(op, stream, {"subjects_filter": f"{stream}.{urllib.parse.quote(op.key)}.*"})
             subjects = info["state"].get("subjects", {})
             if info.get("total", 0) > len(subjects):
                 raise RuntimeError(f"{stream} does not fit in one reply")
-            elements.extend(int(subject.split(".")[1]) for subject in subjects)
+            elements.extend(int(subject.split(".")[-1]) for subject in subjects)
         return elements
 
     def _is_ready(self, op: schism.Op) -> bool:
         while op.node == "n1" and self._uncreated:
             stream = self._uncreated[-1]
-            config = {"name": stream, "subjects": [f"{stream}.*"], "num_replicas": min(len(self._nodes), 3)}
+            config = {"name": stream, "subjects": [f"{stream}.>"], "num_replicas": min(len(self._nodes), 3)}
             self._request(op, f"$JS.API.STREAM.CREATE.{stream}", config)
             self._uncreated.pop()
         clusters = (self._info(op, stream).get("cluster", {}) for stream in STREAMS)

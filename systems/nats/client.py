@@ -1,11 +1,12 @@
 import base64
 import json
 import os
+import urllib.parse
 import urllib.request
 import uuid
 
 import schism
-from jetstream import STORAGE, WORKLOADS, Connection
+from jetstream import NO_RESPONDERS, NOT_FOUND, STORAGE, WORKLOADS, Connection
 from watches import Watches
 
 BUCKET = {"name": "KV_it", "subjects": ["$KV.it.>"], "max_msgs_per_subject": 1, "discard": "new", "allow_direct": True}
@@ -22,6 +23,10 @@ def workload_stream() -> str:
     return schism.hello["workload"] if schism.hello["workload"] in WORKLOADS else "KV_it"
 
 
+def set_of(op: schism.Op) -> str:
+    return "set." + urllib.parse.quote(op.key)
+
+
 class Client(Watches):
     def __init__(self, nodes):
         self._nodes, self._ttl_ms, self._owners = nodes, None, {}  # lock -> owner id
@@ -30,7 +35,13 @@ class Client(Watches):
         with Connection(self._nodes[op.node], op) as server:
             server.publish(subject, json.dumps(body), header)
             answer = server.receive()
-        return None if answer.headers.startswith("NATS/1.0 404") else json.loads(answer.body)
+        if answer.status() == NO_RESPONDERS:
+            raise schism.Fail("unavailable: no responders")
+        if answer.status() == NOT_FOUND:
+            return None
+        if not answer.body:
+            raise RuntimeError(answer.headers)
+        return json.loads(answer.body)
 
     def read(self, op, bucket="it"):
         """What the leader has."""
@@ -65,7 +76,7 @@ class Client(Watches):
             op.value = [old, (old or 0) + amount]
             self.cas(op)
             return amount
-        op.key = f"set.{op.value}"
+        op.key = f"{set_of(op)}.{op.value}"
         return self.write(op)
 
     def generate(self, op: schism.Op) -> int:
@@ -75,7 +86,7 @@ class Client(Watches):
 
     def final_read(self, op):
         """The leader answers, whichever node is asked. Without one, a replica may answer from stale state."""
-        answer = self._ask(op, "$JS.API.STREAM.INFO.KV_it", {"subjects_filter": "$KV.it.set.*"})
+        answer = self._ask(op, "$JS.API.STREAM.INFO.KV_it", {"subjects_filter": f"$KV.it.{set_of(op)}.*"})
         if "error" in answer or (len(self._nodes) > 1 and not answer["cluster"].get("leader")):
             raise RuntimeError(answer)
         subjects = answer["state"].get("subjects", {})
@@ -153,6 +164,8 @@ class Client(Watches):
         if "error" in answer:  # not enough servers have found each other to make it
             raise RuntimeError(created.get("error") or answer["error"])
         cluster = answer.get("cluster", {"leader": op.node})
+        if "leader" not in cluster:
+            raise schism.Fail("unavailable: the stream has no leader")
         leader = node_of(cluster["leader"])
         if not op.value:
             return {"leader": leader}

@@ -20,12 +20,19 @@ HELLO = 'CONNECT {"verbose": false, "headers": true, "no_responders": true}\r\n'
 CONSUMER = "queue.workers"
 BATCH = 200
 NO_MESSAGE = 10037
+NOT_FOUND = "404"
+REQUESTS_PENDING = "408"  # other requests have claimed all of a consumer's messages
+NO_RESPONDERS = "503"  # the server delivered the request to no subscriber, so it had no effect
 
 
 class Message(NamedTuple):
     reply_to: str
     headers: str
     body: str  # empty in a status message
+
+    def status(self) -> str:
+        """The code in a first line such as `NATS/1.0 503`, or else an empty string."""
+        return self.headers.partition("\r\n")[0].removeprefix("NATS/1.0").strip()[:3]
 
     def sequence(self) -> str:
         """From `$JS.ACK.[domain.account.]stream.consumer.deliveries.sequence...`, which has 9 tokens or at least 11."""
@@ -88,7 +95,7 @@ class Connection:
 
     def reply(self, reserve: float = 0.001) -> Any:
         message = self.receive(reserve)
-        return json.loads(message.body) if message.body else {"error": {"description": message.headers}}
+        return json.loads(message.body) if message.body else {"error": {"status": message.status()}}
 
     def api(self, name: str, body: object = None) -> Any:
         self.publish(f"$JS.API.{name}", "" if body is None else json.dumps(body))
@@ -101,8 +108,12 @@ def checked(reply: Any) -> Any:
     return reply
 
 
-def pull(server: Connection, count: int) -> list[Message]:
+def request_messages(server: Connection, count: int) -> None:
     server.publish(f"$JS.API.CONSUMER.MSG.NEXT.{CONSUMER}", json.dumps({"batch": count, "no_wait": True}))
+
+
+def pull(server: Connection, count: int) -> list[Message]:
+    request_messages(server, count)
     messages: list[Message] = []
     while len(messages) < count and (message := server.receive()).body:
         messages.append(message)
@@ -149,12 +160,19 @@ class Streams:
             self._create(op)
         header = f"Nats-Msg-Id: {uuid.uuid4()}\r\n" if resend == "idempotent" else ""
         with Connection(self._nodes[op.node], op) as server:
-            if resend != "never":
-                server.publish(subject, str(value), header)
-                with suppress(TimeoutError):
-                    return self._sequence(server.reply(op.timeout / 2))
             server.publish(subject, str(value), header)
-            return self._sequence(server.reply())
+            try:
+                reply = server.reply() if resend == "never" else server.reply(op.timeout / 2)
+            except TimeoutError:
+                if resend == "never":
+                    raise
+                # The first copy may be stored, so no reply to the second is a definite failure.
+                server.publish(subject, str(value), header)
+                return self._sequence(server.reply())
+        if reply.get("error", {}).get("status") == NO_RESPONDERS:
+            Streams._exists = False
+            raise schism.Fail("unavailable: no responders")
+        return self._sequence(reply)
 
     def _sequence(self, reply: Any) -> int:
         Streams._exists = "error" not in reply  # a restart may have lost the stream itself
@@ -169,9 +187,12 @@ class Streams:
 
     def dequeue(self, op: schism.Op) -> int:
         with self._definite(op) as server:
-            if messages := pull(server, 1):
-                return acknowledge(server, messages)[0]
-        raise schism.Fail("no-message")
+            request_messages(server, 1)
+            if (message := server.receive()).body:
+                return acknowledge(server, [message])[0]
+        if message.status() in (NOT_FOUND, REQUESTS_PENDING):
+            raise schism.Fail("no-message")
+        raise schism.Fail(f"unavailable: status {message.status()}")
 
     def drain(self, op: schism.Op) -> list[int]:
         """Waits for redeliveries. It acknowledges last, so that an attempt that fails takes nothing."""

@@ -1,3 +1,5 @@
+from contextlib import suppress
+
 import psycopg2
 import schism
 from psycopg2 import errors
@@ -5,6 +7,7 @@ from psycopg2 import errors
 # Only a primary writes a log, whose files are named after the timeline. An error before there is a table.
 LOG = "select case when not pg_is_in_recovery() then pg_walfile_name(pg_current_wal_lsn()) end, 'elements'::regclass"
 CAUGHT_UP = "select from pg_stat_wal_receiver where status = 'streaming' and latest_end_lsn <= pg_last_wal_replay_lsn()"
+NO_KEY = "default"
 
 
 class Client:
@@ -24,9 +27,20 @@ class Client:
         cursor.execute(statement, values)
         return cursor
 
+    def _ask_keyed(self, op: schism.Op, statement: str, *values: object) -> psycopg2.extensions.cursor:
+        """The client creates the table of the sets that have a key, because a user's patroni.yml creates only `elements`."""
+        with suppress(errors.UndefinedTable):
+            return self._ask(op, statement, *values)
+        with suppress(errors.DuplicateTable, errors.DuplicateObject, errors.UniqueViolation):  # another client was first
+            self._ask(op, "create table keyed_elements (k text, v bigint)")
+        return self._ask(op, statement, *values)
+
     def add(self, op):
         try:
-            self._ask(op, "insert into elements values (%s)", op.value)
+            if op.key == NO_KEY:
+                self._ask(op, "insert into elements values (%s)", op.value)
+            else:
+                self._ask_keyed(op, "insert into keyed_elements values (%s, %s)", op.key, op.value)
         except errors.ReadOnlySqlTransaction:
             raise schism.Fail("not-leader")
         return op.value
@@ -34,7 +48,9 @@ class Client:
     def final_read(self, op):
         if not self.status(op)["ready"]:
             raise schism.Fail("unavailable: it has not caught up")
-        return [v for v, in self._ask(op, "select v from elements")]
+        if op.key == NO_KEY:
+            return [v for v, in self._ask(op, "select v from elements")]
+        return [v for v, in self._ask_keyed(op, "select v from keyed_elements where k = %s", op.key)]
 
     def status(self, op):
         [[log, _]] = self._ask(op, LOG)

@@ -3,6 +3,7 @@ import re
 import socket
 import sys
 import uuid
+from concurrent import futures
 
 import redis
 import schism
@@ -14,6 +15,7 @@ WAIT = int(sys.argv[1])
 ONCE = Retry(NoBackoff(), 0)  # redis-py 6 and later resend a command after a timeout by default
 # Does a command if the key has the value that is expected.
 IF = "return redis.call('get', KEYS[1]) == ARGV[1] and redis.call(ARGV[2], KEYS[1], unpack(ARGV, 3)) or 0"
+NEXT_SENTINEL_AFTER_S = 0.2
 PASSWORDS = {kind: os.environ.get(f"{kind.upper()}_PASSWORD") for kind in ("redis", "sentinel")}
 
 
@@ -35,23 +37,47 @@ class Client:
     def __init__(self, nodes):
         self._hosts, self._ids = {name: addr.split(":")[0] for name, addr in nodes.items()}, {}
         self._port = int(nodes["n1"].split(":")[1])
+        self._skipped = 0  # how far after `op.node` the sentinel is that answered last
 
-    def _primary_name(self, op: schism.Op) -> str:
+    def _primary_name(self, op: schism.Op, node: str = "") -> str:
         if not self._name:
-            names = list(connect(op, "sentinel", self._hosts[op.node], 26379).sentinel_masters())
+            names = list(connect(op, "sentinel", self._hosts[node or op.node], 26379).sentinel_masters())
             if len(names) != 1:
                 raise schism.Fail(f"unavailable: set `primary-name` in `[environment]` to one of {names}")
             self._name = names[0]
         return self._name
 
-    def _do(self, op, *command):
-        """Asks the sentinel of its node for the primary each time. What fails before that answers has sent nothing."""
-        op.served_by()  # op.node is only the sentinel
-        options = {"socket_timeout": op.timeout, "retry": ONCE}
+    def _ask_sentinel(self, op: schism.Op, node: str) -> tuple[str, int]:
+        options = {"socket_timeout": op.timeout, "retry": ONCE, "password": PASSWORDS["sentinel"]}
+        return Sentinel([(self._hosts[node], 26379)], sentinel_kwargs=options).discover_master(self._primary_name(op, node))
+
+    def _find_primary(self, op: schism.Op) -> tuple[str, int]:
+        """Asks the next sentinel too if one fails or is silent, because waiting for it could outlast a lease.
+        Earlier requests stay open, so that the client still works when all links are slow."""
+        if op.is_addressed:
+            return self._ask_sentinel(op, op.node)
+        nodes = list(self._hosts)
+        unasked = list(range(self._skipped, self._skipped + len(nodes)))
+        pending = {}
+        pool = futures.ThreadPoolExecutor(len(nodes))
         try:
-            own = {**options, "password": PASSWORDS["sentinel"]}
-            sentinel = Sentinel([(self._hosts[op.node], 26379)], sentinel_kwargs=own, **options)
-            primary = sentinel.master_for(self._primary_name(op), password=PASSWORDS["redis"]).client()
+            while True:
+                if unasked:
+                    skipped = unasked.pop(0)
+                    node = nodes[(nodes.index(op.node) + skipped) % len(nodes)]
+                    pending[pool.submit(self._ask_sentinel, op, node)] = skipped
+                for call in futures.wait(pending, NEXT_SENTINEL_AFTER_S, futures.FIRST_COMPLETED).done:
+                    self._skipped = pending.pop(call)
+                    if call.exception() is None or not (pending or unasked):
+                        return call.result()
+        finally:
+            pool.shutdown(wait=False)
+
+    def _do(self, op, *command):
+        """Asks a sentinel for the primary each time. What fails before that answers has sent nothing."""
+        op.served_by()  # op.node is only the sentinel
+        try:
+            primary = connect(op, "redis", *self._find_primary(op)).client()
         except redis.RedisError as error:
             raise schism.Fail(f"unreachable: {error}")
         answer = primary.execute_command(*command)
