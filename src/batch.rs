@@ -12,6 +12,7 @@ use chrono::TimeDelta;
 use cluster::Backend;
 use report::night::identity::Identity;
 use report::night::{Night, Run, Shard, SuitePlan, place};
+use report::regressions::{ImpactTrends, Record};
 use report::result::{Exit, RunResult};
 use report::results::{self, Batch};
 use report::trends::{NIGHTS_SHOWN, Trends};
@@ -89,6 +90,9 @@ pub async fn run(
         ..suite.identity.clone()
     };
     identity.write(&planned, &batch.dir)?;
+    if suite.fail_on_regression {
+        Record::enable_failing(&batch.dir)?;
+    }
     let is_own = |place| options.shard.is_none_or(|shard| shard.has(place));
     let own = (suite.cells.iter().enumerate()).filter(|(place, _)| is_own(*place));
     let own: Vec<&Cell> = own.map(|(_, cell)| cell).collect();
@@ -131,13 +135,19 @@ pub async fn run(
     let reruns = reruns_for_new_violations(&night, &own, &job_factory, follow_up);
     night.extend(runner.run(reruns).await);
     night.require_runs(options.repeat);
+    let impact = ImpactTrends::until(&batch.dir, &night);
     // A violation outranks an interruption, which outranks everything else.
-    let exit = match (night.exit(), *interrupt.borrow()) {
+    let exit = match (impact.latest().exit(&night), *interrupt.borrow()) {
         (exit, Some(signal)) if exit != Exit::Violation => signal,
         (exit, _) => exit,
     };
     let dir = batch.dir;
-    let outcome = Arc::new(SuiteOutcome { dir, night, exit });
+    let outcome = Arc::new(SuiteOutcome {
+        dir,
+        night,
+        impact,
+        exit,
+    });
     events.emit(Event::SuiteEnded(outcome.clone()));
     Ok(outcome)
 }

@@ -85,7 +85,7 @@ pub enum Command {
     Merge(MergeArgs),
     /// Generate a sharded nightly suite run or search for Slurm or GitHub Actions.
     Render(RenderArgs),
-    /// Show a suite's results over time, with each violation's first occurrence and frequency.
+    /// Show a suite's results over time, with its violations and regressions.
     Trends(TrendsArgs),
     /// Compare two suite runs or two single runs.
     Compare(CompareArgs),
@@ -321,6 +321,9 @@ pub struct TrendsArgs {
     /// Show only the last N suite runs.
     #[arg(long, default_value_t = report::trends::NIGHTS_SHOWN, value_name = "N")]
     pub last: usize,
+    /// Accept the regressions of the latest suite run as the baseline of later ones.
+    #[arg(long)]
+    pub accept: bool,
 }
 
 /// Arguments of `schism compare`.

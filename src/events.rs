@@ -10,6 +10,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError, mpsc};
 
 use report::night::Night;
+use report::regressions::ImpactTrends;
 use report::result::{Exit, RunResult};
 use tokio::task::JoinHandle;
 
@@ -45,6 +46,8 @@ pub struct SuiteOutcome {
     pub dir: PathBuf,
     /// The planned cells and their results.
     pub night: Night,
+    /// Its comparison with earlier suite runs.
+    pub impact: ImpactTrends,
     pub exit: Exit,
 }
 
@@ -175,6 +178,7 @@ mod tests {
         Event::SuiteEnded(Arc::new(SuiteOutcome {
             dir: PathBuf::new(),
             night: Night::of("n".to_owned(), planned, Vec::new(), Vec::new()),
+            impact: ImpactTrends::default(),
             exit: Exit::Nothing,
         }))
     }

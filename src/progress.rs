@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use indicatif::{MultiProgress, ProgressBar, ProgressStyle};
 use report::night::Night;
+use report::regressions::Record;
 use report::result::{Exit, RunResult};
 use report::{Label, plural, terminal};
 
@@ -86,7 +87,12 @@ impl Reporter for Progress {
                     bar.finish_and_clear();
                 }
                 if self.prints_summary {
-                    print_suite_results(&ended.dir, &ended.night, ended.exit);
+                    print_suite_results(
+                        &ended.dir,
+                        &ended.night,
+                        &ended.impact.latest(),
+                        ended.exit,
+                    );
                 }
             }
         }
@@ -209,16 +215,18 @@ fn error_lines_after_first(result: &RunResult) -> impl Iterator<Item = &str> {
 }
 
 fn verdict_line(id: &str, result: &RunResult) -> String {
+    let label = Label::of(result);
     format!(
-        "{id}: {} in {:.1} s: {}",
-        Label::of(result).words,
+        "{id}: {} in {:.1} s{}: {}",
+        label.words,
         result.duration_ms as f64 / 1e3,
+        label.caveat(),
         result.sentence
     )
 }
 
 /// Prints the results table of a suite run, a one-line summary and the path of the report.
-pub fn print_suite_results(dir: &Path, night: &Night, exit: Exit) {
+pub fn print_suite_results(dir: &Path, night: &Night, record: &Record, exit: Exit) {
     let runs = night.runs.iter();
     let dirs: Vec<String> = runs.map(|run| display_path(&dir.join(&run.dir))).collect();
     let runs = night.runs.iter().map(|run| &run.result);
@@ -230,6 +238,10 @@ pub fn print_suite_results(dir: &Path, night: &Night, exit: Exit) {
         true => terminal::suite(&cells, terminal::width()),
         false => terminal::brief_suite(&cells, terminal::width()),
     });
+    let mut impacts = cells.iter().filter_map(|cell| cell.run.impact());
+    if let Some(hint) = impacts.find_map(|impacts| report::impact::precision_hint(&impacts)) {
+        output::line(format_args!("hint: {hint}"));
+    }
     // Outside the table, so that a fingerprint can be copied.
     for cell in &cells {
         for warning in cell.run.warnings() {
@@ -240,6 +252,7 @@ pub fn print_suite_results(dir: &Path, night: &Night, exit: Exit) {
         let line = format!("{}: {shown}", shown.cell);
         output::line(report::printable(&line));
     }
+    print_medians_and_regressions(dir, night, record);
     let absent = night.absent();
     let (short, unrun): (Vec<&str>, Vec<&str>) = absent
         .iter()
@@ -256,6 +269,27 @@ pub fn print_suite_results(dir: &Path, night: &Night, exit: Exit) {
     let runs: Vec<&RunResult> = night.runs.iter().map(|run| &run.result).collect();
     output::line(terminal::summary(&runs, absent.len(), exit));
     output::line(display_path(&dir.join("index.html")));
+}
+
+fn print_medians_and_regressions(dir: &Path, night: &Night, record: &Record) {
+    for (heading, figures) in report::cell_impact::describe_repeated(night) {
+        output::line(report::printable(&format!(
+            "{heading}\n    {}",
+            figures.join("\n    ")
+        )));
+    }
+    for finding in record.findings() {
+        output::line(report::printable(&finding.to_string()));
+    }
+    for warning in &record.warnings {
+        output::eprintln(report::printable(&format!("warning: {warning}")));
+    }
+    if record.exit(night) == Exit::Violation && night.exit() != Exit::Violation {
+        let suite = params::shell::quote(&display_path(dir.parent().unwrap_or(dir)));
+        output::eprintln(format_args!(
+            "hint: if the change is intended, run `schism trends {suite} --accept`"
+        ));
+    }
 }
 
 /// Formats a path relative to the current directory, if it is inside it.

@@ -98,6 +98,7 @@ pub fn suite() -> Value {
         &[
             ("name about deadline follow-up", of("string")),
             ("jobs", of("integer")),
+            ("fail-on-regression", of("boolean")),
             ("include", list(of("string"))),
             ("defaults", cell.clone()),
             ("cell", list(cell.clone())),
@@ -119,7 +120,7 @@ fn cell_schema(manual: &Manual<'_>) -> Value {
             ("at delay every name target for hit", string()),
             ("on until", either(string(), object())),
             ("repeat", integer()),
-            ("optional", of("boolean")),
+            ("optional awaits-failover", of("boolean")),
             ("params system-params", object()),
             ("fault", fault_name.clone()),
         ],
@@ -160,7 +161,7 @@ fn cell_schema(manual: &Manual<'_>) -> Value {
             ("start-within time-limit op-timeout settle", string()),
             ("fault-jitter check-time-limit", string()),
             ("nodes spares seed max-harmed check-memory", integer()),
-            ("compress-history if-installed bursts", of("boolean")),
+            ("compress-history if-installed bursts probe", of("boolean")),
             (
                 "scenario",
                 one_or_list(name_like(
@@ -317,6 +318,7 @@ pub fn system() -> Value {
             "client status start after-start diagnose from version data",
             string(),
         ),
+        ("probe", json!({ "enum": ["write", "add"] })),
         ("functions logs restart packages bad-log", strings()),
         ("files secrets environment milestones", entries(string())),
         ("scenarios affects", entries(of("object"))),

@@ -4,6 +4,7 @@
 use std::path::Path;
 
 use report::night::{Night, github, identity, json, junit, prometheus};
+use report::regressions::{ImpactTrends, Record};
 use report::result::{Exit, RunResult};
 use report::results::{Error, LATEST, link_latest, write_whole};
 use report::trends::{NIGHTS_SHOWN, Trends};
@@ -19,27 +20,39 @@ impl Reporter for Summary {
         if let Event::SuiteEnded(ended) = event
             && let Some(night) = Night::read(&ended.dir)
         {
-            write(&ended.dir, &night, ended.exit);
+            write(&ended.dir, &night, &ended.impact, ended.exit);
         }
     }
 }
 
 /// Writes the summary files of a suite run into its directory, and updates `latest`.
-pub fn write(dir: &Path, night: &Night, exit: Exit) {
+pub fn write(dir: &Path, night: &Night, impact: &ImpactTrends, exit: Exit) {
+    if let Err(error) = impact.store_latest() {
+        output::eprintln(format_args!("warning: {error}"));
+    }
+    let record = impact.latest();
     let put = |name: &str, content: Result<String, Error>| {
         let written = content.and_then(|text| write_whole(&dir.join(name), text.as_bytes()));
         if let Err(error) = written {
             output::eprintln(format_args!("warning: {name}: {error}"));
         }
     };
-    put("summary.json", json::render(night, exit));
-    put("junit.xml", junit::render(night));
-    put("metrics.prom", Ok(prometheus::render(night, exit)));
-    put("summary.md", Ok(report::index::markdown(night, exit)));
+    put("summary.json", json::render_compared(night, exit, &record));
+    put("junit.xml", junit::render_compared(night, &record));
+    put(
+        "metrics.prom",
+        Ok(prometheus::render_compared(night, exit, &record)),
+    );
+    put(
+        "summary.md",
+        Ok(report::index::markdown_compared(night, exit, &record)),
+    );
     let trends = Trends::read(dir.parent().unwrap_or(dir), NIGHTS_SHOWN);
     put(
         "index.html",
-        Ok(report::index::render(night, exit, &trends, None)),
+        Ok(report::index::render_compared(
+            night, exit, &trends, impact, None,
+        )),
     );
     if identity::supersedes(dir, &dir.with_file_name(LATEST))
         && let Err(error) = link_latest(dir)
@@ -57,10 +70,17 @@ impl GithubErrors {
         std::env::var_os("GITHUB_ACTIONS").map(|_| GithubErrors)
     }
 
-    /// Emits an error for a run that did not pass.
+    /// Emits an error for a run that did not pass, and a warning for a pass with a caveat.
     pub fn report_run(&self, run: &RunResult) {
-        if Exit::of([run.counts_as()]) != Exit::Passed {
-            output::print_unescaped(&github::error(&run.cell, &run.sentence));
+        if let Some(annotation) = github::annotation(run) {
+            output::print_unescaped(&annotation);
+        }
+    }
+
+    /// Emits an error for each regression that fails the suite run.
+    pub fn report_regressions(&self, record: &Record) {
+        for finding in record.failures() {
+            output::print_unescaped(&github::error(&finding.first.cell, &finding.to_string()));
         }
     }
 
@@ -87,6 +107,7 @@ impl Reporter for GithubErrors {
                 runs.filter(|run| run.missed_its_violation())
                     .for_each(|run| self.report_run(run));
                 self.report_absent_cells(&ended.night);
+                self.report_regressions(&ended.impact.latest());
             }
             _ => {}
         }

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use report::night::identity::Identity;
 use report::night::merge;
+use report::regressions::ImpactTrends;
 use report::result::Exit;
 
 use super::{harness_error, usage_error};
@@ -55,8 +56,11 @@ fn merge_suite_runs(args: &MergeArgs) -> Exit {
             };
         }
     };
-    let exit = night.exit();
-    summary::write(&dir, &night, exit);
+    let night = night.with_impact(&dir);
+    let impact = ImpactTrends::until(&dir, &night);
+    let record = impact.latest();
+    let exit = record.exit(&night);
+    summary::write(&dir, &night, &impact, exit);
     for why in &night.skipped {
         output::error(format_args!("unreadable: {why}"));
     }
@@ -72,7 +76,8 @@ fn merge_suite_runs(args: &MergeArgs) -> Exit {
             .iter()
             .for_each(|run| github.report_run(&run.result));
         github.report_absent_cells(&night);
+        github.report_regressions(&record);
     }
-    progress::print_suite_results(&dir, &night, exit);
+    progress::print_suite_results(&dir, &night, &record, exit);
     exit
 }

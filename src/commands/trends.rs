@@ -4,9 +4,10 @@
 use std::path::Path;
 
 use report::night::Night;
+use report::regressions::{ImpactTrends, terminal};
 use report::result::Exit;
 use report::trends::{Trends, signs};
-use report::{compare, printable};
+use report::{cell_impact, compare, printable};
 
 use crate::cli::{CompareArgs, TrendsArgs};
 use crate::output;
@@ -41,7 +42,26 @@ pub fn trends(args: &TrendsArgs) -> Exit {
         );
         output::line(printable(&entry));
     }
-    Exit::Passed
+    print_impact(args)
+}
+
+fn print_impact(args: &TrendsArgs) -> Exit {
+    let mut impact = ImpactTrends::measure(&args.suite, args.last);
+    let accepted = args.accept.then(|| impact.accept());
+    for line in terminal::lines(&impact) {
+        output::line(printable(&line));
+    }
+    for warning in impact.latest().warnings {
+        output::eprintln(printable(&format!("warning: {warning}")));
+    }
+    match accepted {
+        None | Some(Ok(true)) => Exit::Passed,
+        Some(Ok(false)) => {
+            output::error("the latest suite run has no regression to accept");
+            Exit::Nothing
+        }
+        Some(Err(error)) => super::harness_error(error),
+    }
 }
 
 fn start_date(night: &Night) -> String {
@@ -51,8 +71,10 @@ fn start_date(night: &Night) -> String {
 /// Prints the differences between two suite runs or two single runs.
 pub fn compare(args: &CompareArgs) -> Exit {
     let read = |dir: &Path| {
-        let night = Night::read_or_run(dir);
-        if night.is_none() {
+        let mut night = Night::read_or_run(dir);
+        if let Some(night) = &mut night {
+            cell_impact::measure_old_runs(night, dir);
+        } else {
             output::error(format_args!(
                 "{}: {}",
                 dir.display(),
@@ -73,7 +95,14 @@ pub fn compare(args: &CompareArgs) -> Exit {
         &*printable(&b.name),
         "differences",
     ];
-    super::print_table(&head, compare::cells(&a, &b));
+    super::print_table(
+        &head,
+        compare::cells_with_files(&a, &b, Some([&args.a, &args.b])),
+    );
+    let impact = compare::impact(&a, &b);
+    if !impact.is_empty() {
+        super::print_table(&["fault", "median and range", "first", "second"], impact);
+    }
     // Counts fit side by side only for a single cell.
     if let ([a], [b]) = (a.runs.as_slice(), b.runs.as_slice()) {
         let counts = compare::counts(&a.result, &b.result);

@@ -124,6 +124,9 @@ pub(super) async fn conclude(
         power,
         notes: journal.notes,
     };
+    if let Some(history) = &checked.history {
+        result.set_impact(&checkers::impact::measure(history));
+    }
     result.sentence = report::sentence(&result);
     if run.cell.compresses_history {
         for path in [
@@ -212,9 +215,23 @@ fn describe_environment(
         )
     });
     let changed = crate::shrink::settings::changed_keys(&run.cell).join(", ");
-    let changed =
-        (!changed.is_empty()).then(|| (report::result::CHANGED_SETTINGS.to_owned(), changed));
-    facts.chain(planned).chain(changed).chain(image).collect()
+    let (declared, unused) = run
+        .cell
+        .system
+        .declared_and_unused_parameters(run.cell.cluster.attach.is_some());
+    let random = match run.suite_cell.nemesis.random_faults.is_empty() {
+        true => String::new(),
+        false => serde_json::json!(super::header::random_fault_ids(run)).to_string(),
+    };
+    let lists = [
+        (report::result::CHANGED_SETTINGS, changed),
+        (report::result::DECLARED_PARAMETERS, declared.join(", ")),
+        (report::result::UNUSED_PARAMETERS, unused.join(", ")),
+        (report::result::RANDOM_FAULTS, random),
+    ];
+    let lists = lists.into_iter().filter(|(_, list)| !list.is_empty());
+    let lists = lists.map(|(key, list)| (key.to_owned(), list));
+    facts.chain(planned).chain(lists).chain(image).collect()
 }
 
 /// Writes `plan.toml` with the resolved fault targets, and returns its text.

@@ -54,6 +54,9 @@ pub(super) fn history_header(
     if let Some(ns) = cell.declared_recovery_ns() {
         set("recovery_time_ms", json!(ns / 1_000_000));
     }
+    if let Some(ns) = cell.system.leader_overlap_ns_max(&cell.system_params) {
+        set("overlapping_leaders_bound_ms", json!(ns / 1_000_000));
+    }
     if cell.has_resource() {
         let slack = cell.system.lease_slack(&cell.system_params);
         set("lease_expiry_factor", json!(slack.expiry_factor));
@@ -106,6 +109,7 @@ pub(super) fn history_header(
         patterns.extend(cell.system.bad_log().iter().map(|pattern| json!(pattern)));
     }
     header.params = map;
+    checkers::bounds::record(&mut header, cell.checks.checker_params.keys());
     crate::check::custom::add_to_header(&mut header, &cell.checks.custom_checkers);
     cell.checks.limits.add_to_header(&mut header);
     if !cell.further_workloads.is_empty() {
@@ -199,7 +203,7 @@ pub(super) fn omit_replica_checkers(header: &mut Header, cell: &Cell) {
 }
 
 /// The ids of the randomly drawn faults.
-fn random_fault_ids(run: &RunContext) -> Vec<u64> {
+pub(super) fn random_fault_ids(run: &RunContext) -> Vec<u64> {
     let kind = |fault: &PlannedFault| (fault.fault.name(), fault.target(), fault.params.clone());
     let listed: Vec<_> = run.suite_cell.nemesis.faults.iter().map(kind).collect();
     let all = (1..).zip(&run.cell.nemesis.faults);

@@ -56,6 +56,12 @@ const SUITE: &[DocumentedKey] = &[
     Bounded(&fields::DEADLINE),
     Bounded(&fields::FOLLOW_UP),
     Plain(
+        "fail-on-regression",
+        "true",
+        "`false`",
+        "exit 1 if a fault [costs more than in earlier suite runs](../guides/nights.md#regressions). A suite that includes this one inherits it",
+    ),
+    Plain(
         "include",
         "[\"redis.toml\"]",
         "none",
@@ -175,6 +181,12 @@ const CELL: &[DocumentedKey] = &[
         "whether every client thread sends four requests in a row whenever a server learns of a new leader, a server returns, or a fault ends. In a burst, the workload `register` reads each key before it overwrites it",
     ),
     Plain(
+        "probe",
+        "true",
+        "`true` with an `availability-bound` or `outage-bound`, if the system has a `probe`",
+        "whether to [measure outages precisely](../guides/impact.md#probes), with fresh writes to every server",
+    ),
+    Plain(
         "random-faults",
         "{ faults = [\"cut\", \"kill\"] }",
         "none",
@@ -290,6 +302,12 @@ const FAULT: &[DocumentedKey] = &[
         "{ writes = 5000 }",
         "none",
         "a [condition](faults.md#ending-on-a-condition) that ends the fault; `for` is then its upper bound",
+    ),
+    Plain(
+        "awaits-failover",
+        "true",
+        "`true` without `for`",
+        "whether a kill, pause or partition that removes a leader outlasts `for` [until the failover](../guides/impact.md#a-pass-needs-a-failover)",
     ),
     Plain(
         "optional",
@@ -479,7 +497,8 @@ If you leave out one of the settings below, schism derives it from the rest of t
 An "election timeout" in this section is [twice the system's `election-timeout`](time.md#an-election-is-twice-election-timeout).
 
 **The duration of a fault (`for`)** must be long enough for a lease to expire and for an election to finish. The default is twice the lease or
-twice the election timeout, whichever is longer, and 10 s if the cell has neither. Two cases lengthen the time for the lease:
+twice the election timeout, whichever is longer, and 10 s if the cell has neither. A fault that removes a leader then
+[waits for the failover](../guides/impact.md#a-pass-needs-a-failover). Two cases lengthen the time for the lease:
 
 - If the system grants a longer lease than the workload's `ttl`, schism uses the granted lease.
 - If the system declares [`lease-expiry-factor` or `lock-delay`](systems.md#parameters-that-schism-reads), schism adds the extra time for which an

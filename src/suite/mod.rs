@@ -29,6 +29,7 @@ mod misplaced;
 mod names;
 mod obligations;
 mod origin;
+mod outages;
 mod overrides;
 mod phases;
 mod plan_file;
@@ -85,11 +86,15 @@ pub struct Suite {
     pub deadline: u64,
     /// The time for rerunning and shrinking new violations, in nanoseconds.
     pub follow_up: u64,
+    /// Whether a fault that costs more than in earlier suite runs fails the suite run.
+    pub fail_on_regression: bool,
     pub cells: Vec<Cell>,
     /// The id prefixes that are excluded from the matrix, each with its reason.
     pub without: BTreeMap<String, String>,
     /// Warnings to show before the suite runs.
     pub warnings: Vec<String>,
+    /// Whether the suite comes from a command line without `--workload`, and so sends no operations.
+    pub omits_workload: bool,
     /// The suite's digest and run id, and whether only some of its cells are selected.
     pub identity: Identity,
     /// The source location of each cell, by id.
@@ -182,6 +187,7 @@ fn resolve_suite(
         jobs: context.parse_count(raw.jobs.as_ref(), &fields::JOBS)?,
         deadline: context.parse_duration(raw.deadline.as_ref(), &fields::DEADLINE)?,
         follow_up: context.parse_duration(raw.follow_up.as_ref(), &fields::FOLLOW_UP)?,
+        fail_on_regression: raw.fail_on_regression,
         without: (raw.without.iter())
             .map(|(begin, why)| (begin.get_ref().clone(), why.clone()))
             .collect(),
@@ -201,6 +207,7 @@ fn resolve_suite(
             cell.suite.clone_from(&suite.name);
             suite.cells.push(cell);
         }
+        suite.fail_on_regression |= included.fail_on_regression;
         suite.warnings.extend(included.warnings);
         suite.without.extend(included.without);
         suite.origins.extend(included.origins);

@@ -14,6 +14,7 @@ const TAKEN: &[&str] = &[
     "junit.xml",
     "metrics.prom",
     "night.json",
+    "regressions.json",
     "skipped.json",
     "summary.json",
     "summary.md",

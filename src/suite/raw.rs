@@ -35,6 +35,8 @@ pub struct RawSuite {
     pub deadline: Option<Spanned<String>>,
     /// The time for rerunning and shrinking new violations.
     pub follow_up: Option<Spanned<String>>,
+    #[serde(default)]
+    pub fail_on_regression: bool,
     /// Suites whose cells are included, by paths relative to this file.
     #[serde(default)]
     pub include: Vec<Spanned<String>>,
@@ -167,6 +169,7 @@ pub struct RawCell {
     pub faults: Option<Vec<Spanned<RawFault>>>,
     pub scenario: Option<Spanned<Names>>,
     pub bursts: Option<bool>,
+    pub probe: Option<Spanned<bool>>,
     pub fault_jitter: Option<Spanned<String>>,
     pub fixed_in: Option<Spanned<String>>,
     pub random_faults: Option<Spanned<RawRandom>>,
@@ -271,6 +274,8 @@ pub struct RawFault {
     /// Whether a run can pass although the fault did not take effect.
     #[serde(default)]
     pub optional: bool,
+    /// Whether the fault outlasts `for` until a leader that it removed is replaced.
+    pub awaits_failover: Option<Spanned<bool>>,
     /// The name by which triggers refer to the fault.
     pub name: Option<Spanned<String>>,
     /// The parameters of the system that a rolling restart changes.
@@ -343,6 +348,13 @@ pub struct RawCoverage {
 }
 
 impl RawCell {
+    /// Whether schism wrote this cell as the plan of a run, in which every time is explicit. Defaults
+    /// that a later release adds must not change how such a plan runs.
+    pub fn is_stored_plan(&self) -> bool {
+        let times = [&self.start_within, &self.op_timeout, &self.settle];
+        self.seed.is_some() && self.coverage.is_some() && times.iter().all(|it| it.is_some())
+    }
+
     /// Fills the unset keys of this cell from `defaults`, and merges their parameter tables.
     pub fn with_defaults(mut self, defaults: &RawCell) -> RawCell {
         macro_rules! inherit {
@@ -378,6 +390,7 @@ impl RawCell {
             faults,
             scenario,
             bursts,
+            probe,
             fault_jitter,
             fixed_in,
             random_faults,

@@ -22,6 +22,7 @@ use values::{Draw, format_duration};
 
 /// The documented keys that are never generated, with the reason. A path covers all keys below it.
 const EXCLUDED: &[(&str, &str)] = &[
+    ("suite.fail-on-regression", "it needs earlier suite runs"),
     ("suite.follow-up", "reruns would share one fault journal"),
     (
         "faults.message",
@@ -58,6 +59,14 @@ const EXCLUDED: &[(&str, &str)] = &[
     (
         "cell.bursts",
         "the oracle compares the rate of requests with `rate`",
+    ),
+    (
+        "cell.probe",
+        "the oracle does not know the writes of a probe",
+    ),
+    (
+        "cell.faults.awaits-failover",
+        "the oracle compares durations with `for`",
     ),
     ("cell.zones", "the oracle does not resolve targets by zone"),
     ("cell.claims", "a deprecated name of `asserts`"),

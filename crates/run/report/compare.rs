@@ -1,45 +1,101 @@
 //! Compares two suite runs, or two runs, side by side.
 
 use std::collections::BTreeSet;
+use std::path::Path;
 
+use crate::cell_impact::{self, Figure};
 use crate::index;
 use crate::label::Label;
-use crate::night::Night;
+use crate::night::{Night, Run};
 use crate::result::RunResult;
-use crate::{Cell, text, trends};
+use crate::{Cell, changes, text};
 
 /// One row for each cell of either suite run: its id, both outcomes and other differences. Cells
 /// with different outcomes come first. Two single runs are compared even if their cells differ.
 pub fn cells(a: &Night, b: &Night) -> Vec<Vec<String>> {
-    if let ([a], [b]) = (a.runs.as_slice(), b.runs.as_slice())
-        && a.result.cell != b.result.cell
-    {
-        let both = format!("{} → {}", a.result.cell, b.result.cell);
-        return vec![cell_comparison_row(&both, [Some(&a.result), Some(&b.result)]).1];
-    }
-    let ids = |night: &Night| -> Vec<String> {
-        let runs = night.runs.iter();
-        runs.map(|run| run.result.cell.clone()).collect()
-    };
-    let mut all = ids(a);
-    all.extend(ids(b).into_iter().filter(|cell| !ids(a).contains(cell)));
-    let mut rows: Vec<(bool, Vec<String>)> = Vec::new();
-    for cell in all {
-        let sides = [a, b].map(|night| {
-            let run = night.runs.iter().find(|run| run.result.cell == cell);
-            run.map(|run| &run.result)
-        });
-        rows.push(cell_comparison_row(&cell, sides));
-    }
+    cells_with_files(a, b, None)
+}
+
+/// Like [`cells`]. Given the directories of both sides, it also compares the files of their systems.
+#[doc(hidden)]
+pub fn cells_with_files(a: &Night, b: &Night, dirs: Option<[&Path; 2]>) -> Vec<Vec<String>> {
+    let rows = pairs(a, b)
+        .into_iter()
+        .map(|(cell, sides)| cell_comparison_row(&cell, sides, dirs));
+    let mut rows = Vec::from_iter(rows);
     rows.sort_by_key(|(is_same, _)| *is_same);
     rows.into_iter().map(|(_, cell_row)| cell_row).collect()
 }
 
+/// The runs to compare, with the title of their row.
+fn pairs<'a>(a: &'a Night, b: &'a Night) -> Vec<(String, [Option<&'a Run>; 2])> {
+    if let ([a], [b]) = (a.runs.as_slice(), b.runs.as_slice())
+        && a.result.cell != b.result.cell
+    {
+        return vec![(
+            format!("{} → {}", a.result.cell, b.result.cell),
+            [Some(a), Some(b)],
+        )];
+    }
+    let mut seen = BTreeSet::new();
+    let cells = a.runs.iter().chain(&b.runs).map(|run| &run.result.cell);
+    let pair = |cell: &String| {
+        let sides = [a, b].map(|night| night.runs.iter().find(|run| run.result.cell == *cell));
+        (cell.clone(), sides)
+    };
+    cells.filter(|cell| seen.insert(*cell)).map(pair).collect()
+}
+
+/// One row for each figure of each fault: the fault, the figure, and its median and range on both sides.
+#[doc(hidden)]
+pub fn impact(a: &Night, b: &Night) -> Vec<Vec<String>> {
+    let pairs = pairs(a, b);
+    let mut rows = Vec::new();
+    for (cell, runs) in &pairs {
+        let faults = [(a, runs[0]), (b, runs[1])].map(|(night, run)| {
+            run.map_or_else(Vec::new, |run| {
+                cell_impact::of_cell(night, &run.result.cell)
+            })
+        });
+        for name in BTreeSet::from_iter(faults.iter().flatten().map(|it| &it.fault)) {
+            let sides = faults
+                .each_ref()
+                .map(|all| all.iter().find(|it| it.fault == *name));
+            let title = match pairs.len() {
+                1 => name.clone(),
+                _ => format!("{cell}: {name}"),
+            };
+            let mut title = text::printable(&title).into_owned();
+            let mut add = |figure: &str, values: [Option<String>; 2]| {
+                let values = values.map(|it| it.unwrap_or_else(|| "–".to_owned()));
+                rows.push([[std::mem::take(&mut title), figure.to_owned()], values].concat());
+            };
+            for figure in Figure::ALL {
+                if sides.iter().flatten().any(|it| it.shows(figure)) {
+                    add(figure.title(), sides.map(|it| Some(it?.describe(figure))));
+                }
+            }
+            add("based on", sides.map(|it| Some(it?.describe_samples())));
+        }
+    }
+    rows
+}
+
 /// Returns whether both runs have the same outcome, and the comparison row for their cell.
-fn cell_comparison_row(cell: &str, sides: [Option<&RunResult>; 2]) -> (bool, Vec<String>) {
-    let labels = sides.map(|run| run.map_or("–".to_owned(), |run| Label::of(run).to_string()));
+fn cell_comparison_row(
+    cell: &str,
+    sides: [Option<&Run>; 2],
+    dirs: Option<[&Path; 2]>,
+) -> (bool, Vec<String>) {
+    let labels =
+        sides.map(|run| run.map_or("–".to_owned(), |run| Label::of(&run.result).to_string()));
     let differs = match sides {
-        [Some(a), Some(b)] => describe_run_differences(a, b).join("\n"),
+        [Some(a), Some(b)] => {
+            let dirs = dirs.map(|dirs| [dirs[0].join(&a.dir), dirs[1].join(&b.dir)]);
+            let mut all = describe_violations(&a.result, &b.result);
+            all.extend(changes::between([&a.result, &b.result], dirs));
+            all.join("\n")
+        }
         _ => String::new(),
     };
     let cell_row =
@@ -47,13 +103,9 @@ fn cell_comparison_row(cell: &str, sides: [Option<&RunResult>; 2]) -> (bool, Vec
     (labels[0] == labels[1], cell_row.to_vec())
 }
 
-/// The differences between two runs besides their outcomes.
-fn describe_run_differences(a: &RunResult, b: &RunResult) -> Vec<String> {
+/// The violations that only one of two runs has.
+fn describe_violations(a: &RunResult, b: &RunResult) -> Vec<String> {
     let mut changes = Vec::new();
-    let versions = [a, b].map(trends::versions);
-    if versions[0] != versions[1] {
-        changes.push(versions.join(" → "));
-    }
     let fingerprints = |run: &RunResult| -> BTreeSet<String> {
         let properties = run.properties.iter();
         properties
@@ -67,7 +119,6 @@ fn describe_run_differences(a: &RunResult, b: &RunResult) -> Vec<String> {
             .difference(&after)
             .map(|gone| format!("gone: {gone}")),
     );
-    changes.extend(crate::settings::describe_changes(&a.plan, &b.plan));
     changes
 }
 

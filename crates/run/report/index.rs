@@ -14,6 +14,7 @@ use crate::html::document;
 use crate::label::Label;
 use crate::night::Night;
 use crate::night::unfinished::SuiteProgress;
+use crate::regressions::{ImpactTrends, Record, page};
 use crate::result::{Exit, Known, Outcome, RunResult};
 use crate::trends::{self, Trends};
 use crate::{Cell, link, markdown, sentence, text};
@@ -31,9 +32,26 @@ pub fn render(
     trends: &Trends,
     unfinished: Option<&SuiteProgress>,
 ) -> String {
+    render_compared(night, exit, trends, &ImpactTrends::default(), unfinished)
+}
+
+/// Like [`render`], with the impact over time and its regressions.
+#[doc(hidden)]
+pub fn render_compared(
+    night: &Night,
+    exit: Exit,
+    trends: &Trends,
+    impact: &ImpactTrends,
+    unfinished: Option<&SuiteProgress>,
+) -> String {
     let cells = night.cells();
     let suite = &night.planned.suite;
-    let (headline, style) = status_headline(&cells, exit, unfinished);
+    let (headline, style) = match exit {
+        Exit::Passed if impact.latest().marked().next().is_some() => {
+            ("✓ PASSED, with a regression", "warn")
+        }
+        _ => status_headline(&cells, exit, unfinished),
+    };
     let body = html! {
         header class=(style) {
             div {
@@ -47,6 +65,7 @@ pub fn render(
             }
         }
         main {
+            (page::findings(impact))
             h2 { "Cells" small { "failures first" } }
             p id="filter" hidden {
                 input type="search" aria-label="Filter cells" placeholder="Filter by cell, system or result";
@@ -54,7 +73,7 @@ pub fn render(
             }
             div.scroll { table.wide id="cells" {
                 thead { tr {
-                    th scope="col" { "cell" } th scope="col" { "result" } th scope="col" { "summary" }
+                    th scope="col" { "cell" } th scope="col" { "result" } th scope="col" { "what happened" }
                     th scope="col" { "evidence" } th.n scope="col" { "took" }
                 } }
                 tbody {
@@ -64,6 +83,8 @@ pub fn render(
                     @for cell in rest { (cell_row(cell, night)) }
                 }
             } }
+            (page::medians(night))
+            (page::plots(impact, "../"))
             (trends::render_outcome_grid(trends, "../", &night.name))
             @for comparison in numbers::compare_related_cells(&cells) { (numbers::render_html(&comparison)) }
             (unreadable_results_section(&night.skipped))
@@ -114,9 +135,15 @@ fn missing_result_row(cell: &str, night: &Night, unfinished: Option<&SuiteProgre
 
 /// Renders the page as Markdown, with failures first and within GitHub's size limit.
 pub fn markdown(night: &Night, exit: Exit) -> String {
+    markdown_compared(night, exit, &Record::default())
+}
+
+/// Like [`markdown()`], with the regressions.
+#[doc(hidden)]
+pub fn markdown_compared(night: &Night, exit: Exit, record: &Record) -> String {
     let cells = night.cells();
     let suite = markdown::text(&night.planned.suite);
-    let mut out = format!("## {} {suite}\n\n", finished_run_headline(&cells, exit).0);
+    let mut out = format!("## {}: {suite}\n\n", finished_run_headline(&cells, exit).0);
     let outcomes = describe_outcomes(night, None);
     let controls = describe_expected_violations(night);
     let timing = describe_timing(night);
@@ -139,6 +166,15 @@ pub fn markdown(night: &Night, exit: Exit) -> String {
         let sentence = markdown::text(&text::truncate_long(&cell.run.sentence));
         format!("\n- **{}**: {sentence}", markdown::text(&cell.run.cell))
     }));
+    let findings = record
+        .findings()
+        .into_iter()
+        .map(|it| (it.heading, it.details));
+    sections.extend(
+        findings
+            .chain(crate::cell_impact::describe_repeated(night))
+            .map(markdown_list),
+    );
     for shown in night.shown() {
         let cell = markdown::text(shown.cell);
         let shown = markdown::text(&shown.to_string());
@@ -154,19 +190,23 @@ pub fn markdown(night: &Night, exit: Exit) -> String {
         let name = markdown::text(&cell.run.cell);
         sections.extend(known.map(|known| format!("\n- **{name}**: {}", markdown::text(&known))));
     }
-    sections.push("\n\n| cell | result | evidence | took |\n|---|---|---|--:|\n".to_owned());
+    sections.push(
+        "\n\n| cell | result | impact | evidence | took |\n|---|---|---|---|--:|\n".to_owned(),
+    );
     sections.extend(not_passed.iter().chain(&passed).map(|cell| {
         let remarks = cell
             .run
             .power
             .iter()
             .cloned()
-            .chain(cell.run.account_lines());
+            .chain(cell.run.account_lines_unless_passed());
         let remarks: String = remarks
             .map(|remark| format!("; {}", markdown::text(&remark)))
             .collect();
+        let impact = impact_column(cell.run);
+        let impact = Vec::from_iter(impact.iter().map(|line| markdown::text(line))).join("<br>");
         format!(
-            "| {} | {} | {}{remarks} | {} |\n",
+            "| {} | {} | {impact} | {}{remarks} | {} |\n",
             markdown::text(&cell.run.cell),
             Label::of(cell.run),
             sentence::describe_evidence(cell.run),
@@ -188,15 +228,38 @@ pub fn markdown(night: &Night, exit: Exit) -> String {
     out
 }
 
+/// The lines that state a run's impact, or why it has none.
+fn impact_column(run: &RunResult) -> Vec<String> {
+    match run.impact_lines() {
+        lines if !lines.is_empty() => lines,
+        _ if run.faults.is_empty() => vec!["no fault".to_owned()],
+        _ => vec![format!("impact {}", crate::impact::NOT_MEASURED)],
+    }
+}
+
+fn markdown_list((heading, details): (String, Vec<String>)) -> String {
+    let details = Vec::from_iter(details.iter().map(|it| markdown::text(it)));
+    format!(
+        "\n- **{}**\n  - {}",
+        markdown::text(&heading),
+        details.join("\n  - ")
+    )
+}
+
 /// Whether the cell counts as a violation, and so is listed before absent cells.
 fn is_violation(cell: &Cell<'_>) -> bool {
     cell.run.counts_as() == Outcome::Violation
 }
 
+/// Whether the cell passed, although writes did not resume by themselves.
+fn has_stoppage(cell: &Cell<'_>) -> bool {
+    Label::of(cell.run).stoppage.is_some()
+}
+
 /// The cells, with the most severe outcome first.
 fn sorted_by_severity<'c, 'a>(cells: &'c [Cell<'a>]) -> Vec<&'c Cell<'a>> {
     let mut sorted: Vec<&Cell<'_>> = cells.iter().collect();
-    sorted.sort_by_key(|cell| Reverse(cell.run.counts_as().urgency()));
+    sorted.sort_by_cached_key(|cell| Reverse((cell.run.counts_as().urgency(), has_stoppage(cell))));
     sorted
 }
 
@@ -248,13 +311,15 @@ fn cell_row(cell: &Cell<'_>, night: &Night) -> Markup {
                 @if let Some(expect) = &run.expect { br; small { "expected " (expect) } }
             }
             td.any {
-                (text::truncate_long(&run.sentence))
-                @for fingerprint in violation_fingerprints(run) { br; small { "fingerprint " code { (fingerprint) } } }
-                @for account in run.account_lines() { br; small { (account) } }
-                @for spot in run.blind_spot_lines() { br; small { (spot) } }
-                @for known in run.not_seen() { br; b { (describe_unreproduced_violation(known)) } }
+                @if run.outcome != Outcome::Passed { div { (text::truncate_long(&run.sentence)) } }
+                @for line in impact_column(run) { div { (line) } }
+                @if let Some(others) = sentence::describe_unasserted_violations(run) { div { small { (others) } } }
+                @for fingerprint in violation_fingerprints(run) { div { small { "fingerprint " code { (fingerprint) } } } }
+                @for spot in run.blind_spot_lines() { div { small { (spot) } } }
+                @for known in run.not_seen() { div { b { (describe_unreproduced_violation(known)) } } }
+                @for account in run.account_lines_unless_passed() { details { summary { "account" } small { (account) } } }
             }
-            td { (sentence::describe_evidence(run)) br; small { "seed " (run.seed) }
+            td { (sentence::describe_evidence_briefly(run)) br; small { "seed " (run.seed) }
                 @if let Some(power) = &run.power { br; small { (power) } } }
             td.n { (text::format_duration_ms(run.duration_ms)) }
         }
@@ -265,7 +330,9 @@ fn cell_row(cell: &Cell<'_>, night: &Night) -> Markup {
 fn finished_run_headline(cells: &[Cell<'_>], exit: Exit) -> (&'static str, &'static str) {
     let is_surprise = |cell: &Cell<'_>| cell.run.as_expected == Some(false);
     match exit {
+        Exit::Passed if cells.iter().any(has_stoppage) => ("✓ PASSED, but writes stopped", "warn"),
         Exit::Passed => ("✓ PASSED", "good"),
+        Exit::Violation if !cells.iter().any(is_violation) => ("✗ REGRESSION", "bad"),
         Exit::Violation if cells.iter().any(is_surprise) => ("✗ NOT AS EXPECTED", "bad"),
         Exit::Violation => ("✗ VIOLATION", "bad"),
         Exit::Inconclusive => ("? INCONCLUSIVE", "warn"),
@@ -313,7 +380,8 @@ pub(crate) fn describe_outcomes(night: &Night, unfinished: Option<&SuiteProgress
     let labels = night
         .runs
         .iter()
-        .map(|run| Label::of(&run.result).to_string());
+        .map(|run| Label::of(&run.result))
+        .map(|label| format!("{} {}", label.sign, label.words));
     let absent = night.absent().into_iter().map(|_| missing.to_owned());
     for label in labels.chain(absent) {
         match tally.iter_mut().find(|(counted, _)| *counted == label) {
@@ -326,7 +394,13 @@ pub(crate) fn describe_outcomes(night: &Night, unfinished: Option<&SuiteProgress
         .iter()
         .map(|(label, count)| format!("{count} {label}"));
     let parts: Vec<String> = parts.collect();
-    format!("{}: {}", text::plural(cells, "cell"), parts.join(", "))
+    let stoppages = crate::label::describe_stoppages(night.runs.iter().map(|run| &run.result));
+    let caveat = stoppages.map_or_else(String::new, |stoppages| format!("; {stoppages}"));
+    format!(
+        "{}: {}{caveat}",
+        text::plural(cells, "cell"),
+        parts.join(", ")
+    )
 }
 
 #[cfg(test)]

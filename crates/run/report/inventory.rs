@@ -12,7 +12,7 @@ use crate::results::{Error, write_whole};
 /// A JSON list of the paths that a run wrote, relative to its directory.
 const INVENTORY: &str = "files.json";
 const SUITE_RUN_FILES: &str =
-    "night.json summary.json summary.md index.html junit.xml metrics.prom .lock";
+    "night.json summary.json summary.md index.html junit.xml metrics.prom regressions.json .lock";
 const RUN_FILES: &str = "result.json plan.toml smallest.toml history.jsonl history.jsonl.zst faults.jsonl \
     full-history.jsonl full-history.jsonl.zst report.html report.md system.path files.json";
 /// The tolerance for modification times, which differ slightly after a run is copied.

@@ -31,6 +31,9 @@
 //! Architecture invariant: this crate imports none that creates clusters or injects faults, so a
 //! report can be regenerated from its files on any host.
 
+#[doc(hidden)]
+pub mod cell_impact;
+mod changes;
 pub mod compare;
 #[doc(hidden)]
 pub mod conversation;
@@ -38,6 +41,8 @@ mod counts;
 pub mod diagnostics;
 mod fingerprint;
 pub mod html;
+#[doc(hidden)]
+pub mod impact;
 pub mod index;
 pub mod inventory;
 mod label;
@@ -48,6 +53,8 @@ pub mod night;
 mod plot;
 pub mod prune;
 pub mod published;
+#[doc(hidden)]
+pub mod regressions;
 pub mod result;
 pub mod results;
 mod samples;

@@ -5,6 +5,7 @@
 //! not followed. When in doubt, a suite run is kept.
 
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -14,6 +15,7 @@ use chrono::{DateTime, TimeDelta, Utc};
 use crate::inventory::has_only_generated_files;
 use crate::night::identity::Identity;
 use crate::night::{Night, folders};
+use crate::regressions::{Record, rule};
 use crate::result::{Exit, Outcome};
 use crate::results::{PUBLISHED, is_night, is_suite};
 
@@ -40,12 +42,23 @@ pub fn prunable(results: &Path, keep: usize, now: DateTime<Utc>) -> io::Result<V
             .collect();
         nights.sort_by_key(|(_, night)| Reverse(night.planned.started));
         let mut passed = 0;
+        let mut baselines = BTreeSet::new();
         for (dir, night) in nights {
-            let is_recent = passed < keep;
-            passed += usize::from(night.exit() == Exit::Passed && !Identity::read(&dir).partial);
+            let Ok(record) = Record::read(&dir) else {
+                continue;
+            };
+            let is_recent = passed < keep || record.fail_on_regression && passed < rule::NIGHTS_MAX;
+            // Without its baseline, a lasting regression would become normal.
+            if is_recent {
+                baselines.extend(record.cited_nights().cloned());
+            }
+            passed +=
+                usize::from(record.exit(&night) == Exit::Passed && !Identity::read(&dir).partial);
             let may_run = !dir.join("summary.json").exists()
                 && now.signed_duration_since(night.planned.started) < RUNNING_MAX;
             if !(is_recent
+                || record.accepted
+                || baselines.contains(&night.name)
                 || may_run
                 || has_violation_or_unreadable_file(&night)
                 || is_cited_in_publications(&night, &published)

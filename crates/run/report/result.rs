@@ -4,6 +4,7 @@
 //! the run exercised enough) and *harness* (whether every stage succeeded). [`Exit`] combines them
 //! into the exit code. Runs are executed in `src/run/`; this crate presents them.
 
+mod impact;
 mod migration;
 
 use std::collections::BTreeMap;
@@ -34,6 +35,18 @@ pub const EXACT: &str = "exact";
 /// dotted keys with `, ` between them.
 #[doc(hidden)]
 pub const CHANGED_SETTINGS: &str = "changed settings";
+
+/// The key in [`RunResult::environment`] for the system parameters that nothing read, with `, ` between them.
+#[doc(hidden)]
+pub const UNUSED_PARAMETERS: &str = "unused parameters";
+
+/// Like [`UNUSED_PARAMETERS`], for those that only schism read, to derive its bounds.
+#[doc(hidden)]
+pub const DECLARED_PARAMETERS: &str = "declared parameters";
+
+/// The key in [`RunResult::environment`] for the ids of the faults that were drawn at random, in JSON.
+#[doc(hidden)]
+pub const RANDOM_FAULTS: &str = "random faults";
 
 /// The stage in which a cell's command runs without faults. Its failure is a usage error.
 pub const BASELINE: &str = "baseline";
@@ -98,7 +111,8 @@ pub struct RunResult {
     pub faults: Vec<FaultOutcome>,
     /// The nodes of the cluster.
     pub nodes: Vec<NodeInfo>,
-    /// Facts about the host: kernel, processors and versions.
+    /// Facts about the host: kernel, processors and versions. The key `impact` is reserved.
+    #[serde(flatten, with = "impact")]
     pub environment: BTreeMap<String, String>,
     /// The command line.
     pub argv: Vec<String>,
@@ -193,6 +207,24 @@ impl RunResult {
         violations
             .chain(notes.cloned())
             .map(|line| text::truncate_account(&line))
+    }
+
+    /// The accounts that a summary prints. A run with the expected result has no need of them.
+    pub(crate) fn account_lines_unless_passed(&self) -> impl Iterator<Item = String> {
+        self.account_lines()
+            .filter(|_| self.counts_as() != Outcome::Passed)
+    }
+
+    /// The impacts to show; none if they were not measured.
+    pub(crate) fn impacts(&self) -> Vec<checkers::impact::Impact> {
+        self.impact().unwrap_or_default()
+    }
+
+    /// The worst impacts, each as a line for a report.
+    #[doc(hidden)]
+    pub fn impact_lines(&self) -> Vec<String> {
+        let lines = crate::impact::lines(&self.impacts());
+        lines.iter().map(|line| text::truncate_long(line)).collect()
     }
 
     /// The notes of `coverage` that are not blind spots.

@@ -4,10 +4,60 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use toml::Value;
 
-use crate::result::{CHANGED_SETTINGS, RunResult};
+use crate::result::{CHANGED_SETTINGS, DECLARED_PARAMETERS, RunResult, UNUSED_PARAMETERS};
 
 /// The maximum number of changed settings that are listed; the rest are only counted.
 const NAMED_MAX: usize = 6;
+
+/// The system parameters of a run that no server or client received. Earlier releases did not record them.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct ParameterUse {
+    unused: Vec<String>,
+    declared: Vec<String>,
+}
+
+impl ParameterUse {
+    pub(crate) fn of(run: &RunResult) -> ParameterUse {
+        let settings = |key: &str| {
+            let names = run
+                .environment
+                .get(key)
+                .into_iter()
+                .flat_map(|all| all.split(", "));
+            names.map(|name| format!("system-params.{name}")).collect()
+        };
+        ParameterUse {
+            unused: settings(UNUSED_PARAMETERS),
+            declared: settings(DECLARED_PARAMETERS),
+        }
+    }
+
+    /// The value of a setting as a report states it; `None` if it must be left out.
+    fn qualify(&self, setting: &str, value: &str) -> Option<String> {
+        let is_in = |all: &[String]| all.iter().any(|it| it == setting);
+        let caveat = if is_in(&self.declared) {
+            " (declared only)"
+        } else {
+            ""
+        };
+        (!is_in(&self.unused)).then(|| format!("{value}{caveat}"))
+    }
+}
+
+/// The system parameters that a report lists, with their values.
+pub(crate) fn system_parameters(run: &RunResult) -> Vec<(&str, String)> {
+    let usage = ParameterUse::of(run);
+    let listed = run.system.params.iter().filter_map(|(name, value)| {
+        let value = value
+            .as_str()
+            .map_or_else(|| value.to_string(), str::to_owned);
+        Some((
+            name,
+            usage.qualify(&format!("system-params.{name}"), &value)?,
+        ))
+    });
+    listed.collect()
+}
 
 /// The settings of a plan's cell by dotted name, excluding the id, seed and resolved fault targets.
 pub(crate) fn parse_settings(plan: &str) -> BTreeMap<String, String> {
@@ -19,7 +69,7 @@ pub(crate) fn parse_settings(plan: &str) -> BTreeMap<String, String> {
     settings
 }
 
-fn parse_cell(plan: &str) -> Option<Value> {
+pub(crate) fn parse_cell(plan: &str) -> Option<Value> {
     plan.parse::<toml::Table>()
         .ok()?
         .get("cell")?
@@ -45,8 +95,9 @@ pub(crate) fn describe_changed(run: &RunResult) -> Vec<String> {
         parse_settings(&run.plan),
         run.environment.get(CHANGED_SETTINGS),
     );
+    let usage = ParameterUse::of(run);
     let describe = |key: &str| {
-        let value = crate::text::truncate_long(all.get(key)?);
+        let value = usage.qualify(key, &crate::text::truncate_long(all.get(key)?))?;
         Some(format!("{} = {value}", key.split_once('.')?.1))
     };
     keys.iter()
@@ -73,15 +124,16 @@ fn flatten_toml(name: &str, value: &Value, settings: &mut BTreeMap<String, Strin
 }
 
 /// Describes each setting that differs between two plans: `system-params.stale-reads: false →
-/// true`.
-pub(crate) fn describe_changes(before: &str, after: &str) -> Vec<String> {
+/// true`. `usage` is that of the later run.
+pub(crate) fn describe_changes(before: &str, after: &str, usage: &ParameterUse) -> Vec<String> {
     let sides = [parse_settings(before), parse_settings(after)];
     let names: BTreeSet<&String> = sides.iter().flat_map(BTreeMap::keys).collect();
     let changes = names.into_iter().filter_map(|name| {
         let [old, new] = sides
             .each_ref()
             .map(|side| side.get(name).map_or("not set", String::as_str));
-        (old != new).then(|| format!("{name}: {old} → {new}"))
+        let new = usage.qualify(name, new).filter(|_| old != new)?;
+        Some(format!("{name}: {old} → {new}"))
     });
     let mut changes: Vec<String> = changes.collect();
     // Random faults differ in every run, and must not crowd out the other settings.
@@ -95,10 +147,41 @@ pub(crate) fn describe_changes(before: &str, after: &str) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
+    use super::*;
+
+    #[test]
+    fn reports_leave_out_parameters_that_nothing_received() {
+        let mut run = crate::fixtures::passing_register_run().0;
+        run.system.params = ["a", "b", "c"]
+            .map(|name| (name.to_owned(), 2.into()))
+            .into_iter()
+            .collect();
+        run.plan = "[[cell]]\nsystem-params = { a = 2, b = 2, c = 2 }".to_owned();
+        assert_eq!(system_parameters(&run).len(), 3);
+        for (key, name) in [(UNUSED_PARAMETERS, "a"), (DECLARED_PARAMETERS, "b")] {
+            run.environment.insert(key.to_owned(), name.to_owned());
+        }
+        assert_eq!(
+            system_parameters(&run),
+            [("b", "2 (declared only)".to_owned()), ("c", "2".to_owned())]
+        );
+        assert_eq!(
+            describe_changes(
+                &run.plan.replace('2', "1"),
+                &run.plan,
+                &ParameterUse::of(&run)
+            ),
+            [
+                "system-params.b: 1 → 2 (declared only)",
+                "system-params.c: 1 → 2"
+            ]
+        );
+    }
+
     #[test]
     fn reports_name_every_workload() {
         let (mut run, history) = crate::fixtures::passing_register_run();
-        assert_eq!(super::describe_workloads(&run), "register");
+        assert_eq!(describe_workloads(&run), "register");
         run.plan = "[[cell]]\nworkload = ['register', 'set']".to_owned();
         assert!(crate::html::render(&run, &history, None).contains("register + set on "));
     }

@@ -4,6 +4,8 @@
 //!
 //! URLs mirror the directory layout, so every page can link to the files beside it.
 
+use std::path::Path;
+
 use maud::{Markup, html};
 
 use crate::html::document;
@@ -11,6 +13,7 @@ use crate::index::{self, unreadable_results_section};
 use crate::label::Label;
 use crate::night::Night;
 use crate::night::unfinished::SuiteProgress;
+use crate::regressions::{ImpactTrends, Record, page};
 use crate::trends::{self, Trends};
 use crate::{compare, link, text};
 
@@ -51,6 +54,12 @@ pub struct Suite {
 /// Renders the list of suites with their latest outcomes. `others` are the directories that are not
 /// suites.
 pub fn suites(suites: &[Suite], others: &[String]) -> String {
+    suites_in(None, suites, others)
+}
+
+/// Like [`suites`]. Given their parent directory, it shows which suite runs failed on a regression.
+#[doc(hidden)]
+pub fn suites_in(dir: Option<&Path>, suites: &[Suite], others: &[String]) -> String {
     let body = html! {
         (banner("Results", &text::plural(suites.len() as u64, "suite")))
         main {
@@ -59,7 +68,7 @@ pub fn suites(suites: &[Suite], others: &[String]) -> String {
             } @else {
                 div.scroll { table.wide {
                     thead { tr { th scope="col" { "suite" } th scope="col" { "latest suite run" } th scope="col" { "suite runs, oldest first" } } }
-                    tbody { @for suite in suites { (suite_row(suite)) } }
+                    tbody { @for suite in suites { (suite_row(suite, dir)) } }
                 } }
             }
             @if !others.is_empty() {
@@ -71,9 +80,13 @@ pub fn suites(suites: &[Suite], others: &[String]) -> String {
     document("results · schism", &body).into_string()
 }
 
-fn suite_row(suite: &Suite) -> Markup {
+fn suite_row(suite: &Suite, dir: Option<&Path>) -> Markup {
     let (name, nights) = (&suite.name, &suite.trends.nights);
     let link = |night: &Night| link::to_path(&format!("{name}/{}/index.html", night.name));
+    let exit = |night: &Night| match dir {
+        Some(dir) => Record::stored_exit(&dir.join(name).join(&night.name), night),
+        None => night.exit(),
+    };
     // Only the latest suite run can be in progress.
     let unfinished = |at: usize| {
         let unfinished = suite.unfinished.as_ref();
@@ -87,7 +100,7 @@ fn suite_row(suite: &Suite) -> Markup {
                 br; small { (index::describe_outcomes(last, suite.unfinished.as_ref())) }
             } }
             td { div.strip { @for (at, night) in nights.iter().enumerate() {
-                @let (label, style) = index::status_headline(&night.cells(), night.exit(), unfinished(at));
+                @let (label, style) = index::status_headline(&night.cells(), exit(night), unfinished(at));
                 a.v.(style) href=(link(night)) title={ (night.planned.started.format("%Y-%m-%d %H:%M")) ": " (label) } {
                     (label.chars().next().unwrap_or('·'))
                 }
@@ -98,6 +111,12 @@ fn suite_row(suite: &Suite) -> Markup {
 
 /// Renders the page that lists a suite's runs.
 pub fn suite(suite: &Suite) -> String {
+    suite_with_impact(suite, &ImpactTrends::default())
+}
+
+/// Like [`suite`], with the impact over time and its regressions.
+#[doc(hidden)]
+pub fn suite_with_impact(suite: &Suite, impact: &ImpactTrends) -> String {
     let Suite {
         name, path, trends, ..
     } = suite;
@@ -121,7 +140,9 @@ pub fn suite(suite: &Suite) -> String {
                 p { "Latest suite run: " a.v.(style) href={ (link::to_path(&last.name)) "/index.html" } { (label) } " "
                     (index::describe_outcomes(last, Some(unfinished))) }
             }
+            (page::findings(impact))
             (trends::render_outcome_grid(trends, "", ""))
+            (page::plots(impact, ""))
             @if trends.nights.len() > 1 {
                 h2 { "Compare" }
                 form action="/" { (choice("a", 1)) " with " (choice("b", 0)) " " button { "compare" } }
@@ -134,6 +155,13 @@ pub fn suite(suite: &Suite) -> String {
 
 /// Renders two suite runs or two runs side by side.
 pub fn compared(a: Side<'_>, b: Side<'_>) -> String {
+    compared_with_files(a, b, None)
+}
+
+/// Like [`compared`]. Given the directories of both sides, it also compares the files of their systems.
+#[doc(hidden)]
+pub fn compared_with_files(a: Side<'_>, b: Side<'_>, dirs: Option<[&Path; 2]>) -> String {
+    let impact = compare::impact(a.night, b.night);
     let runs = match (a.night.runs.as_slice(), b.night.runs.as_slice()) {
         ([a], [b]) => Some([&a.result, &b.result]),
         _ => None,
@@ -162,7 +190,11 @@ pub fn compared(a: Side<'_>, b: Side<'_>) -> String {
                 }
             } } }
             h2 { "Cells" }
-            (table(["cell", "first", "second", "differences"], compare::cells(a.night, b.night)))
+            (table(["cell", "first", "second", "differences"], compare::cells_with_files(a.night, b.night, dirs)))
+            @if !impact.is_empty() {
+                h2 { "Impact" small { "median and range" } }
+                (table(["fault", "figure", "first", "second"], impact))
+            }
             @if let Some([first_run, second_run]) = runs {
                 @let counts = compare::counts(first_run, second_run);
                 h2 { "Counts" small { (text::plural(counts.len() as u64, "difference")) } }

@@ -4,6 +4,7 @@
 //! they are not wanted. No information is conveyed by colour alone.
 
 use anstyle::{AnsiColor, Style};
+use checkers::impact::Impact;
 use checkers::{
     BlindSpot, BlindSpotKind, Checked, Counterexample, Subject, TransactionFinding, Verdict,
 };
@@ -13,10 +14,10 @@ use tabled::settings::Style as Border;
 use textwrap::core::display_width;
 
 use crate::counts;
-use crate::label::Label;
+use crate::label::{Label, describe_stoppages};
 use crate::result::{Exit, Outcome, RunResult};
 use crate::story::CounterexampleView;
-use crate::{Cell, sentence, text, transactions};
+use crate::{Cell, impact, sentence, text, transactions};
 use checkers::Count;
 
 /// The table width if the terminal's width is unknown.
@@ -130,25 +131,65 @@ pub fn suite(cells: &[Cell<'_>], width: usize) -> String {
     out
 }
 
-/// Like [`suite`], but a passing cell gets one line, followed only by its accounts and caveats.
+/// Like [`suite`], but a cell with the expected result gets only its verdict, impact and caveats.
 pub fn brief_suite(cells: &[Cell<'_>], width: usize) -> String {
-    let (mut out, mut others) = (String::new(), Vec::new());
-    for &Cell { run, dir } in cells {
-        if run.outcome != Outcome::Passed || run.counts_as() != Outcome::Passed {
-            others.push(Cell { run, dir });
-            continue;
+    let (as_expected, others): (Vec<Cell<'_>>, Vec<Cell<'_>>) =
+        (cells.iter()).partition(|cell| cell.run.counts_as() == Outcome::Passed);
+    let mut out = String::new();
+    for &Cell { run, .. } in &as_expected {
+        let verdict = format!("{}  {}", outcome_label(run), text::printable(&run.cell));
+        let evidence = sentence::describe_evidence_briefly(run);
+        let impacts = run.impacts();
+        let mut lines = Vec::new();
+        if impacts.is_empty() {
+            out.push_str(&format!("{verdict}: {evidence}\n"));
+        } else {
+            out.push_str(&with_worst_impact(&verdict, &impacts, width));
+            // Only a run of one cell has room for more.
+            if cells.len() == 1 {
+                lines.extend(run.impact_lines().into_iter().skip(1).chain([evidence]));
+            }
         }
-        let (id, evidence) = (
-            text::printable(&run.cell),
-            sentence::describe_evidence_briefly(run),
-        );
-        out.push_str(&format!("{}  {id}: {evidence}\n", outcome_label(run)));
-        for line in run.account_lines().chain(caveat_lines(run)) {
+        if run.outcome != Outcome::Passed {
+            lines.push(text::truncate_long(&run.sentence));
+        }
+        for line in lines.into_iter().chain(caveat_lines(run)) {
             out.push_str(&wrap_indented(&text::printable(&line), width));
         }
     }
     if !others.is_empty() {
         out.push_str(&suite(&others, width));
+    }
+    out
+}
+
+/// A verdict and the worst impact. If they do not fit on one line, it breaks before the figures.
+fn with_worst_impact(verdict: &str, impacts: &[Impact], width: usize) -> String {
+    let Some((faults, cost)) = impact::worst(impacts) else {
+        return String::new();
+    };
+    let faults = text::truncate_long(&text::printable(&faults));
+    let cost = text::truncate_long(&text::printable(&cost));
+    let head = format!("{verdict}  {faults}:");
+    if display_width(&head) + 1 + display_width(&cost) <= width {
+        format!("{head} {cost}\n")
+    } else if display_width(&head) <= width {
+        format!("{head}\n{}", wrap_indented(&cost, width))
+    } else {
+        wrap_hanging(verdict, width) + &wrap_indented(&format!("{faults}: {cost}"), width)
+    }
+}
+
+/// Renders the verdict on a history with the impact of its faults; nothing if it has none.
+#[doc(hidden)]
+pub fn headline(judged: &policy::Judgement, impacts: &[Impact], width: usize) -> String {
+    let label = Label::new(judged.outcome, judged.as_expected, impacts);
+    let mut out = with_worst_impact(&colorize(&label.to_string(), label.style), impacts, width);
+    for line in impact::lines(impacts).iter().skip(1) {
+        out.push_str(&wrap_indented(
+            &text::truncate_long(&text::printable(line)),
+            width,
+        ));
     }
     out
 }
@@ -187,14 +228,25 @@ pub fn summary(runs: &[&RunResult], absent: usize, exit: Exit) -> String {
             format!("{number} {}", if *number == 1 { one } else { more })
         })
         .collect();
+    let stoppages = describe_stoppages(runs.iter().copied());
     let style = match exit {
+        Exit::Passed if stoppages.is_some() => "warn",
         Exit::Passed => "good",
         Exit::Inconclusive | Exit::Interrupted | Exit::Terminated => "warn",
         _ => "bad",
     };
-    let word = exit.word().replace('-', " ").to_uppercase();
+    let has_violation = runs.iter().any(|run| run.counts_as() == Outcome::Violation);
+    let word = match exit {
+        Exit::Violation if !has_violation => "REGRESSION".to_owned(),
+        _ => exit.word().replace('-', " ").to_uppercase(),
+    };
     let took = total_duration(runs);
-    format!("{}: {} ({took})", colorize(&word, style), parts.join(", "))
+    let caveat = stoppages.map_or_else(String::new, |stoppages| format!("; {stoppages}"));
+    format!(
+        "{}: {} ({took}){caveat}",
+        colorize(&word, style),
+        parts.join(", ")
+    )
 }
 
 /// The time from the start of the first run to the end of the last: `1m24s`.
@@ -263,13 +315,14 @@ fn outcome_label(run: &RunResult) -> String {
     colorize(&label.to_string(), label.style)
 }
 
-/// The evidence for a result, preceded by its summary unless it is a pass.
+/// The evidence for a result, preceded by its summary unless it is a pass, and by its impact.
 fn describe_evidence(cell: &Cell<'_>, with_dir: bool) -> String {
     let run = cell.run;
     let mut lines = Vec::new();
     if run.outcome != Outcome::Passed {
         lines.push(text::truncate_long(&run.sentence));
     }
+    lines.extend(run.impact_lines());
     lines.push(sentence::describe_evidence_briefly(run));
     lines.extend(main_assertion_counts(run));
     lines.extend(run.account_lines());

@@ -12,6 +12,7 @@ use crate::night::rates::{Rate, is_decided};
 use crate::night::{Night, Run, folders};
 use crate::result::{Outcome, RunResult};
 use crate::results::is_night;
+use crate::settings::{ParameterUse, describe_changes};
 
 /// How many suite runs a trend shows by default.
 pub const NIGHTS_SHOWN: usize = 30;
@@ -56,6 +57,7 @@ pub struct Side<'a> {
     pub versions: String,
     /// The cell's plan, without its random parts.
     plan: String,
+    usage: ParameterUse,
 }
 
 impl Trends {
@@ -163,6 +165,7 @@ impl Trends {
                     night: &night.name,
                     versions: versions(run),
                     plan: run.plan_without_seed(),
+                    usage: ParameterUse::of(run),
                 };
                 for &run in &decided {
                     for fingerprint in unexpected_fingerprints(run) {
@@ -200,7 +203,7 @@ impl ViolationTrend<'_> {
             Some(before) => {
                 let (old, new) = (&before.versions, &self.first.versions);
                 let changes =
-                    crate::settings::describe_changes(&before.plan, &self.first.plan).join(", ");
+                    describe_changes(&before.plan, &self.first.plan, &self.first.usage).join(", ");
                 match (old == new, changes.is_empty()) {
                     (true, true) => format!("nothing ({new})"),
                     (true, false) => format!("the plan ({new}): {changes}"),
@@ -283,7 +286,7 @@ pub(crate) fn render_outcome_grid(trends: &Trends, up: &str, own: &str) -> Marku
                         Some(run) => {
                             @let label = Label::of(&run.result);
                             a.v.(label.style) href=(link(&night.name, &format!("{}/report.html", run.dir)))
-                                title={ (night.name) ": " (label.words) } { (label.sign) }
+                                title={ (night.name) ": " (label.words) (label.caveat()) } { (label.sign) }
                         },
                     } }
                 }

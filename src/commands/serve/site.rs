@@ -10,6 +10,7 @@ use std::path::{Component, Path, PathBuf};
 use history::{Header, HistoryBuilder, Options};
 use report::night::unfinished::SuiteProgress;
 use report::night::{NIGHT, Night, RESULT, folders, read_file};
+use report::regressions::{ImpactTrends, Record};
 use report::result::RunResult;
 use report::results::{PUBLISHED, is_night, wall_clock};
 use report::site::{self as pages, Entry, Side, Suite};
@@ -133,7 +134,7 @@ impl Site {
         if is_suite_dir(dir) {
             let suite = read_suite(dir, &inside, NIGHTS_SHOWN);
             return Reply::Page {
-                html: pages::suite(&suite),
+                html: pages::suite_with_impact(&suite, &ImpactTrends::read(dir, NIGHTS_SHOWN)),
                 is_live: is_live(&suite),
             };
         }
@@ -146,7 +147,7 @@ impl Site {
                 .map(|name| read_suite(&dir.join(name), name, OVERVIEW_RUNS))
                 .collect();
             return Reply::Page {
-                html: pages::suites(&suites, &others),
+                html: pages::suites_in(Some(dir), &suites, &others),
                 is_live: suites.iter().any(is_live),
             };
         }
@@ -168,8 +169,9 @@ impl Site {
             let mut pairs = form_urlencoded::parse(query.as_bytes());
             let (_, path) = pairs.find(|(key, _)| key == name)?;
             let inside = safe_relative_path(Path::new(path.trim_start_matches('/')))?;
-            let night = Night::read_or_run(&self.resolve_within_root(&inside)?)?;
-            Some((path.into_owned(), night))
+            let dir = self.resolve_within_root(&inside)?;
+            let night = Night::read_or_run(&dir)?;
+            Some((path.into_owned(), night, dir))
         };
         let (Some(a), Some(b)) = (asked("a"), asked("b")) else {
             return Reply::refused(
@@ -178,7 +180,11 @@ impl Site {
             );
         };
         let side = |(path, night)| Side { path, night };
-        Reply::page(pages::compared(side((&a.0, &a.1)), side((&b.0, &b.1))))
+        Reply::page(pages::compared_with_files(
+            side((&a.0, &a.1)),
+            side((&b.0, &b.1)),
+            Some([&a.2, &b.2]),
+        ))
     }
 }
 
@@ -237,11 +243,13 @@ fn render_suite_run_page(dir: &Path) -> Option<Reply> {
     if !is_suite_run_dir(dir) {
         return None;
     }
-    let night = Night::read(dir)?;
+    let night = Night::read(dir)?.with_impact(dir);
     let trends = Trends::read(dir.parent()?, NIGHTS_SHOWN);
     let unfinished = SuiteProgress::of(dir, &night, wall_clock());
     let is_live = unfinished.as_ref().is_some_and(|run| run.is_going_on);
-    let html = report::index::render(&night, night.exit(), &trends, unfinished.as_ref());
+    let impact = ImpactTrends::until(dir, &night);
+    let exit = Record::stored_exit(dir, &night);
+    let html = report::index::render_compared(&night, exit, &trends, &impact, unfinished.as_ref());
     Some(Reply::Page { html, is_live })
 }
 
@@ -262,6 +270,7 @@ fn render_run_page(dir: &Path) -> Option<Reply> {
             )));
         }
     };
+    report::results::fill_impact(&mut result, dir);
     let options = Options {
         bytes_max: Some(HISTORY_BYTES_MAX),
         ..Options::default()

@@ -121,6 +121,7 @@ mod transformed;
 
 /// The suite keys that cannot change a verdict, with the reason.
 const NEUTRAL: &[(&str, &str)] = &[
+    ("suite.fail-on-regression", "it acts after the verdict"),
     ("suite.follow-up", "it acts after the verdict"),
     ("cell.if-installed", "it only decides whether a cell runs"),
     ("cell.image", "it selects where the same run takes place"),

@@ -17,6 +17,7 @@ use crate::template::{self, variable_name_of};
 // Spelled as in templates; `system.toml` may use hyphens or underscores.
 const ELECTION_TIMEOUT: &str = "election_timeout";
 const RECOVERY_TIME: &str = "recovery_time";
+const EXCLUSIVE_LEADER: &str = "exclusive_leader";
 const LEASE: &str = "lease";
 const LOCK_DELAY: &str = "lock_delay";
 const EXPIRY_FACTOR: &str = "lease_expiry_factor";
@@ -136,6 +137,14 @@ impl System {
         find_param(params, RECOVERY_TIME).and_then(duration_ns)
     }
 
+    /// How long two servers may both claim to lead, in nanoseconds: one `election-timeout`, if the
+    /// parameter `exclusive-leader` is true.
+    #[doc(hidden)]
+    pub fn leader_overlap_ns_max(&self, params: &Params) -> Option<u64> {
+        find_param(params, EXCLUSIVE_LEADER).filter(|value| **value == true)?;
+        self.timing(params).election_timeout_min
+    }
+
     /// The lease of an observed application, from the parameter `lease`, in nanoseconds.
     pub fn lease_ns(&self, params: &Params) -> Option<u64> {
         find_param(params, LEASE).and_then(duration_ns)
@@ -230,9 +239,19 @@ impl System {
                     self.path
                 ));
             }
-            if find_param(&self.defaults, &variable) == Some(value)
-                || self.uses_parameter(&variable)
+            if find_param(&self.defaults, &variable) == Some(value) {
+                continue;
+            }
+            if variable == ELECTION_TIMEOUT
+                && !self.servers_use(&variable)
+                && !self.commands_use(&variable)
             {
+                warnings.push(format!(
+                    "parameter `{name}` changes only bounds and fault lengths, because no template \
+                     passes it to the servers: keep it equal to their real timeout"
+                ));
+            }
+            if self.uses_parameter(&variable) {
                 continue;
             }
             // The search for names misses some uses, such as a parameter `name` in `client`.
@@ -281,26 +300,56 @@ impl System {
             })
     }
 
+    /// The parameters that no server or client receives: those that only schism's bounds use, and those
+    /// that nothing uses. Attached servers get none of the definition's start scripts and files.
+    #[doc(hidden)]
+    pub fn declared_and_unused_parameters(&self, is_attached: bool) -> (Vec<&str>, Vec<&str>) {
+        let is_received = |variable: &str| {
+            self.commands_use(variable) || !is_attached && self.servers_use(variable)
+        };
+        let names = self.defaults.iter().map(|(name, _)| name);
+        names
+            .filter(|name| !is_received(&variable_name_of(name)))
+            .partition(|name| self.bounds_use(&variable_name_of(name)))
+    }
+
     /// Whether the harness or any branch of a template reads a parameter.
     fn uses_parameter(&self, variable: &str) -> bool {
-        let texts = self.files.values().chain(&self.version).chain(&self.status);
-        let texts = texts
-            .chain([&self.client])
-            .map(|text| text.get_ref().as_str());
-        let scripts = self
-            .services
-            .iter()
-            .map(|(_, service)| service.start.get_ref().as_str());
-        let mut texts = texts.chain(scripts).chain(self.hook_templates());
+        self.bounds_use(variable) || self.servers_use(variable) || self.commands_use(variable)
+    }
+
+    fn bounds_use(&self, variable: &str) -> bool {
         [ELECTION_TIMEOUT, RECOVERY_TIME, LOCK_DELAY, EXPIRY_FACTOR].contains(&variable)
+            || (variable == EXCLUSIVE_LEADER
+                && find_param(&self.defaults, variable).is_some_and(Value::is_boolean)
+                && find_param(&self.defaults, ELECTION_TIMEOUT).is_some())
+            || (variable == LEASE && self.events.is_some())
+    }
+
+    fn servers_use(&self, variable: &str) -> bool {
+        let scripts = self.services.iter().map(|(_, service)| &service.start);
+        scripts
+            .chain(self.files.values())
+            .any(|text| template::reads_parameter(text.get_ref(), variable))
+    }
+
+    /// Whether a parameter reaches a client or a hook, or selects their software or addresses.
+    fn commands_use(&self, variable: &str) -> bool {
+        let texts = self
+            .version
+            .iter()
+            .chain(&self.status)
+            .chain([&self.client]);
+        let mut texts = texts
+            .map(|text| text.get_ref().as_str())
+            .chain(self.hook_templates());
+        texts.any(|text| template::reads_parameter(text, variable))
             || (variable == super::software::VERSION && self.is_installable())
             || (variable == super::software::patches::PATCH && !self.patches.is_empty())
             || [host_names::BY_NAME, host_names::CLIENTS_BY_NAME]
                 .map(variable_name_of)
                 .iter()
                 .any(|it| it == variable)
-            || (variable == LEASE && self.events.is_some())
-            || texts.any(|text| template::reads_parameter(text, variable))
     }
 }
 
@@ -322,6 +371,20 @@ mod tests {
         let params = system.params([(name.to_owned(), value)]).unwrap();
         system.validate(3, &params).map_err(|error| error.message)?;
         system.warnings(3, &params).pop().map_or(Ok(params), Err)
+    }
+
+    #[test]
+    fn parameters_that_reach_no_server_are_declared_or_unused() {
+        let system =
+            system_with_params("rare = 1\npre-vote = false\nelection-timeout = '1s'").unwrap();
+        assert_eq!(
+            system.declared_and_unused_parameters(false),
+            (vec!["election-timeout"], vec!["pre-vote"])
+        );
+        assert_eq!(
+            system.declared_and_unused_parameters(true).1,
+            ["pre-vote", "rare"]
+        );
     }
 
     #[test]
@@ -369,6 +432,37 @@ mod tests {
         let system =
             parse_definition("client = 'c {{name}}'\nstart = 'db'\nparams.name = 'a'").unwrap();
         assert!(set_param_and_validate(&system, "name", json!("b")).is_ok());
+    }
+
+    #[test]
+    fn changing_an_election_timeout_that_no_server_receives_gets_a_warning() {
+        let set = |system, value: &str| {
+            let system = crate::find(system).unwrap();
+            set_param_and_validate(&system, "election-timeout", json!(value))
+        };
+        assert!(set("etcd", "2s").is_ok());
+        for system in ["nats", "nats-streams"] {
+            assert!(set(system, "4500ms").is_ok());
+            assert!(set(system, "2s").unwrap_err().contains("only bounds"));
+        }
+    }
+
+    /// Without an election timeout, an outage of any length during a fault passes.
+    #[test]
+    fn shipped_replicated_systems_have_a_bound_and_a_failover_test() {
+        // The replicas of `kubernetes-lease` are lock holders, whose `lease` sets the times.
+        let one_server = ["redis", "postgres", "postgres-lease", "kubernetes-lease"];
+        let root = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../../..");
+        let suite = std::fs::read_to_string(root.join("tests/failover/suite.toml")).unwrap();
+        for system in crate::SYSTEMS.iter() {
+            let name = system.name();
+            if !one_server.contains(&name) {
+                let timeout = system.timing(system.defaults()).election_timeout;
+                assert!(timeout.is_some(), "{name} declares no `election-timeout`");
+                let is_tested = suite.contains(&format!("\"./{name}\""));
+                assert!(is_tested, "{name} is missing from tests/failover");
+            }
+        }
     }
 
     #[test]

@@ -178,17 +178,18 @@ impl Page<'_> {
                         (key_value_row("workload", &crate::settings::describe_workloads(run)))
                         (key_value_row("backend", &run.backend))
                         (key_value_row("seed", &run.seed.to_string()))
-                        @for (name, value) in &run.environment { (key_value_row(name, value)) }
+                        @for (name, value) in run.environment_facts() { (key_value_row(name, value)) }
                     } }
                     h3 { "Command line" }
                     pre { (text::truncate_long(&run.argv.join(" "))) }
                 }
                 section {
                     h3 { "Parameters" small { "of " (run.system.name) } }
-                    @if run.system.params.iter().next().is_none() { p.muted { "none" } }
+                    @let parameters = crate::settings::system_parameters(run);
+                    @if parameters.is_empty() { p.muted { "none" } }
                     table { tbody {
-                        @for (name, value) in run.system.params.iter().take(ROWS_MAX) {
-                            (key_value_row(name, value.as_str().unwrap_or(&value.to_string())))
+                        @for (name, value) in parameters.iter().take(ROWS_MAX) {
+                            (key_value_row(name, value))
                         }
                     } }
                     h3 { "Nodes" }

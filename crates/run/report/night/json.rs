@@ -8,7 +8,9 @@ use serde::Serialize;
 
 use super::rates::ViolationRate;
 use super::{Night, Run, Shard};
+use crate::cell_impact::{self, FaultImpact};
 use crate::label::Label;
+use crate::regressions::{Record, Regression};
 use crate::result::{Exit, Known, Outcome};
 use crate::results::Error;
 
@@ -37,6 +39,8 @@ struct Summary<'a> {
     absent: Vec<&'a str>,
     cells: Vec<CellSummary<'a>>,
     #[serde(skip_serializing_if = "<[_]>::is_empty")]
+    regressions: &'a [Regression],
+    #[serde(skip_serializing_if = "<[_]>::is_empty")]
     skipped: &'a [String],
 }
 
@@ -64,6 +68,9 @@ struct CellSummary<'a> {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     not_seen: Vec<&'a Known>,
     sentence: &'a str,
+    /// What each fault cost, over all runs of the cell.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    impact: Vec<FaultImpact>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     blind_spots: Vec<&'a str>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -131,6 +138,12 @@ impl<'a> From<ViolationRate<'a>> for RateSummary<'a> {
 /// # Errors
 /// If serialization fails.
 pub fn render(night: &Night, exit: Exit) -> Result<String, Error> {
+    render_compared(night, exit, &Record::default())
+}
+
+/// Like [`render`], with the regressions.
+#[doc(hidden)]
+pub fn render_compared(night: &Night, exit: Exit, record: &Record) -> Result<String, Error> {
     let (found, of) = night.controls();
     let summary = Summary {
         schema: SCHEMA,
@@ -150,6 +163,7 @@ pub fn render(night: &Night, exit: Exit) -> Result<String, Error> {
             .iter()
             .map(|run| summarize_cell(night, run))
             .collect(),
+        regressions: &record.regressions,
         skipped: &night.skipped,
     };
     Ok(serde_json::to_string_pretty(&summary)? + "\n")
@@ -177,6 +191,7 @@ fn summarize_cell<'a>(night: &'a Night, Run { dir, result }: &'a Run) -> CellSum
         violations: violations.collect(),
         not_seen: result.not_seen().collect(),
         sentence: &result.sentence,
+        impact: cell_impact::of_cell(night, &result.cell),
         blind_spots: result.blind_spots(),
         power: result.power.as_deref(),
         workload: &result.workload,

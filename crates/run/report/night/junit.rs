@@ -6,19 +6,35 @@ use std::time::Duration;
 use quick_junit::{NonSuccessKind, Report, TestCase, TestCaseStatus, TestSuite};
 
 use super::{Night, Run};
+use crate::regressions::Record;
 use crate::result::Outcome;
 use crate::results::Error;
-use crate::sentence;
+use crate::{Label, sentence};
 
 /// Renders the report. The name of a test is the id of its cell: no seed, no version.
 ///
 /// # Errors
 /// If serialization fails.
 pub fn render(night: &Night) -> Result<String, Error> {
+    render_compared(night, &Record::default())
+}
+
+/// Like [`render`], with a failed test for each regression that fails the suite run.
+#[doc(hidden)]
+pub fn render_compared(night: &Night, record: &Record) -> Result<String, Error> {
     let mut suite = TestSuite::new(night.planned.suite.as_str());
     suite.set_timestamp(night.planned.started);
     suite.set_time(Duration::from_millis(night.duration_ms()));
     suite.add_test_cases(night.runs.iter().map(|run| test_case_for_run(night, run)));
+    for finding in record.failures() {
+        let message = finding.to_string();
+        let status = match finding.first.busy_host {
+            true => failure_status(NonSuccessKind::Error, "inconclusive", &message),
+            false => failure_status(NonSuccessKind::Failure, "regression", &message),
+        };
+        let name = format!("{}: impact of {}", finding.first.cell, finding.first.fault);
+        suite.add_test_case(new_test_case(night, &name, status));
+    }
     for cell in night.absent() {
         let status = failure_status(NonSuccessKind::Error, "absent", &night.why_absent(cell));
         suite.add_test_case(new_test_case(night, cell, status));
@@ -78,6 +94,11 @@ fn test_case_for_run(night: &Night, run: &Run) -> TestCase {
     }
     let evidence = sentence::describe_evidence(result);
     let (seed, dir) = (result.seed, &run.dir);
-    case.set_system_out(format!("{evidence}\nseed {seed}\nfiles in {dir}\n"));
+    let answer = [vec![Label::of(result).to_string()], result.impact_lines()]
+        .concat()
+        .join("\n");
+    case.set_system_out(format!(
+        "{answer}\n{evidence}\nseed {seed}\nfiles in {dir}\n"
+    ));
     case
 }

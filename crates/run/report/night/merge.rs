@@ -13,6 +13,7 @@ use super::identity::{self, Identity};
 use super::membership::{self, MergeInput};
 use super::unfinished::SUMMARY;
 use super::{NIGHT, Night, SKIPPED, SuitePlan, folders, place};
+use crate::regressions::Record;
 use crate::results::{Error, is_night, is_suite, short_id, write_whole};
 
 /// The maximum directory depth searched for suite runs.
@@ -105,6 +106,13 @@ pub fn merge_run(
     check_same_suite_run(&parts)?;
     let (planned, identity) = merged_plan(&parts);
     identity.write(&planned, &target)?;
+    for part in &parts {
+        match Record::read(&part.dir) {
+            Ok(record) if record.fail_on_regression => Record::enable_failing(&target)?,
+            Ok(_) => {}
+            Err(why) => skipped.push(why),
+        }
+    }
     copy_missing_runs(&target, &parts)
         .and_then(|()| move_decisive_attempts_to_cell_dirs(&target))
         .map_err(Error::io_at(&target))?;

@@ -21,10 +21,7 @@ impl Report {
                 let digests = programs.entry(name.clone()).or_default();
                 digests.insert(digest.clone());
             }
-            for (name, value) in run.system.params.iter() {
-                let value = value
-                    .as_str()
-                    .map_or_else(|| value.to_string(), str::to_owned);
+            for (name, value) in crate::settings::system_parameters(run) {
                 params.entry(name.to_owned()).or_default().insert(value);
             }
             environments.insert(describe_environment(run));
