@@ -12,6 +12,7 @@ use verdict::params;
 use crate::collections::elements::{self, event_index};
 use crate::collections::sets::{Removals, Sets, last_read_per_node};
 use crate::ident::Ident;
+use crate::impact::Losses;
 use crate::recovery::rules;
 use crate::registers::anomalies::LOST_WRITE;
 use crate::registry::property::Property;
@@ -140,6 +141,25 @@ fn violations(history: &History, budget: &Budget) -> Vec<Violation> {
     kinds.filter_map(|kind| find(kind).counterexample).collect()
 }
 
+/// The elements that every final read lacks; `None` if no set was read, or their loss is not certain.
+/// A register cannot show how many writes it lost, because later ones overwrite them.
+pub(crate) fn lost_elements(history: &History) -> Option<Losses> {
+    history.functions().find(|&f| f == "add")?;
+    let reads = final_reads(history).into_iter();
+    let sets = reads.filter(|read| read.output().is_some_and(|it| it.as_list().is_some()));
+    let due = Vec::from_iter(sets.map(|read| (read, read.invoke.index())));
+    due.first()?;
+    let mut found = LossFindings::default();
+    check_sets(history, &due, &mut found);
+    let is_certain =
+        found.lost == 0 || check(history, &Budget::unlimited()).counterexample.is_some();
+    is_certain.then(|| Losses {
+        checked: history.ops_of(&["add"]).filter(|op| op.is_ok()).count() as u64,
+        count: found.lost,
+        times: found.lost_times,
+    })
+}
+
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Anomaly {
     Lost,
@@ -264,6 +284,8 @@ struct LossFindings<'h> {
     /// The anomaly to report: the one with the earliest read, then the earliest write.
     first: Option<Loss<'h>>,
     lost: u64,
+    /// When each lost element of a set was acknowledged.
+    lost_times: Vec<u64>,
     lost_on_a_node: u64,
     unexpected: u64,
     recovered: u64,
@@ -352,8 +374,12 @@ fn check_sets<'h>(history: &'h History, reads: &[(Op<'h>, usize)], found: &mut L
             }
         }
     }
-    for (missing, due) in missing {
-        found.lost += u64::from(missing > 0 && missing == due);
+    for (element, (missing, due)) in missing.into_iter().enumerate() {
+        if missing > 0 && missing == due {
+            let write = history.event(sets[element].acknowledged as usize);
+            found.lost += 1;
+            found.lost_times.push(write.time());
+        }
         found.lost_on_a_node += u64::from(missing > 0 && missing < due);
     }
 }
@@ -580,13 +606,13 @@ fn explain_anomaly<'h>(history: &History, loss: &Loss<'h>, reads: &[Op<'h>]) -> 
         Some(instead) => (
             format!("the final read{on} returns {instead}"),
             format!(
-                "{LOST_WRITE}: {value} was acknowledged to {who}, and the final read{on_all} returned the older {instead}"
+                "{LOST_WRITE}: the write of {value} was acknowledged to {who}, and the final read{on_all} returned the older {instead}"
             ),
         ),
         None => (
             format!("the final read{on} lacks {value}"),
             format!(
-                "{LOST_WRITE}: {value} was acknowledged to {who} and is missing from the final read{on_all}"
+                "{LOST_WRITE}: the write of {value} was acknowledged to {who} and is missing from the final read{on_all}"
             ),
         ),
     };

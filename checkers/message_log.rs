@@ -313,7 +313,7 @@ mod tests {
             (
                 r#"[[0,"a"],"#,
                 "[",
-                "Lost message: a was acknowledged at offset 0 of log x and never delivered",
+                "Lost message: message a was acknowledged at offset 0 of log x and never delivered",
             ),
             (
                 last,
@@ -323,12 +323,12 @@ mod tests {
             (
                 r#"[["send","x",[1,"b"]]]"#,
                 "fail refused",
-                "Aborted message: b of log x was delivered, although its send failed",
+                "Aborted message: message b of log x was delivered, although its send failed",
             ),
             (
                 last,
                 r#"[["poll",{"x":[[2,"b"],[3,"c"]]}]]"#,
-                "Duplicate message: b of log x was sent once, and is at offsets 1 and 2",
+                "Duplicate message: message b of log x was sent once, and is at offsets 1 and 2",
             ),
             (
                 last,

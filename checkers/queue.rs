@@ -179,7 +179,7 @@ impl InvalidDelivery {
         };
         let summary = if self.enqueued == 0 {
             format!(
-                "{UNEXPECTED_ELEMENT}: {value} was delivered to {who} and never enqueued before"
+                "{UNEXPECTED_ELEMENT}: element {value} was delivered to {who} and never enqueued before"
             )
         } else {
             format!(
@@ -222,7 +222,7 @@ mod tests {
         assert_valid(&check_script(GOOD));
         assert_eq!(
             violation_summary(&check_script(&GOOD.replace("[1]", "[7]"))),
-            "Unexpected element: 7 was delivered to B and never enqueued before"
+            "Unexpected element: element 7 was delivered to B and never enqueued before"
         );
         let failed = GOOD.replace("info timeout", "fail full");
         assert_invalid(&check_script(&failed));

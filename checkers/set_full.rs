@@ -583,8 +583,8 @@ impl MissingElement<'_> {
         story.add(response, lacks);
         story.add_faults_within(history);
         let how = match known.f() {
-            "add" => format!("{value} was acknowledged to {who}"),
-            _ => format!("{value} was read by {who}"),
+            "add" => format!("the add of {value} was acknowledged to {who}"),
+            _ => format!("element {value} was read by {who}"),
         };
         let kind = match is_lost {
             true => LOST_ELEMENT,
@@ -638,7 +638,7 @@ mod tests {
         assert_eq!(bad.counted("lost"), Some(1));
         assert_eq!(
             violation_summary(&bad),
-            "Lost element: 2 was read by B and is missing from the later read by C"
+            "Lost element: element 2 was read by B and is missing from the later read by C"
         );
         // The concurrent read that omits the element may have taken effect first.
         assert_valid(&check_script(&format!("{GOOD}\n6-11 C read - null -> [1]")));
@@ -654,7 +654,7 @@ mod tests {
         let strict = check_script(&format!("param stale_reads \"violation\"\n{stale}"));
         assert_eq!(
             violation_summary(&strict),
-            "Stale read: 1 was acknowledged to A and is missing from the later read by B"
+            "Stale read: the add of 1 was acknowledged to A and is missing from the later read by B"
         );
     }
 

@@ -343,7 +343,7 @@ fn explain_excess_delivery(
         _ => DUPLICATE_DELIVERY,
     };
     let summary = match account.enqueued {
-        0 => format!("{UNEXPECTED_ELEMENT}: {value} was delivered and never enqueued"),
+        0 => format!("{UNEXPECTED_ELEMENT}: element {value} was delivered and never enqueued"),
         enqueued => format!(
             "{DUPLICATE_DELIVERY}: {value} was enqueued at most {enqueued} times and delivered {} times",
             account.delivered

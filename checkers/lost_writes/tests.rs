@@ -25,7 +25,7 @@ fn an_acknowledged_element_that_is_missing_is_reported() {
     assert_eq!(bad.counted("lost_on_a_node"), Some(1));
     assert_eq!(
         violation_summary(&bad),
-        "Lost write: 2 was acknowledged to B and is missing from the final read on n2"
+        "Lost write: the write of 2 was acknowledged to B and is missing from the final read on n2"
     );
     let gone = check_script(&SET.replace("1,2", "1"));
     assert_eq!(gone.counted("lost"), Some(1));
@@ -130,7 +130,7 @@ fn lost_and_unexpected_values_are_both_listed() {
     let history = script::history("set", &SET.replace("[1,2] @n2", "[1,9] @n2"));
     let all = LOST_WRITES.violations(&history, &Budget::unlimited());
     assert_eq!(all.len(), 2);
-    assert!(all[0].summary.starts_with("Lost write: 2"));
+    assert!(all[0].summary.starts_with("Lost write: the write of 2"));
     assert!(all[1].summary.starts_with("Final read on n2 returned 9"));
 }
 

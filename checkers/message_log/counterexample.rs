@@ -73,7 +73,9 @@ impl<'h> Explainer<'_, 'h> {
                 self.add_send_row(message);
                 self.add_delivery_row(message);
                 let (value, log) = (self.format_value(message), self.log_name_of(message));
-                format!("{ABORTED}: {value} of {log} was delivered, although its send failed")
+                format!(
+                    "{ABORTED}: message {value} of {log} was delivered, although its send failed"
+                )
             }
             Anomaly::Repeated {
                 message,
@@ -86,7 +88,7 @@ impl<'h> Explainer<'_, 'h> {
                 let (value, log) = (self.format_value(message), self.log_name_of(message));
                 let first = self.logs.messages[message as usize].offset.unwrap_or(0);
                 format!(
-                    "{REPEATED}: {value} of {log} was sent once, and is at offsets {first} and {offset}"
+                    "{REPEATED}: message {value} of {log} was sent once, and is at offsets {first} and {offset}"
                 )
             }
             Anomaly::Reordered {
@@ -142,7 +144,7 @@ impl<'h> Explainer<'_, 'h> {
                     ),
                 );
                 format!(
-                    "{UNCOMMITTED}: {value} of {log} was delivered to the transaction that \
+                    "{UNCOMMITTED}: message {value} of {log} was delivered to the transaction that \
                      sent it"
                 )
             }
@@ -212,7 +214,7 @@ impl<'h> Explainer<'_, 'h> {
                 .add(poll, format!("{who} receives offset {later} of {log}"));
         }
         format!(
-            "{LOST}: {value} was acknowledged at offset {offset} of {log} and never \
+            "{LOST}: message {value} was acknowledged at offset {offset} of {log} and never \
              delivered"
         )
     }

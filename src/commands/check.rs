@@ -4,11 +4,11 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use checkers::{Checked, Checker, Verdict};
+use checkers::{Checked, Checker, Verdict, account};
 use history::{History, Mapping, Options};
 use params::SpecError;
 use policy::{Judgement, RunStatus};
-use report::result::{Exit, Property, RunResult};
+use report::result::{Exit, Outcome, Property, RunResult};
 use report::{printable, results, terminal};
 use serde_json::json;
 
@@ -159,6 +159,8 @@ async fn check_history(args: &CheckArgs) -> Exit {
         );
         return Exit::Nothing;
     }
+    let measured = history.clone();
+    let impact = tokio::task::spawn_blocking(move || checkers::impact::measure(&measured));
     let mut properties = check::run_checkers(&history, &job.selected, job.limits, &asserts).await;
     let permission = args.custom.permission();
     properties.extend(custom::run_checkers(&history, &job.stored, &asserts, permission).await);
@@ -180,18 +182,42 @@ async fn check_history(args: &CheckArgs) -> Exit {
             *property = other.clone();
         }
     }
+    let impact = impact
+        .await
+        .inspect_err(|error| {
+            output::eprintln(format_args!(
+                "warning: the impact was not measured: {error}"
+            ));
+        })
+        .ok();
     if args.json {
         output::line(json!({
             "history": args.path,
             "format": format,
             "events": history.len(),
             "properties": properties,
+            "impact": impact,
         }));
     } else {
         if format != "schism" {
             output::line(format_args!("format: {format}, {} events", history.len()));
         }
+        let impacts = impact.unwrap_or_default();
+        output::print(terminal::headline(&judged, &impacts, terminal::width()));
+        if judged.outcome.against(judged.as_expected) == Outcome::Passed && !output::is_verbose() {
+            for property in &mut properties {
+                property
+                    .checked
+                    .notes
+                    .retain(|note| !note.starts_with(account::NOTE));
+            }
+        }
         print_verdicts(&history, &properties);
+        if history.header.is_of_run()
+            && let Some(hint) = report::impact::precision_hint(&impacts)
+        {
+            output::eprintln(format_args!("hint: {hint}"));
+        }
         let is_unknown =
             |property: &Property| matches!(property.checked.verdict, Verdict::Unknown(_));
         if properties.iter().any(is_unknown)
@@ -452,6 +478,7 @@ fn set_header_params(
         checkers::params::find(selected, &name)?;
         names.push(name);
     }
+    checkers::bounds::record(&mut history.header, &names);
     // Whether a parameter is used may depend on others, especially on `model`.
     for name in &names {
         checkers::params::find_used(selected, name, &history.header)?;

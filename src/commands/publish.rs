@@ -190,6 +190,10 @@ async fn write_report(args: &PublishArgs) -> Result<PathBuf, PublishError> {
     let scratch = TempDir::new().map_err(io_error_at(&std::env::temp_dir()))?;
     let mut found = collect_runs(args, &mut report, scratch.path())?;
     let histories = public_histories(&mut found, scratch.path())?;
+    for (_, run) in &mut found {
+        let dir = &histories[&run.id];
+        report::results::fill_impact(run, dir);
+    }
     let Some((_, first)) = found.first() else {
         return Err(PublishError::Nothing(args.dirs[0].clone()));
     };

@@ -84,7 +84,8 @@ pub(super) async fn read_and_recheck(
     }
 }
 
-/// Recomputes a run's verdicts, counts and counterexamples from its history.
+/// Recomputes a run's verdicts, counts and counterexamples from its history, and its impact if it
+/// states one. A report of an earlier release states none, and its pages must gain no numbers.
 pub(super) async fn recheck(
     dir: &Path,
     run: &RunResult,
@@ -128,6 +129,9 @@ pub(super) async fn recheck(
         as_expected: judged.as_expected,
         ..run.clone()
     });
+    if run.impact().is_some() {
+        kept.run.set_impact(&checkers::impact::measure(&history));
+    }
     kept.run.sentence = published::sentence(&kept.run);
     kept.tell(&history);
     Ok(Rechecked { kept, unconfirmed })

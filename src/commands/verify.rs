@@ -268,5 +268,8 @@ fn result_differences(mut stored: RunResult, now: &RunResult, is_current: bool) 
             stated.name, stated.number, right.number
         ));
     }
+    if is_current && stored.impact() != now.impact() {
+        reasons.push("its recorded impact differs from the one that its history gives".to_owned());
+    }
     reasons
 }

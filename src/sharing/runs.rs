@@ -8,7 +8,7 @@ use std::{fs, io};
 use regex::bytes::Regex;
 use report::inventory;
 use report::published::{self, CLAIMS, HISTORY, SYSTEM_SOURCE};
-use report::results::{digest_of, read_result};
+use report::results::{digest_of, read_measured_result};
 
 use super::host_paths::HostPaths;
 use super::kind::{Kind, has_extension, is_hidden};
@@ -45,7 +45,7 @@ fn render_again(run: &Path) -> io::Result<()> {
         fs::remove_file(&page)?;
     }
     let history = published::history_of(run).and_then(|it| history::read_path(&it).ok());
-    match (read_result(run), history) {
+    match (read_measured_result(run), history) {
         (Ok(Some(result)), Some(read)) => fs::write(
             page,
             report::html::render(&result, &read.history, Some(run)),

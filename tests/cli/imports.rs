@@ -86,7 +86,7 @@ const CASES: &[Case] = &[
          {:type :ok, :f :poll, :value [[:poll {3 [[1 :b]]}]], :process 2}",
         &[],
         1,
-        "Lost message: a was acknowledged at offset 0 of log 3",
+        "Lost message: message a was acknowledged at offset 0 of log 3",
     ),
     (
         "counters.edn",

@@ -42,6 +42,33 @@ fn results_plans_and_reports_of_earlier_releases_are_readable() {
 }
 
 #[test]
+fn a_stored_run_gets_its_impact_and_verify_recomputes_it() {
+    let runs = stored_runs_dir(2);
+    let checked = assert_exits(0, &runs, &["check", "fenced"]).stdout;
+    assert!(checked.starts_with("✓ passed  pause of c"), "{checked}");
+    let json = assert_exits(0, &runs, &["check", "fenced", "--json"]).stdout;
+    assert_contains(&json, &[r#""impact":[{"#]);
+
+    let dir = tempfile::tempdir().unwrap();
+    let night = runs.parent().unwrap().to_str().unwrap();
+    assert_exits(0, &dir, &["publish", night, "--out", "report"]);
+    let report = dir.path().join("report");
+    assert_contains(
+        &crate::files::read(report.join("report.md")),
+        &["pause of c"],
+    );
+    assert_exits(0, &report, &["verify", "."]);
+    crate::published::forge_evidence(&report, |evidence| {
+        let run = &report::published::kept(evidence)[0];
+        let mut result = report::results::read_result(run).unwrap().unwrap();
+        result.set_impact(&[]);
+        report::results::write_result(run, &result).unwrap();
+    });
+    let refusal = assert_exits(1, &report, &["verify", "."]).stdout;
+    assert_contains(&refusal, &["its recorded impact differs"]);
+}
+
+#[test]
 fn schema_1_keeps_its_assertions_counts_and_parameters() {
     let read = |cell| {
         report::results::read_result(&stored_runs_dir(1).join(cell))

@@ -112,7 +112,7 @@ fn counterexample_summaries_describe_the_violation() {
         (
             "u13-bad.jsonl",
             "lost-writes",
-            "Lost write: b1 was acknowledged to b and is missing from the final read",
+            "Lost write: the write of b1 was acknowledged to b and is missing from the final read",
         ),
         (
             "u24-bad.jsonl",

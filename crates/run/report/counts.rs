@@ -66,6 +66,7 @@ fn display_label(name: &str) -> String {
         "given_early" => "granted before expiry",
         "refused_after_max" => "latest refusal",
         "by_faults" => "caused by faults",
+        "longest_gap" => "longest unexcused gap",
         "by_host" => "caused by the host",
         other => other,
     };

@@ -1,13 +1,14 @@
 //! Renders the report of one run as a self-contained HTML file. It has light and dark themes, and
 //! needs neither a network nor scripts.
 //!
-//! The outcome and its evidence come first, with the trend, injected faults and replay command.
+//! The outcome and the impact come first, then the evidence, trend, faults and replay command.
 //! Counterexamples, charts, logs and details follow. `maud` escapes all text from the run.
 
 mod cards;
 mod charts;
 mod diagnostics;
 mod evidence;
+mod impact;
 mod logs_and_files;
 mod operation;
 mod tables;
@@ -16,6 +17,7 @@ mod tests;
 
 use std::path::Path;
 
+use checkers::impact::Impact;
 use history::History;
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 
@@ -41,6 +43,7 @@ const POLICY: &str = "default-src 'none'; style-src 'unsafe-inline'; script-src 
 struct Page<'a> {
     run: &'a RunResult,
     history: &'a History,
+    impacts: Vec<Impact>,
     timeline: Timeline,
     conversation: Option<Conversation>,
     samples: Samples,
@@ -89,6 +92,7 @@ pub fn render(run: &RunResult, history: &History, dir: Option<&Path>) -> String 
     let page = Page {
         run,
         history,
+        impacts: run.impacts(),
         timeline,
         conversation: Conversation::of(run, history, dir),
         samples,
@@ -100,8 +104,14 @@ pub fn render(run: &RunResult, history: &History, dir: Option<&Path>) -> String 
         diagnostics: dir.map(DiagnosticFile::list).unwrap_or_default(),
         trends: trends.unwrap_or_default(),
     };
-    let label = Label::of(run).words;
-    let title = format!("{label} · {}/{} · schism", run.suite, run.cell);
+    let label = Label::of(run);
+    let title = format!(
+        "{}{} · {}/{} · schism",
+        label.words,
+        label.caveat(),
+        run.suite,
+        run.cell
+    );
     document(&title, &page.body()).into_string()
 }
 
@@ -176,6 +186,7 @@ impl Page<'_> {
             (self.banner())
             (self.table_of_contents())
             main {
+                (self.impact_section())
                 (self.summary_cards())
                 (self.counterexample_sections())
                 @if let Some(conversation) = &self.conversation {
@@ -212,8 +223,11 @@ impl Page<'_> {
                     span.what { a href=[self.suite_run_link()] { (run.suite) } " / " (run.cell) " · " (crate::settings::describe_workloads(run)) " on "
                         (run.system.name) " " (run.system.version)
                         @if let Some(violation_age) = self.first_seen_label() { " · " b { (violation_age) } } }
-                    p { (text::truncate_long(&run.sentence)) }
-                    @for account in run.account_lines() { p.more { (account) } }
+                    @if run.outcome != Outcome::Passed { p { (text::truncate_long(&run.sentence)) } }
+                    @if let Some((faults, cost)) = crate::impact::worst(&self.impacts) {
+                        p { (text::truncate_long(&faults)) ": " b { (text::truncate_long(&cost)) } }
+                    }
+                    @if run.outcome == Outcome::Passed { p { (text::truncate_long(&run.sentence)) } }
                     @for spot in run.blind_spot_lines() { p { (spot) } }
                     @if matches!(run.outcome, Outcome::Violation | Outcome::KnownViolation | Outcome::Passed) { (self.verdict_caveats()) }
                 }
@@ -247,6 +261,7 @@ impl Page<'_> {
     fn table_of_contents(&self) -> Markup {
         html! {
             nav aria-label="contents" {
+                @if !self.impacts.is_empty() { a href="#impact" { "Impact" } }
                 @if !self.stories.is_empty() { a href="#happened" { "What happened" } }
                 @if self.conversation.is_some() { a href="#conversation" { "Conversation" } }
                 @if !self.diagnostics.is_empty() { a href="#processes" { "Processes" } }

@@ -5,8 +5,8 @@ use std::fmt::{self, Write as _};
 use checkers::{Checked, Verdict};
 
 use crate::label::Label;
-use crate::result::{FaultOutcome, HOST, Property, RunResult};
-use crate::{counts, sentence, text};
+use crate::result::{FaultOutcome, HOST, Outcome, Property, RunResult};
+use crate::{counts, impact, sentence, text};
 
 /// Tables and lists are truncated to this many rows, to fit a pull request.
 const ROWS_MAX: usize = 30;
@@ -26,16 +26,19 @@ fn write_report(out: &mut String, run: &RunResult) -> fmt::Result {
         text(&run.suite),
         text(&run.cell)
     )?;
-    writeln!(out, "{}\n", text(&text::truncate_long(&run.sentence)))?;
-    for line in run
-        .account_lines()
-        .chain(run.blind_spot_lines())
-        .take(ROWS_MAX)
-    {
+    let mut answer = vec![text(&text::truncate_long(&run.sentence))];
+    if let Some((faults, cost)) = impact::worst(&run.impacts()) {
+        let position = usize::from(run.outcome != Outcome::Passed);
+        answer.insert(position, format!("{}: **{}**", text(&faults), text(&cost)));
+    }
+    writeln!(out, "{}\n", answer.join("\n\n"))?;
+    for line in run.blind_spot_lines().take(ROWS_MAX) {
         writeln!(out, "> {}\n", text(&line))?;
     }
+    write_impact_table(out, run)?;
     write_run_details(out, run)?;
     write_properties(out, &run.properties)?;
+    write_accounts_and_parameters(out, run)?;
     let is_invalid = |property: &&Property| property.checked.verdict == Verdict::Invalid;
     for property in crate::most_basic_first(&run.properties)
         .into_iter()
@@ -55,6 +58,44 @@ fn write_report(out: &mut String, run: &RunResult) -> fmt::Result {
         writeln!(out, "> {}\n", text(&text::truncate_long(note)))?;
     }
     Ok(())
+}
+
+fn write_impact_table(out: &mut String, run: &RunResult) -> fmt::Result {
+    let impacts = run.impacts();
+    if impacts.is_empty() {
+        return Ok(());
+    }
+    writeln!(out, "| fault | at | {} |", impact::FIGURES.join(" | "))?;
+    writeln!(out, "|---|--:|{}", "---|".repeat(impact::FIGURES.len()))?;
+    for row in impact::worst_first(&impacts).into_iter().take(ROWS_MAX) {
+        let label = text(&text::truncate_long(&impact::label(row)));
+        let at = impact::format_time(row.begin_ms);
+        let figures = impact::figures(row).map(|figure| text(&figure));
+        writeln!(out, "| {label} | {at} | {} |", figures.join(" | "))?;
+    }
+    if impacts.len() > ROWS_MAX {
+        writeln!(out, "\n{} more in `result.json`.", impacts.len() - ROWS_MAX)?;
+    }
+    if let Some(hint) = impact::precision_hint(&impacts) {
+        writeln!(out, "\n{}.", text::capitalised(hint))?;
+    }
+    writeln!(out)
+}
+
+fn write_accounts_and_parameters(out: &mut String, run: &RunResult) -> fmt::Result {
+    let parameters = run.properties.iter().filter_map(|property| {
+        let given = text::format_given_parameters(&property.checked.checked_with);
+        (!given.is_empty()).then(|| text::truncate_long(&format!("{}, {given}", property.name)))
+    });
+    let lines = Vec::from_iter(run.account_lines().chain(parameters).take(ROWS_MAX));
+    if lines.is_empty() {
+        return Ok(());
+    }
+    writeln!(out, "<details><summary>Account and parameters</summary>\n")?;
+    for line in lines {
+        writeln!(out, "- {}", text(&line))?;
+    }
+    writeln!(out, "\n</details>\n")
 }
 
 fn write_run_details(out: &mut String, run: &RunResult) -> fmt::Result {

@@ -204,8 +204,9 @@ pub struct Run {
 impl Run {
     /// The sort key that selects which of a cell's attempts determines its outcome; the greatest
     /// wins. A further run never hides a violation or an inconclusive run, but replaces a harness
-    /// failure. An expected violation needs to occur only once. Ties go to the earliest run.
-    fn attempt_precedence(&self) -> (u8, Reverse<DateTime<Utc>>, &str) {
+    /// failure. An expected violation needs to occur only once. Among passes, one in which
+    /// writes did not resume by themselves wins. Other ties go to the earliest run.
+    fn attempt_precedence(&self) -> (u8, bool, Reverse<DateTime<Utc>>, &str) {
         let is_control = self.result.is_control();
         let precedence = match self.result.counts_as() {
             Outcome::Violation if is_control && self.result.missed_its_violation() => 3,
@@ -217,7 +218,13 @@ impl Run {
             Outcome::HarnessFailed => 1,
             Outcome::Interrupted => 0,
         };
-        (precedence, Reverse(self.result.started), &self.result.id)
+        let has_stoppage = crate::Label::of(&self.result).stoppage.is_some();
+        (
+            precedence,
+            has_stoppage,
+            Reverse(self.result.started),
+            &self.result.id,
+        )
     }
 }
 
@@ -353,6 +360,15 @@ impl Night {
             attempts,
             skipped,
         }
+    }
+
+    /// Measures the impact of the runs that have none, from their histories below `dir`.
+    #[doc(hidden)]
+    pub fn with_impact(mut self, dir: &Path) -> Night {
+        for run in self.runs.iter_mut().chain(&mut self.attempts) {
+            crate::results::fill_impact(&mut run.result, &dir.join(&run.dir));
+        }
+        self
     }
 
     /// Adds runs, ignoring any that are already present.

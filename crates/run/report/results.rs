@@ -192,6 +192,36 @@ pub fn read_result(dir: &Path) -> Result<Option<RunResult>, Error> {
     }
 }
 
+/// Like [`read_result`], but measures the impact from the run's history if the result has none, as
+/// that of an earlier release. Without a readable history, the impact stays unmeasured.
+///
+/// # Errors
+/// The errors of [`read_result`].
+#[doc(hidden)]
+pub fn read_measured_result(dir: &Path) -> Result<Option<RunResult>, Error> {
+    let mut result = read_result(dir)?;
+    if let Some(run) = &mut result {
+        fill_impact(run, dir);
+    }
+    Ok(result)
+}
+
+/// Measures a missing impact from the history in the run's directory.
+#[doc(hidden)]
+pub fn fill_impact(run: &mut RunResult, dir: &Path) {
+    // Results are untrusted input: a link may lead out of them, and a small file may unpack to any size.
+    let options = history::Options {
+        bytes_max: Some(1 << 30),
+        ..history::Options::default()
+    };
+    if run.impact().is_none()
+        && let Some(path) = crate::published::history_of(dir).filter(|path| !path.is_symlink())
+        && let Ok(read) = history::read_path_with(&path, &options)
+    {
+        run.set_impact(&checkers::impact::measure(&read.history));
+    }
+}
+
 fn is_not_found(error: &io::Error) -> bool {
     matches!(
         error.kind(),

@@ -115,20 +115,27 @@ fn describe_known_violations(properties: &[Property]) -> String {
 }
 
 fn describe_pass(run: &RunResult) -> String {
+    let found = format!("No violation found in {}.", describe_evidence(run));
+    match describe_unasserted_violations(run) {
+        Some(others) => format!("{found} {others}"),
+        None => found,
+    }
+}
+
+/// Names the violated properties that the cell does not assert, if there are any.
+pub fn describe_unasserted_violations(run: &RunResult) -> Option<String> {
     let others = distinct(
         run.properties
             .iter()
             .filter(|property| !property.asserted && property.checked.verdict == Verdict::Invalid)
             .map(|property| property.name.as_str()),
     );
-    let found = format!("No violation found in {}.", describe_evidence(run));
-    if others.is_empty() {
-        return found;
-    }
-    format!(
-        "{found} Violated, but not asserted in this cell: {}.",
-        others.join(", ")
-    )
+    (!others.is_empty()).then(|| {
+        format!(
+            "Violated, but not asserted in this cell: {}.",
+            others.join(", ")
+        )
+    })
 }
 
 fn describe_inconclusive(properties: &[Property], coverage: &Checked) -> String {

@@ -214,7 +214,7 @@ impl Page<'_> {
                 None => span.v.none title={ (day) ": not run" } { "·" },
                 Some(run) => {
                     @let label = Label::of(&run.result);
-                    a.v.(label.style) href=[self.report_link_in_suite_run(&suite_run.name)] title={ (day) ": " (label.words) }
+                    a.v.(label.style) href=[self.report_link_in_suite_run(&suite_run.name)] title={ (day) ": " (label.words) (label.caveat()) }
                         aria-current=[is_own.then_some("page")] { (label.sign) }
                 },
             }

@@ -207,6 +207,8 @@ fn counterexample_row(
 }
 
 fn property_row(property: &Property) -> Markup {
+    let (accounts, notes): (Vec<&String>, Vec<&String>) =
+        (property.checked.notes.iter()).partition(|note| note.starts_with(checkers::account::NOTE));
     html! {
         tr {
             th scope="row" { (property.name) }
@@ -221,9 +223,15 @@ fn property_row(property: &Property) -> Markup {
             }
             td.any {
                 (counts::format_all(&property.checked.counts))
-                @for note in &property.checked.notes { br; small { (text::truncate_note(note)) } }
+                @for note in notes { br; small { (text::truncate_note(note)) } }
                 @let parameters = text::format_all_parameters(&property.checked.checked_with);
-                @if !parameters.is_empty() { br; small { (parameters) } }
+                @if !parameters.is_empty() || !accounts.is_empty() {
+                    details {
+                        summary { @if accounts.is_empty() { "parameters" } @else { "account and parameters" } }
+                        @for account in accounts { small { (text::truncate_note(account)) } br; }
+                        small { (parameters) }
+                    }
+                }
             }
             td.n data-l="checked in" { (text::format_duration_ms(property.took_ms)) }
         }

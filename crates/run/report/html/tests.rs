@@ -95,7 +95,7 @@ fn a_gap_is_drawn_with_its_counted_and_excused_time_unless_the_run_is_older() {
 }
 
 #[test]
-fn every_summary_of_a_run_has_its_account_once() {
+fn a_summary_has_the_account_once_unless_the_run_passed() {
     let (passed, history) = fixtures::lost_quorum_run(12);
     let (violated, _) = fixtures::lost_quorum_run(28);
     assert_eq!(
@@ -111,22 +111,25 @@ fn every_summary_of_a_run_has_its_account_once() {
         .insert_str(0, &"<img> ".repeat(100));
     long.sentence = crate::sentence(&long);
     for run in [passed, violated, second, long] {
-        let before = |text: String, end| text.split(end).next().unwrap().to_owned();
+        let accounts = |text: &str| text.matches("; the bound is ").count();
         let night = fixtures::suite_run_of(vec![run.clone()]);
         let trends = crate::trends::Trends::default();
         let pages = [
-            before(render(&run, &history, None), "</header>"),
-            before(crate::markdown::render(&run), "### Properties"),
             crate::index::render(&night, night.exit(), &trends, None),
             crate::index::markdown(&night, night.exit()),
         ];
         assert!(!pages.concat().contains("<img"));
-        let tables = [crate::terminal::suite, crate::terminal::brief_suite];
-        for text in pages
-            .into_iter()
-            .chain(tables.map(|it| it(&night.cells(), 2000)))
-        {
-            assert_eq!(text.matches("; the bound is ").count(), 1, "{text}");
+        let brief = crate::terminal::brief_suite(&night.cells(), 2000);
+        let has_failed = run.outcome != Outcome::Passed;
+        for text in pages.into_iter().chain([brief]) {
+            assert_eq!(accounts(&text), usize::from(has_failed), "{text}");
+        }
+        assert_eq!(accounts(&crate::terminal::suite(&night.cells(), 2000)), 1);
+        if !has_failed {
+            for report in [render(&run, &history, None), crate::markdown::render(&run)] {
+                let (before, _) = report.split_once("account: ").unwrap();
+                assert!(before.rfind("<details") > before.rfind("</details>"));
+            }
         }
     }
 }

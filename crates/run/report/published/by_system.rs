@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::document::{
-    Block, Line, Span, collapsible_section, column_titles, failure_span, line, pass_span,
+    Block, Line, Span, collapsible_section, column_titles, failure_span, line, passed_span,
     rewrite_links, warning_span,
 };
 use super::layout::{DETAILS, EVIDENCE, PAGES, RUNS};
@@ -155,7 +155,8 @@ impl Report {
             result.push(warning_span("not settled"));
         }
         if result.is_empty() {
-            result.push(pass_span("passed"));
+            let impacts = Vec::from_iter(trials.iter().flat_map(Trial::impacts));
+            result.push(passed_span(crate::impact::stoppage(&impacts)));
         }
         if trials
             .iter()

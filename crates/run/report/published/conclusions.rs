@@ -6,7 +6,7 @@ use super::document::{Block, Line, Span, failure_span, line, pass_span, warning_
 use super::report::{NO_RESULT, Report};
 use super::runs::system_and_version;
 use super::trials::Trial;
-use crate::text;
+use crate::{impact, text};
 
 /// The maximum number of tests that a conclusion links to; larger groups appear only in the table.
 const TESTS_NAMED_MAX: usize = 3;
@@ -19,6 +19,8 @@ enum Conclusion {
     DocumentedLimit,
     UnfencedLease,
     Unsettled,
+    /// A pass with this [`impact::stoppage`].
+    Stopped(&'static str),
     Passed,
 }
 
@@ -90,7 +92,9 @@ impl Report {
             .map(|claim| claim.warns)
             .collect();
         match warnings.first() {
-            _ if trial.passed() => Conclusion::Passed,
+            _ if trial.passed() => {
+                impact::stoppage(&trial.impacts()).map_or(Conclusion::Passed, Conclusion::Stopped)
+            }
             _ if trial.violations().next().is_none() => Conclusion::Unsettled,
             _ if trial.has_only_unfenced_stale_writes() => Conclusion::UnfencedLease,
             Some(false) => Conclusion::BrokenPromise,
@@ -129,6 +133,10 @@ fn describe_conclusion(conclusion: Conclusion, trials: &[&Trial<'_>]) -> Line {
             ),
         ),
         Conclusion::Unsettled => (warning_span("Not settled:"), format!("{tests}.")),
+        Conclusion::Stopped(stoppage) => (
+            Span::Verdict("warn", format!("✓ Passed, but {stoppage}:")),
+            format!("{tests}."),
+        ),
         Conclusion::Passed => (pass_span("Passed:"), format!("{tests}.")),
     };
     let is_named = conclusion != Conclusion::Passed && trials.len() <= TESTS_NAMED_MAX;

@@ -33,6 +33,14 @@ pub(super) fn pass_span(words: impl Into<String>) -> Span {
     Span::Verdict("good", format!("✓ {}", words.into()))
 }
 
+/// A pass, which is not green if it has a [`stoppage`](crate::impact::stoppage).
+pub(super) fn passed_span(stoppage: Option<&str>) -> Span {
+    match stoppage {
+        Some(stoppage) => Span::Verdict("warn", format!("✓ passed, but {stoppage}")),
+        None => pass_span("passed"),
+    }
+}
+
 pub(super) fn failure_span(words: impl Into<String>) -> Span {
     Span::Verdict("bad", format!("✗ {}", words.into()))
 }

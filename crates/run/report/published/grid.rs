@@ -72,25 +72,33 @@ impl Report {
     }
 
     fn overview_as_list(&self, trials: &[Trial<'_>]) -> Block {
+        let has_impact = trials.iter().any(|trial| !trial.impacts().is_empty());
         let rows = trials.iter().map(|trial| {
             let title = vec![
                 Span::Text(trial.first_run().cell.clone()),
                 Span::Below(describe_faults(trial.first_run())),
             ];
-            vec![
-                title,
-                trial.verdict_summary(),
-                line(trial.describe_counts()),
-            ]
+            let mut row = vec![title, trial.verdict_summary()];
+            if has_impact {
+                let worst = trial.describe_worst_impact();
+                row.push(line(
+                    worst.as_deref().unwrap_or(crate::impact::NOT_MEASURED),
+                ));
+            }
+            row.push(line(trial.describe_counts()));
+            row
         });
-        let withheld = self
-            .withheld
-            .iter()
-            .map(|cell| vec![line(cell), vec![warning_span("withheld")], Vec::new()]);
-        Block::Table(
-            column_titles(&["test", "result", "evidence"]),
-            rows.chain(withheld).collect(),
-        )
+        let titles = match has_impact {
+            true => column_titles(&["test", "result", "impact", "evidence"]),
+            false => column_titles(&["test", "result", "evidence"]),
+        };
+        let withheld = self.withheld.iter().map(|cell| {
+            let mut row = vec![line(cell), vec![warning_span("withheld")]];
+            row.resize(titles.len(), Line::new());
+            row
+        });
+        let rows = rows.chain(withheld).collect();
+        Block::Table(titles, rows)
     }
 
     fn matrix_entry(&self, row: &str, column: &str, trials: &[Trial<'_>]) -> Line {
@@ -110,6 +118,7 @@ impl Report {
                 cell.push(Span::Below("another plan:".to_owned()));
             }
             cell.extend(trial.verdict_summary());
+            cell.extend(trial.describe_worst_impact().map(Span::Below));
             let handovers = trial.lock_handover_count().filter(|_| trial.passed());
             cell.extend(handovers.map(|count| Span::Below(text::plural(count, "handover"))));
             cell.extend(faults_differ.then(|| Span::Below(describe_faults(trial.first_run()))));

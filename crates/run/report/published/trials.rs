@@ -5,17 +5,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use checkers::Verdict;
+use checkers::impact::Impact;
 
 use super::document::{
     Block, Line, Span, collapsible_section, column_titles, failure_span, line, pass_span,
-    warning_span,
+    passed_span, warning_span,
 };
 use super::layout::RUNS;
 use super::report::{PublishedRun, Report};
 use super::runs::{describe_faults, evidence_totals, plan_link, system_and_version};
 use crate::night::RESULT;
 use crate::result::{HOST, PLANNED_TIME_LIMIT, Property, RunResult};
-use crate::{settings, text};
+use crate::{Label, impact, settings, text};
 
 /// A pass with fewer runs, or a lock test with fewer handovers, is marked as weak.
 const RUNS_MIN: usize = 5;
@@ -105,6 +106,18 @@ impl<'r> Trial<'r> {
             && kinds == [Some("stale-writes:stale-write-accepted")].into()
     }
 
+    /// The impacts of all conclusive runs. Reports of earlier releases have none.
+    pub(super) fn impacts(&self) -> Vec<Impact> {
+        self.conclusive_runs()
+            .flat_map(|entry| entry.run.impacts())
+            .collect()
+    }
+
+    pub(super) fn describe_worst_impact(&self) -> Option<String> {
+        let (faults, cost) = impact::worst(&self.impacts())?;
+        Some(text::truncate_long(&format!("{faults}: {cost}")))
+    }
+
     pub(super) fn has_weak_evidence(&self) -> bool {
         self.conclusive_runs().count() < RUNS_MIN
             || self
@@ -144,10 +157,13 @@ impl<'r> Trial<'r> {
             let weak = self
                 .has_weak_evidence()
                 .then(|| Span::Below("weak evidence".to_owned()));
-            [pass_span("passed"), self.details_link(runs)]
-                .into_iter()
-                .chain(weak)
-                .collect()
+            [
+                passed_span(impact::stoppage(&self.impacts())),
+                self.details_link(runs),
+            ]
+            .into_iter()
+            .chain(weak)
+            .collect()
         } else {
             vec![warning_span("not settled"), self.details_link("why")]
         }
@@ -170,8 +186,11 @@ impl<'r> Trial<'r> {
                 let mut result =
                     match entry.is_violated() || !entry.is_conclusive() || run.is_control() {
                         true => line(text::truncate_long(&run.sentence)),
-                        false => line("Passed."),
+                        false => line(format!("Passed{}.", Label::of(run).caveat())),
                     };
+                if entry.exclusion_reason().is_none() {
+                    result.extend(run.impact_lines().into_iter().map(Span::Below));
+                }
                 let notes = entry
                     .exclusion_reason()
                     .into_iter()
