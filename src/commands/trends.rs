@@ -106,7 +106,9 @@ pub fn compare(args: &CompareArgs) -> Exit {
     // Counts fit side by side only for a single cell.
     if let ([a], [b]) = (a.runs.as_slice(), b.runs.as_slice()) {
         let counts = compare::counts(&a.result, &b.result);
-        super::print_table(&["count", "first run", "second run"], counts);
+        if !counts.is_empty() {
+            super::print_table(&["count", "first run", "second run"], counts);
+        }
     }
     Exit::Passed
 }

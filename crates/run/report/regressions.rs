@@ -176,8 +176,7 @@ impl ImpactTrends {
         // Samples from a busy host neither start nor end a regression, nor enter the baseline.
         let mut copy = busy_host.then(|| detector.clone());
         let detector = copy.as_mut().unwrap_or(detector);
-        detector.add(figure, index, samples);
-        let since = detector.marked_since?;
+        let since = detector.add(figure, index, samples)?;
         let name = |index: usize| self.nights[index].name.clone();
         let regression = Regression {
             cell: cell.to_owned(),

@@ -60,8 +60,8 @@ pub(super) struct Detector {
     pub(super) baseline: Nights,
     /// The latest suite runs, as long as all are raised.
     raised: Nights,
-    /// The first marked suite run, if the latest one is marked.
-    pub(super) marked_since: Option<usize>,
+    /// The first marked suite run, while the regression lasts.
+    marked_since: Option<usize>,
 }
 
 impl Detector {
@@ -85,8 +85,13 @@ impl Detector {
             .collect()
     }
 
-    /// Adds a suite run, which must have a sample.
-    pub(super) fn add(&mut self, figure: Figure, night: usize, samples: Vec<Sample>) {
+    /// Adds a suite run, which must have a sample. If it is marked, returns the first marked one.
+    pub(super) fn add(
+        &mut self,
+        figure: Figure,
+        night: usize,
+        samples: Vec<Sample>,
+    ) -> Option<usize> {
         let now = lower_median(samples.iter().map(|it| it.least).collect());
         let old = self.baseline_values();
         let usual = upper_median(old.clone());
@@ -94,7 +99,12 @@ impl Detector {
             // A regression lasts while the figure is nearer to it than to the baseline.
             let halfway = usual.midpoint(lower_median(self.raised_values()));
             if now > halfway {
-                return self.raised.push((night, samples));
+                self.raised.push((night, samples));
+                return self.marked_since;
+            }
+            // Imprecise samples that fit both show neither the regression nor its end.
+            if lower_median(samples.iter().map(|it| it.most).collect()) > halfway {
+                return None;
             }
             self.marked_since = None;
             if self.raised_values().len() >= LASTING_SAMPLES_MIN {
@@ -108,12 +118,14 @@ impl Detector {
             now as f64 > usual as f64 * ratio && now.saturating_sub(usual) >= increase_min
         };
         if !self.has_baseline() || !exceeds(RAISED_RATIO) {
-            return self.extend_baseline();
+            self.extend_baseline();
+            return None;
         }
         let is_obvious = exceeds(OBVIOUS_RATIO) && old.iter().all(|&value| now > value);
         if is_obvious || deviations_above(&self.raised_values(), &old) >= DEVIATIONS_MIN {
             self.marked_since = Some(night);
         }
+        self.marked_since
     }
 
     /// Makes the suite runs of a marked regression the baseline.

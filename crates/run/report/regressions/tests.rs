@@ -123,6 +123,19 @@ fn each_kind_of_harm_is_marked_unless_the_host_or_a_timeout_explains_it() {
     }
 }
 
+#[test]
+fn imprecise_nights_do_not_make_a_regression_the_baseline() {
+    let nights = [1200, 1300, 4000, 5000, 5000, 5000, 4000].map(|ms| {
+        let mut impact = failover(ms);
+        impact.new_leader_ms = None;
+        if ms == 5000 {
+            impact.outage.as_mut().unwrap().precision_ms = 4900;
+        }
+        vec![impact; 3]
+    });
+    assert_eq!(marks(&nights), "..^...^");
+}
+
 fn run_with(ms: u64) -> RunResult {
     static RUN: std::sync::LazyLock<RunResult> =
         std::sync::LazyLock::new(|| fixtures::passing_register_run().0);
