@@ -11,7 +11,7 @@ use checkers::impact::{Cause, Impact, Resumed};
 use serde::ser::SerializeMap;
 use serde::{Deserialize, Serialize, Serializer};
 
-use crate::impact::{NOT_MEASURED, format_time, is_imprecise};
+use crate::impact::{NOT_MEASURED, fault_name, format_time, is_imprecise};
 use crate::night::Night;
 use crate::result::{Outcome, RANDOM_FAULTS, RunResult};
 use crate::settings::parse_cell;
@@ -172,7 +172,13 @@ impl FaultImpact {
                 _ => NOT_MEASURED.to_owned(),
             };
         };
-        let mut text = spread.describe(figure);
+        let mut outages = self.samples.iter().filter_map(Impact::worst_outage);
+        let mut text = match figure {
+            Figure::OutageMs if outages.all(|it| it.resumed == Resumed::Uninterrupted) => {
+                "no outage".to_owned()
+            }
+            _ => spread.describe(figure),
+        };
         if self.is_upper_bound(figure) {
             text.insert_str(0, "at most ");
         }
@@ -280,10 +286,11 @@ fn planned_names(run: &RunResult, random: &[u64]) -> BTreeMap<u64, String> {
     let mut names = BTreeMap::new();
     for fault in &run.faults {
         let is_random = random.contains(&fault.id);
+        let kind = fault_name(&fault.fault);
         let name = match fault.target.as_str() {
-            _ if is_random => format!("random {}", fault.fault),
-            "" => fault.fault.clone(),
-            target => format!("{}:{target}", fault.fault),
+            _ if is_random => format!("random {kind}"),
+            "" => kind.to_owned(),
+            target => format!("{kind}:{target}"),
         };
         let own = settings.next().filter(|_| !is_random);
         let known = variants.entry(name.clone()).or_default();
@@ -323,22 +330,6 @@ pub fn describe_repeated(night: &Night) -> Vec<(String, Vec<String>)> {
 /// Measures the runs of earlier releases, which stored no impact, from their histories below `dir`.
 pub fn measure_old_runs(night: &mut Night, dir: &Path) {
     for run in night.runs.iter_mut().chain(&mut night.attempts) {
-        if run.result.impact().is_none()
-            && !run.result.faults.is_empty()
-            && let Ok(read) = history::read_path(&dir.join(&run.dir))
-        {
-            run.result
-                .set_impact(&checkers::impact::measure(&read.history));
-            if let Some(ids) = read
-                .history
-                .header
-                .params
-                .get(policy::Obligations::RANDOM_FAULTS)
-            {
-                run.result
-                    .environment
-                    .insert(RANDOM_FAULTS.to_owned(), ids.to_string());
-            }
-        }
+        crate::results::fill_impact(&mut run.result, &dir.join(&run.dir));
     }
 }

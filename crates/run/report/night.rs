@@ -365,9 +365,7 @@ impl Night {
     /// Measures the impact of the runs that have none, from their histories below `dir`.
     #[doc(hidden)]
     pub fn with_impact(mut self, dir: &Path) -> Night {
-        for run in self.runs.iter_mut().chain(&mut self.attempts) {
-            crate::results::fill_impact(&mut run.result, &dir.join(&run.dir));
-        }
+        crate::cell_impact::measure_old_runs(&mut self, dir);
         self
     }
 

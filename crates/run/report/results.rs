@@ -18,7 +18,7 @@ use std::path::{Path, PathBuf};
 use chrono::{DateTime, Utc};
 use sha2::{Digest, Sha256};
 
-use crate::result::RunResult;
+use crate::result::{RANDOM_FAULTS, RunResult};
 
 /// An error in reading or writing results.
 #[derive(Debug, thiserror::Error)]
@@ -206,7 +206,7 @@ pub fn read_measured_result(dir: &Path) -> Result<Option<RunResult>, Error> {
     Ok(result)
 }
 
-/// Measures a missing impact from the history in the run's directory.
+/// Measures a missing impact from the history in the run's directory, and notes which faults were random.
 #[doc(hidden)]
 pub fn fill_impact(run: &mut RunResult, dir: &Path) {
     // Results are untrusted input: a link may lead out of them, and a small file may unpack to any size.
@@ -215,10 +215,20 @@ pub fn fill_impact(run: &mut RunResult, dir: &Path) {
         ..history::Options::default()
     };
     if run.impact().is_none()
+        && !run.faults.is_empty()
         && let Some(path) = crate::published::history_of(dir).filter(|path| !path.is_symlink())
         && let Ok(read) = history::read_path_with(&path, &options)
     {
         run.set_impact(&checkers::impact::measure(&read.history));
+        if let Some(ids) = read
+            .history
+            .header
+            .params
+            .get(policy::Obligations::RANDOM_FAULTS)
+        {
+            run.environment
+                .insert(RANDOM_FAULTS.to_owned(), ids.to_string());
+        }
     }
 }
 
