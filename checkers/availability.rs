@@ -45,9 +45,10 @@ timeout of 1 s, and so a default bound of 2 s without a lease.
 
 ### Time without a leader
 
-The checker also measures the **leaderless gap**: the longest period in which the polled servers
-certainly had no majority that named the same leader. A server that did not answer is assumed to
-agree with any leader. The gap is only reported, unless you limit it with `leaderless-bound`.
+The checker also measures the **leaderless gap**: the longest period in which no server led a
+quorum. It begins when the leader steps down, or when a fault stops it or cuts it off, even if its
+followers still name it. The gap is only reported, unless you limit it with `leaderless-bound`,
+which needs no writes. If a server whose `status` failed may have led, a longer gap is inconclusive.
 
 ### Cost and sources
 
@@ -77,7 +78,7 @@ Then 501 ms pass between the completions of the two writes, and the bound is 500
             name: LEADERLESS_BOUND,
             takes: Takes::Ms,
             default: "counted, not checked",
-            about: "the longest allowed time in which no majority names the same leader",
+            about: "the longest allowed time without a leader",
         },
         Param {
             name: OUTAGE_BOUND,
@@ -132,6 +133,10 @@ Then 501 ms pass between the completions of the two writes, and the bound is 500
             "writes that succeeded or failed their precondition",
         ),
         Metric::number("writes_tried", "writes invoked"),
+        Metric::number(
+            "failovers",
+            "leaders that were replaced during the fault that removed them",
+        ),
         Metric::ms(
             "longest_gap",
             "longest time in which a connected majority was sent writes and served none",
@@ -167,9 +172,10 @@ Then 501 ms pass between the completions of the two writes, and the bound is 500
             "gap_unanswered",
             "requests invoked in the longest gap whose outcome is unknown",
         ),
-        Metric::ms(
-            "longest_leaderless",
-            "longest time without a leader named by a majority of the observed nodes",
+        Metric::ms("longest_leaderless", "longest time without a leader"),
+        Metric::number(
+            "leader_claims",
+            "statuses in which a server led, if `leaderless-bound` is set",
         ),
         Metric::percent(
             "write_success",
@@ -181,7 +187,10 @@ Then 501 ms pass between the completions of the two writes, and the bound is 500
         )
         .each("node"),
     ],
-    evidence: &[Evidence::of(&["writes_ok"], 1)],
+    evidence: &[Evidence::of(
+        &["writes_ok", "leader_claims", "failovers"],
+        1,
+    )],
     example: Example {
         history: "param bound_ms 500
             0-100 A write x 1 -> 1

@@ -9,6 +9,8 @@
 //! properties need is in the directories with a `mod.rs`, by subject.
 
 mod collections;
+#[doc(hidden)]
+pub mod impact;
 mod interpretation;
 mod locks;
 mod recovery;
@@ -58,6 +60,9 @@ mod wake_ups;
 mod watch;
 mod writes_follow_reads;
 
+#[doc(hidden)]
+pub use registry::bounds;
+
 #[cfg(test)]
 use testing::script;
 use verdict::{actors, gravity, ident, shrink, ties, words};
@@ -65,6 +70,8 @@ use verdict::{actors, gravity, ident, shrink, ties, words};
 pub use ::linearizable;
 pub use analysis::groups::SERVED_BY_GROUP;
 pub use analysis::leaders;
+#[doc(hidden)]
+pub use analysis::membership::UNUSED_SERVERS;
 pub use analysis::membership::{Membership, ROLE_NODES, role_nodes, servers};
 pub use analysis::unread_keys::unread_writes;
 pub use command::EXECUTE;

@@ -30,7 +30,8 @@ limit:
 
 The time limit for recovery is one minute, or three times as long as the system's first start took
 if that is longer. A system that declares a `recovery-time` gets that time instead. Time in which
-an overloaded host did not let the nodes run does not count.
+an overloaded host did not let the nodes run does not count. The limit starts again whenever
+`replica-state` shows that an unready server is catching up.
 
 Recovery is not checked where it cannot be expected:
 

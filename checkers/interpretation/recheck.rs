@@ -51,6 +51,7 @@ pub fn findings_beside(
             _ => found,
         }
     });
+    let found = crate::bounds::downgrade_if_unchecked(checker.name(), history, found);
     verdict::weigh(checker, history, found)
 }
 

@@ -67,19 +67,35 @@ impl Account {
     }
 
     /// Excuses this much of the time that still counts, for a reason that has no exact place.
-    pub(crate) fn excuse_total(&mut self, mut ns: u64, excuse: Excuse) {
-        let mut spans = self.counted_spans();
-        for (from, to) in &mut spans {
-            *to = from.saturating_add(ns).min(*to);
-            ns -= *to - *from;
+    pub(crate) fn excuse_total(&mut self, ns: u64, excuse: Excuse) {
+        self.excuse_total_since(0, ns, excuse);
+    }
+
+    /// The same for the time after `since`. Any rest covers time that only a busy host has excused.
+    pub(crate) fn excuse_total_since(&mut self, since: u64, mut ns: u64, excuse: Excuse) {
+        for replaced in [None, Some(Reason::BusyHost.by(None))] {
+            for part in std::mem::take(&mut self.parts) {
+                let from = since.clamp(part.from, part.to);
+                let to = match part.excuse == replaced {
+                    true => from.saturating_add(ns).min(part.to),
+                    false => from,
+                };
+                ns -= to - from;
+                self.push(Part { to: from, ..part });
+                self.push(Part {
+                    from,
+                    to,
+                    excuse: Some(excuse),
+                });
+                self.push(Part { from: to, ..part });
+            }
         }
-        self.excuse(&spans, excuse);
     }
 
     fn push(&mut self, part: Part) {
         match self.parts.last_mut() {
             _ if part.from >= part.to => {}
-            Some(last) if last.excuse == part.excuse => last.to = part.to,
+            Some(last) if last.excuse == part.excuse && last.to == part.from => last.to = part.to,
             _ => self.parts.push(part),
         }
     }
@@ -89,11 +105,20 @@ impl Account {
         counted.map(|part| (part.from, part.to)).collect()
     }
 
+    /// Drops the parts of earlier gaps that were added to this one.
+    pub(crate) fn without_earlier_gaps(mut self) -> Account {
+        self.parts.retain_mut(|part| {
+            part.from = part.from.max(self.from);
+            part.from < part.to
+        });
+        self
+    }
+
     pub(crate) fn length(&self) -> u64 {
         self.to - self.from
     }
 
-    fn time_for(&self, reason: Option<Reason>) -> u64 {
+    pub(crate) fn time_for(&self, reason: Option<Reason>) -> u64 {
         let parts = self
             .parts
             .iter()

@@ -5,10 +5,9 @@ use std::collections::BTreeMap;
 use analysis::error_codes::has_own_code;
 use analysis::groups::GroupNames;
 use analysis::host_problems::workload_end_time;
-use analysis::leaders::Leaders;
-use analysis::spans::{Spans, join, within};
+use analysis::spans::{Spans, covered_ns, difference, join, within};
 use analysis::unknown::not_applicable;
-use history::{History, Lease};
+use history::{History, Lease, Rule};
 use verdict::words::{ms, span};
 use verdict::{
     BlindSpot, BlindSpotKind, Count, Findings, Reason as Undecided, Subject, Violation,
@@ -19,8 +18,11 @@ use crate::account::{Account, describe_totals, totals};
 use crate::demand::Demand;
 use crate::detector::{Bound, Detector};
 use crate::explain::{
-    GROUP_GAP, LEADERLESS, OUTAGE, PARTIAL_OUTAGE, WRITE_GAP, gap_story, leaderless_story,
+    GROUP_GAP, LEADERLESS, NO_FAILOVER, OUTAGE, PARTIAL_OUTAGE, WRITE_GAP, gap_story,
+    leaderless_story,
 };
+use crate::failover::{Failover, failovers};
+use crate::leaderless::Leaderless;
 use crate::params::{
     AVAILABILITY_BOUND, BOUND, ELECTION_TIMEOUT, LEADERLESS_BOUND, OUTAGE_BOUND, SECOND,
 };
@@ -48,7 +50,9 @@ pub fn check(history: &History) -> Findings {
     let result = match (audit.violations.first(), &audit.doubt) {
         (Some(violation), _) => Findings::invalid(violation.clone()),
         (None, Some(doubt)) => Findings::unknown(doubt.clone()),
-        _ if !audit.has_writes => return not_applicable("nothing was written"),
+        _ if !audit.has_writes && audit.leader_claims.is_none() && audit.failovers == 0 => {
+            return not_applicable("nothing was written");
+        }
         _ if has_bound => Findings::valid(),
         _ => not_applicable(
             "there is no bound: declare `election-timeout` in system.toml, or set `availability-bound`",
@@ -68,7 +72,7 @@ pub fn accounts(history: &History) -> Vec<Account> {
 }
 
 /// The bound on write gaps. A run derives its default from the lease and the election timeout.
-fn write_bound(history: &History) -> Bound {
+pub(crate) fn write_bound(history: &History) -> Bound {
     let ms = |name| history.header.param_ms(name);
     let derived =
         ms(ELECTION_TIMEOUT).and_then(|ns| ns.checked_add(ms(Lease::TTL_MS).unwrap_or(ns)));
@@ -86,7 +90,7 @@ struct Audit {
     has_writes: bool,
     /// The long gaps between the writes of the system and of its groups, and the worst shorter ones.
     gaps: Vec<Account>,
-    /// The accounts of the other violations.
+    /// The accounts of the other violations, and of the partial outages that were excused.
     others: Vec<Account>,
     violations: Vec<Violation>,
     /// The gaps that have exceeded their bound.
@@ -94,7 +98,13 @@ struct Audit {
     /// Why the property cannot pass, although no bound was exceeded.
     doubt: Option<Undecided>,
     blind_spot: Option<String>,
+    /// How many removed leaders were replaced in time.
+    failovers: u64,
+    /// The first removal of a leader that ended before a failover.
+    unseen_failover: Option<String>,
     longest_leaderless: u64,
+    /// How often a server claimed to lead, if `leaderless-bound` rests on that.
+    leader_claims: Option<u64>,
     /// The most time in one gap that counts if a slow quorum is no excuse.
     suspended: Option<u64>,
 }
@@ -113,9 +123,14 @@ impl Audit {
         audit.judge_writes(detector, &writes, &audit.gaps.clone(), WRITE_GAP);
         audit.judge_groups(detector, &writes, bound);
         audit.judge_functions(detector, &writes, bound);
+        let probed = writes.with_probes(history);
+        if let Some((probed, ns)) = probed.as_ref().zip(bound.ns) {
+            let gaps = detector.gaps(probed, bound, ns, false);
+            audit.judge_writes(detector, probed, &gaps, WRITE_GAP);
+        }
         if let Some(ns) = history.header.param_ms(OUTAGE_BOUND) {
             let gaps = detector.gaps(
-                &writes,
+                probed.as_ref().unwrap_or(&writes),
                 Bound {
                     ns: Some(ns),
                     strictness: Strictness::Outage,
@@ -126,24 +141,37 @@ impl Audit {
             audit.judge(detector, &writes, &gaps, OUTAGE, "`outage-bound`");
         }
         if let Some(recovery) = window.and_then(|window| Recovery::of(detector, window)) {
-            let (stalls, accounts) = recovery.stalls();
-            audit
-                .violations
-                .extend(reported_by(PROPERTY, history, &stalls));
-            audit.mark_reported(accounts.as_slice());
-            audit.others.extend(accounts);
-            for (unit, gaps) in recovery.past_outages() {
-                audit.judge(
-                    detector,
-                    unit,
-                    &gaps,
-                    PARTIAL_OUTAGE,
-                    "the system's `recovery-time`",
-                );
-            }
+            audit.judge_recovery(detector, &recovery);
         }
         audit.judge_leaders(detector, &writes);
+        if history.header.follows(Rule::FAILOVERS) {
+            audit.judge_failovers(detector);
+        }
         audit
+    }
+
+    fn judge_failovers(&mut self, detector: &Detector<'_>) {
+        for failover in failovers(detector) {
+            match failover {
+                Failover::Seen => self.failovers += 1,
+                Failover::NotSeen(why) => _ = self.unseen_failover.get_or_insert(why),
+                Failover::Undecided(why) => _ = self.doubt.get_or_insert(Undecided::Coverage(why)),
+                Failover::Overdue(gap) => {
+                    let is_known = |it: &Violation| it.kind == Some(NO_FAILOVER);
+                    if within(&self.reported, gap.from, gap.to).next().is_some()
+                        || self.violations.iter().any(is_known)
+                    {
+                        continue;
+                    }
+                    let story = leaderless_story(detector.cluster.history, gap.from, gap.to);
+                    let summary =
+                        format!("{NO_FAILOVER}: {gap}, which `availability-bound` can raise");
+                    self.violations
+                        .push(story.violation(NO_FAILOVER, Subject::System, summary));
+                    self.others.push(gap);
+                }
+            }
+        }
     }
 
     /// Reports the worst of these gaps, unless a wider unit has already shown an outage at that time.
@@ -172,13 +200,60 @@ impl Audit {
             _ => (subject, format!("{kind}: {account}")),
         };
         let story = gap_story(detector.cluster.history, unit, gap);
-        self.violations.push(story.violation(
-            kind,
-            subject,
-            format!("{summary}, which {setting} can raise"),
-        ));
+        let has_ended = unit
+            .last_served(u64::MAX)
+            .is_some_and(|it| it.end >= gap.to);
+        let ending = match has_ended || !detector.cluster.history.header.is_of_run() {
+            true => format!(", which {setting} can raise"),
+            false => ", and the outage lasted until the end of the run".to_owned(),
+        };
+        self.violations
+            .push(story.violation(kind, subject, summary + &ending));
         self.others
             .extend((!self.gaps.contains(gap)).then(|| gap.clone()));
+    }
+
+    /// Reports what did not recover, or did so too late, unless it is an outage that has been reported.
+    fn judge_recovery(&mut self, detector: &Detector<'_>, recovery: &Recovery<'_, '_>) {
+        let history = detector.cluster.history;
+        let (stalls, accounts): (Vec<_>, Vec<_>) = recovery.stalls().into_iter().unzip();
+        let mut own = reported_by(PROPERTY, history, &stalls)
+            .into_iter()
+            .peekable();
+        for (stall, account) in stalls.iter().zip(accounts) {
+            let Some(found) = &stall.violation else {
+                continue;
+            };
+            let violation = own.next_if(|it| it.summary == found.summary);
+            let unreported = difference(&account.counted_spans(), &self.reported);
+            // A known outage must not hide one that never ends.
+            let is_repeated = covered_ns(&unreported, 0, u64::MAX) < account.counted().min(SECOND)
+                && !self.violations.is_empty()
+                && !history.header.has_known_violation(PROPERTY);
+            if let Some(violation) = violation.filter(|_| !is_repeated) {
+                self.violations.push(violation);
+                let gap = [account.without_earlier_gaps()];
+                self.mark_reported(&gap);
+                self.others.extend(gap);
+            }
+        }
+        for (unit, gaps) in recovery.past_outages() {
+            self.judge(
+                detector,
+                unit,
+                &gaps,
+                PARTIAL_OUTAGE,
+                "the system's `recovery-time`",
+            );
+            for gap in gaps {
+                let is_apart = |it: &Account| it.to <= gap.from || gap.to <= it.from;
+                if within(&self.reported, gap.from, gap.to).next().is_none()
+                    && self.others.iter().all(is_apart)
+                {
+                    self.others.push(gap);
+                }
+            }
+        }
     }
 
     fn mark_reported(&mut self, gaps: &[Account]) {
@@ -290,9 +365,16 @@ impl Audit {
         self.blind_spot = Some(format!(
             "writes whose replies name no `group` were not checked per group; some kept failing for up to {failing}"
         ));
+        let is_strict = bound.strictness == Strictness::Explicit
+            && detector
+                .cluster
+                .history
+                .header
+                .follows(Rule::CHECKED_BOUNDS);
+        let margin = if is_strict { 0 } else { detector.far_margin() };
         if bound
             .ns
-            .is_some_and(|ns| longest > ns.saturating_add(detector.far_margin()))
+            .is_some_and(|ns| longest > ns.saturating_add(margin))
         {
             self.doubt = Some(Undecided::Coverage(format!(
                 "some writes kept failing for {failing}, and replies do not say in which group: name the `group` in each reply"
@@ -338,18 +420,26 @@ impl Audit {
             ns: history.header.param_ms(LEADERLESS_BOUND),
             strictness: Strictness::Explicit,
         };
-        let ends = writes
-            .requests
-            .first()
-            .zip(writes.requests.iter().map(|it| it.end).max());
-        let Some((first, last)) = ends else { return };
-        let groups = Leaders::per_group(history);
-        let spans = groups
-            .iter()
-            .flat_map(|it| within(&it.leaderless, first.start, last));
-        let gaps = Vec::from_iter(
-            spans.map(|gap| detector.account_of("no leader", gap, &Demand::constant(), bound)),
-        );
+        let Leaderless { certain, possible } = Leaderless::of(detector, writes);
+        let account = |what, gap| detector.account_of(what, gap, &Demand::constant(), bound);
+        let gaps = Vec::from_iter(certain.into_iter().map(|it| account("no leader", it)));
+        if bound.ns.is_some()
+            && history.header.follows(Rule::TIMELINE_LEADERS)
+            && !detector.cluster.nodes.is_empty()
+        {
+            let claims = detector.cluster.views.iter().filter(|it| it.is_claim());
+            self.leader_claims = Some(claims.count() as u64);
+            let unknown = Vec::from_iter(
+                possible
+                    .into_iter()
+                    .map(|it| account("no known leader", it)),
+            );
+            if let Some(gap) = self.worst_excess(detector, &unknown) {
+                self.doubt = Some(Undecided::Coverage(format!(
+                    "{gap}, but a server whose `status` failed may have led: make `status` answer during elections"
+                )));
+            }
+        }
         self.longest_leaderless = gaps.iter().map(Account::counted_at_most).max().unwrap_or(0);
         if let Some(gap) = self.worst_excess(detector, &gaps) {
             let summary = format!("{LEADERLESS}: {gap}, which `leaderless-bound` can raise");
@@ -361,6 +451,7 @@ impl Audit {
                 ));
             self.others.push(gap.clone());
         }
+        self.mark_reported(&gaps);
     }
 
     /// Adds the account of the worst gap, and the totals of all excused time.
@@ -383,6 +474,9 @@ impl Audit {
         );
         result = add_gap_counts(result, history, longest.from, longest.to)
             .with(Count::ms("longest_leaderless", ms(self.longest_leaderless)));
+        if let Some(claims) = self.leader_claims {
+            result = result.count("leader_claims", claims);
+        }
 
         let all = self.others.iter().chain(&self.gaps);
         if let Some(gap) =
@@ -402,6 +496,7 @@ impl Audit {
         let long = self
             .gaps
             .iter()
+            .chain(&self.others)
             .filter(|it| !it.is_exceeded() && it.bound.is_some_and(|ns| it.length() > ns));
         let mut excused = totals(long.flat_map(|it| &it.parts));
         result.counts.extend(
@@ -417,7 +512,14 @@ impl Audit {
             );
             result = result.blind_spot(BlindSpot::new(BlindSpotKind::ExcusedTime, subject, text));
         }
-        self.blind_spot.iter().fold(result, Findings::blind_spot)
+        if self.failovers > 0 {
+            result = result.count("failovers", self.failovers);
+        }
+        let unseen = self.unseen_failover.iter().filter(|_| self.failovers == 0);
+        self.blind_spot
+            .iter()
+            .chain(unseen)
+            .fold(result, Findings::blind_spot)
     }
 }
 

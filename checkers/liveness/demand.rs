@@ -216,8 +216,8 @@ impl<'a, 'h> Paths<'a, 'h> {
         }
     }
 
-    /// Whether an interval is a brief pause, far from any election. Such a pause loses no request, because
-    /// the process finds it in its socket afterwards. Any other obstacle outlasts the interval.
+    /// Whether an interval is a brief fault, far from any election, that cannot have lost the request. A
+    /// paused process finds it in its socket afterwards, and no fault explains one that was already overdue.
     fn is_only_delayed(&self, request: &Request<'h>, interval: &Interval<'h>) -> bool {
         let (cluster, election) = (&self.detector.cluster, self.detector.election);
         let both_ends = cluster.periods[interval.period..].iter().take(2);
@@ -225,8 +225,12 @@ impl<'a, 'h> Paths<'a, 'h> {
             both_ends.flat_map(|it| it.changes.iter().map(|&at| &cluster.episodes[at]));
         let since = request.start.saturating_sub(election);
         let terms = &self.timeline.terms;
+        let usual = self.detector.requests.latencies[request.op.invoke.f_id() as usize];
+        let is_overdue = interval.from.saturating_sub(request.start)
+            > PROMPT.max(usual.saturating_mul(TIMEOUT_LATENCIES_MIN));
         matches!(interval.leader, Leader::Node(_))
-            && (changes.clone()).all(|it| it.effect.kind == Kind::Paused && it.is_brief(election))
+            && (changes.clone())
+                .all(|it| it.is_brief(election) && (is_overdue || it.effect.kind == Kind::Paused))
             && changes.any(|it| it.from <= interval.from && interval.to <= it.to)
             && self.timeline.at(since).leader == interval.leader
             && (terms.get(terms.partition_point(|&at| at < since)))

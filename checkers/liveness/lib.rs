@@ -11,6 +11,9 @@
 //! | account | `detector` | each gap of a unit, split into counted and excused time |
 //! | verdict | `availability`, `stalls` | the counted time compared with a bound |
 //!
+//! `failover` applies the same bound to the replacement of a leader. `impact` reads the same timeline and
+//! replies, and excuses nothing.
+//!
 //! Times are in nanoseconds. This crate is internal, and `checkers` re-exports what is stable and has
 //! the tests.
 
@@ -25,11 +28,16 @@ mod cluster;
 mod demand;
 mod detector;
 pub mod explain;
+pub mod failover;
 pub mod final_reads;
 mod final_state;
+pub mod impact;
+mod leaderless;
 pub mod params;
+pub mod probes;
 pub mod readiness;
 mod reason;
+mod removals;
 mod requests;
 mod silence;
 mod stalls;

@@ -1,5 +1,7 @@
 //! Servers that are not ready after healing, from the run's `readiness` events.
 
+use std::collections::BTreeSet;
+
 use history::{Event, EventRef, History, Kind, Process};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -27,6 +29,14 @@ pub struct Unready {
     /// In a crash loop, the number of exits so far.
     #[serde(default)]
     pub exits: u64,
+    /// Whether the server is behind the others, and has advanced since it was last asked.
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub catching_up: bool,
+    /// An error that the server keeps logging.
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub logged: Option<String>,
 }
 
 impl Unready {
@@ -37,6 +47,8 @@ impl Unready {
             node: node.map(str::to_owned),
             why,
             exits: 0,
+            catching_up: false,
+            logged: None,
         }
     }
 }
@@ -64,6 +76,16 @@ pub fn rounds(history: &History) -> Vec<(EventRef<'_>, Vec<Unready>)> {
         .collect()
 }
 
+/// When this server, or else any, was last seen to catch up while it was not ready; 0 if never.
+pub(crate) fn last_advance(history: &History, server: Option<&str>) -> u64 {
+    let advances =
+        |it: &Unready| it.catching_up && (server.is_none() || it.node.as_deref() == server);
+    let last = rounds(history)
+        .into_iter()
+        .rfind(|it| it.1.iter().any(advances));
+    last.map_or(0, |it| it.0.time())
+}
+
 /// The nodes on which a process exited that no fault explains.
 pub fn crashed_nodes(history: &History) -> Vec<Subject> {
     unexplained_exits(history)
@@ -81,6 +103,15 @@ pub fn unready_servers(history: &History, final_state: FinalStateAt) -> Vec<Susp
     let state = final_state(history, last.time());
     // A crash is reported as such, and may keep the other servers from recovering.
     let must_recover = state.can_serve && state.must_serve && unexplained_exits(history).is_empty();
+    // One server's error may keep all of them from becoming ready.
+    let errors = BTreeSet::from_iter(reasons.iter().filter_map(|reason| {
+        let all = rounds.iter().rev().flat_map(|it| &it.1);
+        let line = all
+            .filter(|it| it.node == reason.node)
+            .find_map(|it| it.logged.as_ref())?;
+        Some(format!("; {} keeps logging: {line}", reason.node.as_ref()?))
+    }));
+    let errors = String::from_iter(errors);
     let suspect = |node: Option<&str>| {
         let own = rounds.iter().rev().map_while(|(event, reasons)| {
             let own = reasons.iter().filter(|one| one.node.as_deref() == node);
@@ -108,15 +139,26 @@ pub fn unready_servers(history: &History, final_state: FinalStateAt) -> Vec<Susp
             Symptom::Unobserved => suspicion.unprovable(lasted_ns, bounds.settle_ns),
             _ if is_excused => suspicion.unprovable(lasted_ns, bounds.settle_ns),
             Symptom::CrashLoop if !is_looping => suspicion,
-            _ => experiment.decide(
-                suspicion,
-                (experiment.runnable).unstarved_between(first.time(), last.time()),
-                bounds.start_ns,
-                story_of([
-                    (*first, "the first failed check after healing"),
-                    (*last, "every check since then has failed"),
-                ]),
-            ),
+            _ => {
+                let advance = own.iter().find(|it| it.1.iter().any(|one| one.catching_up));
+                let since = match advance.filter(|_| !is_looping) {
+                    Some(round) => (round.0, "the server last advances"),
+                    None => (*first, "the first failed check after healing"),
+                };
+                let ns = experiment
+                    .runnable
+                    .unstarved_between(since.0.time(), last.time());
+                let story = story_of([since, (*last, "every check since then has failed")]);
+                // More time is poor advice for a server that keeps failing.
+                let mut decided = match errors.is_empty() {
+                    true => experiment.decide(suspicion, ns, bounds.start_ns, story),
+                    false => suspicion.decide(ns, bounds.start_ns, story),
+                };
+                if let Some(violation) = &mut decided.violation {
+                    violation.summary += &errors;
+                }
+                decided
+            }
         })
     };
     let mut nodes: Vec<_> = reasons.iter().map(|one| one.node.as_deref()).collect();

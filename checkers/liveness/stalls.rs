@@ -1,13 +1,16 @@
 //! Applies the bounds on recovery to the accounts of all units.
 //!
-//! A unit that has worked must work again after the faults. While its last gap is open, it is a
-//! [`Suspicion`] that keeps the run's workload going.
+//! A unit that has worked must work again after the faults. `signs` and `weak_signs` find what does not,
+//! and [`Recovery::decide`] alone turns that into a verdict. Until then it is a [`Suspicion`], which keeps
+//! the run's workload going. A gap that has ended needs no experiment, so `availability` judges it like
+//! any other.
 
+mod signs;
 mod weak_signs;
 
 use analysis::error_codes::has_own_code;
 use analysis::holds::ttl_of;
-use analysis::spans::{covered_ns, join};
+use analysis::host::AFTERMATH;
 use history::{History, Lease, Operations};
 use quorum::Kind;
 use verdict::Subject;
@@ -15,27 +18,25 @@ use verdict::words::{self, Story};
 
 use crate::account::Account;
 use crate::cluster::final_state;
-use crate::demand::{Demand, STREAK_MIN};
+use crate::demand::STREAK_MIN;
 use crate::detector::{Bound, Detector};
-use crate::explain::gap_story;
 use crate::final_reads::refused_final_reads;
 use crate::params::{AVAILABILITY_BOUND, SECOND};
-use crate::readiness::unready_servers;
-use crate::requests::{HANG, Reply, Request};
-use crate::streaks::{Streak, consumers, locks, starved};
-use crate::suspicion::{Experiment, MARGIN_NS, Suspicion, Symptom, story_of};
+use crate::readiness::{last_advance, unready_servers};
+use crate::reason::Reason;
+use crate::requests::{Reply, Request};
+use crate::suspicion::{Experiment, MARGIN_NS, Suspicion};
 use crate::units::{Scope, Unit};
 use crate::window::Window;
 
-/// How long an experiment lasts at least: a server may have become ready just before it.
-const EXPERIMENT_MIN: u64 = 2 * SECOND;
 /// A unit without a request for this long is no longer in use.
 const IN_USE: u64 = 5 * SECOND;
 
 /// Finds what did not recover after the faults, widest scope first.
 pub fn stalls(history: &History, window: Window) -> Vec<Suspicion> {
     let detector = detector_at(history, window.until_ns);
-    Recovery::of(&detector, window).map_or_else(Vec::new, |it| it.stalls().0)
+    let stalls = Recovery::of(&detector, window).map_or_else(Vec::new, |it| it.stalls());
+    stalls.into_iter().map(|it| it.0).collect()
 }
 
 /// A server that `server-recovery` reports is down for everything else, so it is one violation.
@@ -58,6 +59,18 @@ pub(crate) fn detector_at(history: &History, now: u64) -> Detector<'_> {
     Detector::of(history, now, &Vec::from_iter(stuck))
 }
 
+type Explanation<'s> = Box<dyn FnOnce(&Account) -> Story + 's>;
+
+/// Something that does not work, with the account of the time for which it has not.
+struct Sign<'s> {
+    suspicion: Suspicion,
+    gap: Account,
+    /// The events that show a violation; `None` if no length of time would prove one.
+    story: Option<Explanation<'s>>,
+    /// How long the experiment must last before anything is decided.
+    tested_min: u64,
+}
+
 pub(crate) struct Recovery<'a, 'h> {
     detector: &'a Detector<'h>,
     history: &'h History,
@@ -68,6 +81,8 @@ pub(crate) struct Recovery<'a, 'h> {
     within: u64,
     /// The same for a unit that may be waiting for a timeout, or for a library that backs off.
     stuck: u64,
+    /// When a server that was not ready was last seen to catch up.
+    advanced: u64,
 }
 
 impl<'a, 'h> Recovery<'a, 'h> {
@@ -100,47 +115,17 @@ impl<'a, 'h> Recovery<'a, 'h> {
             experiment,
             within,
             stuck,
+            advanced: last_advance(history, None),
         })
     }
 
-    /// The suspicions, and the account of the widest confirmed one.
-    pub(crate) fn stalls(&self) -> (Vec<Suspicion>, Option<Account>) {
-        let (history, state, now) = (self.history, &self.detector.state, self.detector.now);
-        let mut found = Vec::new();
-        if self.experiment.is_some() {
-            let mut streaks = locks::refusals_of_free_locks(history, state.healed_ns, now);
-            streaks.extend(consumers::empty_deliveries(
-                history,
-                &self.operations,
-                state.healed_ns,
-                now,
-            ));
-            streaks.extend(starved::passed_over(&self.detector.requests, state));
-            found.extend(
-                streaks
-                    .into_iter()
-                    .filter(|_| state.can_serve)
-                    .filter_map(|it| self.judge_streak(it)),
-            );
-            found.extend(self.judge_hangs());
-        }
-        for unit in self.units.iter().filter(|_| state.can_serve) {
-            found.extend(
-                self.judge_last_gap(unit)
-                    .or_else(|| self.judge_weak_signs(unit)),
-            );
-        }
-        let account = found
-            .iter()
-            .find(|it| it.0.violation.is_some())
-            .map(|it| it.1.clone());
-        let suspicions = found.into_iter().map(|it| it.0);
-        (
-            suspicions
-                .chain(refused_final_reads(history, final_state))
-                .collect(),
-            account,
-        )
+    /// The suspicions with their accounts, the widest scope first.
+    pub(crate) fn stalls(&self) -> Vec<(Suspicion, Account)> {
+        let reads = refused_final_reads(self.history, final_state).into_iter();
+        let decided = self.signs().into_iter().map(|it| self.decide(it));
+        decided
+            .chain(reads.map(|it| (it, Account::default())))
+            .collect()
     }
 
     /// The gaps of each unit that ended, but took longer than a recovery may.
@@ -168,10 +153,8 @@ impl<'a, 'h> Recovery<'a, 'h> {
                 }
                 let mut failures = unit.requests_in(gap.from, gap.to);
                 failures.retain(|it| !it.is_served() && !has_own_code(&it.op));
-                gap.bound = Some(
-                    self.bound_for(unit, &failures)
-                        .max(self.bound_after_faults(unit.scope, gap)),
-                );
+                gap.bound = Some(self.bound_for(unit, &failures));
+                self.excuse_leftovers(unit.scope, gap);
                 // A few failures far apart may each have lost a race.
                 failures.len() >= STREAK_MIN
                     && failures
@@ -200,256 +183,89 @@ impl<'a, 'h> Recovery<'a, 'h> {
         }
     }
 
-    /// A fault on the leader, a client or the unit's own server may have left something behind that
-    /// only a timeout removes.
-    fn bound_after_faults(&self, scope: Scope<'_>, gap: &Account) -> u64 {
-        let cluster = &self.detector.cluster;
-        let is_disturbed = self.detector.timeline.last_disruption(gap.to).is_some()
-            || cluster
-                .episodes
-                .iter()
-                .any(|it| it.from < gap.to && !it.effect.is_among(&cluster.nodes))
-            || matches!(scope, Scope::Server(server) if self.detector.was_hit(server, 0, gap.to));
-        if is_disturbed {
-            self.stuck
-        } else {
-            self.within
-        }
-    }
-
-    fn judge_last_gap(&self, unit: &Unit<'_, 'h>) -> Option<(Suspicion, Account)> {
-        let (state, now) = (&self.detector.state, self.detector.now);
-        let served = unit.last_served(now)?.end;
-        let requests = unit.requests_in(served, now);
-        let mut failures = requests.clone();
-        let is_after_healing = |it: &&Request<'_>| {
-            it.op
-                .completion
-                .is_none_or(|reply| reply.time() > state.healed_ns)
-        };
-        // The healing of an unrelated fault must not clear a suspicion.
-        failures.retain(|it| {
-            let server = it.op.invoke.node();
-            let is_explained = self.detector.timeline.at(it.start).excuse.is_some()
-                || server.is_some_and(|node| self.detector.was_hit(node, it.start, it.end));
-            (is_after_healing(it) || !is_explained)
-                && server.is_none_or(|node| !state.down.contains(&node))
-        });
-        let since = failures.first()?.start.max(served);
-        let bound = self.bound_for(unit, &failures);
-        let gap = self
-            .detector
-            .account(unit, &requests, (served, now), Bound::derived(bound));
-        if gap.counted_at_most() < SECOND {
-            failures.retain(|it| it.reply != Reply::Redirected);
-        }
-        let is_in_use = now.saturating_sub(failures.iter().map(|it| it.end).max()?) <= IN_USE;
-        let is_sustained = failures.len() >= STREAK_MIN;
-        let is_stalled = match unit.scope {
-            // The next call may be far away.
-            Scope::Anywhere if !unit.is_steady && self.is_refused_selectively(&failures) => true,
-            Scope::Server(_) | Scope::Group(_)
-                if unit.is_steady
-                    && served < state.healed_ns
-                    && failures.iter().any(is_after_healing) =>
-            {
-                true
-            }
-            Scope::Client(..) if gap.counted_at_most() >= SECOND => is_in_use,
-            _ => is_in_use && is_sustained && now.saturating_sub(since) >= SECOND,
-        };
-        if !is_stalled {
-            return None;
-        }
-        let description = format!(
-            "{}{unit} failed for the last {} (failures: {}, the last: {})",
-            if matches!(unit.scope, Scope::Client(..)) {
-                "every "
-            } else {
-                ""
-            },
-            words::span(gap.length()),
-            requests.len(),
-            failures
-                .iter()
-                .rev()
-                .find_map(|it| it.op.error())
-                .unwrap_or("no answer"),
-        );
-        let suspicion = Suspicion::new(Symptom::Failing, unit.subject(), description);
-        let decided = match (unit.targets_system && state.must_serve, is_sustained) {
-            (false, _) => self.unprovable(suspicion),
-            (true, false) => suspicion.unprovable(self.tested(), self.stuck),
-            (true, true) if self.tested() < EXPERIMENT_MIN => suspicion,
-            (true, true) => {
-                let mut decided =
-                    self.decide(suspicion, &gap, || gap_story(self.history, unit, &gap));
-                decided.is_open |= self.tested() < EXPERIMENT_MIN + MARGIN_NS;
-                decided
-            }
-        };
-        Some((decided, gap))
-    }
-
-    /// Whether a request was refused after the system had begun to serve others again.
-    fn is_refused_selectively(&self, failures: &[&Request<'_>]) -> bool {
-        let requests = &self.detector.requests;
-        let later = &requests.all[requests
-            .all
-            .partition_point(|it| it.op.start() <= self.detector.state.healed_ns)..];
-        let resumed = later.iter().find(|it| it.is_write && it.op.is_ok());
-        resumed.is_some_and(|resumed| {
-            failures
-                .iter()
-                .any(|it| it.reply == Reply::Refused && it.start > resumed.end)
-        })
-    }
-
-    fn judge_streak(&self, streak: Streak<'_>) -> Option<(Suspicion, Account)> {
-        let (first, last) = streak.ends(self.detector.now)?;
-        let demand = Demand {
-            refused: vec![(0, u64::MAX)],
-            ..Demand::constant()
-        };
-        let gap = self.detector.account_of(
-            "no progress",
-            (first.start(), last.start()),
-            &demand,
-            Bound::derived(self.stuck),
-        );
-        let description = format!("{} for {}", streak.what, words::span(gap.length()));
-        let mut suspicion = Suspicion::new(streak.symptom, streak.subject, description);
-        suspicion.is_refused = false;
-        let rows = [
-            streak.cause,
-            (first.completion?, "the first request without a result"),
-            (last.completion?, "the last one"),
-        ];
-        let decided = match self.detector.state.must_serve {
-            true => self.decide(suspicion, &gap, || story_of(rows)),
-            false => self.unprovable(suspicion),
-        };
-        Some((decided, gap))
-    }
-
-    fn judge_weak_signs(&self, unit: &Unit<'_, 'h>) -> Option<(Suspicion, Account)> {
-        let (suspicion, lockouts) = weak_signs::find(self.detector, unit)?;
-        let decided = lockouts.and_then(|streak| self.judge_streak(streak));
-        decided.or_else(|| Some((self.unprovable(suspicion), Account::default())))
-    }
-
-    /// A deadlock that timeouts resolve again and again leaves no unit stalled, so its gaps are added up.
-    fn judge_hangs(&self) -> Option<(Suspicion, Account)> {
-        let (detector, limit) = (self.detector, self.experiment.as_ref()?.begin.time());
-        let is_steady = |it: &&Request<'_>| {
-            detector.requests.declared[it.op.invoke.f_id() as usize].is_some_and(|it| it.steady)
-        };
-        let unit = Unit::of_writes(
-            "write",
-            Scope::Anywhere,
-            detector.requests.all.iter().filter(is_steady),
-        );
-        let accepted = self
-            .history
-            .header
-            .param_ms(AVAILABILITY_BOUND)
-            .unwrap_or(0)
-            .max(HANG);
-        let faults = detector
-            .cluster
-            .episodes
+    /// A fault on the leader, a client or the unit's own server may leave something behind that only a
+    /// timeout removes. A unit that was still served well after the fault has shown that it did not.
+    fn excuse_leftovers(&self, scope: Scope<'_>, gap: &mut Account) {
+        let Detector {
+            cluster,
+            timeline,
+            election,
+            ..
+        } = self.detector;
+        let lease = Lease::default_ns(&self.history.header).unwrap_or(0);
+        let delay = election
+            .saturating_mul(2)
+            .max(AFTERMATH)
+            .saturating_add(lease);
+        let on_leader = timeline
+            .disruptions
             .iter()
-            .filter(|it| it.effect.kind != Kind::Damaged);
-        let faulty = join(faults.map(|it| (it.from, it.to)).collect());
-        let mut gaps = detector.gaps(&unit, Bound::derived(self.within), accepted, false);
-        // Each fault may cause a wait, such as for a synchronous replica, and those must not add up.
-        gaps.retain(|it| {
-            it.counted_at_most() > accepted && covered_ns(&faulty, it.from, it.to) < it.length() / 3
+            .map(|it| &cluster.episodes[it.episode]);
+        let on_path = cluster.episodes.iter().filter(|it| {
+            !it.effect.is_among(&cluster.nodes)
+                || matches!(scope, Scope::Server(node) if it.effect.involves(node))
         });
-        for gap in &mut gaps {
-            gap.bound = Some(self.bound_after_faults(Scope::Anywhere, gap));
-        }
-        let hangs = Vec::from_iter(gaps.iter().filter(|gap| {
-            let waited =
-                |it: &Request<'_>| it.end.min(gap.to).saturating_sub(it.start.max(gap.from));
-            unit.requests_in(gap.from, gap.to)
-                .iter()
-                .any(|it| !it.is_served() && waited(it) >= HANG)
-        }));
-        let calm = detector.now - covered_ns(&faulty, 0, detector.now);
-        let suspect = |text| Suspicion::new(Symptom::Hanging, Subject::System, text);
-        if let [_, .., last] = hangs[..]
-            && hangs.iter().map(|it| it.counted_at_most()).sum::<u64>() > calm / 3
-        {
-            let total = words::span(hangs.iter().map(|it| it.length()).sum());
-            let all = Account {
-                parts: hangs.iter().flat_map(|it| it.parts.clone()).collect(),
-                ..last.clone()
+        let near = on_leader.chain(on_path).filter(|it| {
+            let end = if it.effect.kind == Kind::Damaged {
+                it.from
+            } else {
+                it.to
             };
-            let suspicion = suspect(format!(
-                "all writes hung {} times, for {total}",
-                hangs.len()
-            ));
-            return Some((
-                self.decide(suspicion, &all, || gap_story(self.history, &unit, last)),
-                last.clone(),
-            ));
+            gap.from <= end.saturating_add(delay)
+        });
+        if let Some(first) = near.min_by_key(|it| it.from) {
+            let ns = self.stuck.saturating_sub(gap.bound.unwrap_or(0));
+            gap.excuse_total_since(first.from, ns, Reason::Recovery.by(first.fault));
         }
-        // A gap that outlasts the time limit is a stalled unit.
-        let gap = gaps.into_iter().find(|it| {
-            it.to < limit.saturating_sub(SECOND) && Some(it.counted_at_most()) >= it.bound
-        })?;
-        let suspicion = suspect(format!(
-            "no write was served for {}",
-            words::span(gap.length())
-        ));
-        let mut decided = self.decide(suspicion, &gap, || gap_story(self.history, &unit, &gap));
-        decided.is_open = false;
-        Some((decided, gap))
     }
 
-    /// Confirms a suspicion if the counted time has reached its bound.
-    fn decide(
-        &self,
-        mut suspicion: Suspicion,
-        gap: &Account,
-        story: impl FnOnce() -> Story,
-    ) -> Suspicion {
-        let (counted, bound) = (gap.counted(), gap.bound.unwrap_or(u64::MAX));
+    /// Confirms a suspicion if the counted time has reached its bound, and says whether to keep testing.
+    fn decide(&self, sign: Sign<'_>) -> (Suspicion, Account) {
+        let Sign {
+            mut suspicion,
+            gap,
+            story,
+            tested_min,
+        } = sign;
+        let tested = self.tested_since(0);
+        let Some(story) = story.filter(|_| tested >= tested_min) else {
+            // It may still clear, once the servers are ready.
+            let now = self.detector.now;
+            let unready = self.detector.unready(None).iter().rfind(|it| it.0 < now);
+            let ready = self
+                .detector
+                .host
+                .between(unready.map_or(0, |it| it.1.min(now)), now);
+            suspicion.is_open = tested < tested_min || tested.min(ready) < self.within;
+            return (suspicion, gap);
+        };
+        let can_grow = suspicion.is_open;
+        let counted = gap.counted();
+        let bound = gap.bound.unwrap_or(u64::MAX);
         suspicion.description += &format!(": {}", gap.breakdown());
-        match &self.experiment {
+        let mut decided = match &self.experiment {
             _ if counted < bound => {
                 suspicion.description += &format!("; the bound is {}", words::span(bound));
-                // Nothing is excused for longer than a server may take to start.
+                // Only a recovery is excused for longer than a server may take to start.
                 let start = self.experiment.as_ref().map_or(0, |it| it.bounds.start_ns);
-                let excused = self.tested().saturating_sub(gap.counted_at_most());
+                let spent = gap.counted_at_most() + gap.time_for(Some(Reason::Recovery));
+                let excused = self.tested_since(self.advanced).saturating_sub(spent);
                 suspicion.unprovable(excused, start.saturating_add(bound))
             }
-            Some(experiment) => experiment.decide(suspicion, counted, bound, story()),
-            None => suspicion.decide(counted, bound, story()),
-        }
+            Some(experiment) => experiment.decide(suspicion, counted, bound, story(&gap)),
+            None => suspicion.decide(counted, bound, story(&gap)),
+        };
+        decided.is_open |= tested_min > 0 && tested < tested_min.saturating_add(MARGIN_NS);
+        decided.is_open &= can_grow;
+        (decided, gap)
     }
 
-    /// How long the nodes have been able to run in the experiment.
-    fn tested(&self) -> u64 {
+    /// How long the nodes have been able to run in the experiment, after this time.
+    fn tested_since(&self, time: u64) -> u64 {
+        let now = self.detector.now;
         let begin = self.experiment.as_ref().map(|it| it.begin.time());
         begin.map_or(u64::MAX, |from| {
-            self.detector.host.between(from, self.detector.now)
+            self.detector.host.between(from.max(time.min(now)), now)
         })
-    }
-
-    /// Keeps a suspicion that no time can confirm open for a while, since it may clear.
-    fn unprovable(&self, suspicion: Suspicion) -> Suspicion {
-        let now = self.detector.now;
-        let ready = self
-            .detector
-            .unready(None)
-            .iter()
-            .rfind(|it| it.0 < now)
-            .map_or(0, |it| it.1.min(now));
-        suspicion.unprovable(
-            self.tested().min(self.detector.host.between(ready, now)),
-            self.within,
-        )
     }
 }

@@ -8,7 +8,7 @@ use analysis::spans::{Spans, join};
 use history::{EventRef, History, ValueRef};
 
 use crate::params::SECOND;
-use crate::readiness::rounds;
+use crate::readiness::{last_advance, rounds};
 use crate::suspicion::{Experiment, Symptom};
 
 /// How long a server may start in a history without recorded bounds.
@@ -91,7 +91,7 @@ impl<'a, 'h> Startup<'a, 'h> {
         Spans::from_iter(spans.into_iter().map(|span| self.limited(server, span)))
     }
 
-    /// A start excuses only as long as it may take, unless it is a violation of its own.
+    /// A start excuses only as long as it may go without progress, unless it is a violation of its own.
     fn limited(&self, server: &str, (from, to): (u64, u64)) -> (u64, u64) {
         match self
             .reported
@@ -99,7 +99,15 @@ impl<'a, 'h> Startup<'a, 'h> {
             .any(|it| it.as_ref().is_none_or(|node| node == server))
         {
             true => (from, to),
-            false => (from, to.min(from.saturating_add(self.limit))),
+            false if to.saturating_sub(from) <= self.limit => (from, to),
+            false => {
+                let advanced =
+                    Some(last_advance(self.history, Some(server))).filter(|&at| at <= to);
+                (
+                    from,
+                    to.min(from.max(advanced.unwrap_or(0)).saturating_add(self.limit)),
+                )
+            }
         }
     }
 }

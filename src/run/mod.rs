@@ -38,6 +38,7 @@ mod nemesis;
 pub mod observe;
 mod observed;
 mod ports;
+mod probes;
 mod recording;
 pub mod replicas;
 mod secrets;
@@ -47,6 +48,8 @@ mod steps;
 pub mod supervisor;
 mod system;
 mod testbed;
+mod unready;
+mod unused_servers;
 mod workload;
 
 use std::path::Path;
@@ -173,6 +176,8 @@ async fn test_system(
         .await
         .map_err(abort_in_stage("clients"))?;
     let clients = connect::connect_clients(run, &testbed.cluster, &system, journal).await?;
+    let probes = probes::connect(run, &testbed.cluster, &system).await;
+    let probes = probes.map_err(abort_in_stage("clients"))?;
     code_points::prepare(run, &testbed.cluster).await?;
     let mut recording = Recording::start(
         run,
@@ -185,7 +190,10 @@ async fn test_system(
     .await?;
     recording.driver.steps = steps;
     let repetition = command.map(|command| command.repeat(recording.shared.sink.clone()));
+    let probes = probes::Probes::start(probes, recording.shared.clock, &recording.shared.sink);
     let (nemesis, driven) = workload::drive(run, &mut recording, system.lost_node, journal).await;
+    let unprobed = recording.driver.record_events_until(probes.finish()).await;
+    journal.notes.extend(unprobed);
     for event in code_points::finish_profile(run, recording.shared.cluster).await {
         recording.driver.record_external_event(event);
     }

@@ -37,8 +37,8 @@ const COUNT_MILESTONES_AFTER_NS: u64 = 1_000_000_000;
 #[serde(deny_unknown_fields, expecting = "an object with `state`")]
 pub struct ReplicaState {
     pub state: BTreeMap<String, Value>,
-    position: Option<u64>,
-    group: Option<String>,
+    pub(super) position: Option<u64>,
+    pub(super) group: Option<String>,
 }
 
 /// Why a server's state is unknown. The causes are text, because successive answers are compared.
@@ -177,7 +177,7 @@ async fn read_workload(
     }
 }
 
-async fn ask(
+pub(super) async fn ask(
     node: &str,
     observer: &Mutex<Observer>,
     workload: usize,

@@ -19,6 +19,7 @@ use super::journal::Journal;
 use super::observed::ObservedApplication;
 use super::recording::{Recording, SharedState};
 use super::replicas::{Moment, read_replicas};
+use super::unready::Examiner;
 use super::workload::Healed;
 use crate::check;
 use dispatcher::drive::Driver;
@@ -140,10 +141,14 @@ async fn await_recovery(
     let first_fault_ms = faults.iter().filter_map(|fault| fault.begin_ms).min();
     let healed_ms = faults.iter().filter_map(|fault| fault.end_ms).max();
     let (experiment, mut work_due_ns) = (Experiment::start(run), None);
+    let mut examiner = Examiner::start(cell);
     loop {
         let check =
             deploy::check_recovery(cell, observers, leaders, shared.exits, &healed.events.down);
         let mut reasons = driver.record_events_until(check).await;
+        driver
+            .record_events_until(examiner.examine(observers, &mut reasons))
+            .await;
         // A leader may resign while no request arrives. The final reads show whether service goes on.
         reasons.retain(|reason| reason.symptom != Symptom::NoLeader || !healed.was_led);
         if let Some(application) = application.filter(|_| reasons.is_empty()) {

@@ -16,8 +16,10 @@ use verdict::words::counted;
 struct Backlog<'h> {
     /// The acknowledgements of messages.
     acknowledged: Vec<EventRef<'h>>,
-    /// The number of requests with an unknown outcome, each of which may have taken a message.
-    maybe_taken: usize,
+    /// When the last delivery was complete. It may have taken any message that was sent before then.
+    delivered: Option<u64>,
+    /// When the requests with an unknown outcome ended, each of which may have taken a message.
+    maybe_taken: Vec<u64>,
     /// The requests that got nothing although a message was waiting.
     empty: Vec<Op<'h>>,
 }
@@ -62,17 +64,22 @@ pub fn empty_deliveries<'h>(
         }
         let backlog = backlogs.entry(op.key_id()).or_default();
         match delivered {
-            Some(true) => *backlog = Backlog::default(),
-            Some(false) if op.outcome() == Outcome::Info => backlog.maybe_taken += 1,
+            Some(true) => {
+                backlog.acknowledged.clear();
+                backlog.empty.clear();
+                backlog.maybe_taken.retain(|&end| end > reply.time());
+                backlog.delivered = backlog.delivered.max(Some(reply.time()));
+            }
+            Some(false) if op.outcome() == Outcome::Info => backlog.maybe_taken.push(reply.time()),
             Some(false) if op.is_ok() || found_queue_empty(&op) => {
-                let waiting = backlog.acknowledged.get(backlog.maybe_taken);
+                let waiting = backlog.acknowledged.get(backlog.maybe_taken.len());
                 if waiting.is_some_and(|message| message.time().max(healed) < op.start()) {
                     backlog.empty.push(op);
                 }
             }
             _ => {}
         }
-        if produces && op.is_ok() {
+        if produces && op.is_ok() && backlog.delivered <= Some(op.start()) {
             backlog.acknowledged.push(reply);
         }
     }
@@ -86,7 +93,7 @@ pub fn empty_deliveries<'h>(
                 counted(waiting, "message", "messages")
             ),
             cause: (
-                *backlog.acknowledged.get(backlog.maybe_taken)?,
+                *backlog.acknowledged.get(backlog.maybe_taken.len())?,
                 "a message is acknowledged after the last delivery",
             ),
             requests: backlog.empty,

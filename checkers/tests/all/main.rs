@@ -2,12 +2,14 @@
 //! naive oracles, and malformed histories.
 
 mod account;
+mod bounds;
 mod cases;
 mod determinism;
 mod evidence;
 mod examples;
 mod fault_effects;
 mod fingerprints;
+mod impact;
 mod levels;
 mod malformed;
 mod metamorphic;

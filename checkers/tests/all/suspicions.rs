@@ -86,6 +86,24 @@ fn a_server_is_stuck_if_it_could_run_for_the_whole_bound() {
 }
 
 #[test]
+fn catching_up_earns_time_and_a_repeated_error_is_quoted() {
+    let violation = |until, field: &str| {
+        let round = format!(
+            r#"50500 observer readiness - [{{"symptom":"not-ready","node":"n2","why":"",{field}}}]"#
+        );
+        check(
+            "server-recovery",
+            &[&unready(until, "not-ready", |_| 0), &round],
+        )
+        .counterexample
+    };
+    assert!(violation(100, r#""catching_up":true"#).is_none());
+    assert!(violation(120, r#""catching_up":true"#).is_some());
+    let summary = violation(100, r#""logged":"cannot bind""#).unwrap().summary;
+    assert!(summary.ends_with("is allowed; n2 keeps logging: cannot bind"));
+}
+
+#[test]
 fn a_crash_loop_needs_new_exits_and_an_unreadable_status_proves_nothing() {
     let state = |symptom, exits| {
         let found = unready_servers(&run_of(&[&unready(90, symptom, exits)])).remove(0);
@@ -177,6 +195,8 @@ fn consumers_must_get_a_waiting_message() {
             Some(Symptom::StalledConsumers)
         );
         assert_eq!(confirmed_stall(&[&empty]), None);
+        let long_poll = format!("0-4 C {something}");
+        assert_eq!(confirmed_stall(&[&long_poll, &produced, &empty]), None);
         assert_eq!(
             confirmed_stall(&[&produced, &format!("3-4 C {something}"), &empty]),
             None

@@ -105,6 +105,9 @@ pub fn judge(
             }
             mark_coverage_insufficient(&mut coverage, unmet);
         }
+        if !properties.iter().any(Property::is_red) {
+            mark_coverage_insufficient(&mut coverage, unenforced_bounds(history, &properties));
+        }
         if harness.iter().all(|stage| stage.error.is_none()) {
             harness.extend(client_crashes_as_harness_failure(history, &properties));
         }
@@ -159,6 +162,32 @@ fn waive_inapplicable_assertions(
             property.asserted = false;
         }
     }
+}
+
+/// Describes the bounds that the user set, that may not have held, and whose property decides nothing.
+fn unenforced_bounds(history: &History, properties: &[Property]) -> Vec<String> {
+    let describe = |(bound, name): (String, &str)| {
+        let Some(property) = properties.iter().find(|it| it.name == name) else {
+            return Some(format!(
+                "`{bound}` was not checked: add `{name}` to the checkers"
+            ));
+        };
+        // A checker that runs only with a limit may be given one just for its counts.
+        let is_for_counts = checkers::declaration(name).is_some_and(|it| !it.limits.is_empty());
+        match &property.checked.verdict {
+            _ if property.asserted => None,
+            Verdict::Unknown(why) => Some(format!(
+                "`{bound}` is set, but `{name}` is undecided: {why}"
+            )),
+            Verdict::Invalid if !is_for_counts => Some(format!(
+                "`{bound}` is set, and `{name}` is violated: add it to `asserts`, or remove the bound"
+            )),
+            _ => None,
+        }
+    };
+    checkers::bounds::set_in(&history.header)
+        .filter_map(describe)
+        .collect()
 }
 
 fn unmet_obligations(evidence: &Evidence<'_>, properties: &[Property]) -> Vec<String> {
@@ -344,6 +373,30 @@ mod tests {
             &status_with_expectation(&Expect::Valid),
         );
         assert_eq!(nothing, (Inconclusive, None));
+    }
+
+    #[test]
+    fn a_bound_prevents_a_pass_unless_its_property_held() {
+        let mut header = history::Header::new("register", &[]);
+        checkers::bounds::record(&mut header, [&"outage_bound_ms".to_owned()]);
+        let history = history::HistoryBuilder::new(header).finish();
+        let outcome = |checked: Option<Checked>| {
+            let mut properties = vec![property("crash", Checked::valid())];
+            properties.extend(checked.map(|it| Property {
+                asserted: false,
+                ..property("availability", it)
+            }));
+            judge(Some(&history), properties, &RunStatus::default()).outcome
+        };
+        assert_eq!(outcome(Some(Checked::valid())), Outcome::Passed);
+        let undecided = Checked::unknown(Reason::NotApplicable(String::new()));
+        for checked in [
+            None,
+            Some(undecided),
+            Some(violated_property("availability").checked),
+        ] {
+            assert_eq!(outcome(checked), Outcome::Inconclusive);
+        }
     }
 
     #[test]

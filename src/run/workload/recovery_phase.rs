@@ -13,6 +13,7 @@ use crate::run::deploy::{Observers, check_recovery};
 use crate::run::experiment::Experiment;
 use crate::run::nemesis::{NemesisReport, NemesisTask};
 use crate::run::recording::SharedState;
+use crate::run::unready::Examiner;
 
 /// A delay that exceeds the recorder's flush interval.
 const FLUSH_WITHIN: Duration = Duration::from_millis(30);
@@ -53,6 +54,7 @@ impl RecoveryPhase {
         let members = shared.system.member_observers().into_iter();
         let observers: Observers = members.map(|(_, observer)| observer).collect();
         let experiment = Experiment::start(run);
+        let mut examiner = Examiner::start(&run.cell);
         let mut unwritten_rounds = 0;
         loop {
             tokio::time::sleep(FLUSH_WITHIN).await;
@@ -86,7 +88,9 @@ impl RecoveryPhase {
                 return;
             }
             // A server that is still starting explains a stall.
-            let reasons = check_recovery(&run.cell, &observers, leaders, shared.exits, &down).await;
+            let mut reasons =
+                check_recovery(&run.cell, &observers, leaders, shared.exits, &down).await;
+            examiner.examine(&observers, &mut reasons).await;
             let _ = shared.sink.send(readiness_event(&reasons));
         }
     }
