@@ -83,7 +83,7 @@ The checker counts only the time that is certain: from the moment when both node
 their claim, until schism sent the last poll that confirmed the claim that ended first.
 
 If you set `overlapping-leaders-bound`, two nodes that both claim to lead for longer than that
-bound are a violation, whatever their terms.
+bound are a violation, whatever their terms. The system parameter `exclusive-leader` sets it too.
 
 Without `overlapping-leaders-bound`, two nodes may claim to lead at once if their terms differ,
 because the terms show which node is deposed. If the system reports no terms, the result depends
@@ -97,7 +97,8 @@ on the length of the overlap:
   system's setting](../time.md#an-election-is-twice-election-timeout).
 - Any other overlap of two leaders without terms is neither proven harmful nor harmless. schism
   reports `split-brain` as not checked, or the run as inconclusive if the cell names `split-brain`
-  in `asserts`.
+  in `asserts`. The workload `status` has no operations that could show harm, so there the run is
+  always inconclusive, as it is if two leaders last for most of a fault, until its end.
 
 The checker also measures for how long two client processes believed that they held the same lock.
 That is not a violation, because no lease can prevent it for a paused client.
@@ -258,6 +259,7 @@ fn unknown_reason(
         .or_else(|| conflicts::describe_conflicting_reports(history))
         .or_else(|| describe_unproven_leader(history, terms, claims));
     unknown_reason
+        .or_else(|| undecidable.clone().filter(|_| rivals.are_only_evidence()))
         .map(Reason::Coverage)
         .or(undecidable.map(Reason::NotApplicable))
 }

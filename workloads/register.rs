@@ -79,6 +79,10 @@ const DETAILS: &str = r#"| function | value of the invocation | value when ok |
 So that many compare-and-set operations succeed, each `cas` expects the value that was last seen on
 its key. If no value has been seen on that key yet, the workload sends a `write` instead.
 
+A `write` just after a failover would hide that earlier writes were lost. When the server that last
+served a key fails a request for it, the key therefore gets `cas` instead of `write`, until one of
+its requests succeeds. With `cas-ratio = 0`, set the test's `bursts` instead.
+
 By default, only `read` is checked for linearizability, because `read-serializable` is allowed to
 return stale values. Set `check-reads = "all"` to check both. The history's header records this
 choice in its parameter `reads`, which lists the functions that the checkers treat as reads.
@@ -240,6 +244,9 @@ fn generator(params: &Params, setup: &Setup) -> Box<dyn Generator> {
         next_value: 1,
         seen: vec![None; keys],
         read_first_until: vec![0; keys],
+        guards_losses: params.ratio("read-ratio") > 0.0 && params.ratio("cas-ratio") > 0.0,
+        served_by: vec![None; keys],
+        may_be_lost: vec![false; keys],
         drawn: None,
     };
     let read = (ops.read_ratio > 0.0).then_some(match ops.read_kind {
@@ -278,6 +285,13 @@ struct RegisterOps {
     seen: Vec<Option<u64>>,
     /// The time until which each key is only read.
     read_first_until: Vec<u64>,
+    /// Whether a value that may be lost is replaced only by `cas`. Unlike a pause of the writes, that
+    /// keeps measuring the outage.
+    guards_losses: bool,
+    /// The server that last served each key; `None` if clients choose their servers.
+    served_by: Vec<Option<usize>>,
+    /// Whether that server has failed a request for the key since.
+    may_be_lost: Vec<bool>,
     /// The next operation, if it has been drawn already; any free thread may run it.
     drawn: Option<PlannedOp>,
 }
@@ -305,6 +319,21 @@ enum OpKind {
 }
 
 impl RegisterOps {
+    fn track_possible_loss(&mut self, key: usize, update: &Update<'_>) {
+        let server = self.route.server_for_thread(update.thread);
+        let is_mismatch = update.error.is_some_and(|it| it.starts_with("mismatch"));
+        match update.outcome {
+            Outcome::Ok => {
+                self.served_by[key] = server;
+                self.may_be_lost[key] = false;
+            }
+            Outcome::Fail | Outcome::Info if !is_mismatch && server == self.served_by[key] => {
+                self.may_be_lost[key] = self.guards_losses;
+            }
+            _ => {}
+        }
+    }
+
     fn draw_op(&mut self) -> PlannedOp {
         let mut key = self.random.below(self.seen.len() as u64) as usize;
         let kind = if self.random.chance(self.read_ratio) {
@@ -352,8 +381,8 @@ impl Generator for RegisterOps {
         let (f, value) = match drawn.kind {
             _ if context.time < self.read_first_until[drawn.key] => (READ, Value::Null),
             OpKind::Read(f) => (f, Value::Null),
-            OpKind::Write(value) => ("write", Value::from(value)),
-            OpKind::Cas(value) => match self.seen[drawn.key] {
+            OpKind::Write(value) if !self.may_be_lost[drawn.key] => ("write", Value::from(value)),
+            OpKind::Write(value) | OpKind::Cas(value) => match self.seen[drawn.key] {
                 Some(old) => ("cas", json!([old, value])),
                 None => ("write", Value::from(value)),
             },
@@ -378,6 +407,13 @@ impl Generator for RegisterOps {
         if update.is_burst() && self.read_ratio > 0.0 {
             self.read_first_until.fill(update.time + READ_FIRST_NS);
         }
+        let key = update
+            .key
+            .as_u64()
+            .and_then(|key| usize::try_from(key).ok());
+        if let Some(key) = key.filter(|&key| key < self.seen.len()) {
+            self.track_possible_loss(key, update);
+        }
         if update.outcome != Outcome::Ok {
             return;
         }
@@ -385,10 +421,6 @@ impl Generator for RegisterOps {
             "cas" => update.value.get(1).and_then(Value::as_u64),
             _ => update.value.as_u64(),
         };
-        let key = update
-            .key
-            .as_u64()
-            .and_then(|key| usize::try_from(key).ok());
         if let Some(until) = key.and_then(|key| self.read_first_until.get_mut(key))
             && update.f == READ
         {
@@ -569,5 +601,29 @@ mod tests {
         }
         let exact = resolve_params(json!({"read-ratio": 0.7, "cas-ratio": 0.3}));
         WORKLOAD.validate(&exact).unwrap();
+    }
+
+    #[test]
+    fn values_that_an_outage_lost_are_read_before_they_are_overwritten() {
+        let outage = 10 * SECOND..20 * SECOND;
+        for route in ["fixed", "any"] {
+            let model = |now, op: &Invocation| match (outage.contains(&now), op.f) {
+                (true, _) => Completion::after(1_000, Outcome::Info),
+                (false, "cas") => Completion {
+                    error: Some("mismatch"),
+                    ..Completion::after(1_000, Outcome::Fail)
+                },
+                (false, _) => Completion::after(1_000, Outcome::Ok),
+            };
+            let params = resolve_params(json!({"route": route, "keys": 20}));
+            let generator = WORKLOAD.generator(&params, &Setup::with_servers(3, 6, 7));
+            let trace = simulate(generator, 6, 30 * SECOND, model);
+            for key in 0..20 {
+                let later = trace.invocations().filter(|it| it.time >= outage.end);
+                let mut later = later.filter(|it| it.key == key && it.f != "cas");
+                assert_eq!(later.next().unwrap().f, READ, "{route} {key}");
+                assert!(later.any(|it| it.f == "write"), "{route} {key}");
+            }
+        }
     }
 }

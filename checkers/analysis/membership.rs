@@ -1,9 +1,10 @@
 //! Which servers were members of the cluster at each time.
 //!
-//! The header's nodes are the initial members. A nemesis event with `members` replaces them. The
-//! change itself precedes that event, while the nodes that join or leave count as degraded.
+//! The header's nodes are the initial members, except those that the run found unused. A nemesis
+//! event with `members` replaces them. The change itself precedes that event, while the nodes that
+//! join or leave count as degraded.
 
-use history::{History, MemberRead, ValueRef};
+use history::{History, MemberRead, Rule, ValueRef};
 
 use crate::fields::param_names;
 use crate::host_problems;
@@ -17,7 +18,25 @@ pub fn role_nodes(history: &History) -> impl Iterator<Item = &str> {
     param_names(&history.header, ROLE_NODES).into_iter()
 }
 
-/// Every node that was a member at some time: the header's nodes, then the spares that joined.
+/// The function of the observer event that lists the servers which took no part in a run.
+#[doc(hidden)]
+pub const UNUSED_SERVERS: &str = "unused-servers";
+
+/// The servers that neither a client nor another server used.
+#[doc(hidden)]
+pub fn unused_servers(history: &History) -> Vec<&str> {
+    let mut events = history.harness_events();
+    let event = events.rfind(|event| event.is_observer() && event.f() == UNUSED_SERVERS);
+    let event = event.filter(|_| history.header.follows(Rule::UNUSED_SERVERS));
+    let names = event.and_then(|event| event.value().as_list());
+    names
+        .into_iter()
+        .flatten()
+        .filter_map(ValueRef::as_str)
+        .collect()
+}
+
+/// Every server of the run: the header's nodes, then the spares that joined.
 pub fn servers(history: &History) -> Vec<&str> {
     Membership::of(history).servers
 }
@@ -45,7 +64,9 @@ impl<'h> Membership<'h> {
     /// Reads the configurations from the header and the nemesis events.
     pub fn of(history: &'h History) -> Membership<'h> {
         let mut servers: Vec<&str> = history.header.nodes.iter().map(String::as_str).collect();
-        let mut configurations = vec![(0, servers.clone())];
+        let unused = unused_servers(history);
+        let initial = servers.iter().copied().filter(|it| !unused.contains(it));
+        let mut configurations = vec![(0, initial.collect())];
         for event in history.harness_events().filter(|event| event.is_nemesis()) {
             let Some(members) = event.value().get("members").and_then(ValueRef::as_list) else {
                 continue;
@@ -76,11 +97,11 @@ impl<'h> Membership<'h> {
         self.configurations.iter().map(|&(from, _)| from)
     }
 
-    /// The servers that have left at this time, or have not joined yet.
+    /// The servers that are unused, have left at this time, or have not joined yet.
     #[doc(hidden)]
     pub fn absent_at(&self, time: u64) -> impl Iterator<Item = &'h str> {
         let members = self.members_at(time);
-        let candidates = if self.configurations.len() > 1 {
+        let candidates = if members.len() < self.servers.len() {
             &self.servers[..]
         } else {
             &[]
@@ -100,5 +121,20 @@ impl<'h> Membership<'h> {
                 .filter(|&(from, _)| self.absent_at(from).any(|absent| absent == node))
                 .collect(),
         )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_unused_server_was_never_a_member() {
+        let script = "nodes n1 n2 n3\n900 observer unused-servers - [\"n2\",\"n3\"]";
+        let history = testing::script::history("register", script);
+        let membership = Membership::of(&history);
+        assert_eq!(membership.members_at(0), ["n1"]);
+        assert_eq!(membership.absences("n2"), [(0, u64::MAX)]);
+        assert_eq!(servers(&history), ["n1", "n2", "n3"]);
     }
 }

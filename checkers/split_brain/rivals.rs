@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use history::History;
+use history::{History, Rule};
 use rustc_hash::FxHashMap;
 
 use super::LEADERS_BOUND;
@@ -154,6 +154,12 @@ impl<'c, 'h> ClaimOverlaps<'c, 'h> {
         ))
     }
 
+    /// Whether the claims are all that the run checks, so that no operation can show their harm.
+    pub(super) fn are_only_evidence(&self) -> bool {
+        let header = &self.history.header;
+        header.workload == "status" && header.follows(Rule::RIVALS_WITHOUT_TERMS)
+    }
+
     /// Describes the first overlap that is not an ordinary failover, that is, not a short one after
     /// a fault or a host stall.
     pub(super) fn describe_undecidable_overlap(&self) -> Option<String> {
@@ -166,11 +172,28 @@ impl<'c, 'h> ClaimOverlaps<'c, 'h> {
                 .collect(),
         );
         let rivalry = self.all.iter().find(|&&ClaimOverlap { from, to, .. }| {
-            to - from > self.step_down || covered_ns(&failovers, from, to) == 0
+            // Neither stepped down by itself if the overlap lasted until the fault's last polls.
+            let fills = |&(begin, end): &(u64, u64)| {
+                end.saturating_sub(to) < LAST_POLLS_WITHIN
+                    && to.min(end).saturating_sub(from.max(begin)) > (end - begin) / 2
+            };
+            to - from > self.step_down
+                || covered_ns(&failovers, from, to) == 0
+                || self.are_only_evidence() && self.faults.iter().any(fills)
         })?;
+        let advice = match self.history.header.follows(Rule::RIVALS_WITHOUT_TERMS) {
+            true => {
+                "; set the checker parameter `overlapping-leaders-bound` to the longest overlap \
+                     that is harmless"
+                    .to_owned()
+            }
+            false => format!(
+                ", and no term shows that one was deposed; report `term` in `status`, or set the \
+                 checker parameter {LEADERS_BOUND}"
+            ),
+        };
         Some(format!(
-            "{} both claimed to lead for {} from {}, and no term shows that one was deposed; \
-             report `term` in `status`, or set the checker parameter {LEADERS_BOUND}",
+            "{} both claimed to lead for {} from {}{advice}",
             rivalry.format_rival_names(),
             words::span(rivalry.to - rivalry.from),
             words::at(rivalry.from)

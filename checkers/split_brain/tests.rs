@@ -349,3 +349,25 @@ fn every_kind_of_violation_is_listed() {
     assert!(all[0].summary.starts_with("Two leaders in term 1"));
     assert!(all[1].summary.starts_with("Two leaders at once"));
 }
+
+#[test]
+fn without_operations_two_leaders_for_most_of_a_fault_are_no_pass() {
+    let check = |workload, overlap_ms: std::ops::Range<u64>| {
+        let mut text = r#"param election_timeout_ms 4000
+            1000 nemesis cut - {"id":1,"phase":"begin","target":"n1-n2"}
+            6000 nemesis cut - {"id":1,"phase":"end","target":"n1-n2"}"#
+            .to_owned();
+        for ms in (0..12_000).step_by(100) {
+            for (node, until) in [("n1", overlap_ms.end), ("n2", overlap_ms.start)] {
+                let leader = if ms < until { "n1" } else { "n2" };
+                text += &format!("\n{ms} observer leader - {{\"leader\":\"{leader}\"}} @{node}");
+            }
+        }
+        check_script(workload, &text)
+    };
+    assert_inconclusive(&check("status", 2_800..6_000));
+    assert_inconclusive(&check("status", 4_000..9_000));
+    assert_not_applicable(&check("register", 4_000..9_000));
+    assert_valid(&check("status", 2_800..3_500));
+    assert_valid(&check("status", 5_900..6_500));
+}

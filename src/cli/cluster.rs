@@ -31,7 +31,7 @@ pub struct CellArgs {
     /// The name of a built-in system, or the directory of a system definition.
     #[arg(long, add = ArgValueCandidates::new(completion::systems))]
     pub system: Option<String>,
-    /// The workload, or several separated by commas; not needed with `[events]` or a command.
+    /// The workload, or several separated by commas; not needed with `[events]`, a command, or a client that has only `status`.
     #[arg(long, value_name = "NAME", add = ArgValueCandidates::new(completion::workloads))]
     pub workload: Option<String>,
     /// A fault, such as `freeze:holder` or `cut:isolate:for=6s`; may be repeated.
@@ -49,6 +49,9 @@ pub struct CellArgs {
     /// Set a checker parameter; may be repeated.
     #[arg(long, value_name = "NAME=VALUE")]
     pub checker_param: Vec<String>,
+    /// Measure outages precisely, with fresh writes to every server 20 times a second.
+    #[arg(long)]
+    pub probe: bool,
     /// How long the workload runs; by default long enough for the faults.
     #[arg(long, value_name = "DURATION")]
     pub time_limit: Option<String>,

@@ -11,6 +11,7 @@ use params::{ParamKind, SpecError};
 use toml::{Table, Value};
 
 use crate::cli::CellArgs;
+use crate::preflight::clients::{NEEDS_WORKLOAD, suggest_workloads};
 use crate::suite::{self, Suite};
 
 /// The placeholder for the file name in errors.
@@ -57,6 +58,9 @@ pub(super) fn suite_for_run(system: &str, args: &CellArgs) -> Result<Suite, Spec
             draft.add_flag_as_setting(key, value, value.as_str())?;
         }
     }
+    if args.probe {
+ draft.add_flag_as_setting("probe", "", true)?;
+ }
     draft.add_params("workload", &args.workload_param)?;
     draft.add_params("checker", &args.checker_param)?;
     if !args.asserts.is_empty() {
@@ -68,12 +72,17 @@ pub(super) fn suite_for_run(system: &str, args: &CellArgs) -> Result<Suite, Spec
         draft.add_flag("--fault", text, line)?;
     }
     draft.toml += "]\n";
-    let suite = draft.build()?;
-    if args.workload.is_none() && lacks_workload(&suite) {
-        let names = suite::workloads_of(&suite.cells[0].system).map(|workload| workload.name());
+    let mut suite = draft.build()?;
+    suite.omits_workload = args.workload.is_none() && lacks_workload(&suite);
+    // If the definition lists no functions, this is checked after the client's handshake.
+    let system = &suite.cells[0].system;
+    if suite.omits_workload
+        && let Some(help) = system
+            .functions()
+            .and_then(|it| suggest_workloads(system, &it))
+    {
         let span = 0..draft.flags.len() - 1;
-        let error = SpecError::at(ORIGIN, &draft.flags, span, "this system needs `--workload`");
-        return Err(error.help(format!("workloads: {}", Vec::from_iter(names).join(", "))));
+        return Err(SpecError::at(ORIGIN, &draft.flags, span, NEEDS_WORKLOAD).help(help));
     }
     Ok(suite)
 }

@@ -16,6 +16,8 @@ use crate::run::observe::STATUS;
 use crate::run::own_executable;
 use crate::suite::{Cell, CellWorkload, Setting, Suite, driven_workloads_of};
 
+pub const NEEDS_WORKLOAD: &str = "this system needs `--workload`";
+
 /// The findings of `schism plan` about the clients of a suite.
 #[derive(Default)]
 pub struct ClientReview {
@@ -131,6 +133,15 @@ pub(super) fn check_system_functions(
     let check = |one| check_workload_functions(suite, cell, one, client_functions);
     let workloads = cell.workloads();
     let mut errors = Vec::from_iter(workloads.iter().filter_map(check));
+    if suite.omits_workload
+        && let Some(help) = suggest_workloads(&cell.system, client_functions)
+    {
+        return vec![
+            suite
+                .error_at(cell, Setting::System, NEEDS_WORKLOAD)
+                .help(help),
+        ];
+    }
     let roster = cell.roster();
     let needs_leader = cell
         .nemesis
@@ -169,6 +180,7 @@ fn check_workload_functions(
         client_functions.join(", "),
     );
     let supported = match supported_workloads(&cell.system, client_functions).join(", ") {
+        none if none.is_empty() && client_functions == [STATUS] => workloads::STATUS.to_owned(),
         none if none.is_empty() => "none with operations; see `schism docs systems`".to_owned(),
         list => list,
     };
@@ -215,6 +227,19 @@ pub fn missing_required_functions(
         Some(_) => Vec::new(),
         None => missing_workload_functions(client_functions, workload, &defaults),
     }
+}
+
+/// The choices for a missing `--workload`; `None` if the client has no workload with operations. If
+/// it has one, a default of `status` would turn a forgotten flag into a pass that checked no data.
+pub fn suggest_workloads(system: &System, client_functions: &[String]) -> Option<String> {
+    let mut names = supported_workloads(system, client_functions);
+    names.first()?;
+    names.extend(client_functions.iter().find(|f| *f == STATUS).cloned());
+    Some(format!(
+        "workloads that {} supports: {}",
+        system.name(),
+        names.join(", ")
+    ))
 }
 
 /// The workloads that run with their defaults, or with one parameter changed.
@@ -317,6 +342,20 @@ mod tests {
         assert_eq!(
             supported_workloads(&systems::VAULT, &client_functions),
             ["register (with `cas-ratio = 0.0`)"]
+        );
+    }
+
+    #[test]
+    fn a_workload_must_be_chosen_only_if_the_client_has_one_with_operations() {
+        let suggested = |name| {
+            let system = systems::find(name).unwrap();
+            suggest_workloads(&system, &system.functions().unwrap())
+        };
+        assert_eq!(suggested("keepalived"), None);
+        let help = suggested("postgres").unwrap();
+        assert!(
+            help.ends_with(": register, set, ids, counter, append, wr, bank, status"),
+            "{help}"
         );
     }
 }

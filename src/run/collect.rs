@@ -46,6 +46,10 @@ pub(super) async fn collect(
         journal.record_result("events", &stopped);
     }
     shared.system.stop_observers();
+    let unused = super::unused_servers::find(run, shared.cluster, &shared.programs);
+    if let Some(event) = driver.record_events_until(unused).await {
+        driver.record_external_event(event);
+    }
     let assertions = shared.system.supervisor().assertions();
     for node in shared
         .cluster

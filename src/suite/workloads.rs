@@ -128,7 +128,9 @@ impl SuiteResolver<'_> {
         for name in names {
             let (name, known) = (Spanned::new(span.clone(), name), workloads_of(system));
             let found = known.clone().find(|one| one.name() == name.get_ref());
-            let known = known.map(|workload| workload.name());
+            let known = known
+                .filter(|&one| may_support(system, one))
+                .map(|workload| workload.name());
             let workload = self.ok_or_unknown_name_error("workload", &name, found, known)?;
             check_model_functions(system, workload.name())?;
             for &other in &all {
@@ -171,6 +173,16 @@ impl SuiteResolver<'_> {
             params: alone.workload_params,
         })
     }
+}
+
+/// Whether a workload is worth suggesting: the client is not known to lack a function that it needs
+/// by default.
+fn may_support(system: &System, workload: &dyn Workload) -> bool {
+    let defaults = Params::resolve(workload.params(), []).unwrap_or_default();
+    let needed = workload.functions(&defaults).into_iter().map(|(f, _)| f);
+    system.events().is_some() == (workload.name() == workloads::OBSERVED)
+        && (system.functions().is_none()
+            || system.supports(needed, workload.vault(&defaults).is_some()))
 }
 
 /// Checks that `later` can run beside an earlier workload. The error has a remedy.

@@ -67,8 +67,9 @@ class Client:
             return {"leader": leader}
         self._request(op, "kv/config")  # fails until the engine serves requests
         servers = self._request(op, "sys/storage/raft/configuration")["data"]["config"]["servers"]
-        voters = [server["node_id"] for server in servers if server["voter"]]  # a node joins without a vote
-        return {"leader": leader, "ready": op.node in voters}
+        voters = [server for server in servers if server["voter"]]  # a node joins without a vote
+        host = self._nodes[op.node].rsplit(":", 1)[0]
+        return {"leader": leader, "ready": any(it["node_id"] == op.node or it["address"].startswith(f"{host}:") for it in voters)}
 
 
 schism.serve(Client)

@@ -16,6 +16,7 @@ RENEW = """
 class Client:
     def __init__(self, nodes):
         self._server, self._open = "postgresql://postgres@" + nodes["n1"], None
+        self._nodes = nodes
         self._owners = {}
 
     def _ask(self, op, statement, refused):
@@ -44,7 +45,8 @@ class Client:
     release = renew  # a release names no TTL: the lease ends now
 
     def status(self, op):
-        psycopg2.connect(self._server).close()
+        # The request stays on its node, so that its packets do not count as the system's.
+        psycopg2.connect("postgresql://postgres@" + self._nodes[op.node or "n1"]).close()
         return {"leader": "n1"}  # the only server that is used
 
 

@@ -24,7 +24,8 @@ def select(cursor: Any, key: str, default: Any = None) -> Any:
 
 class Client:
     def __init__(self, nodes: dict[str, str]) -> None:
-        self._server = "postgresql://postgres@" + nodes["n1"]
+        self._nodes = nodes
+        self._server = ""
         self._params = schism.hello.get("params", {})
         self._connection: Any = None
 
@@ -32,8 +33,11 @@ class Client:
     def _transaction(self, op: schism.Op) -> Iterator[Any]:
         """Only an error during the commit leaves the outcome unknown. libpq neither resends nor reconnects."""
         committing = False
+        # `status` stays on its node, so that its packets do not count as the system's.
+        server = "postgresql://postgres@" + self._nodes[op.node if op.f == "status" and op.node else "n1"]
         try:
-            if self._connection is None or self._connection.closed:
+            if self._connection is None or self._connection.closed or server != self._server:
+                self._server = server
                 limit = max(round(op.timeout), 2)
                 self._connection = psycopg2.connect(self._server, connect_timeout=limit, tcp_user_timeout=limit * 1000)
                 self._connection.isolation_level = LEVELS[self._params.get("txn_isolation", "read-committed")]

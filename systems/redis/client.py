@@ -15,15 +15,17 @@ IF = "return redis.call('get', KEYS[1]) == ARGV[1] and redis.call(ARGV[2], KEYS[
 
 class Client(Recipes):
     def __init__(self, nodes):
-        self._host, self._port = nodes["n1"].split(":")
+        self._nodes = nodes
         self._pools, self._ids = {}, {}
 
     def _open(self, op):
         """An open connection, on which each command is sent once. What fails before has sent nothing."""
         timeout = max(round(op.timeout, 1), 0.1)
-        pool = redis.Redis(self._host, self._port, socket_timeout=timeout, retry=ONCE, password=os.environ.get("REDIS_PASSWORD"))
+        # `status` stays on its node, so that its packets do not count as the system's.
+        host, port = self._nodes[op.node if op.f == "status" and op.node else "n1"].split(":")
+        pool = redis.Redis(host, port, socket_timeout=timeout, retry=ONCE, password=os.environ.get("REDIS_PASSWORD"))
         try:
-            return self._pools.setdefault(timeout, pool).client()
+            return self._pools.setdefault((host, port, timeout), pool).client()
         except redis.RedisError as error:
             raise schism.Fail(f"unreachable: {error}")
 

@@ -6,6 +6,7 @@ mod gateway;
 mod transactions;
 
 use std::collections::BTreeMap;
+use std::net::ToSocketAddrs;
 
 use async_trait::async_trait;
 use serde_json::{Value, json};
@@ -77,6 +78,7 @@ struct Etcd {
     members: MemberConnections,
     /// Whether `add` increments a counter instead of inserting into a set.
     is_counter: bool,
+    nodes: Vec<Node>,
     ids: BTreeMap<u64, String>,
     /// The names of an existing (attached) cluster's nodes; `None` once their member ids are known.
     unidentified: Option<Vec<String>>,
@@ -114,10 +116,19 @@ impl Client for Etcd {
                     self.unidentified = None;
                 }
                 let status = self.members.query_status(op, timeout).await?;
-                // The id of a member that was added at run time cannot be derived.
+                if let Some(asked) = op.node.filter(|_| status.header.member_id != 0) {
+                    self.ids
+                        .entry(status.header.member_id)
+                        .or_insert_with(|| self.nodes[asked].name.clone());
+                }
+                // Ids cannot be derived with another token or URL, or for members that joined later.
                 if status.leader != 0 && !self.ids.contains_key(&status.leader) {
-                    for (id, name) in self.members.member_names(op, timeout).await? {
-                        self.ids.entry(id).or_insert(name);
+                    for member in self.members.started_members(op, timeout).await? {
+                        if member.id == status.leader
+                            && let Some(node) = node_of(&member, &self.nodes)
+                        {
+                            self.ids.insert(member.id, node);
+                        }
                     }
                 }
                 let check_readiness = op.value == Value::Bool(true);
@@ -149,6 +160,7 @@ impl Etcd {
             members: members(),
             is_counter: setup.workload == "counter",
             unidentified: key_prefix(setup).map(|_| setup.names()),
+            nodes: setup.nodes.clone(),
             ids: setup.nodes.iter().flat_map(member_ids_and_name).collect(),
         }
     }
@@ -163,6 +175,24 @@ impl Etcd {
             "applied_term": status.raft_term,
         })
     }
+}
+
+/// The node of a member, by its peer address, because users choose their own names. Only a spare
+/// node, which the handshake does not list, is known by its member's name.
+fn node_of(member: &gateway::Member, nodes: &[Node]) -> Option<String> {
+    let by_address = member.peer_urls.iter().find_map(|url| {
+        let address = url.split_once("://")?.1;
+        let host = address.rsplit_once(':')?.0;
+        // A lookup of such a name would count as the system's during a `dns` fault.
+        if let Some(node) = host.strip_suffix(&crate::host_names::host_name("")) {
+            return Some(node.to_owned());
+        }
+        let mut resolved = address.to_socket_addrs().ok()?;
+        let node = resolved.find_map(|it| nodes.iter().find(|node| node.addr.ip() == it.ip()))?;
+        Some(node.name.clone())
+    });
+    let is_server = |name: &String| crate::server::server_number(name).is_some();
+    by_address.or_else(|| member.name.clone().filter(is_server))
 }
 
 /// A member is configured with its address or with its host name.
@@ -216,5 +246,21 @@ mod tests {
         assert_eq!(result_for(&id.to_string()), expected);
         // Leader id 0 means no leader.
         assert_eq!(result_for("0")["leader"], Value::Null);
+    }
+
+    #[test]
+    fn a_member_is_mapped_to_its_node_by_address_whatever_its_name() {
+        let nodes = Setup::for_test("register", 3).nodes;
+        for (name, url, node) in [
+            ("dcs2", "https://10.9.0.2:7001", Some("n2")),
+            ("n1", "http://10.9.0.2:2380", Some("n2")),
+            ("dcs3", "http://n3.cluster.test:2380", Some("n3")),
+            ("n4", "http://10.9.0.4:2380", Some("n4")),
+            ("dcs4", "http://10.9.0.4:2380", None),
+        ] {
+            let member = json!({"ID": "7", "name": name, "peerURLs": [url]});
+            let member = serde_json::from_value(member).unwrap();
+            assert_eq!(node_of(&member, &nodes).as_deref(), node, "{url}");
+        }
     }
 }

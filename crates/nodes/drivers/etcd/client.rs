@@ -21,8 +21,8 @@ use serde_json::{Value, json};
 
 use super::gateway::{
     Compare, DeleteRequest, DeleteResponse, Done, GrantRequest, GrantResponse, KeepAlive,
-    LeaseRequest, MemberList, Operation, PutRequest, PutResponse, RangeRequest, RangeResponse,
-    Status, TxnRequest, TxnResponse, from_base64, parse_response, to_base64,
+    LeaseRequest, Member, MemberList, Operation, PutRequest, PutResponse, RangeRequest,
+    RangeResponse, Status, TxnRequest, TxnResponse, from_base64, parse_response, to_base64,
 };
 use crate::client::{DEFAULT_KEY, Failure, Op, OpTimeout, Route, Setup};
 use crate::http::Endpoint;
@@ -379,7 +379,7 @@ impl MemberConnections {
         self.query_status(op, timeout)
             .await
             .map_err(explain(STATUS))?;
-        self.member_names(op, timeout)
+        self.started_members(op, timeout)
             .await
             .map_err(explain(STATUS))?;
         Ok(value)
@@ -459,18 +459,16 @@ impl MemberConnections {
         self.request(op, path, &json!({}), timeout).await
     }
 
-    /// The ids and names of the started members, from one member's local state.
-    pub(super) async fn member_names(
+    /// The started members, from one member's local state.
+    pub(super) async fn started_members(
         &mut self,
         op: &Op,
         timeout: &mut OpTimeout,
-    ) -> Result<Vec<(u64, String)>, Failure> {
+    ) -> Result<Vec<Member>, Failure> {
         let path = "/v3/cluster/member/list";
         let list: MemberList = self.request(op, path, &json!({}), timeout).await?;
         let members = list.members.into_iter();
-        Ok(members
-            .filter_map(|member| Some((member.id, member.name?)))
-            .collect())
+        Ok(members.filter(|member| member.name.is_some()).collect())
     }
 
     /// Maps member ids to node names by querying each node. The nodes must be exactly the members
@@ -492,11 +490,11 @@ impl MemberConnections {
                 name.clone(),
             );
         }
-        let members = self.member_names(op, timeout).await?;
-        if members.len() == nodes.len() && members.iter().all(|(id, _)| ids.contains_key(id)) {
+        let members = self.started_members(op, timeout).await?;
+        if members.len() == nodes.len() && members.iter().all(|it| ids.contains_key(&it.id)) {
             return Ok(ids);
         }
-        let names: Vec<String> = members.into_iter().map(|(_, name)| name).collect();
+        let names: Vec<String> = members.into_iter().filter_map(|it| it.name).collect();
         Err(Failure::definite(format!(
             "unavailable: `hosts` must list exactly the hosts of the members {}",
             names.join(", ")

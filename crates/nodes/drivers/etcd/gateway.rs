@@ -62,6 +62,8 @@ pub(super) struct Member {
     pub(super) id: u64,
     /// The member's name; absent until it has started.
     pub(super) name: Option<String>,
+    #[serde(default, rename = "peerURLs")]
+    pub(super) peer_urls: Vec<String>,
 }
 
 /// The request body of `/v3/kv/range`.

@@ -6,6 +6,8 @@
 
 use std::collections::BTreeMap;
 
+use analysis::faults::Fault;
+use analysis::membership::unused_servers;
 use checkers::BlindSpot;
 use history::{FaultEvent, ValueRef};
 use serde::Deserialize;
@@ -86,21 +88,41 @@ fn measured_fault_effects<'a>(evidence: &'a Evidence<'_>) -> Vec<MeasuredFault<'
     let params = &evidence.history.header.params;
     let random = params.get(Obligations::RANDOM_FAULTS);
     let random = random.and_then(|ids| ids.as_array());
+    let unused = unused_servers(evidence.history);
     let verified = evidence.faults.iter().filter(|recorded| recorded.held());
     let contact_counts = verified.filter_map(|recorded| {
         let mut planned = evidence.obligations.faults.iter();
         let fault = planned.find(|fault| Some(fault.id) == recorded.id())?;
         let touched = FaultEvent::end(recorded)?.touched().map(ValueRef::to_json);
         let touched = touched.and_then(|touched| serde_json::from_value(touched).ok());
+        let mut touched: MeasuredEffect = touched.unwrap_or_default();
+        if is_confined_to(&Fault::of(*recorded), &unused) {
+            // Whatever was counted there came from schism's status requests, or from an idle server.
+            touched.count = Some(0);
+            touched.gap = Some(format!("it hit only unused servers or their links: no client or server talked to {}", unused.join(" or ")));
+            touched.remedy = Some("lower `nodes`, and target a server that is used, or its links to the clients, such as \"clients-n1\"".to_owned());
+        }
         Some(MeasuredFault {
             fault,
             name: recorded.begin.f(),
             is_dispensable: random.is_some_and(|ids| ids.contains(&fault.id.into()))
                 || evidence.optional.contains(&fault.id),
-            touched: touched.unwrap_or_default(),
+touched,
         })
     });
     contact_counts.collect()
+}
+
+/// Whether every target of a fault is one of these nodes, or a link of one.
+fn is_confined_to(fault: &Fault<'_>, nodes: &[&str]) -> bool {
+    let links = Vec::from_iter(fault.effects().into_iter().flat_map(|it| it.links));
+    let targets = fault.targets();
+    match links.is_empty() {
+        true => !targets.is_empty() && targets.iter().all(|it| nodes.contains(it)),
+        false => links
+            .iter()
+            .all(|(from, to)| nodes.iter().any(|it| it == from || it == to)),
+    }
 }
 
 #[cfg(test)]
@@ -174,5 +196,44 @@ mod tests {
             count_unmet_obligations_and_blind_spots(&[("cut", &uncounted)], &[]),
             (0, 1)
         );
+    }
+
+    #[test]
+    fn a_fault_on_unused_servers_alone_did_not_take_effect() {
+        for (target, links, unmet) in [
+            ("n2,n3", json!([]), 1),
+            ("n1,n2", json!([]), 0),
+            ("n1-n2", json!([["n1", "n2"], ["n2", "n1"]]), 1),
+            ("n1>n2,c1>n1", json!([["n1", "n2"], ["c1", "n1"]]), 0),
+        ] {
+            let mut builder = HistoryBuilder::new(Header::new("register", &[]).with_rules());
+            for phase in ["begin", "end"] {
+                let value = json!({
+                    "id": 1, "phase": phase, "verified": true, "target": target,
+                    "effects": [{"kind": "cut", "links": links}],
+                    "touched": {"count": 18, "unit": "packets"},
+                });
+                builder
+                    .push(&Event::new(0, Process::nemesis(), Kind::Info, "cut", value))
+                    .unwrap();
+            }
+            let unused = Event::new(
+                0,
+                Process::observer(),
+                Kind::Info,
+                checkers::UNUSED_SERVERS,
+                json!(["n2", "n3"]),
+            );
+            builder.push(&unused).unwrap();
+            let mut obligations = Obligations::default();
+            obligations.faults.push(FaultObligation {
+                id: 1,
+                ..FaultObligation::default()
+            });
+            builder.push(&obligations.to_event()).unwrap();
+            let history = builder.finish();
+            let gaps = find_faults_without_effect(&Evidence::read(&history).unwrap().unwrap());
+            assert_eq!(gaps.unmet.len(), unmet, "{target}");
+        }
     }
 }
