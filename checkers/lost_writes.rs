@@ -151,8 +151,10 @@ pub(crate) fn lost_elements(history: &History) -> Option<Losses> {
     due.first()?;
     let mut found = LossFindings::default();
     check_sets(history, &due, &mut found);
-    let is_certain =
-        found.lost == 0 || check(history, &Budget::unlimited()).counterexample.is_some();
+    let is_certain = found.lost == 0
+        || check(history, &Budget::unlimited())
+            .counterexample
+            .is_some();
     is_certain.then(|| Losses {
         checked: history.ops_of(&["add"]).filter(|op| op.is_ok()).count() as u64,
         count: found.lost,

@@ -144,7 +144,7 @@ Then the resource accepts A's write with token 33, although it has already accep
 };
 
 fn check(history: &History, budget: &Budget) -> Findings {
-    ties::check(history, budget, |history| check_fencing(history, None))
+    ties::check(history, budget, |history| check_fencing(history, None).0)
 }
 
 fn violations(history: &History, budget: &Budget) -> Vec<Violation> {
@@ -162,11 +162,17 @@ fn violations(history: &History, budget: &Budget) -> Vec<Violation> {
         ])
         .map(|kind| {
             ties::check(history, budget, |history| {
-                check_fencing(history, Some(kind))
+                check_fencing(history, Some(kind)).0
             })
         })
         .filter_map(|checked| checked.counterexample)
         .collect()
+}
+
+/// When each stale write was accepted; `None` if the history does not decide that.
+pub(crate) fn acceptance_times(history: &History) -> Option<Vec<u64>> {
+    let (result, times) = check_fencing(history, None);
+    (!matches!(result.verdict, crate::Verdict::Unknown(_))).then_some(times)
 }
 
 /// The kinds of violation; each has its own fingerprint.
@@ -181,10 +187,13 @@ enum Anomaly<'f> {
 }
 
 /// Checks for `only` one kind of violation or for all, taking the order of events as real-time
-/// order.
-fn check_fencing(history: &History, only: Option<Anomaly<'_>>) -> Findings {
+/// order. Also returns when each stale write was accepted.
+fn check_fencing(history: &History, only: Option<Anomaly<'_>>) -> (Findings, Vec<u64>) {
     if fencing::declared_fencing(&history.header) == Some(false) {
-        return not_applicable("the locks have no fencing tokens");
+        return (
+            not_applicable("the locks have no fencing tokens"),
+            Vec::new(),
+        );
     }
     let Writes {
         all: writes,
@@ -198,7 +207,7 @@ fn check_fencing(history: &History, only: Option<Anomaly<'_>>) -> Findings {
     let refused = writes.iter().filter(|write| write.is_refused()).count();
     if refused == 0 && grants.is_empty() && writes.iter().all(|write| write.token.is_none()) {
         let why = "no operation or grant has a fencing token";
-        return holds::verdict_without_grants(history, why);
+        return (holds::verdict_without_grants(history, why), Vec::new());
     }
     let sequences = Sequences::of(&writes, Ties::of(&history.header));
     stale.extend(sequences.stale_writes());
@@ -272,7 +281,7 @@ fn check_fencing(history: &History, only: Option<Anomaly<'_>>) -> Findings {
         let of = words::of_key(history, key);
         format!("the `seq` numbers{of} contradict real time or repeat, and were not used")
     });
-    notes
+    let result = notes
         .fold(result, Findings::note)
         .count("guarded_ok", accepted.count() as u64)
         .count("stale_accepted", stale.len() as u64)
@@ -282,7 +291,8 @@ fn check_fencing(history: &History, only: Option<Anomaly<'_>>) -> Findings {
         .with(Count::ms(
             "damage_window",
             words::ms(longest_stale_write_delay(&stale)),
-        ))
+        ));
+    (result, stale.iter().map(|it| it.event.time()).collect())
 }
 
 /// The verdict for the most severe stale write, or else the most severe pair of out-of-order

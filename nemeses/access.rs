@@ -195,6 +195,13 @@ pub trait Targets: Send + Sync {
         None
     }
 
+    /// Whether this active fault has removed a leader, and neither a failover nor the bound on outages
+    /// has decided the result yet.
+    #[doc(hidden)]
+    async fn is_failover_undecided(&self, _fault: u64) -> bool {
+        false
+    }
+
     /// Notifies the implementor of the processes, as (node, name), that a fault is about to affect.
     fn chosen(&self, _fault: u64, _processes: &[(String, String)]) {}
 

@@ -8,11 +8,12 @@ mod error;
 mod held_call;
 mod holding;
 mod on_demand;
+mod overtime;
 mod periodic;
 mod targeting;
 
 use std::future::Future;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures_util::stream::{FuturesUnordered, StreamExt};
@@ -20,6 +21,7 @@ use tokio::sync::watch;
 
 use self::error::ClaimError;
 use self::held_call::HeldCall;
+use self::overtime::Overtime;
 use self::targeting::Claim;
 use crate::access::{ClusterAccess, Targets};
 use crate::active_faults::ActiveFaults;
@@ -65,6 +67,7 @@ pub struct Nemesis {
     /// How long after a fault the system may still lack a leader or a lock holder.
     recovery_ns: u64,
     has_time_for: Box<dyn Fn(&PlannedFault) -> bool + Send + Sync>,
+    overtime: Mutex<Overtime>,
     stop: watch::Sender<bool>,
 }
 
@@ -120,6 +123,7 @@ impl Nemesis {
             run: Arc::new(run),
             recovery_ns: timing.longest_ns().saturating_mul(2),
             has_time_for: Box::new(|_| true),
+            overtime: Mutex::default(),
             stop,
         }
     }
@@ -354,6 +358,7 @@ impl Nemesis {
         self.wait_for_takeover(id).await;
         let end_ns = run.now();
         run.update_outcome(id, |outcome| outcome.end_ns = Some(end_ns));
+        self.targets.annotate(id, "healing_ns", end_ns.into());
         let mut undone = false;
         while !undone {
             let limit = injection.step_timeout();

@@ -67,6 +67,9 @@ pub struct PlannedFault {
     pub until: Option<Until>,
     /// Whether a run can pass although this fault did not take effect.
     pub optional: bool,
+    /// Whether the fault outlasts `for_ns` while the leader that it removed has not been replaced.
+    #[doc(hidden)]
+    pub awaits_failover: bool,
     pub(crate) target: Target,
 }
 
@@ -146,6 +149,7 @@ impl PlannedFault {
             every: None,
             until: None,
             optional: false,
+            awaits_failover: false,
             target,
         })
     }

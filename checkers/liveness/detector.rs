@@ -9,7 +9,7 @@ use analysis::host::AFTERMATH;
 use analysis::host::runnable::RunnableTime;
 use analysis::membership::servers;
 use analysis::spans::{Spans, complement, difference, join, within};
-use history::History;
+use history::{History, Rule};
 use quorum::{Cause, Group, Impairment, Kind, Leader};
 use serde::Deserialize;
 
@@ -18,6 +18,7 @@ use crate::cluster::{Cluster, Period};
 use crate::demand::{Demand, Paths};
 use crate::final_state::FinalState;
 use crate::params::{ELECTION_TIMEOUT, MAJORITY_CONNECTED, RECOVERY_TIME};
+use crate::probes;
 use crate::reason::{Excuse, Reason, Strictness};
 use crate::requests::{Request, Requests};
 use crate::startup::Startup;
@@ -25,7 +26,7 @@ use crate::timeline::Timeline;
 use crate::units::{Scope, Unit};
 
 /// The election timeouts that a disruption grants: one to notice it, and one to elect a leader.
-const RECOVERY_ELECTIONS: u64 = 2;
+pub(crate) const RECOVERY_ELECTIONS: u64 = 2;
 /// How many further elections are excused in a gap, and again after each certain disruption. Votes may
 /// split, but not forever.
 const ELECTIONS_MAX: usize = 3;
@@ -187,6 +188,12 @@ impl<'h> Detector<'h> {
             && !crate::writes::is_lock_workload(history)
     }
 
+    /// The timeline of a group, or of the whole system.
+    pub(crate) fn timeline_of(&self, group: Option<&str>) -> &Timeline<'h> {
+        let own = group.and_then(|name| self.groups.get(name));
+        own.unwrap_or(&self.timeline)
+    }
+
     /// The account of one gap of a unit, given the requests that overlap it.
     pub(crate) fn account(
         &self,
@@ -203,7 +210,7 @@ impl<'h> Detector<'h> {
             bound.strictness,
             bound.ns.filter(|_| bound.strictness == Strictness::Outage),
         );
-        let demand = match self.has_constant_demand() {
+        let mut demand = match self.has_constant_demand() {
             true => Demand::constant(),
             false => Paths {
                 detector: self,
@@ -213,6 +220,12 @@ impl<'h> Detector<'h> {
             }
             .demand(requests, patience.unwrap_or(0)),
         };
+        if !unit.probes.is_empty() {
+            demand
+                .clear
+                .extend(probes::clear_time(&self.cluster, &unit.probes));
+            demand.clear = join(demand.clear);
+        }
         self.settle(
             Account::new(format!("no {unit}"), gap, bound.ns),
             timeline,
@@ -238,7 +251,7 @@ impl<'h> Detector<'h> {
     }
 
     /// Applies every excuse. Their order decides only which one names the time that several cover.
-    fn settle(
+    pub(crate) fn settle(
         &self,
         mut account: Account,
         timeline: &Timeline<'h>,
@@ -373,6 +386,7 @@ impl<'h> Detector<'h> {
         // A term is seen when the timeout that began it has run out, and sometimes only after its first write.
         let timeouts = terms
             .iter()
+            .filter(|&&at| !self.is_part_of_recovery(timeline, at, from))
             .map(|at| at.saturating_sub(self.election))
             .take_while(|&at| at < to);
         let is_covered = |&at: &u64| {
@@ -393,6 +407,17 @@ impl<'h> Detector<'h> {
             allowances.push(((begin, until), Reason::Election.by(None)));
         }
         allowances
+    }
+
+    /// Whether a term is the first after a certain disruption of this gap, whose recovery includes one election.
+    fn is_part_of_recovery(&self, timeline: &Timeline<'h>, term: u64, gap_start: u64) -> bool {
+        let previous = timeline.terms[..timeline.terms.partition_point(|&at| at < term)].last();
+        let disruption = timeline.last_disruption(term).filter(|it| !it.is_doubtful);
+        self.cluster.history.header.follows(Rule::FAILOVERS)
+            && disruption.is_some_and(|it| {
+                previous.is_none_or(|&at| at < it.at)
+                    && it.at.saturating_add(self.election) >= gap_start
+            })
     }
 
     pub(crate) fn far_margin(&self) -> u64 {

@@ -17,6 +17,7 @@ pub const LEADERLESS: ViolationKind = ViolationKind::new(
     "no-leader-known-to-a-majority",
     "No leader known to a majority",
 );
+pub(crate) const NO_FAILOVER: ViolationKind = ViolationKind::new("no-failover", "No failover");
 pub(crate) const OUTAGE: ViolationKind = ViolationKind::new("outage", "Outage");
 pub(crate) const PARTIAL_OUTAGE: ViolationKind =
     ViolationKind::new("partial-outage", "Partial outage");

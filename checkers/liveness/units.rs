@@ -10,6 +10,7 @@ use rustc_hash::FxHashMap;
 use verdict::Subject;
 
 use crate::params::SECOND;
+use crate::probes::{self, Probe};
 use crate::requests::{Reply, Request, Requests};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -40,6 +41,8 @@ pub(crate) struct Unit<'a, 'h> {
     pub(crate) targets_system: bool,
     /// In order of invocation.
     pub(crate) requests: Vec<&'a Request<'h>>,
+    /// The probe writes that count beside its requests.
+    pub(crate) probes: Vec<Probe<'h>>,
 }
 
 impl<'a, 'h> Unit<'a, 'h> {
@@ -57,7 +60,17 @@ impl<'a, 'h> Unit<'a, 'h> {
             is_steady: true,
             targets_system: true,
             requests: sent.filter(|it| it.is_write || it.blocks_write).collect(),
+            probes: Vec::new(),
         }
+    }
+
+    /// These writes together with the run's probe writes, if any of those succeeded.
+    pub(crate) fn with_probes(&self, history: &'h History) -> Option<Unit<'a, 'h>> {
+        let probes = Probe::all(history, self.scope);
+        probes.iter().any(|it| it.error.is_none()).then(|| Unit {
+            probes,
+            ..Unit::of_writes(&self.name, self.scope, self.requests.iter().copied())
+        })
     }
 
     /// Each declared function in each scope, and each client, the widest scope first.
@@ -109,6 +122,7 @@ impl<'a, 'h> Unit<'a, 'h> {
                         && !(keys == Keys::Transient && matches!(scope, Scope::Key(_))),
                     targets_system,
                     requests: Vec::new(),
+                    probes: Vec::new(),
                 });
                 unit.requests.push(it);
             }
@@ -132,6 +146,10 @@ impl<'a, 'h> Unit<'a, 'h> {
 
     /// When its gaps ended, in order.
     pub(crate) fn service_times(&self) -> Vec<u64> {
+        if !self.probes.is_empty() {
+            let services = probes::services(self, &self.probes);
+            return services.into_iter().map(|it| it.0).collect();
+        }
         let served = self.requests.iter().filter(|it| self.is_served_by(it));
         let mut times = Vec::from_iter(served.map(|it| it.end));
         times.sort_unstable();

@@ -50,6 +50,9 @@ impl Nemesis {
             never = condition => never,
             held = injection.hold(until_ns) => held,
         };
+        if planned.awaits_failover && held.is_ok() {
+            self.await_failover(&strike).await;
+        }
         run.active_faults().killable.remove(&id);
         run.records().get_mut(id).hold_is_over.send_replace(false);
         if let Some(until) = &planned.until {

@@ -32,7 +32,10 @@ impl Nemesis {
                 return;
             }
             Some(_) => run.now(),
-            None => planned.at_ns,
+            None => match self.wait_for_planned_time(planned.at_ns).await {
+                Some(at_ns) => at_ns,
+                None => return,
+            },
         };
         let (mut series, mut due_ns) = (Series::default(), first_ns);
         while every.count != Some(series.injected.len() as u64)

@@ -68,9 +68,7 @@ impl Nemesis {
         from_ns: u64,
     ) -> Option<(Vec<String>, Option<HeldCall>)> {
         let run = &self.run;
-        if run.wait_until(Some(planned.at_ns)).await {
-            return None;
-        }
+        let at_ns = self.wait_for_planned_time(planned.at_ns).await?;
         let set_window = |due_ns| {
             // The occurrences of a periodic fault never wait.
             let window = planned
@@ -80,7 +78,7 @@ impl Nemesis {
             run.records().get_mut(id).window = window;
         };
         let Some(trigger) = &planned.trigger else {
-            set_window(planned.at_ns);
+            set_window(at_ns);
             return Some((Vec::new(), None));
         };
         let fired = tokio::select! {

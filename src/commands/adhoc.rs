@@ -59,8 +59,8 @@ pub(super) fn suite_for_run(system: &str, args: &CellArgs) -> Result<Suite, Spec
         }
     }
     if args.probe {
- draft.add_flag_as_setting("probe", "", true)?;
- }
+        draft.add_flag_as_setting("probe", "", true)?;
+    }
     draft.add_params("workload", &args.workload_param)?;
     draft.add_params("checker", &args.checker_param)?;
     if !args.asserts.is_empty() {

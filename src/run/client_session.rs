@@ -87,6 +87,10 @@ impl ClientSession {
         }
     }
 
+    pub fn into_connection(self) -> ClientConnection {
+        self.connection
+    }
+
     pub fn hello(&self) -> &ClientHello {
         &self.connection.hello
     }

@@ -1,6 +1,7 @@
 //! The one way in which a run waits after healing: it repeats some requests for as long as the
 //! history shows a suspicion that they may still clear or confirm.
 
+use std::path::PathBuf;
 use std::sync::Once;
 use std::time::Duration;
 
@@ -44,9 +45,8 @@ impl Experiment<'_> {
         &self,
         analysis: impl FnOnce(&History) -> T + Send + 'static,
     ) -> (Option<T>, Duration) {
-        let (path, clock) = (self.run.history_path(), Clock::start());
-        let read = move || Some(analysis(&history::read_path(&path).ok()?.history));
-        let result = tokio::task::spawn_blocking(read).await.ok().flatten();
+        let clock = Clock::start();
+        let result = analyze_file(self.run.history_path(), analysis).await;
         (result, Duration::from_nanos(clock.now()))
     }
 
@@ -108,4 +108,13 @@ impl Experiment<'_> {
         }
         open.is_some()
     }
+}
+
+/// Analyzes a history that is still being written; `None` if it cannot be read.
+pub(super) async fn analyze_file<T: Send + 'static>(
+    path: PathBuf,
+    analysis: impl FnOnce(&History) -> T + Send + 'static,
+) -> Option<T> {
+    let read = move || Some(analysis(&history::read_path(&path).ok()?.history));
+    tokio::task::spawn_blocking(read).await.ok().flatten()
 }

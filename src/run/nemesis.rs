@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use async_trait::async_trait;
+use checkers::impact::is_failover_undecided;
 use nemeses::{
     ConsensusGroup, Effect, Ledger, Nemesis, NemesisEvent, NemesisOutcome, OnCluster, Phase, Plan,
     Targets,
@@ -19,6 +20,7 @@ use tokio::sync::oneshot;
 use super::context::RunContext;
 use super::deploy;
 use super::error::StageError;
+use super::experiment::analyze_file;
 use super::fault_events::FaultEvents;
 use super::live_system::LiveHistory;
 use super::observed::ObservedLog;
@@ -33,9 +35,11 @@ type RefusedHeals = Vec<(u64, String)>;
 
 pub struct NemesisTask {
     time_limit: Arc<AtomicU64>,
-    /// The nemesis, if the time limit is derived and so extends while a fault is injected or
-    /// healed.
-    elastic: Option<Arc<Nemesis>>,
+    nemesis: Arc<Nemesis>,
+    /// The time limit before any fault moved it.
+    planned_limit_ns: u64,
+    /// Whether the time limit is derived, and so extends while a fault is injected or healed.
+    is_elastic: bool,
     fault_events: Arc<Mutex<FaultEvents>>,
     stop: oneshot::Sender<()>,
     task: tokio::task::JoinHandle<(NemesisOutcome, RefusedHeals)>,
@@ -97,6 +101,7 @@ pub(super) fn build_nemesis(
     let time_limit = Arc::new(AtomicU64::new(cell.times.time_limit));
     let (translator, limit, planned) = (fault_events.clone(), time_limit.clone(), cell.clone());
     let targets = LiveTargets {
+        history: run.history_path(),
         processes,
         servers: cell.roster().servers,
         fault_events: fault_events.clone(),
@@ -167,11 +172,7 @@ impl NemesisTask {
             fault_events,
         } = build_nemesis(run, shared)?;
         let refusals = shared.sink.clone();
-        let elastic = run
-            .cell
-            .schedule
-            .derives_time_limit
-            .then(|| nemesis.clone());
+        let handle = nemesis.clone();
         let (stop, stopped) = oneshot::channel::<()>();
         let task = tokio::spawn(async move {
             let outcome = nemesis
@@ -188,7 +189,9 @@ impl NemesisTask {
         });
         Ok(NemesisTask {
             time_limit,
-            elastic,
+            nemesis: handle,
+            planned_limit_ns: run.cell.times.time_limit,
+            is_elastic: run.cell.schedule.derives_time_limit,
             fault_events,
             stop,
             task,
@@ -196,13 +199,13 @@ impl NemesisTask {
     }
 
     /// The time at which the workload stops. A derived limit moves when a fault begins late, or is
-    /// still being injected or healed, or waiting for its `until` condition.
+    /// still being injected or healed, or waiting for its `until` condition. Any limit moves by the time
+    /// that faults have waited for a failover.
     pub fn time_limit(&self, now_ns: u64) -> u64 {
-        if self
-            .elastic
-            .as_ref()
-            .is_some_and(|nemesis| nemesis.is_changing())
-        {
+        if let overtime_ns @ 1.. = self.nemesis.overtime_ns() {
+            self.extend_time_limit(self.planned_limit_ns + overtime_ns);
+        }
+        if self.is_elastic && self.nemesis.is_changing() {
             self.time_limit.fetch_max(
                 (now_ns + SECOND).next_multiple_of(SECOND),
                 Ordering::Relaxed,
@@ -279,6 +282,7 @@ pub(super) fn to_report_outcome(outcome: nemeses::FaultOutcome) -> FaultOutcome 
 }
 
 struct LiveTargets {
+    history: std::path::PathBuf,
     fault_events: Arc<Mutex<FaultEvents>>,
     processes: deploy::Programs,
     servers: Vec<String>,
@@ -336,6 +340,14 @@ impl Targets for LiveTargets {
             .as_ref()?
             .run_time_until_next_pause(node)
             .await
+    }
+
+    async fn is_failover_undecided(&self, fault: u64) -> bool {
+        let analysis = move |whole: &history::History| {
+            history::each_workload(whole, |_, own| vec![is_failover_undecided(own, fault)])
+        };
+        let found = analyze_file(self.history.clone(), analysis).await;
+        found.is_some_and(|workloads| workloads.contains(&true))
     }
 
     fn chosen(&self, fault: u64, processes: &[(String, String)]) {

@@ -93,6 +93,7 @@ pub(super) fn without_triggering_faults(cell: &Cell) -> Vec<Candidate> {
         };
         let mut timed = cell.plan_fault(fault.fault, raw).ok()?;
         timed.optional = fault.optional;
+        timed.awaits_failover = fault.awaits_failover;
         let is_valid = timed.at_ns < cell.times.time_limit && !timed.needs_trigger(&cell.roster());
         let mut faults = cell.nemesis.faults.clone();
         faults[index] = timed;

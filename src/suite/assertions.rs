@@ -34,7 +34,7 @@ impl Cell {
                 true => {
                     self.may_have_replica_states() && (sends_requests || self.command.is_some())
                 }
-                false => sends_requests,
+                false => sends_requests || self.has_failover_without_requests(),
             };
             if applies && !names.contains(&name) {
                 names.push(name);

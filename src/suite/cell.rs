@@ -36,6 +36,8 @@ pub struct Cell {
     pub phases: Vec<Step>,
     /// Whether requests come in bursts when a leader is elected or a fault ends.
     pub sends_bursts: bool,
+    /// Whether every server is sent probe writes at a steady rate.
+    pub sends_probes: bool,
     pub compresses_history: bool,
     /// Whether the cell is skipped if its system is not installed.
     pub if_installed: bool,

@@ -46,6 +46,7 @@ impl SuiteResolver<'_> {
             self.check_fault_support(entry, &planned, cell)?;
             self.check_target_process(entry, &planned, cell)?;
             let starts = self.bind_fault_to_phases(entry, index, &mut planned, cell)?;
+            planned.awaits_failover = self.resolve_failover_wait(raw, &planned, cell)?;
             let repeat = raw.repeat.as_ref().filter(|_| raw.on.is_some());
             for _ in 0..starts.unwrap_or(self.parse_count(repeat, &fields::REPEAT)?) {
                 cell.nemesis.faults.push(planned.clone());

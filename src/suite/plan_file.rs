@@ -103,6 +103,9 @@ impl Cell {
         if self.sends_bursts {
             put("bursts", true.into());
         }
+        if self.sends_probes {
+            put("probe", true.into());
+        }
         put("start-within", exact_ns(self.times.start_within).into());
         put("op-timeout", exact_ns(self.times.op_timeout).into());
         put("settle", exact_ns(self.times.settle).into());
@@ -243,6 +246,10 @@ fn repeated_fault_table(series: &[(&PlannedFault, &str)]) -> toml::Value {
     put(
         "until",
         until.and_then(|until| toml::Value::try_from(until).ok()),
+    );
+    put(
+        "awaits-failover",
+        fault.awaits_failover.then_some(true.into()),
     );
     put("optional", fault.optional.then_some(true.into()));
     table.into()

@@ -199,6 +199,7 @@ impl SuiteResolver<'_> {
             command: None,
             phases: Vec::new(),
             sends_bursts: raw.bursts.unwrap_or(false),
+            sends_probes: false,
             compresses_history: raw.compress_history.unwrap_or(false),
             if_installed: raw.if_installed.unwrap_or(false),
             system,
@@ -261,6 +262,7 @@ impl SuiteResolver<'_> {
         zones.check(&cell)?;
         cell.phases = self.resolve_phases(raw, &cell)?;
         self.resolve_faults(raw, &mut cell, usage)?;
+        cell.sends_probes = self.resolve_probe(raw, &cell)?;
         cell.reject_unsuitable_role_faults()
             .map_err(|(message, remedy)| self.error_at(span, message).help(remedy))?;
         warnings.extend(cell.warnings());

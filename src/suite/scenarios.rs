@@ -157,6 +157,7 @@ fn parse_fault(table: &Table, span: Range<usize>) -> anyhow::Result<Spanned<RawF
         every: text(raw.every),
         until: raw.until.map(|it| at(&span, it)),
         optional: raw.optional,
+        awaits_failover: raw.awaits_failover.map(|it| at(&span, it)),
         name: text(raw.name),
         system_params: params(raw.system_params),
         fault: at(&span, raw.fault),

@@ -110,3 +110,13 @@ fn exec_runs_commands_in_a_cluster_started_by_up() {
         assert_exits(0, dir, &split_args("exec n1 -- true"));
     }
 }
+
+#[test]
+#[ignore = "needs Redis and redis-py: ./test all"]
+fn unused_servers_are_no_quorum_and_a_fault_on_them_is_no_test() {
+    let dir = tempfile::tempdir().unwrap();
+    let line = "run --system redis --nodes 3 --workload set --checker-param availability-bound=2s \
+                --fault pause:n1:at=1s:for=3s --fault kill:n2:at=5s:for=500ms --time-limit 7s";
+    let out = assert_exits(3, &dir, &split_args(line));
+    assert_contains(&out.stderr, &["no client or server talked to n2 or n3"]);
+}

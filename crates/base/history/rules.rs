@@ -68,4 +68,9 @@ rules! {
     8 MEMORY_ERRORS          "A disk fault excuses no segmentation fault or nil dereference."
     8 QUOTED_EXITS           "A crash verdict quotes its reason from the log."
     8 REQUEST_IDENTITIES     "Requests on the wire are compared by the switch, not by their recorded text."
+    8 FAILOVERS              "A fault that removes a leader, and leaves a quorum, must lead to a failover."
+    8 TIMELINE_LEADERS       "The time without a leader follows from the timeline of quorums."
+    8 CHECKED_BOUNDS         "A bound that the user set, and that could not be checked, is no pass."
+    8 UNUSED_SERVERS         "A server that runs no service is no voter, and a fault on it tests nothing."
+    8 RIVALS_WITHOUT_TERMS   "Two leaders without terms are no pass if nothing else can show their harm."
 }

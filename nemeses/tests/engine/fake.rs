@@ -455,6 +455,10 @@ impl Targets for FakeCluster {
         self.holder.lock().unwrap().clone()
     }
 
+    async fn is_failover_undecided(&self, _fault: u64) -> bool {
+        self.leader.lock().unwrap().is_none()
+    }
+
     fn processes(&self, _node: &str) -> Vec<String> {
         vec!["db".to_owned()]
     }

@@ -138,3 +138,26 @@ async fn a_repetition_skips_the_events_for_which_it_would_be_late() {
     assert_eq!(event_seconds(&fixture, 1), [2, 5]);
     assert_eq!(event_seconds(&fixture, 2), [6, 9]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_fault_that_awaits_a_failover_postpones_the_rest_of_the_plan() {
+    for (awaits, first, second) in [(true, [1, 9], [11, 12]), (false, [1, 3], [5, 6])] {
+        let cluster = FakeCluster::new(3, 0);
+        cluster.set_leader(None);
+        let mut faults = vec![
+            planned("1s", "kill", "n1", "2s"),
+            planned("5s", "kill", "n2", "1s"),
+        ];
+        faults[0].awaits_failover = awaits;
+        let fixture = Fixture::of_planned(&cluster, faults, None);
+        let election = async {
+            sleep(Duration::from_millis(8900)).await;
+            cluster.set_leader(Some("n3"));
+        };
+        assert_verified_and_healed(&tokio::join!(fixture.run(), election).0);
+        assert_eq!(
+            [1, 2].map(|id| event_seconds(&fixture, id)),
+            [first, second]
+        );
+    }
+}

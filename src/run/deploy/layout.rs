@@ -120,18 +120,23 @@ impl Layout {
     }
 }
 
-/// The handshake request of each workload, given that of the first. What the deployment has added
-/// stays, such as the key prefix of an attached cluster.
+/// The handshake request of each workload, given that of the first.
 pub fn hello_of_each_workload(cell: &Cell, first: &Hello) -> Vec<Hello> {
-    let of_first = hello_params(&cell.system, &cell.workloads()[0]);
-    let further = cell.further_workloads.iter().map(|one| {
-        let mut hello = first.clone();
-        hello.params.retain(|name, _| !of_first.contains_key(name));
-        hello.params.extend(hello_params(&cell.system, one));
-        (hello.workload, hello.vault) = (one.name().to_owned(), None);
-        hello
-    });
+    let further = cell.further_workloads.iter();
+    let further = further.map(|one| hello_of(cell, first, one));
     std::iter::once(first.clone()).chain(further).collect()
+}
+
+/// The handshake request of a workload other than the first. What the deployment has added stays, such
+/// as the key prefix of an attached cluster.
+pub fn hello_of(cell: &Cell, first: &Hello, one: &crate::suite::CellWorkload) -> Hello {
+    let of_first = hello_params(&cell.system, &cell.workloads()[0]);
+    let mut hello = first.clone();
+    hello.params.retain(|name, _| !of_first.contains_key(name));
+    hello.params.extend(hello_params(&cell.system, one));
+    one.name().clone_into(&mut hello.workload);
+    hello.vault = None;
+    hello
 }
 
 pub fn find_node<'a>(cluster: &'a Cluster, name: &str) -> Result<&'a Node, StageError> {

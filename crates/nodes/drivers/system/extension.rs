@@ -99,6 +99,15 @@ impl Extension {
             merged["software"]["version"] = value(version);
         }
         let replaces_files = folder.inherit(base, "");
+        // Another client may ignore keys, and would mix a probe's writes with the workload's.
+        let command = merged
+            .get("client")
+            .and_then(Item::as_str)
+            .unwrap_or_default();
+        let is_edited = |file: &str| folder.text(file) != base.text(file);
+        if own.contains_key("client") || command.split_whitespace().any(is_edited) {
+            merged.remove("probe");
+        }
         if own.contains_key("client")
             && let Some(mut status) = take_client(&mut merged, &mut own)
             && !own.contains_key("status")

@@ -9,7 +9,24 @@ use crate::built_in::PROGRAMS;
 use crate::look::missing_functions;
 use crate::protocol::ClientHello;
 
+/// The values of the key `probe`.
+#[derive(Debug, Clone, Copy, serde::Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(super) enum ProbeFunction {
+    Write,
+    Add,
+}
+
 impl System {
+    /// The function with which a probe may write keys of its own, and the workload that defines it.
+    #[doc(hidden)]
+    pub fn probe_function(&self) -> Option<(&'static str, &'static str)> {
+        self.probe.map(|function| match function {
+            ProbeFunction::Write => ("write", "register"),
+            ProbeFunction::Add => ("add", "set"),
+        })
+    }
+
     /// The client's functions: the key `functions`, or those of the built-in program that `client`
     /// runs. `None` if only the handshake can determine them.
     pub fn functions(&self) -> Option<Vec<String>> {

@@ -173,6 +173,7 @@ impl System {
             client,
             status: raw.status,
             functions: raw.functions,
+            probe: raw.probe,
             software: raw.software,
             patches,
             documented: raw.documented,

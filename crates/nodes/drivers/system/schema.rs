@@ -22,6 +22,7 @@ pub(super) struct RawDefinition {
     pub(super) client: Option<Spanned<String>>,
     pub(super) status: Option<Spanned<String>>,
     pub(super) functions: Option<Spanned<Vec<String>>>,
+    pub(super) probe: Option<super::ProbeFunction>,
     pub(super) software: Option<Spanned<RawSoftware>>,
     pub(super) logs: Option<Vec<Spanned<String>>>,
     pub(super) start: Option<Spanned<String>>,

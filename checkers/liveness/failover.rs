@@ -1,0 +1,175 @@
+//! Whether the removal of a leader led to a failover within the bound on write gaps.
+//!
+//! A run keeps a fault of the default length in place while [`is_undecided`], and `availability` judges
+//! the same facts afterwards.
+
+use analysis::groups::GroupNames;
+use history::History;
+use quorum::Leader;
+use verdict::words::span;
+
+use crate::account::Account;
+use crate::availability::write_bound;
+use crate::demand::Demand;
+use crate::detector::{Bound, Detector, RECOVERY_ELECTIONS};
+use crate::params::SECOND;
+use crate::removals::{Removal, removals};
+use crate::requests::{Reply, Request};
+
+/// How long a fault outlasts an exceeded bound, because stalls of the host are recorded with a delay.
+const MARGIN: u64 = SECOND;
+/// If excuses keep the bound from deciding, a fault ends after this many times the length that it
+/// would need without them.
+const PATIENCE: u64 = 4;
+
+pub(crate) enum Failover {
+    Seen,
+    /// There was no leader and no write for longer than the bound.
+    Overdue(Account),
+    /// The run waited for it in vain, but no bound was exceeded.
+    Undecided(String),
+    /// The fault ended first.
+    NotSeen(String),
+}
+
+/// A removal, with the writes of its group that were sent while it lasted.
+struct Evidence<'a, 'h> {
+    detector: &'a Detector<'h>,
+    bound: Bound,
+    removal: Removal<'h>,
+    writes: Vec<&'a Request<'h>>,
+}
+
+fn evidence<'a, 'h>(detector: &'a Detector<'h>) -> Vec<Evidence<'a, 'h>> {
+    let cluster = &detector.cluster;
+    let bound = write_bound(cluster.history);
+    let groups = cluster.groups.iter().filter(|_| bound.ns.is_some());
+    let all = groups.flat_map(|&name| removals(cluster, name, detector.timeline_of(name)));
+    let names = std::cell::LazyCell::new(|| GroupNames::of(cluster.history));
+    let requests = &detector.requests.all;
+    let gather = |mut removal: Removal<'h>| {
+        removal.to = removal.to.min(detector.now).max(removal.from);
+        let since = removal.from.max(removal.fault.begin.time());
+        let later = requests[requests.partition_point(|it| it.op.start() < since)..].iter();
+        let sent = later.take_while(|it| it.op.start() < removal.to);
+        let writes = sent.filter(|it| {
+            (it.is_write || it.blocks_write)
+                && it.reply != Reply::NotSent
+                && (names.group_of(it.op).zip(removal.group)).is_none_or(|(a, b)| a == b)
+        });
+        Evidence {
+            detector,
+            bound,
+            removal,
+            writes: writes.collect(),
+        }
+    };
+    all.map(gather).collect()
+}
+
+impl Evidence<'_, '_> {
+    /// When the last write up to this time was served.
+    fn last_write(&self, until: u64) -> Option<u64> {
+        let served = self
+            .writes
+            .iter()
+            .filter(|it| it.is_write && it.is_served());
+        served.map(|it| it.end).filter(|&at| at <= until).max()
+    }
+
+    fn has_writers(&self) -> bool {
+        self.detector.requests.all.iter().any(|it| it.is_write)
+    }
+
+    fn lacks_successor(&self) -> bool {
+        self.removal.leader.is_some() && self.removal.replaced.is_none()
+    }
+
+    fn is_complete(&self) -> bool {
+        let has_resumed = self.last_write(self.removal.to) > self.removal.replaced;
+        !self.lacks_successor() && (has_resumed || !self.has_writers())
+    }
+
+    fn account(&self, from: u64, to: u64) -> Account {
+        let what = match self.removal.group {
+            Some(group) => format!("no new leader in group {group}"),
+            None => "no new leader".to_owned(),
+        };
+        self.detector.settle(
+            Account::new(what, (from, to), self.bound.ns),
+            self.detector.timeline_of(self.removal.group),
+            &Demand::constant(),
+            self.bound.strictness,
+        )
+    }
+
+    fn is_undecided(&self) -> bool {
+        let Removal { from, to, .. } = self.removal;
+        let bound = self.bound.ns.unwrap_or(0);
+        let recovery = self.detector.election.saturating_mul(RECOVERY_ELECTIONS);
+        // An isolated leader may serve until it notices the fault.
+        let stopped = self.last_write(to.min(from.saturating_add(recovery)));
+        // Once a server leads, some of the time is excused because clients wait at other servers.
+        let needed = bound.saturating_mul(if self.lacks_successor() { 1 } else { 2 });
+        let needed = needed.saturating_add(MARGIN);
+        to == self.detector.now
+            && !self.is_complete()
+            && self.account(stopped.unwrap_or(from), to).counted() <= needed
+            && (to - from) / PATIENCE < needed.saturating_add(recovery)
+    }
+
+    fn judge(&self) -> Option<Failover> {
+        let Removal { from, to, .. } = self.removal;
+        let fault = (self.removal.fault.id()).map_or("a fault".into(), |id| format!("fault {id}"));
+        let Some(leader) = self.removal.leader else {
+            let why = format!("no write was served in the {} of {fault}", span(to - from));
+            let is_in_vain = self.removal.was_awaited() && !self.is_complete();
+            return is_in_vain.then_some(Failover::Undecided(why));
+        };
+        let until = self.removal.replaced.unwrap_or(to).min(to);
+        let last_write = self.last_write(until);
+        let vacancy = self.account(last_write.unwrap_or(from), until);
+        // A system may elect a leader only when a request needs one.
+        let is_due = |since: u64| {
+            !self.has_writers()
+                || (self.writes.iter()).any(|it| (vacancy.from..since).contains(&it.start))
+        };
+        let timeline = self.detector.timeline_of(self.removal.group);
+        let is_known = timeline.at(until.saturating_sub(1)).leader != Leader::Unknown;
+        if vacancy.is_exceeded() && is_known && is_due(vacancy.from.midpoint(until)) {
+            return Some(Failover::Overdue(vacancy));
+        }
+        let wait = self.account(from, until);
+        let is_unproven = self.removal.is_isolation || last_write.is_none();
+        let unseen = format!("no failover was seen: {fault} removed the leader {leader}");
+        Some(match self.removal.replaced {
+            Some(_) if !(wait.is_exceeded() && is_unproven) => Failover::Seen,
+            _ if self.removal.was_awaited() && is_unproven => {
+                let doubt = match vacancy.counted_at_most() < wait.counted_at_most() {
+                    true => ", which went on serving",
+                    false => "",
+                };
+                Failover::Undecided(format!(
+                    "{unseen}{doubt}, and there was {wait}. If none is due, give the fault a length with `for`"
+                ))
+            }
+            Some(_) => Failover::Seen,
+            None => Failover::NotSeen(format!("{unseen} for {}", span(to - from))),
+        })
+    }
+}
+
+/// The result of each removal, if the system should fail over.
+pub(crate) fn failovers(detector: &Detector<'_>) -> Vec<Failover> {
+    evidence(detector)
+        .iter()
+        .filter_map(Evidence::judge)
+        .collect()
+}
+
+/// Whether an active fault has removed a leader, and neither a failover nor the bound has decided yet.
+pub fn is_undecided(history: &History, fault: u64) -> bool {
+    let detector = Detector::of(history, history.end(), &[]);
+    let mut all = evidence(&detector).into_iter();
+    all.any(|it| it.removal.fault.id() == Some(fault) && it.is_undecided())
+}

@@ -1,0 +1,122 @@
+//! What faults did to writes and leaders. Unlike the account, this excuses nothing.
+//!
+//! `checkers::impact` adds the lost and stale writes, and combines the workloads of a run.
+
+mod figures;
+mod leaders;
+mod outages;
+
+use analysis::faults::{Fault, faults};
+use analysis::groups::GroupNames;
+use analysis::host::runnable::RunnableTime;
+use analysis::host_problems::workload_end_time;
+use analysis::spans::covered_ns;
+use history::History;
+use verdict::words::ms;
+
+pub use self::figures::{Cause, Impact, Outage, Resumed};
+use self::leaders::Leadership;
+use self::outages::Outages;
+use crate::cluster::Cluster;
+use crate::params::SECOND;
+use crate::requests::Requests;
+use crate::timeline::Timeline;
+use crate::units::{Scope, Unit};
+use crate::window::Window;
+
+/// A host that held the nodes up for longer than this may have changed a figure.
+const HOST_DELAY_MAX: u64 = SECOND / 10;
+
+/// Faults that overlap. Whatever happens until the next such set begins is attributed to them.
+struct FaultSet<'h> {
+    faults: Vec<Fault<'h>>,
+    from: u64,
+    healed: u64,
+    until: u64,
+}
+
+fn fault_sets(history: &History) -> Vec<FaultSet<'_>> {
+    let mut all = faults(history);
+    all.retain(Fault::was_attempted);
+    all.sort_by_key(|it| it.begin_time());
+    let mut sets: Vec<FaultSet<'_>> = Vec::new();
+    for fault in all {
+        if let Some(last) = sets.last_mut() {
+            if fault.begin_time() <= last.healed {
+                last.healed = last.healed.max(fault.end_time());
+                last.faults.push(fault);
+                continue;
+            }
+            last.until = fault.begin_time();
+        }
+        sets.push(FaultSet {
+            faults: vec![fault],
+            from: fault.begin_time(),
+            healed: fault.end_time().max(fault.begin_time()),
+            until: u64::MAX,
+        });
+    }
+    sets
+}
+
+/// The impact of each set of overlapping faults on one workload, without lost and stale writes.
+pub fn measure<'h>(history: &'h History) -> Vec<Impact> {
+    let sets = fault_sets(history);
+    let Some(first) = sets.first() else {
+        return Vec::new();
+    };
+    let window = Window::of(history).map(|it| it.until_ns);
+    let now = window.or_else(|| workload_end_time(history));
+    let now = now.unwrap_or(history.end());
+    let cluster = Cluster::of(history);
+    let timelines = Timeline::of_groups(&cluster);
+    let requests = Requests::of(history, &Timeline::combined(&timelines), first.from, now);
+    let writes = Unit::of_writes("write", Scope::Anywhere, &requests.all);
+    let names = GroupNames::of(history);
+    let leadership = Leadership::of(&cluster, &timelines, &writes, &names);
+    let outages = |unit: &Unit<'_, 'h>| {
+        let probed = unit.with_probes(history);
+        Outages::of(
+            &leadership,
+            probed.as_ref().unwrap_or(unit),
+            first.from,
+            now,
+        )
+    };
+    let of_system = outages(&writes);
+    let guarded = outages::guarded_writes(history, &requests.all);
+    let mut guarded = Unit::of_writes("write", Scope::Anywhere, &guarded);
+    guarded.targets_system = false;
+    // Without a rhythm before the faults, a pause between two scheduled jobs would look like an outage.
+    let is_steady = guarded
+        .service_times()
+        .get(2)
+        .is_some_and(|&at| at < first.from);
+    let of_resource = is_steady.then(|| Outages::of(&leadership, &guarded, first.from, now));
+    let groups = names.names.iter().filter(|_| names.names.len() > 1);
+    let of_groups = Vec::from_iter(groups.map(|&name| {
+        let own = writes.requests.iter().copied();
+        let own = own.filter(|it| names.group_of(it.op) == Some(name));
+        outages(&Unit::of_writes("write", Scope::Group(name), own))
+    }));
+    let host = RunnableTime::of(history);
+    let measure_set = |set: &FaultSet<'_>| {
+        let overall = of_resource.iter().chain([&of_system]);
+        let in_groups = of_groups.iter().filter_map(|it| it.during(set));
+        let mut impact = Impact {
+            begin_ms: ms(set.from),
+            end_ms: (set.healed < u64::MAX).then(|| ms(set.healed)),
+            outage: overall
+                .filter_map(|it| it.during(set))
+                .max_by_key(|it| (it.resumed, it.ms)),
+            worst_group: in_groups.max_by_key(|it| (it.resumed, it.ms)),
+            ..leadership.during(set)
+        };
+        let outage_ms = impact.worst_outage().map_or(0, |it| it.ms);
+        let resumed = set.from.saturating_add(outage_ms.saturating_mul(1_000_000));
+        let to = set.healed.min(now).max(resumed);
+        impact.busy_host = to - set.from - covered_ns(&host.prompt, set.from, to) > HOST_DELAY_MAX;
+        impact
+    };
+    sets.iter().map(measure_set).collect()
+}

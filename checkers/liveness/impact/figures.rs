@@ -1,0 +1,95 @@
+//! The figures of an impact, as `result.json` and `summary.json` store them.
+
+use serde::{Deserialize, Serialize};
+
+/// What one fault, or one set of overlapping faults, cost the clients. Times are in milliseconds. A
+/// figure that the run cannot show is `None`, which means "not measured".
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct Impact {
+    /// The faults, in the order in which they began.
+    pub faults: Vec<Cause>,
+    /// When the first fault began, since the start of the run.
+    pub begin_ms: u64,
+    /// When the last fault was healed; `None` if it never was.
+    pub end_ms: Option<u64>,
+    /// The longest time without a write anywhere in the system.
+    pub outage: Option<Outage>,
+    /// The longest time without a write in one consensus group, if the system has several.
+    pub worst_group: Option<Outage>,
+    /// Whether another server took over during the fault; `None` unless the fault removed a leader and
+    /// left a quorum.
+    pub failover: Option<bool>,
+    /// The time until another server led; `None` if none did.
+    pub new_leader_ms: Option<u64>,
+    /// How often a leader was elected.
+    pub elections: Option<u64>,
+    /// The acknowledged writes that were lost.
+    pub lost_writes: Option<u64>,
+    /// How many acknowledged writes of the whole run were checked for loss.
+    pub checked_writes: Option<u64>,
+    /// The time during which two servers accepted writes as leaders.
+    pub two_leaders_ms: Option<u64>,
+    /// The writes of deposed lock holders that the protected resource accepted.
+    pub stale_writes: Option<u64>,
+    /// Whether the host was starved or stalled, which may have lengthened the times.
+    pub busy_host: bool,
+}
+
+/// One fault of an [`Impact`].
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct Cause {
+    /// The fault's number in the plan; `None` in a history of another tool.
+    pub id: Option<u64>,
+    /// The fault's name in the history, such as `kill`.
+    pub fault: String,
+    /// The nodes or links that it hit, such as `n2`.
+    pub target: String,
+    /// The leader that it stopped, cut off or impaired, if any.
+    pub leader: Option<String>,
+}
+
+/// The time between two consecutive writes.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct Outage {
+    /// The consensus group; `None` for the whole system.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub group: Option<String>,
+    /// Its length. If writes never resumed, this is the time until the clients stopped.
+    pub ms: u64,
+    /// By how much the system's real outage may have been shorter, because no fresh write was sent.
+    pub precision_ms: u64,
+    /// Whether probe writes measured it.
+    pub probed: bool,
+    /// When writes resumed.
+    pub resumed: Resumed,
+}
+
+/// When writes resumed, from the best case to the worst.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum Resumed {
+    /// The time is only the usual pause between two writes.
+    #[default]
+    Uninterrupted,
+    /// Writes were served while the fault was still in place.
+    DuringFault,
+    /// Writes stopped until a fault was healed.
+    AfterRepair,
+    /// No write was served again.
+    Never,
+}
+
+impl Impact {
+    /// The outage of the system or of its worst group, whichever was worse.
+    pub fn worst_outage(&self) -> Option<&Outage> {
+        let both = self.worst_group.iter().chain(&self.outage);
+        both.max_by_key(|it| (it.resumed, it.ms))
+    }
+}

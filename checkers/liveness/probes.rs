@@ -1,0 +1,100 @@
+//! The probe writes of a run: fresh writes to every server at a steady rate, with keys of their own.
+//!
+//! They are observer events, so no checker of safety sees them.
+
+use analysis::spans::{Spans, difference, join};
+use history::{Event, EventRef, History, Kind, Process};
+use serde_json::json;
+
+use crate::cluster::Cluster;
+use crate::requests::{Reply, Request};
+use crate::units::{Scope, Unit};
+
+const FUNCTION: &str = "probe";
+/// The time between two probe writes to one server.
+pub const INTERVAL_NS: u64 = 50_000_000;
+
+/// One probe write that has ended.
+#[derive(Debug, Clone, Copy)]
+pub struct Probe<'h> {
+    pub start: u64,
+    pub end: u64,
+    pub server: &'h str,
+    pub group: Option<&'h str>,
+    /// `None` if the write was acknowledged.
+    pub error: Option<&'h str>,
+}
+
+impl<'h> Probe<'h> {
+    /// The observer event, whose time the recorder sets.
+    pub fn to_event(self) -> Event {
+        let value = json!({ "asked_ns": self.start });
+        let event = Event::new(self.end, Process::observer(), Kind::Info, FUNCTION, value);
+        let mut event = event.with_node(self.server);
+        event.key = self.group.map(Into::into);
+        event.error = self.error.map(str::to_owned);
+        event
+    }
+
+    fn of(event: EventRef<'h>) -> Option<Probe<'h>> {
+        let value = (event.f() == FUNCTION && event.is_observer()).then(|| event.value())?;
+        Some(Probe {
+            start: value.get("asked_ns")?.as_u64()?.min(event.time()),
+            end: event.time(),
+            server: event.node()?,
+            group: event.key().and_then(|key| key.as_str()),
+            error: event.error(),
+        })
+    }
+
+    /// The probes within a scope, in order of their start.
+    pub(crate) fn all(history: &'h History, scope: Scope<'_>) -> Vec<Probe<'h>> {
+        let mut all = Vec::from_iter(history.harness_events().filter_map(Probe::of));
+        all.retain(|it| !matches!(scope, Scope::Group(name) if it.group != Some(name)));
+        all.sort_by_key(|it| it.start);
+        all
+    }
+
+    /// Whether a later write of the workload shows that this success did not hold for it.
+    fn is_contradicted_by(&self, write: &Request<'_>) -> bool {
+        match (write.reply, write.op.invoke.node()) {
+            (Reply::Refused, None) => true,
+            (Reply::Refused | Reply::TimedOut, Some(server)) => server == self.server,
+            _ => false,
+        }
+    }
+}
+
+/// When a write of a unit or a probe was served, and by which server, in order. Probes must not hide
+/// that the workload's own writes fail, so one counts only if none of those fails after it in its gap.
+pub(crate) fn services<'h>(
+    unit: &Unit<'_, 'h>,
+    probes: &[Probe<'h>],
+) -> Vec<(u64, Option<&'h str>)> {
+    let served = unit.requests.iter().filter(|it| unit.is_served_by(it));
+    let mut all = Vec::from_iter(served.map(|it| (it.end, it.op.node())));
+    all.sort_by_key(|it| it.0);
+    let counted = probes.iter().filter(|probe| {
+        let next = all.get(all.partition_point(|it| it.0 <= probe.end));
+        let first = (unit.requests).partition_point(|it| it.op.start() <= probe.end);
+        let later = unit.requests[first..].iter();
+        let mut later = later.take_while(|it| next.is_none_or(|next| it.op.start() < next.0));
+        // A timeout at an unknown server shows nothing, unless the workload is never served again.
+        let is_stuck = |it: &Request<'_>| next.is_none() && it.gave_up;
+        probe.error.is_none() && !later.any(|it| probe.is_contradicted_by(it) || is_stuck(it))
+    });
+    let counted = Vec::from_iter(counted.map(|it| (it.end, Some(it.server))));
+    all.extend(counted);
+    all.sort_by_key(|it| it.0);
+    all
+}
+
+/// When probes were being sent, and no fault was on a client node or its links.
+pub(crate) fn clear_time(cluster: &Cluster<'_>, probes: &[Probe<'_>]) -> Spans {
+    let sent = probes.iter().map(|it| it.start);
+    let sent = sent.map(|at| (at, at.saturating_add(4 * INTERVAL_NS)));
+    let on_clients = (cluster.episodes.iter())
+        .filter(|it| cluster.clients.iter().any(|node| it.effect.involves(node)));
+    let on_clients = join(on_clients.map(|it| (it.from, it.to)).collect());
+    difference(&join(sent.collect()), &on_clients)
+}

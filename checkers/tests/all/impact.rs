@@ -1,0 +1,307 @@
+//! The impact of a fault and the verdict on its failover, in simulated runs whose truth is known.
+
+use ::params::MS;
+use checkers::impact::{Impact, Resumed, is_failover_undecided, measure};
+use checkers::{Checked, Verdict};
+use history::History;
+use proptest::prelude::*;
+use serde_json::json;
+
+use crate::{run_checker, script};
+
+const HEADER: &str = r#"nodes n1 n2 n3
+    param bound_ms 2000
+    param election_timeout_ms 1000
+    param op_timeout_ms 5000
+    param threads 3
+    param clients {"0":"c1","1":"c2","2":"c3"}"#;
+/// When the fault hits the leader n1, in ms.
+const FAULT: u64 = 2000;
+
+/// One thread adds elements at each server. Times are in ms.
+#[derive(Clone, Copy)]
+struct Run {
+    /// If false, n1 is only cut off, and keeps accepting writes.
+    kills: bool,
+    repair: u64,
+    /// When n2 takes over.
+    election: Option<u64>,
+    /// Whether a write without a leader waits for its timeout.
+    hangs: bool,
+    probes: bool,
+    awaited: bool,
+    /// The writes that n1 acknowledges from this time on are lost.
+    replicated: u64,
+    end: u64,
+}
+
+const FAILOVER: Run = Run {
+    kills: true,
+    repair: 9000,
+    election: Some(3100),
+    hangs: false,
+    probes: false,
+    awaited: true,
+    replicated: u64::MAX,
+    end: 15_000,
+};
+
+impl Run {
+    /// The leader that serves the requests to a server.
+    fn leader(&self, server: u64, at: u64) -> Option<&'static str> {
+        let is_faulty = (FAULT..self.repair).contains(&at);
+        match self.election {
+            _ if is_faulty && server == 1 => (!self.kills).then_some("n1"),
+            Some(elected) if at >= elected => Some("n2"),
+            _ => (!is_faulty).then_some("n1"),
+        }
+    }
+
+    /// The history, and the number of lost writes.
+    fn simulate(&self, more: &str) -> (History, u64) {
+        let mut lines = vec![HEADER.to_owned(), more.to_owned()];
+        let mut kept = Vec::new();
+        let mut lost = 0;
+        for server in 1..=3 {
+            let mut at = 20 * server + 3;
+            while at < self.end {
+                let leader = self.leader(server, at);
+                let element = 3 * at + server - 1;
+                let (took, ending) = match leader {
+                    Some(_) => (1, "1"),
+                    None if self.hangs => (5000, "info timeout"),
+                    None => (1, "fail unavailable"),
+                };
+                lines.push(format!(
+                    "{at}-{} {element} add - {element} -> {ending} @n{server}",
+                    at + took
+                ));
+                match leader {
+                    Some("n1") if at >= self.replicated => lost += 1,
+                    Some(_) => kept.push(element),
+                    None => {}
+                }
+                at += took + 59;
+            }
+            lines.extend(self.observations(server));
+        }
+        let effect = match self.kills {
+            true => json!({"kind": "killed", "nodes": ["n1"]}),
+            false => json!({"kind": "cut", "links": [["n1", "n2"], ["n1", "n3"]]}),
+        };
+        let mut fault = json!({"id": 1, "phase": "begin", "target": "n1", "effects": [effect]});
+        lines.push(format!("{FAULT} nemesis fault - {fault}"));
+        if self.repair < self.end {
+            fault["phase"] = "end".into();
+            fault["healing_ns"] = (self.repair * MS).into();
+            if self.awaited {
+                fault["awaited_failover"] = true.into();
+            }
+            lines.push(format!("{} nemesis fault - {fault}", self.repair + 100));
+            lines.push(format!(
+                "{0}-{0} 0 final-read - null -> {1} @n2",
+                self.end,
+                json!(kept)
+            ));
+        }
+        (script::history("set", &lines.join("\n")), lost)
+    }
+
+    fn observations(&self, server: u64) -> Vec<String> {
+        let mut lines = Vec::new();
+        for at in (0..self.end).step_by(50) {
+            let leader = self.leader(server, at);
+            let term = if leader == Some("n2") { 2 } else { 1 };
+            let status = json!({"leader": leader, "term": term});
+            lines.push(format!("{at} observer leader - {status} @n{server}"));
+            if self.probes && leader.is_some() {
+                lines.push(format!(
+                    "{at} observer probe - {} @n{server}",
+                    json!({"asked_ns": at * MS})
+                ));
+            }
+        }
+        lines
+    }
+
+    fn impact(&self) -> Impact {
+        measure(&self.simulate("").0).remove(0)
+    }
+
+    fn check(&self, more: &str) -> Checked {
+        run_checker("availability", &self.simulate(more).0)
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { cases: 32, ..crate::made::cases() })]
+
+    #[test]
+    fn the_true_outage_lies_within_the_stated_precision(
+        truth in 400u64..4500,
+        replicated in 1000u64..2500,
+        [hangs, probes] in any::<[bool; 2]>(),
+    ) {
+        let run = Run { election: Some(FAULT + truth), hangs, probes, replicated, ..FAILOVER };
+        let (history, lost) = run.simulate("");
+        let impact = measure(&history).remove(0);
+        let outage = impact.outage.unwrap();
+        prop_assert!((outage.ms - outage.precision_ms..=outage.ms).contains(&truth), "{outage:?}");
+        prop_assert!(hangs && !probes || outage.ms - truth <= 100, "{outage:?}");
+        prop_assert_eq!((outage.resumed, outage.probed), (Resumed::DuringFault, probes));
+        prop_assert!(impact.new_leader_ms.unwrap().abs_diff(truth) <= 50);
+        prop_assert_eq!((impact.failover, impact.elections), (Some(true), Some(1)));
+        prop_assert_eq!((impact.lost_writes, impact.two_leaders_ms), (Some(lost), Some(0)));
+        prop_assert_eq!(impact.stale_writes, None);
+    }
+}
+
+#[test]
+fn a_short_fault_without_a_failover_passes_and_says_so() {
+    let run = Run {
+        election: None,
+        repair: 4000,
+        awaited: false,
+        ..FAILOVER
+    };
+    let impact = run.impact();
+    assert_eq!(impact.outage.unwrap().resumed, Resumed::AfterRepair);
+    assert_eq!((impact.failover, impact.new_leader_ms), (Some(false), None));
+    let checked = run.check("");
+    assert_eq!(checked.verdict, Verdict::Valid);
+    assert!(
+        checked
+            .blind_spots()
+            .any(|it| it.starts_with("no failover was seen"))
+    );
+}
+
+#[test]
+fn a_fault_lasts_until_the_failover_or_the_bound_decides() {
+    for (election, verdict) in [
+        (Some(5000), Verdict::Valid),
+        (Some(6800), Verdict::Invalid),
+        (None, Verdict::Invalid),
+    ] {
+        let run = Run {
+            election,
+            ..FAILOVER
+        };
+        let is_decided = |&end: &u64| !is_failover_undecided(&Run { end, ..run }.simulate("").0, 1);
+        let repair = (4000..9000).step_by(500).find(is_decided).unwrap();
+        assert!(
+            (1..=500).contains(&(repair - election.unwrap_or(7000))),
+            "{repair}"
+        );
+        assert_eq!(
+            Run { repair, ..run }.check("").verdict,
+            verdict,
+            "{election:?}"
+        );
+    }
+}
+
+#[test]
+fn an_isolated_leader_that_is_never_replaced_is_no_pass() {
+    let run = Run {
+        kills: false,
+        election: None,
+        ..FAILOVER
+    };
+    assert!(matches!(run.check("").verdict, Verdict::Unknown(_)));
+    assert_eq!(run.impact().outage.unwrap().resumed, Resumed::Uninterrupted);
+}
+
+#[test]
+fn two_leaders_and_their_lost_writes_are_measured() {
+    let impact = Run {
+        kills: false,
+        replicated: FAULT,
+        ..FAILOVER
+    }
+    .impact();
+    assert!(
+        impact.two_leaders_ms.unwrap().abs_diff(5900) < 200,
+        "{impact:?}"
+    );
+    assert_eq!(impact.lost_writes, Some(117));
+}
+
+#[test]
+fn a_probe_keeps_waiting_writers_from_failing_an_outage_bound() {
+    let verdict = |probes, bound_ms: u64| {
+        let run = Run {
+            hangs: true,
+            probes,
+            ..FAILOVER
+        };
+        run.check(&format!("param outage_bound_ms {bound_ms}"))
+            .verdict
+    };
+    assert_eq!(verdict(false, 2000), Verdict::Invalid);
+    assert_eq!(verdict(true, 2000), Verdict::Valid);
+    assert_eq!(verdict(true, 900), Verdict::Invalid);
+}
+
+#[test]
+fn a_probe_does_not_hide_that_the_workload_is_refused() {
+    let probes = (FAULT..9000).step_by(50);
+    let probes = probes.map(|at| {
+        format!(
+            "{at} observer probe - {} @n2\n",
+            json!({"asked_ns": at * MS})
+        )
+    });
+    let (history, _) = Run {
+        election: None,
+        ..FAILOVER
+    }
+    .simulate(&String::from_iter(probes));
+    assert!(measure(&history)[0].outage.as_ref().unwrap().ms > 6900);
+}
+
+#[test]
+fn a_starved_host_marks_the_figures_and_shortens_none() {
+    let problem = json!({"why": "stopped", "from_ns": 2200 * MS, "until_ns": 2900 * MS});
+    let busy = measure(
+        &FAILOVER
+            .simulate(&format!("2900 observer host - {problem} @n2"))
+            .0,
+    )
+    .remove(0);
+    let idle = FAILOVER.impact();
+    assert_eq!((busy.busy_host, idle.busy_host), (true, false));
+    assert_eq!(busy.outage, idle.outage);
+}
+
+#[test]
+fn overlapping_faults_share_an_impact_and_unseen_figures_are_absent() {
+    let faults = [(1, 10, 30), (2, 20, 40), (3, 50, 60)].map(|(id, from, to)| {
+        let [begin, end] =
+            ["begin", "end"].map(|phase| json!({"id": id, "phase": phase, "target": "n1"}));
+        format!("{from} nemesis kill - {begin}\n{to} nemesis kill - {end}\n")
+    });
+    let impacts = measure(&script::history("register", &faults.concat()));
+    assert_eq!(
+        Vec::from_iter(impacts.iter().map(|it| it.faults.len())),
+        [2, 1]
+    );
+    let first = &impacts[0];
+    assert_eq!(first.outage, None);
+    assert_eq!(
+        [first.lost_writes, first.elections, first.two_leaders_ms],
+        [None; 3]
+    );
+}
+
+#[test]
+fn protected_writes_stop_while_a_paused_holder_keeps_its_lock() {
+    let ops = (0..8000).step_by(100).map(|at| match at {
+        2000..5000 => format!("{at}-{at} B acquire L null -> fail held\n"),
+        _ => format!("{at}-{at} A put r 1 -> 1\n"),
+    });
+    let faults = "2000 nemesis pause - {\"target\":\"c1\"}\n7000 nemesis resume - null";
+    let history = script::history("lock", &(String::from_iter(ops) + faults));
+    let outage = measure(&history).remove(0).outage.unwrap();
+    assert_eq!((outage.ms, outage.resumed), (3100, Resumed::DuringFault));
+}

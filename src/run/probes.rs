@@ -1,0 +1,252 @@
+//! Sends probe writes: a fresh write to every server at a steady rate, however many are pending.
+//!
+//! Each server has a client process of its own on a client node. Its results become observer events,
+//! which `liveness::probes` reads.
+
+use std::borrow::Cow;
+use std::time::Duration;
+
+use checkers::impact::{PROBE_INTERVAL_NS, Probe};
+use cluster::Cluster;
+use futures_util::future::{join_all, try_join_all};
+use history::Event;
+use history::clock::Clock;
+use params::Params;
+use serde_json::Value;
+use systems::client::Failure;
+use systems::protocol::{Hello, Invoke};
+use systems::transport::Message;
+use tokio::sync::{mpsc, watch};
+use tokio::task::JoinHandle;
+
+use super::client_session::{ClientSession, RESPONSE_SLACK, Request};
+use super::clients::{ClientConnection, HELLO_WITHIN, start_and_handshake};
+use super::context::RunContext;
+use super::deploy;
+use super::error::StageError;
+use super::observe::{FURTHER_OBSERVER, STATUS};
+use super::system::RunningSystem;
+use crate::suite::CellWorkload;
+
+/// The most writes that may be pending at one server. Each needs a client thread with its connection.
+const PENDING_MAX: usize = 32;
+/// Short enough that a client which honours it never reaches [`PENDING_MAX`].
+const TIMEOUT: Duration = Duration::from_secs(1);
+/// The first key lies beyond those of all workloads, and the keys fit in 32 bits.
+const FIRST_KEY: u64 = 2_100_000_000;
+/// Several keys reach several shards.
+const KEYS: u64 = 16;
+const LOG: &str = "probe";
+
+/// The client process that probes one server.
+pub(super) struct ProbeClient {
+    connection: ClientConnection,
+    server: String,
+    function: &'static str,
+    /// The id of each thread's pending write, and when it was sent.
+    threads: [Option<(u64, u64)>; PENDING_MAX],
+    /// The id and value of the last write, which differ between the clients.
+    number: u64,
+}
+
+/// Starts a client for each server, if the cell probes.
+pub(super) async fn connect(
+    run: &RunContext,
+    cluster: &Cluster,
+    system: &RunningSystem,
+) -> Result<Vec<ProbeClient>, StageError> {
+    let declared = run.cell.system.probe_function();
+    let Some((function, workload)) = declared.filter(|_| run.cell.sends_probes) else {
+        return Ok(Vec::new());
+    };
+    let workload = workloads::find(workload).expect("a built-in workload");
+    let params = Params::resolve(workload.params(), []).expect("the defaults are valid");
+    let hello = deploy::hello_of(&run.cell, &system.hello, &CellWorkload { workload, params });
+    let timeout = Duration::from_nanos(run.cell.times.op_timeout);
+    let pairs = run
+        .layout
+        .servers
+        .iter()
+        .zip(run.layout.clients.iter().cycle());
+    let clients = (0..).zip(pairs).map(async |(index, (server, client))| {
+        let node = deploy::find_node(cluster, client)?;
+        let mut spec = deploy::shell_service(LOG, &system.client_script, run.cell.system.secrets());
+        spec.name = format!("{FURTHER_OBSERVER}{server}");
+        let hello = Hello {
+            seed: run.stream_seed(&spec.name),
+            ..hello.clone()
+        };
+        let connection = match start_and_handshake(node, &spec, &hello, HELLO_WITHIN).await {
+            Ok(connection) => connection,
+            Err(error) => return Err(deploy::client_error(node, LOG, error).await),
+        };
+        Ok(ProbeClient {
+            connection: prepare(
+                connection,
+                [&run.layout.servers[0], server],
+                function,
+                timeout,
+            )
+            .await,
+            server: server.clone(),
+            function,
+            threads: [None; PENDING_MAX],
+            number: (index + 1) * 10_000_005,
+        })
+    });
+    try_join_all(Vec::from_iter(clients)).await
+}
+
+/// Asks whether the first server is ready, at which a client creates the data of its workload, and
+/// sends one write to the second. Asking every server would make an unused one look used.
+///
+/// A first write can be slow, and each probe that followed it would open another connection.
+async fn prepare(
+    connection: ClientConnection,
+    servers: [&str; 2],
+    function: &str,
+    timeout: Duration,
+) -> ClientConnection {
+    let mut session = ClientSession::new(connection);
+    let calls = [
+        (STATUS, Value::Null, true.into()),
+        (function, FIRST_KEY.into(), 0.into()),
+    ];
+    for (server, (f, key, value)) in servers.into_iter().zip(calls) {
+        let request = Request {
+            thread: 0,
+            node: Some(server),
+            f,
+            key,
+            value,
+            timeout,
+        };
+        if session.supports(f) {
+            // A follower may refuse. The run reports it if no later write succeeds either.
+            let _ = session.call(&request, timeout + RESPONSE_SLACK).await;
+        }
+    }
+    session.into_connection()
+}
+
+/// The probes of a run while they write.
+pub(super) struct Probes {
+    stop: watch::Sender<()>,
+    /// Each returns `Ok` if one of its writes succeeded, and else an error.
+    tasks: Vec<JoinHandle<Result<(), String>>>,
+}
+
+impl Probes {
+    pub fn start(
+        clients: Vec<ProbeClient>,
+        clock: Clock,
+        sink: &mpsc::UnboundedSender<Event>,
+    ) -> Probes {
+        let (stop, stopped) = watch::channel(());
+        let count = clients.len() as u64;
+        let tasks = (0..).zip(clients).map(|(index, client)| {
+            let first_ns = clock.now() + PROBE_INTERVAL_NS * index / count;
+            tokio::spawn(client.write_until(stopped.clone(), (clock, first_ns), sink.clone()))
+        });
+        Probes {
+            tasks: tasks.collect(),
+            stop,
+        }
+    }
+
+    /// Stops sending, and waits for the pending writes. Returns a note if no write ever succeeded.
+    pub async fn finish(self) -> Option<String> {
+        drop(self.stop);
+        let results = join_all(self.tasks).await.into_iter().flatten();
+        let error = results.reduce(|first, next| next.or(first))?.err()?;
+        Some(format!(
+            "no probe write succeeded, so only the workload measured outages: {error}"
+        ))
+    }
+}
+
+impl ProbeClient {
+    async fn write_until(
+        mut self,
+        mut stopped: watch::Receiver<()>,
+        (clock, first_ns): (Clock, u64),
+        sink: mpsc::UnboundedSender<Event>,
+    ) -> Result<(), String> {
+        let period = Duration::from_nanos(PROBE_INTERVAL_NS);
+        let mut ticks = tokio::time::interval_at(clock.instant(first_ns).into(), period);
+        ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Skip);
+        let mut deadline = None;
+        let mut result = Err("the client did not answer".to_owned());
+        while deadline.is_none_or(|at| clock.now() < at && self.threads.iter().any(Option::is_some))
+        {
+            tokio::select! {
+                _ = stopped.changed(), if deadline.is_none() => {
+                    deadline = Some(clock.now() + (TIMEOUT + RESPONSE_SLACK).as_nanos() as u64);
+                }
+                _ = ticks.tick() => if deadline.is_none() {
+                    self.send(clock.now()).await;
+                },
+                bytes = self.connection.stdout.read() => {
+                    let Some(bytes) = bytes else { break };
+                    self.connection.transport.receive(&bytes);
+                    for event in self.replies(clock.now()) {
+                        result = result.or(event.error.clone().map_or(Ok(()), Err));
+                        // The recorder is gone only during teardown.
+                        let _ = sink.send(event);
+                    }
+                }
+            }
+        }
+        result
+    }
+
+    /// Sends a write on the first free thread, so that a healthy server needs only one connection.
+    async fn send(&mut self, now_ns: u64) {
+        let usable = self.connection.hello.max_in_flight as usize;
+        let Some(thread) = self.threads.iter().take(usable).position(Option::is_none) else {
+            return;
+        };
+        self.number += 1;
+        self.threads[thread] = Some((self.number, now_ns));
+        let invoke = Invoke {
+            id: self.number,
+            process: self.number,
+            thread: thread as u64,
+            node: Some(Cow::Borrowed(&self.server)),
+            f: Cow::Borrowed(self.function),
+            key: Cow::Owned((FIRST_KEY + self.number % KEYS).into()),
+            value: Cow::Owned(self.number.into()),
+            timeout_ms: TIMEOUT.as_millis() as u64,
+        };
+        self.connection.transport.invoke(&invoke, invoke.id);
+        let line = self.connection.transport.take_output();
+        // If the client has exited, its output ends too.
+        let _ = self.connection.stdin.write(line).await;
+    }
+
+    /// The events of the writes whose replies have arrived.
+    fn replies(&mut self, now_ns: u64) -> Vec<Event> {
+        let messages = std::iter::from_fn(|| self.connection.transport.next_served());
+        let events = messages.flatten().filter_map(|(message, served_by)| {
+            let Message::Response(id, result) = message else {
+                return None;
+            };
+            let probe = Probe {
+                start: self
+                    .threads
+                    .iter_mut()
+                    .find_map(|it| it.take_if(|it| it.0 == id))?
+                    .1,
+                end: now_ns,
+                server: served_by.node.as_deref().unwrap_or(&self.server),
+                group: served_by.group.as_deref(),
+                error: match &result {
+                    Ok(_) => None,
+                    Err(Failure::Definite(error) | Failure::Indefinite(error)) => Some(error),
+                },
+            };
+            Some(probe.to_event())
+        });
+        events.collect()
+    }
+}
