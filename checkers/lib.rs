@@ -103,6 +103,7 @@ pub use verdict::{
 #[doc(hidden)]
 pub mod account {
     pub use liveness::availability::NOTE;
+    pub use liveness::failover;
     pub use liveness::params::{ELECTION_TIMEOUT_MIN, ROLE_QUORUMS};
     pub use liveness::{Account, Excuse, Part, Reason};
 

@@ -23,7 +23,7 @@ jobs:
           ${{ fromJSON(github.event_name != 'schedule' && '["all"]' || '[
             "nightly first mutants etcd systems watch transactions messaging recipes job examples phases zones tls search",
             "nightly cells backends commands guides properties oldest-rust",
-            "nightly matrix transformed",
+            "nightly matrix transformed failover",
             "nightly truth sweeps sdks noise exact",
             "nightly power-loss kafka track-record kubernetes-lease kubernetes soak fuzz"
           ]') }}

@@ -4,7 +4,6 @@
 //! measures outages and leaders. This module adds the writes that checkers find lost or stale.
 
 use history::{History, Meaning, Programs};
-pub use liveness::failover::is_undecided as is_failover_undecided;
 pub use liveness::impact::{Cause, Impact, Outage, Resumed};
 pub use liveness::probes::{INTERVAL_NS as PROBE_INTERVAL_NS, Probe};
 

@@ -36,7 +36,7 @@ use crate::writes::{add_gap_counts, add_write_counts};
 
 /// The start of the note with the account of the worst gap.
 pub const NOTE: &str = "account: ";
-const PROPERTY: &str = "availability";
+pub(crate) const PROPERTY: &str = "availability";
 /// How often one function must fail, while others are served, to rule out lost races.
 const FAILURES_MIN: usize = 10;
 /// Smaller totals are only the pauses between requests.

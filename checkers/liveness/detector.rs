@@ -20,6 +20,7 @@ use crate::final_state::FinalState;
 use crate::params::{ELECTION_TIMEOUT, MAJORITY_CONNECTED, RECOVERY_TIME};
 use crate::probes;
 use crate::reason::{Excuse, Reason, Strictness};
+use crate::removals::is_stop;
 use crate::requests::{Request, Requests};
 use crate::startup::Startup;
 use crate::timeline::Timeline;
@@ -386,8 +387,7 @@ impl<'h> Detector<'h> {
         // A term is seen when the timeout that began it has run out, and sometimes only after its first write.
         let timeouts = terms
             .iter()
-            .filter(|&&at| !self.is_part_of_recovery(timeline, at, from))
-            .map(|at| at.saturating_sub(self.election))
+            .filter_map(|&at| self.election_start(timeline, at, from))
             .take_while(|&at| at < to);
         let is_covered = |&at: &u64| {
             allowances
@@ -409,15 +409,25 @@ impl<'h> Detector<'h> {
         allowances
     }
 
-    /// Whether a term is the first after a certain disruption of this gap, whose recovery includes one election.
-    fn is_part_of_recovery(&self, timeline: &Timeline<'h>, term: u64, gap_start: u64) -> bool {
+    /// When the timeout began that led to a term; `None` for the first term after a server was stopped or
+    /// came back, because that recovery includes one election. No timeout reaches back before such a
+    /// change, so an election after a repair excuses no time under the fault.
+    fn election_start(&self, timeline: &Timeline<'h>, term: u64, gap_start: u64) -> Option<u64> {
+        let earlier =
+            &timeline.disruptions[..timeline.disruptions.partition_point(|it| it.at <= term)];
+        let recent = earlier.iter().rev();
+        let mut recent = recent.take_while(|it| it.at.saturating_add(self.election) >= gap_start);
+        let change = recent.find(|it| {
+            let episode = &self.cluster.episodes[it.episode];
+            is_stop(episode) && !episode.is_brief(self.election)
+        });
+        let start = term.saturating_sub(self.election);
+        let Some(change) = change.filter(|_| self.cluster.history.header.follows(Rule::FAILOVERS))
+        else {
+            return Some(start);
+        };
         let previous = timeline.terms[..timeline.terms.partition_point(|&at| at < term)].last();
-        let disruption = timeline.last_disruption(term).filter(|it| !it.is_doubtful);
-        self.cluster.history.header.follows(Rule::FAILOVERS)
-            && disruption.is_some_and(|it| {
-                previous.is_none_or(|&at| at < it.at)
-                    && it.at.saturating_add(self.election) >= gap_start
-            })
+        (previous >= Some(&change.at)).then_some(start.max(change.at))
     }
 
     pub(crate) fn far_margin(&self) -> u64 {

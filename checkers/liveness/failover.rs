@@ -4,12 +4,12 @@
 //! the same facts afterwards.
 
 use analysis::groups::GroupNames;
-use history::History;
+use history::{History, Rule};
 use quorum::Leader;
 use verdict::words::span;
 
 use crate::account::Account;
-use crate::availability::write_bound;
+use crate::availability::{PROPERTY, write_bound};
 use crate::demand::Demand;
 use crate::detector::{Bound, Detector, RECOVERY_ELECTIONS};
 use crate::params::SECOND;
@@ -38,6 +38,13 @@ struct Evidence<'a, 'h> {
     bound: Bound,
     removal: Removal<'h>,
     writes: Vec<&'a Request<'h>>,
+    /// Whether the workload writes at all.
+    has_writers: bool,
+}
+
+/// A run without `availability` has no requests of its own, as with a command or an observed application.
+fn is_judged_by_status(history: &History) -> bool {
+    history.header.is_of_run() && history.header.checkers.iter().all(|it| it != PROPERTY)
 }
 
 fn evidence<'a, 'h>(detector: &'a Detector<'h>) -> Vec<Evidence<'a, 'h>> {
@@ -46,7 +53,11 @@ fn evidence<'a, 'h>(detector: &'a Detector<'h>) -> Vec<Evidence<'a, 'h>> {
     let groups = cluster.groups.iter().filter(|_| bound.ns.is_some());
     let all = groups.flat_map(|&name| removals(cluster, name, detector.timeline_of(name)));
     let names = std::cell::LazyCell::new(|| GroupNames::of(cluster.history));
-    let requests = &detector.requests.all;
+    let requests = match is_judged_by_status(cluster.history) {
+        true => &[][..],
+        false => &detector.requests.all,
+    };
+    let has_writers = requests.iter().any(|it| it.is_write);
     let gather = |mut removal: Removal<'h>| {
         removal.to = removal.to.min(detector.now).max(removal.from);
         let since = removal.from.max(removal.fault.begin.time());
@@ -62,6 +73,7 @@ fn evidence<'a, 'h>(detector: &'a Detector<'h>) -> Vec<Evidence<'a, 'h>> {
             bound,
             removal,
             writes: writes.collect(),
+            has_writers,
         }
     };
     all.map(gather).collect()
@@ -77,17 +89,13 @@ impl Evidence<'_, '_> {
         served.map(|it| it.end).filter(|&at| at <= until).max()
     }
 
-    fn has_writers(&self) -> bool {
-        self.detector.requests.all.iter().any(|it| it.is_write)
-    }
-
     fn lacks_successor(&self) -> bool {
         self.removal.leader.is_some() && self.removal.replaced.is_none()
     }
 
     fn is_complete(&self) -> bool {
         let has_resumed = self.last_write(self.removal.to) > self.removal.replaced;
-        !self.lacks_successor() && (has_resumed || !self.has_writers())
+        !self.lacks_successor() && (has_resumed || !self.has_writers)
     }
 
     fn account(&self, from: u64, to: u64) -> Account {
@@ -131,7 +139,7 @@ impl Evidence<'_, '_> {
         let vacancy = self.account(last_write.unwrap_or(from), until);
         // A system may elect a leader only when a request needs one.
         let is_due = |since: u64| {
-            !self.has_writers()
+            !self.has_writers
                 || (self.writes.iter()).any(|it| (vacancy.from..since).contains(&it.start))
         };
         let timeline = self.detector.timeline_of(self.removal.group);
@@ -141,9 +149,10 @@ impl Evidence<'_, '_> {
         }
         let wait = self.account(from, until);
         let is_unproven = self.removal.is_isolation || last_write.is_none();
+        let is_late = wait.bound.is_some_and(|ns| wait.counted_at_most() > ns);
         let unseen = format!("no failover was seen: {fault} removed the leader {leader}");
         Some(match self.removal.replaced {
-            Some(_) if !(wait.is_exceeded() && is_unproven) => Failover::Seen,
+            Some(_) if !is_late => Failover::Seen,
             _ if self.removal.was_awaited() && is_unproven => {
                 let doubt = match vacancy.counted_at_most() < wait.counted_at_most() {
                     true => ", which went on serving",
@@ -172,4 +181,20 @@ pub fn is_undecided(history: &History, fault: u64) -> bool {
     let detector = Detector::of(history, history.end(), &[]);
     let mut all = evidence(&detector).into_iter();
     all.any(|it| it.removal.fault.id() == Some(fault) && it.is_undecided())
+}
+
+/// Describes a failover for which a run without `availability` waited in vain.
+pub fn describe_missing(history: &History) -> Option<String> {
+    if !history.header.follows(Rule::FAILOVERS) || !is_judged_by_status(history) {
+        return None;
+    }
+    let detector = Detector::of(history, history.end(), &[]);
+    let mut awaited = evidence(&detector)
+        .into_iter()
+        .filter(|it| it.removal.was_awaited());
+    awaited.find_map(|it| match it.judge()? {
+        Failover::Overdue(gap) => Some(format!("there was {gap}, which `election-timeout` sets")),
+        Failover::Undecided(why) => Some(why),
+        Failover::Seen | Failover::NotSeen(_) => None,
+    })
 }

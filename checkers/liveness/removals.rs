@@ -15,6 +15,8 @@ const HEALING: &str = "healing_ns";
 const AWAITED: &str = "awaited_failover";
 /// How long healing is taken to have lasted, if the history does not say.
 const ASSUMED_HEALING: u64 = SECOND / 4;
+/// How long a run waits for a server's status.
+const STATUS_TIMEOUT: u64 = SECOND / 2;
 
 #[derive(Clone, Copy)]
 pub(crate) struct Removal<'h> {
@@ -51,11 +53,18 @@ pub(crate) fn repair_time(fault: &Fault<'_>) -> u64 {
     recorded.unwrap_or(assumed).max(fault.begin.time())
 }
 
-/// The last known leader before this time, unless the group had none.
+/// The last known leader before a fault, unless the group had none. A status is dated by its request, so
+/// one from just before the fault may already show its effect.
 pub(crate) fn leader_before<'h>(timeline: &Timeline<'h>, time: u64) -> Leader<'h> {
-    let mut earlier = timeline.between(0, time).iter().map(|it| it.leader);
-    let known = earlier.rfind(|&it| it != Leader::Unknown);
-    known.unwrap_or(Leader::Unknown)
+    let known = timeline
+        .between(0, time)
+        .iter()
+        .rfind(|it| match it.leader {
+            Leader::Node(_) => true,
+            Leader::Unknown => false,
+            Leader::Missing | Leader::Stale => it.from.saturating_add(STATUS_TIMEOUT) < time,
+        });
+    known.map_or(Leader::Unknown, |it| it.leader)
 }
 
 /// When a server other than `old` first led in these intervals.
@@ -108,7 +117,7 @@ fn has_quorum(interval: &Interval<'_>) -> bool {
     (interval.excuse).is_none_or(|it| matches!(it.reason, Reason::Starting | Reason::SlowLinks))
 }
 
-fn is_stop(episode: &Episode) -> bool {
+pub(crate) fn is_stop(episode: &Episode) -> bool {
     matches!(episode.effect.kind, Kind::Killed | Kind::Paused | Kind::Cut)
 }
 

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use async_trait::async_trait;
-use checkers::impact::is_failover_undecided;
+use checkers::account::failover;
 use nemeses::{
     ConsensusGroup, Effect, Ledger, Nemesis, NemesisEvent, NemesisOutcome, OnCluster, Phase, Plan,
     Targets,
@@ -344,7 +344,7 @@ impl Targets for LiveTargets {
 
     async fn is_failover_undecided(&self, fault: u64) -> bool {
         let analysis = move |whole: &history::History| {
-            history::each_workload(whole, |_, own| vec![is_failover_undecided(own, fault)])
+            history::each_workload(whole, |_, own| vec![failover::is_undecided(own, fault)])
         };
         let found = analyze_file(self.history.clone(), analysis).await;
         found.is_some_and(|workloads| workloads.contains(&true))

@@ -61,7 +61,6 @@ impl Cell {
     fn should_fail_over(&self) -> bool {
         self.cluster.nodes > 1
             && !self.is_scripted()
-            && !self.is_observed()
             && (self.timing().election_timeout_ns.is_some() || self.sets_bound(AVAILABILITY_BOUND))
     }
 

@@ -120,3 +120,26 @@ fn unused_servers_are_no_quorum_and_a_fault_on_them_is_no_test() {
     let out = assert_exits(3, &dir, &split_args(line));
     assert_contains(&out.stderr, &["no client or server talked to n2 or n3"]);
 }
+
+#[test]
+fn a_default_fault_lasts_until_a_missing_failover_is_a_violation() {
+    let dir = tempfile::tempdir().unwrap();
+    // Only n1 starts an election within an hour.
+    let slow = include_str!("../failover/conclave/system.toml");
+    let never = slow.replace("10 * election_timeout.ms", "500 if index == 1 else 3600000");
+    fs::create_dir(dir.path().join("never")).unwrap();
+    fs::write(dir.path().join("never/system.toml"), never).unwrap();
+    let line =
+        "run --system ./never --workload register --fault pause:leader --probe --time-limit 6s";
+    assert_exits(1, &dir, &split_args(line));
+    let run = suite_run_dir(&dir, "adhoc").join("never-register-pause-leader");
+    let result = report::results::read_result(&run).unwrap().unwrap();
+    let impact = result.impact().unwrap().remove(0);
+    let outage = impact.outage.unwrap();
+    assert_eq!(
+        Vec::from_iter(result.violated()),
+        ["availability:no-write-completed"]
+    );
+    assert_eq!((impact.failover, outage.probed), (Some(false), true));
+    assert_eq!(outage.resumed, checkers::impact::Resumed::AfterRepair);
+}

@@ -1,7 +1,8 @@
 //! The impact of a fault and the verdict on its failover, in simulated runs whose truth is known.
 
 use ::params::MS;
-use checkers::impact::{Impact, Resumed, is_failover_undecided, measure};
+use checkers::account::failover;
+use checkers::impact::{Impact, Resumed, measure};
 use checkers::{Checked, Verdict};
 use history::History;
 use proptest::prelude::*;
@@ -187,7 +188,8 @@ fn a_fault_lasts_until_the_failover_or_the_bound_decides() {
             election,
             ..FAILOVER
         };
-        let is_decided = |&end: &u64| !is_failover_undecided(&Run { end, ..run }.simulate("").0, 1);
+        let is_decided =
+            |&end: &u64| !failover::is_undecided(&Run { end, ..run }.simulate("").0, 1);
         let repair = (4000..9000).step_by(500).find(is_decided).unwrap();
         assert!(
             (1..=500).contains(&(repair - election.unwrap_or(7000))),
@@ -304,4 +306,37 @@ fn protected_writes_stop_while_a_paused_holder_keeps_its_lock() {
     let history = script::history("lock", &(String::from_iter(ops) + faults));
     let outage = measure(&history).remove(0).outage.unwrap();
     assert_eq!((outage.ms, outage.resumed), (3100, Resumed::DuringFault));
+}
+
+#[test]
+fn statuses_around_a_fault_do_not_excuse_a_missing_failover() {
+    let run = Run {
+        election: None,
+        repair: 6500,
+        ..FAILOVER
+    };
+    // The first was answered after the kill. The others show two elections after the repair.
+    let statuses = r#"2010 observer leader - {"leader":null,"asked_ns":1999000000} @n1
+        6610 observer leader - {"leader":null,"term":2} @n2
+        6620 observer leader - {"leader":null,"term":3} @n2"#;
+    assert_eq!(run.check(statuses).verdict, Verdict::Invalid);
+    assert!(failover::is_undecided(
+        &Run { end: 4000, ..run }
+            .simulate(statuses.lines().next().unwrap())
+            .0,
+        1
+    ));
+}
+
+#[test]
+fn a_run_without_requests_of_its_own_still_needs_a_new_leader() {
+    for (election, is_missing) in [(Some(3100), false), (Some(8000), true), (None, true)] {
+        let (mut history, _) = Run {
+            election,
+            ..FAILOVER
+        }
+        .simulate("");
+        history.header = history.header.with_rules().with_end();
+        assert_eq!(failover::describe_missing(&history).is_some(), is_missing);
+    }
 }

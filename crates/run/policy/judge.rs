@@ -201,6 +201,7 @@ fn unmet_obligations(evidence: &Evidence<'_>, properties: &[Property]) -> Vec<St
         unmet_obligations.extend(scenario::unmet_obligations(evidence));
         unmet_obligations.extend(progress::unmet_request_obligation(evidence));
         unmet_obligations.extend(describe_each(history, member_reads::unmet_obligations));
+        unmet_obligations.extend(checkers::account::failover::describe_missing(history));
         unmet_obligations.extend(command::unmet_obligations(evidence));
     }
     // A crashed process cannot recover. Neither that nor a stuck server is reported twice.
