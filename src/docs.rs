@@ -165,6 +165,11 @@ pub static PAGES: &[Page] = &[
     ),
     written!(
         "guides",
+        "impact",
+        "how long writes stopped, and how many were lost"
+    ),
+    written!(
+        "guides",
         "hangs",
         "find where a server or client is blocked"
     ),

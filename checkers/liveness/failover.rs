@@ -137,14 +137,16 @@ impl Evidence<'_, '_> {
         let until = self.removal.replaced.unwrap_or(to).min(to);
         let last_write = self.last_write(until);
         let vacancy = self.account(last_write.unwrap_or(from), until);
-        // A system may elect a leader only when a request needs one.
-        let is_due = |since: u64| {
-            !self.has_writers
-                || (self.writes.iter()).any(|it| (vacancy.from..since).contains(&it.start))
-        };
+        // A system may elect a leader only when a request needs one, and a redirect does not show that an
+        // isolated leader has stopped serving.
+        let is_due = !self.has_writers
+            || self.writes.iter().any(|it| {
+                (vacancy.from..vacancy.from.midpoint(until)).contains(&it.start)
+                    && !(self.removal.is_isolation && it.reply == Reply::Redirected)
+            });
         let timeline = self.detector.timeline_of(self.removal.group);
         let is_known = timeline.at(until.saturating_sub(1)).leader != Leader::Unknown;
-        if vacancy.is_exceeded() && is_known && is_due(vacancy.from.midpoint(until)) {
+        if vacancy.is_exceeded() && is_known && is_due {
             return Some(Failover::Overdue(vacancy));
         }
         let wait = self.account(from, until);

@@ -11,7 +11,7 @@ use analysis::groups::GroupNames;
 use analysis::host::runnable::RunnableTime;
 use analysis::host_problems::workload_end_time;
 use analysis::spans::covered_ns;
-use history::History;
+use history::{History, Meaning};
 use verdict::words::ms;
 
 pub use self::figures::{Cause, Impact, Outage, Resumed};
@@ -71,7 +71,14 @@ pub fn measure<'h>(history: &'h History) -> Vec<Impact> {
     let cluster = Cluster::of(history);
     let timelines = Timeline::of_groups(&cluster);
     let requests = Requests::of(history, &Timeline::combined(&timelines), first.from, now);
-    let writes = Unit::of_writes("write", Scope::Anywhere, &requests.all);
+    // A follower without a leader can still answer "empty" or "mismatch", which writes nothing, and
+    // a client may deliver a message whose removal failed.
+    let attempts = requests.all.iter().filter(|it| {
+        !it.is_served()
+            || it.op.is_ok() && it.op.f() != "dequeue"
+            || it.op.invoke.meaning() == Meaning::Acquire
+    });
+    let writes = Unit::of_writes("write", Scope::Anywhere, attempts);
     let names = GroupNames::of(history);
     let leadership = Leadership::of(&cluster, &timelines, &writes, &names);
     let outages = |unit: &Unit<'_, 'h>| {
@@ -108,7 +115,7 @@ pub fn measure<'h>(history: &'h History) -> Vec<Impact> {
             end_ms: (set.healed < u64::MAX).then(|| ms(set.healed)),
             outage: overall
                 .filter_map(|it| it.during(set))
-                .max_by_key(|it| (it.resumed, it.ms)),
+                .max_by_key(|it| (it.resumed != Resumed::Uninterrupted, it.ms)),
             worst_group: in_groups.max_by_key(|it| (it.resumed, it.ms)),
             ..leadership.during(set)
         };

@@ -2,17 +2,22 @@
 //!
 //! They are observer events, so no checker of safety sees them.
 
+use std::collections::BTreeMap;
+
 use analysis::spans::{Spans, difference, join};
 use history::{Event, EventRef, History, Kind, Process};
 use serde_json::json;
 
 use crate::cluster::Cluster;
+use crate::params::SECOND;
 use crate::requests::{Reply, Request};
 use crate::units::{Scope, Unit};
 
 const FUNCTION: &str = "probe";
 /// The time between two probe writes to one server.
 pub const INTERVAL_NS: u64 = 50_000_000;
+/// Probes that are further apart have been interrupted.
+const SERIES_GAP_MAX: u64 = 4 * INTERVAL_NS;
 
 /// One probe write that has ended.
 #[derive(Debug, Clone, Copy)]
@@ -55,18 +60,23 @@ impl<'h> Probe<'h> {
         all
     }
 
-    /// Whether a later write of the workload shows that this success did not hold for it.
+    /// Whether a write of the workload shows that this success did not hold for it.
     fn is_contradicted_by(&self, write: &Request<'_>) -> bool {
         match (write.reply, write.op.invoke.node()) {
             (Reply::Refused, None) => true,
             (Reply::Refused | Reply::TimedOut, Some(server)) => server == self.server,
+            (Reply::Served, Some(server)) => {
+                server == self.server && write.end - write.start > SECOND
+            }
             _ => false,
         }
     }
 }
 
-/// When a write of a unit or a probe was served, and by which server, in order. Probes must not hide
-/// that the workload's own writes fail, so one counts only if none of those fails after it in its gap.
+/// When a write of a unit or a probe was served, and by which server, in order.
+///
+/// Probes must not hide that the workload's own writes fail, as they would if their keys had another leader.
+/// One therefore counts only if no write in its gap fails that was sent while its server was serving probes.
 pub(crate) fn services<'h>(
     unit: &Unit<'_, 'h>,
     probes: &[Probe<'h>],
@@ -74,14 +84,26 @@ pub(crate) fn services<'h>(
     let served = unit.requests.iter().filter(|it| unit.is_served_by(it));
     let mut all = Vec::from_iter(served.map(|it| (it.end, it.op.node())));
     all.sort_by_key(|it| it.0);
-    let counted = probes.iter().filter(|probe| {
-        let next = all.get(all.partition_point(|it| it.0 <= probe.end));
-        let first = (unit.requests).partition_point(|it| it.op.start() <= probe.end);
-        let later = unit.requests[first..].iter();
-        let mut later = later.take_while(|it| next.is_none_or(|next| it.op.start() < next.0));
+    // The first and the last end of each server's current series of successes.
+    let mut series: BTreeMap<&str, (u64, u64)> = BTreeMap::new();
+    let successes = probes.iter().filter(|it| it.error.is_none());
+    let counted = successes.filter(|probe| {
+        let (since, last) = series.entry(probe.server).or_insert((probe.end, probe.end));
+        if probe.end.saturating_sub(*last) > SERIES_GAP_MAX {
+            *since = probe.end;
+        }
+        *last = probe.end;
+        let (before, after) = all.split_at(all.partition_point(|it| it.0 <= probe.end));
+        let gap_start = before
+            .last()
+            .map_or(0, |it| it.0.saturating_sub(SERIES_GAP_MAX));
+        let gap_end = after.first().map_or(u64::MAX, |it| it.0);
+        let first = (unit.requests).partition_point(|it| it.op.start() <= gap_start.max(*since));
+        let mut sent = unit.requests[first..]
+            .iter()
+            .take_while(|it| it.op.start() < gap_end);
         // A timeout at an unknown server shows nothing, unless the workload is never served again.
-        let is_stuck = |it: &Request<'_>| next.is_none() && it.gave_up;
-        probe.error.is_none() && !later.any(|it| probe.is_contradicted_by(it) || is_stuck(it))
+        !sent.any(|it| probe.is_contradicted_by(it) || after.is_empty() && it.gave_up)
     });
     let counted = Vec::from_iter(counted.map(|it| (it.end, Some(it.server))));
     all.extend(counted);
@@ -92,7 +114,7 @@ pub(crate) fn services<'h>(
 /// When probes were being sent, and no fault was on a client node or its links.
 pub(crate) fn clear_time(cluster: &Cluster<'_>, probes: &[Probe<'_>]) -> Spans {
     let sent = probes.iter().map(|it| it.start);
-    let sent = sent.map(|at| (at, at.saturating_add(4 * INTERVAL_NS)));
+    let sent = sent.map(|at| (at, at.saturating_add(SERIES_GAP_MAX)));
     let on_clients = (cluster.episodes.iter())
         .filter(|it| cluster.clients.iter().any(|node| it.effect.involves(node)));
     let on_clients = join(on_clients.map(|it| (it.from, it.to)).collect());

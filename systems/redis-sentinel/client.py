@@ -77,12 +77,15 @@ class Client:
         """Asks a sentinel for the primary each time. What fails before that answers has sent nothing."""
         op.served_by()  # op.node is only the sentinel
         try:
-            primary = connect(op, "redis", *self._find_primary(op)).client()
+            host, port = self._find_primary(op)
+            primary = connect(op, "redis", host, port).client()
         except redis.RedisError as error:
             raise schism.Fail(f"unreachable: {error}")
         answer = primary.execute_command(*command)
         if answer and WAIT and primary.wait(WAIT, max(int(op.timeout * 500), 1)) < WAIT:
             raise TimeoutError("too few replicas have it")
+        if op.f != "final-read":  # each sentinel's final read must count by itself
+            op.served_by(next((name for name, other in self._hosts.items() if other == host), None))
         return answer
 
     def _own(self, op, *command):

@@ -81,17 +81,21 @@ impl Outages {
     pub(super) fn during(&self, set: &FaultSet<'_>) -> Option<Outage> {
         // The last write before a fault precedes it a little.
         let slack = |it: &Interruption| self.usual.min((it.to - it.from) / 2);
+        // An earlier outage that ends just after these faults begin is not their cost.
+        let is_ending = |it: &Interruption| {
+            it.proven.0.saturating_add(PROMPT) < set.from && it.to - set.from < SECOND
+        };
         let own = (self.interruptions.iter())
-            .filter(|it| it.from + slack(it) < set.until && set.from < it.to);
+            .filter(|it| it.from + slack(it) < set.until && set.from < it.to && !is_ending(it));
         let mut outage = Outage {
             group: self.group.clone(),
             probed: self.probed,
             ..Outage::default()
         };
-        if let Some(longest) = own.clone().max_by_key(|it| it.to - it.from) {
+        if let Some(longest) = own.max_by_key(|it| (it.is_open, it.to - it.from)) {
             outage.ms = ms(longest.to - longest.from);
             outage.precision_ms = outage.ms - ms(longest.proven.1 - longest.proven.0);
-            outage.resumed = own.map(|it| it.resumption(set)).max()?;
+            outage.resumed = longest.resumption(set);
             return Some(outage);
         }
         let first = self.served.partition_point(|&at| at < set.from);

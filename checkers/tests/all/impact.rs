@@ -246,20 +246,25 @@ fn a_probe_keeps_waiting_writers_from_failing_an_outage_bound() {
 }
 
 #[test]
-fn a_probe_does_not_hide_that_the_workload_is_refused() {
-    let probes = (FAULT..9000).step_by(50);
-    let probes = probes.map(|at| {
+fn a_probe_does_not_hide_that_the_workload_fails() {
+    let probe = |at| {
         format!(
             "{at} observer probe - {} @n2\n",
             json!({"asked_ns": at * MS})
         )
-    });
-    let (history, _) = Run {
-        election: None,
-        ..FAILOVER
+    };
+    let probes = String::from_iter((0..9000).step_by(50).map(probe));
+    for hangs in [false, true] {
+        let run = Run {
+            election: Some(6000),
+            hangs,
+            ..FAILOVER
+        };
+        let outage = measure(&run.simulate(&probes).0).remove(0).outage.unwrap();
+        assert!(outage.ms > 3900, "{outage:?}");
+        let checked = run.check(&format!("{probes}param outage_bound_ms 3000"));
+        assert_eq!(checked.verdict, Verdict::Invalid);
     }
-    .simulate(&String::from_iter(probes));
-    assert!(measure(&history)[0].outage.as_ref().unwrap().ms > 6900);
 }
 
 #[test]
@@ -339,4 +344,10 @@ fn a_run_without_requests_of_its_own_still_needs_a_new_leader() {
         history.header = history.header.with_rules().with_end();
         assert_eq!(failover::describe_missing(&history).is_some(), is_missing);
     }
+}
+
+#[test]
+fn an_answer_that_writes_nothing_does_not_end_an_outage() {
+    let (history, _) = FAILOVER.simulate("2500-2501 A dequeue - null -> fail empty @n3");
+    assert_eq!(measure(&history)[0].outage, FAILOVER.impact().outage);
 }

@@ -44,6 +44,7 @@ pub enum Transformation {
     PortFault,
     ClientFaults,
     Roles,
+    Probe,
 }
 
 use Transformation::*;
@@ -53,7 +54,8 @@ const EXCLUSIVE: &[&[Transformation]] = &[
     &[Table, Generator, Command],
     &[Command, SecondWorkload, CheckDuringRun],
     &[CustomChecker, CheckDuringRun],
-    &[Phase, Until, Twice],
+    &[Phase, Until, Twice, Probe],
+    &[Command, Probe],
     &[Phase, Scenario],
     &[Command, Scenario],
     &[Repeat, Shard],
@@ -118,6 +120,11 @@ impl Transformation {
             Zone | RepeatedFaults | OverlappingFault | PortFault => is_held && testbed.nodes == 3,
             PeriodicFault => testbed.nodes == 3 && pair.fault.name() != PERIODIC_FAULT && is_held,
             Scenario => is_held,
+            Probe => {
+                is_held
+                    && testbed.system().probe_function().is_some()
+                    && pair.profile.has_function_with_access(Access::Write)
+            }
             CheckDuringRun => workload == "register",
             Known | FixedBug | CustomChecker | Compress | Repeat | Shard => true,
         }
@@ -235,6 +242,10 @@ impl Transformation {
             }
             CustomChecker => {
                 cell["checkers"] = json!({"lenient": r#"echo '{"verdict":"valid","checked":1}'"#})
+            }
+            Probe => {
+                cell["probe"] = json!(true);
+                cell["faults"][0]["awaits-failover"] = json!(true);
             }
             Compress => cell["compress-history"] = json!(true),
             CheckDuringRun => {

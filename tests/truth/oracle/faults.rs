@@ -171,12 +171,18 @@ impl ExpectedFault {
                 .filter(|&ms| ms > 0)
                 .map(|ms| (ms, ms))
         };
+        // Such a fault may outlast its `for`, and the journal must then agree with the result.
+        let awaited_ms = outcome
+            .end_ms
+            .filter(|_| planned["awaits-failover"] == true);
         Ok(ExpectedFault {
             subjects: target_nodes_and_links(&outcome.resolved)
                 .map(|victim| (victim, condition))
                 .collect(),
             begin_ms,
-            end_ms: for_ms.map_or(limit_ms, |for_ms| begin_ms + for_ms),
+            end_ms: for_ms
+                .map_or(limit_ms, |for_ms| begin_ms + for_ms)
+                .max(awaited_ms.unwrap_or(0)),
             timed: for_ms.is_some(),
             cycle_ms,
         })

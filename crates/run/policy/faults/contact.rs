@@ -99,19 +99,24 @@ fn measured_fault_effects<'a>(evidence: &'a Evidence<'_>) -> Vec<MeasuredFault<'
         if is_confined_to(&Fault::of(*recorded), &unused) {
             // Whatever was counted there came from schism's status requests, or from an idle server.
             touched.count = Some(0);
-            touched.gap = Some(format!("it hit only unused servers or their links: no client or server talked to {}", unused.join(" or ")));
-            touched.remedy = Some("lower `nodes`, and target a server that is used, or its links to the clients, such as \"clients-n1\"".to_owned());
+            touched.gap = Some(format!(
+                "it hit only unused servers or their links: no client or server talked to {}",
+                unused.join(" or ")
+            ));
+            touched.remedy = Some(UNUSED_REMEDY.to_owned());
         }
         Some(MeasuredFault {
             fault,
             name: recorded.begin.f(),
             is_dispensable: random.is_some_and(|ids| ids.contains(&fault.id.into()))
                 || evidence.optional.contains(&fault.id),
-touched,
+            touched,
         })
     });
     contact_counts.collect()
 }
+
+const UNUSED_REMEDY: &str = "lower `nodes`, and target a server that is used, or its links to the clients, such as \"clients-n1\"";
 
 /// Whether every target of a fault is one of these nodes, or a link of one.
 fn is_confined_to(fault: &Fault<'_>, nodes: &[&str]) -> bool {

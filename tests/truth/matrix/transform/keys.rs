@@ -6,6 +6,7 @@ pub const TRANSFORMED_KEYS: &[&str] = &[
     "cell.command",
     "cell.compress-history",
     "cell.fault-jitter",
+    "cell.faults.awaits-failover",
     "cell.faults.every",
     "cell.faults.optional",
     "cell.faults.repeat",
@@ -13,6 +14,7 @@ pub const TRANSFORMED_KEYS: &[&str] = &[
     "cell.fixed-in",
     "cell.known",
     "cell.phases",
+    "cell.probe",
     "cell.scenario",
     "cell.zones",
 ];
