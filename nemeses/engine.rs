@@ -21,7 +21,6 @@ use tokio::sync::watch;
 
 use self::error::ClaimError;
 use self::held_call::HeldCall;
-use self::overtime::Overtime;
 use self::targeting::Claim;
 use crate::access::{ClusterAccess, Targets};
 use crate::active_faults::ActiveFaults;
@@ -69,6 +68,14 @@ pub struct Nemesis {
     has_time_for: Box<dyn Fn(&PlannedFault) -> bool + Send + Sync>,
     overtime: Mutex<Overtime>,
     stop: watch::Sender<bool>,
+}
+
+/// The time in which some fault outlasted its planned duration.
+#[derive(Default)]
+struct Overtime {
+    total_ns: u64,
+    /// The time up to which `total_ns` has been counted.
+    until_ns: u64,
 }
 
 impl ActiveFaults {

@@ -7,21 +7,13 @@ use std::sync::{MutexGuard, PoisonError};
 
 use params::SECOND;
 
-use super::Nemesis;
+use super::{Nemesis, Overtime};
 use crate::strike::Strike;
 
 /// The pause between two checks, and the step by which the plan is postponed.
 const STEP_NS: u64 = SECOND / 2;
 /// A pause is also this many times as long as the check before it, to spare the nodes' CPU.
 const IDLE_FACTOR: u64 = 3;
-
-/// The time in which some fault outlasted its planned duration.
-#[derive(Default)]
-pub(super) struct Overtime {
-    total_ns: u64,
-    /// The time up to which `total_ns` has been counted.
-    until_ns: u64,
-}
 
 impl Nemesis {
     /// By how much the plan has been postponed, in nanoseconds.

@@ -28,7 +28,6 @@ use params::{Params, SpecError};
 use tokio::sync::OnceCell;
 use toml::Spanned;
 
-use self::functions::ProbeFunction;
 use crate::folder::Folder;
 use crate::host_names;
 use crate::secrets::{SecretError, Secrets};
@@ -69,7 +68,7 @@ pub struct System {
     /// The program that runs on each server instead of the client.
     status: Option<Spanned<String>>,
     functions: Option<Spanned<Vec<String>>>,
-    probe: Option<ProbeFunction>,
+    probe: Option<schema::ProbeFunction>,
     software: Option<Spanned<RawSoftware>>,
     /// The patches that the parameter `patch` can select.
     patches: Vec<software::patches::Patch>,

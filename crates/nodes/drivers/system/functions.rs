@@ -5,17 +5,10 @@ use std::collections::BTreeSet;
 use params::SpecError;
 
 use super::System;
+use super::schema::ProbeFunction;
 use crate::built_in::PROGRAMS;
 use crate::look::missing_functions;
 use crate::protocol::ClientHello;
-
-/// The values of the key `probe`.
-#[derive(Debug, Clone, Copy, serde::Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub(super) enum ProbeFunction {
-    Write,
-    Add,
-}
 
 impl System {
     /// The function with which a probe may write keys of its own, and the workload that defines it.

@@ -22,7 +22,7 @@ pub(super) struct RawDefinition {
     pub(super) client: Option<Spanned<String>>,
     pub(super) status: Option<Spanned<String>>,
     pub(super) functions: Option<Spanned<Vec<String>>>,
-    pub(super) probe: Option<super::ProbeFunction>,
+    pub(super) probe: Option<ProbeFunction>,
     pub(super) software: Option<Spanned<RawSoftware>>,
     pub(super) logs: Option<Vec<Spanned<String>>>,
     pub(super) start: Option<Spanned<String>>,
@@ -83,6 +83,14 @@ pub(super) struct RawDefinition {
     _zones: de::IgnoredAny,
     #[serde(default, rename = "affects")]
     _affects: de::IgnoredAny,
+}
+
+/// The values of the key `probe`.
+#[derive(Debug, Clone, Copy, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(super) enum ProbeFunction {
+    Write,
+    Add,
 }
 
 /// The table `[software]`. Each of its `alternatives` is a further source.
