@@ -52,7 +52,7 @@ def errors(schism: str, number: int) -> tuple[float, int]:
 def main() -> int:
     schism = sys.argv[1] if len(sys.argv) > 1 else "target/release/schism"
     runs = int(sys.argv[2]) if len(sys.argv) > 2 else 50
-    with ThreadPoolExecutor(3) as pool:
+    with ThreadPoolExecutor(4) as pool:
         found = list(pool.map(lambda number: errors(schism, number), range(runs)))
     times = [abs(ms) for ms, _ in found]
     exact = sum(lost == 0 for _, lost in found)
