@@ -138,7 +138,13 @@ fn check(history: &History, _budget: &Budget) -> Findings {
     if claims::applies(history) {
         return claims::check_exclusion(history);
     }
-    check_selected_violations(history, |_| true)
+    let mut found = check_selected_violations(history, |_| true);
+    if found.verdict == crate::Verdict::Valid
+        && let Some(why) = unknown_leases::unmeasured_overlap(history)
+    {
+        found.verdict = crate::Verdict::Unknown(why);
+    }
+    found
 }
 
 fn violations(history: &History, budget: &Budget) -> Vec<Violation> {

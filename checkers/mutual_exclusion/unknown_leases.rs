@@ -62,6 +62,22 @@ pub(super) fn check(history: &History, holds: &Holds<'_>) -> Findings {
     }
 }
 
+/// Why an overlap that began before the run cannot be judged. An application's earlier events keep their
+/// order, but are all recorded at time 0.
+pub(super) fn unmeasured_overlap(history: &History) -> Option<Reason> {
+    history.header.params.get("sources")?;
+    let holds = Holds::of(history);
+    let (former, next) = handovers(&holds).into_iter().find(|(former, next)| {
+        next.granted.time() == 0 && claims(former).any(|it| it.0.index() > next.granted.index())
+    })?;
+    Some(Reason::Coverage(format!(
+        "{} got the lock while {} still claimed it, but before the run began, so the overlap was not \
+         measured: start the application later, with `after-setup`, or use a less busy host",
+        words::who(next.granted),
+        words::who(former.granted)
+    )))
+}
+
 /// Each hold, with the next grant of its lock to another node.
 fn handovers<'a, 'h>(holds: &'a Holds<'h>) -> Vec<(&'a Hold<'h>, &'a Hold<'h>)> {
     let mut found = Vec::new();
@@ -181,6 +197,20 @@ mod tests {
             r#"1000 nemesis freeze - {{"id":1,"phase":"begin","target":"{target}"}}
             4000 nemesis freeze - {{"id":1,"phase":"end","target":"{target}"}}"#
         )
+    }
+
+    #[test]
+    fn an_overlap_before_the_run_began_is_no_pass() {
+        let check = |events: [&str; 3]| {
+            let header = "param leases \"unknown\"\nparam sources [\"n1\",\"n2\"]\n";
+            let history = script::history("observed", &(header.to_owned() + &events.join("\n")));
+            MUTUAL_EXCLUSION.check(&history, &Budget::unlimited())
+        };
+        let first = r#"0-0 0 acquire L null -> {"token":1}"#;
+        let second = r#"0-0 1 acquire L null -> {"token":2}"#;
+        let lost = r#"0 0 lost L {"token":1}"#;
+        assert_unknown(&check([first, second, lost]));
+        assert_valid(&check([first, lost, second]));
     }
 
     #[test]

@@ -208,9 +208,8 @@ impl Rivalry {
         };
         self.claimed.push((from, to));
         if let [Some(a), Some(b)] = pair.map(|claim| at(claim.first.node())) {
-            // Clients may use the two in turn, so this is from the new leader's first write to the old
-            // leader's last.
-            self.accepted.extend((b.0 < a.1).then_some((b.0, a.1)));
+            let both = (a.0.max(b.0), a.1.min(b.1));
+            self.accepted.extend((both.0 < both.1).then_some(both));
         }
         let is_anonymous = |it: &Accepted<'_>| it.2.is_none() || it.3.is_none() && group.is_some();
         self.unattributed

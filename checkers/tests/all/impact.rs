@@ -351,3 +351,12 @@ fn an_answer_that_writes_nothing_does_not_end_an_outage() {
     let (history, _) = FAILOVER.simulate("2500-2501 A dequeue - null -> fail empty @n3");
     assert_eq!(measure(&history)[0].outage, FAILOVER.impact().outage);
 }
+
+#[test]
+fn a_rival_leader_counts_only_while_it_accepts_writes() {
+    let claim = |at| format!("{at} observer leader - {{\"leader\":\"n4\"}} @n4\n");
+    let claims = String::from_iter((10_000..14_000).step_by(50).map(claim));
+    let writes = "10200-10201 A add - -1 -> 1 @n4\n10499-10500 A add - -2 -> 1 @n4";
+    let (history, _) = FAILOVER.simulate(&(claims + writes));
+    assert_eq!(measure(&history)[0].two_leaders_ms, Some(300));
+}
