@@ -1,53 +1,43 @@
 //! The schism binary: parses the command line, runs the subcommand and returns its exit code.
 //!
 //! The same binary runs inside a cluster as the sandbox, agent, client and built-in coordination
-//! service. Start reading in `batch.rs` (a suite) and `run/` (a single run).
+//! service. Start reading in `run/` (a single run) and `runner/` (many).
 
 // The print macros panic on a broken pipe; `output` does not.
 #![deny(clippy::print_stdout, clippy::print_stderr)]
 
-mod attach;
-mod backend;
-mod batch;
-mod bench;
+// The layers, lowest first. Each imports only those before it, which `tests/import_cycles.py` checks.
+mod base;
+
+mod attached;
 mod check;
-mod cleanup;
-mod cli;
-mod commands;
-mod completion;
-mod compose;
-mod docs;
-mod environment;
-mod error;
-mod events;
-mod evidence;
-mod exact;
-mod explore;
-mod install;
-mod interrupt;
-mod machines;
-mod output;
-mod power;
-mod preflight;
-mod progress;
+
+// What to run.
+mod definitions;
+
+// One run.
 mod run;
-mod schema;
-mod sharing;
-mod shrink;
-mod suite;
-mod summary;
-mod sweep;
-mod up;
+
+mod exact;
+
+// Many runs.
+mod runner;
+mod strategies;
+
+mod publish;
+
+mod commands;
 
 use std::convert::identity;
 use std::process::ExitCode;
 
 use clap::{CommandFactory, Parser};
 
-use cli::{Cli, Command, ConclaveCommand};
-use commands::exit_code_of;
+use base::output;
+use commands::cli::{Cli, Command, ConclaveCommand};
+use commands::{bench, cli, completion, exit_code_of};
 use report::result::Exit;
-use up::control::Request;
+use run::up::{self, control::Request};
 
 fn main() -> ExitCode {
     // This process may be a sandbox or an agent, which must be dispatched before any thread exists.
@@ -81,7 +71,7 @@ fn main() -> ExitCode {
         Command::Up(args) => with_runtime_fallible(commands::up::up(&args)),
         Command::Exec(args) => {
             return block_on(commands::exec::exec(args))
-                .unwrap_or(commands::exec::FAILED)
+                .unwrap_or(base::error::FAILED)
                 .into();
         }
         Command::Fault { fault, control } => control_cluster(Request::Fault(fault), &control),

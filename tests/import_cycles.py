@@ -1,5 +1,6 @@
 #!/usr/bin/env python3
-"""Fails if more than three Rust files import each other in a cycle.
+"""Fails if more than three Rust files import each other in a cycle, or if a module of `src/` imports
+one that `src/main.rs` declares after it.
 
 A file imports the file that defines an item which it names, in a `use` or in a path; re-exports
 are followed. Test code, `mod` declarations and visibilities do not count.
@@ -15,6 +16,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 FILES_MAX = 3
+CONTROLLER = Path("src/main.rs")
 
 COMMENT_OR_LITERAL = re.compile(
     r"""//[^\n]*|/\*.*?\*/|\bb?r(\#*)".*?"\1|"(?:\\.|[^"\\])*"|'(?:\\.[^']*|[^\\'])'""", re.S
@@ -131,6 +133,22 @@ def is_test(file: Path) -> bool:
     return "tests" in file.parts and "truth" not in file.parts
 
 
+def upward_imports(imports: dict[Module, dict[Module, set[str]]]) -> list[str]:
+    """The imports in the controller that go from a layer to a higher one."""
+    layers = MOD.findall(product_code(CONTROLLER))
+    rank = {
+        module: layers.index(Path(module.file.parts[1]).stem)
+        for module in imports
+        if module.parent and module.file.is_relative_to(CONTROLLER.parent)
+    }
+    return [
+        f"{module.file} imports {', '.join(sorted(names))} from {target.file}, which is in a higher layer"
+        for module in rank
+        for target, names in imports[module].items()
+        if rank.get(target, len(layers)) > rank[module]
+    ]
+
+
 def main() -> int:
     """Prints each cycle that is too large, with the imports that form it."""
     listed = subprocess.check_output(["git", "ls-files", "--", *sys.argv[1:]], text=True)
@@ -152,8 +170,10 @@ def main() -> int:
             targets = [(t, names) for t, names in imports[module].items() if t in cycle]
             for target, names in targets:
                 print(f"  {module.file} -> {target.file}: {', '.join(sorted(names))}")
+    upward = upward_imports(imports)
+    print(*upward, f"{len(upward)} imports of a higher layer", sep="\n")
     print(f"{len(modules)} Rust files, {len(large)} import cycles of more than {FILES_MAX} files")
-    return 1 if large or not modules else 0
+    return 1 if large or upward or not modules else 0
 
 
 if __name__ == "__main__":

@@ -209,7 +209,9 @@ fn idle_time_after_an_outage_does_not_prolong_it() {
 fn condensed_operations_count_like_recorded_ones() {
     for seed in 0..40 {
         let mut dice = Seed::new(seed).dice("counts");
-        let (ok, fail, least) = (dice.below(40), dice.below(40), dice.below(40));
+        let ok = dice.below(40);
+        let fail = dice.below(40);
+        let least = dice.below(40);
         let mut full = format!(
             "param min_ok_per_function {least}\nparam min_ok_percent 50\n0-1 A read x null -> 1\n"
         );

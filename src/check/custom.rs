@@ -20,7 +20,7 @@ use systems::secrets::excerpt;
 
 use super::process::{self, QUOTED_CHARS};
 use super::{Limits, model};
-use crate::error::error_text;
+use crate::base::error::error_text;
 
 /// The header field with the definitions.
 const HEADER_FIELD: &str = "custom_checkers";

@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 
 use super::process::{LINE_BYTES_MAX, Program, quote};
 use super::{Limits, parts};
-use crate::error::error_text;
+use crate::base::error::error_text;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -140,7 +140,9 @@ pub(super) async fn check(
         initial: None,
     };
     let budget = Arc::new(Budget::new(u64::MAX, limits.bytes).on_threads(1));
-    let (name, history, own) = (name.to_owned(), history.clone(), budget.clone());
+    let name = name.to_owned();
+    let history = history.clone();
+    let own = budget.clone();
     let mut search = tokio::task::spawn_blocking(move || {
         parts::check_each_workload(&name, &history, |part| {
             let mut all: Vec<Findings> = Vec::new();

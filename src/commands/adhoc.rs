@@ -10,9 +10,9 @@ use params::shell;
 use params::{ParamKind, SpecError};
 use toml::{Table, Value};
 
-use crate::cli::CellArgs;
-use crate::preflight::clients::{NEEDS_WORKLOAD, suggest_workloads};
-use crate::suite::{self, Suite};
+use crate::commands::cli::CellArgs;
+use crate::definitions::suite::{self, Suite};
+use crate::run::preflight::clients::{NEEDS_WORKLOAD, suggest_workloads};
 
 /// The placeholder for the file name in errors.
 const ORIGIN: &str = "command line";
@@ -88,7 +88,7 @@ pub(super) fn suite_for_run(system: &str, args: &CellArgs) -> Result<Suite, Spec
 }
 
 /// Builds the quiet conversation on which `schism sweep` bases its cases.
-pub(super) fn suite_for_sweep(args: &crate::cli::SweepArgs) -> Result<Suite, SpecError> {
+pub(super) fn suite_for_sweep(args: &crate::commands::cli::SweepArgs) -> Result<Suite, SpecError> {
     let mut draft = SuiteBuilder::new("sweep");
     draft.add_cluster_settings("sweep", &args.system, args.nodes, &args.system_param)?;
     draft.toml += &format!("workload = '{}'\n", workloads::CONVERSATION);
@@ -277,7 +277,8 @@ pub(super) fn parse_setting(text: &str) -> Result<(&str, Value), FlagError> {
 /// Parses `NAME[:TARGET][:KEY=VALUE]...`.
 fn parse_fault(text: &str) -> Result<Value, FlagError> {
     let mut parts = text.split(':').peekable();
-    let (mut entry, mut params) = (Table::new(), Table::new());
+    let mut entry = Table::new();
+    let mut params = Table::new();
     let fault = parts.next().unwrap_or_default();
     let declared = nemeses::find(fault)
         .map(nemeses::declared)

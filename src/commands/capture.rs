@@ -8,15 +8,16 @@ use report::result::Exit;
 
 use super::prepare::{SuiteSelection, run_suite};
 use super::violating_plan::ViolatingPlan;
-use super::{CommandResult, exact_error, parse_duration_flag, usage_error};
-use crate::batch::{self, Options};
-use crate::cli::{CaptureArgs, CustomCheckerArgs};
+use super::{CommandResult, exact_error, parse_time_limit};
+use crate::base::interrupt::{self, Interrupt};
+use crate::base::output;
+use crate::commands::cli::{CaptureArgs, CustomCheckerArgs};
+use crate::definitions::backend;
 use crate::exact::capture::Capture;
 use crate::exact::runner::ExactRunner;
-use crate::explore::record::Search;
-use crate::interrupt::{self, Interrupt};
-use crate::progress::Progress;
-use crate::{backend, output};
+use crate::runner::progress::Progress;
+use crate::strategies::batch::Options;
+use crate::strategies::explore::record::Search;
 
 pub async fn capture(args: CaptureArgs) -> CommandResult {
     let captured = capture_run(&args, &interrupt::listen()).await?;
@@ -56,15 +57,9 @@ pub(super) async fn capture_findings(
     lines.into_iter().for_each(output::line);
 }
 
-/// Parses the time limit of a capture, in nanoseconds.
-pub(super) fn parse_within(flag: &str, text: &str) -> Result<u64, Exit> {
-    let within_ns = parse_duration_flag(flag, Some(text))?.filter(|&ns| ns > 0);
-    within_ns.ok_or_else(|| usage_error(format_args!("{flag}: a capture needs time, such as 10m")))
-}
-
 /// Returns the directory of the exact run.
 async fn capture_run(args: &CaptureArgs, interrupt: &Interrupt) -> Result<PathBuf, Exit> {
-    let within_ns = parse_within("--within", &args.within)?;
+    let within = parse_time_limit("--within", &args.within)?;
     let wanted = SuiteSelection {
         backend: Some(backend::LOCAL),
         is_exact: true,
@@ -77,8 +72,8 @@ async fn capture_run(args: &CaptureArgs, interrupt: &Interrupt) -> Result<PathBu
     let exact = exact.map_err(|error| interrupt.borrow().unwrap_or_else(|| exact_error(error)))?;
     let capture = Capture {
         fingerprint: plan.fingerprint,
-        within_ns,
-        jobs: args.jobs.map_or_else(batch::cores, usize::from),
+        within,
+        jobs: args.jobs.map_or_else(crate::runner::cores, usize::from),
     };
     let options = Options {
         exact: Some(Arc::new(exact.capturing(capture.clone()))),

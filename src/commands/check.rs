@@ -13,10 +13,10 @@ use report::{printable, results, terminal};
 use serde_json::json;
 
 use super::usage_error;
+use crate::base::output;
 use crate::check::custom::{self, CustomChecker, CustomCheckers, Permission};
 use crate::check::{self, Limits, UnknownChecker};
-use crate::cli::CheckArgs;
-use crate::output;
+use crate::commands::cli::CheckArgs;
 
 /// An unreadable history or an invalid argument of `schism check`.
 #[derive(Debug, thiserror::Error)]
@@ -147,7 +147,9 @@ async fn check_history(args: &CheckArgs) -> Exit {
         Ok(job) => job,
         Err(refused) => return usage_error(refused),
     };
-    let (format, history, asserts) = (job.format, job.history, job.asserts);
+    let format = job.format;
+    let history = job.history;
+    let asserts = job.asserts;
     let has_none = job.selected.is_empty() && job.stored.is_empty() && own_command(args).is_none();
     if has_none && history.ops().next().is_some() {
         return report_no_checker(args, format, &history);

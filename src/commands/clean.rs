@@ -3,8 +3,8 @@
 use report::result::Exit;
 
 use super::harness_error;
-use crate::cli::CleanArgs;
-use crate::output;
+use crate::base::output;
+use crate::commands::cli::CleanArgs;
 
 /// Removes and lists the containers whose controller was killed.
 pub async fn clean(args: CleanArgs) -> Exit {

@@ -6,7 +6,7 @@ use systems::driver;
 use systems::holder::Holders;
 
 use super::{exit_code_of, usage_error};
-use crate::cli::{ClientArgs, HolderArgs};
+use crate::commands::cli::{ClientArgs, HolderArgs};
 
 /// Runs a built-in client on standard input and output.
 pub fn client(args: &ClientArgs) -> Exit {

@@ -23,16 +23,20 @@ use self::command::ClientCommand;
 use self::session::{CheckResult, CheckSession};
 use self::timeouts::{RECONNECT_WITHIN, SHORT_TIMEOUT, SLACK};
 use super::{CommandResult, harness_error, usage_error};
-use crate::cli::ClientTestArgs;
-use crate::error::error_text;
-use crate::preflight::clients::missing_required_functions;
+use crate::base::error::error_text;
+use crate::base::{interrupt, output};
+use crate::commands::cli::ClientTestArgs;
+use crate::definitions::backend;
+use crate::definitions::functions::missing_required_functions;
+use crate::definitions::services::CLIENT_SERVICE;
+use crate::definitions::services::service_names;
+use crate::definitions::suite::{self, Cell, VAULT};
+use crate::run::backend::{node_needs, probe_system};
 use crate::run::client_session::ClientSession;
-use crate::run::clients::{self, CLIENT_SERVICE};
+use crate::run::clients;
 use crate::run::deploy::{self, Layout, Observers};
 use crate::run::error::StageError;
 use crate::run::own_executable;
-use crate::suite::{self, Cell, VAULT};
-use crate::{backend, interrupt, output};
 
 /// The pseudo-workload that tests the client of a protected resource.
 const RESOURCE: &str = "resource";
@@ -60,8 +64,9 @@ pub async fn client_test(mut args: ClientTestArgs) -> CommandResult {
         backend::check_images_exist(std::slice::from_ref(&cell)).await?;
         // Probing reports a missing program more clearly than a node that fails to start.
         if !matches!(cell.cluster.backend, Backend::Guests(_)) {
-            let (params, exe) = (&cell.system_params, own_executable()?);
-            backend::probe_system(
+            let params = &cell.system_params;
+            let exe = own_executable()?;
+            probe_system(
                 &cell.cluster.backend,
                 &cell.system,
                 params,
@@ -133,7 +138,7 @@ fn print_checks(cell: &Cell, checks: &[CheckResult]) -> Exit {
 /// A cell with one client and no faults.
 fn build_cell(args: &ClientTestArgs) -> Result<Cell, Exit> {
     let system = super::adhoc::system_key(&args.system).unwrap_or_else(|_| args.system.clone());
-    let (name, _) = crate::suite::split_version_unless_dir("".as_ref(), &system);
+    let (name, _) = crate::definitions::suite::split_version_unless_dir("".as_ref(), &system);
     let loaded = systems::find(name).or_else(|| systems::System::load(name.as_ref()).ok());
     let declared = loaded.as_ref().and_then(|loaded| loaded.default_nodes());
     let nodes = args.nodes.map(usize::from).or(declared).unwrap_or(1);
@@ -245,7 +250,7 @@ impl TestCluster<'_> {
             shared: vec![system_dir],
         };
 
-        let cluster = cluster::create_with(&spec, &backend::node_needs(cell))
+        let cluster = cluster::create_with(&spec, &node_needs(cell))
             .await
             .map_err(StageError::for_component("cluster"))?;
         deploy::bind_systems_to_cluster(cell, dir.path(), &cluster);
@@ -321,7 +326,8 @@ impl TestCluster<'_> {
                 && session.has_failed()
                 && missing_required_functions(&session.client.hello().can, other).is_empty()
             {
-                let (name, other) = (workload.name(), other.name());
+                let name = workload.name();
+                let other = other.name();
                 output::eprintln(format_args!(
                     "{name} is left out: its functions have the same names as those of {other}, and the client implements them for {other}; `--workload {name}` tests it anyway"
                 ));
@@ -415,7 +421,8 @@ impl TestCluster<'_> {
     ) -> Result<(), StageError> {
         let network = self.cluster.network();
         let failed = &StageError::for_component("network");
-        let (healed, mut cut) = (network.clear_matrix(), network.clear_matrix());
+        let healed = network.clear_matrix();
+        let mut cut = network.clear_matrix();
         for server in &self.layout.servers {
             cut.set("c1", server, LinkPolicy::CUT).map_err(failed)?;
             cut.set(server, "c1", LinkPolicy::CUT).map_err(failed)?;
@@ -438,7 +445,7 @@ impl TestCluster<'_> {
     ) -> Result<(), StageError> {
         let mut services = Vec::new();
         for node in self.layout.server_nodes(&self.cluster) {
-            let names = deploy::service_names(self.cell, node.name());
+            let names = service_names(self.cell, node.name());
             services.extend(names.into_iter().map(|service| (node, service)));
         }
         for (node, service) in &services {

@@ -6,10 +6,10 @@ use report::result::{Exit, FaultOutcome};
 use serde_json::json;
 
 use super::{CommandResult, harness_error, print_table, usage_error};
-use crate::cli::ControlArgs;
-use crate::output;
-use crate::up::control::{Reply, Request};
-use crate::up::{self, Kind};
+use crate::base::output;
+use crate::commands::cli::ControlArgs;
+use crate::run::up::control::{Reply, Request};
+use crate::run::up::{self, Kind};
 
 /// Sends a request, and prints the reply once the cluster has carried it out.
 pub async fn control(request: Request, args: &ControlArgs) -> CommandResult {

@@ -5,9 +5,9 @@ use std::fs;
 use report::result::Exit;
 
 use super::usage_error;
-use crate::cli::{DocsArgs, SchemaOf};
-use crate::docs::{PAGES, all_pages, current_topic, generated_files};
-use crate::output;
+use crate::base::output;
+use crate::commands::cli::{DocsArgs, SchemaOf};
+use crate::commands::manual::{PAGES, all_pages, current_topic, generated_files};
 
 /// Prints a page, lists all of them, or writes the generated ones.
 pub fn docs(args: &DocsArgs) -> Exit {
@@ -39,8 +39,8 @@ pub fn docs(args: &DocsArgs) -> Exit {
 /// Prints a JSON Schema.
 pub fn schema(file: SchemaOf) -> Exit {
     let schema = match file {
-        SchemaOf::Suite => crate::schema::suite(),
-        SchemaOf::System => crate::schema::system(),
+        SchemaOf::Suite => crate::commands::schema::suite(),
+        SchemaOf::System => crate::commands::schema::system(),
     };
     output::line(format_args!("{schema:#}"));
     Exit::Passed

@@ -5,12 +5,11 @@ use std::io::{self, ErrorKind};
 use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::unix::OwnedWriteHalf;
 
-use crate::cli::ExecArgs;
-use crate::output;
-use crate::up::{self, Kind};
+use crate::base::error::FAILED;
+use crate::base::output;
+use crate::commands::cli::ExecArgs;
+use crate::run::up::{self, Kind};
 
-/// The exit code when schism itself fails, as with `env` and `docker run`.
-pub const FAILED: u8 = 125;
 /// The exit code that a shell reports for a command killed by SIGPIPE.
 const BROKEN_PIPE: u8 = 141;
 
@@ -55,7 +54,8 @@ async fn write_and_flush(mut to: impl AsyncWrite + Unpin, bytes: &[u8]) -> io::R
 }
 
 async fn forward_input(mut to: OwnedWriteHalf) {
-    let (mut stdin, mut buffer) = (tokio::io::stdin(), vec![0; 64 << 10]);
+    let mut stdin = tokio::io::stdin();
+    let mut buffer = vec![0; 64 << 10];
     loop {
         let length = stdin.read(&mut buffer).await.unwrap_or(0);
         if up::send(&mut to, Kind::Stdin, &buffer[..length])

@@ -17,10 +17,10 @@ use tokio::process::Command;
 
 use self::contents::Contents;
 use super::{CommandResult, harness_error, usage_error};
-use crate::backend::{KERNEL, KUBERNETES, VM, default_image_name, default_vm_image};
-use crate::cli::{ImageArgs, ImageWhat};
-use crate::error::error_text;
-use crate::output;
+use crate::base::error::error_text;
+use crate::base::output;
+use crate::commands::cli::{ImageArgs, ImageWhat};
+use crate::definitions::backend::{KERNEL, KUBERNETES, VM, default_image_name, default_vm_image};
 
 /// The program that builds the root file system.
 const MMDEBSTRAP: &str = "mmdebstrap";
@@ -320,10 +320,8 @@ mod tests {
         let root = tempfile::tempdir().unwrap();
         let apt = root.path().join("etc/apt");
         fs::create_dir_all(apt.join("apt.conf.d")).unwrap();
-        let (options, sources) = (
-            apt.join("apt.conf.d/99mmdebstrap"),
-            apt.join("sources.list"),
-        );
+        let options = apt.join("apt.conf.d/99mmdebstrap");
+        let sources = apt.join("sources.list");
         fs::write(
             &options,
             "Acquire::http::Proxy \"http://a:secret@proxy.invalid\";",

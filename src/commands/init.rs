@@ -8,10 +8,11 @@ use systems::System;
 use systems::init::{self, Files, LANGUAGES, Language};
 
 use super::usage_error;
-use crate::cli::InitArgs;
-use crate::error::error_text;
-use crate::suite::{self, built_in};
-use crate::{compose, output};
+use crate::base::error::error_text;
+use crate::base::output;
+use crate::commands::cli::InitArgs;
+use crate::definitions::compose;
+use crate::definitions::suite::{self, built_in};
 
 const SUITE: &str = "suite.toml";
 /// The suites of built-in systems that have no built-in suite of the same name.

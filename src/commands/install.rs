@@ -9,9 +9,10 @@ use systems::System;
 use systems::software::Installation;
 
 use super::{CommandResult, load_system, parse_params, read_suite, spec_error, usage_error};
-use crate::cli::InstallArgs;
-use crate::install::{self, InstallError};
-use crate::{output, preflight};
+use crate::base::output;
+use crate::commands::cli::InstallArgs;
+use crate::definitions::install::{self, InstallError};
+use crate::run::preflight;
 
 /// Installs everything that the arguments name, and prints the directories. Nothing is downloaded
 /// before all arguments have been checked.
@@ -88,7 +89,8 @@ fn configurations_of_suite(
     path: &Path,
     cells: &[String],
 ) -> Result<Vec<(Arc<System>, Params)>, Exit> {
-    let mut suite = read_suite(&crate::evidence::resolve(path.to_owned()).map_err(usage_error)?)?;
+    let mut suite =
+        read_suite(&crate::publish::evidence::resolve(path.to_owned()).map_err(usage_error)?)?;
     super::prepare::select_cells(&mut suite, cells)?;
     let all = suite
         .cells

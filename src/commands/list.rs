@@ -9,9 +9,10 @@ use std::path::Path;
 use report::result::Exit;
 use report::terminal;
 
-use crate::cli::{ListArgs, ListWhat};
-use crate::output;
-use crate::suite::{self, built_in::SUITES};
+use crate::base::output;
+use crate::commands::cli::{ListArgs, ListWhat};
+use crate::definitions::suite;
+use crate::definitions::suite::built_in::SUITES;
 
 /// Prints a registry, or the details of the named item.
 pub fn list(args: &ListArgs) -> Exit {

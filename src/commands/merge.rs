@@ -1,4 +1,4 @@
-//! `schism merge`: merges results from shards and retries into one suite run or search.
+//! `schism merge`: merges results from shards and retries into one suite run, search or sweep.
 
 use std::path::PathBuf;
 
@@ -8,40 +8,59 @@ use report::regressions::ImpactTrends;
 use report::result::Exit;
 
 use super::{harness_error, usage_error};
-use crate::cli::MergeArgs;
-use crate::explore::{self, store};
-use crate::summary::{self, GithubErrors};
-use crate::{output, progress};
+use crate::base::error::Failure;
+use crate::base::output;
+use crate::commands::cli::MergeArgs;
+use crate::runner::progress;
+use crate::runner::store::{self, Head, Record};
+use crate::strategies::explore::{self, record::Search};
+use crate::strategies::summary::{self, GithubErrors};
+use crate::strategies::sweep::{self, record::Sweep};
 
 /// Merges suite runs, writes the summary, and returns the exit code that a single run would have
 /// had.
 pub fn merge(args: &MergeArgs) -> Exit {
     let run_id = args.run_id.as_deref();
-    let is_selected = |id: Option<String>| run_id.is_none() || id.as_deref() == run_id;
-    let mut searches = store::find(&args.dirs);
-    // The run id of a damaged search is unknown.
-    searches.retain(|dir| store::read_head(dir).map_or(true, |search| is_selected(search.run_id)));
-    let mut suite_runs = merge::find(&args.dirs).into_iter();
-    match suite_runs.find(|dir| is_selected(Identity::read(dir).run_id)) {
-        _ if searches.is_empty() => merge_suite_runs(args),
-        None => merge_searches(&searches, args),
-        Some(suite_run) => usage_error(format_args!(
-            "{} is a search and {} is a suite run: merge them separately",
-            searches[0].display(),
-            suite_run.display()
-        )),
-    }
+    let is_selected = |id: &Option<String>| run_id.is_none() || id.as_deref() == run_id;
+    let searches = find::<Search>(args, |it| is_selected(&it.run_id));
+    let mut suite_runs = merge::find(&args.dirs);
+    suite_runs.retain(|dir| is_selected(&Identity::read(dir).run_id));
+    // A whole sweep may lie beside other results, as that with which a search opens.
+    let is_alone = searches.is_empty() && suite_runs.is_empty();
+    let sweeps = find::<Sweep>(args, |it| {
+        is_selected(&it.run_id) && (is_alone || it.shard.is_some())
+    });
+    let kinds = [
+        (&searches, "search"),
+        (&sweeps, "sweep"),
+        (&suite_runs, "suite run"),
+    ];
+    let kinds = Vec::from_iter(
+        kinds
+            .iter()
+            .filter_map(|(dirs, noun)| Some(format!("{} is a {noun}", dirs.first()?.display()))),
+    );
+    let merged = if kinds.len() > 1 {
+        return usage_error(kinds.join(" and ") + ": merge them separately");
+    } else if searches.is_empty() && sweeps.is_empty() {
+        return merge_suite_runs(args);
+    } else if let Some(missing) = args.dirs.iter().find(|dir| !dir.is_dir()) {
+        return harness_error(format_args!("{}: no such directory", missing.display()));
+    } else if sweeps.is_empty() {
+        explore::merge::merge(&searches, &args.results, run_id)
+            .map(|(dir, it)| explore::publish::conclude(&dir, &it))
+    } else {
+        sweep::merge::merge(&sweeps, &args.results, run_id)
+            .map(|(dir, it)| super::sweep::conclude(&dir, &it))
+    };
+    merged.unwrap_or_else(Failure::print)
 }
 
-fn merge_searches(dirs: &[PathBuf], args: &MergeArgs) -> Exit {
-    if let Some(missing) = args.dirs.iter().find(|dir| !dir.is_dir()) {
-        return harness_error(format_args!("{}: no such directory", missing.display()));
-    }
-    match explore::merge::merge(dirs, &args.results, args.run_id.as_deref()) {
-        Ok((dir, search)) => explore::publish::conclude(&dir, &search),
-        Err(explore::merge::MergeError::Mixed(why)) => usage_error(why),
-        Err(explore::merge::MergeError::Files(why)) => harness_error(why),
-    }
+/// The selected records among the inputs, and the damaged ones, whose run id is unknown.
+fn find<R: Record>(args: &MergeArgs, is_selected: impl Fn(Head) -> bool) -> Vec<PathBuf> {
+    let mut dirs = store::find::<R>(&args.dirs);
+    dirs.retain(|dir| store::read_own_file::<R>(dir).map_or(true, |it| is_selected(it.head())));
+    dirs
 }
 
 fn merge_suite_runs(args: &MergeArgs) -> Exit {

@@ -2,11 +2,14 @@
 //! exit code.
 
 mod adhoc;
+pub mod bench;
 pub mod capture;
 pub mod check;
 pub mod clean;
+pub mod cli;
 pub mod client;
 pub mod client_test;
+pub mod completion;
 pub mod control;
 pub mod docs;
 pub mod doctor;
@@ -16,6 +19,7 @@ pub mod image;
 pub mod init;
 pub mod install;
 pub mod list;
+pub mod manual;
 pub mod merge;
 pub mod plan;
 pub mod power;
@@ -27,6 +31,7 @@ mod recheck;
 pub mod render;
 pub mod replay;
 pub mod run;
+pub mod schema;
 mod searches;
 pub mod serve;
 pub mod shrink;
@@ -40,14 +45,15 @@ mod violating_plan;
 use std::fmt::Display;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
-use report::result::Exit;
+use report::result::{Exit, Known};
 use report::terminal;
 use systems::System;
 
+use crate::base::output;
+use crate::definitions::suite::{self, Suite};
 use crate::exact::error::ExactError;
-use crate::output;
-use crate::suite::{self, Suite};
 
 /// The exit code of a command; `Err` if it stopped early, after printing the reason.
 pub type CommandResult = Result<Exit, Exit>;
@@ -78,10 +84,43 @@ pub fn exit_code_of(result: Result<(), impl Display>) -> Exit {
     result.map_or_else(harness_error, |()| Exit::Passed)
 }
 
-/// Parses the duration given for a flag into nanoseconds, and prints its error.
-fn parse_duration_flag(flag: &str, text: Option<&str>) -> Result<Option<u64>, Exit> {
-    let parsed = text.map(params::parse_duration).transpose();
+/// Parses the duration given for a flag, and prints its error.
+fn parse_duration_flag(flag: &str, text: Option<&str>) -> Result<Option<Duration>, Exit> {
+    let parsed = text
+        .map(|it| params::parse_duration(it).map(Duration::from_nanos))
+        .transpose();
     parsed.map_err(|error| usage_error(format_args!("{flag}: {error}")))
+}
+
+/// Parses the time limit given for a flag, which must not be zero, and prints its error.
+fn parse_time_limit(flag: &str, text: &str) -> Result<Duration, Exit> {
+    let limit = parse_duration_flag(flag, Some(text))?.filter(|it| !it.is_zero());
+    limit.ok_or_else(|| {
+        usage_error(format_args!(
+            "{flag}: the command needs time; try `{flag}=10m`"
+        ))
+    })
+}
+
+/// A flag with each of its values, as a user would type them.
+fn written_flags(flag: &str, values: impl IntoIterator<Item = impl Display>) -> Vec<String> {
+    let write = |value: String| format!("--{flag} {}", params::shell::quote(&value));
+    values.into_iter().map(|it| write(it.to_string())).collect()
+}
+
+/// Reads the known violations of `--known`, and warns of those that have expired, which it leaves out.
+fn load_known(path: Option<&Path>, cell: &suite::Cell) -> Result<Vec<Known>, Exit> {
+    let mut known = path
+        .map_or(Ok(Vec::new()), |it| suite::load_known(it, cell))
+        .map_err(spec_error)?;
+    let today = report::results::wall_clock().date_naive();
+    for it in known.extract_if(.., |it| it.expires < today) {
+        output::warning(format_args!(
+            "the known violation {} expired on {}, and counts as new",
+            it.fingerprint, it.expires
+        ));
+    }
+    Ok(known)
 }
 
 /// Parses the values of a repeated flag `NAME=VALUE`, and prints any error.

@@ -4,15 +4,17 @@ use report::result::Exit;
 use serde_json::json;
 
 use super::CommandResult;
-use crate::cli::PlanArgs;
-use crate::suite::Cell;
-use crate::{backend, interrupt, output, preflight};
+use crate::base::{interrupt, output};
+use crate::commands::cli::PlanArgs;
+use crate::definitions::backend;
+use crate::definitions::suite::Cell;
+use crate::run::preflight;
 
 /// Lists the cells with their ids, which depend only on the suite.
 pub async fn plan(args: &PlanArgs) -> CommandResult {
     let overrides = super::parse_params(&args.system_param, "--system-param")?;
-    let mut suite =
-        crate::suite::load_with_overrides(&args.spec, &overrides).map_err(super::spec_error)?;
+    let mut suite = crate::definitions::suite::load_with_overrides(&args.spec, &overrides)
+        .map_err(super::spec_error)?;
     let old_generators = suite
         .cells
         .iter()

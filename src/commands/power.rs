@@ -6,11 +6,11 @@ use report::result::Exit;
 
 use super::prepare::{SuiteSelection, load_runnable_suite, run_suite};
 use super::{CommandResult, harness_error, parse_duration_flag};
-use crate::batch::Options;
-use crate::cli::PowerArgs;
-use crate::power::{MutationScore, MutationScores, with_seeded_bugs};
-use crate::progress::Progress;
-use crate::{interrupt, output};
+use crate::base::{interrupt, output};
+use crate::commands::cli::PowerArgs;
+use crate::runner::progress::Progress;
+use crate::strategies::batch::Options;
+use crate::strategies::power::{MutationScore, MutationScores, with_seeded_bugs};
 
 /// Runs the plans of a suite against seeded bugs, and reports which bugs they detect.
 pub async fn power(args: PowerArgs) -> CommandResult {
@@ -34,10 +34,8 @@ pub async fn power(args: PowerArgs) -> CommandResult {
         repeat: args.repeat,
         ..Options::without_follow_up(args.results.clone())
     };
-    if let Some(within_ns) = within {
-        return Ok(
-            search::run_until_all_bugs_detected(mutant, &options, within_ns, &interrupt).await,
-        );
+    if let Some(within) = within {
+        return Ok(search::run_until_all_bugs_detected(mutant, &options, within, &interrupt).await);
     }
     let ended = run_suite(&mutant, &options, &interrupt, Progress::new(), None).await?;
     // Violations are the goal here, so only a signal changes the exit code.

@@ -9,15 +9,17 @@ use report::result::Exit;
 use tokio::sync::watch;
 
 use super::{harness_error, usage_error};
-use crate::batch::{self, Options};
-use crate::cli::BackendArgs;
-use crate::events::{Events, SuiteOutcome};
+use crate::base::error::Failure;
+use crate::base::output;
+use crate::commands::cli::BackendArgs;
+use crate::definitions::suite::{self, Cell, Suite};
+use crate::definitions::{backend, machines};
 use crate::exact::runner::refuse_unsupported_cells;
-use crate::preflight;
-use crate::progress::Progress;
-use crate::suite::{self, Cell, Suite};
-use crate::summary::{GithubErrors, Summary};
-use crate::{backend, machines, output};
+use crate::run::events::{Events, SuiteOutcome};
+use crate::run::preflight;
+use crate::runner::progress::Progress;
+use crate::strategies::batch::{self, Options};
+use crate::strategies::summary::{GithubErrors, Summary};
 
 /// The hint for a run that could not start.
 pub(super) const HINT: &str = "hint: `schism doctor` checks this host's prerequisites";
@@ -85,7 +87,7 @@ pub(super) async fn assign_and_check_backends(
                 "`--attach` tests running services: remove `--backend` and `--image`",
             ));
         }
-        crate::attach::retarget_suite(suite, file, selection.machines).await?;
+        crate::run::attach::retarget_suite(suite, file, selection.machines).await?;
     }
     backend::check_images_exist(&suite.cells)
         .await
@@ -176,8 +178,8 @@ pub(super) async fn run_suite(
     let events = Events::default();
     let mut reporters = vec![events.add_reporter(Summary), events.add_reporter(progress)];
     reporters.extend(github.map(|github| events.add_reporter(github)));
-    let outcome = batch::run(suite, options, interrupt.clone(), &events).await;
-    let outcome = outcome.map_err(harness_error)?;
+    let outcome = batch::run(suite, options, interrupt, &events).await;
+    let outcome = outcome.map_err(Failure::print)?;
     for reporter in reporters {
         // A reporter that panicked does not fail the suite.
         let _ = reporter.await;
@@ -195,11 +197,9 @@ fn refuse_unused_image(spec: &Path, suite: &Suite) -> Result<(), Exit> {
         if let Some(image) = &cell.cluster.image
             && !suite.cells.iter().any(runs_it)
         {
-            let (spec, id, name) = (
-                spec.display(),
-                &cell.id,
-                backend::name_of(&cell.cluster.backend),
-            );
+            let spec = spec.display();
+            let id = &cell.id;
+            let name = backend::name_of(&cell.cluster.backend);
             return Err(usage_error(format_args!(
                 "{spec}: cell `{id}`: the backend {name} cannot run the image {image}: remove `backend` or `image`"
             )));

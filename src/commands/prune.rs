@@ -6,8 +6,8 @@ use report::result::Exit;
 use report::{plural, prune, results};
 
 use super::{harness_error, usage_error};
-use crate::cli::PruneArgs;
-use crate::output;
+use crate::base::output;
+use crate::commands::cli::PruneArgs;
 
 /// Deletes and lists the prunable suite runs.
 pub fn prune(args: &PruneArgs) -> Exit {

@@ -10,12 +10,12 @@ use report::result::Exit;
 use report::results::PUBLISHED;
 
 use super::{harness_error, usage_error};
-use crate::cli::PublishArgs;
-use crate::explore::merge::copy_tree;
-use crate::output;
-use crate::sharing::host_paths::HostPaths;
-use crate::sharing::payloads;
-use crate::sharing::runs::Changes;
+use crate::base::output;
+use crate::base::sharing::host_paths::HostPaths;
+use crate::base::sharing::payloads;
+use crate::base::sharing::runs::Changes;
+use crate::commands::cli::PublishArgs;
+use crate::runner::store::copy_tree;
 
 /// The empty directory for the copy, by default with this name. `findings` says what would need
 /// `--disclose`. Prints any error.
@@ -69,7 +69,8 @@ pub(super) fn deliver(
     if let Err(error) = copy_tree(staged, out) {
         return harness_error(format_args!("{}: {error}", out.display()));
     }
-    let (mut definitions, mut left_out) = (BTreeSet::new(), BTreeSet::new());
+    let mut definitions = BTreeSet::new();
+    let mut left_out = BTreeSet::new();
     let mut without_payloads = 0;
     for one in changes {
         without_payloads += one.without_payloads;

@@ -15,10 +15,11 @@ use serde::de::DeserializeOwned;
 use tempfile::TempDir;
 
 use super::recheck::{Rechecked, recheck};
+use crate::base::output;
+use crate::base::sharing::payloads;
 use crate::check::custom::Permission;
-use crate::cli::PublishArgs;
-use crate::sharing::payloads;
-use crate::{evidence, output};
+use crate::commands::cli::PublishArgs;
+use crate::publish::evidence;
 
 /// An error that prevents publishing a report.
 #[derive(Debug, thiserror::Error)]

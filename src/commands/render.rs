@@ -11,8 +11,8 @@ use report::result::Exit;
 
 use super::adhoc::suite_for_cluster;
 use super::{CommandResult, usage_error};
-use crate::cli::{Cli, Command, RenderArgs, Scheduler};
-use crate::output;
+use crate::base::output;
+use crate::commands::cli::{Cli, Command, RenderArgs, Scheduler};
 
 const SLURM: &str = include_str!("render/slurm.sh");
 const GITHUB: &str = include_str!("render/github.yml");
@@ -88,7 +88,11 @@ fn search_work(words: &[String], shards: usize) -> Result<Work, Exit> {
         _ => return Err(usage_error(FORM)),
     };
     let sets_results = options.iter().any(|word| word.starts_with("--results"));
-    if search.shard.is_some() || search.run_id.is_some() || search.resume || sets_results {
+    if search.shards.shard.is_some()
+        || search.shards.run_id.is_some()
+        || search.shards.resume
+        || sets_results
+    {
         return Err(usage_error(
             "the job sets `--shard`, `--run-id` and `--results`, and resumes by itself: remove them",
         ));
@@ -101,7 +105,7 @@ fn search_work(words: &[String], shards: usize) -> Result<Work, Exit> {
     if words.iter().any(|word| word.contains(char::is_control)) {
         return Err(usage_error("the search must have no control characters"));
     }
-    let within = Duration::from_nanos(super::explore::parse_within(&search)?);
+    let within = super::parse_time_limit("--within", &search.within)?;
     let nodes = search.nodes.first().copied();
     let suite = suite_for_cluster("explore", &search.system, nodes, &search.system_param);
     let suite = suite.map_err(super::spec_error)?;
@@ -162,7 +166,8 @@ pub fn render(args: &RenderArgs) -> CommandResult {
         ),
     ];
     // Substitute in one pass, so that inserted text is not expanded again.
-    let (mut out, mut rest) = (String::new(), template);
+    let mut out = String::new();
+    let mut rest = template;
     while let Some(start) = rest.find('@') {
         let (before, at) = rest.split_at(start);
         out.push_str(before);

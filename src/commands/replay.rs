@@ -8,14 +8,15 @@ use params::format_ns;
 use report::result::Exit;
 
 use super::exact_error;
-use crate::cli::ReplayArgs;
-use crate::error::error_text;
+use crate::base::error::FAILED;
+use crate::base::error::error_text;
+use crate::base::{interrupt, output};
+use crate::commands::cli::ReplayArgs;
 use crate::exact::error::{ExactError, error_at};
-use crate::exact::mailbox::Inspection;
 use crate::exact::record::{self, ExactRun};
 use crate::exact::replay::Replay;
 use crate::exact::{bundle, host};
-use crate::{interrupt, output};
+use crate::run::guest::mailbox::Inspection;
 
 /// Returns the exit code: with a command, that of the command.
 pub async fn replay(args: ReplayArgs) -> u8 {
@@ -23,7 +24,7 @@ pub async fn replay(args: ReplayArgs) -> u8 {
     match replay_or_export(&args, &|| interrupt.borrow().is_some()) {
         Ok(code) => code,
         Err(error) => match interrupt.borrow().unwrap_or_else(|| exact_error(error)) {
-            Exit::Usage | Exit::Harness if !args.command.is_empty() => super::exec::FAILED,
+            Exit::Usage | Exit::Harness if !args.command.is_empty() => FAILED,
             exit => exit as u8,
         },
     }

@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
 use chrono::Utc;
 use report::result::Exit;
@@ -10,14 +11,14 @@ use tokio::sync::watch;
 use super::prepare::{HINT, SuiteSelection, load_runnable_suite, run_suite, select_runnable_cells};
 use super::shrink::shrink_with_time_limit;
 use super::{CommandResult, exact_error, parse_duration_flag};
-use crate::batch::{self, Options};
-use crate::cli::{CustomCheckerArgs, RunArgs, ShrinkArgs};
-use crate::events::SuiteOutcome;
+use crate::base::{interrupt, output};
+use crate::commands::cli::{CustomCheckerArgs, RunArgs, ShrinkArgs};
+use crate::definitions::suite::Suite;
 use crate::exact::runner::ExactRunner;
-use crate::progress::Progress;
-use crate::suite::Suite;
-use crate::summary::GithubErrors;
-use crate::{interrupt, output};
+use crate::run::events::SuiteOutcome;
+use crate::runner::progress::Progress;
+use crate::strategies::batch::{self, Options};
+use crate::strategies::summary::GithubErrors;
 
 /// The number of runs of the minimized plan of a new violation.
 const REPEAT_SMALLEST: usize = 5;
@@ -28,7 +29,8 @@ pub async fn run(mut args: RunArgs) -> CommandResult {
     // Report the errors of both flags.
     let deadline = parse_duration_flag("--deadline", args.deadline.as_deref());
     let follow_up = parse_duration_flag("--follow-up", args.follow_up.as_deref());
-    let (deadline, follow_up) = (deadline?, follow_up?);
+    let deadline = deadline?;
+    let follow_up = follow_up?;
     let interrupt = interrupt::listen();
     let mut suite = load_selected_suite(&args, &interrupt).await?;
     let old_generators = suite
@@ -37,9 +39,8 @@ pub async fn run(mut args: RunArgs) -> CommandResult {
         .filter_map(|cell| cell.old_generator_warning(args.seed));
     suite.warnings.extend(old_generators);
     if args.dry_run {
-        return Ok(crate::attach::print_dry_run(&suite, args.seed));
+        return Ok(crate::run::attach::print_dry_run(&suite, args.seed));
     }
-    suite.identity.run_id = args.run_id;
     for cell in &mut suite.cells {
         cell.compresses_history |= args.compress_history;
     }
@@ -49,12 +50,12 @@ pub async fn run(mut args: RunArgs) -> CommandResult {
         jobs: args.jobs,
         seed: args.seed,
         keep_data: args.keep_data,
-        shard: args.shard,
+        shards: args.shards,
         repeat: args.repeat,
         deadline,
         follow_up,
     };
-    if let Some(shard) = args.shard
+    if let Some(shard) = options.shards.shard
         && !(0..suite.cells.len()).any(|place| shard.has(place))
     {
         let cells = report::plural(suite.cells.len() as u64, "cell");
@@ -114,19 +115,18 @@ async fn shrink_new_violations(
     outcome: &SuiteOutcome,
     interrupt: &watch::Receiver<Option<Exit>>,
 ) {
-    let follow_up = options.follow_up.unwrap_or(suite.follow_up);
-    if follow_up == 0 {
+    let follow_up = options
+        .follow_up
+        .unwrap_or(Duration::from_nanos(suite.follow_up));
+    if follow_up.is_zero() {
         return;
     }
     let new = batch::new_violations(&outcome.dir, &outcome.night.runs);
-    let each = follow_up / 2 / (new.len() as u64).max(1);
+    let each = follow_up / 2 / (new.len() as u32).max(1);
     for run in new {
         let left = outcome.night.planned.deadline.map(|end| end - Utc::now());
-        let left = left
-            .and_then(|left| left.num_nanoseconds())
-            .map(|ns| ns.max(0) as u64);
-        let within = left.map_or(each, |left| left.min(each));
-        if interrupt.borrow().is_some() || within == 0 {
+        let within = left.map_or(each, |left| left.to_std().unwrap_or_default().min(each));
+        if interrupt.borrow().is_some() || within.is_zero() {
             return;
         }
         output::line(format_args!("new violation in {}:", run.result.cell));

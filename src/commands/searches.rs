@@ -13,28 +13,30 @@ use tempfile::TempDir;
 
 use super::recheck::{Problem, read_and_recheck};
 use super::{harness_error, public_copy, usage_error};
+use crate::base::error::error_text;
+use crate::base::output;
+use crate::base::sharing::runs::{self, Changes};
 use crate::check::custom::Permission;
-use crate::cli::PublishArgs;
-use crate::error::error_text;
-use crate::explore::guarantees::Status;
-use crate::explore::publish;
-use crate::explore::record::{Search, Trial};
-use crate::explore::runner::{KEPT, summarize};
-use crate::explore::store::{self, Store};
-use crate::output;
-use crate::sharing::runs::{self, Changes};
+use crate::commands::cli::PublishArgs;
+use crate::runner::store;
+use crate::strategies::explore::guarantees::Status;
+use crate::strategies::explore::observation::{KEPT, summarize};
+use crate::strategies::explore::publish;
+use crate::strategies::explore::record::{Search, Trial};
+use crate::strategies::explore::store::{RunLog, SEARCH};
 
 pub(super) fn is_search(dir: &Path) -> bool {
-    dir.join(store::SEARCH).is_file()
+    dir.join(SEARCH).is_file()
 }
 
 /// Rechecks the kept runs of a search, and compares them with its trials and its table.
 pub(super) async fn verify(dir: &Path, permission: Permission) -> Exit {
-    let search = match store::read(dir) {
+    let search = match store::read::<Search>(dir).map_err(crate::base::error::error_text) {
         Ok(search) => search,
         Err(why) => return usage_error(printable(&format!("not a readable search: {why}"))),
     };
-    let (mut problems, mut confirmed) = (Vec::new(), 0);
+    let mut problems = Vec::new();
+    let mut confirmed = 0;
     let kept = Vec::from_iter(
         search
             .trials
@@ -89,7 +91,8 @@ async fn check_trial(
     if now.violations.is_empty() != trial.violations.is_empty()
         || now.has_verdict() != trial.has_verdict()
     {
-        let (before, after) = (trial.outcome.word(), now.outcome.word());
+        let before = trial.outcome.word();
+        let after = now.outcome.word();
         return Err(mismatch(&format!(
             "it is recorded as {before}, but rechecking gives {after}"
         )));
@@ -154,7 +157,7 @@ pub(super) async fn publish(args: &PublishArgs) -> Exit {
     let [dir] = &args.dirs[..] else {
         return usage_error("a search is published alone: combine its shards with `schism merge`");
     };
-    let search = match store::read(dir) {
+    let search = match store::read::<Search>(dir).map_err(crate::base::error::error_text) {
         Ok(search) => search,
         Err(why) => return harness_error(printable(&why.to_string())),
     };
@@ -202,8 +205,10 @@ fn stage(dir: &Path, mut search: Search) -> anyhow::Result<(TempDir, Changes)> {
     );
     // The shards of a search may have run in different directories.
     let paths = public_copy::host_paths(dir, &kept, search.system_dir.take())?;
-    let (staged, mut changes) = (TempDir::new()?, Changes::default());
-    Store::create_in(staged.path(), &search)?;
+    let staged = TempDir::new()?;
+    let mut changes = Changes::default();
+    RunLog::write(staged.path(), &search)?;
+    store::save(staged.path(), &search)?;
     for name in report::inventory::files_below(staged.path())? {
         let path = staged.path().join(name);
         fs::write(&path, paths.remove_from(&fs::read(&path)?))?;

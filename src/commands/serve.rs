@@ -29,8 +29,8 @@ use tokio::io::AsyncReadExt;
 use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
 
-use crate::cli::ServeArgs;
-use crate::output;
+use crate::base::output;
+use crate::commands::cli::ServeArgs;
 use site::{Reply, Site};
 
 /// The maximum number of pages rendered at once. Histories may be large, and a suite may be running
@@ -104,10 +104,8 @@ impl Server {
     async fn render_reply(&self, request: &Request<Incoming>) -> Reply {
         let _slot = self.render_slots.acquire().await;
         let site = Arc::clone(&self.site);
-        let (path, query) = (
-            request.uri().path().to_owned(),
-            request.uri().query().map(str::to_owned),
-        );
+        let path = request.uri().path().to_owned();
+        let query = request.uri().query().map(str::to_owned);
         let rendered =
             tokio::task::spawn_blocking(move || site.route(&path, query.as_deref())).await;
         rendered.unwrap_or_else(|_| {

@@ -2,43 +2,46 @@
 //! violation.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
-use history::clock::Clock;
 use report::result::Exit;
 use report::results::short_id;
 
 use super::prepare::{SuiteSelection, run_suite};
 use super::usage_error;
 use super::violating_plan::ViolatingPlan;
-use crate::batch::{self, Options};
-use crate::cleanup;
-use crate::cli::ShrinkArgs;
-use crate::events::{Events, SuiteOutcome};
-use crate::interrupt::Interrupt;
-use crate::power::violation_time_ms;
-use crate::progress::Progress;
-use crate::shrink::{TrialOutcome, describe_size, minimize};
-use crate::suite::{Cell, Suite};
-use crate::{interrupt, output};
+use crate::base::error::Failure;
+use crate::base::interrupt::{self, Interrupt};
+use crate::base::{cleanup, output};
+use crate::commands::cli::ShrinkArgs;
+use crate::definitions::suite::Cell;
+use crate::runner::progress::Progress;
+use crate::runner::repetition::{Sample, Times, repeat};
+use crate::runner::{AtDeadline, Parallelism, Runner};
+use crate::strategies::batch::Options;
+use crate::strategies::power::violation_time_ms;
+use crate::strategies::shrink::{Reproduction, describe_size, minimize};
 
 /// A candidate plan gets this many times the runs that the original plan needed to reproduce the
 /// violation. An equally frequent violation is then missed one time in twenty (e⁻³).
-const TRIES: usize = 3;
+const TRIES: u32 = 3;
 /// The file name of the minimized plan, in the directory of the original run.
 const SMALLEST: &str = "smallest.toml";
 
 /// Minimizes the plan of a run while it still reproduces the same violation.
 pub async fn shrink(args: ShrinkArgs) -> Exit {
     match params::parse_duration(&args.within) {
-        Ok(within) => shrink_with_time_limit(args, within, &interrupt::listen()).await,
+        Ok(within) => {
+            shrink_with_time_limit(args, Duration::from_nanos(within), &interrupt::listen()).await
+        }
         Err(error) => usage_error(format_args!("--within: {error}")),
     }
 }
 
-/// Minimizes the plan of a run within `within` nanoseconds, and stores the result with the run.
+/// Minimizes the plan of a run within a time limit, and stores the result with the run.
 pub(super) async fn shrink_with_time_limit(
     args: ShrinkArgs,
-    within: u64,
+    within: Duration,
     interrupt: &Interrupt,
 ) -> Exit {
     let wanted = SuiteSelection {
@@ -58,28 +61,25 @@ pub(super) async fn shrink_with_time_limit(
         "{fingerprint} in a plan of {}",
         describe_size(&cell)
     ));
-    let mut trial = TrialRunner {
-        suite,
-        fingerprint,
-        interrupt: interrupt.clone(),
-        clock: Clock::start(),
+    let mut candidates = Candidates {
         // The last quarter is for measuring the reproduction rate.
-        until: within / 4 * 3,
+        runner: Runner::new(Parallelism::Fixed(1), Some(within / 4 * 3), interrupt),
+        fingerprint,
         dir: args.results.join(format!(".shrink-{}", short_id())),
-        tries: usize::MAX,
+        tries: u32::MAX,
     };
-    let (violation_ns, runs) = match trial.try_plan("original plan", &cell).await {
-        (TrialOutcome::Reproduced(after), runs) => (after, runs),
+    let (violation_ns, runs) = match candidates.try_plan("original plan", &cell).await {
+        (Reproduction::Reproduced(after), runs) => (after, runs),
         (_, runs) => {
             let runs = report::plural(runs as u64, "run");
             output::error(format_args!("the violation was not reproduced in {runs}"));
-            return (*trial.interrupt.borrow()).unwrap_or(Exit::Inconclusive);
+            return interrupt.borrow().unwrap_or(Exit::Inconclusive);
         }
     };
-    trial.tries = runs * TRIES;
+    candidates.tries = runs * TRIES;
     let was = describe_size(&cell);
     let smallest = minimize(cell, violation_ns, &[], async |what: &str, cell: &Cell| {
-        trial.try_plan(what, cell).await.0
+        candidates.try_plan(what, cell).await.0
     });
     let smallest = smallest.await;
     let now = describe_size(&smallest);
@@ -88,11 +88,13 @@ pub(super) async fn shrink_with_time_limit(
     let options = Options {
         jobs: args.jobs,
         repeat: args.repeat,
-        deadline: Some(within.saturating_sub(trial.clock.now())),
+        deadline: Some(within.saturating_sub(candidates.runner.elapsed())),
         ..Options::without_follow_up(args.results)
     };
-    let suite = trial.single_cell_suite(&smallest);
-    let ended = match run_suite(&suite, &options, &trial.interrupt, Progress::new(), None).await {
+    drop(candidates);
+    let about = "the smallest plan that reproduces a violation";
+    let suite = suite.with_other_cells(suite.name.clone(), about, vec![smallest]);
+    let ended = match run_suite(&suite, &options, interrupt, Progress::new(), None).await {
         Ok(ended) => ended,
         Err(exit) => return exit,
     };
@@ -114,79 +116,62 @@ pub(super) async fn shrink_with_time_limit(
 }
 
 /// Runs candidate plans, one run at a time.
-struct TrialRunner {
-    /// The original suite's settings, without cells.
-    suite: Suite,
+struct Candidates {
+    runner: Runner,
     fingerprint: String,
-    interrupt: Interrupt,
-    clock: Clock,
-    /// The deadline on `clock`, in nanoseconds.
-    until: u64,
     dir: PathBuf,
     /// The maximum number of runs per plan.
-    tries: usize,
+    tries: u32,
 }
 
-impl TrialRunner {
+impl Candidates {
     /// Runs a plan until it reproduces the violation. Also returns the number of runs.
-    async fn try_plan(&mut self, what: &str, cell: &Cell) -> (TrialOutcome, usize) {
-        let mut runs = 0;
-        let tried = loop {
-            if runs == self.tries {
-                break TrialOutcome::NotReproduced;
+    async fn try_plan(&self, what: &str, cell: &Cell) -> (Reproduction, u32) {
+        let mut after_ns = cell.times.time_limit;
+        let run = async || {
+            let dir = std::path::absolute(&self.dir)
+                .ok()
+                .filter(|_| !self.runner.has_cancelled(AtDeadline::Cancel))?;
+            let result = self
+                .runner
+                .run(self.runner.spec(cell, dir, AtDeadline::Cancel))
+                .await;
+            let result = result.map_err(|error| Failure::from(error).print()).ok()?;
+            let mut sample = Sample::NotShown;
+            if result
+                .violated()
+                .any(|it| policy::covers(&self.fingerprint, it))
+            {
+                after_ns =
+                    violation_time_ms(&self.dir, &result).map_or(after_ns, |ms| ms * params::MS);
+                sample = Sample::Shown;
             }
-            let left = self.until.saturating_sub(self.clock.now());
-            if left == 0 || self.interrupt.borrow().is_some() {
-                break TrialOutcome::Stopped;
-            }
-            runs += 1;
-            if let Some(after) = self.run_trial(cell, left).await {
-                break TrialOutcome::Reproduced(after);
-            }
+            cleanup::remove_dir(&self.dir).unwrap_or_else(output::warning);
+            Some(sample)
         };
-        let message = match tried {
-            TrialOutcome::Reproduced(after) => {
-                format!("reproduced after {}", params::format_ns(after))
-            }
-            TrialOutcome::NotReproduced => {
-                format!("not reproduced in {}", report::plural(runs as u64, "run"))
-            }
-            TrialOutcome::Stopped => "out of time or interrupted".to_owned(),
+        let rate = repeat(
+            Times::UntilShown {
+                at_most: self.tries,
+            },
+            run,
+        )
+        .await;
+        let runs = report::plural(rate.runs.into(), "run");
+        let (tried, message) = match rate.hits {
+            1.. => (
+                Reproduction::Reproduced(after_ns),
+                format!("reproduced after {}", params::format_ns(after_ns)),
+            ),
+            0 if rate.runs == self.tries => (
+                Reproduction::NotReproduced,
+                format!("not reproduced in {runs}"),
+            ),
+            0 => (
+                Reproduction::Stopped,
+                "out of time or interrupted".to_owned(),
+            ),
         };
         output::eprintln(format_args!("{what}: {message}"));
-        (tried, runs)
-    }
-
-    /// Runs a plan once, and returns the time of the violation in nanoseconds if it occurred.
-    async fn run_trial(&self, cell: &Cell, left: u64) -> Option<u64> {
-        let options = Options {
-            deadline: Some(left),
-            ..Options::without_follow_up(self.dir.clone())
-        };
-        let suite = self.single_cell_suite(cell);
-        // No reporters: trial runs show no progress.
-        let events = Events::default();
-        let ended = batch::run(&suite, &options, self.interrupt.clone(), &events);
-        let ended = ended.await.map_err(output::error).ok();
-        let violation_ns = ended.and_then(|ended| self.reproduced_violation_ns(&ended));
-        let violation_ns = violation_ns.map(|after| after.unwrap_or(cell.times.time_limit));
-        // Trial runs take as much disk space as any other.
-        cleanup::remove_dir(&self.dir).unwrap_or_else(output::warning);
-        violation_ns
-    }
-
-    /// `Some` if the violation was reproduced, with its time in nanoseconds if that is known.
-    fn reproduced_violation_ns(&self, outcome: &SuiteOutcome) -> Option<Option<u64>> {
-        let run = outcome.night.runs.first()?;
-        let mut violated = run.result.violated();
-        let is_shown = violated.any(|fingerprint| policy::covers(&self.fingerprint, fingerprint));
-        let after_ms = || violation_time_ms(&outcome.dir.join(&run.dir), &run.result);
-        is_shown.then(|| after_ms().map(|ms| ms * 1_000_000))
-    }
-
-    fn single_cell_suite(&self, cell: &Cell) -> Suite {
-        let about = "the smallest plan that reproduces a violation";
-        self.suite
-            .with_other_cells(self.suite.name.clone(), about, vec![cell.clone()])
+        (tried, rate.runs)
     }
 }

@@ -1,13 +1,19 @@
 //! `schism sweep`: tries one fault at every step of a lock client's conversations.
 
-use params::shell;
+use std::path::Path;
+
 use policy::Exit;
 
 use super::prepare::{SuiteSelection, select_runnable_cells};
-use super::{CommandResult, adhoc, parse_duration_flag, spec_error};
-use crate::cli::SweepArgs;
-use crate::sweep::{self, Options};
-use crate::{interrupt, output};
+use super::{
+    CommandResult, adhoc, load_known, parse_duration_flag, parse_time_limit, spec_error,
+    written_flags,
+};
+use crate::base::{interrupt, output};
+use crate::commands::cli::SweepArgs;
+use crate::runner;
+use crate::strategies::sweep::record::Sweep;
+use crate::strategies::sweep::{self, Options};
 
 pub async fn sweep(args: SweepArgs) -> CommandResult {
     if super::load_system(&args.system)?.events().is_some() {
@@ -29,43 +35,42 @@ pub async fn sweep(args: SweepArgs) -> CommandResult {
         .cells;
     let options = Options {
         flags: flags(&args),
-        ttl_ns: parse_duration_flag("--ttl", args.ttl.as_deref())?,
+        known: load_known(args.known.as_deref(), &cells[0])?,
+        shards: args.shards,
+        ttl: parse_duration_flag("--ttl", args.ttl.as_deref())?,
         results: args.results,
-        within: None,
+        within: args
+            .within
+            .map(|it| parse_time_limit("--within", &it))
+            .transpose()?,
         control: cells.get(1).map(|cell| (args.control, cell.clone())),
         variants: args.variant,
         scripts: args.script,
         columns: args.fault,
         jobs: args.jobs.map(usize::from),
     };
-    let (dir, sweep) = sweep::run(&cells[0], &options, &interrupt).await?;
-    output::line(sweep::text::for_terminal(&sweep, &dir));
-    // A violation outranks an interruption, which outranks everything else.
-    Ok(match sweep.exit() {
-        Exit::Violation => Exit::Violation,
-        exit => interrupt.borrow().unwrap_or(exit),
-    })
+    let exit = match sweep::run(&cells[0], &options, &interrupt).await {
+        Ok((dir, sweep)) => conclude(&dir, &sweep),
+        Err(failure) => failure.print(),
+    };
+    Ok(runner::exit_code(exit, &interrupt))
+}
+
+/// Prints the results, and returns the sweep's exit code.
+pub(super) fn conclude(dir: &Path, sweep: &Sweep) -> Exit {
+    output::line(sweep::text::for_terminal(sweep, dir));
+    sweep.exit()
 }
 
 /// The flags that change what is swept.
 fn flags(args: &SweepArgs) -> Vec<String> {
-    let lists = [
-        ("system-param", &args.system_param),
-        (
-            "nodes",
-            &Vec::from_iter(args.nodes.map(|it| it.to_string())),
-        ),
-        ("ttl", &Vec::from_iter(args.ttl.clone())),
-        ("variant", &args.variant),
-        ("script", &args.script),
-        ("fault", &args.fault),
+    let flags = [
+        written_flags("system-param", &args.system_param),
+        written_flags("nodes", args.nodes),
+        written_flags("ttl", &args.ttl),
+        written_flags("variant", &args.variant),
+        written_flags("script", &args.script),
+        written_flags("fault", &args.fault),
     ];
-    lists
-        .iter()
-        .flat_map(|(flag, values)| {
-            values
-                .iter()
-                .map(move |it| format!("--{flag} {}", shell::quote(it)))
-        })
-        .collect()
+    flags.concat()
 }

@@ -9,8 +9,8 @@ use report::result::Exit;
 use report::trends::{Trends, signs};
 use report::{cell_impact, compare, printable};
 
-use crate::cli::{CompareArgs, TrendsArgs};
-use crate::output;
+use crate::base::output;
+use crate::commands::cli::{CompareArgs, TrendsArgs};
 
 /// Prints each cell's outcome in each suite run, and each violation with its first occurrence.
 pub fn trends(args: &TrendsArgs) -> Exit {
@@ -33,8 +33,9 @@ pub fn trends(args: &TrendsArgs) -> Exit {
     output::line("✓ passed  ✗ violation  ~ known  ? inconclusive  ! harness failed  · not run");
     // Print fingerprints outside the table, which would wrap them, so that they can be copied.
     for violation in trends.seen() {
-        let (cell, fingerprint, night) =
-            (violation.cell, violation.fingerprint, violation.first.night);
+        let cell = violation.cell;
+        let fingerprint = violation.fingerprint;
+        let night = violation.first.night;
         let entry = format!(
             "\n{cell}: {fingerprint}\n    first seen in {night}; changes in that run: {}\n    in {} since",
             violation.change(),

@@ -7,21 +7,24 @@ use tokio::sync::watch;
 use super::adhoc;
 use super::prepare::{self, HINT, SuiteSelection};
 use super::{CommandResult, harness_error, usage_error};
-use crate::cli::UpArgs;
-use crate::events::Events;
+use crate::base::{interrupt, output};
+use crate::commands::cli::UpArgs;
+use crate::definitions::suite::{self, Cell};
+use crate::run::events::Events;
+use crate::run::preflight;
+use crate::run::up::Listener;
 use crate::run::{self, RunSpec};
-use crate::suite::{self, Cell};
-use crate::up::Listener;
-use crate::{interrupt, output, preflight};
 
 /// Runs a cluster until a signal stops it.
 pub async fn up(args: &UpArgs) -> CommandResult {
     let settle = super::parse_duration_flag("--settle", args.settle.as_deref())?;
-    if settle.is_some_and(|ns| ns < 100_000_000) {
+    if settle.is_some_and(|it| it.as_millis() < 100) {
         return Err(usage_error("--settle: must be at least 100ms"));
     }
     let mut interrupt = interrupt::listen();
-    let (system, nodes, params) = (args.system.clone(), args.nodes, args.system_param.clone());
+    let system = args.system.clone();
+    let nodes = args.nodes;
+    let params = args.system_param.clone();
     let with_faults = move |flag: &str, faults: &[String]| {
         adhoc::suite_with_faults("up", &system, nodes, &params, (flag, faults))
     };
@@ -39,7 +42,7 @@ pub async fn up(args: &UpArgs) -> CommandResult {
         ))
     })?;
     let mut cell = prepare_cell(suite, args).await?;
-    cell.times.settle = settle.unwrap_or(cell.recovery_bounds().start_ns);
+    cell.times.settle = settle.map_or(cell.recovery_bounds().start_ns, |it| it.as_nanos() as u64);
     let dir = args.dir.join(format!(
         "{}-{}",
         results::wall_clock().format("%Y%m%dT%H%M%SZ"),

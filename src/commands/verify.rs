@@ -13,9 +13,10 @@ use report::{plural, printable, results};
 use super::publish::read_toml;
 use super::recheck::{RecheckError, Rechecked, recheck};
 use super::usage_error;
+use crate::base::output;
 use crate::check::custom::Permission;
-use crate::cli::VerifyArgs;
-use crate::{evidence, output};
+use crate::commands::cli::VerifyArgs;
+use crate::publish::evidence;
 
 struct Verification<'a> {
     dir: &'a Path,

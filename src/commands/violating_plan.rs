@@ -7,10 +7,10 @@ use report::result::Exit;
 
 use super::prepare::{SuiteSelection, load_runnable_suite};
 use super::usage_error;
-use crate::cli::CustomCheckerArgs;
-use crate::interrupt::Interrupt;
-use crate::output;
-use crate::suite::{Cell, Checks, Suite};
+use crate::base::interrupt::Interrupt;
+use crate::base::output;
+use crate::commands::cli::CustomCheckerArgs;
+use crate::definitions::suite::{Cell, Checks, Suite};
 
 pub(super) struct ViolatingPlan {
     /// The suite's settings, without cells.

@@ -45,7 +45,8 @@ pub fn files(archive: &[u8]) -> io::Result<Vec<(PathBuf, u32, &[u8])>> {
     let mut files = Vec::new();
     for entry in tar::Archive::new(archive).entries()? {
         let entry = entry?;
-        let (path, header) = (entry.path()?.into_owned(), entry.header());
+        let path = entry.path()?.into_owned();
+        let header = entry.header();
         if header.entry_type().is_file() && stays_inside_base_dir(&path.to_string_lossy()) {
             let rest = archive.get(entry.raw_file_position() as usize..);
             let content = rest.and_then(|rest| rest.get(..entry.size() as usize));
@@ -100,7 +101,8 @@ mod tests {
         archive.append(&outside, io::empty()).unwrap();
         append(&mut archive, "run/link/file", b"x").unwrap();
         append(&mut archive, "other", b"y").unwrap();
-        let (archive, dir) = (archive.into_inner().unwrap(), tempfile::tempdir().unwrap());
+        let archive = archive.into_inner().unwrap();
+        let dir = tempfile::tempdir().unwrap();
         unpack(&archive, "run", &dir.path().join("to")).unwrap();
         assert_eq!(
             files_below(dir.path()).unwrap(),

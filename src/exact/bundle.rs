@@ -12,8 +12,8 @@ use super::error::{ExactError, error_at};
 use super::host::Workshop;
 use super::image::{self, DISK, FILES, Image};
 use super::record::{ExactRun, HISTORY, JOB, RECORD, run_dir_in};
-use crate::output;
-use crate::sharing::consent;
+use crate::base::output;
+use crate::base::sharing::consent;
 
 const LEVEL: i32 = 6;
 const MIB: u64 = 1 << 20;
@@ -254,7 +254,8 @@ impl<'a> Reader<'a> {
     fn read_image(&mut self, id: &str, dir: Option<&Path>) -> Result<(), ExactError> {
         let mut digests = String::new();
         for name in FILES {
-            let (path, mut digest) = (dir.unwrap_or(self.path).join(name), Sha256::new());
+            let path = dir.unwrap_or(self.path).join(name);
+            let mut digest = Sha256::new();
             let mut file = dir
                 .map(|_| File::create(&path))
                 .transpose()

@@ -13,10 +13,10 @@ use super::heartbeat;
 use super::image::Image;
 use super::job::{PackedJob, Task};
 use super::machine::{Launch, Order, Output, Status};
-use super::mailbox::{Branch, NEVER};
 use super::snapshot::Snapshot;
-use crate::output;
+use crate::base::output;
 use crate::run::RunSpec;
+use crate::run::guest::mailbox::{Branch, NEVER};
 
 /// The branches of one run share its leader and its servers' random timeouts, so more gain little.
 const BRANCHES: u64 = 3;
@@ -26,7 +26,7 @@ const LEAD_NS: u64 = 500_000_000;
 #[derive(Debug, Clone)]
 pub struct Capture {
     pub fingerprint: String,
-    pub within_ns: u64,
+    pub within: std::time::Duration,
     pub jobs: usize,
 }
 
@@ -122,7 +122,7 @@ impl Search<'_> {
     }
 
     fn order(&self) -> Order {
-        let is_late = self.clock.now() > self.capture.within_ns;
+        let is_late = u128::from(self.clock.now()) > self.capture.within.as_nanos();
         Order::cancel_if(is_late || self.is_over.load(Relaxed) || *self.spec.cancel.borrow())
     }
 
@@ -130,7 +130,7 @@ impl Search<'_> {
         // The violation may depend on the original's operations, so every second run keeps its seed.
         let seed = match self.runs.fetch_add(1, Relaxed) % 2 {
             0 => self.spec.seed,
-            _ => crate::suite::fresh_seed(),
+            _ => crate::definitions::suite::fresh_seed(),
         };
         let job = PackedJob::of_cell(&self.spec.cell, seed, Task::Run)?;
         let dir = tempfile::tempdir().map_err(error_at(&std::env::temp_dir()))?;

@@ -7,7 +7,8 @@ use std::path::PathBuf;
 
 use super::error::{ExactError, error_at};
 use super::host::{Workshop, cache_dir, is_plain_name, output_of};
-use crate::{install, output};
+use crate::base::output;
+use crate::definitions::install;
 
 /// The format of `dpkg-query` for the list that this module reads.
 pub const FORMAT: &str = "${Package}\n${Conffiles}\n";
@@ -23,7 +24,8 @@ struct Conffile<'a> {
 
 /// The path of each configuration file, with a file that has its packaged content.
 pub fn as_packaged(list: &str) -> Result<Vec<(PathBuf, PathBuf)>, ExactError> {
-    let (mut found, originals) = (Vec::new(), cache_dir("conffiles")?);
+    let mut found = Vec::new();
+    let originals = cache_dir("conffiles")?;
     let files = existing_files(list)?;
     for file in &files {
         let original = originals.join(file.digest);
@@ -59,7 +61,8 @@ pub fn as_packaged(list: &str) -> Result<Vec<(PathBuf, PathBuf)>, ExactError> {
 
 /// The listed files that this user can read, without obsolete ones.
 fn existing_files(list: &str) -> Result<Vec<Conffile<'_>>, ExactError> {
-    let (mut files, mut package) = (Vec::new(), "");
+    let mut files = Vec::new();
+    let mut package = "";
     for line in list.lines() {
         match Vec::from_iter(line.split(' '))[..] {
             ["", path, digest] if is_plain_name(digest) => files.push(Conffile {
@@ -91,7 +94,8 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         fs::write(dir.path().join("kept"), "").unwrap();
         fs::write(dir.path().join("edited"), "password").unwrap();
-        let (dir, empty) = (dir.path().display(), "d41d8cd98f00b204e9800998ecf8427e");
+        let dir = dir.path().display();
+        let empty = "d41d8cd98f00b204e9800998ecf8427e";
         let list = format!(
             "a\n {dir}/kept {empty}\n {dir}/gone {empty}\nb\n\nc\n {dir}/edited {empty}\n {dir}/kept {empty} obsolete\n"
         );

@@ -14,9 +14,9 @@ use super::conffiles;
 use super::error::{ExactError, error_at};
 use super::host::output_of;
 use super::needs::Needs;
-use crate::sharing::installation::{Selection, Summary};
-use crate::sharing::kind::{Kind, is_hidden, is_version_control};
-use crate::sharing::staging::Entry;
+use crate::base::sharing::installation::{Selection, Summary};
+use crate::base::sharing::kind::{Kind, is_hidden, is_version_control};
+use crate::base::sharing::staging::Entry;
 
 /// The path of this executable in the guest.
 pub const EXECUTABLE: &str = "/usr/local/bin/schism";
@@ -228,7 +228,8 @@ impl Contents {
                 .filter(|file| !self.has_copy_of(file))
                 .collect();
         }
-        let (mut bytes, mut programs) = (0, Vec::new());
+        let mut bytes = 0;
+        let mut programs = Vec::new();
         for file in files {
             let metadata = file.symlink_metadata().map_err(error_at(&file))?;
             bytes += metadata.len();
@@ -355,7 +356,8 @@ fn with_dependencies(table: &str, wanted: impl Iterator<Item = String>) -> BTree
             }
         }
     }
-    let (mut found, mut pending) = (BTreeSet::new(), Vec::from_iter(wanted));
+    let mut found = BTreeSet::new();
+    let mut pending = Vec::from_iter(wanted);
     while let Some(choices) = pending.pop() {
         let installed = choices.split('|').find_map(|it| providers.get(&bare(it)));
         if let Some((name, depends)) = installed
@@ -374,7 +376,8 @@ mod tests {
     #[test]
     fn a_named_file_is_listed_unless_it_is_as_packaged() {
         let dir = tempfile::tempdir().unwrap();
-        let (dir, mut contents) = (dir.path().canonicalize().unwrap(), Contents::default());
+        let dir = dir.path().canonicalize().unwrap();
+        let mut contents = Contents::default();
         for (name, packaged) in [("kept", "kept"), ("edited", "original")] {
             fs::write(dir.join(name), "").unwrap();
             contents

@@ -11,9 +11,9 @@ use super::archive;
 use super::contents::Manifest;
 use super::job::{self, PLAN, SETTINGS};
 use super::needs::words_of;
-use crate::sharing::consent::Request;
-use crate::sharing::installation::{mentions, strings_in};
-use crate::sharing::kind::{Kind, is_version_control};
+use crate::base::sharing::consent::Request;
+use crate::base::sharing::installation::{mentions, strings_in};
+use crate::base::sharing::kind::{Kind, is_version_control};
 
 /// The file in a run's copy of a system that lists the original's hidden entries.
 const HIDDEN_LIST: &str = ".schism-hidden.json";
@@ -144,7 +144,8 @@ mod tests {
             "[[cell]]\nsystem-params.flags = '--from=./password'",
         )
         .unwrap();
-        let (job, manifest) = (archive::pack(dir).unwrap(), Manifest::default());
+        let job = archive::pack(dir).unwrap();
+        let manifest = Manifest::default();
         assert_eq!(
             requested(&manifest, &job, dir),
             ["db/password", "db/store.jks"]

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use report::result::Exit;
 
-use crate::install::InstallError;
+use crate::definitions::install::InstallError;
 
 #[derive(Debug, thiserror::Error)]
 pub enum ExactError {

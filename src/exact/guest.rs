@@ -2,7 +2,6 @@
 //! controller stops itself, it inspects the nodes instead of waiting.
 
 mod controller;
-pub(super) mod device;
 mod inspect;
 
 use std::fs::{self, File};
@@ -15,12 +14,13 @@ use nix::sys::time::TimeSpec;
 use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
 use nix::time::{ClockId, clock_settime};
 
-use self::device::Mailbox;
 use super::archive;
 use super::contents::{EXECUTABLE, TOOLS};
 use super::job::{JOB_DIR, Job};
-use super::mailbox::{self, DATA_AT, EXIT_CODE, LOG, Word, phase};
-use crate::output;
+use crate::base::output;
+use crate::run::guest::device;
+use crate::run::guest::device::Mailbox;
+use crate::run::guest::mailbox::{self, DATA_AT, EXIT_CODE, LOG, Word, phase};
 
 /// The hidden subcommand of all processes in this module.
 const SUBCOMMAND: &str = "exact-guest";
@@ -48,7 +48,7 @@ pub fn dispatch() -> Option<ExitCode> {
     Some(
         result
             .map_err(output::error)
-            .unwrap_or(crate::commands::exec::FAILED)
+            .unwrap_or(crate::base::error::FAILED)
             .into(),
     )
 }

@@ -3,7 +3,7 @@
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 
-use crate::output;
+use crate::base::output;
 
 const PERIOD: Duration = Duration::from_secs(15);
 

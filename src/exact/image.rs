@@ -14,8 +14,8 @@ use super::heartbeat;
 use super::host::{Workshop, cache_dir, cache_path, output_of};
 use super::kernel::{self, BUSYBOX, INITRD, KERNEL};
 use super::needs::Needs;
-use crate::output;
-use crate::sharing::staging::{Entry, create_dirs, stage};
+use crate::base::output;
+use crate::base::sharing::staging::{Entry, create_dirs, stage};
 
 pub const DISK: &str = "root.img";
 const MANIFEST: &str = "manifest.json";
@@ -91,7 +91,8 @@ impl Image {
         if let Some(image) = cached() {
             return Ok(image);
         }
-        let (files, packages) = (contents.entries.len(), contents.manifest.packages.len());
+        let files = contents.entries.len();
+        let packages = contents.manifest.packages.len();
         output::eprintln(format_args!(
             "exact: building the image for {label}: {files} files, {packages} packages"
         ));

@@ -17,8 +17,8 @@ use systems::{System, quote};
 
 use super::archive;
 use super::error::{ExactError, error_at};
+use crate::definitions::suite::{self, Cell, Derivations, Suite};
 use crate::run::systems_with_copy_dirs;
-use crate::suite::{self, Cell, Derivations, Suite};
 
 /// The directory of the job's files in the guest.
 pub const JOB_DIR: &str = "/run/job";
@@ -95,7 +95,8 @@ impl PackedJob {
             .map_err(|error| ExactError::Refused(error.to_string()))?;
         with_temporary_dir(|dir| {
             fs::write(dir.join(PLAN), drawn.to_toml(seed, &[]))?;
-            let (mut private, mut variables) = (archive::builder(Vec::new()), Vec::new());
+            let mut private = archive::builder(Vec::new());
+            let mut variables = Vec::new();
             for (system, name) in systems_with_copy_dirs(cell) {
                 if !system.is_built_in() {
                     system

@@ -9,7 +9,7 @@ use report::results::digest_of;
 
 use super::error::{ExactError, error_at};
 use super::host::{Workshop, cache_dir, kernel_package, kernel_parts};
-use crate::install;
+use crate::definitions::install;
 
 /// The files that [`fetch`] provides.
 pub const KERNEL: &str = "kernel";

@@ -28,11 +28,11 @@ use super::archive;
 use super::error::ExactError;
 use super::image::{DISK, Image};
 use super::job::PackedJob;
-use super::mailbox::{
+use super::snapshot::{self, Snapshot};
+use crate::base::output;
+use crate::run::guest::mailbox::{
     self, Branch, DATA_AT, EXIT_CODE, Inspection, LOG, NEVER, RUN_DIR, Word, phase,
 };
-use super::snapshot::{self, Snapshot};
-use crate::output;
 
 const POLL: Duration = Duration::from_millis(25);
 const CONSOLE_BYTES_MAX: u64 = 16 << 20;
@@ -136,9 +136,11 @@ impl<'a> Launch<'a> {
                 monitor.execute_line("loadvm state")?;
             }
             monitor.execute("cont")?;
-            let (mut watchdog, mut saves_boot) = (Watchdog::default(), from.is_none());
+            let mut watchdog = Watchdog::default();
+            let mut saves_boot = from.is_none();
             loop {
-                let (has_exited, phase) = (qemu.0.try_wait()?.is_some(), files.get(Word::Phase)?);
+                let has_exited = qemu.0.try_wait()?.is_some();
+                let phase = files.get(Word::Phase)?;
                 if phase == phase::DONE {
                     return files.output().map(Some);
                 } else if has_exited || files.console.metadata()?.len() > CONSOLE_BYTES_MAX {
@@ -193,7 +195,8 @@ impl Files {
         };
         files.state.write_all_at(&snapshot::empty_store(), 0)?;
         files.mailbox.set_len(mailbox::BYTES)?;
-        let (job, inspection) = (launch.job, serde_json::to_vec(&launch.inspection)?);
+        let job = launch.job;
+        let inspection = serde_json::to_vec(&launch.inspection)?;
         let parts = [
             (Word::InspectionBytes, mailbox::INSPECTION_AT, &inspection),
             (Word::JobBytes, DATA_AT, &job.public),

@@ -13,9 +13,9 @@ use super::error::{ExactError, error_at};
 use super::host::{cache_dir, is_plain_name};
 use super::job::PackedJob;
 use super::machine::{Launch, Output};
-use super::mailbox::{Branch, RUN_DIR};
-use crate::cleanup;
+use crate::base::cleanup;
 use crate::run;
+use crate::run::guest::mailbox::{Branch, RUN_DIR};
 
 /// The version of the record, the machine, the mailbox and the bundle.
 pub const FORMAT: u32 = 1;
@@ -53,7 +53,8 @@ impl ExactRun {
         qemu: &str,
         has_secrets: bool,
     ) -> Result<ExactRun, ExactError> {
-        let (job, history) = (launch.job.clone(), history_in(output));
+        let job = launch.job.clone();
+        let history = history_in(output);
         let private = (!job.private.is_empty()).then(|| short_id() + &short_id());
         if let Some(name) = &private {
             let path = cache_dir("private")?.join(name);
@@ -101,7 +102,8 @@ impl ExactRun {
         let path = place.join(RECORD);
         let value: serde_json::Value = serde_json::from_slice(record).map_err(error_at(&path))?;
         if value["format"] != FORMAT {
-            let (path, format) = (path.display(), &value["format"]);
+            let path = path.display();
+            let format = &value["format"];
             return Err(ExactError::Refused(format!(
                 "{path} has format {format}, and this schism reads {FORMAT}: upgrade schism"
             )));

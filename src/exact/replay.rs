@@ -12,10 +12,10 @@ use super::error::{ExactError, error_at};
 use super::image::Image;
 use super::job::PackedJob;
 use super::machine::{Launch, Order, Output};
-use super::mailbox::{EXIT_CODE, Inspection, NEVER, STDERR, STDOUT};
 use super::record::{ExactRun, HISTORY, history_in};
 use super::snapshot::{self, Snapshot};
-use crate::{cleanup, output};
+use crate::base::{cleanup, output};
+use crate::run::guest::mailbox::{EXIT_CODE, Inspection, NEVER, STDERR, STDOUT};
 
 /// QEMU's CPU time between two snapshots, which bounds the wait for a later inspection.
 const SNAPSHOT_EVERY: Duration = Duration::from_millis(3500);

@@ -15,15 +15,15 @@ use super::host;
 use super::image::Image;
 use super::job::{CellJob, PackedJob, Task};
 use super::machine::{Launch, Order};
-use super::mailbox::LOG;
 use super::needs::Needs;
 use super::probe::{self, UNDECLARED};
 use super::record::{self, ExactRun};
-use crate::backend;
-use crate::events::CellEvent;
-use crate::interrupt::Interrupt;
+use crate::base::interrupt::Interrupt;
+use crate::definitions::backend;
+use crate::definitions::suite::Suite;
+use crate::run::events::CellEvent;
+use crate::run::guest::mailbox::LOG;
 use crate::run::{self, Abort, RunSpec, systems_with_copy_dirs};
-use crate::suite::Suite;
 
 #[derive(Debug)]
 pub struct ExactRunner {
@@ -57,7 +57,8 @@ pub fn refuse_unsupported_cells(suite: &Suite) -> Result<(), ExactError> {
 impl ExactRunner {
     pub async fn prepare(suite: &Suite, interrupt: &Interrupt) -> Result<ExactRunner, ExactError> {
         let qemu = host::check_prerequisites()?;
-        let (mut by_needs, mut images) = (BTreeMap::new(), BTreeMap::new());
+        let mut by_needs = BTreeMap::new();
+        let mut images = BTreeMap::new();
         for cell in &suite.cells {
             for (system, _) in systems_with_copy_dirs(cell) {
                 let fetched = system.ask_secrets().await;
@@ -103,7 +104,8 @@ impl ExactRunner {
     }
 
     fn run_in_guest(&self, spec: &RunSpec) -> Result<RunResult, ExactError> {
-        let (cell, image) = (&spec.cell, &self.images[&spec.cell.id]);
+        let cell = &spec.cell;
+        let image = &self.images[&spec.cell.id];
         let clock = Clock::start();
         spec.events.emit(CellEvent::Stage("cluster"));
         let Attempt {

@@ -10,7 +10,7 @@ use report::results::digest_of;
 use super::error::{ExactError, error_at};
 use super::host::{cache_dir, qemu_version};
 use super::image::Image;
-use crate::{cleanup, output};
+use crate::base::{cleanup, output};
 
 /// The number of runs whose snapshots are kept.
 const RUNS_KEPT: usize = 3;

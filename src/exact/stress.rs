@@ -10,8 +10,8 @@ use super::host;
 use super::image::Image;
 use super::job::{PackedJob, Task};
 use super::machine::{Launch, Order};
-use super::mailbox::STDOUT;
 use super::needs::Needs;
+use crate::run::guest::mailbox::STDOUT;
 
 pub const SLEEPS: usize = 30_000;
 pub const GUESTS: usize = 3;

@@ -98,7 +98,9 @@ impl AssertionFiles {
 
     /// Records what a node's services have emitted since the last call.
     async fn poll(&self, node: &Node, sink: &UnboundedSender<Event>) {
-        let (files, node, sink) = (self.of(node), node.clone(), sink.clone());
+        let files = self.of(node);
+        let node = node.clone();
+        let sink = sink.clone();
         // A read that was cancelled would lose what the agent has handed over.
         let task = tokio::spawn(async move { files.lock().await.read(&node, &sink).await });
         task.await.expect("reading assertions does not panic");

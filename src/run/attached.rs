@@ -19,12 +19,16 @@ use super::error::StageError;
 use super::exits::Exits;
 use super::identify::SystemFacts;
 use super::journal::Journal;
-use super::{clients, deploy, observe};
-use crate::attach::kubernetes::LivePods;
-use crate::attach::target::AttachedCluster;
-use crate::attach::{Service, inspect, run_script};
-use crate::error::error_text;
-use crate::suite::Cell;
+use super::{deploy, observe};
+use crate::attached::kubernetes::LivePods;
+use crate::attached::script::run_script;
+use crate::attached::service::Service;
+use crate::attached::target::AttachedCluster;
+use crate::base::error::error_text;
+use crate::definitions::services::CLIENT_SERVICE;
+use crate::definitions::services::service_names;
+use crate::definitions::suite::Cell;
+use crate::run::attach::inspect;
 use dispatcher::state::RunState;
 
 const SUCCESS_POLL: Duration = Duration::from_millis(10);
@@ -251,7 +255,7 @@ pub(super) async fn detach(
         let mut kills = Vec::new();
         for node in cluster.nodes() {
             if !cell.is_attached(node.name()) {
-                kills.push(node.kill(clients::CLIENT_SERVICE, nix::libc::SIGKILL));
+                kills.push(node.kill(CLIENT_SERVICE, nix::libc::SIGKILL));
             }
             kills.extend(
                 observers
@@ -290,7 +294,7 @@ pub(super) async fn detach(
 async fn skip_cleanup_through_stopped_pods(cell: &Cell, servers: &[&Node]) {
     let mut stopped = Vec::new();
     for node in servers.iter().filter(|node| node.pod().is_some()) {
-        for service in deploy::service_names(cell, node.name()) {
+        for service in service_names(cell, node.name()) {
             if !node
                 .processes(&service)
                 .await

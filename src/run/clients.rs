@@ -17,8 +17,6 @@ use tokio::sync::mpsc;
 pub use dispatcher::link::{ClientLink, FromClient, OpenConnections};
 pub use launcher::ClientLauncher;
 
-/// The service name of the client process on a client node.
-pub const CLIENT_SERVICE: &str = "client";
 /// The handshake timeout. It is long because some clients must start a JVM first.
 pub const HELLO_WITHIN: Duration = Duration::from_secs(40);
 

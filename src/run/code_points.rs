@@ -10,7 +10,7 @@ use super::context::RunContext;
 use super::deploy;
 use super::exits::observer_event;
 use super::journal::Abort;
-use crate::suite::Profiling;
+use crate::definitions::suite::Profiling;
 
 /// The observer event with the number of calls of each function, for each node that runs a Go program.
 pub const PROFILE: &str = "profile";
@@ -26,16 +26,14 @@ async fn ask(
         .into_iter()
         .filter(|it| is_wanted(&it.0));
     let requests = programs.filter_map(|(name, services)| {
-        let (node, call) = (
-            cluster.node(&name)?,
-            ActionCall {
-                fault: 0,
-                stage,
-                action: action.clone(),
-                services,
-                data_dir: None,
-            },
-        );
+        let node = cluster.node(&name)?;
+        let call = ActionCall {
+            fault: 0,
+            stage,
+            action: action.clone(),
+            services,
+            data_dir: None,
+        };
         Some(async move { (name, node.act(&call).await.map(|it| it.facts)) })
     });
     futures_util::future::join_all(Vec::from_iter(requests)).await
@@ -44,7 +42,8 @@ async fn ask(
 /// Refuses a function that no program has, and starts the profile. Only a running system shows which
 /// programs its scripts start.
 pub(super) async fn prepare(run: &RunContext, cluster: &Cluster) -> Result<(), Abort> {
-    let (roster, mut checked) = (run.cell.roster(), Vec::new());
+    let roster = run.cell.roster();
+    let mut checked = Vec::new();
     for planned in &run.cell.nemesis.faults {
         if let Some(TriggerEvent::Function(on)) = planned.trigger.as_ref().map(|it| &it.on)
             && let Some(Ok(watched)) = planned.watched(&roster)

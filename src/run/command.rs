@@ -31,7 +31,7 @@ use super::exits::describe_exit;
 use super::journal::{Abort, Journal, abort_in_stage};
 use super::observe::{self, OBSERVER, Observer};
 use super::system::RunningSystem;
-use crate::suite::UserCommand;
+use crate::definitions::suite::UserCommand;
 
 /// The default time limit of the execution without faults.
 const BASELINE_WITHIN_NS: u64 = 600_000_000_000;
@@ -159,8 +159,10 @@ impl CommandRunner {
 
     /// Repeats the command in the background.
     pub fn repeat(mut self, sink: mpsc::UnboundedSender<Event>) -> Repetition {
-        let ((stop, stopped), mut task) = (watch::channel(false), JoinSet::new());
-        let (probe, own_sink) = (self.probe.take(), sink.clone());
+        let (stop, stopped) = watch::channel(false);
+        let mut task = JoinSet::new();
+        let probe = self.probe.take();
+        let own_sink = sink.clone();
         if probe.is_none() {
             let what = "only the command shows whether the system recovered: its client has no write to probe with";
             let _ = sink.send(Event::new(
@@ -283,10 +285,8 @@ impl CommandRunner {
                     .secrets
                     .hide(files.output().await.unwrap_or(output.stderr));
                 let last = text.lines().rfind(|line| !line.trim().is_empty());
-                let (exit, last) = (
-                    describe_exit(&output.exit),
-                    self.shorten(last.unwrap_or("no output")),
-                );
+                let exit = describe_exit(&output.exit);
+                let last = self.shorten(last.unwrap_or("no output"));
                 (Kind::Fail, Some(format!("{exit}\n{last}")))
             }
             (.., Some(path)) => undecided(&format!("its report {path} is empty or malformed")),

@@ -19,8 +19,9 @@ use super::host::HostHealth;
 use super::identify::SystemFacts;
 use super::journal::Journal;
 use crate::check::{self, custom};
-use crate::exact::checkpoint;
-use crate::{backend, environment};
+use crate::definitions::backend;
+use crate::run::environment;
+use crate::run::guest::checkpoint;
 
 /// A run's history, if it has a readable one, and the results of its checkers.
 pub(super) struct CheckedHistory {
@@ -214,7 +215,7 @@ fn describe_environment(
             params::exact_ns(planned_ns),
         )
     });
-    let changed = crate::shrink::settings::changed_keys(&run.cell).join(", ");
+    let changed = crate::definitions::suite::settings::changed_keys(&run.cell).join(", ");
     let (declared, unused) = run
         .cell
         .system
@@ -266,7 +267,8 @@ async fn check_history(
         &run.cell.checks.asserts,
     )
     .await;
-    let (own, asserts) = (&run.cell.checks.custom_checkers, &run.cell.checks.asserts);
+    let own = &run.cell.checks.custom_checkers;
+    let asserts = &run.cell.checks.asserts;
     properties.extend(custom::run_checkers(history, own, asserts, custom::Permission::Run).await);
     journal.record_success("check");
     if is_truncated {

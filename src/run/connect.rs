@@ -12,7 +12,8 @@ use super::deploy;
 use super::error::StageError;
 use super::journal::{Abort, Journal, abort_in_stage};
 use super::system::RunningSystem;
-use crate::suite::CellWorkload;
+use crate::definitions::services::CLIENT_SERVICE;
+use crate::definitions::suite::CellWorkload;
 
 /// Starts the clients and completes their handshakes.
 pub(super) async fn connect_clients(
@@ -34,8 +35,10 @@ async fn start_clients(
     system: &RunningSystem,
 ) -> Result<Clients, StageError> {
     let (to_driver, incoming) = mpsc::channel(256);
-    let (workloads, by_client) = (run.cell.workloads(), run.cell.workload_by_client());
-    let (mut links, mut launchers) = (Vec::new(), BTreeMap::new());
+    let workloads = run.cell.workloads();
+    let by_client = run.cell.workload_by_client();
+    let mut links = Vec::new();
+    let mut launchers = BTreeMap::new();
     let hellos = deploy::hello_of_each_workload(&run.cell, &system.hello);
     // All packets from the node of a command must be its own.
     for (index, name) in run
@@ -66,7 +69,7 @@ async fn start_clients(
                 launchers.insert(name.clone(), launcher.into());
             }
             Err(error) => {
-                return Err(deploy::client_error(node, clients::CLIENT_SERVICE, error).await);
+                return Err(deploy::client_error(node, CLIENT_SERVICE, error).await);
             }
         }
     }
@@ -86,11 +89,12 @@ fn client_spec(
     has_holder: bool,
 ) -> Result<ServiceSpec, StageError> {
     let secrets = run.cell.system.secrets();
-    let mut spec = deploy::shell_service(clients::CLIENT_SERVICE, client, secrets);
+    let mut spec = deploy::shell_service(CLIENT_SERVICE, client, secrets);
     if !has_holder {
         return Ok(spec);
     }
-    let (resource, params) = (&run.cell.resource, &run.cell.resource_params);
+    let resource = &run.cell.resource;
+    let params = &run.cell.resource_params;
     spec.env.extend_from_slice(resource.secrets().env());
     let dir = run.dir.join(run.cell.resource_dir());
     let resource = deploy::client_script(resource, params, &dir, cluster)?;

@@ -8,8 +8,8 @@ use random::Seed;
 use tokio::sync::watch;
 
 use super::deploy::Layout;
-use crate::events::CellEvents;
-use crate::suite::Cell;
+use crate::definitions::suite::Cell;
+use crate::run::events::CellEvents;
 
 pub struct RunSpec {
     pub cell: Cell,

@@ -16,13 +16,13 @@ use report::result::{Outcome, Property};
 use systems::hooks::Hook;
 use tokio::time::timeout;
 
-use super::clients::CLIENT_SERVICE;
 use super::conclude::CheckedHistory;
 use super::context::RunContext;
 use super::deploy::{self, NodeDefinition};
 use super::journal::Journal;
-use crate::error::error_text;
-use crate::events::CellEvent;
+use crate::base::error::error_text;
+use crate::definitions::services::CLIENT_SERVICE;
+use crate::run::events::CellEvent;
 
 const HOOK_WITHIN: Duration = Duration::from_secs(10);
 /// The time limit of the stage, for a node that does not respond.
@@ -41,6 +41,13 @@ pub(super) async fn diagnose(
     if matches!(judgement.outcome, Outcome::Passed | Outcome::KnownViolation)
         || judgement.outcome.against(judgement.as_expected) == Outcome::Passed
     {
+        return;
+    }
+    // A stack dump would disturb the other runs.
+    if run.shares_servers {
+        for node in run.layout.server_nodes(cluster) {
+            store_hook_output(run, cluster, node).await;
+        }
         return;
     }
     journal.announce_stage("diagnose");
@@ -135,7 +142,7 @@ async fn store_dumps(run: &RunContext, node: &Node, service: &str) {
     }
 }
 
-pub(super) async fn store_hook_output(run: &RunContext, cluster: &Cluster, node: &Node) {
+async fn store_hook_output(run: &RunContext, cluster: &Cluster, node: &Node) {
     // Like the other scripts of a definition, the hook is written for nodes that schism set up.
     if let Some(hook) = run.cell.system_on_node(node.name()).diagnose()
         && !run.cell.is_attached(node.name())
@@ -157,10 +164,8 @@ async fn run_hook(
 ) -> anyhow::Result<String> {
     let definition = NodeDefinition::at_run_start(&run.cell, cluster, node)?;
     let script = definition.render_hook(hook, None)?;
-    let (mut env, mut file) = (
-        definition.system.secrets().env().to_vec(),
-        HOOK_OUTPUT.to_owned(),
-    );
+    let mut env = definition.system.secrets().env().to_vec();
+    let mut file = HOOK_OUTPUT.to_owned();
     if run.cell.is_scripted() {
         let key = run.cell.workload_params.text("key");
         env.push(("LOCK_KEY".to_owned(), key.to_owned()));

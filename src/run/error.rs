@@ -109,7 +109,8 @@ impl StageError {
         node: &cluster::Node,
         service: &str,
     ) -> impl Fn(cluster::Error) -> StageError {
-        let (node, what) = (node.name().to_owned(), format!("{service}: "));
+        let node = node.name().to_owned();
+        let what = format!("{service}: ");
         move |error| StageError::Node {
             node: node.clone(),
             what: what.clone(),

@@ -12,8 +12,9 @@ use super::deploy::{Programs, is_helper, log_file};
 use super::error::StageError;
 use super::logs::last_output::LastOutput;
 use super::supervisor::Supervisor;
+use crate::definitions::services::CLIENT_SERVICE;
 
-use crate::attach::kubernetes::{ExitCause, ServiceChange};
+use crate::attached::kubernetes::{ExitCause, ServiceChange};
 
 /// Tracks the services and client processes that exited or were killed.
 #[derive(Clone, Default)]
@@ -114,7 +115,8 @@ impl Exits {
         let allowed = (cause == ExitCause::Allowed).then_some(how.as_str());
         self.supervisor().note_exit_in_pod(node, service, allowed);
         let Ok(mut state) = self.0.lock() else { return };
-        let (node, service) = (node.to_owned(), service.to_owned());
+        let node = node.to_owned();
+        let service = service.to_owned();
         let exited = ExitRecord { node, service, how };
         match cause {
             ExitCause::Allowed => state.record_exit(EXPECTED_EXIT, &exited),
@@ -191,7 +193,7 @@ impl Exits {
         let exited = state
             .unexpected
             .iter()
-            .find(|it| !is_harness_service(it) && it.service != super::clients::CLIENT_SERVICE)?;
+            .find(|it| !is_harness_service(it) && it.service != CLIENT_SERVICE)?;
         Some(format!(
             "{} on {} ended with {}",
             exited.service, exited.node, exited.how

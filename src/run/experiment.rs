@@ -10,7 +10,7 @@ use history::History;
 use history::clock::Clock;
 
 use super::context::RunContext;
-use crate::events::CellEvent;
+use crate::run::events::CellEvent;
 
 /// The pause between two rounds is this share of the time so far, within the next two limits.
 const PAUSE_DIVISOR: u32 = 10;

@@ -16,7 +16,7 @@ use history::clock::Clock;
 use tokio::sync::oneshot;
 
 use crate::check;
-use crate::suite::{Cell, Expect};
+use crate::definitions::suite::{Cell, Expect};
 
 /// The minimum interval between checks.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
@@ -81,7 +81,9 @@ impl FailFast {
 
     async fn check_partial_history(&self) -> Result<Option<&'static str>, HistoryTooLargeError> {
         let guard = CheckGuard(Arc::new(Budget::new(u64::MAX, BYTES_MAX).on_threads(1)));
-        let (path, checkers, budget) = (self.path.clone(), self.checkers.clone(), guard.0.clone());
+        let path = self.path.clone();
+        let checkers = self.checkers.clone();
+        let budget = guard.0.clone();
         let (sender, mut receiver) = oneshot::channel();
         let thread = std::thread::Builder::new().name("lookout".to_owned());
         let started = thread.spawn(move || {
@@ -152,7 +154,7 @@ mod tests {
         let text = format!(
             "name = \"s\"\n[[cell]]\nid = \"a\"\nworkload = \"ids\"\nsystem = \"conclave\"\n{extra_toml}"
         );
-        let mut suite = crate::suite::parse("s.toml", &text).unwrap();
+        let mut suite = crate::definitions::suite::parse("s.toml", &text).unwrap();
         suite.cells.remove(0)
     }
 

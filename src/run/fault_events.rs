@@ -7,7 +7,7 @@ use history::{Event, Kind, Process};
 use nemeses::{Effect, NemesisEvent, Phase, PlannedFault};
 use serde_json::{Map, Value, json};
 
-use crate::suite::VAULT;
+use crate::definitions::suite::VAULT;
 
 const INSTANT: &str = "instant";
 

@@ -26,10 +26,10 @@ use workloads::random::Seed;
 
 use self::keys::UsedKeys;
 use super::error::StageError;
+use crate::base::error::error_text;
 use crate::check::process::{LINE_BYTES_MAX, Program, quote};
-use crate::error::error_text;
+use crate::definitions::suite::CellWorkload;
 use crate::run::clients::HELLO_WITHIN;
-use crate::suite::CellWorkload;
 
 /// How long a running program may take to answer.
 const ANSWER_WITHIN: Duration = Duration::from_secs(10);
@@ -112,7 +112,8 @@ impl GeneratorProgram {
         setup: &Setup,
         wake: Arc<Notify>,
     ) -> Result<GeneratorProgram, StageError> {
-        let (name, params) = (workload.name(), &workload.params);
+        let name = workload.name();
+        let params = &workload.params;
         let failed = move |why: String| format!("the generator of `{name}` {why}");
         let started = Program::start(command, dir);
         let (program, input, output) =
@@ -336,7 +337,8 @@ impl Generator for ProgramOps {
     fn next(&mut self, context: &Context) -> Next {
         let shared = self.state.clone();
         let mut state = shared.lock().unwrap_or_else(PoisonError::into_inner);
-        let (count, mut until) = (state.threads.len(), u64::MAX);
+        let count = state.threads.len();
+        let mut until = u64::MAX;
         for thread in (1..=count).map(|offset| (context.last + offset) % count) {
             if let Thread::Waiting(ns) = state.threads[thread] {
                 state.threads[thread] = Thread::WaitingUntil(context.time.saturating_add(ns));
@@ -348,7 +350,8 @@ impl Generator for ProgramOps {
                     let is_unread = matches!(state.threads[thread], Thread::Ready(_))
                         && op.f == WRITE
                         && state.keys.is_at_risk(&op.key);
-                    let (at, mut op) = (context.time, op.clone());
+                    let at = context.time;
+                    let mut op = op.clone();
                     let read = self.read_back.as_ref().filter(|_| is_unread);
                     self.proposed = (thread, read.is_some());
                     if let Some(argument) = read {
@@ -366,7 +369,8 @@ impl Generator for ProgramOps {
     }
 
     fn accept(&mut self) {
-        let (mut state, (thread, is_read)) = (self.state(), self.proposed);
+        let mut state = self.state();
+        let (thread, is_read) = self.proposed;
         if let Thread::Ready(op) = std::mem::replace(&mut state.threads[thread], Thread::Busy) {
             state.keys.record_use(&op.key, false);
             if is_read {

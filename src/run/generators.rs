@@ -11,7 +11,7 @@ use workloads::generator::Generator;
 use super::context::RunContext;
 use super::error::StageError;
 use super::generator_program::GeneratorProgram;
-use crate::suite::CellWorkload;
+use crate::definitions::suite::CellWorkload;
 
 pub(super) struct Generators {
     /// The program of each workload that has one.
@@ -33,7 +33,8 @@ fn setup_of(run: &RunContext, workload: &CellWorkload) -> Setup {
 impl Generators {
     /// Starts the generator programs, in the run's copy of the system's directory.
     pub async fn start(run: &RunContext) -> Result<Generators, StageError> {
-        let (mut programs, wake) = (Vec::new(), Arc::new(Notify::new()));
+        let mut programs = Vec::new();
+        let wake = Arc::new(Notify::new());
         let dir = run.dir.join(run.cell.system_dir());
         for one in run.cell.workloads() {
             let setup = setup_of(run, &one);

@@ -11,7 +11,7 @@ use workloads::{Placement, Workload};
 
 use super::clients::ClientLink;
 use super::context::RunContext;
-use crate::suite::{Cell, CellWorkload, Expect};
+use crate::definitions::suite::{Cell, CellWorkload, Expect};
 
 /// The header parameter with the system's longest election timeout.
 pub const ELECTION_TIMEOUT_MS: &str = "election_timeout_ms";
@@ -126,7 +126,8 @@ fn workload_parts(cell: &Cell) -> Vec<WorkloadPart> {
         .election_timeout
         .map(|ns| ns / 1_000_000);
     let part = |one: &CellWorkload| {
-        let (mut part, name) = (WorkloadPart::default(), one.name());
+        let mut part = WorkloadPart::default();
+        let name = one.name();
         let model = cell
             .checks
             .custom_checkers

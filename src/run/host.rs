@@ -237,7 +237,8 @@ impl MonitorTask {
             .nodes
             .iter()
             .map(|watched| {
-                let (node, after_ns) = (watched.node.clone(), watched.polled_ns);
+                let node = watched.node.clone();
+                let after_ns = watched.polled_ns;
                 let is_suspended = watched
                     .vm_suspensions()
                     .last()

@@ -11,8 +11,8 @@ use report::result::NodeInfo;
 use super::context::RunContext;
 use super::deploy;
 use super::journal::Journal;
-use crate::backend;
-use crate::events::CellEvent;
+use crate::run::backend::client_uses_host_programs;
+use crate::run::events::CellEvent;
 
 /// The time limit of a probe. It is long because some programs must start a JVM first.
 const WITHIN: Duration = Duration::from_secs(20);
@@ -66,7 +66,7 @@ impl SystemFacts {
         } else {
             &image.user
         };
-        let runtime = match backend::client_uses_host_programs(&run.cell.system, cluster) {
+        let runtime = match client_uses_host_programs(&run.cell.system, cluster) {
             true => "host",
             false => "image",
         };

@@ -6,8 +6,8 @@ use report::result::Stage;
 
 use super::context::RunContext;
 use super::error::StageError;
-use crate::error::error_text;
-use crate::events::{CellEvent, CellEvents};
+use crate::base::error::error_text;
+use crate::run::events::{CellEvent, CellEvents};
 
 /// Why a run skips to its teardown.
 pub enum Abort {

@@ -25,11 +25,11 @@ use super::journal::{Abort, Journal, abort_in_stage};
 use super::recording::SharedState;
 use super::testbed::Testbed;
 use super::{deploy, secrets, system};
-use crate::error::error_text;
-use crate::output;
-use crate::up::control::{NodeStatus, Status};
-use crate::up::publish::Publisher;
-use crate::up::{self, Kind, Listener, session};
+use crate::base::error::error_text;
+use crate::base::output;
+use crate::run::up::control::{NodeStatus, Status};
+use crate::run::up::publish::Publisher;
+use crate::run::up::{self, Kind, Listener, session};
 use dispatcher::state::RunState;
 
 /// Keeps the cluster of a cell running until it is cancelled, and returns the violations and the
@@ -46,7 +46,8 @@ pub async fn keep_up(
     let mut journal = Journal::new(&run);
     match Testbed::create(&run, &mut journal).await {
         Ok(mut testbed) => {
-            let (run, journal) = (&mut run, &mut journal);
+            let run = &mut run;
+            let journal = &mut journal;
             let served = serve(
                 run,
                 &mut testbed,
@@ -82,11 +83,13 @@ async fn serve(
     let system = system::start(run, testbed, journal).await?;
     let prepared = run.cell.clone();
     run.cell.nemesis.faults.clear();
-    let (run, cluster) = (&*run, &testbed.cluster);
+    let run = &*run;
+    let cluster = &testbed.cluster;
     let (status, _publisher) = describe_and_publish(run, testbed, publish)
         .await
         .map_err(abort_in_stage("cluster"))?;
-    let (clock, state) = (Clock::start(), RunState::default());
+    let clock = Clock::start();
+    let state = RunState::default();
     let (sink, observed) = mpsc::unbounded_channel();
     let sources = (&system.observers, Default::default());
     let shared = SharedState::new(run, testbed, sources, (clock, state.clone(), sink)).await?;
@@ -139,7 +142,8 @@ async fn serve_requests(
         let reply = (run.cell.system.secrets()).hide(serde_json::to_string(&reply).ok()?);
         up::send(&mut stream, kind, reply.as_bytes()).await.ok()
     };
-    let (mut events, mut sessions) = (cluster.events(), FuturesUnordered::new());
+    let mut events = cluster.events();
+    let mut sessions = FuturesUnordered::new();
     loop {
         tokio::select! {
             biased;
@@ -158,7 +162,9 @@ async fn describe_and_publish(
     testbed: &Testbed,
     first_port: Option<u16>,
 ) -> anyhow::Result<(Status, Option<Publisher>)> {
-    let (cluster, system, layout) = (&testbed.cluster, &run.cell.system, &run.layout);
+    let cluster = &testbed.cluster;
+    let system = &run.cell.system;
+    let layout = &run.layout;
     let relay = deploy::find_node(
         cluster,
         layout.clients.first().unwrap_or(&layout.servers[0]),

@@ -30,9 +30,10 @@ use super::exits::{Exits, observer_event};
 use super::logs::expected::{ExpectedErrors, ExpectedKind};
 use super::observe::{self, Observer};
 use super::supervisor::Supervisor;
-use crate::attach::kubernetes::LivePods;
-use crate::error::error_text;
-use crate::suite::Cell;
+use crate::attached::kubernetes::LivePods;
+use crate::base::error::error_text;
+use crate::definitions::services::service_names;
+use crate::definitions::suite::Cell;
 pub use member_reads::LiveHistory;
 
 const POLL: Duration = Duration::from_millis(100);
@@ -222,7 +223,7 @@ impl LiveSystem {
     }
 
     fn service_names(&self, node: &str) -> Vec<String> {
-        deploy::service_names(&self.cell, node)
+        service_names(&self.cell, node)
     }
 
     pub fn supervisor(&self) -> &Supervisor {
@@ -487,7 +488,8 @@ impl Deployment for LiveSystem {
 
     async fn reconfigure(&self, fault: u64, node: &str) -> Result<(), String> {
         let changes = &self.planned_fault(fault).map_err(error_text)?.system_params;
-        let (before, members) = (self.node_params(node), self.member_names());
+        let before = self.node_params(node);
+        let members = self.member_names();
         let after = before.merged(changes);
         // Starting a program that is not installed would look like a crash.
         if after != before

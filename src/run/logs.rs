@@ -25,7 +25,8 @@ use tokio::sync::mpsc;
 use super::deploy::{self, Layout};
 use super::error::StageError;
 use super::exits::observer_event;
-use crate::suite::{Cell, VAULT};
+use crate::definitions::services::service_names;
+use crate::definitions::suite::{Cell, VAULT};
 use expected::{ExpectedErrors, ExpectedKind};
 use last_output::LastOutput;
 
@@ -71,7 +72,7 @@ pub async fn lengths_before_workload(
 pub async fn exit_reasons(cluster: &Cluster, cell: &Cell, output: LastOutput) -> Vec<Event> {
     let mut events = Vec::new();
     for node in cluster.nodes() {
-        let services = deploy::service_names(cell, node.name());
+        let services = service_names(cell, node.name());
         let services = services.iter().map(String::as_str).chain(deploy::HELPERS);
         let outputs = Vec::from_iter(services.map(deploy::log_file));
         let system = cell.system_on_node(node.name());
@@ -258,7 +259,8 @@ impl<'p> LogScan<'p> {
     /// Scans the next bytes of the file.
     fn feed(&mut self, mut chunk: &[u8]) {
         while let Some(end) = chunk.iter().position(|&byte| byte == b'\n') {
-            let (rest, next) = (&chunk[..end], &chunk[end + 1..]);
+            let rest = &chunk[..end];
+            let next = &chunk[end + 1..];
             if self.partial_line.is_empty() && rest.len() <= CHUNK_BYTES {
                 self.scan_line(rest);
             } else {

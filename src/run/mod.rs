@@ -8,7 +8,9 @@
 //! harness failure.
 
 pub mod assertions;
+pub mod attach;
 mod attached;
+pub mod backend;
 pub mod client_session;
 pub mod clients;
 mod code_points;
@@ -19,13 +21,16 @@ mod connect;
 mod context;
 pub mod deploy;
 mod diagnose;
+pub mod environment;
 pub mod error;
+pub mod events;
 pub mod exits;
 mod experiment;
 mod fail_fast;
 mod fault_events;
 pub mod generator_program;
 mod generators;
+pub mod guest;
 mod header;
 mod host;
 mod identify;
@@ -38,6 +43,7 @@ mod nemesis;
 pub mod observe;
 mod observed;
 mod ports;
+pub mod preflight;
 mod probes;
 mod recording;
 pub mod replicas;
@@ -50,12 +56,13 @@ mod system;
 mod testbed;
 mod unready;
 mod unused_servers;
+pub mod up;
 mod workload;
 
 use std::path::Path;
 
 use history::clock::Clock;
-use report::result::RunResult;
+use report::result::{Outcome, RunResult};
 
 pub use code_points::PROFILE;
 use collect::Collected;
@@ -74,11 +81,17 @@ use journal::{Journal, abort_in_stage};
 pub use keep_up::keep_up;
 pub use logs::LOG_LENGTHS;
 use recording::Recording;
+use shared::Lane;
 use testbed::Testbed;
 pub use testbed::systems_with_copy_dirs;
 
 /// Runs a cell and writes its result directory.
-pub async fn run(mut spec: RunSpec) -> RunResult {
+pub async fn run(spec: RunSpec) -> RunResult {
+    run_in(None, spec).await
+}
+
+/// Runs a cell in a lane of shared servers, or else on a cluster of its own.
+pub async fn run_in(mut lane: Option<&mut Lane>, mut spec: RunSpec) -> RunResult {
     let clock = Clock::start();
     let mutation_score = spec.mutation_score.take();
     let mut run = RunContext::new(spec);
@@ -87,7 +100,8 @@ pub async fn run(mut spec: RunSpec) -> RunResult {
         Ok(cell) => {
             run.cell = cell;
             let permissions = std::fs::metadata(&run.dir).map(|dir| dir.permissions());
-            let (facts, mut collected, checked) = run_on_cluster(&mut run, &mut journal).await;
+            let (facts, mut collected, checked) =
+                run_on_cluster(&mut run, lane.as_deref_mut(), &mut journal).await;
             secrets::redact(&run, &mut journal, &mut collected.faults, permissions.ok());
             (facts, collected, checked)
         }
@@ -101,7 +115,7 @@ pub async fn run(mut spec: RunSpec) -> RunResult {
         Some(checked) => checked,
         None => CheckedHistory::read_and_check(&run, &collected, &mut journal).await,
     };
-    let result = conclude::conclude(
+    let mut result = conclude::conclude(
         &run,
         journal,
         facts,
@@ -111,6 +125,9 @@ pub async fn run(mut spec: RunSpec) -> RunResult {
         clock,
     )
     .await;
+    if let Some(lane) = lane {
+        lane.link_system(&run, &mut result);
+    }
     store_result(&run.dir, result)
 }
 
@@ -122,7 +139,8 @@ pub async fn abort(spec: RunSpec, abort: Abort) -> RunResult {
     }
     let mut journal = Journal::new(&run);
     journal.record_abort(abort);
-    let (facts, collected) = (SystemFacts::default(), Collected::default());
+    let facts = SystemFacts::default();
+    let collected = Collected::default();
     let checked = CheckedHistory::read_and_check(&run, &collected, &mut journal).await;
     let clock = Clock::start();
     let result = conclude::conclude(&run, journal, facts, collected, checked, None, clock).await;
@@ -133,19 +151,25 @@ pub async fn abort(spec: RunSpec, abort: Abort) -> RunResult {
 /// run is interrupted, the history is checked first, so that live processes can be diagnosed.
 async fn run_on_cluster(
     run: &mut RunContext,
+    mut lane: Option<&mut Lane>,
     journal: &mut Journal,
 ) -> (SystemFacts, Collected, Option<CheckedHistory>) {
-    let mut testbed = match Testbed::create(run, journal).await {
+    let created = match &mut lane {
+        Some(lane) => Ok(lane.enter(run).await),
+        None => Testbed::create(run, journal).await,
+    };
+    let mut testbed = match created {
         Ok(testbed) => testbed,
         Err(abort) => {
             journal.record_abort(abort);
             return Default::default();
         }
     };
-    let (mut collected, abort) = match test_system(run, &mut testbed, journal).await {
-        Ok((collected, closed)) => (collected, closed.err()),
-        Err(abort) => (Collected::default(), Some(abort)),
-    };
+    let (mut collected, abort) =
+        match test_system(run, lane.as_deref_mut(), &mut testbed, journal).await {
+            Ok((collected, closed)) => (collected, closed.err()),
+            Err(abort) => (Collected::default(), Some(abort)),
+        };
     testbed.stop_supervisor(journal);
     if let Some(abort) = abort {
         journal.record_abort(abort);
@@ -157,6 +181,17 @@ async fn run_on_cluster(
             checked.insert(CheckedHistory::read_and_check(run, &collected, journal).await);
         diagnose::diagnose(run, &testbed.cluster, checked, journal).await;
     }
+    if let Some(lane) = lane {
+        let outcome = checked.as_ref().map(|it| it.judge(run, journal).outcome);
+        let passed = collected
+            .clients
+            .take_if(|_| outcome == Some(Outcome::Passed));
+        if let Err(error) = lane.leave(run, &testbed.cluster, passed).await {
+            let note = format!("cannot keep the system's files and the clients' logs: {error}");
+            journal.notes.push(note);
+        }
+        return (testbed.facts, collected, checked);
+    }
     collected.clients = None;
     (testbed.destroy(run, journal).await, collected, checked)
 }
@@ -165,17 +200,27 @@ async fn run_on_cluster(
 /// error skips the healing or the collection; the inner result is that of closing the history.
 async fn test_system(
     run: &mut RunContext,
+    mut lane: Option<&mut Lane>,
     testbed: &mut Testbed,
     journal: &mut Journal,
 ) -> Result<(Collected, Result<(), Abort>), Abort> {
-    let system = system::start(run, testbed, journal).await?;
+    let system = match &mut lane {
+        Some(lane) => lane.system(run, &testbed.cluster),
+        None => system::start(run, testbed, journal).await?,
+    };
     let command = CommandRunner::run_baseline(run, &testbed.cluster, &system, journal).await?;
     let generators = Generators::start(run).await;
     let generators = generators.map_err(abort_in_stage("clients"))?;
     let steps = steps::start(&run.cell, &testbed.cluster)
         .await
         .map_err(abort_in_stage("clients"))?;
-    let clients = connect::connect_clients(run, &testbed.cluster, &system, journal).await?;
+    let clients = match &mut lane {
+        Some(lane) => {
+            lane.clients(run, &testbed.cluster, &system, journal)
+                .await?
+        }
+        None => connect::connect_clients(run, &testbed.cluster, &system, journal).await?,
+    };
     let probes = probes::connect(run, &testbed.cluster, &system).await;
     let probes = probes.map_err(abort_in_stage("clients"))?;
     code_points::prepare(run, &testbed.cluster).await?;
@@ -189,6 +234,9 @@ async fn test_system(
     )
     .await?;
     recording.driver.steps = steps;
+    if let Some(lane) = &mut lane {
+        lane.watch_start(&recording);
+    }
     let repetition = command.map(|command| command.repeat(recording.shared.sink.clone()));
     let probes = probes::Probes::start(probes, recording.shared.clock, &recording.shared.sink);
     let (nemesis, driven) = workload::drive(run, &mut recording, system.lost_node, journal).await;
@@ -201,7 +249,7 @@ async fn test_system(
     let repetition = repetition.filter(|_| journal.stopped_by.is_none());
     // A cluster that has lost a node cannot recover.
     if !journal.interrupted && driven.is_ok() {
-        let observers = &system.observers;
+        let observers = lane.map_or(&system.observers, |it| &it.servers.system.observers);
         settle::settle_and_read(run, &mut recording, observers, &healed, repetition, journal).await;
     } else {
         drop(repetition);

@@ -25,8 +25,9 @@ use super::fault_events::FaultEvents;
 use super::live_system::LiveHistory;
 use super::observed::ObservedLog;
 use super::recording::SharedState;
-use crate::events::CellEvent;
-use crate::suite::VAULT;
+use crate::definitions::services::service_names;
+use crate::definitions::suite::VAULT;
+use crate::run::events::CellEvent;
 use dispatcher::holders::HolderTracker;
 use dispatcher::leaders::LeaderTracker;
 
@@ -73,8 +74,11 @@ pub(super) fn build_nemesis(
     run: &RunContext,
     shared: &SharedState<'_>,
 ) -> Result<BuiltNemesis, StageError> {
-    let (cell, system, state) = (&run.cell, &shared.system, &shared.state);
-    let (run_clock, ledger) = (shared.clock, run.dir.join("faults.jsonl"));
+    let cell = &run.cell;
+    let system = &shared.system;
+    let state = &shared.state;
+    let run_clock = shared.clock;
+    let ledger = run.dir.join("faults.jsonl");
     let faults = cell.nemesis.faults.clone();
     let plan = Plan::new(
         cell.roster(),
@@ -96,10 +100,12 @@ pub(super) fn build_nemesis(
             .and_then(|pods| pods.routes.get().cloned()),
     );
     let mut processes = shared.programs.clone();
-    processes.insert(VAULT.to_owned(), deploy::service_names(cell, VAULT));
+    processes.insert(VAULT.to_owned(), service_names(cell, VAULT));
     let fault_events = Arc::new(Mutex::new(FaultEvents::for_plan(plan.faults())));
     let time_limit = Arc::new(AtomicU64::new(cell.times.time_limit));
-    let (translator, limit, planned) = (fault_events.clone(), time_limit.clone(), cell.clone());
+    let translator = fault_events.clone();
+    let limit = time_limit.clone();
+    let planned = cell.clone();
     let targets = LiveTargets {
         history: run.history_path(),
         processes,
@@ -111,7 +117,8 @@ pub(super) fn build_nemesis(
         script: cell.is_scripted().then(|| shared.sink.clone()),
     };
     let supervisor = system.supervisor().clone();
-    let (sink, events) = (shared.sink.clone(), run.events.clone());
+    let sink = shared.sink.clone();
+    let events = run.events.clone();
     supervisor.mark_workload_start();
     let nemesis = Nemesis::new(
         plan,
@@ -150,7 +157,8 @@ pub(super) fn build_nemesis(
         }),
     );
     system.supervisor().set_restart_veto(nemesis.keeps_down());
-    let (limit, planned) = (time_limit.clone(), cell.clone());
+    let limit = time_limit.clone();
+    let planned = cell.clone();
     let nemesis = nemesis.with_time_check(move |fault| {
         let limit_ns = limit.load(Ordering::Relaxed);
         planned.has_time_for(fault, limit_ns.saturating_sub(run_clock.now()))
@@ -354,7 +362,8 @@ impl Targets for LiveTargets {
         let mut events = lock_fault_events(&self.fault_events);
         events.victims.insert(fault, processes.to_vec());
         if let Some(sink) = &self.script {
-            let (process, kind) = (history::Process::observer(), history::Kind::Info);
+            let process = history::Process::observer();
+            let kind = history::Kind::Info;
             // The recorder is gone only during teardown.
             let _ = sink.send(history::Event::new(
                 0,

@@ -22,6 +22,7 @@ use tokio::sync::mpsc;
 use self::report::StatusReport;
 use super::client_session::{CallError, ClientSession, Request, Response};
 use super::clients::{ClientError, start_and_handshake};
+use crate::definitions::services::STATUS;
 
 /// The interval at which each node is polled.
 pub const SAMPLE_EVERY: Duration = Duration::from_millis(100);
@@ -30,8 +31,6 @@ const RESPONSE_WITHIN: Duration = Duration::from_millis(500);
 pub const OBSERVER: &str = "observer";
 /// The beginning of the service names of further client processes there, which share its log.
 pub const FURTHER_OBSERVER: &str = "schism-observer-";
-/// The client function that reports readiness and the leader.
-pub const STATUS: &str = "status";
 
 /// Why a status request or readiness check failed.
 #[derive(Debug, thiserror::Error)]
@@ -110,10 +109,8 @@ impl Observer {
         node: Node,
         within: Duration,
     ) -> impl Future<Output = Result<Observer, ClientError>> + use<> {
-        let (spec, port) = (
-            self.processes[0].0.clone(),
-            SocketAddr::new(node.addr(), self.port.port()),
-        );
+        let spec = self.processes[0].0.clone();
+        let port = SocketAddr::new(node.addr(), self.port.port());
         let mut hellos = Vec::from_iter(self.processes.iter().map(|it| it.1.clone()));
         for hello in &mut hellos {
             hello.nodes.push(NodeAddr {

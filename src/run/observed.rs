@@ -26,8 +26,8 @@ use tokio::time::{Instant, sleep, timeout};
 use super::deploy::{self, Layout, NodeDefinition};
 use super::error::StageError;
 use super::exits::Exits;
-use crate::attach::kubernetes::LivePods;
-use crate::suite::Cell;
+use crate::attached::kubernetes::LivePods;
+use crate::definitions::suite::Cell;
 pub use log::ObservedLog;
 use log::POLL;
 pub(super) use merge::merge_observed;
@@ -57,13 +57,15 @@ impl ObservedApplication {
         let Some(events) = cell.system.events() else {
             return Ok(None);
         };
-        let (layout, names) = (Layout::new(cell), cell.nodes_for_placement(&events.on));
+        let layout = Layout::new(cell);
+        let names = cell.nodes_for_placement(&events.on);
         let lease = pods
             .clone()
             .and_then(|pods| Some((pods.lease.clone()?, pods)));
         let count = names.len() + usize::from(lease.is_some());
         let log = ObservedLog::new(layout.system_nodes().cloned().collect(), count);
-        let (stop, mut sources) = (watch::Sender::new(false), JoinSet::new());
+        let stop = watch::Sender::new(false);
+        let mut sources = JoinSet::new();
         for name in names {
             let node = cluster.node(&name).ok_or(StageError::NoNode(name))?;
             let definition = NodeDefinition::at_run_start(cell, cluster, node)?;

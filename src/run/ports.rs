@@ -9,7 +9,7 @@ use cluster::{Backend, Cluster, Node, RefusalKind};
 use futures_util::future::join_all;
 
 use super::deploy::Layout;
-use crate::suite::Cell;
+use crate::definitions::suite::Cell;
 
 /// The host connects to itself, so only a firewall or a full backlog takes this long.
 const CONNECT_WITHIN: Duration = Duration::from_secs(5);

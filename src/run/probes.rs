@@ -24,9 +24,10 @@ use super::clients::{ClientConnection, HELLO_WITHIN, start_and_handshake};
 use super::context::RunContext;
 use super::deploy;
 use super::error::StageError;
-use super::observe::{FURTHER_OBSERVER, STATUS};
+use super::observe::FURTHER_OBSERVER;
 use super::system::RunningSystem;
-use crate::suite::CellWorkload;
+use crate::definitions::services::STATUS;
+use crate::definitions::suite::CellWorkload;
 
 /// The most writes that may be pending at one server. Each needs a client thread with its connection.
 const PENDING_MAX: usize = 32;

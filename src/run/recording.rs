@@ -23,7 +23,7 @@ use super::locks::LockInterceptor;
 use super::logs::lengths_before_workload;
 use super::observed::{ObservedApplication, ObservedLog};
 use super::testbed::Testbed;
-use crate::exact::checkpoint;
+use crate::run::guest::checkpoint;
 use dispatcher::drive::{self, Driver};
 use dispatcher::recorder::Recorder;
 use dispatcher::state::RunState;
@@ -61,7 +61,9 @@ impl<'a> SharedState<'a> {
         (observers, clients): (&Observers, Launchers),
         (clock, state, sink): (Clock, RunState, mpsc::UnboundedSender<Event>),
     ) -> Result<SharedState<'a>, Abort> {
-        let (cell, cluster, exits) = (&run.cell, &testbed.cluster, &testbed.exits);
+        let cell = &run.cell;
+        let cluster = &testbed.cluster;
+        let exits = &testbed.exits;
         let system = LiveSystem::new(
             cell,
             (cluster, testbed.pods.clone()),
@@ -95,7 +97,8 @@ impl<'a> Recording<'a> {
         generators: Generators,
         journal: &mut Journal,
     ) -> Result<Recording<'a>, Abort> {
-        let (cluster, exits) = (&testbed.cluster, &testbed.exits);
+        let cluster = &testbed.cluster;
+        let exits = &testbed.exits;
         let application = tokio::select! {
             started = ObservedApplication::start(&run.cell, cluster, exits, testbed.pods.clone()) => started.map_err(abort_in_stage("events"))?,
             () = run.until_cancelled() => return Err(Abort::Interrupted),
@@ -131,7 +134,8 @@ impl<'a> Recording<'a> {
         if run.cell.has_resource() {
             recorder.state.track_locks(&header);
         }
-        let (sources, state) = ((observers, clients.launchers), recorder.state.clone());
+        let sources = (observers, clients.launchers);
+        let state = recorder.state.clone();
         let mut shared = SharedState::new(run, testbed, sources, (clock, state, sink)).await?;
         shared.application = application.as_ref().map(|it| it.log.clone());
         if let Some(log) = &shared.application {

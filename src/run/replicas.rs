@@ -128,7 +128,8 @@ async fn read_workload(
     for (node, _) in absent.iter().filter(|_| moment == Moment::AfterFinalReads) {
         driver.record_external_event(qualify(event(node, Value::Null).with_error("down")));
     }
-    let (experiment, mut readings) = (Experiment::start(run), Readings::new());
+    let experiment = Experiment::start(run);
+    let mut readings = Readings::new();
     let mut counter = None;
     loop {
         let asked_ns = experiment.elapsed_ns();
@@ -142,7 +143,8 @@ async fn read_workload(
             .map(|(node, observer)| ask(node, observer, workload));
         let answers = driver.record_events_until(join_all(requests)).await;
         for ((node, _), answer) in members.iter().zip(answers) {
-            let (last, now_ns) = (readings.remove(node), experiment.elapsed_ns());
+            let last = readings.remove(node);
+            let now_ns = experiment.elapsed_ns();
             let same = last.as_ref().filter(|last| last.answer == answer);
             let mut reading = Reading {
                 since_ns: same.map_or(now_ns, |last| last.since_ns),

@@ -137,10 +137,13 @@ async fn await_recovery(
     healed: &Healed,
     is_decided: bool,
 ) -> (Recovery, Option<Vec<String>>) {
-    let (cell, leaders, faults) = (&run.cell, &shared.state.leaders, &healed.outcomes);
+    let cell = &run.cell;
+    let leaders = &shared.state.leaders;
+    let faults = &healed.outcomes;
     let first_fault_ms = faults.iter().filter_map(|fault| fault.begin_ms).min();
     let healed_ms = faults.iter().filter_map(|fault| fault.end_ms).max();
-    let (experiment, mut work_due_ns) = (Experiment::start(run), None);
+    let experiment = Experiment::start(run);
+    let mut work_due_ns = None;
     let mut examiner = Examiner::start(cell);
     loop {
         let check =
@@ -235,7 +238,8 @@ async fn run_final_reads(
             )
             .await;
         driver.flush_history();
-        let (is_answered, checkers) = (driver.stats().ok > before, checkers.clone());
+        let is_answered = driver.stats().ok > before;
+        let checkers = checkers.clone();
         let find = move |history: &History| {
             let mut found = suspect_final_reads(history, &checkers);
             // A system that is known to be stuck explains refusals.

@@ -1,32 +1,30 @@
 //! Many runs at once on the same servers, for a sweep. Each has a lane of client nodes, which it sees
-//! as `c1` and `c2`, and goes through the ordinary stages from the clients on.
+//! as `c1` and `c2`, and goes through the ordinary stages, with its lane in place of a new cluster.
 //!
 //! Their faults must affect only their own clients. A lane keeps its client processes after a pass,
 //! because starting them costs more than a run.
 
-use std::fs::Permissions;
+use std::fs::{self, Permissions};
+use std::path::Path;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use anyhow::bail;
-use history::clock::Clock;
+use cluster::Cluster;
 use policy::Outcome;
 use report::result::RunResult;
 use systems::protocol::{Hello, LockUse};
 use tokio::sync::OwnedSemaphorePermit;
 
-use super::clients::{CLIENT_SERVICE, Clients};
-use super::collect::{self, Collected};
-use super::conclude::{self, CheckedHistory};
+use super::clients::{Clients, Launchers, OpenConnections};
 use super::context::{RunContext, RunSpec};
-use super::generators::Generators;
-use super::journal::{Abort, Journal, abort_in_stage};
+use super::journal::{Abort, Journal};
 use super::recording::Recording;
-use super::steps;
 use super::system::{self, RunningSystem};
 use super::testbed::Testbed;
-use super::{connect, deploy, diagnose, exits, secrets, settle, workload};
-use crate::error::error_text;
+use super::{connect, deploy, exits, secrets};
+use crate::definitions::services::CLIENT_SERVICE;
 
 /// New clients count as started after this many successes, or this long after their handshake.
 const STARTED_AFTER: (u64, Duration) = (3, Duration::from_secs(5));
@@ -35,30 +33,20 @@ pub struct SharedServers {
     run: RunContext,
     journal: Journal,
     testbed: Testbed,
-    system: RunningSystem,
+    pub(super) system: RunningSystem,
     permissions: Option<Permissions>,
 }
 
 /// The client nodes of one run at a time.
 pub struct Lane {
+    pub(super) servers: Arc<SharedServers>,
     number: usize,
-    clients: Option<Clients>,
+    connections: Option<OpenConnections>,
+    launchers: Launchers,
+    /// Held until new clients have started.
+    starting: Option<OwnedSemaphorePermit>,
     /// What the latest client declared.
     pub lock_use: LockUse,
-}
-
-impl Lane {
-    pub fn new(number: usize) -> Lane {
-        Lane {
-            number,
-            clients: None,
-            lock_use: LockUse::default(),
-        }
-    }
-
-    pub fn is_warm(&self) -> bool {
-        self.clients.is_some()
-    }
 }
 
 /// The name in the cluster of a lane's client.
@@ -69,11 +57,10 @@ fn node_of(lane: usize, client: &str) -> String {
 impl SharedServers {
     /// Starts the cell's system, with `lanes` times its client nodes.
     pub async fn start(spec: RunSpec, lanes: usize) -> anyhow::Result<SharedServers> {
-        let permissions = std::fs::metadata(&spec.dir)
-            .map(|dir| dir.permissions())
-            .ok();
+        let permissions = fs::metadata(&spec.dir).map(|dir| dir.permissions()).ok();
         let mut run = RunContext::new(spec);
-        let (mut journal, clients) = (Journal::new(&run), run.layout.clients.clone());
+        let mut journal = Journal::new(&run);
+        let clients = run.layout.clients.clone();
         run.layout.clients = (0..lanes)
             .flat_map(|lane| clients.iter().map(move |it| node_of(lane, it)))
             .collect();
@@ -110,197 +97,152 @@ impl SharedServers {
         self.testbed.exits.describe_server_exit()
     }
 
-    /// Destroys the cluster, and returns any error.
-    pub async fn stop(mut self) -> Option<String> {
+    /// Destroys the cluster.
+    pub async fn stop(mut self) -> anyhow::Result<()> {
         self.testbed.destroy(&self.run, &mut self.journal).await;
         secrets::redact(&self.run, &mut self.journal, &mut [], self.permissions);
-        self.journal.stages.into_iter().find_map(|it| it.error)
+        let failure = self.journal.stages.into_iter().find_map(|it| it.error);
+        failure.map_or(Ok(()), |why| bail!(why))
+    }
+}
+
+impl Lane {
+    pub fn new(servers: &Arc<SharedServers>, number: usize) -> Lane {
+        Lane {
+            servers: servers.clone(),
+            number,
+            connections: None,
+            launchers: Launchers::default(),
+            starting: None,
+            lock_use: LockUse::default(),
+        }
     }
 
-    /// Runs a cell in a lane. With a permit, the lane gets new clients, and keeps the permit while they
-    /// start.
-    pub async fn run(
-        &self,
-        lane: &mut Lane,
-        spec: RunSpec,
-        starting: Option<OwnedSemaphorePermit>,
-    ) -> RunResult {
-        let (clock, mut run) = (Clock::start(), RunContext::new(spec));
-        (run.cell.system, run.shares_servers) = (self.run.cell.system.clone(), true);
-        let mut journal = Journal::new(&run);
+    pub fn is_warm(&self) -> bool {
+        self.connections.is_some()
+    }
+
+    pub fn with_new_clients(self, starting: Option<OwnedSemaphorePermit>) -> Lane {
+        Lane {
+            connections: None,
+            starting,
+            ..self
+        }
+    }
+
+    /// The servers and the lane's own nodes, in place of a new cluster.
+    pub(super) async fn enter(&mut self, run: &mut RunContext) -> Testbed {
+        run.cell.system = self.servers.run.cell.system.clone();
+        run.shares_servers = true;
         let names = run.layout.node_names().into_iter().map(|name| {
             match run.layout.clients.contains(&name) {
-                true => (node_of(lane.number, &name), name),
+                true => (node_of(self.number, &name), name),
                 false => (name.clone(), name),
             }
         });
-        let cluster = self.testbed.cluster.part(names.collect());
-        if starting.is_some() {
-            stop_clients(lane, &cluster, &run).await;
+        let cluster = self.servers.testbed.cluster.part(names.collect());
+        if !self.is_warm() {
+            stop_clients(run, &cluster).await;
         }
-        let mut facts = self.testbed.facts.clone();
+        let mut facts = self.servers.testbed.facts.clone();
         facts.nodes = run.layout.describe_nodes(&run.cell, &cluster);
-        let testbed = Testbed {
+        Testbed {
             exits: exits::watch_exits(&cluster),
             cluster,
             pods: None,
             facts,
-        };
-        let recorded = self
-            .record(lane, &mut run, &testbed, &mut journal, starting)
-            .await;
-        let mut collected = recorded
-            .map_err(|abort| journal.record_abort(abort))
-            .unwrap_or_default();
-        if let Err(error) = secrets::redact_history(&run) {
-            journal.record_failure("secrets", error.to_string());
         }
-        let checked = CheckedHistory::read_and_check(&run, &collected, &mut journal).await;
-        let has_passed = checked.judge(&run, &journal).outcome == Outcome::Passed;
-        if !has_passed && !run.is_cancelled() {
-            for node in run.layout.server_nodes(&testbed.cluster) {
-                diagnose::store_hook_output(&run, &testbed.cluster, node).await;
-            }
-            stop_clients(lane, &testbed.cluster, &run).await;
-        }
-        if let Err(error) = self.keep_files(&run, &testbed, has_passed) {
-            let error = error.context("cannot keep the system's files and the clients' logs");
-            journal.notes.push(error_text(error));
-        }
-        secrets::redact(&run, &mut journal, &mut collected.faults, None);
-        let mut result = conclude::conclude(
-            &run,
-            journal,
-            testbed.facts,
-            collected,
-            checked,
-            None,
-            clock,
-        )
-        .await;
-        let copy = run.cell.system_dir();
-        if has_passed && !run.cell.system.is_built_in() {
-            let shared =
-                std::path::Path::new("../..").join(self.run.dir.file_name().unwrap_or_default());
-            let linked = std::os::unix::fs::symlink(shared.join(&copy), run.dir.join(copy));
-            if let Err(error) = linked {
-                let note = format!("cannot link the system's files, which the plan needs: {error}");
-                result.notes.push(note);
-            }
-        }
-        conclude::store_result(&run.dir, result)
     }
 
-    async fn record(
-        &self,
-        lane: &mut Lane,
-        run: &mut RunContext,
-        testbed: &Testbed,
-        journal: &mut Journal,
-        starting: Option<OwnedSemaphorePermit>,
-    ) -> Result<Collected, Abort> {
-        let cluster = &testbed.cluster;
-        let system = RunningSystem {
+    pub(super) fn system(&self, run: &RunContext, cluster: &Cluster) -> RunningSystem {
+        RunningSystem {
             // Polling every server from every lane would starve them.
             observers: Vec::new(),
             hello: Hello {
                 params: run.layout.client_hello(&run.cell, cluster).params,
-                ..self.system.hello.clone()
+                ..self.servers.system.hello.clone()
             },
             lost_node: exits::watch_agent_loss(cluster),
-            client_script: self.system.client_script.clone(),
+            client_script: self.servers.system.client_script.clone(),
+        }
+    }
+
+    pub(super) async fn clients(
+        &mut self,
+        run: &RunContext,
+        cluster: &Cluster,
+        system: &RunningSystem,
+        journal: &mut Journal,
+    ) -> Result<Clients, Abort> {
+        let clients = match self.connections.take() {
+            Some(open) => Clients {
+                links: open.links,
+                incoming: open.incoming,
+                launchers: self.launchers.clone(),
+            },
+            None => connect::connect_clients(run, cluster, system, journal).await?,
         };
-        let generators = Generators::start(run)
-            .await
-            .map_err(abort_in_stage("clients"))?;
-        let steps = steps::start(&run.cell, cluster)
-            .await
-            .map_err(abort_in_stage("clients"))?;
-        let clients = match lane.clients.take() {
-            Some(clients) => clients,
-            None => connect::connect_clients(run, cluster, &system, journal).await?,
-        };
-        lane.lock_use = clients.links[0].transport.lock_use().clone();
-        let launchers = clients.launchers.clone();
-        let mut recording = Recording::start(
-            run,
-            testbed,
-            &system.observers,
-            clients,
-            generators,
-            journal,
-        )
-        .await?;
-        recording.driver.steps = steps;
+        self.lock_use = clients.links[0].transport.lock_use().clone();
+        self.launchers = clients.launchers.clone();
+        Ok(clients)
+    }
+
+    /// Lets other lanes start their clients once these have started.
+    pub(super) fn watch_start(&mut self, recording: &Recording<'_>) {
+        let starting = self.starting.take();
         let ok = recording.shared.ok.clone();
         tokio::spawn(tokio::time::timeout(STARTED_AFTER.1, async move {
             while starting.is_some() && ok.load(Ordering::Relaxed) < STARTED_AFTER.0 {
                 tokio::time::sleep(Duration::from_millis(20)).await;
             }
         }));
-        let (nemesis, driven) =
-            workload::drive(run, &mut recording, system.lost_node, journal).await;
-        let healed = workload::heal(run, &mut recording, nemesis, journal).await;
-        if !journal.interrupted && driven.is_ok() {
-            settle::settle_and_read(
-                run,
-                &mut recording,
-                &self.system.observers,
-                &healed,
-                None,
-                journal,
-            )
-            .await;
-        }
-        let (mut collected, closed) = collect::collect(run, recording, healed, journal).await;
-        closed.unwrap_or_else(|abort| journal.record_abort(abort));
-        lane.clients = collected.clients.take().map(|open| Clients {
-            links: open.links,
-            incoming: open.incoming,
-            launchers,
-        });
-        Ok(collected)
     }
 
-    /// Makes the directory of a run that did not pass complete in itself.
-    fn keep_files(
-        &self,
+    /// Keeps the connections of a run that passed. Without them, it stops the clients, and makes the
+    /// run's directory complete in itself.
+    pub(super) async fn leave(
+        &mut self,
         run: &RunContext,
-        testbed: &Testbed,
-        has_passed: bool,
+        cluster: &Cluster,
+        passed: Option<OpenConnections>,
     ) -> anyhow::Result<()> {
-        for node in run
-            .layout
-            .clients
-            .iter()
-            .filter_map(|name| testbed.cluster.node(name))
-        {
-            let (log, dir) = (
-                deploy::log_file(CLIENT_SERVICE),
-                run.dir.join("nodes").join(node.name()),
-            );
-            if !has_passed {
-                std::fs::create_dir_all(&dir)?;
-                std::fs::copy(node.dir().join(&log), dir.join(&log))?;
-            }
-            std::fs::File::create(node.dir().join(log))?;
+        self.connections = passed;
+        self.starting = None;
+        if !self.is_warm() {
+            stop_clients(run, cluster).await;
         }
-        if !has_passed && !run.cell.system.is_built_in() {
-            deploy::copy_system(&self.run.cell.system, &run.dir.join(run.cell.system_dir()))?;
+        let log = deploy::log_file(CLIENT_SERVICE);
+        for node in run.layout.clients.iter().filter_map(|it| cluster.node(it)) {
+            if !self.is_warm() {
+                let dir = run.dir.join("nodes").join(node.name());
+                fs::create_dir_all(&dir)?;
+                fs::copy(node.dir().join(&log), dir.join(&log))?;
+            }
+            fs::File::create(node.dir().join(&log))?;
+        }
+        if !self.is_warm() && !run.cell.system.is_built_in() {
+            deploy::copy_system(&run.cell.system, &run.dir.join(run.cell.system_dir()))?;
         }
         Ok(())
     }
+
+    /// Links a run that passed to the servers' copy of the system, which its plan names.
+    pub(super) fn link_system(&self, run: &RunContext, result: &mut RunResult) {
+        let copy = run.cell.system_dir();
+        let shared = Path::new("../..").join(self.servers.run.dir.file_name().unwrap_or_default());
+        if result.outcome == Outcome::Passed
+            && !run.cell.system.is_built_in()
+            && let Err(error) = std::os::unix::fs::symlink(shared.join(&copy), run.dir.join(copy))
+        {
+            let note = format!("cannot link the system's files, which the plan needs: {error}");
+            result.notes.push(note);
+        }
+    }
 }
 
-async fn stop_clients(lane: &mut Lane, cluster: &cluster::Cluster, run: &RunContext) {
-    for node in run
-        .layout
-        .clients
-        .iter()
-        .filter_map(|name| cluster.node(name))
-    {
+async fn stop_clients(run: &RunContext, cluster: &Cluster) {
+    for node in run.layout.clients.iter().filter_map(|it| cluster.node(it)) {
         // The client need not be running. If it survives, starting the next one fails.
         let _ = node.kill(CLIENT_SERVICE, nix::libc::SIGKILL).await;
     }
-    lane.clients = None;
 }

@@ -8,14 +8,15 @@ use history::{Event, Kind, Process};
 use serde_json::json;
 use systems::secrets::Secrets;
 
-use crate::suite::Cell;
+use crate::definitions::suite::Cell;
 
 /// How much of a message's text or payload a history keeps.
 const TEXT_CHARS: usize = 240;
 
 /// Starts the taps. They miss the connections that a client has opened before.
 pub async fn start(cell: &Cell, cluster: &Cluster) -> Result<Steps, cluster::Error> {
-    let (mut steps, tapped) = (Steps::default(), cell.tapped_clients());
+    let mut steps = Steps::default();
+    let tapped = cell.tapped_clients();
     let mut params = cell.workload.header_params(&cell.workload_params);
     steps.key = params.remove(workloads::HOLDER_KEY);
     let recording = Recording {
@@ -43,10 +44,8 @@ pub async fn take_messages(
     cell: &Cell,
     clock: Clock,
 ) -> Result<Vec<Event>, cluster::Error> {
-    let (mut events, began_ns) = (
-        Vec::new(),
-        cluster::clock::monotonic_ns().saturating_sub(clock.now()),
-    );
+    let mut events = Vec::new();
+    let began_ns = cluster::clock::monotonic_ns().saturating_sub(clock.now());
     let secrets = [cell.system.secrets(), cell.resource.secrets()];
     for (name, tap) in steps.taps.values() {
         for mut message in tap.take_messages().await? {

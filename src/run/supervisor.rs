@@ -41,7 +41,8 @@ pub struct ServicePolicy {
 
 impl ServicePolicy {
     fn purpose(&self) -> Purpose {
-        let (system, node) = (&self.system, self.node.name());
+        let system = &self.system;
+        let node = self.node.name();
         let has_clients = system.events().is_none() && system.role_of(node).is_none();
         match has_clients && system.services_on(node).count() == 1 {
             true => Purpose::Server,
@@ -147,7 +148,8 @@ impl Supervisor {
 
     /// The services outside the `down` nodes that may be in a crash loop.
     pub fn unstable_services(&self, down: &[String]) -> Vec<Unready> {
-        let (state, now) = (self.state(), Instant::now());
+        let state = self.state();
+        let now = Instant::now();
         (state.policies.iter())
             .filter(|(key, policy)| !down.contains(&key.0) && !policy.expected_exits.is_empty())
             .filter_map(|(key, it)| {
@@ -189,7 +191,8 @@ impl Supervisor {
 
     /// Handles an exit. If the service's policy expects it, schedules a restart and returns true.
     pub fn restart_if_expected(&self, node: &str, service: &str, pid: i32, how: &str) -> bool {
-        let (key, mut state) = (service_key(node, service), self.state());
+        let key = service_key(node, service);
+        let mut state = self.state();
         let policy = state.policies.get(&key);
         let Some(policy) =
             policy.filter(|policy| policy.expected_exits.iter().any(|exit| exit == how))
@@ -206,14 +209,16 @@ impl Supervisor {
     }
 
     pub fn note_start_by_kubernetes(&self, node: &str, service: &str) {
-        let (key, mut state) = (service_key(node, service), self.state());
+        let key = service_key(node, service);
+        let mut state = self.state();
         state.pending.remove(&key);
         state.expected.record_start(&key, Instant::now());
     }
 
     /// Notes that Kubernetes has to restart a service, and its exit status if `restart` lists it.
     pub fn note_exit_in_pod(&self, node: &str, service: &str, expected: Option<&str>) {
-        let (key, mut state) = (service_key(node, service), self.state());
+        let key = service_key(node, service);
+        let mut state = self.state();
         if let Some(how) = expected {
             state.expected.record_exit(&key, how, Instant::now());
         }

@@ -16,8 +16,8 @@ use super::error::StageError;
 use super::journal::{Abort, Journal, abort_in_stage};
 use super::testbed::Testbed;
 use super::{attached, exits, ports};
-use crate::preflight::actions::prepare_node;
-use crate::suite::VAULT;
+use crate::definitions::suite::VAULT;
+use crate::run::preflight::actions::prepare_node;
 
 /// A system that is ready for clients.
 pub(super) struct RunningSystem {
@@ -35,8 +35,11 @@ pub(super) async fn start(
     testbed: &mut Testbed,
     journal: &mut Journal,
 ) -> Result<RunningSystem, Abort> {
-    let (cluster, exits, facts) = (&testbed.cluster, &testbed.exits, &mut testbed.facts);
-    let (cell, layout) = (&run.cell, &run.layout);
+    let cluster = &testbed.cluster;
+    let exits = &testbed.exits;
+    let facts = &mut testbed.facts;
+    let cell = &run.cell;
+    let layout = &run.layout;
     journal.announce_stage("system");
     ports::ensure_ports_free(cell, layout, cluster)
         .await

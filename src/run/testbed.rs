@@ -14,10 +14,10 @@ use super::identify::SystemFacts;
 use super::journal::{Abort, Journal, abort_in_stage};
 use super::logs::files;
 use super::{attached, deploy, secrets};
-use crate::attach::kubernetes::LivePods;
-use crate::cleanup;
-use crate::error::error_text;
-use crate::suite::Cell;
+use crate::attached::kubernetes::LivePods;
+use crate::base::cleanup;
+use crate::base::error::error_text;
+use crate::definitions::suite::Cell;
 
 const CLUSTER_WITHIN: Duration = Duration::from_secs(30);
 const MACHINES_WITHIN: Duration = Duration::from_secs(300);
@@ -58,7 +58,7 @@ impl Testbed {
             Backend::Machines(_) | Backend::Guests(_) => MACHINES_WITHIN,
             _ => CLUSTER_WITHIN,
         };
-        let mut needs = crate::backend::node_needs(&run.suite_cell);
+        let mut needs = crate::run::backend::node_needs(&run.suite_cell);
         needs.actions = run.needed_actions();
         let created = async {
             match &run.cell.cluster.attach {
@@ -158,10 +158,8 @@ async fn download_files(run: &RunContext, cluster: &Cluster) -> Result<(), clust
 }
 
 async fn apply_zone_latency(cell: &Cell, cluster: &Cluster) -> Result<(), cluster::Error> {
-    let (network, mut links) = (
-        cluster.network(),
-        cell.cluster.zones.delayed_links().peekable(),
-    );
+    let network = cluster.network();
+    let mut links = cell.cluster.zones.delayed_links().peekable();
     if links.peek().is_none() {
         return Ok(());
     }

@@ -10,9 +10,10 @@ use history::clock::Clock;
 use regex::Regex;
 use systems::protocol::REPLICA_STATE;
 
-use super::deploy::{Observers, log_file, service_names};
+use super::deploy::{Observers, log_file};
 use super::replicas::ask;
-use crate::suite::Cell;
+use crate::definitions::services::service_names;
+use crate::definitions::suite::Cell;
 
 /// How often servers are examined within the time that they get to become ready.
 const ROUNDS: u64 = 10;

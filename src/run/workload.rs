@@ -27,8 +27,8 @@ use super::header::FURTHER_MIN_OK;
 use super::journal::Journal;
 use super::nemesis::NemesisTask;
 use super::recording::{Recording, SharedState};
-use crate::events::{CellEvent, CellEvents};
-use crate::suite::Cell;
+use crate::definitions::suite::Cell;
+use crate::run::events::{CellEvent, CellEvents};
 use dispatcher::drive::Driver;
 
 /// How long a fault that needs a holder may be delayed to wait for the first grant, in nanoseconds.
@@ -79,13 +79,15 @@ async fn run_workload(
     lost: oneshot::Receiver<String>,
     journal: &mut Journal,
 ) -> (RecoveryPhase, Result<(), StageError>) {
-    let (mut generator, phases) = (generators.main(run), Phases::of(&run.cell));
+    let mut generator = generators.main(run);
+    let phases = Phases::of(&run.cell);
     for change in phases.iter().flat_map(Phases::initial_changes) {
         generator.update(&Update::unasked(0, workloads::PHASE, &change));
     }
     let fail_fast = FailFast::new(&run.cell, &run.history_path());
-    let (mut nemesis, mut result, mut cancel) =
-        (RecoveryPhase::default(), Ok(()), run.cancel.clone());
+    let mut nemesis = RecoveryPhase::default();
+    let mut result = Ok(());
+    let mut cancel = run.cancel.clone();
     let interference = super::attached::wait_for_unplanned_disruption(
         run.cell.cluster.attach.clone(),
         run.layout.servers.clone(),
@@ -126,7 +128,8 @@ async fn run_workload(
         driver.record_external_event(phases.progress().to_event());
     }
     for what in blind_spots::describe(&run.cell) {
-        let (process, f) = (Process::observer(), checkers::BLIND_SPOT);
+        let process = Process::observer();
+        let f = checkers::BLIND_SPOT;
         driver.record_external_event(Event::new(0, process, Kind::Info, f, what.into()));
     }
     if let Some(window) = nemesis.window {
@@ -148,7 +151,8 @@ async fn inject_faults(
     retime_faults_for_granted_lease(run, shared, journal).await;
     let running = nemesis.nemesis.insert(NemesisTask::start(run, shared)?);
     if let Some(phases) = phases {
-        let (clock, is_derived) = (shared.clock, run.cell.schedule.derives_time_limit);
+        let clock = shared.clock;
+        let is_derived = run.cell.schedule.derives_time_limit;
         let time_limit = tokio::time::sleep_until(clock.instant(run.cell.times.time_limit).into());
         tokio::select! {
             () = phases.run(shared) => {}
@@ -187,7 +191,8 @@ async fn extend_dense_plan_to_min_ok(run: &mut RunContext, shared: &SharedState<
     }
     let until_ns = run.cell.times.time_limit + run.cell.progress_timeout_ns();
     let lacks_successes = |cell: &Cell| {
-        let (min_ok, successes) = (cell.checks.min_ok, shared.state.successes.as_ref());
+        let min_ok = cell.checks.min_ok;
+        let successes = shared.state.successes.as_ref();
         let count = |qualifier| successes.map_or(0, |all| all.count(qualifier));
         let mut further = cell.further_workloads.iter();
         match cell.further_workloads.is_empty() {
@@ -268,7 +273,8 @@ pub(super) async fn heal(
         driver.record_external_event(run.cell.recovery_bounds().to_event());
     }
     for fault in healed.outcomes.iter().filter(|fault| !fault.landed) {
-        let (id, reason) = (fault.id, fault.evidence.clone());
+        let id = fault.id;
+        let reason = fault.evidence.clone();
         driver.record_external_event(MissedFault { id, reason }.to_event());
     }
     driver.drain(&run.cancel).await;
@@ -277,7 +283,8 @@ pub(super) async fn heal(
         None => journal.record_success("heal"),
         Some(why) => journal.record_failure("heal", why),
     }
-    let (outcomes, mut events) = (healed.outcomes, healed.events);
+    let outcomes = healed.outcomes;
+    let mut events = healed.events;
     // A server may refuse to run on damaged data.
     for node in &events.damaged {
         let exited = shared.system.exited_service(node).await;

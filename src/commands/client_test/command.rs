@@ -22,10 +22,10 @@ use workloads::client_checks::{Request, call};
 use super::mock_server::{Behavior, MockServer};
 use super::session::CheckResult;
 use super::timeouts::{RECONNECT_WITHIN, SHORT_TIMEOUT, TIMEOUT};
-use crate::cli::ClientTestArgs;
-use crate::output;
-use crate::preflight::clients::missing_required_functions;
-use crate::suite::Cell;
+use crate::base::output;
+use crate::commands::cli::ClientTestArgs;
+use crate::definitions::functions::missing_required_functions;
+use crate::definitions::suite::Cell;
 
 /// The only system that can be started without a definition or an installation.
 pub(super) const REAL_SYSTEM: &str = "conclave";
@@ -50,7 +50,8 @@ impl ClientCommand {
         requested: &[&'static dyn Workload],
     ) -> anyhow::Result<Option<Self>> {
         let path = Path::new(&args.system);
-        let (name, _) = crate::suite::split_version_unless_dir(Path::new(""), &args.system);
+        let (name, _) =
+            crate::definitions::suite::split_version_unless_dir(Path::new(""), &args.system);
         let has_command_options =
             args.protocol_only || args.command_system.is_some() || !args.arguments.is_empty();
         if Path::new(name).is_dir() || systems::find(name).is_some() {
@@ -166,7 +167,8 @@ impl ClientCommand {
         findings.push(("a server that never replies", failure.or_else(unsent)));
         let mut calls = JoinSet::new();
         for thread in 1..=offer.max_in_flight.min(CONCURRENT_MAX) {
-            let (client, update) = (Arc::clone(&client), update.clone());
+            let client = Arc::clone(&client);
+            let update = update.clone();
             calls.spawn(async move {
                 expect_reply_type(&client, thread.into(), &update, &["info", "fail"]).await
             });

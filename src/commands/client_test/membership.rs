@@ -20,7 +20,8 @@ impl TestCluster<'_> {
             .rfind(|name| Some(*name) != leader.as_ref())
             .expect("there are several servers");
         let (sink, _events) = tokio::sync::mpsc::unbounded_channel();
-        let (cluster, clients) = ((&self.cluster, None), Default::default());
+        let cluster = (&self.cluster, None);
+        let clients = Default::default();
         let system = LiveSystem::new(
             self.cell,
             cluster,

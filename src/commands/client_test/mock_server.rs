@@ -31,11 +31,13 @@ impl MockServer {
         let socket = TcpSocket::new_v4()?;
         socket.bind(([127, 0, 0, 1], 0).into())?;
         let addr = socket.local_addr()?;
-        let (requests, mut task) = (Arc::default(), JoinSet::new());
+        let requests = Arc::default();
+        let mut task = JoinSet::new();
         let reserved = if behavior == Behavior::Refuses {
             Some(socket)
         } else {
-            let (listener, requests) = (socket.listen(128)?, Arc::clone(&requests));
+            let listener = socket.listen(128)?;
+            let requests = Arc::clone(&requests);
             task.spawn(async move {
                 while let Ok((stream, _)) = listener.accept().await {
                     tokio::spawn(serve(stream, behavior, Arc::clone(&requests)));

@@ -8,7 +8,7 @@ use workloads::client_checks::ClientChecks;
 
 use super::session::{CheckSession, describe_response};
 use super::timeouts::{SHORT_TIMEOUT, SLACK, TIMEOUT};
-use crate::error::error_text;
+use crate::base::error::error_text;
 use crate::run::client_session::{Request, Response};
 use crate::run::replicas::ReplicaState;
 

@@ -119,7 +119,8 @@ impl CheckSession<'_> {
 
     /// Repeats a request until its reply is as expected. After `within`, describes the last reply.
     async fn run_step(&mut self, step: &Step, within: Duration) -> Option<String> {
-        let (request, started) = (&step.request, Instant::now());
+        let request = &step.request;
+        let started = Instant::now();
         let may_block = request.f == "acquire" && self.client.acquire_waits();
         let mut collected = Vec::new();
         loop {

@@ -17,11 +17,11 @@ use workloads::{Driver, Setup, Step, Workload};
 
 use super::session::{CheckSession, describe_response};
 use super::timeouts::{SLACK, TIMEOUT};
+use crate::base::error::error_text;
 use crate::check::{self, Limits, custom};
-use crate::error::error_text;
+use crate::definitions::suite::{Cell, CellWorkload, find_user_workload, model_checker};
 use crate::run::client_session::{CallError, Request, Response};
 use crate::run::generator_program::GeneratorProgram;
-use crate::suite::{Cell, CellWorkload, find_user_workload, model_checker};
 
 /// The number of operations, and the time in nanoseconds, after which the workload stops.
 const OPERATIONS: usize = 200;
@@ -140,10 +140,8 @@ impl CheckSession<'_> {
             return Ok(());
         };
         let program = GeneratorProgram::start(command, dir, one, &setup, Arc::default()).await?;
-        let (driver, clock) = (
-            Driver::new(program.generator(), setup.threads),
-            Clock::start(),
-        );
+        let driver = Driver::new(program.generator(), setup.threads);
+        let clock = Clock::start();
         tokio::select! {
             why = program.wait_for_failure() => bail!(why),
             () = self.drive(driver, sample, &clock) => {}
@@ -157,7 +155,8 @@ impl CheckSession<'_> {
     async fn drive(&mut self, mut driver: Driver, sample: &mut Sample, clock: &Clock) {
         let mut count = 0;
         // Operations run one at a time, so a call that blocks until another thread's `then` must wait.
-        let (mut unfinished, mut waiting) = (None, VecDeque::new());
+        let mut unfinished = None;
+        let mut waiting = VecDeque::new();
         while (count < OPERATIONS && clock.now() < WITHIN_NS)
             || (unfinished.is_some() && clock.now() < 2 * WITHIN_NS)
         {
@@ -223,7 +222,8 @@ impl CheckSession<'_> {
                 .map(str::to_owned),
         );
         names.retain(|name| !check::parts::sees_all_workloads(name));
-        let (history, limits) = (Arc::new(history.finish()), Limits::default());
+        let history = Arc::new(history.finish());
+        let limits = Limits::default();
         let selected = check::find_checkers(&names).unwrap_or_default();
         let mut properties = check::run_checkers(&history, &selected, limits, &[]).await;
         let model = model_checker(&cell.system, one.name(), limits)

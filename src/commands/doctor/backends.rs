@@ -8,9 +8,9 @@ use futures_util::future::join_all;
 use nemeses::{Capabilities, Fault, Lack};
 use serde_json::{Value, json};
 
-use crate::backend;
-use crate::preflight;
-use crate::suite::default_params;
+use crate::definitions::backend;
+use crate::definitions::suite::default_params;
+use crate::run::preflight;
 
 /// The result of probing a backend or an SSH host.
 pub struct BackendStatus {
@@ -99,7 +99,8 @@ impl BackendStatus {
 
     fn fault_refusal_reason(&self, fault: &dyn Fault) -> Option<Lack> {
         let refused = self.refused.iter().find(|one| one.0 == fault.name());
-        let without_pods = crate::suite::needs_pods(fault).then_some(preflight::NEEDS_PODS);
+        let without_pods =
+            crate::definitions::suite::needs_pods(fault).then_some(preflight::NEEDS_PODS);
         Some(Lack {
             reason: refused
                 .map(|(_, reason)| reason.as_str())

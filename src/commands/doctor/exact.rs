@@ -3,10 +3,10 @@
 use report::result::Exit;
 use serde_json::{Value, json};
 
+use crate::base::interrupt::Interrupt;
+use crate::base::output;
 use crate::commands::{CommandResult, exact_error};
 use crate::exact::{host, stress};
-use crate::interrupt::Interrupt;
-use crate::output;
 
 pub fn prerequisites_as_json() -> Value {
     match host::check_prerequisites() {

@@ -8,13 +8,14 @@ use params::Params;
 use report::result::Exit;
 use serde_json::json;
 
-use crate::attach::inspect::check_netem;
-use crate::attach::kubernetes::PodTraits;
-use crate::attach::{self, FoundPods, ON_PODS, run_script};
+use crate::attached::kubernetes::PodTraits;
+use crate::attached::script::run_script;
+use crate::base::error::error_text;
+use crate::base::output;
 use crate::commands::adhoc::suite_for_cluster;
 use crate::commands::{CommandResult, harness_error, spec_error};
-use crate::error::error_text;
-use crate::output;
+use crate::run::attach::inspect::check_netem;
+use crate::run::attach::{self, FoundPods, ON_PODS};
 
 /// A table that belongs to a process, as the link faults need one.
 const NFT_CHECK: &str = "nft 'add table inet schism_doctor { flags owner; }'";
@@ -36,7 +37,8 @@ async fn inspect_pods(file: &Path, found: &FoundPods) -> Result<Option<PodTraits
 /// Changes nothing in the pods, and prints which faults work.
 pub(super) async fn report(file: &Path, as_json: bool) -> CommandResult {
     let found = attach::find_pods(file).await?;
-    let (pods, inspected) = (&found.pods, inspect_pods(file, &found).await?);
+    let pods = &found.pods;
+    let inspected = inspect_pods(file, &found).await?;
     let dir = tempfile::tempdir().map_err(harness_error)?;
     let spec = ClusterSpec {
         nodes: vec!["c1".to_owned()],
@@ -49,10 +51,8 @@ pub(super) async fn report(file: &Path, as_json: bool) -> CommandResult {
     let created = pods.start_agents(&spec, Default::default()).await;
     let (cluster, _) = created.map_err(harness_error)?;
     let node = &cluster.nodes()[0];
-    let (nft, netem) = (
-        run_script(node, NFT_CHECK).await.err().map(error_text),
-        check_netem(node).await.err().map(error_text),
-    );
+    let nft = run_script(node, NFT_CHECK).await.err().map(error_text);
+    let netem = check_netem(node).await.err().map(error_text);
     cluster.destroy().await.map_err(harness_error)?;
     let is_inspected = inspected.is_some();
     let mut traits = inspected.unwrap_or_default();

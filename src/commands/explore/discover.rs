@@ -12,20 +12,22 @@ use systems::ValueRange;
 use toml::Table;
 use workloads::Workload;
 
-use crate::cli::{CellArgs, ExploreArgs};
+use crate::base::error::error_text;
+use crate::base::output;
 use crate::commands::adhoc::{parse_setting, suite_for_cluster, suite_for_run, system_key};
+use crate::commands::cli::{CellArgs, ExploreArgs};
 use crate::commands::prepare::{HINT, SuiteSelection, assign_and_check_backends};
-use crate::commands::{harness_error, parse_params, spec_error, usage_error};
-use crate::error::error_text;
-use crate::explore::set_aside::check_documented;
-use crate::explore::space::{CHECKER_PARAMS, Space, WorkloadChoice, set_param};
-use crate::preflight::clients::{
-    find_param_avoiding_missing_functions, missing_workload_functions,
-};
-use crate::run::observe::STATUS;
-use crate::shrink::settings::{SYSTEM_PARAMS, WORKLOAD_PARAMS};
-use crate::suite::{self, Cell, NemesisPlan, Suite, uses_disk_layer};
-use crate::{attach, backend, machines, output, preflight, run};
+use crate::commands::{harness_error, load_known, parse_params, spec_error, usage_error};
+use crate::definitions::functions::find_param_avoiding_missing_functions;
+use crate::definitions::functions::missing_workload_functions;
+use crate::definitions::machines;
+use crate::definitions::services::STATUS;
+use crate::definitions::suite::settings::{SYSTEM_PARAMS, WORKLOAD_PARAMS};
+use crate::definitions::suite::{self, Cell, NemesisPlan, Suite, uses_disk_layer};
+use crate::run::backend::probe_system;
+use crate::run::{self, attach, preflight};
+use crate::strategies::explore::set_aside::check_documented;
+use crate::strategies::explore::space::{CHECKER_PARAMS, Space, WorkloadChoice, set_param};
 
 const ALL: &str = "all";
 const NONE: &str = "none";
@@ -61,31 +63,17 @@ pub(super) async fn discover(args: &ExploreArgs) -> Result<(Space, Vec<String>),
     };
     let mut base = suite.cells.remove(0);
     "explore".clone_into(&mut base.suite);
-    if let Some(ns) =
+    if let Some(within) =
         crate::commands::parse_duration_flag("--start-within", args.start_within.as_deref())?
     {
-        if !(1..=3600).contains(&(ns / 1_000_000_000)) {
+        if !(1..=3600).contains(&within.as_secs()) {
             return Err(usage_error(
                 "--start-within: expected a duration from 1s to 1h",
             ));
         }
-        base.times.start_within = ns;
+        base.times.start_within = within.as_nanos() as u64;
     }
-    if let Some(path) = &args.known {
-        base.checks.known = suite::load_known(path, &base).map_err(spec_error)?;
-        let today = report::results::wall_clock().date_naive();
-        for known in base
-            .checks
-            .known
-            .iter()
-            .filter(|known| known.expires < today)
-        {
-            output::eprintln(report::printable(&format!(
-                "warning: the known violation {} expired on {}, and counts as new",
-                known.fingerprint, known.expires
-            )));
-        }
-    }
+    base.checks.known = load_known(args.known.as_deref(), &base)?;
     let control = parse_control(&args.control, &base.system)?;
     check_documented(&base.system).map_err(spec_error)?;
     if !args.control.is_empty() {
@@ -120,7 +108,8 @@ pub(super) async fn discover(args: &ExploreArgs) -> Result<(Space, Vec<String>),
         scenarios: Vec::new(),
         opening: Vec::new(),
         function_groups: None,
-        affected: crate::explore::affects::of_system(&base.system).map_err(spec_error)?,
+        affected: crate::strategies::explore::affects::of_system(&base.system)
+            .map_err(spec_error)?,
         nodes: nodes.into_iter().collect(),
         has_leader: true,
         has_independent_servers: false,
@@ -163,7 +152,8 @@ pub(super) fn choose_scenarios(
     args: &ExploreArgs,
     space: &mut Space,
 ) -> Result<Vec<(String, String)>, Exit> {
-    let (system, named) = (&space.base.system, &args.scenario);
+    let system = &space.base.system;
+    let named = &args.scenario;
     let mut all = suite::scenarios::of_system(system).map_err(spec_error)?;
     let names = || all.iter().map(|it| it.name.as_str());
     if let Some(name) = named
@@ -255,7 +245,8 @@ fn parse_control(given: &[String], system: &systems::System) -> Result<Params, E
 
 /// Checks that the system is installed, and returns its client's functions and its version.
 async fn probe(cell: &Cell, params: &Params) -> Result<(Vec<String>, String), Exit> {
-    let (system, exe) = (&cell.system, run::own_executable().map_err(harness_error)?);
+    let system = &cell.system;
+    let exe = run::own_executable().map_err(harness_error)?;
     let within = Duration::from_nanos(cell.times.start_within);
     let is_remote = matches!(
         cell.cluster.backend,
@@ -268,8 +259,7 @@ async fn probe(cell: &Cell, params: &Params) -> Result<(Vec<String>, String), Ex
             hello.map(|hello| (hello, String::new()))
         }
         _ => {
-            let info =
-                backend::probe_system(&cell.cluster.backend, system, params, &exe, within).await;
+            let info = probe_system(&cell.cluster.backend, system, params, &exe, within).await;
             info.map(|info| (info.client, info.version))
         }
     };
@@ -295,7 +285,8 @@ fn choose_workloads(args: &ExploreArgs, space: &Space) -> Result<Vec<WorkloadCho
     let mut supported: Vec<WorkloadChoice> = match space.base.is_observed() {
         true => Vec::from_iter(with_safe_settings(space, space.base.workload)),
         false => {
-            let all = crate::suite::driven_workloads_of(&space.base.system).into_iter();
+            let all =
+                crate::definitions::suite::driven_workloads_of(&space.base.system).into_iter();
             Vec::from_iter(all.filter_map(|one| with_safe_settings(space, one)))
         }
     };
@@ -310,7 +301,8 @@ fn choose_workloads(args: &ExploreArgs, space: &Space) -> Result<Vec<WorkloadCho
             "the client of {system} supports no workload: `schism client-test` lists what each needs"
         )));
     }
-    let all = crate::suite::workloads_of(&space.base.system).map(|workload| workload.name());
+    let all =
+        crate::definitions::suite::workloads_of(&space.base.system).map(|workload| workload.name());
     let is_unknown = |name: &String| all.clone().all(|known| known != name);
     for name in args.workload.iter().chain(&args.skip_workload) {
         if is_unknown(name) {
@@ -391,7 +383,8 @@ fn pin_params(
     for (table, text) in of_workloads.chain(of_checkers) {
         let given_if = |wanted: bool| Vec::from_iter(wanted.then(|| text.clone()));
         let (name, value) = parse_setting(text).map_err(usage_error)?;
-        let (mut is_used, mut errors) = (false, Vec::new());
+        let mut is_used = false;
+        let mut errors = Vec::new();
         for choice in &mut *choices {
             let cell = CellArgs {
                 workload: Some(choice.workload.name().to_owned()),
@@ -444,13 +437,15 @@ async fn choose_faults(args: &ExploreArgs, space: &mut Space) -> Result<Vec<Stri
         };
         names.map(find).collect()
     };
-    let (named, skipped) = (find(&args.fault)?, find(&args.skip_fault)?);
+    let named = find(&args.fault)?;
+    let skipped = find(&args.skip_fault)?;
     let has = |names: &[String], word: &str| names.iter().any(|name| name == word);
     let takes_all = (args.fault.is_empty() || has(&args.fault, ALL)) && !has(&args.skip_fault, ALL);
     let mut refusals = refusals_by_fault(space, &possible).await?;
     let mut left_out = Vec::new();
     for (fault, cell) in &possible {
-        let (name, refusal) = (fault.name(), refusals.remove(0));
+        let name = fault.name();
+        let refusal = refusals.remove(0);
         space.has_disk_layer |= refusal.is_none() && uses_disk_layer(*fault);
         let is_named = named.contains(&name);
         match refusal {

@@ -17,7 +17,8 @@ pub(super) fn write(path: &Path, image: &str, root: File, executable: &str) -> i
     own.append_file(name, &mut File::open("/proc/self/exe")?)?;
 
     let new = tempfile::NamedTempFile::new_in(".")?;
-    let (mut archive, mut digests) = (tar::Builder::new(new), Vec::new());
+    let mut archive = tar::Builder::new(new);
+    let mut digests = Vec::new();
     archive.sparse(false);
     let layers = ["root.tar", "schism.tar"];
     for (name, mut layer) in layers.into_iter().zip([root, own.into_inner()?]) {
@@ -36,7 +37,8 @@ pub(super) fn write(path: &Path, image: &str, root: File, executable: &str) -> i
     });
     let manifest = json!([{ "Config": "config.json", "RepoTags": [image], "Layers": layers }]);
     for (name, content) in [("config.json", config), ("manifest.json", manifest)] {
-        let (content, mut header) = (content.to_string(), tar::Header::new_gnu());
+        let content = content.to_string();
+        let mut header = tar::Header::new_gnu();
         header.set_size(content.len() as u64);
         header.set_mode(0o644);
         archive.append_data(&mut header, name, content.as_bytes())?;

@@ -11,9 +11,9 @@ use params::shell;
 use systems::System;
 use systems::software::IN_IMAGES;
 
-use crate::sharing::consent;
-use crate::sharing::installation::{Selection, Usage};
-use crate::sharing::staging::stage;
+use crate::base::sharing::consent;
+use crate::base::sharing::installation::{Selection, Usage};
+use crate::base::sharing::staging::stage;
 
 pub(super) struct Contents {
     pub packages: Vec<String>,
@@ -23,7 +23,8 @@ pub(super) struct Contents {
 
 impl Contents {
     pub fn of(system: &System) -> anyhow::Result<Contents> {
-        let (usage, mut installations) = (Usage::of(system), BTreeMap::new());
+        let usage = Usage::of(system);
+        let mut installations = BTreeMap::new();
         for installation in system.installations() {
             let dir = installation.dir();
             let selection =
@@ -70,7 +71,8 @@ impl Contents {
         DirBuilder::new().mode(0o700).create(dir)?;
         let mut hooks = Vec::new();
         for (key, selection) in &self.installations {
-            let (from, to) = (dir.join(key), format!("{IN_IMAGES}/{key}"));
+            let from = dir.join(key);
+            let to = format!("{IN_IMAGES}/{key}");
             for (name, entry) in &selection.entries {
                 stage(entry, &from.join(name))?;
             }

@@ -1,19 +1,20 @@
 //! `schism power --within`: repeats a suite until each seeded bug has been detected once.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
 
 use checkers::Verdict;
-use history::clock::Clock;
 use params::format_ns;
 use report::result::{Exit, Outcome, RunResult};
 use tokio::sync::watch;
+use tokio::time::Instant;
 
-use crate::batch::Options;
+use crate::base::output;
 use crate::commands::prepare::run_suite;
 use crate::commands::print_table;
-use crate::output;
-use crate::progress::Progress;
-use crate::suite::{Cell, Suite};
+use crate::definitions::suite::{Cell, Suite};
+use crate::runner::progress::Progress;
+use crate::strategies::batch::Options;
 
 #[derive(Default)]
 struct BugProgress {
@@ -38,7 +39,7 @@ fn next_batch<T: Clone>(queue: &mut VecDeque<T>, size: usize) -> Vec<T> {
 pub(super) async fn run_until_all_bugs_detected(
     mut suite: Suite,
     options: &Options,
-    within_ns: u64,
+    within: Duration,
     interrupt: &watch::Receiver<Option<Exit>>,
 ) -> Exit {
     let mut queue: VecDeque<Cell> = std::mem::take(&mut suite.cells).into();
@@ -53,11 +54,11 @@ pub(super) async fn run_until_all_bugs_detected(
         .collect();
     let jobs = options.jobs.unwrap_or(suite.jobs).max(1);
     let mut options = options.clone();
-    let clock = Clock::start();
-    while !queue.is_empty() && clock.now() < within_ns {
+    let clock = Instant::now();
+    while !queue.is_empty() && clock.elapsed() < within {
         let undetected = bugs.values().filter(|bug| bug.detected.is_none()).count();
         suite.cells = next_batch(&mut queue, (undetected / jobs).max(1) * jobs);
-        options.deadline = Some(within_ns.saturating_sub(clock.now()));
+        options.deadline = Some(within.saturating_sub(clock.elapsed()));
         let progress = Progress::without_summary();
         let ended = match run_suite(&suite, &options, interrupt, progress, None).await {
             Ok(ended) => ended,
@@ -67,17 +68,17 @@ pub(super) async fn run_until_all_bugs_detected(
         for result in results() {
             record_mutant_run(&mut bugs, result);
         }
-        let is_broken = clock.now() < within_ns
+        let is_broken = clock.elapsed() < within
             && results().all(|result| result.outcome == Outcome::HarnessFailed);
         let signal = *interrupt.borrow();
         if let Some(exit) = signal.or(is_broken.then_some(Exit::Harness)) {
-            print_results(&bugs, clock.now());
+            print_results(&bugs, clock.elapsed());
             return exit;
         }
         queue.retain(|cell| bugs[split_mutant_id(&cell.id).1].detected.is_none());
         options.seed = options.seed.map(|seed| seed.wrapping_add(1));
     }
-    print_results(&bugs, clock.now());
+    print_results(&bugs, clock.elapsed());
     if queue.is_empty() {
         Exit::Passed
     } else {
@@ -106,7 +107,7 @@ fn record_mutant_run(bugs: &mut BTreeMap<String, BugProgress>, result: &RunResul
     }
 }
 
-fn print_results(bugs: &BTreeMap<String, BugProgress>, elapsed_ns: u64) {
+fn print_results(bugs: &BTreeMap<String, BugProgress>, elapsed: Duration) {
     let rows = bugs.iter().map(|(bug, progress)| {
         let missed = || ("(missed)".to_owned(), String::new());
         let (cell, violated) = progress.detected.clone().unwrap_or_else(missed);
@@ -117,7 +118,7 @@ fn print_results(bugs: &BTreeMap<String, BugProgress>, elapsed_ns: u64) {
     output::line(format_args!(
         "detected {detected} of {} seeded bugs in {}",
         bugs.len(),
-        format_ns(elapsed_ns)
+        format_ns(elapsed.as_nanos() as u64)
     ));
 }
 

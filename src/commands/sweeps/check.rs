@@ -13,13 +13,13 @@ use report::{printable, results};
 use systems::System;
 
 use super::plan::{Plan, system_copy};
-use crate::batch::cores;
+use crate::base::error::error_text;
+use crate::base::output;
 use crate::check::custom::Permission;
 use crate::commands::recheck::{Problem, read_and_recheck};
-use crate::error::error_text;
-use crate::output;
-use crate::sweep::record::{Case, CaseRun, Status, Sweep};
-use crate::sweep::table::describe_case;
+use crate::runner::cores;
+use crate::strategies::sweep::record::{Case, CaseRun, Status, Sweep};
+use crate::strategies::sweep::table::describe_case;
 
 pub(super) fn mismatch(why: impl ToString) -> Problem {
     (Exit::Violation, why.to_string())
@@ -42,14 +42,17 @@ pub(super) async fn check_runs(root: &Path, sweep: &Sweep, permission: Permissio
         .enumerate()
         .flat_map(|(case, it)| it.runs.iter().map(move |run| (case, run)));
     let tasks = runs.clone().map(|(case, run)| {
-        let (shared, run) = (shared.clone(), run.clone());
+        let shared = shared.clone();
+        let run = run.clone();
         tokio::spawn(async move {
             let (root, sweep) = &*shared;
             check_run(root, sweep, &sweep.cases[case], &run, permission).await
         })
     });
     let checked: Vec<_> = stream::iter(tasks).buffered(2 * cores()).collect().await;
-    let (mut problems, mut seen, mut settings) = (Vec::new(), BTreeSet::new(), BTreeMap::new());
+    let mut problems = Vec::new();
+    let mut seen = BTreeSet::new();
+    let mut settings = BTreeMap::new();
     for ((_, run), checked) in runs.zip(checked) {
         let (exit, why) = match checked {
             _ if !seen.insert(&run.dir) => mismatch("it is listed twice"),

@@ -12,8 +12,8 @@ use report::result::RunResult;
 use report::results::digest_of;
 use serde::Deserialize;
 
-use crate::sweep::columns::COLUMNS;
-use crate::sweep::record::{Aim, Case, Step, Sweep};
+use crate::strategies::sweep::columns::COLUMNS;
+use crate::strategies::sweep::record::{Aim, Case, Step, Sweep};
 
 #[derive(Deserialize)]
 #[serde(rename_all = "kebab-case")]

@@ -12,15 +12,16 @@ use tokio::task::spawn_blocking;
 use super::check::{check_runs, print_problems};
 use super::stage::stage;
 use super::stored;
-use crate::batch::cores;
+use crate::base::output;
+use crate::base::sharing::runs::Changes;
 use crate::check::custom::Permission;
-use crate::cli::PublishArgs;
+use crate::commands::cli::PublishArgs;
 use crate::commands::{CommandResult, harness_error, public_copy, usage_error};
-use crate::sharing::runs::Changes;
-use crate::sweep::record::Sweep;
-use crate::sweep::store;
-use crate::sweep::text::runs::Runs;
-use crate::{evidence, output};
+use crate::publish::evidence;
+use crate::runner::cores;
+use crate::strategies::sweep::record::Sweep;
+use crate::strategies::sweep::store;
+use crate::strategies::sweep::text::runs::Runs;
 
 /// Publishes one sweep, or several as a census. Nothing is written unless all of them verify.
 pub async fn publish(args: &PublishArgs) -> CommandResult {
@@ -74,7 +75,9 @@ fn read_sweeps(dirs: &[PathBuf]) -> Result<Vec<(PathBuf, Sweep)>, Exit> {
             )));
         }
         for dir in stored::sweep_dirs(dir).map_err(harness_error)? {
-            let sweep = store::read(&dir).map_err(harness_error)?;
+            let sweep = crate::runner::store::read::<Sweep>(&dir)
+                .map_err(|it| std::io::Error::other(crate::base::error::error_text(it)))
+                .map_err(harness_error)?;
             if sweep.cases.iter().all(|it| it.runs.is_empty()) {
                 output::error(format_args!(
                     "{} has no runs: sweep again, or leave it out",
@@ -110,7 +113,8 @@ async fn write_copy(
     out: PathBuf,
     permission: Permission,
 ) -> io::Result<Option<(Sweep, Changes)>> {
-    let (from, to) = (dir.to_owned(), out.clone());
+    let from = dir.to_owned();
+    let to = out.clone();
     let mut staged = spawn_blocking(move || stage(&from, &sweep, &to)).await??;
     staged
         .problems

@@ -13,12 +13,12 @@ use tempfile::TempDir;
 use super::check::unlisted_runs;
 use super::plan::{PLAN, system_copy};
 use super::stored;
+use crate::base::sharing::host_paths::HostPaths;
+use crate::base::sharing::runs::{Changes, copy_files};
 use crate::commands::public_copy;
 use crate::commands::recheck::Problem;
-use crate::sharing::host_paths::HostPaths;
-use crate::sharing::runs::{Changes, copy_files};
-use crate::sweep::record::{CaseRun, Status, Sweep};
-use crate::sweep::store::{self, SWEEP};
+use crate::strategies::sweep::record::{CaseRun, Status, Sweep};
+use crate::strategies::sweep::store::SWEEP;
 
 /// The directories with the user's system, for ordinary runs and for controls.
 const SHARED: [&str; 2] = ["cluster", "control"];
@@ -50,7 +50,8 @@ pub(super) fn stage(dir: &Path, sweep: &Sweep, out: &Path) -> io::Result<Staged>
         paths.remove_from(&serde_json::to_vec(sweep)?),
     )?;
     let mut staged = Staged {
-        sweep: store::read(out)?,
+        sweep: crate::runner::store::read::<Sweep>(out)
+            .map_err(|it| std::io::Error::other(crate::base::error::error_text(it)))?,
         evidence: TempDir::new()?,
         changes: Changes::default(),
         problems: unlisted_runs(root, sweep),
@@ -66,7 +67,8 @@ pub(super) fn stage(dir: &Path, sweep: &Sweep, out: &Path) -> io::Result<Staged>
 impl Staged {
     /// A damaged run is copied as it is, so that the check of the copy reports it.
     fn copy_run(&mut self, root: &Path, run: &CaseRun, paths: &HostPaths) -> io::Result<()> {
-        let (from, to) = (root.join(&run.dir), self.evidence.path().join(&run.dir));
+        let from = root.join(&run.dir);
+        let to = self.evidence.path().join(&run.dir);
         let mut names = Vec::from([RESULT, PLAN, HISTORY, "history.jsonl.zst"].map(PathBuf::from));
         if matches!(run.status, Status::Violated(_)) {
             names.extend(

@@ -8,10 +8,10 @@ use report::results::is_suite;
 use serde::{Deserialize, Serialize};
 use tempfile::TempDir;
 
-use crate::evidence;
-use crate::sweep::page::census;
-use crate::sweep::record::Sweep;
-use crate::sweep::store::{self, SWEEP};
+use crate::publish::evidence;
+use crate::strategies::sweep::page::census;
+use crate::strategies::sweep::record::Sweep;
+use crate::strategies::sweep::store::{self, SWEEP};
 
 const CENSUS: &str = "census.json";
 

@@ -7,13 +7,13 @@ use report::{inventory, results};
 use serde_json::json;
 
 use crate::check::custom::Permission;
-use crate::cli::PublishArgs;
+use crate::commands::cli::PublishArgs;
 use crate::commands::recheck::recheck;
-use crate::evidence;
-use crate::sweep::findings::tests::sweep_of;
-use crate::sweep::record::{Status, Sweep};
-use crate::sweep::status::tests::result_of;
-use crate::sweep::store;
+use crate::publish::evidence;
+use crate::strategies::sweep::findings::tests::sweep_of;
+use crate::strategies::sweep::record::{Status, Sweep};
+use crate::strategies::sweep::status::tests::result_of;
+use crate::strategies::sweep::store;
 
 const PLAN: &str = r#"[[cell]]
 system = "./db"
@@ -37,7 +37,7 @@ async fn stored_sweep(results: &Path, id: &str) -> (PathBuf, Sweep) {
         id: id.to_owned(),
         ..sweep_of(&["plain alone acquire kill: x"])
     };
-    let dir = store::create(results, &sweep).unwrap();
+    let dir = crate::runner::store::create(results, &sweep).unwrap();
     for (name, text) in [
         ("runs/L1/plan.toml", PLAN),
         ("runs/L1/history.jsonl", HISTORY),
@@ -48,10 +48,8 @@ async fn stored_sweep(results: &Path, id: &str) -> (PathBuf, Sweep) {
         fs::create_dir_all(dir.join(name).parent().unwrap()).unwrap();
         fs::write(dir.join(name), text).unwrap();
     }
-    let (run, mut result) = (
-        dir.join("runs/L1"),
-        result_of("violation", json!([]), Some(1)),
-    );
+    let run = dir.join("runs/L1");
+    let mut result = result_of("violation", json!([]), Some(1));
     std::os::unix::fs::symlink("../../cluster/db", run.join("db")).unwrap();
     result.digests.extend(
         ["plan.toml", "history.jsonl"]
@@ -88,10 +86,8 @@ async fn publish(dirs: &[&Path], out: &Path, flags: &[&str]) -> Exit {
 #[tokio::test]
 async fn a_forged_record_fails_even_with_matching_pages() {
     let results = tempfile::tempdir().unwrap();
-    let ((dir, sweep), out) = (
-        stored_sweep(results.path(), "a").await,
-        results.path().join("out"),
-    );
+    let (dir, sweep) = stored_sweep(results.path(), "a").await;
+    let out = results.path().join("out");
     assert_eq!(verify(&dir).await, Exit::Passed);
     let forgeries: [fn(&mut Sweep); 8] = [
         |it| it.cases[0].runs[0].status = Status::NotReached,
@@ -131,7 +127,8 @@ async fn a_changed_or_removed_file_fails() {
         ("index.html", "✗1", "✓"),
         ("summary.md", "✗1", "✓"),
     ] {
-        let (path, text) = (dir.join(name), fs::read_to_string(dir.join(name)).unwrap());
+        let path = dir.join(name);
+        let text = fs::read_to_string(dir.join(name)).unwrap();
         fs::write(&path, text.replace(from, to)).unwrap();
         assert_eq!(verify(&dir).await, Exit::Violation, "{name}");
         fs::remove_file(&path).unwrap();
@@ -144,10 +141,8 @@ async fn a_changed_or_removed_file_fails() {
 async fn a_census_has_only_what_readers_need_and_can_be_published_again() {
     let results = tempfile::tempdir().unwrap();
     let [out, again] = ["out", "again"].map(|it| results.path().join(it));
-    let (a, b) = (
-        stored_sweep(results.path(), "a").await.0,
-        stored_sweep(results.path(), "b").await.0,
-    );
+    let a = stored_sweep(results.path(), "a").await.0;
+    let b = stored_sweep(results.path(), "b").await.0;
     assert_eq!(publish(&[&a, &b], &out, &[]).await, Exit::Usage);
     assert_eq!(
         publish(&[&a, &b], &out, &["--disclose"]).await,

@@ -9,14 +9,14 @@ use report::result::Exit;
 
 use super::check::{check_runs, mismatch, print_problems, unlisted_runs};
 use super::stored;
+use crate::base::output;
 use crate::check::custom::Permission;
 use crate::commands::recheck::Problem;
 use crate::commands::usage_error;
-use crate::output;
-use crate::sweep::record::Sweep;
-use crate::sweep::store::{self, PAGES};
-use crate::sweep::text::runs::Runs;
-use crate::sweep::text::wording::{WRITTEN_BY, count};
+use crate::strategies::sweep::record::Sweep;
+use crate::strategies::sweep::store::{self, PAGES};
+use crate::strategies::sweep::text::runs::Runs;
+use crate::strategies::sweep::text::wording::{WRITTEN_BY, count};
 
 /// What precedes the version in [`WRITTEN_BY`].
 const BEFORE_VERSION: &str = "Written by schism ";
@@ -33,9 +33,13 @@ pub async fn verify(dir: &Path, permission: Permission) -> Exit {
         Ok(dirs) => dirs,
         Err(why) => return usage_error(format_args!("not a readable census: {why}")),
     };
-    let (mut all, mut sweeps, mut exits) = (Verification::default(), Vec::new(), Vec::new());
+    let mut all = Verification::default();
+    let mut sweeps = Vec::new();
+    let mut exits = Vec::new();
     for one in &dirs {
-        match store::read(one) {
+        match crate::runner::store::read::<Sweep>(one)
+            .map_err(|it| std::io::Error::other(crate::base::error::error_text(it)))
+        {
             Ok(sweep) => {
                 exits.push(print_problems(
                     one,
@@ -67,10 +71,8 @@ pub async fn verify(dir: &Path, permission: Permission) -> Exit {
             "warning: another version of schism wrote the pages, so only their entries and numbers were compared",
         );
     }
-    let (runs, cases) = (
-        count(all.runs, "run"),
-        sweeps.iter().map(|it| it.1.cases.len()).sum(),
-    );
+    let runs = count(all.runs, "run");
+    let cases = sweeps.iter().map(|it| it.1.cases.len()).sum();
     output::line(format_args!(
         "{} of {runs} rechecked with the same verdict; they stand for {} of {}",
         all.reproduced,

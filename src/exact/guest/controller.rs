@@ -7,17 +7,20 @@ use report::result::Exit;
 use tokio::sync::watch;
 
 use super::OUTPUT_DIR;
-use super::device::Mailbox;
-use crate::events::{CellEvent, Event, Events, Reporter};
+use crate::base::output;
 use crate::exact::job::{CellJob, Job, Task};
-use crate::exact::mailbox::{RUN_DIR, STDOUT, Word};
 use crate::exact::probe::UNDECLARED;
-use crate::exact::{checkpoint, stress};
+use crate::exact::stress;
+use crate::run::events::{CellEvent, Event, Events, Reporter};
+use crate::run::guest::checkpoint;
+use crate::run::guest::device::Mailbox;
+use crate::run::guest::mailbox::{RUN_DIR, STDOUT, Word};
+use crate::run::preflight;
 use crate::run::{self, RunSpec};
-use crate::{output, preflight};
 
 pub fn main() -> io::Result<u8> {
-    let (job, mailbox) = (Job::read()?, Mailbox::open(0)?);
+    let job = Job::read()?;
+    let mailbox = Mailbox::open(0)?;
     tokio::runtime::Runtime::new()?.block_on(async {
         let mailbox = checkpoint::enable(mailbox);
         let done = match job.task {
@@ -37,7 +40,8 @@ async fn run_cell(job: &CellJob, mailbox: &'static Mailbox) -> io::Result<()> {
     let cell = job.load_suite()?.cells.remove(0);
     let dir = Path::new(OUTPUT_DIR).join(RUN_DIR);
     std::fs::create_dir(&dir)?;
-    let (events, (_never, cancel)) = (Events::default(), watch::channel(false));
+    let events = Events::default();
+    let (_never, cancel) = watch::channel(false);
     drop(events.add_reporter(ProgressToHost(mailbox)));
     let spec = RunSpec {
         events: events.of_cell(&cell.id),

@@ -9,14 +9,16 @@ use std::process::{Child, ExitStatus, Stdio};
 use std::thread;
 use std::time::Duration;
 
-use super::device::Mailbox;
 use super::{OUTPUT_DIR, SUBCOMMAND, guest_command};
+use crate::base::output;
 use crate::exact::archive;
 use crate::exact::contents::EXECUTABLE;
 use crate::exact::job::{Job, Task};
-use crate::exact::mailbox::{EXIT_CODE, INSPECTION_AT, Inspection, RUN_DIR, STDERR, STDOUT, Word};
-use crate::output;
 use crate::run::deploy;
+use crate::run::guest::device::Mailbox;
+use crate::run::guest::mailbox::{
+    EXIT_CODE, INSPECTION_AT, Inspection, RUN_DIR, STDERR, STDOUT, Word,
+};
 
 const POLL: Duration = Duration::from_millis(10);
 /// The time limit of a command, in polls.
@@ -37,7 +39,9 @@ pub fn inspect(mailbox: &Mailbox) -> io::Result<Vec<u8>> {
         .iter()
         .map(|node| start_on_node(node, &request.command));
     let mut children = children.collect::<io::Result<Vec<_>>>()?;
-    let (mut polls, mut code, mut streams) = (0, 0, [Vec::new(), Vec::new()]);
+    let mut polls = 0;
+    let mut code = 0;
+    let mut streams = [Vec::new(), Vec::new()];
     for (node, child) in request.nodes.iter().zip(&mut children) {
         while child.try_wait()?.is_none() && polls < POLLS_MAX {
             polls += 1;
@@ -150,7 +154,8 @@ fn forward_from_loopback(address: String, port: u16) {
         return;
     };
     let copy = |from: &TcpStream, to: &TcpStream| {
-        let (mut from, mut to) = (from.try_clone()?, to.try_clone()?);
+        let mut from = from.try_clone()?;
+        let mut to = to.try_clone()?;
         io::Result::Ok(thread::spawn(move || {
             io::copy(&mut from, &mut to).and(to.shutdown(Shutdown::Write))
         }))

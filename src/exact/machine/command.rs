@@ -7,7 +7,7 @@ use cluster::vm::{BARE_MACHINE, VIRTUAL_TIME, option_value};
 
 use crate::exact::image::DISK;
 use crate::exact::kernel::{INITRD, KERNEL};
-use crate::exact::mailbox;
+use crate::run::guest::mailbox;
 
 /// Disables what is random or calibrated, and what only costs time. `iomem` lets the guest map the
 /// mailbox.
@@ -95,7 +95,7 @@ pub fn arguments(image: &Path, disk_bytes: u64, files: &Files<'_>) -> Vec<String
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::exact::mailbox::Word;
+    use crate::run::guest::mailbox::Word;
 
     /// If this fails, stored runs no longer replay. Add a format, and keep this one.
     #[test]

@@ -121,7 +121,8 @@ mod tests {
             record("c")
         );
         for size in [1, 7, text.len()] {
-            let (mut pending, mut found) = (Vec::new(), Vec::new());
+            let mut pending = Vec::new();
+            let mut found = Vec::new();
             for chunk in text.as_bytes().chunks(size) {
                 pending.extend(chunk);
                 found.extend(

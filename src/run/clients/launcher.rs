@@ -100,7 +100,8 @@ impl ClientLauncher {
     }
 
     fn spawn_reader(&mut self, mut stdout: PipeReader) {
-        let (index, to_driver) = (self.index, self.to_driver.clone());
+        let index = self.index;
+        let to_driver = self.to_driver.clone();
         self.reader = Some(tokio::spawn(async move {
             // The empty chunk makes the driver read the messages that arrived with the hello.
             let mut next = Some(Bytes::new());

@@ -25,10 +25,8 @@ pub(super) struct ExecutionFiles<'n> {
 
 impl ExecutionFiles<'_> {
     pub async fn list(node: &Node) -> ExecutionFiles<'_> {
-        let (all, dir) = (
-            node.sizes("").await.unwrap_or_default(),
-            format!("{OUTPUT_DIR}/"),
-        );
+        let all = node.sizes("").await.unwrap_or_default();
+        let dir = format!("{OUTPUT_DIR}/");
         let files = all
             .iter()
             .filter_map(|(path, len)| Some((path.strip_prefix(&dir)?.to_owned(), *len)));
@@ -55,7 +53,8 @@ impl ExecutionFiles<'_> {
 
     /// The end of what the command printed.
     pub async fn output(&self) -> Option<String> {
-        let ((_, len), mut text) = (self.files.iter().find(|it| it.0 == OUTPUT)?, Vec::new());
+        let (_, len) = self.files.iter().find(|it| it.0 == OUTPUT)?;
+        let mut text = Vec::new();
         self.copy_end(OUTPUT, len.saturating_sub(TAIL_BYTES)..*len, &mut text)
             .await
             .ok()?;
@@ -78,7 +77,8 @@ impl ExecutionFiles<'_> {
 
     /// Copies the last bytes of a file, and masks a secret inside which they begin.
     async fn copy_end(&self, name: &str, bytes: Range<u64>, to: &mut impl Write) -> io::Result<()> {
-        let (from, mut around) = (bytes.start.saturating_sub(CUT_MARGIN_BYTES), Vec::new());
+        let from = bytes.start.saturating_sub(CUT_MARGIN_BYTES);
+        let mut around = Vec::new();
         let until = bytes.end.min(bytes.start + CUT_MARGIN_BYTES);
         self.copy(name, from..until, &mut around).await?;
         let cut = around.len().min((bytes.start - from) as usize);

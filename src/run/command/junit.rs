@@ -54,7 +54,9 @@ impl TestResults {
     pub fn read(&mut self, path: &str, file: &[u8]) {
         let mut reader = Reader::from_reader(file);
         reader.config_mut().expand_empty_elements = true;
-        let (mut suites, mut test, mut is_report) = (Vec::new(), None::<OpenTest>, false);
+        let mut suites = Vec::new();
+        let mut test = None::<OpenTest>;
+        let mut is_report = false;
         let is_well_formed = loop {
             let element = match reader.read_event() {
                 Ok(Event::Start(element)) => element,
@@ -85,7 +87,8 @@ impl TestResults {
                     test.failure.get_or_insert(get("message"));
                 }
                 (name, None) if is_report && FAILURES.contains(&name) => {
-                    let (name, class) = (suites.concat(), String::new());
+                    let name = suites.concat();
+                    let class = String::new();
                     self.failures.insert(TestId { name, class }, get("message"));
                 }
                 _ => {}

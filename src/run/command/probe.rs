@@ -57,7 +57,8 @@ impl RecoveryProbe {
     pub async fn check(&mut self, down: &[String]) -> Option<Unready> {
         let up = self.servers.iter().filter(|it| !down.contains(it)).count();
         for (request, is_everywhere) in self.requests.clone() {
-            let (mut failures, f) = (self.failures(&request, down).await, request.f);
+            let mut failures = self.failures(&request, down).await;
+            let f = request.f;
             let is_total = failures.len() == up;
             failures.sort_by_key(|(_, why)| ErrorCode::of(why) != ErrorCode::NotLeader);
             if let Some((node, why)) = failures.pop().filter(|_| is_total || is_everywhere) {

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use systems::quote;
 
-use crate::suite::UserCommand;
+use crate::definitions::suite::UserCommand;
 
 /// The directory on the node in which an execution leaves its files.
 pub(super) const OUTPUT_DIR: &str = "command";
@@ -12,7 +12,8 @@ pub(super) const OUTPUT: &str = "output.txt";
 
 /// The script prints the index of each artifact pattern that matched a new file.
 pub(super) fn script(command: &UserCommand, dir: &Path) -> String {
-    let (dir, run) = (quote(&dir.to_string_lossy()), quote(&command.run));
+    let dir = quote(&dir.to_string_lossy());
+    let run = quote(&command.run);
     let collect = command
         .artifacts
         .iter()

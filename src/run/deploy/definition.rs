@@ -10,9 +10,9 @@ use systems::{Server, Service, System};
 
 use super::layout::{Layout, server_template_vars};
 use super::programs::own_executable_on_nodes;
+use crate::definitions::suite::{Cell, VAULT};
 use crate::run::error::StageError;
 use crate::run::supervisor::ServicePolicy;
-use crate::suite::{Cell, VAULT};
 
 /// Tells the system and resource definitions from [`Cell::with_fresh_definitions`] their
 /// directories on the nodes, and the nodes of their roles. `dir` contains the run's copies of the

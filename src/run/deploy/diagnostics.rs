@@ -3,11 +3,12 @@
 use cluster::{Cluster, Node};
 
 use super::layout::Layout;
-use super::programs::{log_file, service_names};
+use super::programs::log_file;
+use crate::definitions::services::service_names;
+use crate::definitions::suite::Cell;
 use crate::run::clients::ClientError;
 use crate::run::error::StageError;
 use crate::run::exits::{ExitRecord, Exits};
-use crate::suite::Cell;
 
 const LOG_LINES: usize = 12;
 

@@ -6,8 +6,8 @@ use systems::Server;
 use systems::protocol::{Hello, NodeAddr, PROTOCOL, VaultAddr};
 
 use super::read_only::hello_params;
+use crate::definitions::suite::{Cell, VAULT};
 use crate::run::error::StageError;
-use crate::suite::{Cell, VAULT};
 
 /// The nodes of a cell, by role.
 #[derive(Debug, Clone)]
@@ -129,7 +129,11 @@ pub fn hello_of_each_workload(cell: &Cell, first: &Hello) -> Vec<Hello> {
 
 /// The handshake request of a workload other than the first. What the deployment has added stays, such
 /// as the key prefix of an attached cluster.
-pub fn hello_of(cell: &Cell, first: &Hello, one: &crate::suite::CellWorkload) -> Hello {
+pub fn hello_of(
+    cell: &Cell,
+    first: &Hello,
+    one: &crate::definitions::suite::CellWorkload,
+) -> Hello {
     let of_first = hello_params(&cell.system, &cell.workloads()[0]);
     let mut hello = first.clone();
     hello.params.retain(|name, _| !of_first.contains_key(name));

@@ -8,10 +8,11 @@ use systems::System;
 use systems::secrets::Secrets;
 
 use super::layout::Layout;
-use crate::run::clients::CLIENT_SERVICE;
+use crate::definitions::services::CLIENT_SERVICE;
+use crate::definitions::services::service_names;
+use crate::definitions::suite::Cell;
 use crate::run::error::StageError;
 use crate::run::observe::{FURTHER_OBSERVER, OBSERVER};
-use crate::suite::Cell;
 
 /// The service name of the script that prints the system's version.
 pub const VERSION: &str = "version";
@@ -38,14 +39,6 @@ pub fn programs_by_node(cell: &Cell, layout: &Layout) -> Programs {
         all.insert(client.clone(), vec![CLIENT_SERVICE.to_owned()]);
     }
     all
-}
-
-/// The services of the system or resource on a node.
-pub fn service_names(cell: &Cell, node: &str) -> Vec<String> {
-    cell.system_on_node(node)
-        .services_on(node)
-        .map(|(name, _)| name.to_owned())
-        .collect()
 }
 
 /// The path of the running executable, which also serves as client, agent and conclave.
@@ -85,7 +78,8 @@ pub fn client_script(
 
 /// The script of the program that reports a server's status: the system's `status`, or its client.
 pub fn observer_script(cell: &Cell, dir: &Path, cluster: &Cluster) -> Result<String, StageError> {
-    let (system, params) = (&cell.system, &cell.system_params);
+    let system = &cell.system;
+    let params = &cell.system_params;
     match system.status_line(params, &own_executable_on_nodes(cluster)?)? {
         Some(line) => Ok(script_in_copy(system, dir, cluster, line)),
         None => client_script(system, params, dir, cluster),
@@ -93,7 +87,7 @@ pub fn observer_script(cell: &Cell, dir: &Path, cluster: &Cluster) -> Result<Str
 }
 
 fn script_in_copy(system: &System, dir: &Path, cluster: &Cluster, line: String) -> String {
-    let line = crate::backend::wrap_client_command(system, cluster, line);
+    let line = crate::run::backend::wrap_client_command(system, cluster, line);
     prefix_with_cd(
         &cluster.seen(&dir.canonicalize().unwrap_or_default()),
         &line,

@@ -5,7 +5,7 @@ use history::Access;
 use serde_json::{Map, Value};
 use systems::System;
 
-use crate::suite::{CellWorkload, find_user_workload};
+use crate::definitions::suite::{CellWorkload, find_user_workload};
 
 /// The handshake parameter with the list.
 const READ_ONLY_FUNCTIONS: &str = "read_only_functions";
@@ -50,7 +50,7 @@ mod tests {
             enter = { access = 'read', then = 'leave' }\nleave = {}";
         std::fs::write(dir.path().join("system.toml"), definition).unwrap();
         let system = System::load(dir.path()).unwrap();
-        let workload = crate::suite::workloads_of(&system)
+        let workload = crate::definitions::suite::workloads_of(&system)
             .find(|it| it.name() == "own")
             .unwrap();
         let params = params::Params::resolve(workload.params(), []).unwrap();

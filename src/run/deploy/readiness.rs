@@ -10,10 +10,10 @@ use futures_util::future::join_all;
 
 use super::diagnostics::ensure_no_exits;
 use super::layout::Layout;
+use crate::definitions::suite::Cell;
 use crate::run::error::StageError;
 use crate::run::exits::Exits;
 use crate::run::observe::Observer;
-use crate::suite::Cell;
 use dispatcher::leaders::LeaderTracker;
 
 pub(super) const POLL: Duration = Duration::from_millis(50);

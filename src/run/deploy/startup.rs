@@ -12,12 +12,12 @@ use super::diagnostics::{client_error, ensure_no_exits, log_tails};
 use super::layout::{Layout, find_node, hello_of_each_workload, server_template_vars};
 use super::programs::shell_service;
 use super::readiness::{Observers, POLL, RESPONSE_WITHIN, has_leader, wait_ready};
+use crate::definitions::suite::{Cell, VAULT};
 use crate::run::clients::HELLO_WITHIN;
 use crate::run::error::StageError;
 use crate::run::exits::Exits;
 use crate::run::observe::{OBSERVER, Observer};
 use crate::run::supervisor::RETRY_AFTER;
-use crate::suite::{Cell, VAULT};
 
 /// Starts the system on all servers and the protected resource, and waits until all are ready.
 ///
@@ -71,7 +71,9 @@ impl Startup<'_> {
         client: &str,
         hello: &Hello,
     ) -> Result<Observers, StageError> {
-        let (cell, cluster, exits) = (self.cell, self.cluster, self.exits);
+        let cell = self.cell;
+        let cluster = self.cluster;
+        let exits = self.exits;
         let servers = layout.all_server_template_vars(cluster);
         self.start_services(layout).await?;
         if let Some(node) = cluster.node(VAULT) {
@@ -110,8 +112,11 @@ impl Startup<'_> {
 
     /// Starts all services, and runs the `setup` and `after-start` hooks.
     async fn start_services(&self, layout: &Layout) -> Result<(), StageError> {
-        let (cell, cluster, exits) = (self.cell, self.cluster, self.exits);
-        let (supervisor, mut definitions) = (exits.supervisor(), Vec::new());
+        let cell = self.cell;
+        let cluster = self.cluster;
+        let exits = self.exits;
+        let supervisor = exits.supervisor();
+        let mut definitions = Vec::new();
         for node in layout.service_nodes(cluster) {
             let definition = NodeDefinition::at_run_start(cell, cluster, node)?;
             supervisor.configure(definition.policies()?);

@@ -7,10 +7,10 @@ use nemeses::{Nemesis, PlannedFault, Requirement};
 use tokio::task::JoinSet;
 
 use super::health::HealthCheck;
+use crate::definitions::suite::{self, Cell, uses_disk_layer};
 use crate::run::nemesis::to_report_outcome;
 use crate::run::recording::SharedState;
-use crate::suite::{self, Cell, uses_disk_layer};
-use crate::up::control::{Reply, Request, Status};
+use crate::run::up::control::{Reply, Request, Status};
 
 /// Resolves the text of a fault for the cluster.
 pub type FaultResolver = Box<dyn Fn(&str) -> Result<PlannedFault, params::SpecError>>;
@@ -90,7 +90,8 @@ impl<'a> FaultControl<'a> {
     async fn inject(&self, text: &str) -> Result<Vec<nemeses::FaultOutcome>, RequestError> {
         let planned = (self.resolve)(text).map_err(|error| RequestError::Invalid(error.into()))?;
         self.check_prepared(&planned)?;
-        let (nemesis, id) = (self.nemesis.clone(), self.nemesis.add(&planned));
+        let nemesis = self.nemesis.clone();
+        let id = self.nemesis.add(&planned);
         self.shared.system.add_to_plan(planned.clone());
         let lifecycle = async move { nemesis.run_added(id, &planned).await };
         (self.tasks.lock().unwrap_or_else(PoisonError::into_inner)).spawn(lifecycle);
@@ -104,7 +105,8 @@ impl<'a> FaultControl<'a> {
 
     /// Refuses a fault that needs something that only a starting cluster can get.
     fn check_prepared(&self, planned: &PlannedFault) -> Result<(), RequestError> {
-        let (fault, prepared) = (planned.fault, &self.prepared);
+        let fault = planned.fault;
+        let prepared = &self.prepared;
         let is_allowed =
             (prepared.nemesis.faults.iter()).any(|other| other.fault.name() == fault.name());
         let in_containers = matches!(prepared.cluster.backend, cluster::Backend::Containers(_));

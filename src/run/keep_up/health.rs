@@ -62,7 +62,8 @@ impl<'a> HealthCheck<'a> {
 
     /// One sentence for each property that a check so far found violated.
     pub fn violations(&self) -> Vec<String> {
-        let (violations, secrets) = (self.violations.borrow(), self.run.cell.system.secrets());
+        let violations = self.violations.borrow();
+        let secrets = self.run.cell.system.secrets();
         let sentences = violations
             .iter()
             .map(|(name, why)| format!("{name}: {why}"));
@@ -96,7 +97,8 @@ impl<'a> HealthCheck<'a> {
         if !self.faults.nemesis.is_all_healed() {
             return Ok(());
         }
-        let (run, shared) = (self.run, self.shared);
+        let run = self.run;
+        let shared = self.shared;
         let (sink, mut scans) = tokio::sync::mpsc::unbounded_channel();
         let expected = &shared.system.expected_errors;
         let scanned = logs::scan(
@@ -120,7 +122,8 @@ impl<'a> HealthCheck<'a> {
     }
 
     async fn wait_until_recovered(&self) -> Result<(), Unready> {
-        let (cell, shared) = (&self.run.cell, self.shared);
+        let cell = &self.run.cell;
+        let shared = self.shared;
         let (mut down, damaged) = {
             let events = self.faults.fault_events();
             (events.down.clone(), events.damaged.clone())
@@ -132,10 +135,8 @@ impl<'a> HealthCheck<'a> {
         if !self.run.has_quorum_without(&down) {
             return Ok(());
         }
-        let (leaders, until_ns) = (
-            &shared.state.leaders,
-            shared.clock.now().saturating_add(cell.times.settle),
-        );
+        let leaders = &shared.state.leaders;
+        let until_ns = shared.clock.now().saturating_add(cell.times.settle);
         loop {
             // Only a check that began after the deadline decides, in case the host has stalled.
             let is_last = shared.clock.now() >= until_ns;
@@ -158,7 +159,8 @@ impl<'a> HealthCheck<'a> {
 
     /// Runs a checker on the events so far, followed by `more`.
     fn run_checker(&self, name: &'static str, more: impl Iterator<Item = Event>) {
-        let (events, time) = (self.events.snapshot(), self.shared.clock.now());
+        let events = self.events.snapshot();
+        let time = self.shared.clock.now();
         let mut builder = HistoryBuilder::new(self.header.clone());
         for event in events
             .into_iter()
@@ -168,10 +170,8 @@ impl<'a> HealthCheck<'a> {
                 tracing::warn!("cannot check the event `{}`: {error}", event.f);
             }
         }
-        let (history, budget) = (
-            builder.finish(),
-            Budget::new(u64::MAX, Budget::DEFAULT_BYTES),
-        );
+        let history = builder.finish();
+        let budget = Budget::new(u64::MAX, Budget::DEFAULT_BYTES);
         let checked = checkers::find(name).map(|checker| checker.check(&history, &budget));
         if let Some(violation) = checked.and_then(|checked| checked.counterexample) {
             self.record(name, violation.summary);

@@ -93,10 +93,8 @@ impl LiveSystem {
     ) {
         let one = self.cell.workloads().swap_remove(workload);
         let observer = self.state().observers.get(node).cloned();
-        let (reads, marker) = (
-            one.declaration().member_reads,
-            names.for_history(MEMBER_READ),
-        );
+        let reads = one.declaration().member_reads;
+        let marker = names.for_history(MEMBER_READ);
         let (Some(observer), Some(reads), Some(recording)) =
             (observer, reads, self.recording.get())
         else {
@@ -105,7 +103,8 @@ impl LiveSystem {
         let mark = |value| drop(self.sink.send(observer_event(&marker, node, value)));
         let since_ns = self.clock.now();
         mark(json!({ "phase": "begin" }));
-        let (mut complete, mut disturbed) = (false, is_disturbed());
+        let mut complete = false;
+        let mut disturbed = is_disturbed();
         // A plan may remove a member because it is unreachable. That must not wait.
         if !disturbed || self.spares().iter().any(|spare| spare == node) {
             let settle = Duration::from_nanos(self.cell.times.settle);
@@ -155,10 +154,8 @@ impl MemberReader<'_> {
         } = self.system;
         // Replaying a longer run takes longer.
         let deadline_ns = clock.now() + cell.times.settle + clock.now() / 4;
-        let (mut driver, mut process) = (
-            Driver::new(generator, 1),
-            self.recording.next_reader_process(),
-        );
+        let mut driver = Driver::new(generator, 1);
+        let mut process = self.recording.next_reader_process();
         loop {
             match driver.step(clock.now()) {
                 Step::Done => return true,
@@ -190,7 +187,8 @@ impl MemberReader<'_> {
 
     /// Records an invocation, performs it, and returns its completion.
     async fn perform_operation(&self, op: &Invocation, process: &Process) -> (Outcome, Event) {
-        let (LiveSystem { cell, sink, .. }, node) = (self.system, self.node);
+        let LiveSystem { cell, sink, .. } = self.system;
+        let node = self.node;
         let event = |kind, value: Value| {
             let mut event = Event::new(
                 0,

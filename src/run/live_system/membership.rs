@@ -14,11 +14,11 @@ use systems::hooks::{Hook, Membership};
 use tokio::time::Instant;
 
 use super::LiveSystem;
-use crate::error::error_text;
-use crate::preflight::actions::prepare_node;
+use crate::base::error::error_text;
 use crate::run::clients::HELLO_WITHIN;
 use crate::run::deploy;
 use crate::run::logs::expected::ExpectedKind;
+use crate::run::preflight::actions::prepare_node;
 
 const RETRY_AFTER: Duration = Duration::from_millis(300);
 
@@ -28,7 +28,8 @@ impl LiveSystem {
         if self.member_names().iter().any(|member| member == name) {
             return Ok(());
         }
-        let (node, hooks) = (&self.nodes[name], self.membership_hooks()?);
+        let node = &self.nodes[name];
+        let hooks = self.membership_hooks()?;
         // The directory itself may be a mount point.
         let data = systems::quote(&format!(
             "./{}",

@@ -69,7 +69,8 @@ fn delete_below(dir: &Path, inside: &str, system: &System) -> bool {
     };
     let mut is_empty = true;
     for entry in entries.flatten() {
-        let (path, kind) = (entry.path(), entry.file_type().ok());
+        let path = entry.path();
+        let kind = entry.file_type().ok();
         let name = format!("{inside}{}", entry.file_name().to_string_lossy());
         if kind.is_some_and(|kind| kind.is_dir()) {
             is_empty &=

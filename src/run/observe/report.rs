@@ -152,7 +152,8 @@ mod tests {
 
     #[test]
     fn each_group_is_tracked_until_its_last_replica_leaves() {
-        let (board, mut previous) = (LeaderTracker::default(), BTreeSet::new());
+        let board = LeaderTracker::default();
+        let mut previous = BTreeSet::new();
         let mut changes = |groups: Value| -> Vec<String> {
             let report = StatusReport::parse(json!({"groups": groups})).unwrap();
             let observations = report.into_leader_events(&mut previous).into_iter();

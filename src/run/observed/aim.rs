@@ -185,7 +185,8 @@ impl ObservedLog {
             self.wait_for_sources_to_catch_up(SOURCE_DELAY.1).await;
         }
         self.holder().filter(|holder| holder == node)?;
-        let (aim, now_ns) = (&mut self.state().aim, self.now_ns());
+        let aim = &mut self.state().aim;
+        let now_ns = self.now_ns();
         if aim.timing.expects_write_next() {
             aim.placed = Some((node.to_owned(), now_ns));
             return None;

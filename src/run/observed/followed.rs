@@ -47,7 +47,8 @@ impl FollowedFile {
     /// The next complete lines; `None` when the run is over and all have been read.
     pub async fn next(&mut self) -> anyhow::Result<Option<Bytes>> {
         while !self.is_finished {
-            let (is_stopped, asked_ns) = (*self.stop.borrow(), self.log.now_ns());
+            let is_stopped = *self.stop.borrow();
+            let asked_ns = self.log.now_ns();
             if is_stopped {
                 self.is_finished = true;
                 return self.read_remaining().await.map(Some);
@@ -90,7 +91,8 @@ impl FollowedFile {
         }
         partial.extend(&bytes[end..]);
         if partial.len() > LINE_BYTES_MAX {
-            let (path, limit) = (&self.path, LINE_BYTES_MAX >> 20);
+            let path = &self.path;
+            let limit = LINE_BYTES_MAX >> 20;
             bail!("{path} has a line of more than {limit} MiB: end each event with a line feed");
         }
         Ok(lines)
@@ -131,7 +133,8 @@ impl FollowedFile {
         }
         lines.extend(self.take_unterminated_lines());
         if self.partial.values().any(|line| !line.is_empty()) {
-            let (path, node) = (&self.path, self.node.name());
+            let path = &self.path;
+            let node = self.node.name();
             self.log.state().notes.push(format!(
                 "warning: {path} on {node} has an unfinished last line, which was not read: flush each line"
             ));

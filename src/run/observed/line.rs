@@ -166,11 +166,9 @@ pub(super) fn parse(
         };
         outer.as_ref().or(inner).map(parse).transpose()
     };
-    let (token, seq, ttl_ms) = (
-        number("token", &line.token)?,
-        number("seq", &line.seq)?,
-        number("ttl_ms", &line.ttl_ms)?,
-    );
+    let token = number("token", &line.token)?;
+    let seq = number("seq", &line.seq)?;
+    let ttl_ms = number("ttl_ms", &line.ttl_ms)?;
     let problem = if line.r#type == Some(Kind::Invoke) {
         "`type` must be \"ok\", \"fail\" or \"info\""
     } else if line.error.is_some() && matches!(line.r#type, None | Some(Kind::Ok)) {
@@ -267,7 +265,8 @@ impl Line {
                 .find(|ns| during_run.contains(ns))
                 .with_context(|| format!("{time} lies outside the run: check its time zone"))
         };
-        let (begin_ns, end_ns) = (convert(begin)?, convert(end)?);
+        let begin_ns = convert(begin)?;
+        let end_ns = convert(end)?;
         if end_ns < begin_ns {
             bail!("`end` is before `begin`");
         }
@@ -326,7 +325,7 @@ pub(super) mod tests {
             (r#"{"f":"put","begin":102,"end":101}"#, false, "before"),
             (r#"{"f":"put","begin":102}"#, false, "either"),
         ] {
-            let error = crate::error::error_text(parse_line(line, has_peers).unwrap_err());
+            let error = crate::base::error::error_text(parse_line(line, has_peers).unwrap_err());
             assert!(error.contains(message), "{line}: {error}");
         }
     }

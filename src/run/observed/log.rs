@@ -92,7 +92,8 @@ impl ObservedLog {
     /// holder.
     pub async fn next_active_holder(&self) -> Option<String> {
         self.last_protected_work_ns()?;
-        let (before, deadline) = (self.state().holder_work, Instant::now() + ACTIVE_WITHIN);
+        let before = self.state().holder_work;
+        let deadline = Instant::now() + ACTIVE_WITHIN;
         while self.state().holder_work == before && Instant::now() < deadline {
             sleep(POLL / 4).await;
         }
@@ -102,7 +103,8 @@ impl ObservedLog {
     /// Waits until the followed files have been read, and then for `delay`, so that commands can
     /// convert the lines.
     pub(super) async fn wait_for_sources_to_catch_up(&self, delay: Duration) {
-        let (since_ns, deadline) = (self.now_ns(), Instant::now() + 10 * POLL);
+        let since_ns = self.now_ns();
+        let deadline = Instant::now() + 10 * POLL;
         let is_behind = || self.state().read_until_ns.values().any(|&ns| ns < since_ns);
         while is_behind() && Instant::now() < deadline {
             self.refresh.notify_waiters();

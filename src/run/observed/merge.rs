@@ -11,9 +11,9 @@ use super::ObservedLog;
 use super::departures::{self, HolderNode};
 use super::grants::{inherit_tokens_and_ttls, mark_writes_without_grant};
 use super::line::{Function, GrantEvidence, Operation};
+use crate::definitions::suite::{Cell, Expect};
 use crate::run::context::RunContext;
 use crate::run::error::StageError;
-use crate::suite::{Cell, Expect};
 
 /// How long a successor's grant may be reported before the release that allowed it.
 const RELEASE_DELAY_NS: i64 = 250_000_000;
@@ -25,7 +25,8 @@ pub fn merge_observed(
     is_truncated: bool,
     notes: &mut Vec<String>,
 ) -> Result<(), StageError> {
-    let (path, cell) = (run.history_path(), &mut run.cell);
+    let path = run.history_path();
+    let cell = &mut run.cell;
     let failed = StageError::for_file(&path);
     let recorded = history::read_path(&path)
         .map_err(|error| failed(io::Error::other(error)))?

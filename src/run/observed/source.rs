@@ -14,11 +14,11 @@ use tokio::time::sleep;
 use super::followed::FollowedFile;
 use super::line::{self, SourceContext};
 use super::log::{ObservedLog, POLL};
-use crate::error::error_text;
+use crate::base::error::error_text;
+use crate::definitions::suite::Cell;
 use crate::run::deploy::{self, EVENTS, NodeDefinition};
 use crate::run::error::StageError;
 use crate::run::exits::Exits;
-use crate::suite::Cell;
 
 /// The longest time between the system's readiness and the start of its sources.
 const STARTUP_SLACK_NS: i64 = 60_000_000_000;
@@ -41,7 +41,8 @@ impl EventReader {
         log: &ObservedLog,
         exits: &Exits,
     ) -> Result<EventReader, StageError> {
-        let (node, secrets) = (definition.node.clone(), cell.system.secrets().clone());
+        let node = definition.node.clone();
+        let secrets = cell.system.secrets().clone();
         let script = events
             .run
             .as_ref()
@@ -82,7 +83,8 @@ impl EventReader {
 
     /// Reads events until the source is stopped and up to date, or fails.
     pub async fn run(mut self, stop: watch::Receiver<bool>) {
-        let (log, node) = (self.parser.log.clone(), self.node.clone());
+        let log = self.parser.log.clone();
+        let node = self.node.clone();
         let file = self
             .file
             .take()
@@ -118,7 +120,8 @@ impl EventReader {
         let Pipe {
             stdin, mut stdout, ..
         } = self.node.spawn(command).await?;
-        let (has_input, is_fed) = (file.is_some(), AtomicBool::new(false));
+        let has_input = file.is_some();
+        let is_fed = AtomicBool::new(false);
         let feed = async {
             if let Some(mut file) = file {
                 while let Some(lines) = file.next().await? {

@@ -29,7 +29,8 @@ impl Progress {
     /// A replica may discard its data once to load a snapshot, so any new answer is progress. After a
     /// second setback, only a new highest position is.
     pub(super) fn observe(&mut self, answer: &ReplicaState, now_ns: u64) {
-        let (position, hasher) = (answer.position, BuildHasherDefault::<DefaultHasher>::new());
+        let position = answer.position;
+        let hasher = BuildHasherDefault::<DefaultHasher>::new();
         let is_new = self
             .digests
             .insert(hasher.hash_one((position, &answer.state)));

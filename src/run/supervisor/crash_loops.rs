@@ -77,7 +77,8 @@ pub(super) struct ExitLog {
 
 impl ExitLog {
     pub(super) fn record_start(&mut self, key: &ServiceKey, started: Instant) {
-        let (lives, exit) = (self.lives.entry(key.clone()).or_default(), None);
+        let lives = self.lives.entry(key.clone()).or_default();
+        let exit = None;
         lives.push(Life { started, exit });
     }
 
@@ -86,7 +87,8 @@ impl ExitLog {
         // The start of an attached service may be unknown.
         let running = lives.pop_if(|life| life.exit.is_none());
         let started = running.map_or(at, |life| life.started);
-        let (how, uptime) = (how.to_owned(), at - started);
+        let how = how.to_owned();
+        let uptime = at - started;
         let exit = Some(ExpectedExit { how, at, uptime });
         lives.push(Life { started, exit });
     }
@@ -105,7 +107,8 @@ impl ExitLog {
         now: Instant,
     ) -> Option<Unready> {
         let (first_fault, last_fault) = self.first_fault.zip(self.last_fault)?;
-        let ((node, service), lives) = (key, self.lives.get(key)?);
+        let (node, service) = key;
+        let lives = self.lives.get(key)?;
         let started = lives.last()?.started;
         let own = Vec::from_iter(exits_of(lives).filter(|exit| exit.at >= first_fault));
         let unstable = |symptom, what: &str| {
@@ -128,7 +131,8 @@ impl ExitLog {
         if now >= started.max(last.at) + stable || self.is_routine(&own, purpose, &baseline) {
             return None;
         }
-        let (count, how) = (own.len(), &last.how);
+        let count = own.len();
+        let how = &last.how;
         let what = format!("exited {count} times since the first fault, last with {how}");
         let unprovoked = own.iter().filter(|exit| exit.was_started_since(last_fault));
         if last.uptime > UPTIME_MAX.max(baseline.longest) && unprovoked.count() > 1 {
@@ -175,7 +179,8 @@ impl ExitLog {
             return false;
         };
         let earlier = baseline.exits.iter().filter(|exit| exit.at < first_fault);
-        let (earlier, is_outlived) = (earlier.count(), |by| by > last.uptime + STABLE_MIN);
+        let earlier = earlier.count();
+        let is_outlived = |by| by > last.uptime + STABLE_MIN;
         if last.how == SUCCESS && purpose == Purpose::Unknown {
             let is_daemon = baseline.exits.is_empty() && is_outlived(baseline.longest);
             return earlier > 0 || last.uptime > WORK_MIN && !is_daemon;

@@ -1,7 +1,7 @@
 //! What the checkers of a run cannot see of its workloads.
 
 use crate::check::parts::sees_all_workloads;
-use crate::suite::{Cell, CellWorkload};
+use crate::definitions::suite::{Cell, CellWorkload};
 
 pub(super) fn describe(cell: &Cell) -> Vec<String> {
     let mut all = Vec::new();
@@ -13,7 +13,8 @@ pub(super) fn describe(cell: &Cell) -> Vec<String> {
 }
 
 fn describe_unchecked_results(cell: &Cell, one: &CellWorkload, is_first: bool) -> Option<String> {
-    let (workloads, workload) = (cell.workload_names(), one.name());
+    let workloads = cell.workload_names();
+    let workload = one.name();
     let has_custom = cell.checks.custom_checkers.iter().any(|(name, checker)| {
         let is_of_workload = workloads.contains(&name.as_str());
         !checker.model || name == workload || is_first && !is_of_workload

@@ -8,8 +8,8 @@ use nemeses::{Deployment, TriggerEvent};
 use policy::PhaseProgress;
 use serde_json::{Map, Value, json};
 
+use crate::definitions::suite::{Action, Cell, Step, WARM_UP_NS};
 use crate::run::recording::SharedState;
-use crate::suite::{Action, Cell, Step, WARM_UP_NS};
 
 /// The pause between two attempts of a command.
 const COMMAND_INTERVAL: Duration = Duration::from_millis(200);
@@ -40,7 +40,8 @@ fn announce(shared: &SharedState<'_>, value: Value) {
 impl Phases {
     /// `None` for a cell without phases.
     pub fn of(cell: &Cell) -> Option<Phases> {
-        let (steps, all) = (cell.remaining_steps(), cell.workloads());
+        let steps = cell.remaining_steps();
+        let all = cell.workloads();
         let names = Vec::from_iter(all.iter().map(|one| one.name()));
         let params = all
             .iter()
@@ -103,7 +104,8 @@ impl Phases {
     }
 
     async fn perform(&self, action: &Action, events_from_ns: u64, shared: &SharedState<'_>) {
-        let (occurrences, now_ns) = (&shared.state.occurrences, shared.clock.now());
+        let occurrences = &shared.state.occurrences;
+        let now_ns = shared.clock.now();
         type Named = fn(String) -> TriggerEvent;
         let request = async |names: &[String], asked: Named, done: Named| {
             for name in names {

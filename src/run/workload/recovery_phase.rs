@@ -45,7 +45,8 @@ impl RecoveryPhase {
     pub async fn heal_and_await_progress(&mut self, run: &RunContext, shared: &SharedState<'_>) {
         let healed = self.finish_healing().await;
         let down = self.healed.insert(healed).events.down.clone();
-        let (clock, within_ns) = (shared.clock, run.cell.progress_timeout_ns());
+        let clock = shared.clock;
+        let within_ns = run.cell.progress_timeout_ns();
         // These events follow those of the nemesis, so a history that has them shows the healing.
         let _ = shared.sink.send(run.cell.recovery_bounds().to_event());
         let _ = shared

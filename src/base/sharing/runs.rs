@@ -1,0 +1,200 @@
+//! Copies a run for publication: the files that the run wrote, without the author's paths and without
+//! the payloads of wire messages.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::{fs, io};
+
+use regex::bytes::Regex;
+use report::inventory;
+use report::published::{self, CLAIMS, HISTORY, SYSTEM_SOURCE};
+use report::results::{digest_of, read_measured_result};
+
+use super::host_paths::HostPaths;
+use super::kind::{Kind, has_extension, is_hidden};
+use super::payloads;
+
+/// The files that have the digests of the others.
+const WITH_DIGESTS: [&str; 3] = ["result.json", "report.html", "report.md"];
+
+/// How the copies differ from their runs, beyond logs and reports.
+#[derive(Debug, Default)]
+pub struct Changes {
+    pub has_changed_history: bool,
+    /// How many histories have lost payloads.
+    pub without_payloads: usize,
+    /// The plans and definitions in which a path was replaced.
+    pub definitions: BTreeSet<PathBuf>,
+    /// Keys, and binary files with a path.
+    pub left_out: BTreeSet<PathBuf>,
+}
+
+pub fn copy(from: &Path, to: &Path, paths: &HostPaths, changes: &mut Changes) -> io::Result<()> {
+    let before = changes.without_payloads;
+    copy_files(from, to, inventory::generated_files(from)?, paths, changes)?;
+    if changes.without_payloads > before {
+        render_again(to)?;
+    }
+    inventory::record(to).map_err(io::Error::other)
+}
+
+/// Replaces a copy's page, which shows the payloads too.
+fn render_again(run: &Path) -> io::Result<()> {
+    let page = run.join("report.html");
+    if page.exists() {
+        fs::remove_file(&page)?;
+    }
+    let history = published::history_of(run).and_then(|it| history::read_path(&it).ok());
+    match (read_measured_result(run), history) {
+        (Ok(Some(result)), Some(read)) => fs::write(
+            page,
+            report::html::render(&result, &read.history, Some(run)),
+        ),
+        _ => Ok(()),
+    }
+}
+
+/// Copies those of the named files that exist and are not private.
+pub fn copy_files(
+    from: &Path,
+    to: &Path,
+    mut names: Vec<PathBuf>,
+    paths: &HostPaths,
+    changes: &mut Changes,
+) -> io::Result<()> {
+    names.retain(|name| {
+        let is_private = |part: &std::ffi::OsStr| {
+            [SYSTEM_SOURCE, CLAIMS, "__pycache__"]
+                .iter()
+                .any(|it| part == *it)
+        };
+        let is_file = from
+            .join(name)
+            .symlink_metadata()
+            .is_ok_and(|it| it.is_file());
+        is_file && !is_hidden(name) && !name.iter().any(is_private)
+    });
+    let has_digests = |name: &Path| WITH_DIGESTS.iter().any(|it| name == Path::new(it));
+    names.sort_by_key(|name| has_digests(name));
+    let mut digests: Vec<(Regex, String)> = Vec::new();
+    fs::create_dir_all(to)?;
+    for name in names {
+        let source = from.join(&name);
+        let copy = to.join(&name);
+        let is_packed = name.to_string_lossy().ends_with(".jsonl.zst");
+        let original = if is_packed {
+            history::read_unpacked(&source)?
+        } else {
+            fs::read(&source)?
+        };
+        let is_history = is_packed || has_extension(&name, "jsonl");
+        let public = is_history.then(|| payloads::remove(&original)).flatten();
+        changes.without_payloads += usize::from(public.is_some());
+        let mut text = paths
+            .remove_from(public.as_ref().unwrap_or(&original))
+            .into_owned();
+        let is_binary = original.contains(&0) && !has_extension(&name, "log");
+        let is_key = name.iter().count() > 1 && Kind::of(&name, 0, &original) == Kind::Key;
+        if is_key || (is_binary && text != original) {
+            changes.left_out.insert(name);
+            continue;
+        }
+        if has_digests(&name) {
+            for (old, new) in &digests {
+                text = old.replace_all(&text, new.as_bytes()).into_owned();
+            }
+        } else if text != original {
+            digests.push((
+                Regex::new(&digest_of(&original)).map_err(io::Error::other)?,
+                digest_of(&text),
+            ));
+            changes.has_changed_history |= name.to_string_lossy().starts_with(HISTORY);
+            if !is_packed && !has_extension(&name, "log txt json jsonl") {
+                changes.definitions.insert(name);
+            }
+        }
+        fs::create_dir_all(copy.parent().unwrap_or(to))?;
+        fs::write(
+            &copy,
+            if is_packed {
+                zstd::encode_all(&*text, 0)?
+            } else {
+                text
+            },
+        )?;
+        fs::set_permissions(copy, source.metadata()?.permissions())?;
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_copy_has_the_runs_own_files_and_the_digest_of_its_changed_history() {
+        let from = tempfile::tempdir().unwrap();
+        let to = tempfile::tempdir().unwrap();
+        let from = from.path();
+        let to = to.path();
+        let text = b"at /home/ann/db/client.py";
+        fs::create_dir(from.join("db")).unwrap();
+        for name in [
+            "client.log",
+            SYSTEM_SOURCE,
+            "db/.schism-hidden.json",
+            "db/store.p12",
+        ] {
+            fs::write(from.join(name), text).unwrap();
+        }
+        fs::write(from.join("db/client"), "\0/home/ann/db").unwrap();
+        fs::write(from.join("history.jsonl.zst"), history::pack(text)).unwrap();
+        fs::write(from.join("result.json"), digest_of(text)).unwrap();
+        inventory::record(from).unwrap();
+        fs::write(from.join("notes.md"), "mine").unwrap();
+        let mut changes = Changes::default();
+        copy(from, to, &HostPaths::new(&[], &[]).unwrap(), &mut changes).unwrap();
+        let expected = [
+            "client.log",
+            "files.json",
+            "history.jsonl.zst",
+            "result.json",
+        ];
+        assert_eq!(inventory::files_below(to).unwrap(), expected.map(Path::new));
+        let history = history::read_unpacked(&to.join("history.jsonl.zst")).unwrap();
+        assert_eq!(history, b"at .../client.py");
+        assert_eq!(
+            fs::read_to_string(to.join("result.json")).unwrap(),
+            digest_of(&history)
+        );
+        assert!(changes.has_changed_history);
+    }
+
+    #[test]
+    fn a_copy_has_payloads_neither_in_its_histories_nor_on_its_page() {
+        let [from, to] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+        let text = r#"{"schism":1,"kind":"history","workload":"conversation","rules":7}
+{"i":0,"t":1,"p":"observer","type":"info","f":"message","value":{"step":"acquire","command":"CONNECT","text":"sesame"}}
+"#;
+        let names = [HISTORY, "full-history.jsonl", "report.html"];
+        for name in names {
+            fs::write(from.path().join(name), text).unwrap();
+        }
+        let result = crate::strategies::sweep::status::tests::result_of(
+            "passed",
+            serde_json::json!([]),
+            None,
+        );
+        report::results::write_result(from.path(), &result).unwrap();
+        inventory::record(from.path()).unwrap();
+        let paths = HostPaths::new(&[], &[]).unwrap();
+        copy(from.path(), to.path(), &paths, &mut Changes::default()).unwrap();
+        for name in names {
+            let copy = fs::read_to_string(to.path().join(name)).unwrap();
+            assert!(
+                copy.contains("CONNECT") && !copy.contains("sesame"),
+                "{name}"
+            );
+        }
+    }
+}

@@ -1,0 +1,168 @@
+//! Converts a Compose file into a system definition and a suite, for `schism init --from`.
+//!
+//! `service.rs` reads the services, `select.rs` groups them into servers and roles, `hosts.rs` renames
+//! them, and `render.rs` writes the files. Whatever is not converted is listed in [`Omissions`].
+
+mod error;
+mod group;
+mod hosts;
+mod mounts;
+mod product;
+mod project;
+mod references;
+mod render;
+mod script;
+mod select;
+mod service;
+mod sidecars;
+mod text;
+mod variables;
+mod yaml;
+
+use std::path::Path;
+
+use params::SpecError;
+use systems::init::Language;
+
+use error::{ComposeError, FLATTEN};
+use group::ServiceGroup;
+use project::{Omissions, Project};
+use render::Conversion;
+use service::Service;
+use text::read_text;
+use variables::Variables;
+
+use crate::base::error::error_text;
+
+pub use variables::value_in_env_files;
+
+/// Converts a file. `wanted` names the services that become servers, and `language` asks for a
+/// client scaffold even if there is a built-in client.
+pub fn convert(
+    path: &Path,
+    wanted: &[String],
+    language: Option<&Language>,
+) -> Result<Conversion, SpecError> {
+    let source = read_text(path)?;
+    convert_compose_text(path, &source, wanted, language).map_err(|error| {
+        let source = if error.line == 0 { "" } else { &source };
+        let mut lines = source.split_inclusive('\n');
+        let start: usize = lines
+            .by_ref()
+            .take(error.line.saturating_sub(1))
+            .map(str::len)
+            .sum();
+        let end = start + lines.next().map_or(0, |line| line.trim_end().len());
+        SpecError::at(
+            &path.display().to_string(),
+            source,
+            start..end,
+            error.message,
+        )
+    })
+}
+
+fn convert_compose_text(
+    path: &Path,
+    source: &str,
+    wanted: &[String],
+    language: Option<&Language>,
+) -> Result<Conversion, ComposeError> {
+    let absolute = std::path::absolute(path).unwrap_or_default();
+    let dir = absolute.parent().unwrap_or(Path::new("."));
+    let name = dir
+        .file_name()
+        .unwrap_or_default()
+        .to_string_lossy()
+        .to_lowercase();
+    let mut variables =
+        Variables::of_project(dir, &name).map_err(|why| ComposeError::new(0, error_text(why)))?;
+    let mut root = yaml::parse(source, &mut |text| variables.expand(text))?;
+    resolve_conversion_time_variables(&mut root, 0, &variables)?;
+    let name = root
+        .text_of("name")
+        .map(str::to_owned)
+        .or_else(|| variables.value_or_placeholder("COMPOSE_PROJECT_NAME"))
+        .unwrap_or(name);
+    let mut project = Project {
+        dir,
+        name,
+        variables,
+        omissions: Omissions::default(),
+    };
+    let mut groups = project.select_groups(&root, wanted)?;
+    if let Some(product) = groups[0].product {
+        product.adapt_to_built_in_client(&mut groups[0].services, &mut project.omissions);
+    }
+    group::assign_role_and_node_names(&mut groups);
+    let hosts = hosts::rename_hosts(&mut groups);
+    project.note_project_level_omissions(path, &root, &groups);
+    let references = &project.variables.references;
+    Ok(render::render_conversion(
+        &groups,
+        &hosts,
+        references,
+        language,
+        project.omissions,
+    ))
+}
+
+/// Replaces variable references with their values, except in a service's environment and command.
+/// Images, ports and the like must be known at conversion time.
+fn resolve_conversion_time_variables(
+    node: &mut yaml::Node,
+    depth: usize,
+    variables: &Variables,
+) -> Result<(), ComposeError> {
+    const SERVICE_KEYS: usize = 2;
+    match &mut node.value {
+        yaml::Value::Map(entries) if depth <= SERVICE_KEYS => {
+            let is_kept = |key: &str| {
+                depth == SERVICE_KEYS && ["environment", "command", "entrypoint"].contains(&key)
+            };
+            let mut others = entries.iter_mut().filter(|(key, _)| !is_kept(key));
+            others.try_for_each(|(_, node)| {
+                resolve_conversion_time_variables(node, depth + 1, variables)
+            })
+        }
+        _ => yaml::expand_values(node, &mut |text| {
+            Ok(variables.references.substitute_values(text))
+        }),
+    }
+}
+
+impl Project<'_> {
+    fn note_project_level_omissions(
+        &mut self,
+        path: &Path,
+        root: &yaml::Node,
+        groups: &[ServiceGroup],
+    ) {
+        for ServiceGroup { services, .. } in groups {
+            let first = &services[0].image;
+            for Service { name, image, .. } in services.iter().filter(|other| other.image != *first)
+            {
+                self.omissions.add(
+                    name,
+                    format!("`image` {image}: its whole role uses {first}"),
+                );
+            }
+        }
+        for (key, _) in root.entries() {
+            if !matches!(key.as_str(), "services" | "name" | "version") && !key.starts_with("x-") {
+                self.omissions
+                    .add(&format!("`{key}`"), "top-level definitions");
+            }
+        }
+        for name in &self.variables.unset {
+            self.omissions
+                .add(name, "not set in the environment or in .env");
+        }
+        for file in ["override.yml", "override.yaml"].map(|end| path.with_extension(end)) {
+            if file.exists() {
+                self.omissions
+                    .add(&file.display().to_string(), format!("not read: {FLATTEN}"));
+            }
+        }
+    }
+}

@@ -1,0 +1,234 @@
+//! Builds a tree from the events of a YAML parser, with aliases and merge keys resolved. Scalars
+//! are text, and every node keeps its line.
+
+use std::collections::BTreeMap;
+
+use saphyr_parser::{Event, Parser, ScalarStyle, StrInput};
+
+use super::error::{ComposeError, FLATTEN};
+use crate::base::error::error_text;
+
+const DEPTH_MAX: usize = 64;
+/// The maximum number of YAML nodes; nested aliases can expand exponentially.
+const NODES_MAX: usize = 200_000;
+
+#[derive(Debug, Clone)]
+pub(super) struct Node {
+    pub(super) line: usize,
+    pub(super) value: Value,
+}
+
+#[derive(Debug, Clone)]
+pub(super) enum Value {
+    Null,
+    Text(String),
+    List(Vec<Node>),
+    Map(Vec<(String, Node)>),
+}
+
+impl Node {
+    /// The value of a key, unless it is null.
+    pub(super) fn get(&self, key: &str) -> Option<&Node> {
+        let (_, node) = self.entries().iter().find(|(name, _)| name == key)?;
+        (!matches!(node.value, Value::Null)).then_some(node)
+    }
+
+    pub(super) fn entries(&self) -> &[(String, Node)] {
+        match &self.value {
+            Value::Map(entries) => entries,
+            _ => &[],
+        }
+    }
+
+    /// The items of a list. Any other node counts as a single-item list.
+    pub(super) fn items(&self) -> &[Node] {
+        match &self.value {
+            Value::List(items) => items,
+            _ => std::slice::from_ref(self),
+        }
+    }
+
+    pub(super) fn entries_of(&self, key: &str) -> &[(String, Node)] {
+        self.get(key).map_or(&[], Node::entries)
+    }
+
+    pub(super) fn items_of(&self, key: &str) -> &[Node] {
+        self.get(key).map_or(&[], Node::items)
+    }
+
+    pub(super) fn text(&self) -> Result<&str, ComposeError> {
+        match &self.value {
+            Value::Text(text) => Ok(text),
+            _ => Err(self.error("expected a string; quote it if it contains `: `")),
+        }
+    }
+
+    pub(super) fn text_of(&self, key: &str) -> Option<&str> {
+        self.get(key)?.text().ok()
+    }
+
+    pub(super) fn error(&self, message: impl Into<String>) -> ComposeError {
+        ComposeError::new(self.line, message)
+    }
+}
+
+/// Parses a single document, and passes each string value through `expand`.
+pub(super) fn parse(
+    source: &str,
+    expand: &mut dyn FnMut(&str) -> anyhow::Result<String>,
+) -> Result<Node, ComposeError> {
+    let mut builder = TreeBuilder {
+        parser: Parser::new_from_str(source),
+        anchors: BTreeMap::new(),
+        nodes: 0,
+    };
+    let mut root = builder
+        .next_node(0)?
+        .ok_or_else(|| ComposeError::new(1, "the file is empty"))?;
+    if let Some(second) = builder
+        .next_node(0)?
+        .filter(|node| !matches!(node.value, Value::Null))
+    {
+        return Err(second.error(format!("expected one YAML document: {FLATTEN}")));
+    }
+    expand_values(&mut root, expand)?;
+    Ok(root)
+}
+
+/// An unquoted scalar as Compose passes it on: `True` is `true`, `0755` is `493`, and `1.10` is `1.1`.
+fn normalize_scalar(text: &str) -> String {
+    let radix = |prefix: &str, radix| i64::from_str_radix(text.strip_prefix(prefix)?, radix).ok();
+    let is_decimal = text.contains('.') && text.chars().all(|c| c.is_ascii_digit() || c == '.');
+    match text {
+        "True" | "TRUE" | "False" | "FALSE" => text.to_lowercase(),
+        _ if is_decimal => text
+            .parse::<f64>()
+            .map_or(text.to_owned(), |number| number.to_string()),
+        _ => radix("0x", 16)
+            .or(radix("0o", 8))
+            .or(radix("0", 8))
+            .map_or(text.to_owned(), |number| number.to_string()),
+    }
+}
+
+pub(super) fn expand_values(
+    node: &mut Node,
+    expand: &mut dyn FnMut(&str) -> anyhow::Result<String>,
+) -> Result<(), ComposeError> {
+    match &mut node.value {
+        Value::Null => {}
+        Value::Text(text) => {
+            *text = expand(text).map_err(|why| ComposeError::new(node.line, error_text(why)))?
+        }
+        Value::List(items) => items
+            .iter_mut()
+            .try_for_each(|item| expand_values(item, expand))?,
+        Value::Map(entries) => entries
+            .iter_mut()
+            .try_for_each(|(_, item)| expand_values(item, expand))?,
+    }
+    Ok(())
+}
+
+struct TreeBuilder<'a> {
+    parser: Parser<'a, StrInput<'a>>,
+    /// Each anchored node with its size.
+    anchors: BTreeMap<usize, (Node, usize)>,
+    nodes: usize,
+}
+
+impl TreeBuilder<'_> {
+    /// The next node, or `None` at the end of a collection or the file.
+    fn next_node(&mut self, depth: usize) -> Result<Option<Node>, ComposeError> {
+        let Some(next) = self.parser.next() else {
+            return Ok(None);
+        };
+        let (event, span) = next.map_err(|error| {
+            ComposeError::new(
+                error.marker().line(),
+                format!("invalid YAML: {}", error.info()),
+            )
+        })?;
+        let line = span.start.line();
+        let before = self.nodes;
+        self.nodes += 1;
+        if depth > DEPTH_MAX || self.nodes > NODES_MAX {
+            return Err(ComposeError::new(
+                line,
+                "the file is too large or nested too deeply",
+            ));
+        }
+        let (value, anchor, tag) = match event {
+            Event::SequenceEnd | Event::MappingEnd | Event::StreamEnd => return Ok(None),
+            Event::Nothing | Event::StreamStart | Event::DocumentStart(_) | Event::DocumentEnd => {
+                return self.next_node(depth);
+            }
+            Event::Alias(id) => {
+                let (node, size) = self.anchors.get(&id).ok_or_else(|| {
+                    ComposeError::new(line, "an anchor cannot contain its own alias")
+                })?;
+                self.nodes += size;
+                return Ok(Some(node.clone()));
+            }
+            Event::Scalar(text, ScalarStyle::Plain, anchor, None)
+                if matches!(&*text, "" | "~" | "null" | "Null" | "NULL") =>
+            {
+                (Value::Null, anchor, None)
+            }
+            Event::Scalar(text, ScalarStyle::Plain, anchor, None) => {
+                (Value::Text(normalize_scalar(&text)), anchor, None)
+            }
+            Event::Scalar(text, _, anchor, tag) => (Value::Text(text.into_owned()), anchor, tag),
+            Event::SequenceStart(anchor, tag) => {
+                let items = std::iter::from_fn(|| self.next_node(depth + 1).transpose());
+                (Value::List(items.collect::<Result<_, _>>()?), anchor, tag)
+            }
+            Event::MappingStart(anchor, tag) => (self.read_mapping(depth + 1)?, anchor, tag),
+        };
+        let is_reset = tag.is_some_and(|tag| tag.suffix == "reset");
+        let node = Node {
+            line,
+            value: if is_reset { Value::Null } else { value },
+        };
+        if anchor > 0 {
+            self.anchors
+                .insert(anchor, (node.clone(), self.nodes - before));
+        }
+        Ok(Some(node))
+    }
+
+    fn read_mapping(&mut self, depth: usize) -> Result<Value, ComposeError> {
+        let mut entries = Vec::<(String, Node)>::new();
+        let mut merged = Vec::new();
+        while let Some(key) = self.next_node(depth)?
+            && let Some(value) = self.next_node(depth)?
+        {
+            match key.text()? {
+                "<<" if value
+                    .items()
+                    .iter()
+                    .all(|item| matches!(item.value, Value::Map(_))) =>
+                {
+                    merged.extend(value.items().iter().flat_map(Node::entries).cloned());
+                }
+                "<<" => return Err(key.error("`<<` merges only mappings")),
+                name if entries.iter().any(|(other, _)| other == name) => {
+                    return Err(key.error(format!("duplicate key `{name}`")));
+                }
+                name => entries.push((
+                    name.to_owned(),
+                    Node {
+                        line: key.line,
+                        ..value
+                    },
+                )),
+            }
+        }
+        for (name, value) in merged {
+            if entries.iter().all(|(other, _)| *other != name) {
+                entries.push((name, value));
+            }
+        }
+        Ok(Value::Map(entries))
+    }
+}

@@ -1,0 +1,3 @@
+//! Makes reports that others can verify, and verifies them.
+
+pub mod evidence;

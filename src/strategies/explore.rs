@@ -1,0 +1,38 @@
+//! The search of `schism explore`: draws trials, runs them, and minimizes the violations that they
+//! find. It has no verdict logic of its own: every trial is an ordinary cell.
+//!
+//! ```text
+//! space --> first_run --> draw --> observation --> record --> findings --> follow_up
+//!                           ^                                    |
+//!                           +------ what to avoid ---------------+
+//!
+//! causes, guarantees, summary --> text, page
+//! ```
+//!
+//! `scheduler` is the strategy that the runner drives. All state is in a
+//! [`record::Search`], which `store` writes after every run, and which `merge` combines.
+//! For a lock library, `opening_sweep` precedes the loop. `set_aside` labels violations that are no bugs.
+
+pub mod affects;
+mod causes;
+mod draw;
+mod effects;
+mod findings;
+pub mod first_run;
+mod follow_up;
+pub mod guarantees;
+mod known;
+pub mod merge;
+pub mod observation;
+pub mod opening_sweep;
+mod page;
+mod progress;
+pub mod publish;
+pub mod record;
+mod repeats;
+pub mod scheduler;
+pub mod set_aside;
+pub mod space;
+pub mod store;
+mod summary;
+pub mod text;

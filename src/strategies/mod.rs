@@ -1,0 +1,9 @@
+//! The ways of choosing cells. Each gives its cells to the runner, and summarizes their runs. None has
+//! verdict logic of its own.
+
+pub mod batch;
+pub mod explore;
+pub mod power;
+pub mod shrink;
+pub mod summary;
+pub mod sweep;

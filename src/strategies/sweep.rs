@@ -1,0 +1,29 @@
+//! `schism sweep`: one fault at every step of a lock client's conversations. It has no verdict logic of
+//! its own: every case is an ordinary cell of the workload `conversation`.
+//!
+//! ```text
+//! agenda --> plan --> scheduler --> status --> record --> findings, table --> text, page
+//!   ^                                            |
+//!   +------------------- steps ------------------+
+//! ```
+//!
+//! All results are in a [`record::Sweep`], which `store` writes.
+
+mod agenda;
+pub mod columns;
+pub mod findings;
+pub mod merge;
+mod options;
+pub mod page;
+pub mod plan;
+pub mod record;
+mod repetitions;
+mod scheduler;
+pub mod status;
+mod steps;
+pub mod store;
+pub mod table;
+pub mod text;
+
+pub use options::Options;
+pub use scheduler::run;
