@@ -24,7 +24,7 @@ pub(crate) static COMMAND: Property = Property {
     aliases: &[],
     promise: "The cell's command, which succeeded without faults, succeeds every time.",
     method: "\
-A test case (cell) can [run a command of yours](../own-tests.md#run-a-command-under-faults), such
+A cell can [run a command of yours](../own-tests.md#run-a-command-under-faults), such
 as an integration test suite, again and again while schism injects faults.
 
 The history records each execution of the command as an `execute` operation. An execution that

@@ -26,7 +26,7 @@ pub(crate) static CRASH: Property = Property {
     promise: "No service exits unless a fault kills it. If `asserts` names `crash`, the same holds for \
      client processes.",
     method: "\
-`asserts` is the list of properties that a test case requires. For example, it is a violation if a
+`asserts` is the list of properties that a cell requires. For example, it is a violation if a
 server panics during a network partition.
 
 A run records an `exit` event, such as `{\"service\": \"db\", \"how\": \"signal 9\"}`, whenever a service

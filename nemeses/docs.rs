@@ -230,7 +230,7 @@ faults = [
 | `{ milestone = "NAME" }` | a server logs the line that marks one of the system's [milestones](explore.md#milestones), such as taking a snapshot |
 | `{ start = "NAME" }`, `{ end = "NAME" }` | the fault with this `name` was verified, or healed |
 | `{ op = "write", type = "ok", nth = 1 }` | the history records the `nth` event of this function and `type`: `invoke`, `ok` (the default), `fail` or `info`. The target `trigger` is then the server that the operation addressed; with that target, only operations whose server is known count |
-| `{ step = "acquire", message = "reply", nth = 1 }` | a client's `nth` `request` or `reply` of that function is on its way; see [faults at a step](sweep.md#faults-at-a-step) |
+| `{ step = "acquire", message = "reply", nth = 1 }` | a client's `nth` `request` or `reply` of that function is on its way; see [faults at a message](sweep.md#faults-at-a-message) |
 | `{ function = "raft.(*Raft).dispatchLogs", nth = 1 }` | a goroutine makes the `nth` call of that function in a Go program; see [code points](code-points.md) |
 | `{ file = "*.wal", call = "sync", nth = 1 }` | a server is about to make its `nth` `write`, `sync`, `rename` or `unlink` on matching files of its data directory |
 

@@ -16,7 +16,7 @@ use crate::generator::Generator;
 use crate::spec::WorkloadSpec;
 use crate::workload::{HOLDER_KEY, Placement};
 
-/// The name of the workload whose runs are the cases of a sweep.
+/// The name of the workload that the cells of a sweep run.
 pub const CONVERSATION: &str = "conversation";
 /// The values of the parameter `script`.
 pub const SCRIPTS: &[&str] = &[
@@ -86,7 +86,7 @@ const PARAMS: &[Param] = &[
 
 const DETAILS: &str = "\
 [`schism sweep`](sweep.md) runs this workload many times, once for each combination of a fault and a
-step (one request or reply of the lock client). Each run follows a short script, and ends when the
+message (a request or reply of the lock client). Each run follows a short script, and ends when the
 script does. Nothing is written to a protected resource: only the lock itself is checked.
 
 The client under test runs on the node `c1`. Its *rivals*, the clients that compete with it for the

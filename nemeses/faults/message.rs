@@ -19,7 +19,7 @@ const ACTION: Param = Param {
 };
 
 const EVIDENCE: &str = "\
-When the [step trigger](sweep.md#faults-at-a-step) fires, schism's
+When the [step trigger](sweep.md#faults-at-a-message) fires, schism's
 [emulated network](backends.md#the-emulated-network) holds the selected message back. The fault is
 verified if the message is still undelivered when the fault ends.
 

@@ -79,7 +79,7 @@ pub enum Command {
         /// The IP address and port.
         to: std::net::SocketAddr,
     },
-    /// Validate a suite and list its cells (test cases).
+    /// Validate a suite and list its cells (tests).
     Plan(PlanArgs),
     /// Merge results from shards and retries.
     Merge(MergeArgs),
@@ -177,7 +177,7 @@ pub struct RunArgs {
     #[arg(required_unless_present = "CellArgs", conflicts_with = "CellArgs")]
     #[arg(value_parser = evidence_path_parser())]
     pub spec: Option<PathBuf>,
-    /// Only the cells (test cases) whose id contains this text; may be repeated.
+    /// Only the cells (tests) whose id contains this text; may be repeated.
     #[arg(long, value_name = "TEXT", add = ArgValueCandidates::new(completion::cells))]
     pub cell: Vec<String>,
     /// Set a system parameter, in every cell whose system has it; may be repeated.
@@ -395,7 +395,7 @@ pub struct PowerArgs {
     #[arg(add = ArgValueCompleter::new(completion::suites))]
     #[arg(value_parser = evidence_path_parser())]
     pub spec: PathBuf,
-    /// Only the cells (test cases) whose id contains this text; may be repeated.
+    /// Only the cells (tests) whose id contains this text; may be repeated.
     #[arg(long, value_name = "TEXT", add = ArgValueCandidates::new(completion::cells))]
     pub cell: Vec<String>,
     /// How many cells run at once.

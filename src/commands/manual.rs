@@ -282,7 +282,7 @@ pub static PAGES: &[Page] = &[
     written!(
         "internals",
         "scheduler",
-        "how a search shares its time among trials"
+        "how a search shares its time among cells"
     ),
 ];
 

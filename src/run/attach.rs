@@ -192,7 +192,7 @@ pub fn params_for_search(path: &Path, system: &System) -> Result<Params, Exit> {
     let file = AttachFile::load(path).map_err(print_error)?;
     if !file.deploys() {
         return Err(refuse(
-            "a search needs a fresh cluster for each trial: add `deploy` to `[kubernetes]`; see `schism docs kubernetes`",
+            "a search needs a fresh cluster for each run: add `deploy` to `[kubernetes]`; see `schism docs kubernetes`",
         ));
     }
     file.system_params(system).map_err(print_error)

@@ -18,13 +18,13 @@ pub struct ExploreArgs {
     #[arg(add = ArgValueCandidates::new(completion::systems))]
     pub system: String,
     /// The time for the search and for minimizing its findings, including earlier sessions if it
-    /// resumes. Trials that are running by then still finish.
+    /// resumes. Runs that have begun by then still finish.
     #[arg(long, default_value = "10m", value_name = "DURATION")]
     pub within: String,
-    /// How long the servers may take to become ready at the start of each trial [default: 1m].
+    /// How long the servers may take to become ready at the start of each run [default: 1m].
     #[arg(long, value_name = "DURATION")]
     pub start_within: Option<String>,
-    /// Set a system parameter in every trial; may be repeated.
+    /// Set a system parameter in every run; may be repeated.
     #[arg(long, value_name = "NAME=VALUE")]
     pub system_param: Vec<String>,
     /// Set a parameter of every workload that has it; may be repeated.
@@ -70,7 +70,7 @@ pub struct ExploreArgs {
     pub shards: ShardArgs,
     #[command(flatten)]
     pub backend: BackendArgs,
-    /// Search on Kubernetes: each trial deploys the system with the `deploy` of this attach file.
+    /// Search on Kubernetes: each run deploys the system with the `deploy` of this attach file.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["backend", "machines", "image", "system_param", "control"])]
     pub attach: Option<PathBuf>,
     /// How many runs execute at once; by default as many as the host runs without starving them.

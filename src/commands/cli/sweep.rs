@@ -21,7 +21,7 @@ pub struct SweepArgs {
     /// Set a system parameter; may be repeated.
     #[arg(long, value_name = "NAME=VALUE")]
     pub system_param: Vec<String>,
-    /// Rerun the flagged cases with this system parameter, such as `patch=all`, or with another
+    /// Rerun the flagged cells with this system parameter, such as `patch=all`, or with another
     /// version as `SYSTEM@VERSION`; may be repeated.
     #[arg(long, value_name = "NAME=VALUE")]
     pub control: Vec<String>,

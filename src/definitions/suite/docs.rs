@@ -79,7 +79,7 @@ const SUITE: &[DocumentedKey] = &[
         "cell",
         "[ ... ]",
         "none",
-        "test cases, each written as `[[cell]]`",
+        "tests, each written as `[[cell]]`",
     ),
     Plain(
         "matrix",
@@ -432,7 +432,7 @@ const TABLES: &[(&str, &str, &[DocumentedKey])] = &[
     ),
     (
         "A cell",
-        "A cell is one test case. Write these keys in a `[[cell]]` table, in `[defaults]`, or in an entry of a [matrix](#a-matrix).",
+        "A cell is one test. Write these keys in a `[[cell]]` table, in `[defaults]`, or in an entry of a [matrix](#a-matrix).",
         CELL,
     ),
     (
@@ -459,7 +459,7 @@ const TABLES: &[(&str, &str, &[DocumentedKey])] = &[
 const BEGIN: &str = "\
 # Suites
 
-A suite is a TOML file of test cases, which are called *cells*. Each cell names a system, a workload, faults and an expected verdict.
+A suite is a TOML file of tests, which are called *cells*. Each cell names a system, a workload, faults and an expected verdict.
 `schism run FILE` runs the cells, and `schism plan FILE` lists them. `schism list suites first` prints a built-in suite to start from.
 
 ";
