@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Checks the links of all Markdown pages, and the README's figures against their sources."""
+"""Checks the links of all Markdown pages, the manual's vocabulary, and the README's figures against their sources."""
 
 import re
 import subprocess
@@ -10,6 +10,21 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parent.parent
 # Parts of generated pages, and what earlier releases stored.
 SKIPPED = [":!*/guide.md", ":!*/template.md", ":!tests/released"]
+# A test is a "cell", and its execution a "run". Released names of files and fields stay, and so does the
+# "case" of ordinary English.
+OTHER_TERMS = re.compile(r"(?<![\w-])(?:trial|case)s?\b", re.I)
+ALLOWED = re.compile(
+    r"trials\.jsonl|/trial-\d|`(?:trial|case)s?`|\bcase-(?:in)?sensitive"
+    r"|\b(?:special|upper|lower|other|worst|best|that|this|these|following|which|either|both|any|in) cases?\b"
+    r"|\b(?:two|three)(?: more)? cases\b|\bcase in which|\b(?:is|also|including) the case\b",
+    re.I,
+)
+
+
+def other_terms(text):
+    """Each other name for a cell or a run, with the words around it."""
+    text = ALLOWED.sub("", " ".join(text.split()))
+    return [text[max(found.start() - 30, 0) : found.end() + 30] for found in OTHER_TERMS.finditer(text)]
 
 
 def anchors(page):
@@ -29,6 +44,17 @@ class Manual(unittest.TestCase):
                 if not target.exists() or anchor and anchor not in anchors(target):
                     broken.append(f"{name}: {path}#{anchor}")
         self.assertFalse(broken)
+
+    def test_other_terms_are_told_from_ordinary_english(self):
+        for text in ("Trials finish.", "a *trial*", "one test\ncase", "A case is not reached", "in 4 cases", "case: alone"):
+            self.assertTrue(other_terms(text), text)
+        self.assertFalse(other_terms("In that\ncase, read `trials.jsonl`, runs/trial-1-x or the field `cases`."))
+
+    def test_the_manual_says_cell_and_run(self):
+        names = ["README.md", "ARCHITECTURE.md", "CONTRIBUTING.md", "findings/README.md", "tools/track-record/template.md"]
+        pages = [*ROOT.glob("docs/**/*.md"), *(ROOT / name for name in names)]
+        found = [f"{page.relative_to(ROOT)}: {words}" for page in pages for words in other_terms(page.read_text())]
+        self.assertFalse(found, "write cell for a test, and run for one execution")
 
     def test_the_readme_has_the_figures_of_its_sources(self):
         """`track.py page --check` compares those of the track record."""
