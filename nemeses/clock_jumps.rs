@@ -5,17 +5,14 @@ use std::time::Duration;
 
 use params::{Param, ParamKind, Params};
 
+use crate::param_kinds::duration_param_kind;
 use crate::strike::Strike;
 
 /// The size of a clock jump. The minimum exceeds the latency of reading the clock; the maximum is
 /// about thirty years.
 pub(crate) const OFFSET: Param = Param {
     name: "offset",
-    kind: ParamKind::Duration {
-        default: "1m",
-        least: "10ms",
-        most: "1000000000s",
-    },
+    kind: duration_param_kind("1m", "10ms"..="1000000000s"),
     about: "size of the wall-clock jump",
 };
 
@@ -29,11 +26,7 @@ const BACK: &str = "back";
 
 pub(crate) const EVERY: Param = Param {
     name: "every",
-    kind: ParamKind::Duration {
-        default: "0s",
-        least: "0s",
-        most: "1h",
-    },
+    kind: duration_param_kind("0s", "0s"..="1h"),
     about: "strobe interval: alternate between skewed and true time; 0s disables it",
 };
 

@@ -34,9 +34,10 @@ mod slow;
 mod suspend;
 mod wipe;
 
-use params::{Param, ParamKind};
+use params::Param;
 
 use crate::fault::Fault;
+use crate::param_kinds::duration_param_kind;
 
 /// All faults, in the order in which they are listed.
 pub static FAULTS: &[&dyn Fault] = &[
@@ -80,11 +81,7 @@ pub(crate) static COMMON: &[Param] = &[WAIT];
 
 pub(crate) const WAIT: Param = Param {
     name: "wait",
-    kind: ParamKind::Duration {
-        default: "2s",
-        least: "0s",
-        most: "1h",
-    },
+    kind: duration_param_kind("2s", "0s"..="1h"),
     about: "how long to wait if no node matches the target yet, such as a leader during an \
         election. The wait for a leader or holder does not run out while another fault is \
         active or has just ended",

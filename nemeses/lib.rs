@@ -36,6 +36,7 @@ mod links;
 mod live;
 mod membership;
 mod overlap;
+mod param_kinds;
 mod plan;
 mod pods;
 mod probe;

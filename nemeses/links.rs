@@ -13,6 +13,7 @@ use crate::effect::Effect;
 use crate::error::Error;
 use crate::evidence::{Evidence, Proof};
 use crate::fault::Injection;
+use crate::param_kinds::duration_param_kind;
 use crate::probe::{self, ExpectedState};
 use crate::strike::Strike;
 use crate::target::{LinkTarget, NodeTarget, Roster, Target};
@@ -48,21 +49,13 @@ pub(crate) const PORT: Param = Param {
 /// How long flapping links stay cut. The minimum leaves time to verify each change.
 pub(crate) const DOWN: Param = Param {
     name: "down",
-    kind: ParamKind::Duration {
-        default: "2s",
-        least: "100ms",
-        most: "1h",
-    },
+    kind: duration_param_kind("2s", "100ms"..="1h"),
     about: "with a flapping target: how long the links are cut each time",
 };
 
 pub(crate) const UP: Param = Param {
     name: "up",
-    kind: ParamKind::Duration {
-        default: "1s",
-        least: "100ms",
-        most: "1h",
-    },
+    kind: duration_param_kind("1s", "100ms"..="1h"),
     about: "with a flapping target: how long the links work between cuts",
 };
 

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use cluster::actions::{Action, ActionCall, ActionReport};
+use cluster::clock::Timed;
 use cluster::{
     Applied, ClockEvidence, ClockUsage, Cluster, Error, FreezeEvidence, Guest, KillEvidence,
     LinkMatrix, MachineClock, Network, Node, ProbeArrival, ProbeBurst, ProcessState, ThawEvidence,
@@ -73,15 +74,8 @@ impl OnCluster {
         *at_ns = at_ns.saturating_sub(self.began_ns);
     }
 
-    fn rebase_host_clock_timestamps(&self, mut reading: MachineClock) -> MachineClock {
-        self.rebase_to_run_start(&mut reading.asked_ns);
-        self.rebase_to_run_start(&mut reading.at_ns);
-        reading
-    }
-
-    fn rebase_process_clock_timestamps(&self, mut evidence: ClockEvidence) -> ClockEvidence {
-        self.rebase_to_run_start(&mut evidence.asked_ns);
-        self.rebase_to_run_start(&mut evidence.at_ns);
+    fn rebased<T: Timed>(&self, mut evidence: T) -> T {
+        evidence.for_each_timestamp(&mut |at_ns| self.rebase_to_run_start(at_ns));
         evidence
     }
 }
@@ -187,17 +181,11 @@ impl ClusterAccess for OnCluster {
     }
 
     async fn freeze(&self, node: &str, process: &str) -> Result<FreezeEvidence, Error> {
-        let mut frozen = self.node(node)?.freeze(process).await?;
-        self.rebase_to_run_start(&mut frozen.asked_ns);
-        self.rebase_to_run_start(&mut frozen.at_ns);
-        Ok(frozen)
+        Ok(self.rebased(self.node(node)?.freeze(process).await?))
     }
 
     async fn thaw(&self, node: &str, process: &str) -> Result<ThawEvidence, Error> {
-        let mut thawed = self.node(node)?.thaw(process).await?;
-        self.rebase_to_run_start(&mut thawed.asked_ns);
-        self.rebase_to_run_start(&mut thawed.at_ns);
-        Ok(thawed)
+        Ok(self.rebased(self.node(node)?.thaw(process).await?))
     }
 
     async fn skew(
@@ -206,18 +194,15 @@ impl ClusterAccess for OnCluster {
         process: &str,
         offset_ns: i64,
     ) -> Result<ClockEvidence, Error> {
-        let moved = self.node(node)?.skew(process, offset_ns).await?;
-        Ok(self.rebase_process_clock_timestamps(moved))
+        Ok(self.rebased(self.node(node)?.skew(process, offset_ns).await?))
     }
 
     async fn unskew(&self, node: &str, process: &str) -> Result<ClockEvidence, Error> {
-        let moved = self.node(node)?.unskew(process).await?;
-        Ok(self.rebase_process_clock_timestamps(moved))
+        Ok(self.rebased(self.node(node)?.unskew(process).await?))
     }
 
     async fn clocks(&self, node: &str, process: &str) -> Result<ClockEvidence, Error> {
-        let read = self.node(node)?.clocks(process).await?;
-        Ok(self.rebase_process_clock_timestamps(read))
+        Ok(self.rebased(self.node(node)?.clocks(process).await?))
     }
 
     async fn clock_usage(&self, node: &str, process: &str) -> Result<ClockUsage, Error> {
@@ -230,28 +215,20 @@ impl ClusterAccess for OnCluster {
         ahead_ns: i64,
         fast_ppm: i64,
     ) -> Result<MachineClock, Error> {
-        let set = self
-            .node(node)?
-            .set_machine_clock(ahead_ns, fast_ppm)
-            .await?;
-        Ok(self.rebase_host_clock_timestamps(set))
+        let node = self.node(node)?;
+        Ok(self.rebased(node.set_machine_clock(ahead_ns, fast_ppm).await?))
     }
 
     async fn heal_machine_clock(&self, node: &str) -> Result<MachineClock, Error> {
-        let healed = self.node(node)?.heal_machine_clock().await?;
-        Ok(self.rebase_host_clock_timestamps(healed))
+        Ok(self.rebased(self.node(node)?.heal_machine_clock().await?))
     }
 
     async fn machine_clock(&self, node: &str) -> Result<MachineClock, Error> {
-        let reading = self.node(node)?.machine_clock().await?;
-        Ok(self.rebase_host_clock_timestamps(reading))
+        Ok(self.rebased(self.node(node)?.machine_clock().await?))
     }
 
     async fn kill(&self, node: &str, process: &str, signal: i32) -> Result<KillEvidence, Error> {
-        let mut killed = self.node(node)?.kill(process, signal).await?;
-        self.rebase_to_run_start(&mut killed.asked_ns);
-        self.rebase_to_run_start(&mut killed.at_ns);
-        Ok(killed)
+        Ok(self.rebased(self.node(node)?.kill(process, signal).await?))
     }
 
     async fn restart(&self, node: &str, process: &str) -> Result<(), Error> {

@@ -37,6 +37,14 @@ const ARRIVAL_TIMEOUT: Duration = Duration::from_millis(1500);
 /// The interval between checks for arrivals.
 const POLL_INTERVAL: Duration = Duration::from_millis(3);
 
+/// One round of probes, during which the link policies must not change.
+struct Round<'a> {
+    installed: &'a ClusterChanges,
+    /// The links of the fault.
+    links: &'a BTreeSet<Link>,
+    merged: &'a LinkSnapshot,
+}
+
 /// The probe results for one link.
 #[derive(Debug, Clone)]
 struct ProbeCounts {
@@ -149,6 +157,11 @@ async fn verify_links_on_port(
             let absent = absent.join(", ");
             return Err(format!("cut short: the pod of {absent} is being replaced").into());
         }
+        let round = &Round {
+            installed,
+            links,
+            merged: &merged,
+        };
         let routes = installed.access.routes();
         let proof = match expected {
             _ if routes.is_some_and(Routes::blocks_datagrams) => {
@@ -157,18 +170,12 @@ async fn verify_links_on_port(
                     Err(error) => Err(error),
                 }
             }
-            ExpectedState::Cut => verify_links_partitioned(installed, links, &merged).await,
-            ExpectedState::Lossy(loss) => verify_packet_loss(installed, links, &merged, loss).await,
-            ExpectedState::Slow(least) => {
-                verify_added_latency(installed, links, &merged, least).await
-            }
-            ExpectedState::Shows(symptom) => {
-                bursts::verify_symptom_on_links(installed, links, &merged, symptom).await
-            }
-            ExpectedState::Unaffected => {
-                bursts::verify_links_unaffected(installed, links, &merged, policy).await
-            }
-            ExpectedState::Healed => verify_links_healed(installed, links, &merged).await,
+            ExpectedState::Cut => verify_links_partitioned(round).await,
+            ExpectedState::Lossy(loss) => verify_packet_loss(round, loss).await,
+            ExpectedState::Slow(least) => verify_added_latency(round, least).await,
+            ExpectedState::Shows(symptom) => bursts::verify_symptom_on_links(round, symptom).await,
+            ExpectedState::Unaffected => bursts::verify_links_unaffected(round, policy).await,
+            ExpectedState::Healed => verify_links_healed(round).await,
         };
         let proof = match (proof, expected) {
             (Ok(Ok(evidence)), ExpectedState::Cut) => {
@@ -234,21 +241,17 @@ async fn verify_services_blocked(
     Ok(try_join_all(attempts).await?.into_iter().sum())
 }
 
-async fn verify_links_partitioned(
-    installed: &ClusterChanges,
-    links: &BTreeSet<Link>,
-    merged: &LinkSnapshot,
-) -> Result<Proof, Error> {
-    let control = pick_unimpaired_control_link(merged, links);
-    let watched: Vec<Link> = links.iter().chain(&control).cloned().collect();
+async fn verify_links_partitioned(round: &Round<'_>) -> Result<Proof, Error> {
+    let control = pick_unimpaired_control_link(round);
+    let watched: Vec<Link> = round.links.iter().chain(&control).cloned().collect();
     let enough = |observed: &[ProbeCounts]| {
-        let (cut, control) = observed.split_at(links.len());
+        let (cut, control) = observed.split_at(round.links.len());
         cut.iter()
             .all(|observed| observed.dropped >= u64::from(PROBES))
             && control.iter().all(|observed| observed.received > 0)
     };
-    let observed = send_and_count_probes(installed, merged.port, &watched, PROBES, enough).await?;
-    let (cut, control) = observed.split_at(links.len());
+    let observed = send_and_count_probes(round, &watched, PROBES, enough).await?;
+    let (cut, control) = observed.split_at(round.links.len());
     Ok(check_partition_probe_counts(cut, control.first()))
 }
 
@@ -318,25 +321,20 @@ fn check_partition_probe_counts(cut: &[ProbeCounts], control: Option<&ProbeCount
     Ok(Evidence::new(says, facts))
 }
 
-async fn verify_packet_loss(
-    installed: &ClusterChanges,
-    links: &BTreeSet<Link>,
-    merged: &LinkSnapshot,
-    loss: f64,
-) -> Result<Proof, Error> {
+async fn verify_packet_loss(round: &Round<'_>, loss: f64) -> Result<Proof, Error> {
     // With so many probes the chance that none is lost is below 1 in 10^8.
     let count = (20.0 / loss.max(0.01)).ceil() as u32;
-    let open = links_not_partitioned(merged, links);
+    let open = links_not_partitioned(round);
     let enough = |observed: &[ProbeCounts]| {
         observed
             .iter()
             .all(|observed| observed.received + observed.dropped >= u64::from(count))
     };
-    let observed = send_and_count_probes(installed, merged.port, &open, count, enough).await?;
+    let observed = send_and_count_probes(round, &open, count, enough).await?;
     let facts = json!({ "links": observed.iter().map(ProbeCounts::to_json).collect::<Vec<_>>() });
     // The drop counter alone is not enough: it includes what other faults drop on other ports.
     let is_lossless = |observed: &&ProbeCounts| {
-        let policy = merged.matrix.get(&observed.link.0, &observed.link.1);
+        let policy = round.merged.matrix.get(&observed.link.0, &observed.link.1);
         let duplicates = policy.is_ok_and(|policy| policy.duplicate > 0.0);
         observed.dropped == 0 || (observed.received >= u64::from(count) && !duplicates)
     };
@@ -350,33 +348,21 @@ async fn verify_packet_loss(
     let received: u64 = observed.iter().map(|observed| observed.received).sum();
     let sent = u64::from(count) * observed.len() as u64;
     let says = format!("{received} of {sent} probes passed");
-    Ok(append_masked_link_count(open.len(), links.len(), &says)
-        .map(|says| Evidence::new(says, facts)))
+    Ok(append_masked_link_count(round, Evidence::new(says, facts)))
 }
 
-async fn verify_added_latency(
-    installed: &ClusterChanges,
-    links: &BTreeSet<Link>,
-    merged: &LinkSnapshot,
-    least: Duration,
-) -> Result<Proof, Error> {
-    let open = links_not_partitioned(merged, links);
+async fn verify_added_latency(round: &Round<'_>, least: Duration) -> Result<Proof, Error> {
+    let open = links_not_partitioned(round);
     let longest = open
         .iter()
-        .filter_map(|(from, to)| merged.matrix.get(from, to).ok());
+        .filter_map(|(from, to)| round.merged.matrix.get(from, to).ok());
     let longest = longest
         .map(|policy| policy.delay + policy.jitter + policy.reorder_delay)
         .max()
         .unwrap_or_default();
-    let lags = open.iter().map(|link| {
-        measure_delay(
-            installed,
-            merged.port,
-            link,
-            least / 2,
-            longest + ARRIVAL_TIMEOUT,
-        )
-    });
+    let lags = open
+        .iter()
+        .map(|link| measure_delay(round, link, least / 2, longest + ARRIVAL_TIMEOUT));
     let lags = try_join_all(lags).await?;
     let facts = open.iter().zip(&lags).map(|(link, lag)| {
         json!({ "link": link_name(link), "took_ms_min": lag.map(|lag| lag.as_secs_f64() * 1e3) })
@@ -395,22 +381,13 @@ async fn verify_added_latency(
     }
     let fastest = lags.iter().flatten().min().map_or(0, Duration::as_millis);
     let says = format!("probes took more than {fastest} ms");
-    Ok(append_masked_link_count(open.len(), links.len(), &says)
-        .map(|says| Evidence::new(says, facts)))
+    Ok(append_masked_link_count(round, Evidence::new(says, facts)))
 }
 
-async fn verify_links_healed(
-    installed: &ClusterChanges,
-    links: &BTreeSet<Link>,
-    merged: &LinkSnapshot,
-) -> Result<Proof, Error> {
-    let clear: Vec<Link> = links
-        .iter()
-        .filter(|link| is_link_unimpaired(merged, link))
-        .cloned()
-        .collect();
+async fn verify_links_healed(round: &Round<'_>) -> Result<Proof, Error> {
+    let clear = unimpaired_links(round);
     let enough = |observed: &[ProbeCounts]| observed.iter().all(|observed| observed.received > 0);
-    let observed = send_and_count_probes(installed, merged.port, &clear, PROBES, enough).await?;
+    let observed = send_and_count_probes(round, &clear, PROBES, enough).await?;
     let facts = json!({ "links": observed.iter().map(ProbeCounts::to_json).collect::<Vec<_>>() });
     if let Some(observed) = observed.iter().find(|observed| observed.received == 0) {
         let says = format!("0 of {PROBES} probes passed {}", link_name(&observed.link));
@@ -419,29 +396,39 @@ async fn verify_links_healed(
     let received: u64 = observed.iter().map(|observed| observed.received).sum();
     let sent = observed.len() * PROBES as usize;
     let mut says = format!("{received} of {sent} probes pass again");
-    if clear.len() < links.len() {
-        let others = links.len() - clear.len();
+    if clear.len() < round.links.len() {
+        let others = round.links.len() - clear.len();
         says += &format!("; {others} links are still affected by other faults");
     }
     Ok(Ok(Evidence::new(says, facts)))
 }
 
 /// The links that no other fault cuts, on which probes can therefore arrive.
-fn links_not_partitioned(merged: &LinkSnapshot, links: &BTreeSet<Link>) -> Vec<Link> {
-    let open = |(from, to): &&Link| merged.matrix.get(from, to).is_ok_and(|policy| !policy.drop);
-    links.iter().filter(open).cloned().collect()
+fn links_not_partitioned(round: &Round<'_>) -> Vec<Link> {
+    let matrix = &round.merged.matrix;
+    let open = |(from, to): &&Link| matrix.get(from, to).is_ok_and(|policy| !policy.drop);
+    round.links.iter().filter(open).cloned().collect()
+}
+
+/// The links that no fault affects.
+fn unimpaired_links(round: &Round<'_>) -> Vec<Link> {
+    let is_clear = |link: &&Link| is_link_unimpaired(round.merged, link);
+    round.links.iter().filter(is_clear).cloned().collect()
 }
 
 /// Appends to a summary the number of links that could not be probed because another fault cuts
 /// them. Fails if no link could be probed.
-fn append_masked_link_count(open: usize, links: usize, says: &str) -> Result<String, Evidence> {
-    match (open, links - open) {
-        (0, _) => Err(Evidence::says(
-            "other faults cut all its links at the same time".to_owned(),
-        )),
-        (_, 0) => Ok(says.to_owned()),
-        (_, cut) => Ok(format!("{says}; {cut} more links are cut by other faults")),
+fn append_masked_link_count(round: &Round<'_>, mut evidence: Evidence) -> Proof {
+    let open = links_not_partitioned(round).len();
+    if open == 0 {
+        let says = "other faults cut all its links at the same time";
+        return Err(Evidence::says(says.to_owned()));
     }
+    let cut = round.links.len() - open;
+    if cut > 0 {
+        evidence.says += &format!("; {cut} more links are cut by other faults");
+    }
+    Ok(evidence)
 }
 
 fn is_link_unimpaired(merged: &LinkSnapshot, (from, to): &Link) -> bool {
@@ -453,13 +440,13 @@ fn is_link_unimpaired(merged: &LinkSnapshot, (from, to): &Link) -> bool {
 
 /// A control link without faults, preferably the reverse of a cut link or one with the same
 /// receiver.
-fn pick_unimpaired_control_link(merged: &LinkSnapshot, cut: &BTreeSet<Link>) -> Option<Link> {
-    let names = merged.matrix.names();
-    let (from, to) = cut.first()?;
+fn pick_unimpaired_control_link(round: &Round<'_>) -> Option<Link> {
+    let names = round.merged.matrix.names();
+    let (from, to) = round.links.first()?;
     let all = names
         .iter()
         .flat_map(|a| names.iter().map(move |b| (a.clone(), b.clone())));
-    let clear = all.filter(|link| link.0 != link.1 && is_link_unimpaired(merged, link));
+    let clear = all.filter(|link| link.0 != link.1 && is_link_unimpaired(round.merged, link));
     clear.max_by_key(|link| {
         let back = link.0 == *to && link.1 == *from;
         // Break ties by name, so that the evidence is deterministic.
@@ -473,14 +460,15 @@ fn pick_unimpaired_control_link(merged: &LinkSnapshot, cut: &BTreeSet<Link>) -> 
 }
 
 async fn send_probes_from_port(
-    installed: &ClusterChanges,
-    source_port: Option<u16>,
+    round: &Round<'_>,
     (from, to): &Link,
     nonce: u64,
     count: u32,
 ) -> Result<(), Error> {
+    let access = &round.installed.access;
+    let source_port = round.merged.port;
     if source_port.is_none() {
-        return installed.access.send_probes(from, to, nonce, count).await;
+        return access.send_probes(from, to, nonce, count).await;
     }
     let burst = ProbeBurst {
         nonce,
@@ -488,19 +476,18 @@ async fn send_probes_from_port(
         bytes: 0,
         source_port,
     };
-    installed.access.send_burst(from, to, burst).await
+    access.send_burst(from, to, burst).await
 }
 
 /// Sends probes on all links at once, and counts them until `enough` is satisfied or the timeout
 /// expires.
 async fn send_and_count_probes(
-    installed: &ClusterChanges,
-    port: Option<u16>,
+    round: &Round<'_>,
     links: &[Link],
     count: u32,
     enough: impl Fn(&[ProbeCounts]) -> bool,
 ) -> Result<Vec<ProbeCounts>, Error> {
-    let access = &installed.access;
+    let access = &round.installed.access;
     let nodes = access.nodes();
     let at = |name: &str| {
         let unknown = || Error::UnknownNode(name.to_owned());
@@ -513,12 +500,12 @@ async fn send_and_count_probes(
         .iter()
         .map(|(from, to)| Ok((at(from)?, at(to)?)))
         .collect::<Result<_, Error>>()?;
-    let nonces: Vec<u64> = links.iter().map(|_| installed.next_nonce()).collect();
+    let nonces: Vec<u64> = links.iter().map(|_| round.installed.next_nonce()).collect();
     let before = access.drops().await?;
     let probed = links.iter().zip(&nonces);
     let sends = probed
         .clone()
-        .map(|(link, &nonce)| send_probes_from_port(installed, port, link, nonce, count));
+        .map(|(link, &nonce)| send_probes_from_port(round, link, nonce, count));
     let sent = join_all(sends).await;
     sent.into_iter().collect::<Result<Vec<()>, Error>>()?;
     let deadline = Instant::now() + ARRIVAL_TIMEOUT;
@@ -555,16 +542,16 @@ const DELAY_PROBES: u32 = 16;
 /// A lower bound on a link's delay: the time of the last poll before a probe arrived. Retries until
 /// the bound reaches `wanted`. `None` if no probe arrives.
 async fn measure_delay(
-    installed: &ClusterChanges,
-    port: Option<u16>,
+    round: &Round<'_>,
     link: &Link,
     wanted: Duration,
     timeout: Duration,
 ) -> Result<Option<Duration>, Error> {
-    let (mut longest, baseline) = (None, installed.access.baseline_latency(&link.0, &link.1));
+    let baseline = round.installed.access.baseline_latency(&link.0, &link.1);
+    let mut longest = None;
     for _ in 0..DELAY_TRIES {
         let (wanted_in_total, timeout) = (wanted + baseline, timeout + baseline);
-        let delay = measure_delay_once(installed, port, link, wanted_in_total, timeout).await?;
+        let delay = measure_delay_once(round, link, wanted_in_total, timeout).await?;
         longest = longest.max(delay.map(|delay| delay.saturating_sub(baseline)));
         if longest.is_none_or(|longest| longest >= wanted) {
             break;
@@ -576,20 +563,20 @@ async fn measure_delay(
 /// Polls only a few times, because all links are measured at once. Frequent polls on hundreds of
 /// links would starve the host, and with it the system under test.
 async fn measure_delay_once(
-    installed: &ClusterChanges,
-    port: Option<u16>,
+    round: &Round<'_>,
     link: &Link,
     wanted: Duration,
     timeout: Duration,
 ) -> Result<Option<Duration>, Error> {
-    let nonce = installed.next_nonce();
-    send_probes_from_port(installed, port, link, nonce, DELAY_PROBES).await?;
+    let access = &round.installed.access;
+    let nonce = round.installed.next_nonce();
+    send_probes_from_port(round, link, nonce, DELAY_PROBES).await?;
     let sent = Instant::now();
     let mut missing = Duration::ZERO;
     sleep(wanted).await;
     while missing < timeout {
         let polled_at = sent.elapsed();
-        if installed.access.probes_received(&link.1, nonce).await? > 0 {
+        if access.probes_received(&link.1, nonce).await? > 0 {
             return Ok(Some(missing));
         }
         missing = polled_at;

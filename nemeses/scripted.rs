@@ -9,6 +9,7 @@ use serde_json::Value;
 use crate::deployment::Requirement;
 use crate::effect::Effect;
 use crate::fault::Fault;
+use crate::param_kinds::{duration_param_kind, int_param_kind};
 use crate::spec::{FaultSpec, Mechanism};
 
 /// The declaration of a user-defined fault.
@@ -55,16 +56,8 @@ fn infer_param_from_default((name, default): (&'static str, &'static Value)) -> 
     let text = default.as_str().unwrap_or_default();
     let kind = match (default.as_bool(), default.as_u64()) {
         (Some(default), _) => ParamKind::Bool(default),
-        (_, Some(default)) => ParamKind::Int {
-            default,
-            least: 0,
-            most: i64::MAX as u64,
-        },
-        _ if params::parse_duration(text).is_ok() => ParamKind::Duration {
-            default: text,
-            least: "0s",
-            most: "8760h",
-        },
+        (_, Some(default)) => int_param_kind(default, 0..=i64::MAX as u64),
+        _ if params::parse_duration(text).is_ok() => duration_param_kind(text, "0s"..="8760h"),
         _ => ParamKind::Text(text),
     };
     Param {

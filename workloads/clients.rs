@@ -35,6 +35,15 @@ pub(crate) const ROUTE_ANY: Param = Param {
     about: ROUTE_FIXED.about,
 };
 
+/// The `rate` parameter, with this default.
+pub(crate) const fn rate_param(default: u64) -> Param {
+    Param {
+        name: "rate",
+        kind: int_param_kind(default, 0..=100_000),
+        about: "operations per second across all clients, at random intervals; 0 is unlimited",
+    }
+}
+
 /// The client placement given by the parameters [`CLIENTS`] and [`PROCESSES`].
 pub(crate) fn placement(params: &Params) -> Placement {
     Placement {

@@ -13,7 +13,7 @@ use serde_json::{Map, json};
 pub use self::player::FAULT_BEGAN;
 use crate::declaration::Declaration;
 use crate::generator::Generator;
-use crate::spec::WorkloadSpec;
+use crate::spec::{WorkloadSpec, duration_param_kind};
 use crate::workload::{HOLDER_KEY, Placement};
 
 /// The name of the workload that the cells of a sweep run.
@@ -45,20 +45,12 @@ const PARAMS: &[Param] = &[
     },
     Param {
         name: "ttl",
-        kind: ParamKind::Duration {
-            default: "2s",
-            least: "500ms",
-            most: "2m",
-        },
+        kind: duration_param_kind("2s", "500ms"..="2m"),
         about: "the lease, which also sets the pace of the script",
     },
     Param {
         name: "expiry",
-        kind: ParamKind::Duration {
-            default: "0s",
-            least: "0s",
-            most: "1h",
-        },
+        kind: duration_param_kind("0s", "0s"..="1h"),
         about: "how long an abandoned lock may stay taken, if that is longer than the lease; a suite derives it from the system",
     },
     Param {

@@ -10,7 +10,7 @@ use crate::declaration::Declaration;
 use crate::generator::{Generator, from_fn, op};
 use crate::random::Seed;
 use crate::readers::{final_reads, reserve_reader_threads};
-use crate::spec::{WorkloadSpec, int_param_kind};
+use crate::spec::WorkloadSpec;
 use crate::workload::Setup;
 
 const ADD: &str = "add";
@@ -22,11 +22,7 @@ const PARAMS: &[Param] = &[
     CLIENTS,
     PROCESSES,
     ROUTE_FIXED,
-    Param {
-        name: "rate",
-        kind: int_param_kind(50, 0..=100_000),
-        about: "operations per second across all clients, at random intervals; 0 is unlimited",
-    },
+    clients::rate_param(50),
     Param {
         name: "read-ratio",
         kind: ParamKind::Ratio(0.3),

@@ -10,7 +10,7 @@ use crate::declaration;
 use crate::generator::{Context, Generator, Next, Outcome, Update, each_ok, op};
 use crate::holder::settings::{self, BACKOFF, DRIFT, HANDOVERS, TTL, UNTIL_HANDOVER};
 use crate::holder::{self, Holders};
-use crate::spec::WorkloadSpec;
+use crate::spec::{WorkloadSpec, duration_param_kind};
 use crate::workload::Setup;
 
 const KEY_PREFIX: &str = "J";
@@ -20,11 +20,7 @@ const PARAMS: &[Param] = &[
     ROUTE_ANY,
     Param {
         name: "every",
-        kind: ParamKind::Duration {
-            default: "500ms",
-            least: "10ms",
-            most: "800ms",
-        },
+        kind: duration_param_kind("500ms", "10ms"..="800ms"),
         about: "the time between two firings; short, so that a fault on the holder can wait for the next firing",
     },
     Param {

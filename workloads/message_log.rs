@@ -34,11 +34,7 @@ const PARAMS: &[Param] = &[
     CLIENTS,
     PROCESSES,
     ROUTE_FIXED,
-    Param {
-        name: "rate",
-        kind: int_param_kind(50, 0..=100_000),
-        about: "operations per second across all clients, at random intervals; 0 is unlimited",
-    },
+    clients::rate_param(50),
     Param {
         name: "logs",
         kind: int_param_kind(2, 1..=64),

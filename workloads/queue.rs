@@ -1,7 +1,7 @@
 //! `queue`: producers and competing consumers of one queue, which is drained at the end.
 
 use history::{Access, Meaning};
-use params::{Param, ParamKind, Params};
+use params::{Param, Params};
 use serde_json::{Map, Value, json};
 
 use crate::client_checks::{ClientChecks, call};
@@ -9,7 +9,7 @@ use crate::clients::{self, CLIENTS, PROCESSES, ROUTE_FIXED, Route};
 use crate::declaration::Declaration;
 use crate::generator::{Generator, each_ok, from_fn, op};
 use crate::random::Seed;
-use crate::spec::{WorkloadSpec, int_param_kind};
+use crate::spec::{WorkloadSpec, duration_param_kind};
 use crate::workload::Setup;
 
 const ENQUEUE: &str = "enqueue";
@@ -24,18 +24,10 @@ const PARAMS: &[Param] = &[
     CLIENTS,
     PROCESSES,
     ROUTE_FIXED,
-    Param {
-        name: "rate",
-        kind: int_param_kind(50, 0..=100_000),
-        about: "operations per second across all clients, at random intervals; 0 is unlimited",
-    },
+    clients::rate_param(50),
     Param {
         name: "redeliver-after",
-        kind: ParamKind::Duration {
-            default: "2s",
-            least: "1ms",
-            most: "10m",
-        },
+        kind: duration_param_kind("2s", "1ms"..="10m"),
         about: "how long the broker waits for a consumer's acknowledgement; keep it below `op-timeout`",
     },
 ];

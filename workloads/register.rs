@@ -33,11 +33,7 @@ const PARAMS: &[Param] = &[
         kind: int_param_kind(5, 1..=10_000),
         about: "the number of registers, each of which is checked independently",
     },
-    Param {
-        name: "rate",
-        kind: int_param_kind(100, 0..=100_000),
-        about: "operations per second across all clients, at random intervals; 0 is unlimited",
-    },
+    clients::rate_param(100),
     Param {
         name: "read-ratio",
         kind: ParamKind::Ratio(0.5),

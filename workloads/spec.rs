@@ -24,6 +24,18 @@ pub(crate) const fn int_param_kind(default: u64, range: RangeInclusive<u64>) -> 
     }
 }
 
+/// The kind of a duration parameter with this default and range.
+pub(crate) const fn duration_param_kind(
+    default: &'static str,
+    range: RangeInclusive<&'static str>,
+) -> ParamKind {
+    ParamKind::Duration {
+        default,
+        least: range.start(),
+        most: range.end(),
+    }
+}
+
 /// The definition of a workload. The fields are documented with the methods of [`Workload`].
 pub(crate) struct WorkloadSpec {
     pub(crate) name: &'static str,

@@ -15,7 +15,7 @@ use crate::holder::settings::{
 };
 use crate::holder::{self, Holders};
 use crate::random::{Random, Seed};
-use crate::spec::{WorkloadSpec, int_param_kind};
+use crate::spec::{WorkloadSpec, duration_param_kind, int_param_kind};
 use crate::workload::{HOLDER_KEY, Setup};
 use server::TabletServer;
 
@@ -40,11 +40,7 @@ const PARAMS: &[Param] = &[
     },
     Param {
         name: "tablet-ttl",
-        kind: ParamKind::Duration {
-            default: "0s",
-            least: "0s",
-            most: "1h",
-        },
+        kind: duration_param_kind("0s", "0s"..="1h"),
         about: "lease duration of a tablet; 0s is 10 ms times `tablets`, and at least `ttl`",
     },
     Param {

@@ -34,11 +34,7 @@ pub(crate) const ISOLATION: Param = Param {
     about: "the isolation level that clients request; it does not change what is checked",
 };
 
-pub(crate) const RATE: Param = Param {
-    name: "rate",
-    kind: int_param_kind(200, 0..=100_000),
-    about: "operations per second across all clients, at random intervals; 0 is unlimited",
-};
+pub(crate) const RATE: Param = clients::rate_param(200);
 
 pub(crate) const PARAMS: &[Param] = &[
     CLIENTS,

@@ -113,11 +113,7 @@ impl Definition {
     /// Builds the workload. It is never freed, so build each definition once.
     pub fn into_workload(self) -> &'static dyn Workload {
         let mut params = vec![CLIENTS, PROCESSES, ROUTE_FIXED];
-        params.push(Param {
-            name: "rate",
-            kind: int_param_kind(100, 0..=100_000),
-            about: "operations per second across all clients, at random intervals; 0 is unlimited",
-        });
+        params.push(clients::rate_param(100));
         params.extend((self.keys > 0).then(|| Param {
             name: "keys",
             kind: int_param_kind(self.keys, 1..=10_000),

@@ -16,7 +16,7 @@ use crate::declaration::Declaration;
 use crate::error::Error;
 use crate::generator::{Generator, any, from_fn, op};
 use crate::random::Seed;
-use crate::spec::{WorkloadSpec, int_param_kind};
+use crate::spec::{WorkloadSpec, duration_param_kind, int_param_kind};
 use crate::workload::Setup;
 use end_marker::EndMarker;
 use protocol::{
@@ -25,14 +25,6 @@ use protocol::{
 };
 use revisions::{COMPACT_DELETE_RATIO, OLD_READ_RATIO, OLD_READ_TXN_RATIO, RevisionOps};
 use watchers::Watchers;
-
-const fn interval_param_kind(default: &'static str) -> ParamKind {
-    ParamKind::Duration {
-        default,
-        least: "0s",
-        most: "1h",
-    }
-}
 
 const PARAMS: &[Param] = &[
     CLIENTS,
@@ -55,7 +47,7 @@ const PARAMS: &[Param] = &[
     },
     Param {
         name: "reconnect-every",
-        kind: interval_param_kind("1s"),
+        kind: duration_param_kind("1s", "0s"..="1h"),
         about: "mean time after which a watcher catches up and moves to the next server; with 0s it stays until its watch ends",
     },
     Param {
@@ -70,7 +62,7 @@ const PARAMS: &[Param] = &[
     },
     Param {
         name: "compact-every",
-        kind: interval_param_kind("0s"),
+        kind: duration_param_kind("0s", "0s"..="1h"),
         about: "interval between compactions; 0s disables them. Each compacts at the revision \
             of the latest delete, or of the latest write if there is no new delete",
     },

@@ -3,20 +3,17 @@
 use std::num::NonZeroU64;
 
 use cluster::LinkPolicy;
-use params::{Param, ParamKind};
+use params::Param;
 
 use crate::links::{self, CLIENTS, DIRECTION, NODE, PORT};
+use crate::param_kinds::int_param_kind;
 use crate::probe::{ExpectedState, Symptom};
 use crate::spec::{FaultSpec, Mechanism};
 
 /// The bandwidth limit. Above the maximum, probes cannot distinguish it from a busy agent.
 const KBPS: Param = Param {
     name: "kbps",
-    kind: ParamKind::Int {
-        default: 256,
-        least: 32,
-        most: 10_000,
-    },
+    kind: int_param_kind(256, 32..=10_000),
     about: "kilobits per second on each affected link and direction, headers included",
 };
 

@@ -3,20 +3,17 @@
 
 use cluster::actions::Action;
 use cluster::actions::clock_drift::ClockDrift;
-use params::{Param, ParamKind};
+use params::Param;
 
 use crate::actions::ServiceState;
 use crate::effect::Effect;
+use crate::param_kinds::int_param_kind;
 use crate::processes::PROCESS;
 use crate::spec::{FaultSpec, Mechanism};
 
 const PERCENT: Param = Param {
     name: "percent",
-    kind: ParamKind::Int {
-        default: 1000,
-        least: 1,
-        most: 100_000,
-    },
+    kind: int_param_kind(1000, 1..=100_000),
     about: "the clock's rate as a percentage of the true rate: 50 is half as fast, 1000 is ten \
             times as fast",
 };

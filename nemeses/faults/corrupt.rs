@@ -6,6 +6,7 @@ use params::{Param, ParamKind};
 
 use crate::actions::ServiceState;
 use crate::disk;
+use crate::param_kinds::int_param_kind;
 use crate::spec::{FaultSpec, Mechanism};
 
 const EVIDENCE: &str = "\
@@ -32,11 +33,7 @@ pub(super) static FAULT: FaultSpec = FaultSpec {
         },
         Param {
             name: "amount",
-            kind: ParamKind::Int {
-                default: 8,
-                least: 1,
-                most: 1 << 20,
-            },
+            kind: int_param_kind(8, 1..=1 << 20),
             about: "the number of bits flipped in, or bytes cut off, each file",
         },
     ],

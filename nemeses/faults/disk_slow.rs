@@ -4,10 +4,11 @@ use std::time::Duration;
 
 use cluster::actions::Action;
 use cluster::actions::disk::{Disk, Impairment};
-use params::{Param, ParamKind};
+use params::Param;
 
 use crate::actions::ServiceState;
 use crate::disk;
+use crate::param_kinds::duration_param_kind;
 use crate::spec::{FaultSpec, Mechanism};
 
 const EVIDENCE: &str = "\
@@ -31,11 +32,7 @@ pub(super) static FAULT: FaultSpec = FaultSpec {
         disk::OPERATIONS,
         Param {
             name: "delay",
-            kind: ParamKind::Duration {
-                default: "200ms",
-                least: "1ms",
-                most: "1h",
-            },
+            kind: duration_param_kind("200ms", "1ms"..="1h"),
             about: "the delay of each call; healing releases all calls, so a delay longer than the fault, such as `1h`, is a stall",
         },
     ],

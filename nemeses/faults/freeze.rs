@@ -36,12 +36,7 @@ pub(super) static FAULT: FaultSpec = FaultSpec {
     mechanism: Mechanism::Nodes {
         check: |_| Ok(()),
         effect: |_| Effect::Frozen,
-        arm: |strike| {
-            Box::new(FreezeInjection {
-                strike,
-                method: FreezeMethod::Sigstop,
-            })
-        },
+        arm: |strike| Box::new(FreezeInjection { strike }),
     },
 };
 
@@ -58,7 +53,6 @@ enum StateMismatch {
 
 struct FreezeInjection {
     strike: Strike,
-    method: FreezeMethod,
 }
 
 #[async_trait]
@@ -82,10 +76,7 @@ impl Injection for FreezeInjection {
     }
 
     async fn verify(&mut self) -> Proof {
-        let method = self.method;
-        let stopped = |process: &ProcessState| match method {
-            FreezeMethod::Sigstop => matches!(process.state, 'T' | 't' | 'Z' | 'X'),
-        };
+        let stopped = |process: &ProcessState| matches!(process.state, 'T' | 't' | 'Z' | 'X');
         self.check_process_states(
             |states| match states.iter().find(|process| !stopped(process)) {
                 Some(running) => Err(StateMismatch::NotStopped(running.clone())),
@@ -127,25 +118,18 @@ impl Injection for FreezeInjection {
 }
 
 impl FreezeInjection {
-    async fn pause_processes(&mut self) -> Proof {
+    async fn pause_processes(&self) -> Proof {
         let installed = self.strike.cluster_changes();
         let frozen = self.strike.processes().iter().map(async |(node, process)| {
             let frozen = installed.pause_process(node, process).await;
             let frozen = frozen.map_err(|error| ServiceError::new(node, process, error))?;
-            Ok((
-                frozen.method,
-                process_states_json(node, process, &frozen.processes),
-            ))
+            Ok(process_states_json(node, process, &frozen.processes))
         });
         let frozen: Vec<Result<_, ServiceError<cluster::Error>>> = join_all(frozen).await;
-        if let Some((method, _)) = frozen.iter().flatten().next() {
-            self.method = *method;
-        }
-        let method = self.method;
-        combine_service_results(
-            frozen.into_iter().map(|one| one.map(|(_, facts)| facts)),
-            |done| format!("{} paused, {method:?}", describe_processes(done)),
-        )
+        let method = FreezeMethod::Sigstop;
+        combine_service_results(frozen, |done| {
+            format!("{} paused, {method:?}", describe_processes(done))
+        })
     }
 
     /// How long to resume a paused lock holder so that it reaches its next write; `None` if it can

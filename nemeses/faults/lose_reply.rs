@@ -5,11 +5,12 @@ use std::time::Duration;
 
 use cluster::actions::Action;
 use cluster::actions::reset::Reset;
-use params::{Param, ParamKind};
+use params::Param;
 
 use crate::actions::ServiceState;
 use crate::effect::Effect;
 use crate::links;
+use crate::param_kinds::duration_param_kind;
 use crate::spec::{FaultSpec, Mechanism};
 
 const PORT: Param = Param {
@@ -19,11 +20,7 @@ const PORT: Param = Param {
 
 const EVERY: Param = Param {
     name: "every",
-    kind: ParamKind::Duration {
-        default: "200ms",
-        least: "10ms",
-        most: "1h",
-    },
+    kind: duration_param_kind("200ms", "10ms"..="1h"),
     about: "the time from one loss of replies to the next, in which the targets can reconnect",
 };
 

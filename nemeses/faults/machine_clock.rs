@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use async_trait::async_trait;
 use cluster::{Error as ClusterError, MachineClock as ClockReading};
 use futures_util::future::join_all;
-use params::{Param, ParamKind};
+use params::Param;
 use serde_json::{Value, json};
 
 use crate::clock_jumps::{
@@ -16,16 +16,13 @@ use crate::clock_jumps::{
 use crate::effect::Effect;
 use crate::evidence::{Evidence, Proof};
 use crate::fault::Injection;
+use crate::param_kinds::{duration_param_kind, int_param_kind};
 use crate::processes::combine_service_results;
 use crate::spec::{FaultSpec, Mechanism};
 use crate::strike::Strike;
 
 const OFFSET: Param = Param {
-    kind: ParamKind::Duration {
-        default: "1m",
-        least: "0s",
-        most: "1000000000s",
-    },
+    kind: duration_param_kind("1m", "0s"..="1000000000s"),
     ..clock_jumps::OFFSET
 };
 
@@ -33,11 +30,7 @@ const OFFSET: Param = Param {
 /// hosts with the maximum drift in opposite directions reach that after 50 s.
 const DRIFT: Param = Param {
     name: "drift",
-    kind: ParamKind::Int {
-        default: 0,
-        least: 0,
-        most: 5_000,
-    },
+    kind: int_param_kind(0, 0..=5_000),
     about: "drift of all the host's clocks, including monotonic ones, in parts per million: \
         fast, or slow if the direction is `back`. With leases of more than 50 s, also \
         raise the workload's parameter `drift`, the clock error that the checkers tolerate",

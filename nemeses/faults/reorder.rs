@@ -7,6 +7,7 @@ use cluster::LinkPolicy;
 use params::{Param, ParamKind};
 
 use crate::links::{self, CLIENTS, DIRECTION, NODE, PORT};
+use crate::param_kinds::duration_param_kind;
 use crate::probe::{ExpectedState, Symptom};
 use crate::spec::{FaultSpec, Mechanism};
 
@@ -21,11 +22,7 @@ const VERIFIABLE: RangeInclusive<f64> = 0.05..=0.95;
 
 const DELAY: Param = Param {
     name: "delay",
-    kind: ParamKind::Duration {
-        default: "50ms",
-        least: "5ms",
-        most: "1s",
-    },
+    kind: duration_param_kind("50ms", "5ms"..="1s"),
     about: "how long a selected frame is held back",
 };
 

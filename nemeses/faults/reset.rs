@@ -4,11 +4,12 @@ use std::time::Duration;
 
 use cluster::actions::Action;
 use cluster::actions::reset::Reset;
-use params::{Param, ParamKind};
+use params::Param;
 
 use crate::actions::ServiceState;
 use crate::effect::Effect;
 use crate::links;
+use crate::param_kinds::duration_param_kind;
 use crate::spec::{FaultSpec, Mechanism};
 
 const PORT: Param = Param {
@@ -19,11 +20,7 @@ const PORT: Param = Param {
 
 const EVERY: Param = Param {
     name: "every",
-    kind: ParamKind::Duration {
-        default: "0s",
-        least: "0s",
-        most: "1h",
-    },
+    kind: duration_param_kind("0s", "0s"..="1h"),
     about: "the interval between resets while the fault lasts, at least 10ms; 0s resets once",
 };
 

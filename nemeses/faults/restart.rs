@@ -3,20 +3,17 @@
 
 use std::time::Duration;
 
-use params::{Param, ParamKind};
+use params::Param;
 
 use crate::effect::Effect;
 use crate::installed::SIGTERM;
+use crate::param_kinds::duration_param_kind;
 use crate::processes::{PROCESS, ServiceTermination};
 use crate::spec::{FaultSpec, Mechanism};
 
 const GRACE: Param = Param {
     name: "grace",
-    kind: ParamKind::Duration {
-        default: "5s",
-        least: "0s",
-        most: "10s",
-    },
+    kind: duration_param_kind("5s", "0s"..="10s"),
     about: "shutdown timeout; after it the service is killed and the fault is unverified",
 };
 

@@ -2,10 +2,11 @@
 
 use cluster::actions::Action;
 use cluster::actions::damage::Damage;
-use params::{Param, ParamKind};
+use params::Param;
 
 use crate::actions::ServiceState;
 use crate::disk;
+use crate::param_kinds::duration_param_kind;
 use crate::spec::{FaultSpec, Mechanism};
 
 const EVIDENCE: &str = "\
@@ -22,11 +23,7 @@ pub(super) static FAULT: FaultSpec = FaultSpec {
     evidence: EVIDENCE,
     params: &[Param {
         name: "age",
-        kind: ParamKind::Duration {
-            default: "2s",
-            least: "1ms",
-            most: "1h",
-        },
+        kind: duration_param_kind("2s", "1ms"..="1h"),
         about: "the time from the copy, which is taken when the fault is due, to the rollback",
     }],
     default_target: "one",

@@ -12,27 +12,20 @@ use crate::effect::Effect;
 use crate::evidence::Proof;
 use crate::fault::Injection;
 use crate::installed::SIGTERM;
+use crate::param_kinds::duration_param_kind;
 use crate::processes::ServiceTermination;
 use crate::spec::{FaultSpec, Mechanism};
 use crate::strike::Strike;
 
 const GRACE: Param = Param {
     name: "grace",
-    kind: ParamKind::Duration {
-        default: "30s",
-        least: "0s",
-        most: "10m",
-    },
+    kind: duration_param_kind("30s", "0s"..="10m"),
     about: "shutdown timeout; after it the service is killed and the fault is unverified",
 };
 
 const INTERVAL: Param = Param {
     name: "interval",
-    kind: ParamKind::Duration {
-        default: "1s",
-        least: "0s",
-        most: "1h",
-    },
+    kind: duration_param_kind("1s", "0s"..="1h"),
     about: "how long the cluster runs after one server is ready, before the next is stopped",
 };
 

@@ -3,30 +3,23 @@
 use std::time::Duration;
 
 use cluster::LinkPolicy;
-use params::{Param, ParamKind, Params};
+use params::{Param, Params};
 
 use crate::links::{self, CLIENTS, DIRECTION, NODE, PORT};
+use crate::param_kinds::duration_param_kind;
 use crate::probe::ExpectedState;
 use crate::spec::{FaultSpec, Mechanism};
 
 /// The added latency. Even at the maximum, probes arrive within the step timeout.
 const DELAY: Param = Param {
     name: "delay",
-    kind: ParamKind::Duration {
-        default: "200ms",
-        least: "20ms",
-        most: "10s",
-    },
+    kind: duration_param_kind("200ms", "20ms"..="10s"),
     about: "added latency in each affected direction",
 };
 
 const JITTER: Param = Param {
     name: "jitter",
-    kind: ParamKind::Duration {
-        default: "0s",
-        least: "0s",
-        most: "5s",
-    },
+    kind: duration_param_kind("0s", "0s"..="5s"),
     about: "maximum deviation from the delay, up or down",
 };
 

@@ -10,11 +10,11 @@ use serde_json::json;
 use tokio::time::{Instant, sleep};
 
 use super::{
-    ARRIVAL_TIMEOUT, Link, append_masked_link_count, format_count_and_noun, is_link_unimpaired,
-    link_name, links_not_partitioned,
+    ARRIVAL_TIMEOUT, Link, Round, append_masked_link_count, format_count_and_noun, link_name,
+    links_not_partitioned, unimpaired_links,
 };
 use crate::evidence::{Evidence, Proof};
-use crate::installed::{ClusterChanges, LinkSnapshot};
+use crate::installed::ClusterChanges;
 
 /// The number of probes per burst. Over [`TRIES`] bursts, an event of probability 0.05 is missed
 /// less than once in 10^8 verifications.
@@ -37,17 +37,13 @@ pub(crate) enum Symptom {
 
 /// Verifies that probes are duplicated, reordered or rate-limited on all links that are not cut.
 pub(super) async fn verify_symptom_on_links(
-    installed: &ClusterChanges,
-    links: &BTreeSet<Link>,
-    merged: &LinkSnapshot,
+    round: &Round<'_>,
     symptom: Symptom,
 ) -> Result<Proof, Error> {
-    let open = links_not_partitioned(merged, links);
-    let probed = open.iter().map(async |link| {
-        Prober::new(installed, merged, link)?
-            .measure_symptom(symptom)
-            .await
-    });
+    let open = links_not_partitioned(round);
+    let probed = open
+        .iter()
+        .map(async |link| Prober::new(round, link)?.measure_symptom(symptom).await);
     let probed = try_join_all(probed).await?;
     let (what, unit) = match symptom {
         Symptom::Duplicated => ("twice", "duplicates"),
@@ -67,30 +63,24 @@ pub(super) async fn verify_symptom_on_links(
         "probes arrived {what} on {}",
         format_count_and_noun(open.len(), "link")
     );
-    Ok(append_masked_link_count(open.len(), links.len(), &says)
-        .map(|says| Evidence::new(says, facts)))
+    Ok(append_masked_link_count(round, Evidence::new(says, facts)))
 }
 
 /// Verifies that the policy `absent` has no effect, on the links that no other fault affects.
 pub(super) async fn verify_links_unaffected(
-    installed: &ClusterChanges,
-    links: &BTreeSet<Link>,
-    merged: &LinkSnapshot,
+    round: &Round<'_>,
     absent: &LinkPolicy,
 ) -> Result<Proof, Error> {
-    let clear: Vec<&Link> = links
-        .iter()
-        .filter(|link| is_link_unimpaired(merged, link))
-        .collect();
+    let clear = unimpaired_links(round);
     let mut probed = Vec::new();
     for link in &clear {
-        probed.push(Prober::new(installed, merged, link)?.verify_policy_absent(absent));
+        probed.push(Prober::new(round, link)?.verify_policy_absent(absent));
     }
     let probed = try_join_all(probed).await?;
     if let Some(at) = probed.iter().position(|is_free| !is_free) {
         return Ok(Err(format!(
             "probes are impaired on {}",
-            link_name(clear[at])
+            link_name(&clear[at])
         )
         .into()));
     }
@@ -98,13 +88,13 @@ pub(super) async fn verify_links_unaffected(
         "probes pass unimpaired on {}",
         format_count_and_noun(clear.len(), "link")
     );
-    if clear.len() < links.len() {
+    if clear.len() < round.links.len() {
         says += &format!(
             " (other faults affect {})",
-            format_count_and_noun(links.len() - clear.len(), "link")
+            format_count_and_noun(round.links.len() - clear.len(), "link")
         );
     }
-    let names: Vec<String> = clear.into_iter().map(link_name).collect();
+    let names: Vec<String> = clear.iter().map(link_name).collect();
     Ok(Ok(Evidence::new(says, json!({ "unimpaired": names }))))
 }
 
@@ -118,16 +108,12 @@ struct Prober<'a> {
 }
 
 impl<'a> Prober<'a> {
-    fn new(
-        installed: &'a ClusterChanges,
-        merged: &LinkSnapshot,
-        link: &'a Link,
-    ) -> Result<Self, Error> {
-        let policy = *merged.matrix.get(&link.0, &link.1)?;
+    fn new(round: &Round<'a>, link: &'a Link) -> Result<Self, Error> {
+        let policy = *round.merged.matrix.get(&link.0, &link.1)?;
         Ok(Prober {
-            installed,
+            installed: round.installed,
             link,
-            port: merged.port,
+            port: round.merged.port,
             policy,
         })
     }

@@ -5,15 +5,11 @@ use serde_json::Value;
 
 use crate::clients::{self, CLIENTS, ROUTE_ANY, usize_param};
 use crate::error::Error;
-use crate::spec::int_param_kind;
+use crate::spec::{duration_param_kind, int_param_kind};
 
 pub(crate) const TTL: Param = Param {
     name: "ttl",
-    kind: ParamKind::Duration {
-        default: "3s",
-        least: "100ms",
-        most: "1h",
-    },
+    kind: duration_param_kind("3s", "100ms"..="1h"),
     about: "lease duration after a grant or renewal",
 };
 
@@ -39,32 +35,20 @@ pub(crate) const HANDOVERS: Param = Param {
 
 pub(crate) const BACKOFF: Param = Param {
     name: "backoff",
-    kind: ParamKind::Duration {
-        default: "200ms",
-        least: "1ms",
-        most: "1h",
-    },
+    kind: duration_param_kind("200ms", "1ms"..="1h"),
     about: "mean interval between acquire attempts",
 };
 
 pub(crate) const DRIFT: Param = Param {
     name: "drift",
-    kind: ParamKind::Duration {
-        default: "500ms",
-        least: "0s",
-        most: "1h",
-    },
+    kind: duration_param_kind("500ms", "0s"..="1h"),
     about: "tolerance for clock error and delay at lease expiry; by \
             default at most a quarter of the ttl",
 };
 
 pub(crate) const NOTICE_BOUND: Param = Param {
     name: "notice-bound",
-    kind: ParamKind::Duration {
-        default: "1s",
-        least: "0s",
-        most: "1h",
-    },
+    kind: duration_param_kind("1s", "0s"..="1h"),
     about: "how long a `deadline` holder may still act after its lease has ended",
 };
 
@@ -81,11 +65,7 @@ pub(crate) const PARAMS: &[Param] = &[
     HOLDER,
     Param {
         name: "check-to-write-pause",
-        kind: ParamKind::Duration {
-            default: "0ms",
-            least: "0s",
-            most: "1m",
-        },
+        kind: duration_param_kind("0ms", "0s"..="1m"),
         about: "how long a client sleeps between checking its lease and writing, so that a \
             fault can fall between the two; schism's built-in holder does not need it for \
             `freeze`",
@@ -103,20 +83,12 @@ pub(crate) const PARAMS: &[Param] = &[
     HANDOVERS,
     Param {
         name: "write-every",
-        kind: ParamKind::Duration {
-            default: "50ms",
-            least: "1ms",
-            most: "1h",
-        },
+        kind: duration_param_kind("50ms", "1ms"..="1h"),
         about: "the time between two writes of a holder",
     },
     Param {
         name: "renew-every",
-        kind: ParamKind::Duration {
-            default: "0s",
-            least: "0s",
-            most: "1h",
-        },
+        kind: duration_param_kind("0s", "0s"..="1h"),
         about: "the time between two renewals; 0s is a third of the ttl",
     },
     Param {

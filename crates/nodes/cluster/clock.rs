@@ -109,7 +109,8 @@ impl RemoteClock {
 }
 
 /// A response or event with timestamps from the sender's monotonic clock.
-pub(crate) trait Timed {
+#[doc(hidden)]
+pub trait Timed {
     fn for_each_timestamp(&mut self, change: &mut dyn FnMut(&mut u64));
 }
 

@@ -236,6 +236,12 @@ impl OpTimeout {
     }
 }
 
+/// An operation in progress, with the time that remains for its requests.
+pub(crate) struct Call<'a> {
+    pub op: &'a Op,
+    pub timeout: &'a mut OpTimeout,
+}
+
 /// The test configuration from the handshake, shared by all workers of a client process.
 #[derive(Debug)]
 pub struct Setup {

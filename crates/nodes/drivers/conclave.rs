@@ -13,7 +13,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-use crate::client::{Client, DEFAULT_KEY, Failure, Op, OpTimeout, Program, Route, Setup};
+use crate::client::{Call, Client, DEFAULT_KEY, Failure, Op, OpTimeout, Program, Route, Setup};
 use crate::http::{Answer, Endpoint};
 use crate::leases::{Grant, Leaseholder, Leases, NOT_HELD, saturating_millis};
 use crate::protocol::REPLICA_STATE;
@@ -65,27 +65,24 @@ struct Conclave {
 #[async_trait(?Send)]
 impl Client for Conclave {
     async fn invoke(&mut self, op: &Op, timeout: &mut OpTimeout) -> Result<Value, Failure> {
+        let call = &mut Call { op, timeout };
         if let Some(subscription) = &mut self.watch
             && !matches!(&*op.f, "status" | REPLICA_STATE)
         {
-            return watch::invoke_watch_op(&mut self.nodes, subscription, op, timeout).await;
+            return watch::invoke_watch_op(&mut self.nodes, subscription, call).await;
         }
         match &*op.f {
-            "acquire" | "renew" | "release" => {
-                self.held.invoke(&mut self.grants, op, timeout).await
-            }
-            "read" => self.nodes.read(op, false, timeout).await,
-            "read-serializable" => self.nodes.read(op, true, timeout).await,
-            "write" => self.nodes.write(op, timeout).await,
-            "cas" => self.nodes.cas(op, timeout).await,
-            "add" if self.is_counter => self.nodes.increment_counter(op, timeout).await,
-            "add" => self.nodes.add_to_set(op, timeout).await,
-            "final-read" => self.nodes.final_read(op, timeout).await,
-            "generate" => self.nodes.generate_id(op, timeout).await,
-            "status" => self.nodes.query_status(op, timeout).await,
-            REPLICA_STATE => {
-                (self.nodes.replica_state(op, timeout).await).map_err(Failure::harmless)
-            }
+            "acquire" | "renew" | "release" => self.held.invoke(&mut self.grants, call).await,
+            "read" => self.nodes.read(call, false).await,
+            "read-serializable" => self.nodes.read(call, true).await,
+            "write" => self.nodes.write(call).await,
+            "cas" => self.nodes.cas(call).await,
+            "add" if self.is_counter => self.nodes.increment_counter(call).await,
+            "add" => self.nodes.add_to_set(call).await,
+            "final-read" => self.nodes.final_read(call).await,
+            "generate" => self.nodes.generate_id(call).await,
+            "status" => self.nodes.query_status(call).await,
+            REPLICA_STATE => (self.nodes.replica_state(call).await).map_err(Failure::harmless),
             _ => Err(Failure::unknown_function(op)),
         }
     }
@@ -112,13 +109,12 @@ impl Connections {
 
     async fn request<T: Serialize, R: DeserializeOwned>(
         &mut self,
-        op: &Op,
+        call: &mut Call<'_>,
         path: &'static str,
         body: &T,
-        timeout: &mut OpTimeout,
     ) -> Result<R, Failure> {
-        let node = self.route.choose(op.node);
-        let posted = self.endpoints[node].post(path, body, timeout).await;
+        let node = self.route.choose(call.op.node);
+        let posted = self.endpoints[node].post(path, body, call.timeout).await;
         let response = posted.inspect_err(|_| self.route.avoid(node))?;
         parse_response(&response).map_err(|error| {
             self.update_route(node, &error);
@@ -142,16 +138,11 @@ impl Connections {
     }
 
     /// Opens a session for one lease. Any failure is definite, because no lock was requested yet.
-    async fn open_session(
-        &mut self,
-        op: &Op,
-        ttl: Duration,
-        timeout: &mut OpTimeout,
-    ) -> Result<u64, Failure> {
+    async fn open_session(&mut self, call: &mut Call<'_>, ttl: Duration) -> Result<u64, Failure> {
         let open = api::OpenRequest {
             ttl_ms: saturating_millis(ttl),
         };
-        let opened = self.request(op, "/session/open", &open, timeout).await;
+        let opened = self.request(call, "/session/open", &open).await;
         let api::Opened { session, .. } = opened.map_err(Failure::harmless)?;
         Ok(session)
     }
@@ -167,23 +158,16 @@ struct LeaseClient {
 
 #[async_trait(?Send)]
 impl Leases for LeaseClient {
-    async fn acquire(
-        &mut self,
-        op: &Op,
-        ttl: Duration,
-        timeout: &mut OpTimeout,
-    ) -> Result<Grant, Failure> {
+    async fn acquire(&mut self, call: &mut Call<'_>, ttl: Duration) -> Result<Grant, Failure> {
         // Use a new session each time, so that the lease lasts a full TTL. The session of a failed
         // attempt expires by itself.
-        let session = self.nodes.open_session(op, ttl, timeout).await?;
-        let key = op.key_or(DEFAULT_KEY);
+        let session = self.nodes.open_session(call, ttl).await?;
+        let key = call.op.key_or(DEFAULT_KEY);
         let nodes = &mut self.nodes;
         let api::Granted { token } = match self.published.clone() {
             None => {
                 let acquire = api::AcquireRequest { key, session };
-                nodes
-                    .request(op, "/lock/acquire", &acquire, timeout)
-                    .await?
+                nodes.request(call, "/lock/acquire", &acquire).await?
             }
             Some(value) => {
                 let campaign = api::CampaignRequest {
@@ -192,7 +176,7 @@ impl Leases for LeaseClient {
                     value,
                 };
                 let path = "/leader/campaign";
-                nodes.request(op, path, &campaign, timeout).await?
+                nodes.request(call, path, &campaign).await?
             }
         };
         Ok(Grant {
@@ -202,31 +186,18 @@ impl Leases for LeaseClient {
         })
     }
 
-    async fn renew(
-        &mut self,
-        op: &Op,
-        grant: Grant,
-        timeout: &mut OpTimeout,
-    ) -> Result<(), Failure> {
+    async fn renew(&mut self, call: &mut Call<'_>, grant: Grant) -> Result<(), Failure> {
         let session = grant.session;
         let renew = api::SessionRequest { session };
-        let renewed = self
-            .nodes
-            .request(op, "/session/renew", &renew, timeout)
-            .await;
+        let renewed = self.nodes.request(call, "/session/renew", &renew).await;
         let api::Renewed { .. } =
             renewed.map_err(|failure| map_error_code_to_not_held(failure, "no-session"))?;
         Ok(())
     }
 
-    async fn release(
-        &mut self,
-        op: &Op,
-        grant: Grant,
-        timeout: &mut OpTimeout,
-    ) -> Result<(), Failure> {
+    async fn release(&mut self, call: &mut Call<'_>, grant: Grant) -> Result<(), Failure> {
         let release = api::ReleaseRequest {
-            key: op.key_or(DEFAULT_KEY),
+            key: call.op.key_or(DEFAULT_KEY),
             session: grant.session,
             token: grant.token,
         };
@@ -234,7 +205,7 @@ impl Leases for LeaseClient {
             None => "/lock/release",
             Some(_) => "/leader/resign",
         };
-        let released = self.nodes.request(op, path, &release, timeout).await;
+        let released = self.nodes.request(call, path, &release).await;
         let api::Done {} =
             released.map_err(|failure| map_error_code_to_not_held(failure, "not-holder"))?;
         Ok(())
@@ -250,95 +221,91 @@ fn map_error_code_to_not_held(failure: Failure, code: &str) -> Failure {
 }
 
 impl Connections {
-    async fn read(
-        &mut self,
-        op: &Op,
-        serializable: bool,
-        timeout: &mut OpTimeout,
-    ) -> Result<Value, Failure> {
-        let key = op.key_or(DEFAULT_KEY);
+    async fn read(&mut self, call: &mut Call<'_>, serializable: bool) -> Result<Value, Failure> {
+        let key = call.op.key_or(DEFAULT_KEY);
         let get = api::GetRequest { key, serializable };
-        let response = self.request(op, "/kv/get", &get, timeout).await;
+        let response = self.request(call, "/kv/get", &get).await;
         // A read has no effect, so any failure is definite.
         let api::GetResponse { value, .. } = response.map_err(Failure::harmless)?;
         Ok(value)
     }
 
-    async fn write(&mut self, op: &Op, timeout: &mut OpTimeout) -> Result<Value, Failure> {
+    async fn write(&mut self, call: &mut Call<'_>) -> Result<Value, Failure> {
         let put = api::PutRequest {
-            key: op.key_or(DEFAULT_KEY),
-            value: op.value.clone(),
+            key: call.op.key_or(DEFAULT_KEY),
+            value: call.op.value.clone(),
         };
-        let api::Written { .. } = self.request(op, "/kv/put", &put, timeout).await?;
-        Ok(op.value.clone())
+        let api::Written { .. } = self.request(call, "/kv/put", &put).await?;
+        Ok(call.op.value.clone())
     }
 
-    async fn cas(&mut self, op: &Op, timeout: &mut OpTimeout) -> Result<Value, Failure> {
+    async fn cas(&mut self, call: &mut Call<'_>) -> Result<Value, Failure> {
+        let op = call.op;
         let Some([old, new]) = op.value.as_array().map(Vec::as_slice) else {
             return Err(Failure::bad_argument(op, "[old, new]"));
         };
+        self.compare_and_swap(call, old, new).await
+    }
+
+    async fn compare_and_swap(
+        &mut self,
+        call: &mut Call<'_>,
+        old: &Value,
+        new: &Value,
+    ) -> Result<Value, Failure> {
         let cas = api::CasRequest {
-            key: op.key_or(DEFAULT_KEY),
+            key: call.op.key_or(DEFAULT_KEY),
             old: old.clone(),
             new: new.clone(),
         };
-        let api::Written { .. } = self.request(op, "/kv/cas", &cas, timeout).await?;
-        Ok(op.value.clone())
+        let api::Written { .. } = self.request(call, "/kv/cas", &cas).await?;
+        Ok(call.op.value.clone())
     }
 
-    async fn add_to_set(&mut self, op: &Op, timeout: &mut OpTimeout) -> Result<Value, Failure> {
+    async fn add_to_set(&mut self, call: &mut Call<'_>) -> Result<Value, Failure> {
         let add = api::AddRequest {
-            key: op.key_or(DEFAULT_KEY),
-            v: op.value.clone(),
+            key: call.op.key_or(DEFAULT_KEY),
+            v: call.op.value.clone(),
         };
-        let api::Written { .. } = self.request(op, "/set/add", &add, timeout).await?;
-        Ok(op.value.clone())
+        let api::Written { .. } = self.request(call, "/set/add", &add).await?;
+        Ok(call.op.value.clone())
     }
 
-    async fn final_read(&mut self, op: &Op, timeout: &mut OpTimeout) -> Result<Value, Failure> {
+    async fn final_read(&mut self, call: &mut Call<'_>) -> Result<Value, Failure> {
         // Read a named node's local state, to compare nodes; otherwise read linearizably.
         let read = api::SetReadRequest {
-            key: op.key_or(DEFAULT_KEY),
-            local: op.node.is_some(),
+            key: call.op.key_or(DEFAULT_KEY),
+            local: call.op.node.is_some(),
         };
-        let read = self.request(op, "/set/read", &read, timeout).await;
+        let read = self.request(call, "/set/read", &read).await;
         let api::SetReadResponse { values, .. } = read.map_err(Failure::harmless)?;
         Ok(Value::Array(values))
     }
 
-    async fn generate_id(&mut self, op: &Op, timeout: &mut OpTimeout) -> Result<Value, Failure> {
-        let api::Id { id } = self
-            .request(op, "/ids/generate", &json!({}), timeout)
-            .await?;
+    async fn generate_id(&mut self, call: &mut Call<'_>) -> Result<Value, Failure> {
+        let api::Id { id } = self.request(call, "/ids/generate", &json!({})).await?;
         Ok(Value::from(id))
     }
 
     /// Increments a counter with a read and a compare-and-set. A conflict fails without a retry.
-    async fn increment_counter(
-        &mut self,
-        op: &Op,
-        timeout: &mut OpTimeout,
-    ) -> Result<Value, Failure> {
+    async fn increment_counter(&mut self, call: &mut Call<'_>) -> Result<Value, Failure> {
+        let op = call.op;
         let Some(by) = op.value.as_i64() else {
             return Err(Failure::bad_argument(op, "an integer"));
         };
-        let sum = self.read(op, false, timeout).await?;
-        let cas = Op {
-            value: json!([sum, sum.as_i64().unwrap_or(0) + by]),
-            ..op.clone()
-        };
-        self.cas(&cas, timeout).await?;
-        Ok(op.value.clone())
+        let sum = self.read(call, false).await?;
+        let new = Value::from(sum.as_i64().unwrap_or(0) + by);
+        self.compare_and_swap(call, &sum, &new).await
     }
 
     /// Reports a node's leader and term and, if requested, whether it can serve clients.
-    async fn query_status(&mut self, op: &Op, timeout: &mut OpTimeout) -> Result<Value, Failure> {
-        let node = self.route.choose(op.node);
+    async fn query_status(&mut self, call: &mut Call<'_>) -> Result<Value, Failure> {
+        let node = self.route.choose(call.op.node);
         let endpoint = &mut self.endpoints[node];
-        let status: api::Status = parse_response(&endpoint.get("/status", timeout).await?)
+        let status: api::Status = parse_response(&endpoint.get("/status", call.timeout).await?)
             .map_err(ResponseError::into_failure)?;
-        let check_readiness = op.value == Value::Bool(true);
-        let ready = !check_readiness || endpoint.get("/health", timeout).await?.status == 200;
+        let check_readiness = call.op.value == Value::Bool(true);
+        let ready = !check_readiness || endpoint.get("/health", call.timeout).await?.status == 200;
         Ok(json!({
             "ready": ready,
             "leader": status.leader,

@@ -12,7 +12,7 @@ use async_trait::async_trait;
 use serde_json::{Value, json};
 use sha1::{Digest, Sha1};
 
-use crate::client::{Client, Failure, Node, Op, OpTimeout, Program, Setup};
+use crate::client::{Call, Client, Failure, Node, Op, OpTimeout, Program, Setup};
 use crate::leases::Leaseholder;
 use crate::protocol::{CHECK_ACCESS, DELETE_PREFIX, REPLICA_STATE};
 use crate::watch::value_size;
@@ -87,35 +87,34 @@ struct Etcd {
 #[async_trait(?Send)]
 impl Client for Etcd {
     async fn invoke(&mut self, op: &Op, timeout: &mut OpTimeout) -> Result<Value, Failure> {
+        let call = &mut Call { op, timeout };
         if !matches!(
             &*op.f,
             "status" | REPLICA_STATE | DELETE_PREFIX | CHECK_ACCESS
         ) {
             if let Some(watch) = &mut self.watch {
-                return watch.invoke(op, timeout).await;
+                return watch.invoke(call).await;
             }
             if let Some(messaging) = &mut self.messaging {
-                return messaging.invoke(op, timeout).await;
+                return messaging.invoke(call).await;
             }
         }
         match &*op.f {
-            REPLICA_STATE => {
-                (self.members.replica_state(op, timeout).await).map_err(Failure::harmless)
-            }
+            REPLICA_STATE => (self.members.replica_state(call).await).map_err(Failure::harmless),
             "acquire" | "renew" | "release" => match &mut self.elections {
-                Some(elections) => self.held.invoke(elections, op, timeout).await,
-                None => self.held.invoke(&mut self.leases, op, timeout).await,
+                Some(elections) => self.held.invoke(elections, call).await,
+                None => self.held.invoke(&mut self.leases, call).await,
             },
             "wait" => match &mut self.elections {
-                Some(elections) => elections.wait(op, timeout).await,
+                Some(elections) => elections.wait(call).await,
                 None => Err(Failure::definite("no-session")),
             },
             "status" => {
                 if let Some(nodes) = &self.unidentified {
-                    self.ids = self.members.query_member_ids(nodes, op, timeout).await?;
+                    self.ids = self.members.query_member_ids(nodes, call).await?;
                     self.unidentified = None;
                 }
-                let status = self.members.query_status(op, timeout).await?;
+                let status = self.members.query_status(call).await?;
                 if let Some(asked) = op.node.filter(|_| status.header.member_id != 0) {
                     self.ids
                         .entry(status.header.member_id)
@@ -123,7 +122,7 @@ impl Client for Etcd {
                 }
                 // Ids cannot be derived with another token or URL, or for members that joined later.
                 if status.leader != 0 && !self.ids.contains_key(&status.leader) {
-                    for member in self.members.started_members(op, timeout).await? {
+                    for member in self.members.started_members(call).await? {
                         if member.id == status.leader
                             && let Some(node) = node_of(&member, &self.nodes)
                         {
@@ -132,11 +131,11 @@ impl Client for Etcd {
                     }
                 }
                 let check_readiness = op.value == Value::Bool(true);
-                let ready = !check_readiness || self.members.is_healthy(op, timeout).await?;
+                let ready = !check_readiness || self.members.is_healthy(call).await?;
                 Ok(self.format_status(&status, ready))
             }
-            "add" if self.is_counter => self.members.increment_counter(op, timeout).await,
-            _ => self.members.invoke(op, timeout).await,
+            "add" if self.is_counter => self.members.increment_counter(call).await,
+            _ => self.members.invoke(call).await,
         }
     }
 }

@@ -9,7 +9,7 @@ use async_trait::async_trait;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
-use crate::client::{DEFAULT_KEY, Failure, Op, OpTimeout};
+use crate::client::{Call, DEFAULT_KEY, Failure, Op};
 
 pub const NOT_HELD: Failure = Failure::Definite(Cow::Borrowed("not-held"));
 
@@ -25,28 +25,13 @@ pub struct Grant {
 #[async_trait(?Send)]
 pub trait Leases {
     /// Acquires the lock with a new session; fails with `held` if another session has it.
-    async fn acquire(
-        &mut self,
-        op: &Op,
-        ttl: Duration,
-        op_timeout: &mut OpTimeout,
-    ) -> Result<Grant, Failure>;
+    async fn acquire(&mut self, call: &mut Call<'_>, ttl: Duration) -> Result<Grant, Failure>;
 
     /// Extends the session by another TTL; fails with `not-held` if it has expired.
-    async fn renew(
-        &mut self,
-        op: &Op,
-        grant: Grant,
-        op_timeout: &mut OpTimeout,
-    ) -> Result<(), Failure>;
+    async fn renew(&mut self, call: &mut Call<'_>, grant: Grant) -> Result<(), Failure>;
 
     /// Releases the lock; fails with `not-held` if the lease has expired.
-    async fn release(
-        &mut self,
-        op: &Op,
-        grant: Grant,
-        op_timeout: &mut OpTimeout,
-    ) -> Result<(), Failure>;
+    async fn release(&mut self, call: &mut Call<'_>, grant: Grant) -> Result<(), Failure>;
 }
 
 /// The leases that a worker believes it holds.
@@ -60,17 +45,17 @@ impl Leaseholder {
     pub async fn invoke(
         &mut self,
         leases: &mut impl Leases,
-        op: &Op,
-        op_timeout: &mut OpTimeout,
+        call: &mut Call<'_>,
     ) -> Result<Value, Failure> {
+        let op = call.op;
         if op.f == "acquire" {
-            return self.acquire(leases, op, op_timeout).await;
+            return self.acquire(leases, call).await;
         }
         let key = find_lease(&self.held, op, |grant| Some(grant.token)).ok_or(NOT_HELD)?;
         let grant = self.held[&key];
         let result = match &*op.f {
-            "renew" => leases.renew(op, grant, op_timeout).await,
-            "release" => leases.release(op, grant, op_timeout).await,
+            "renew" => leases.renew(call, grant).await,
+            "release" => leases.release(call, grant).await,
             _ => return Err(Failure::unknown_function(op)),
         };
         // A lost lease is kept, so that its release reaches the system.
@@ -86,16 +71,15 @@ impl Leaseholder {
     async fn acquire(
         &mut self,
         leases: &mut impl Leases,
-        op: &Op,
-        op_timeout: &mut OpTimeout,
+        call: &mut Call<'_>,
     ) -> Result<Value, Failure> {
-        let Some(ttl_ms) = op.int("ttl_ms").filter(|&ttl| ttl > 0) else {
-            return Err(Failure::bad_argument(op, "{\"ttl_ms\": N}"));
+        let Some(ttl_ms) = call.op.int("ttl_ms").filter(|&ttl| ttl > 0) else {
+            return Err(Failure::bad_argument(call.op, "{\"ttl_ms\": N}"));
         };
         let sent = Instant::now();
         let ttl = Duration::from_millis(ttl_ms);
-        let grant = leases.acquire(op, ttl, op_timeout).await?;
-        self.held.insert(op.key_or(DEFAULT_KEY), grant);
+        let grant = leases.acquire(call, ttl).await?;
+        self.held.insert(call.op.key_or(DEFAULT_KEY), grant);
         let left = ttl_after_grant_delay(grant.ttl, sent.elapsed());
         Ok(if left == ttl {
             json!({ "token": grant.token })

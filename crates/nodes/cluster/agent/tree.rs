@@ -1,5 +1,6 @@
 //! Reads process trees from `/proc`. `freeze.rs` and `service.rs` act on them.
 
+use std::fmt::Display;
 use std::fs;
 use std::io;
 use std::path::PathBuf;
@@ -85,6 +86,12 @@ pub(super) fn thread_states(pid: i32) -> Vec<char> {
         .filter_map(|line| parse_stat(&line))
         .map(|stat| stat.process.state)
         .collect()
+}
+
+/// The state letter of one thread, unless it is gone. `process` is a pid or `self`.
+pub(super) fn thread_state(process: impl Display, thread: i32) -> Option<char> {
+    let line = fs::read_to_string(format!("/proc/{process}/task/{thread}/stat")).ok()?;
+    Some(parse_stat(&line)?.process.state)
 }
 
 /// Each thread of a process, with the kernel function in which it waits.
@@ -176,5 +183,12 @@ mod tests {
         let tree = descendants(parent_pid(own.pid).unwrap()).unwrap();
         assert!(tree.iter().any(|process| process.pid == own.pid));
         assert!(!thread_states(own.pid).is_empty());
+    }
+
+    #[test]
+    fn a_thread_has_a_state_only_while_it_exists() {
+        let own = nix::unistd::gettid().as_raw();
+        assert_eq!(thread_state("self", own), Some('R'));
+        assert_eq!(thread_state("self", i32::MAX), None);
     }
 }

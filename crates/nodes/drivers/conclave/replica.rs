@@ -4,16 +4,12 @@ use conclave::api::{Dump, SetReadRequest, SetReadResponse};
 use serde_json::{Value, json};
 
 use super::Connections;
-use crate::client::{Failure, Op, OpTimeout};
+use crate::client::{Call, Failure};
 use crate::replica_state::Entries;
 
 impl Connections {
-    pub(super) async fn replica_state(
-        &mut self,
-        op: &Op,
-        timeout: &mut OpTimeout,
-    ) -> Result<Value, Failure> {
-        let dump: Dump = self.request(op, "/dump", &json!({}), timeout).await?;
+    pub(super) async fn replica_state(&mut self, call: &mut Call<'_>) -> Result<Value, Failure> {
+        let dump: Dump = self.request(call, "/dump", &json!({})).await?;
         let mut entries = Entries::default();
         let mut insert = |name: String, value: Value, details: String| {
             entries.insert(name, value.to_string().as_bytes(), &details);
@@ -33,7 +29,7 @@ impl Connections {
         // A dump has only the size of each set.
         for key in dump.sets.into_keys() {
             let read = SetReadRequest { key, local: true };
-            let set: SetReadResponse = self.request(op, "/set/read", &read, timeout).await?;
+            let set: SetReadResponse = self.request(call, "/set/read", &read).await?;
             if set.applied != dump.applied {
                 return Err(Failure::definite("busy: the log grew during the read"));
             }

@@ -4,29 +4,29 @@ use conclave::api::{PutRequest, WatchLine, Written};
 use serde_json::{Value, json};
 
 use super::Connections;
-use crate::client::{DEFAULT_KEY, Failure, Op, OpTimeout};
+use crate::client::{Call, DEFAULT_KEY, Failure};
 use crate::http::stream::RequestLines;
 use crate::watch::{Subscription, start_revision, value_size};
 
 pub(super) async fn invoke_watch_op(
     nodes: &mut Connections,
     subscription: &mut Subscription,
-    op: &Op,
-    timeout: &mut OpTimeout,
+    call: &mut Call<'_>,
 ) -> Result<Value, Failure> {
+    let op = call.op;
     match &*op.f {
         "write" => {
             let put = PutRequest {
                 key: op.key_or(DEFAULT_KEY),
                 value: pad(&op.value, value_size(&nodes.setup)),
             };
-            let Written { revision } = nodes.request(op, "/kv/put", &put, timeout).await?;
+            let Written { revision } = nodes.request(call, "/kv/put", &put).await?;
             Ok(json!({ "revision": revision }))
         }
         "watch" => {
             let (body, _) = RequestLines::new([json!({ "from_revision": start_revision(op)? })]);
             let endpoint = &nodes.endpoints[nodes.route.choose(op.node)];
-            subscription.replace_stream(endpoint.post_streaming("/watch", body, timeout).await)
+            subscription.replace_stream(endpoint.post_streaming("/watch", body, call.timeout).await)
         }
         "poll" => subscription.poll(op, parse_watch_line).await,
         _ => Err(Failure::unknown_function(op)),

@@ -24,7 +24,7 @@ use super::gateway::{
     LeaseRequest, Member, MemberList, Operation, PutRequest, PutResponse, RangeRequest,
     RangeResponse, Status, TxnRequest, TxnResponse, from_base64, parse_response, to_base64,
 };
-use crate::client::{DEFAULT_KEY, Failure, Op, OpTimeout, Route, Setup};
+use crate::client::{Call, DEFAULT_KEY, Failure, Op, Route, Setup};
 use crate::http::Endpoint;
 use crate::leases::{Grant, Leases, NOT_HELD};
 use crate::protocol::{CHECK_ACCESS, DELETE_PREFIX, KEY_PREFIX};
@@ -63,13 +63,12 @@ impl MemberConnections {
 
     pub(super) async fn request<T: Serialize, R: DeserializeOwned>(
         &mut self,
-        op: &Op,
+        call: &mut Call<'_>,
         path: &'static str,
         body: &T,
-        timeout: &mut OpTimeout,
     ) -> Result<R, Failure> {
-        let node = self.route.choose(op.node);
-        let posted = self.post_as_user(node, path, body, timeout).await;
+        let node = self.route.choose(call.op.node);
+        let posted = self.post_as_user(node, path, body, call.timeout).await;
         let response = posted.inspect_err(|_| self.route.avoid(node))?;
         parse_response(&response).inspect_err(|failure| {
             if matches!(failure, Failure::Indefinite(_))
@@ -83,28 +82,26 @@ impl MemberConnections {
     /// Writes a value without a lease, and returns the revision. `key` is in Base64.
     async fn put(
         &mut self,
-        op: &Op,
+        call: &mut Call<'_>,
         key: String,
         value: &Value,
-        timeout: &mut OpTimeout,
     ) -> Result<u64, Failure> {
         let put = put_request(key, value);
-        let written: PutResponse = self.request(op, "/v3/kv/put", &put, timeout).await?;
+        let written: PutResponse = self.request(call, "/v3/kv/put", &put).await?;
         Ok(written.header.revision)
     }
 
     async fn send_txn(
         &mut self,
-        op: &Op,
+        call: &mut Call<'_>,
         compare: Compare,
         success: Operation,
-        timeout: &mut OpTimeout,
     ) -> Result<TxnResponse, Failure> {
         let txn = TxnRequest {
             compare: [compare],
             success: [success],
         };
-        self.request(op, "/v3/kv/txn", &txn, timeout).await
+        self.request(call, "/v3/kv/txn", &txn).await
     }
 }
 
@@ -128,29 +125,21 @@ impl LeasedKeys {
 
     async fn grant_lease(
         &mut self,
-        op: &Op,
+        call: &mut Call<'_>,
         ttl: Duration,
-        timeout: &mut OpTimeout,
     ) -> Result<GrantResponse, Failure> {
         let grant = GrantRequest {
             ttl: round_up_to_seconds(ttl),
         };
-        let granted = self
-            .members
-            .request(op, "/v3/lease/grant", &grant, timeout)
-            .await;
+        let granted = self.members.request(call, "/v3/lease/grant", &grant).await;
         // A lease without a key holds no lock and expires by itself.
         granted.map_err(Failure::harmless)
     }
 
-    async fn revoke_lease(
-        &mut self,
-        op: &Op,
-        id: u64,
-        timeout: &mut OpTimeout,
-    ) -> Result<Done, Failure> {
-        let (path, revoke) = ("/v3/lease/revoke", LeaseRequest { id: id.to_string() });
-        self.members.request(op, path, &revoke, timeout).await
+    async fn revoke_lease(&mut self, call: &mut Call<'_>, id: u64) -> Result<Done, Failure> {
+        let path = "/v3/lease/revoke";
+        let revoke = LeaseRequest { id: id.to_string() };
+        self.members.request(call, path, &revoke).await
     }
 }
 
@@ -160,14 +149,9 @@ fn round_up_to_seconds(ttl: Duration) -> u64 {
 
 #[async_trait(?Send)]
 impl Leases for LeasedKeys {
-    async fn acquire(
-        &mut self,
-        op: &Op,
-        ttl: Duration,
-        timeout: &mut OpTimeout,
-    ) -> Result<Grant, Failure> {
-        let lease = self.grant_lease(op, ttl, timeout).await?;
-        let key = to_base64(self.members.prefixed_key(self.prefix, op));
+    async fn acquire(&mut self, call: &mut Call<'_>, ttl: Duration) -> Result<Grant, Failure> {
+        let lease = self.grant_lease(call, ttl).await?;
+        let key = to_base64(self.members.prefixed_key(self.prefix, call.op));
         let free = Compare::Create {
             key: key.clone(),
             create_revision: "0".to_owned(),
@@ -177,11 +161,11 @@ impl Leases for LeasedKeys {
             value: to_base64(self.thread.to_string()),
             lease: lease.id.to_string(),
         });
-        let taken = self.members.send_txn(op, free, take, timeout).await?;
+        let taken = self.members.send_txn(call, free, take).await?;
         if !taken.succeeded {
             // etcd expires leases at a limited rate, so unused ones would delay those that hold locks.
             // If this fails, the lease expires by itself.
-            let _ = self.revoke_lease(op, lease.id, timeout).await;
+            let _ = self.revoke_lease(call, lease.id).await;
             return Err(Failure::definite("held"));
         }
         Ok(Grant {
@@ -191,30 +175,20 @@ impl Leases for LeasedKeys {
         })
     }
 
-    async fn renew(
-        &mut self,
-        op: &Op,
-        grant: Grant,
-        timeout: &mut OpTimeout,
-    ) -> Result<(), Failure> {
+    async fn renew(&mut self, call: &mut Call<'_>, grant: Grant) -> Result<(), Failure> {
         let id = grant.session.to_string();
         let renew = LeaseRequest { id };
         let path = "/v3/lease/keepalive";
-        let alive: KeepAlive = self.members.request(op, path, &renew, timeout).await?;
+        let alive: KeepAlive = self.members.request(call, path, &renew).await?;
         match alive.result.ttl {
             0 => Err(NOT_HELD),
             _ => Ok(()),
         }
     }
 
-    async fn release(
-        &mut self,
-        op: &Op,
-        grant: Grant,
-        timeout: &mut OpTimeout,
-    ) -> Result<(), Failure> {
+    async fn release(&mut self, call: &mut Call<'_>, grant: Grant) -> Result<(), Failure> {
         // Revoking the lease deletes this holder's key, and never a successor's.
-        match self.revoke_lease(op, grant.session, timeout).await {
+        match self.revoke_lease(call, grant.session).await {
             Ok(Done {}) => Ok(()),
             Err(Failure::Definite(code)) if code == "no-session" => Err(NOT_HELD),
             Err(other) => Err(other),
@@ -225,18 +199,13 @@ impl Leases for LeasedKeys {
 /// The operations on registers, sets and ids. Values are stored as JSON text, and null as an absent
 /// key.
 impl MemberConnections {
-    async fn read(
-        &mut self,
-        op: &Op,
-        serializable: bool,
-        timeout: &mut OpTimeout,
-    ) -> Result<Value, Failure> {
+    async fn read(&mut self, call: &mut Call<'_>, serializable: bool) -> Result<Value, Failure> {
         let range = RangeRequest {
-            key: self.register_key(op),
+            key: self.register_key(call.op),
             range_end: None,
             serializable,
         };
-        let found = self.read_range(op, &range, timeout).await?;
+        let found = self.read_range(call, &range).await?;
         match found.kvs.first() {
             None => Ok(Value::Null),
             Some(kv) => decode_value(&kv.value),
@@ -245,57 +214,54 @@ impl MemberConnections {
 
     async fn read_range(
         &mut self,
-        op: &Op,
+        call: &mut Call<'_>,
         range: &RangeRequest,
-        timeout: &mut OpTimeout,
     ) -> Result<RangeResponse, Failure> {
-        let found = self.request(op, "/v3/kv/range", range, timeout).await;
+        let found = self.request(call, "/v3/kv/range", range).await;
         // A read has no effect, so any failure is definite.
         found.map_err(Failure::harmless)
     }
 
-    async fn write(&mut self, op: &Op, timeout: &mut OpTimeout) -> Result<Value, Failure> {
+    async fn write(&mut self, call: &mut Call<'_>) -> Result<Value, Failure> {
+        let op = call.op;
         let key = self.register_key(op);
         if op.value.is_null() {
             let delete = DeleteRequest { key };
-            let deleted = self.request(op, "/v3/kv/deleterange", &delete, timeout);
+            let deleted = self.request(call, "/v3/kv/deleterange", &delete);
             let Done {} = deleted.await?;
         } else {
-            self.put(op, key, &op.value, timeout).await?;
+            self.put(call, key, &op.value).await?;
         }
         Ok(op.value.clone())
     }
 
-    async fn invoke_cas(&mut self, op: &Op, timeout: &mut OpTimeout) -> Result<Value, Failure> {
-        let Some([old, new]) = op.value.as_array().map(Vec::as_slice) else {
-            return Err(Failure::bad_argument(op, "[old, new]"));
+    async fn invoke_cas(&mut self, call: &mut Call<'_>) -> Result<Value, Failure> {
+        let Some([old, new]) = call.op.value.as_array().map(Vec::as_slice) else {
+            return Err(Failure::bad_argument(call.op, "[old, new]"));
         };
-        self.compare_and_swap(op, old, new, timeout).await
+        self.compare_and_swap(call, old, new).await
     }
 
     /// Adds to a register by a read and a compare-and-set. It fails if another addition intervenes.
     pub(super) async fn increment_counter(
         &mut self,
-        op: &Op,
-        timeout: &mut OpTimeout,
+        call: &mut Call<'_>,
     ) -> Result<Value, Failure> {
-        let amount = op
-            .value
-            .as_i64()
-            .ok_or_else(|| Failure::bad_argument(op, "an integer"))?;
-        let old = self.read(op, false, timeout).await?;
+        let Some(amount) = call.op.value.as_i64() else {
+            return Err(Failure::bad_argument(call.op, "an integer"));
+        };
+        let old = self.read(call, false).await?;
         let new = Value::from(old.as_i64().unwrap_or(0) + amount);
-        self.compare_and_swap(op, &old, &new, timeout).await
+        self.compare_and_swap(call, &old, &new).await
     }
 
     async fn compare_and_swap(
         &mut self,
-        op: &Op,
+        call: &mut Call<'_>,
         old: &Value,
         new: &Value,
-        timeout: &mut OpTimeout,
     ) -> Result<Value, Failure> {
-        let key = self.register_key(op);
+        let key = self.register_key(call.op);
         let compare = if old.is_null() {
             let create_revision = "0".to_owned();
             let key = key.clone();
@@ -314,29 +280,29 @@ impl MemberConnections {
         } else {
             Operation::RequestPut(put_request(key, new))
         };
-        let changed = self.send_txn(op, compare, change, timeout).await?;
+        let changed = self.send_txn(call, compare, change).await?;
         if !changed.succeeded {
             return Err(Failure::definite("mismatch"));
         }
-        Ok(op.value.clone())
+        Ok(call.op.value.clone())
     }
 
     /// Adds a set element as a separate key, so that additions do not contend.
-    async fn add_to_set(&mut self, op: &Op, timeout: &mut OpTimeout) -> Result<Value, Failure> {
-        let key = to_base64(format!("{}{}", self.prefix_of_set(op), op.value));
-        self.put(op, key, &Value::Null, timeout).await?;
-        Ok(op.value.clone())
+    async fn add_to_set(&mut self, call: &mut Call<'_>) -> Result<Value, Failure> {
+        let key = to_base64(format!("{}{}", self.prefix_of_set(call.op), call.op.value));
+        self.put(call, key, &Value::Null).await?;
+        Ok(call.op.value.clone())
     }
 
-    async fn final_read(&mut self, op: &Op, timeout: &mut OpTimeout) -> Result<Value, Failure> {
-        let prefix = self.prefix_of_set(op);
+    async fn final_read(&mut self, call: &mut Call<'_>) -> Result<Value, Failure> {
+        let prefix = self.prefix_of_set(call.op);
         let range = RangeRequest {
             key: to_base64(&prefix),
             range_end: Some(prefix_range_end(&prefix)),
             // Read a named member's local state, to compare members.
-            serializable: op.node.is_some(),
+            serializable: call.op.node.is_some(),
         };
-        let found = self.read_range(op, &range, timeout).await?;
+        let found = self.read_range(call, &range).await?;
         let element = |key: &str| {
             let key = from_base64(key)?;
             serde_json::from_slice(key.get(prefix.len()..)?).ok()
@@ -349,13 +315,13 @@ impl MemberConnections {
     }
 
     /// Generates a unique id: the revision of a new write.
-    async fn generate_id(&mut self, op: &Op, timeout: &mut OpTimeout) -> Result<Value, Failure> {
+    async fn generate_id(&mut self, call: &mut Call<'_>) -> Result<Value, Failure> {
         let key = to_base64(format!("{}ids", self.key_prefix));
-        Ok(self.put(op, key, &Value::Null, timeout).await?.into())
+        Ok(self.put(call, key, &Value::Null).await?.into())
     }
 
     /// Tries the requests that a run needs permissions for, without changing any data.
-    async fn check_access(&mut self, op: &Op, timeout: &mut OpTimeout) -> Result<Value, Failure> {
+    async fn check_access(&mut self, call: &mut Call<'_>) -> Result<Value, Failure> {
         const KEYS: &str = "`etcd-password`, and `etcd-user` unless it is root, must name a user \
             who may read and write the key prefix";
         const STATUS: &str = "this version of etcd reports its status only to the role root, and \
@@ -366,38 +332,32 @@ impl MemberConnections {
                 _ => failure,
             }
         };
-        let value = self.read(op, false, timeout).await.map_err(explain(KEYS))?;
+        let value = self.read(call, false).await.map_err(explain(KEYS))?;
         // etcd checks the permission for a write even if its condition is false.
         let never = Compare::Create {
-            key: self.register_key(op),
+            key: self.register_key(call.op),
             create_revision: i64::MAX.to_string(),
         };
-        let write = Operation::RequestPut(put_request(self.register_key(op), &value));
-        self.send_txn(op, never, write, timeout)
+        let write = Operation::RequestPut(put_request(self.register_key(call.op), &value));
+        self.send_txn(call, never, write)
             .await
             .map_err(explain(KEYS))?;
-        self.query_status(op, timeout)
-            .await
-            .map_err(explain(STATUS))?;
-        self.started_members(op, timeout)
-            .await
-            .map_err(explain(STATUS))?;
+        self.query_status(call).await.map_err(explain(STATUS))?;
+        self.started_members(call).await.map_err(explain(STATUS))?;
         Ok(value)
     }
 
     /// Deletes all keys of this run, and returns their number.
-    async fn delete_prefix(&mut self, op: &Op, timeout: &mut OpTimeout) -> Result<Value, Failure> {
+    async fn delete_prefix(&mut self, call: &mut Call<'_>) -> Result<Value, Failure> {
         let prefix = &self.key_prefix;
-        if !prefix.ends_with('/') || op.value != *prefix {
+        if !prefix.ends_with('/') || call.op.value != *prefix {
             return Err(Failure::bad_argument(
-                op,
+                call.op,
                 "the `key_prefix` of the handshake",
             ));
         }
         let range = json!({ "key": to_base64(prefix), "range_end": prefix_range_end(prefix) });
-        let response: DeleteResponse = self
-            .request(op, "/v3/kv/deleterange", &range, timeout)
-            .await?;
+        let response: DeleteResponse = self.request(call, "/v3/kv/deleterange", &range).await?;
         Ok(response.deleted.into())
     }
 
@@ -431,42 +391,33 @@ pub(super) fn decode_value(value: &str) -> Result<Value, Failure> {
 }
 
 impl MemberConnections {
-    pub(super) async fn invoke(
-        &mut self,
-        op: &Op,
-        timeout: &mut OpTimeout,
-    ) -> Result<Value, Failure> {
-        match &*op.f {
-            "read" => self.read(op, false, timeout).await,
-            "read-serializable" => self.read(op, true, timeout).await,
-            "write" => self.write(op, timeout).await,
-            "cas" => self.invoke_cas(op, timeout).await,
-            "add" => self.add_to_set(op, timeout).await,
-            "final-read" => self.final_read(op, timeout).await,
-            CHECK_ACCESS => self.check_access(op, timeout).await,
-            DELETE_PREFIX => self.delete_prefix(op, timeout).await,
-            "generate" => self.generate_id(op, timeout).await,
-            _ => Err(Failure::unknown_function(op)),
+    pub(super) async fn invoke(&mut self, call: &mut Call<'_>) -> Result<Value, Failure> {
+        match &*call.op.f {
+            "read" => self.read(call, false).await,
+            "read-serializable" => self.read(call, true).await,
+            "write" => self.write(call).await,
+            "cas" => self.invoke_cas(call).await,
+            "add" => self.add_to_set(call).await,
+            "final-read" => self.final_read(call).await,
+            CHECK_ACCESS => self.check_access(call).await,
+            DELETE_PREFIX => self.delete_prefix(call).await,
+            "generate" => self.generate_id(call).await,
+            _ => Err(Failure::unknown_function(call.op)),
         }
     }
 
-    pub(super) async fn query_status(
-        &mut self,
-        op: &Op,
-        timeout: &mut OpTimeout,
-    ) -> Result<Status, Failure> {
+    pub(super) async fn query_status(&mut self, call: &mut Call<'_>) -> Result<Status, Failure> {
         let path = "/v3/maintenance/status";
-        self.request(op, path, &json!({}), timeout).await
+        self.request(call, path, &json!({})).await
     }
 
     /// The started members, from one member's local state.
     pub(super) async fn started_members(
         &mut self,
-        op: &Op,
-        timeout: &mut OpTimeout,
+        call: &mut Call<'_>,
     ) -> Result<Vec<Member>, Failure> {
         let path = "/v3/cluster/member/list";
-        let list: MemberList = self.request(op, path, &json!({}), timeout).await?;
+        let list: MemberList = self.request(call, path, &json!({})).await?;
         let members = list.members.into_iter();
         Ok(members.filter(|member| member.name.is_some()).collect())
     }
@@ -476,21 +427,19 @@ impl MemberConnections {
     pub(super) async fn query_member_ids(
         &mut self,
         nodes: &[String],
-        op: &Op,
-        timeout: &mut OpTimeout,
+        call: &mut Call<'_>,
     ) -> Result<BTreeMap<u64, String>, Failure> {
         let mut ids = BTreeMap::new();
         for (index, name) in nodes.iter().enumerate() {
             let op = Op {
                 node: Some(index),
-                ..op.clone()
+                ..call.op.clone()
             };
-            ids.insert(
-                self.query_status(&op, timeout).await?.header.member_id,
-                name.clone(),
-            );
+            let timeout = &mut *call.timeout;
+            let status = self.query_status(&mut Call { op: &op, timeout }).await?;
+            ids.insert(status.header.member_id, name.clone());
         }
-        let members = self.started_members(op, timeout).await?;
+        let members = self.started_members(call).await?;
         if members.len() == nodes.len() && members.iter().all(|it| ids.contains_key(&it.id)) {
             return Ok(ids);
         }
@@ -503,13 +452,9 @@ impl MemberConnections {
 
     /// Whether a member passes its health check. The check is a linearizable read, so it also shows
     /// that there is a quorum and that the member has caught up.
-    pub(super) async fn is_healthy(
-        &mut self,
-        op: &Op,
-        timeout: &mut OpTimeout,
-    ) -> Result<bool, Failure> {
-        let node = self.route.choose(op.node);
-        let health = self.endpoints[node].get("/health", timeout).await?;
+    pub(super) async fn is_healthy(&mut self, call: &mut Call<'_>) -> Result<bool, Failure> {
+        let node = self.route.choose(call.op.node);
+        let health = self.endpoints[node].get("/health", call.timeout).await?;
         Ok(is_healthy_response(health.status, &health.body))
     }
 }

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use super::client::{MemberConnections, decode_value, key_prefix};
 use super::gateway::{TxnResponse, to_base64};
-use crate::client::{Client, Failure, Op, OpTimeout, Setup};
+use crate::client::{Call, Client, Failure, Op, OpTimeout, Setup};
 
 const TXN_PATH: &str = "/v3/kv/txn";
 
@@ -69,12 +69,13 @@ pub(super) struct Transactions {
 #[async_trait(?Send)]
 impl Client for Transactions {
     async fn invoke(&mut self, op: &Op, timeout: &mut OpTimeout) -> Result<Value, Failure> {
+        let call = &mut Call { op, timeout };
         match &*op.f {
-            "txn" => self.execute_txn(op, timeout).await,
-            "transfer" => self.transfer(op, timeout).await,
+            "txn" => self.execute_txn(call).await,
+            "transfer" => self.transfer(call).await,
             "read" if !self.accounts.is_empty() => {
                 let accounts = self.accounts.clone();
-                let entries = self.read_entries(op, &accounts, timeout).await?.into_iter();
+                let entries = self.read_entries(call, &accounts).await?.into_iter();
                 Ok(entries.map(|(name, entry)| (name, entry.value)).collect())
             }
             _ => self.inner.invoke(op, timeout).await,
@@ -104,12 +105,12 @@ impl Transactions {
         })
     }
 
-    async fn execute_txn(&mut self, op: &Op, timeout: &mut OpTimeout) -> Result<Value, Failure> {
-        let steps = Vec::<(MicroOp, u64, Value)>::deserialize(&op.value)
-            .map_err(|_| Failure::bad_argument(op, "a list of [step, key, value]"))?;
+    async fn execute_txn(&mut self, call: &mut Call<'_>) -> Result<Value, Failure> {
+        let steps = Vec::<(MicroOp, u64, Value)>::deserialize(&call.op.value)
+            .map_err(|_| Failure::bad_argument(call.op, "a list of [step, key, value]"))?;
         let names: Vec<String> = steps.iter().map(|step| step.1.to_string()).collect();
-        let mut entries = self.read_entries(op, &names, timeout).await?;
-        let mut result = op.value.clone();
+        let mut entries = self.read_entries(call, &names).await?;
+        let mut result = call.op.value.clone();
         for (index, (step, _, value)) in steps.into_iter().enumerate() {
             let entry = entries.get_mut(&names[index]).expect("every key is loaded");
             entry.is_written |= !matches!(step, MicroOp::Read);
@@ -120,16 +121,16 @@ impl Transactions {
                 (MicroOp::Append, absent) => *absent = json!([value]),
             }
         }
-        self.commit(op, &entries, timeout).await?;
+        self.commit(call, &entries).await?;
         Ok(result)
     }
 
-    async fn transfer(&mut self, op: &Op, timeout: &mut OpTimeout) -> Result<Value, Failure> {
-        let transfer = Transfer::deserialize(&op.value)
-            .map_err(|_| Failure::bad_argument(op, "`from`, `to` and `amount`"))?;
+    async fn transfer(&mut self, call: &mut Call<'_>) -> Result<Value, Failure> {
+        let transfer = Transfer::deserialize(&call.op.value)
+            .map_err(|_| Failure::bad_argument(call.op, "`from`, `to` and `amount`"))?;
         let amount = i64::from(transfer.amount);
         let names = [transfer.from, transfer.to];
-        let mut entries = self.read_entries(op, &names, timeout).await?;
+        let mut entries = self.read_entries(call, &names).await?;
         for (name, change) in names.iter().zip([-amount, amount]) {
             let entry = entries.get_mut(name).expect("every key is loaded");
             let Some(balance) = entry.value.as_i64() else {
@@ -141,8 +142,8 @@ impl Transactions {
             entry.value = json!(balance + change);
             entry.is_written = true;
         }
-        self.commit(op, &entries, timeout).await?;
-        Ok(op.value.clone())
+        self.commit(call, &entries).await?;
+        Ok(call.op.value.clone())
     }
 
     fn encoded_key(&self, name: &str) -> String {
@@ -151,9 +152,8 @@ impl Transactions {
 
     async fn read_entries(
         &mut self,
-        op: &Op,
+        call: &mut Call<'_>,
         names: &[String],
-        timeout: &mut OpTimeout,
     ) -> Result<TxnEntries, Failure> {
         let per_request = match self.isolation {
             Isolation::ReadCommitted => 1,
@@ -163,7 +163,7 @@ impl Transactions {
         for names in names.chunks(per_request) {
             let range = |name: &String| json!({"request_range": {"key": self.encoded_key(name)}});
             let request = json!({"success": names.iter().map(range).collect::<Value>()});
-            let reply = self.members.request(op, TXN_PATH, &request, timeout).await;
+            let reply = self.members.request(call, TXN_PATH, &request).await;
             let ranges: RangeResponses = reply.map_err(Failure::harmless)?;
             if ranges.responses.len() != names.len() {
                 return Err(Failure::definite("bad-answer: wrong number of ranges"));
@@ -182,12 +182,7 @@ impl Transactions {
         Ok(entries)
     }
 
-    async fn commit(
-        &mut self,
-        op: &Op,
-        entries: &TxnEntries,
-        timeout: &mut OpTimeout,
-    ) -> Result<(), Failure> {
+    async fn commit(&mut self, call: &mut Call<'_>, entries: &TxnEntries) -> Result<(), Failure> {
         let (mut compares, mut puts) = (Vec::new(), Vec::new());
         for (name, entry) in entries {
             let (key, revision) = (self.encoded_key(name), &entry.mod_revision);
@@ -205,10 +200,7 @@ impl Transactions {
             return Ok(());
         }
         let request = json!({"compare": compares, "success": puts});
-        let reply: TxnResponse = self
-            .members
-            .request(op, TXN_PATH, &request, timeout)
-            .await?;
+        let reply: TxnResponse = self.members.request(call, TXN_PATH, &request).await?;
         match reply.succeeded {
             true => Ok(()),
             false => Err(Failure::definite("mismatch: conflict")),

@@ -10,7 +10,7 @@ use super::control::{LIMIT, ServiceController, current_process_state, processes_
 use super::restore::RestorePlanFile;
 use super::resume::ResumeOnExit;
 use super::shell::Shell;
-use crate::agent::tree::parse_oom_kills;
+use crate::agent::tree::{parse_oom_kills, status_field};
 use crate::attachment::UNKNOWN_EXIT;
 use crate::channel::ChannelEnd;
 use crate::clock::monotonic_ns;
@@ -272,10 +272,8 @@ fn read_oom_kill_count() -> Option<u64> {
 
 /// Whether a paused process will receive a terminating signal when it resumes.
 fn has_pending_termination(process: &ProcessState) -> bool {
-    let status = fs::read_to_string(format!("/proc/{}/status", process.pid)).unwrap_or_default();
-    let mask = status
-        .lines()
-        .find_map(|line| u64::from_str_radix(line.strip_prefix("ShdPnd:")?.trim(), 16).ok());
+    let mask = status_field(process.pid, "ShdPnd");
+    let mask = mask.and_then(|mask| u64::from_str_radix(&mask, 16).ok());
     let signals = [
         Signal::SIGINT,
         Signal::SIGQUIT,

@@ -19,6 +19,7 @@ use nix::errno::Errno;
 use super::super::freeze;
 use super::error::ClockError;
 use super::remote_call::BLOCKED_SIGNALS;
+use crate::agent::tree;
 use crate::clock::monotonic_ns;
 
 /// The time limit for stopping the threads of a process. A parent in `vfork` stops only after its
@@ -341,9 +342,7 @@ fn seize_and_interrupt(pid: i32, thread: i32) -> Result<bool, ClockError> {
 
 /// Whether a thread has exited, including a zombie that is still listed.
 fn has_exited(pid: i32, thread: i32) -> bool {
-    let stat = fs::read_to_string(format!("/proc/{pid}/task/{thread}/stat"));
-    let state = |stat: &str| Some(stat.rsplit_once(") ")?.1.starts_with(['Z', 'X']));
-    stat.map_or(true, |stat| state(&stat) == Some(true))
+    tree::thread_state(pid, thread).is_none_or(|state| matches!(state, 'Z' | 'X'))
 }
 
 /// Waits until a thread has stopped, delivering signals meanwhile; `false` if it has exited.

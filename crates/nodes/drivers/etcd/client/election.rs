@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use tokio::sync::mpsc;
 
 use super::{LeasedKeys, prefix_range_end};
-use crate::client::{DEFAULT_KEY, Failure, Op, OpTimeout};
+use crate::client::{Call, DEFAULT_KEY, Failure, Op};
 use crate::etcd::gateway::{Header, PutRequest, PutResponse, int_from_string, to_base64};
 use crate::http::stream::{RequestLines, ResponseLines};
 use crate::leases::{Grant, Leases, NOT_HELD};
@@ -59,27 +59,23 @@ impl Elections {
 
     async fn renew_or_create_candidacy(
         &mut self,
-        op: &Op,
+        call: &mut Call<'_>,
         ttl: Duration,
-        timeout: &mut OpTimeout,
     ) -> Result<Grant, Failure> {
-        if let Some(Candidate { entry, .. }) = self.waiting.remove(&op.key_or(DEFAULT_KEY)) {
-            match self.keys.renew(op, entry, timeout).await {
+        if let Some(Candidate { entry, .. }) = self.waiting.remove(&call.op.key_or(DEFAULT_KEY)) {
+            match self.keys.renew(call, entry).await {
                 Err(failure) if failure == NOT_HELD => {}
                 renewed => return renewed.map(|()| entry),
             }
         }
-        let lease = self.keys.grant_lease(op, ttl, timeout).await?;
+        let lease = self.keys.grant_lease(call, ttl).await?;
+        let prefix = self.election_key_prefix(call.op);
         let put = PutRequest {
-            key: to_base64(format!("{}{:x}", self.election_key_prefix(op), lease.id)),
+            key: to_base64(format!("{prefix}{:x}", lease.id)),
             value: to_base64(self.keys.thread.to_string()),
             lease: lease.id.to_string(),
         };
-        let written: PutResponse = self
-            .keys
-            .members
-            .request(op, "/v3/kv/put", &put, timeout)
-            .await?;
+        let written: PutResponse = self.keys.members.request(call, "/v3/kv/put", &put).await?;
         Ok(Grant {
             token: written.header.revision,
             session: lease.id,
@@ -89,11 +85,8 @@ impl Elections {
 
     /// Implements `wait`: waits for the deletion of the watched entry, then renews the candidate's
     /// lease.
-    pub(in crate::etcd) async fn wait(
-        &mut self,
-        op: &Op,
-        timeout: &mut OpTimeout,
-    ) -> Result<Value, Failure> {
+    pub(in crate::etcd) async fn wait(&mut self, call: &mut Call<'_>) -> Result<Value, Failure> {
+        let op = call.op;
         let wait_ms = op
             .int("wait_ms")
             .ok_or_else(|| Failure::bad_argument(op, r#"{"wait_ms": N}"#))?;
@@ -102,14 +95,14 @@ impl Elections {
         };
         let limit = Duration::from_millis(wait_ms).min(op.timeout / 2);
         let deleted = tokio::time::timeout(limit, wait_for_deletion(&mut candidate.responses));
-        let woken = match timeout.wait(deleted).await {
+        let woken = match call.timeout.wait(deleted).await {
             Ok(Ok(Ok(()))) => json!({ "token": candidate.watched }),
             Ok(Ok(Err(failure))) => return Err(failure.harmless()),
             Ok(Err(_)) | Err(_) => Value::Null,
         };
         // A watch outlives its candidate's lease, and then duplicates the watch of its successor.
         // Renewing last keeps such a wake-up from being reported.
-        self.keys.renew(op, candidate.entry, timeout).await?;
+        self.keys.renew(call, candidate.entry).await?;
         Ok(woken)
     }
 }
@@ -132,13 +125,9 @@ async fn wait_for_deletion(responses: &mut ResponseLines) -> Result<(), Failure>
 
 #[async_trait(?Send)]
 impl Leases for Elections {
-    async fn acquire(
-        &mut self,
-        op: &Op,
-        ttl: Duration,
-        timeout: &mut OpTimeout,
-    ) -> Result<Grant, Failure> {
-        let entry = self.renew_or_create_candidacy(op, ttl, timeout).await?;
+    async fn acquire(&mut self, call: &mut Call<'_>, ttl: Duration) -> Result<Grant, Failure> {
+        let op = call.op;
+        let entry = self.renew_or_create_candidacy(call, ttl).await?;
         let prefix = self.election_key_prefix(op);
         let order = if op.value["watch"] == "leader" {
             "ASCEND"
@@ -154,8 +143,7 @@ impl Leases for Elections {
             "limit": "2",
         });
         let members = &mut self.keys.members;
-        let found: CandidatesResponse =
-            members.request(op, "/v3/kv/range", &range, timeout).await?;
+        let found: CandidatesResponse = members.request(call, "/v3/kv/range", &range).await?;
         if found.kvs.is_empty() {
             return Err(Failure::definite("no-session"));
         }
@@ -170,33 +158,25 @@ impl Leases for Elections {
         let create = json!({"create_request": {"key": ahead.key, "start_revision": start}});
         let (body, requests) = RequestLines::new([create]);
         let member = members.route.choose(op.node);
-        members.prepare_stream(member, timeout).await?;
+        members.prepare_stream(member, call.timeout).await?;
         let endpoint = &members.endpoints[member];
         let candidate = Candidate {
             entry,
             watched: ahead.create_revision,
-            responses: endpoint.post_streaming("/v3/watch", body, timeout).await?,
+            responses: endpoint
+                .post_streaming("/v3/watch", body, call.timeout)
+                .await?,
             _requests: requests,
         };
         self.waiting.insert(op.key_or(DEFAULT_KEY), candidate);
         Err(Failure::definite("held"))
     }
 
-    async fn renew(
-        &mut self,
-        op: &Op,
-        grant: Grant,
-        timeout: &mut OpTimeout,
-    ) -> Result<(), Failure> {
-        self.keys.renew(op, grant, timeout).await
+    async fn renew(&mut self, call: &mut Call<'_>, grant: Grant) -> Result<(), Failure> {
+        self.keys.renew(call, grant).await
     }
 
-    async fn release(
-        &mut self,
-        op: &Op,
-        grant: Grant,
-        timeout: &mut OpTimeout,
-    ) -> Result<(), Failure> {
-        self.keys.release(op, grant, timeout).await
+    async fn release(&mut self, call: &mut Call<'_>, grant: Grant) -> Result<(), Failure> {
+        self.keys.release(call, grant).await
     }
 }

@@ -8,7 +8,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::{MemberConnections, decode_value, prefix_range_end};
-use crate::client::{Failure, Op, OpTimeout, Setup};
+use crate::client::{Call, Failure, Op, OpTimeout, Setup};
 use crate::etcd::gateway::{
     DeleteRequest, DeleteResponse, Done, Header, int_from_string, to_base64,
 };
@@ -66,21 +66,18 @@ impl Messaging {
         Messaging { members, resend }
     }
 
-    pub(in crate::etcd) async fn invoke(
-        &mut self,
-        op: &Op,
-        timeout: &mut OpTimeout,
-    ) -> Result<Value, Failure> {
+    pub(in crate::etcd) async fn invoke(&mut self, call: &mut Call<'_>) -> Result<Value, Failure> {
+        let op = call.op;
         match &*op.f {
             "enqueue" => {
                 let key = to_base64(format!("{}{}", self.queue_prefix(), op.value));
-                self.members.put(op, key, &op.value, timeout).await?;
+                self.members.put(call, key, &op.value).await?;
                 Ok(op.value.clone())
             }
-            "dequeue" => self.dequeue(op, timeout).await,
-            "drain" => self.drain(op, timeout).await,
-            "send" => self.send(op, timeout).await,
-            "poll" => self.poll(op, timeout).await,
+            "dequeue" => self.dequeue(call).await,
+            "drain" => self.drain(call).await,
+            "send" => self.send(call).await,
+            "poll" => self.poll(call).await,
             "assign" => Ok(Value::Null),
             _ => Err(Failure::unknown_function(op)),
         }
@@ -97,25 +94,28 @@ impl Messaging {
     /// Reads the messages under a prefix, with further `options` of a range request.
     async fn read(
         &mut self,
-        op: &Op,
+        call: &mut Call<'_>,
         prefix: &str,
         mut options: Value,
-        timeout: &mut OpTimeout,
     ) -> Result<Messages, Failure> {
         options["key"] = to_base64(prefix).into();
         options["range_end"] = prefix_range_end(prefix).into();
-        let found = self.members.request(op, "/v3/kv/range", &options, timeout);
+        let found = self.members.request(call, "/v3/kv/range", &options);
         found.await.map_err(Failure::harmless)
     }
 
-    async fn dequeue(&mut self, op: &Op, timeout: &mut OpTimeout) -> Result<Value, Failure> {
+    async fn dequeue(&mut self, call: &mut Call<'_>) -> Result<Value, Failure> {
         let (prefix, options) = (self.queue_prefix(), json!({ "limit": CANDIDATES }));
-        let mut messages = self.read(op, &prefix, options, timeout).await?.kvs;
-        let index = (op.thread as usize).checked_rem(messages.len());
+        let mut messages = self.read(call, &prefix, options).await?.kvs;
+        let index = (call.op.thread as usize).checked_rem(messages.len());
         let message = messages.swap_remove(index.ok_or_else(|| Failure::definite("no-message"))?);
         let value = decode_value(&message.value)?;
-        let (path, delete) = ("/v3/kv/deleterange", DeleteRequest { key: message.key });
-        match self.members.request(op, path, &delete, timeout).await {
+        let delete = DeleteRequest { key: message.key };
+        match self
+            .members
+            .request(call, "/v3/kv/deleterange", &delete)
+            .await
+        {
             Ok(DeleteResponse { deleted: 0, .. }) => {
                 Err(Failure::definite("no-message: another consumer took it"))
             }
@@ -124,9 +124,9 @@ impl Messaging {
         }
     }
 
-    async fn drain(&mut self, op: &Op, timeout: &mut OpTimeout) -> Result<Value, Failure> {
+    async fn drain(&mut self, call: &mut Call<'_>) -> Result<Value, Failure> {
         let prefix = self.queue_prefix();
-        let found = self.read(op, &prefix, json!({}), timeout).await?;
+        let found = self.read(call, &prefix, json!({})).await?;
         let values = found.kvs.iter().map(|message| decode_value(&message.value));
         let values = values.collect::<Result<Value, Failure>>()?;
         let (key, end) = (to_base64(&prefix), prefix_range_end(&prefix));
@@ -140,22 +140,22 @@ impl Messaging {
         });
         // After a failed acknowledgement, the messages may be delivered again.
         let _: Result<Done, Failure> = (self.members)
-            .request(op, "/v3/kv/txn", &acknowledge, timeout)
+            .request(call, "/v3/kv/txn", &acknowledge)
             .await;
         Ok(values)
     }
 
-    async fn send(&mut self, op: &Op, timeout: &mut OpTimeout) -> Result<Value, Failure> {
+    async fn send(&mut self, call: &mut Call<'_>) -> Result<Value, Failure> {
+        let op = call.op;
         let [(_, log, value)] = <[(String, String, Value); 1]>::deserialize(&op.value)
             .map_err(|_| Failure::bad_argument(op, r#"[["send", log, value]]"#))?;
         let key = format!("{}{value}/{}-{}", self.log_prefix(&log), op.process, op.id);
-        let half = || OpTimeout::new(op.timeout / 2);
         let offset = match self.resend {
-            Resend::Never => self.append(op, &key, &value, timeout).await?,
-            resend => match self.append(op, &key, &value, &mut half()).await {
+            Resend::Never => self.append(call, &key, &value).await?,
+            resend => match self.attempt_append(op, &key, &value).await {
                 Err(first @ Failure::Indefinite(_)) => {
                     let key = key + if resend == Resend::Plain { "-copy" } else { "" };
-                    let again = self.append(op, &key, &value, &mut half()).await;
+                    let again = self.attempt_append(op, &key, &value).await;
                     again.map_err(|_| first)?
                 }
                 first => first?,
@@ -164,13 +164,18 @@ impl Messaging {
         Ok(json!([["send", log, [offset, value]]]))
     }
 
+    /// Appends within half of the operation's timeout, so that there is time for two attempts.
+    async fn attempt_append(&mut self, op: &Op, key: &str, value: &Value) -> Result<u64, Failure> {
+        let timeout = &mut OpTimeout::new(op.timeout / 2);
+        self.append(&mut Call { op, timeout }, key, value).await
+    }
+
     /// Creates a message's key unless it exists, and returns its offset.
     async fn append(
         &mut self,
-        op: &Op,
+        call: &mut Call<'_>,
         key: &str,
         value: &Value,
-        timeout: &mut OpTimeout,
     ) -> Result<u64, Failure> {
         let key = to_base64(key);
         let create = json!({
@@ -178,17 +183,15 @@ impl Messaging {
             "success": [{"request_put": {"key": key, "value": to_base64(value.to_string())}}],
             "failure": [{"request_range": {"key": key}}],
         });
-        let reply: Appended = (self.members)
-            .request(op, "/v3/kv/txn", &create, timeout)
-            .await?;
+        let reply: Appended = (self.members).request(call, "/v3/kv/txn", &create).await?;
         let existing =
             (reply.responses.iter()).find_map(|step| step.response_range.as_ref()?.kvs.first());
         Ok(existing.map_or(reply.header.revision, |message| message.create_revision))
     }
 
-    async fn poll(&mut self, op: &Op, timeout: &mut OpTimeout) -> Result<Value, Failure> {
-        let [(_, log, offset)] = <[(String, String, u64); 1]>::deserialize(&op.value)
-            .map_err(|_| Failure::bad_argument(op, r#"[["poll", log, offset]]"#))?;
+    async fn poll(&mut self, call: &mut Call<'_>) -> Result<Value, Failure> {
+        let [(_, log, offset)] = <[(String, String, u64); 1]>::deserialize(&call.op.value)
+            .map_err(|_| Failure::bad_argument(call.op, r#"[["poll", log, offset]]"#))?;
         let options = json!({
             "min_create_revision": offset.to_string(),
             "sort_target": "CREATE",
@@ -196,7 +199,7 @@ impl Messaging {
             "limit": POLL_MESSAGES_MAX,
         });
         let prefix = self.log_prefix(&log);
-        let messages = self.read(op, &prefix, options, timeout).await?.kvs;
+        let messages = self.read(call, &prefix, options).await?.kvs;
         let messages = (messages.iter())
             .map(|message| {
                 Ok(json!([

@@ -7,7 +7,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::{MemberConnections, prefix_range_end};
-use crate::client::{Failure, Op, OpTimeout};
+use crate::client::{Call, Failure};
 use crate::etcd::gateway::{Header, from_base64, int_from_string, to_base64};
 use crate::replica_state::Entries;
 
@@ -43,22 +43,17 @@ impl MemberConnections {
     /// the result is the state at exactly that index.
     pub(in crate::etcd) async fn replica_state(
         &mut self,
-        op: &Op,
-        timeout: &mut OpTimeout,
+        call: &mut Call<'_>,
     ) -> Result<Value, Failure> {
-        let position = self.query_status(op, timeout).await?.commit_index;
-        let entries = self.read_all_keys(op, timeout).await?;
-        match self.query_status(op, timeout).await?.commit_index == position {
+        let position = self.query_status(call).await?.commit_index;
+        let entries = self.read_all_keys(call).await?;
+        match self.query_status(call).await?.commit_index == position {
             true => Ok(entries.at_position(position)),
             false => Err(Failure::definite("busy: the log grew during the read")),
         }
     }
 
-    async fn read_all_keys(
-        &mut self,
-        op: &Op,
-        timeout: &mut OpTimeout,
-    ) -> Result<Entries, Failure> {
+    async fn read_all_keys(&mut self, call: &mut Call<'_>) -> Result<Entries, Failure> {
         let decode = |text: &str| {
             from_base64(text).ok_or_else(|| Failure::definite("bad-answer: invalid Base64"))
         };
@@ -69,7 +64,7 @@ impl MemberConnections {
         let mut entries = Entries::default();
         loop {
             let range = json!({"key": to_base64(&from), "range_end": end, "limit": PAGE_KEYS});
-            let page: Page = self.request(op, "/v3/kv/range", &range, timeout).await?;
+            let page: Page = self.request(call, "/v3/kv/range", &range).await?;
             for stored in &page.kvs {
                 let lease = stored.lease.as_ref().map(|id| format!(", lease {id}"));
                 let details = format!(

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use tokio::sync::mpsc;
 
 use super::{MemberConnections, decode_value, prefix_range_end};
-use crate::client::{Failure, Op, OpTimeout};
+use crate::client::{Call, Failure, Op};
 use crate::etcd::gateway::{
     DeleteRequest, DeleteResponse, Done, Header, PutResponse, RangeResponse, from_base64,
     int_from_string, to_base64,
@@ -35,28 +35,24 @@ impl WatchClient {
         }
     }
 
-    pub(in crate::etcd) async fn invoke(
-        &mut self,
-        op: &Op,
-        timeout: &mut OpTimeout,
-    ) -> Result<Value, Failure> {
+    pub(in crate::etcd) async fn invoke(&mut self, call: &mut Call<'_>) -> Result<Value, Failure> {
         let prefix = format!("{}{KIND}/", self.members.key_prefix);
-        match &*op.f {
-            "write" => self.write(op, timeout).await,
-            "watch" | "multi-watch" => self.watch(op, &prefix, timeout).await,
+        match &*call.op.f {
+            "write" => self.write(call).await,
+            "watch" | "multi-watch" => self.watch(call, &prefix).await,
             "poll" => {
                 self.subscription
-                    .poll(op, |line| parse_watch_line(line, &prefix))
+                    .poll(call.op, |line| parse_watch_line(line, &prefix))
                     .await
             }
             "request-progress" => (self.requests.as_ref())
                 .and_then(|requests| requests.send(json!({ "progress_request": {} })).ok())
                 .map(|()| Value::Null)
                 .ok_or_else(|| Failure::definite("no-watch")),
-            "read-at" => self.read_at(op, timeout).await.map_err(Failure::harmless),
-            "write-read-at" => self.write_and_read_at(op, timeout).await,
-            "compact" => self.compact(op, timeout).await,
-            _ => Err(Failure::unknown_function(op)),
+            "read-at" => self.read_at(call).await.map_err(Failure::harmless),
+            "write-read-at" => self.write_and_read_at(call).await,
+            "compact" => self.compact(call).await,
+            _ => Err(Failure::unknown_function(call.op)),
         }
     }
 
@@ -77,39 +73,36 @@ impl WatchClient {
         Ok(json!({"key": self.key(op), "revision": revision.to_string()}))
     }
 
-    async fn read_at(&mut self, op: &Op, timeout: &mut OpTimeout) -> Result<Value, Failure> {
-        let (path, range) = ("/v3/kv/range", self.old_range_request(op)?);
-        let found = self.members.request(op, path, &range, timeout).await?;
+    async fn read_at(&mut self, call: &mut Call<'_>) -> Result<Value, Failure> {
+        let range = self.old_range_request(call.op)?;
+        let found = self.members.request(call, "/v3/kv/range", &range).await?;
         Ok(json!({ "value": first_value(&found)? }))
     }
 
-    async fn write_and_read_at(
-        &mut self,
-        op: &Op,
-        timeout: &mut OpTimeout,
-    ) -> Result<Value, Failure> {
+    async fn write_and_read_at(&mut self, call: &mut Call<'_>) -> Result<Value, Failure> {
         let txn = json!({"success": [
-            {"request_put": self.put_request(op, &op.value["value"])},
-            {"request_range": self.old_range_request(op)?},
+            {"request_put": self.put_request(call.op, &call.op.value["value"])},
+            {"request_range": self.old_range_request(call.op)?},
         ]});
-        let reply: WriteAndRead = self
-            .members
-            .request(op, "/v3/kv/txn", &txn, timeout)
-            .await?;
+        let reply: WriteAndRead = self.members.request(call, "/v3/kv/txn", &txn).await?;
         // The write has happened, so an error in the result is not a definite failure.
         let value = first_value(&reply.responses.1.response_range)
             .map_err(|failure| Failure::indefinite(failure.text().to_owned()))?;
         Ok(json!({"revision": reply.header.revision, "value": value}))
     }
 
-    async fn write(&mut self, op: &Op, timeout: &mut OpTimeout) -> Result<Value, Failure> {
+    async fn write(&mut self, call: &mut Call<'_>) -> Result<Value, Failure> {
+        let op = call.op;
         if !op.value.is_null() {
-            let (path, put) = ("/v3/kv/put", self.put_request(op, &op.value));
-            let written: PutResponse = self.members.request(op, path, &put, timeout).await?;
+            let put = self.put_request(op, &op.value);
+            let written: PutResponse = self.members.request(call, "/v3/kv/put", &put).await?;
             return Ok(json!({ "revision": written.header.revision }));
         }
-        let (path, delete) = ("/v3/kv/deleterange", DeleteRequest { key: self.key(op) });
-        let response: DeleteResponse = self.members.request(op, path, &delete, timeout).await?;
+        let delete = DeleteRequest { key: self.key(op) };
+        let response: DeleteResponse = self
+            .members
+            .request(call, "/v3/kv/deleterange", &delete)
+            .await?;
         Ok(match response.deleted {
             // The header has the revision of some earlier write.
             0 => Value::Null,
@@ -117,46 +110,42 @@ impl WatchClient {
         })
     }
 
-    async fn watch(
-        &mut self,
-        op: &Op,
-        prefix: &str,
-        timeout: &mut OpTimeout,
-    ) -> Result<Value, Failure> {
+    async fn watch(&mut self, call: &mut Call<'_>, prefix: &str) -> Result<Value, Failure> {
         let create = json!({ "create_request": {
             "key": to_base64(prefix),
             "range_end": prefix_range_end(prefix),
-            "start_revision": start_revision(op)?.to_string(),
+            "start_revision": start_revision(call.op)?.to_string(),
             "prev_kv": true,
             "progress_notify": true,
         } });
-        let watches = (0..=op.int("extra").unwrap_or(0)).map(|_| create.clone());
+        let watches = (0..=call.op.int("extra").unwrap_or(0)).map(|_| create.clone());
         let (body, requests) = RequestLines::new(watches);
         self.requests = Some(requests);
-        let member = self.members.route.choose(op.node);
+        let member = self.members.route.choose(call.op.node);
         let stream = async {
-            self.members.prepare_stream(member, timeout).await?;
+            self.members.prepare_stream(member, call.timeout).await?;
             let endpoint = &self.members.endpoints[member];
-            endpoint.post_streaming("/v3/watch", body, timeout).await
+            endpoint
+                .post_streaming("/v3/watch", body, call.timeout)
+                .await
         };
         let stream = stream.await;
         self.subscription.replace_stream(stream)
     }
 
-    async fn compact(&mut self, op: &Op, timeout: &mut OpTimeout) -> Result<Value, Failure> {
+    async fn compact(&mut self, call: &mut Call<'_>) -> Result<Value, Failure> {
         if !self.members.key_prefix.is_empty() {
             return Err(Failure::definite(
                 "bad-argument: compaction affects all keys of an attached cluster; remove `compact-every`",
             ));
         }
-        let revision = op
-            .value
-            .as_u64()
-            .ok_or_else(|| Failure::bad_argument(op, "a revision"))?;
+        let Some(revision) = call.op.value.as_u64() else {
+            return Err(Failure::bad_argument(call.op, "a revision"));
+        };
         let request = json!({ "revision": revision.to_string() });
         let Done {} = self
             .members
-            .request(op, "/v3/kv/compaction", &request, timeout)
+            .request(call, "/v3/kv/compaction", &request)
             .await?;
         Ok(Value::Null)
     }

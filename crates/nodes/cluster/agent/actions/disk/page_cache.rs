@@ -9,7 +9,7 @@
 //! - A blocked thread survives SIGKILL. It therefore holds only a clone of the FUSE device: the
 //!   original closes with the layer, which ends the write and unlocks the page.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::{self, Write};
 use std::ops::Range;
 use std::os::fd::{AsRawFd, RawFd};
@@ -23,6 +23,8 @@ use nix::sched::{CloneFlags, unshare};
 use nix::unistd::{Pid, gettid};
 
 use crate::actions::disk::DEVICE;
+
+use crate::agent::tree;
 
 /// `FUSE_NOTIFY_INVAL_INODE` of `linux/fuse.h`, and the length of its message.
 const INVALIDATE_INODE: u32 = 2;
@@ -101,6 +103,5 @@ fn invalidation_of(FailedWrite { ino, bytes, .. }: &FailedWrite) -> Vec<u8> {
 }
 
 fn is_blocked(thread: Pid) -> bool {
-    let stat = fs::read_to_string(format!("/proc/self/task/{thread}/stat")).ok();
-    stat.is_none_or(|stat| stat.contains(") D "))
+    tree::thread_state("self", thread.as_raw()).is_none_or(|state| state == 'D')
 }
