@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::process::Stdio;
 use std::time::Duration;
 
+use anyhow::{anyhow, bail};
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
 use tokio::time::{Instant, sleep, timeout};
@@ -15,15 +16,6 @@ pub struct HealthCheck {
     pub dir: PathBuf,
     pub every: Duration,
     pub timeout: Duration,
-}
-
-/// Why the health command did not confirm that the cluster is healthy.
-#[derive(Debug, thiserror::Error)]
-pub enum HealthError {
-    #[error("the health command failed: {0}")]
-    Failed(io::Error),
-    #[error("the health command exceeded `health-timeout` ({0:?})")]
-    TimedOut(Duration),
 }
 
 /// Kills a command's process group, unless the command has exited.
@@ -38,10 +30,11 @@ impl Drop for KillGroupOnDrop {
 }
 
 impl HealthCheck {
-    pub async fn check(&self) -> Result<(), HealthError> {
-        match timeout(self.timeout, self.run_script()).await {
-            Ok(result) => result.map_err(HealthError::Failed),
-            Err(_) => Err(HealthError::TimedOut(self.timeout)),
+    pub async fn check(&self) -> anyhow::Result<()> {
+        let limit = self.timeout;
+        match timeout(limit, self.run_script()).await {
+            Ok(result) => result.map_err(|error| anyhow!("the health command failed: {error}")),
+            Err(_) => bail!("the health command exceeded `health-timeout` ({limit:?})"),
         }
     }
 
@@ -56,7 +49,7 @@ impl HealthCheck {
     }
 
     /// Repeats the command until it succeeds or the time is up.
-    pub async fn wait_for_recovery(&self, within: Duration) -> Result<(), HealthError> {
+    pub async fn wait_for_recovery(&self, within: Duration) -> anyhow::Result<()> {
         let deadline = Instant::now() + within;
         loop {
             match self.check().await {

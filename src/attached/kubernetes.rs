@@ -97,7 +97,8 @@ impl AttachedPods {
     /// Checks the permissions and, unless runs deploy their own, that the namespace has opted in and
     /// its pods are ready to run these services.
     pub async fn find(
-        (kubectl, selection): (Kubectl, PodSelection),
+        kubectl: Kubectl,
+        selection: PodSelection,
         dir: PathBuf,
         may_remove: bool,
         services: &[String],

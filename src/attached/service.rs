@@ -155,7 +155,9 @@ impl Service {
     /// end of the run after this many `restarts`, or else from the start of the first.
     pub fn for_container_of_pod(
         name: &str,
-        (namespace, pod, uid): (&str, &str, &str),
+        namespace: &str,
+        pod: &str,
+        uid: &str,
         container: &str,
         restarts: Option<u64>,
     ) -> Service {
@@ -336,7 +338,7 @@ mod tests {
         let logs = node.path().join("var/log/pods/a_b_c/db");
         std::fs::create_dir_all(&logs).unwrap();
         std::fs::write(logs.join("2.log"), "2026 stderr F panic\n").unwrap();
-        let script = Service::for_container_of_pod("db", ("a", "b", "c"), "db", None).follow_log;
+        let script = Service::for_container_of_pod("db", "a", "b", "c", "db", None).follow_log;
         // The script never ends, so its process group is ended with its input.
         let script = format!("({script}) </dev/null & read -r _; kill 0");
         let mut follower = tokio::process::Command::new("sh")

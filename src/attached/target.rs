@@ -31,7 +31,8 @@ impl AttachedCluster {
         &self,
         spec: &ClusterSpec,
         isolated: &[String],
-        (system, servers): (&System, usize),
+        system: &System,
+        servers: usize,
     ) -> anyhow::Result<(Cluster, Option<Arc<LivePods>>)> {
         let Some(pods) = &self.pods else {
             let attached = Vec::from_iter(self.services.keys().cloned());

@@ -1,34 +1,27 @@
 //! Removes files that are no longer needed. A failure changes no verdict, but the user should learn
 //! what is left behind, from a warning or a note.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::{fs, io};
 
-/// A file or directory that is left behind.
-#[derive(Debug, thiserror::Error)]
-#[error("cannot remove {}: {error}", .path.display())]
-pub struct RemovalError {
-    path: PathBuf,
-    error: io::Error,
-}
+use anyhow::bail;
 
 /// Removes a directory with its content, if it exists.
-pub fn remove_dir(path: &Path) -> Result<(), RemovalError> {
+pub fn remove_dir(path: &Path) -> anyhow::Result<()> {
     check_removal(path, fs::remove_dir_all(path))
 }
 
 /// Removes a file, if it exists.
-pub fn remove_file(path: &Path) -> Result<(), RemovalError> {
+pub fn remove_file(path: &Path) -> anyhow::Result<()> {
     check_removal(path, fs::remove_file(path))
 }
 
-fn check_removal(path: &Path, removal: io::Result<()>) -> Result<(), RemovalError> {
+fn check_removal(path: &Path, removal: io::Result<()>) -> anyhow::Result<()> {
     match removal {
         // The path may never have existed, or another process may have removed it meanwhile.
-        Err(error) if path.symlink_metadata().is_ok() => Err(RemovalError {
-            path: path.to_owned(),
-            error,
-        }),
+        Err(error) if path.symlink_metadata().is_ok() => {
+            bail!("cannot remove {}: {error}", path.display())
+        }
         _ => Ok(()),
     }
 }

@@ -11,10 +11,10 @@ pub type Interrupt = watch::Receiver<Option<Exit>>;
 /// Installs the signal handlers.
 pub fn listen() -> Interrupt {
     let (sink, interrupt) = watch::channel(None);
-    let (Ok(mut int), Ok(mut term)) = (
-        signal(SignalKind::interrupt()),
-        signal(SignalKind::terminate()),
-    ) else {
+    let Ok(mut int) = signal(SignalKind::interrupt()) else {
+        return interrupt;
+    };
+    let Ok(mut term) = signal(SignalKind::terminate()) else {
         return interrupt;
     };
     tokio::spawn(async move {

@@ -16,9 +16,8 @@ use history::clock::Clock;
 use history::{Header, History, HistoryWriter};
 use policy::Property;
 use serde::{Deserialize, Serialize};
-use systems::secrets::excerpt;
 
-use super::process::{self, QUOTED_CHARS};
+use super::process;
 use super::{Limits, model};
 use crate::base::error::error_text;
 
@@ -227,13 +226,7 @@ fn interpret_output(output: &process::Output, history: &History) -> anyhow::Resu
         (output.status.code(), &parsed),
         (Some(0), _) | (Some(1), Ok(CheckerOutput::Invalid { .. }))
     ) {
-        let last_line = output
-            .stderr
-            .trim_end()
-            .lines()
-            .last()
-            .unwrap_or("no error output");
-        let last_line = excerpt(last_line, QUOTED_CHARS);
+        let last_line = process::last_error_line(&output.stderr);
         bail!("{} ({last_line})", output.status);
     }
     let parsed = parsed.map_err(|why| {

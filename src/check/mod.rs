@@ -14,6 +14,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use anyhow::anyhow;
 use checkers::{Budget, Checker, Findings, Reason};
 use history::clock::Clock;
 use history::{EventRef, Header, History, Meaning, Rule};
@@ -61,22 +62,14 @@ impl Limits {
     }
 }
 
-#[derive(Debug, thiserror::Error)]
-#[error("unknown checker `{name}`; {hint}")]
-pub struct UnknownChecker {
-    name: String,
-    hint: String,
-}
-
 /// Looks up checkers by name or alias.
-pub fn find_checkers(names: &[String]) -> Result<Vec<&'static dyn Checker>, UnknownChecker> {
+pub fn find_checkers(names: &[String]) -> anyhow::Result<Vec<&'static dyn Checker>> {
     let find = |name: &String| {
         checkers::find(name).ok_or_else(|| {
             let known = checkers::CHECKERS.iter().map(|checker| checker.name());
-            let name = name.clone();
-            let hint = params::did_you_mean(&name, known.clone())
+            let hint = params::did_you_mean(name, known.clone())
                 .unwrap_or_else(|| format!("known: {}", known.collect::<Vec<_>>().join(", ")));
-            UnknownChecker { name, hint }
+            anyhow!("unknown checker `{name}`; {hint}")
         })
     };
     names.iter().map(find).collect()
@@ -86,7 +79,7 @@ pub fn find_checkers(names: &[String]) -> Result<Vec<&'static dyn Checker>, Unkn
 pub fn select_built_in(
     names: &[String],
     header: &Header,
-) -> Result<Vec<&'static dyn Checker>, UnknownChecker> {
+) -> anyhow::Result<Vec<&'static dyn Checker>> {
     let custom = custom::checkers_from_header(header);
     let names = names.iter().filter(|name| !custom.contains_key(*name));
     find_checkers(&names.cloned().collect::<Vec<_>>())

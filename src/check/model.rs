@@ -6,6 +6,7 @@ use std::io::{self, BufRead, BufReader, Read, Write};
 use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 
+use anyhow::{anyhow, bail};
 use checkers::linearizable::{
     Specification, Transition, check_specification, check_specification_further,
 };
@@ -37,19 +38,6 @@ fn deserialize_present<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Valu
     Value::deserialize(from).map(Some)
 }
 
-/// Why a model program gave no usable answer. Requests and replies are quoted.
-#[derive(Debug, thiserror::Error)]
-enum ModelError {
-    #[error("the model exited at {request}")]
-    Exited { request: String },
-    #[error("the model answered {request} with {reply}: {error}")]
-    Malformed {
-        request: String,
-        reply: String,
-        error: serde_json::Error,
-    },
-}
-
 /// The blocking conversation with a model program.
 struct ModelProgram {
     input: File,
@@ -61,7 +49,7 @@ struct ModelProgram {
 }
 
 impl ModelProgram {
-    fn ask<T: for<'de> Deserialize<'de>>(&mut self, request: String) -> Result<T, ModelError> {
+    fn ask<T: for<'de> Deserialize<'de>>(&mut self, request: String) -> anyhow::Result<T> {
         let set = |text: &str| {
             text.clone_into(&mut self.request.lock().unwrap_or_else(PoisonError::into_inner));
         };
@@ -73,15 +61,13 @@ impl ModelProgram {
             sent.and_then(|()| output.read_until(b'\n', &mut reply)),
             Ok(1..)
         ) {
-            return Err(ModelError::Exited {
-                request: quote(&request),
-            });
+            bail!("the model exited at {}", quote(&request));
         }
         set("");
-        serde_json::from_slice(&reply).map_err(|error| ModelError::Malformed {
-            request: quote(&request),
-            reply: quote(&String::from_utf8_lossy(&reply)),
-            error,
+        serde_json::from_slice(&reply).map_err(|error| {
+            let request = quote(&request);
+            let reply = quote(&String::from_utf8_lossy(&reply));
+            anyhow!("the model answered {request} with {reply}: {error}")
         })
     }
 }

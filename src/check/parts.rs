@@ -96,7 +96,9 @@ fn attribute_to_workload(checked: &mut Findings, workload: &str) {
 }
 
 fn combine_results(results: Vec<(&str, Findings)>, keeps_undecided: bool) -> Vec<Findings> {
-    let (mut all, mut counts, mut notes): (_, Vec<Count>, _) = (Vec::new(), Vec::new(), Vec::new());
+    let mut all = Vec::new();
+    let mut counts: Vec<Count> = Vec::new();
+    let mut notes = Vec::new();
     let is_shared = results.iter().any(|(name, _)| *name != results[0].0);
     for (workload, mut checked) in results {
         if is_shared {
@@ -118,7 +120,8 @@ fn combine_results(results: Vec<(&str, Findings)>, keeps_undecided: bool) -> Vec
     let is_undecided = keeps_undecided && all.get(violations).map(rank) == Some(1);
     all.truncate((violations + usize::from(is_undecided)).max(1));
     if let Some(first) = all.first_mut() {
-        (first.counts, first.notes) = (counts, notes);
+        first.counts = counts;
+        first.notes = notes;
     }
     all
 }

@@ -15,7 +15,7 @@ const OUTPUT_BYTES_MAX: u64 = 1 << 20;
 /// The longest line that a generator or a model may print.
 pub const LINE_BYTES_MAX: usize = 16 << 20;
 /// How much of a program's output an error message quotes.
-pub(super) const QUOTED_CHARS: usize = 200;
+const QUOTED_CHARS: usize = 200;
 const EXIT_WITHIN: Duration = Duration::from_secs(1);
 
 pub(super) struct Output {
@@ -90,20 +90,21 @@ impl Program {
             Ok(Ok(status)) => status.to_string(),
             _ => "it closed its output".to_owned(),
         };
-        let last = stderr
-            .trim_end()
-            .lines()
-            .last()
-            .unwrap_or("no error output");
+        let last = last_error_line(&stderr);
         // The last frame of a Python traceback.
         let place = stderr
             .lines()
             .map(str::trim)
             .rfind(|it| it.starts_with("File \""));
         let place = place.map_or_else(String::new, |place| format!("; {place}"));
-        let [last, place] = [last, &place].map(|text| excerpt(text, QUOTED_CHARS));
+        let place = excerpt(&place, QUOTED_CHARS);
         format!("{status} ({last}{place})")
     }
+}
+
+pub(super) fn last_error_line(stderr: &str) -> String {
+    let last = stderr.trim_end().lines().last();
+    excerpt(last.unwrap_or("no error output"), QUOTED_CHARS)
 }
 
 /// The beginning of a line of a program's protocol, for a message.

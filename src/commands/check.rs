@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use anyhow::{anyhow, bail};
 use checkers::{Checked, Checker, Verdict, account};
 use history::{History, Mapping, Options};
 use params::SpecError;
@@ -15,44 +16,9 @@ use serde_json::json;
 use super::usage_error;
 use crate::base::output;
 use crate::check::custom::{self, CustomChecker, CustomCheckers, Permission};
-use crate::check::{self, Limits, UnknownChecker};
+use crate::check::{self, Limits};
 use crate::commands::cli::CheckArgs;
-
-/// An unreadable history or an invalid argument of `schism check`.
-#[derive(Debug, thiserror::Error)]
-enum CheckError {
-    #[error("{}", describe_read_error(.path, .error))]
-    History {
-        path: PathBuf,
-        error: history::Error,
-    },
-    #[error("{}: header: {error}", .path.display())]
-    Header {
-        path: PathBuf,
-        error: checkers::params::ParamError,
-    },
-    #[error("--time-limit: {0}")]
-    TimeLimit(params::Error),
-    #[error(transparent)]
-    Checker(#[from] UnknownChecker),
-    #[error(transparent)]
-    Mapping(#[from] history::MappingError),
-    #[error("--map {from}={to}: unknown function `{to}`; {hint}")]
-    Function {
-        from: String,
-        to: String,
-        hint: String,
-    },
-    #[error("--param {0}: expected NAME=VALUE")]
-    Form(String),
-    #[error(transparent)]
-    Name(#[from] checkers::params::ParamError),
-    #[error("parameter of {checker}: {error}")]
-    Value {
-        checker: &'static str,
-        error: checkers::params::ParamError,
-    },
-}
+use crate::run::error::error_in;
 
 /// Formats a read error with the path of the history.
 fn describe_read_error(path: &Path, error: &history::Error) -> String {
@@ -295,7 +261,7 @@ fn report_no_checker(args: &CheckArgs, format: &str, history: &History) -> Exit 
     Exit::Inconclusive
 }
 
-fn parse_mapping(rules: &[String]) -> Result<Mapping, CheckError> {
+fn parse_mapping(rules: &[String]) -> anyhow::Result<Mapping> {
     if rules.is_empty() {
         return Ok(Mapping::default());
     }
@@ -307,28 +273,21 @@ fn parse_mapping(rules: &[String]) -> Result<Mapping, CheckError> {
             .contains(&from)
             .then(|| format!("the name in the history comes first: `{to}={from}`"));
         let hint = reversed.or_else(|| params::did_you_mean(to, known.iter().copied()));
-        return Err(CheckError::Function {
-            from: from.to_owned(),
-            to: to.to_owned(),
-            hint: hint.unwrap_or_else(|| format!("known: {}", known.join(", "))),
-        });
+        let hint = hint.unwrap_or_else(|| format!("known: {}", known.join(", ")));
+        bail!("--map {from}={to}: unknown function `{to}`; {hint}");
     }
     Ok(mapping)
 }
 
 /// Reads the history, and applies the command-line parameters to its header.
-fn load_check_job(args: &CheckArgs) -> Result<CheckJob, CheckError> {
-    let path = || args.path.clone();
+fn load_check_job(args: &CheckArgs) -> anyhow::Result<CheckJob> {
     let options = Options {
         format: args.format.clone(),
         independent: args.independent,
         bytes_max: Some(args.memory.map_or(Limits::default().bytes, |mib| mib << 20)),
     };
     let read = history::read_path_mapped(&args.path, &options, &parse_mapping(&args.map)?);
-    let mut read = read.map_err(|error| CheckError::History {
-        path: path(),
-        error,
-    })?;
+    let mut read = read.map_err(|error| anyhow!(describe_read_error(&args.path, &error)))?;
     for (kind, messages) in [("warning", &read.warnings), ("note", &read.notes)] {
         for message in messages {
             let line = format!("{kind}: {}: {message}", args.path.display());
@@ -340,16 +299,13 @@ fn load_check_job(args: &CheckArgs) -> Result<CheckJob, CheckError> {
         .as_deref()
         .map(params::parse_duration)
         .transpose()
-        .map_err(CheckError::TimeLimit)?;
+        .map_err(error_in("--time-limit"))?;
     let mut selected = select_checkers(args, &mut read.history)?;
     let stored = selected_custom_checkers(args, &read.history);
     if !selected.is_empty() || !uses_default_checkers(args) {
         let others = non_checker_params(&read.history);
         let named = checkers::params::names(&read.history.header, others.as_deref());
-        named.map_err(|error| CheckError::Header {
-            path: path(),
-            error,
-        })?;
+        named.map_err(|error| anyhow!("{}: header: {error}", args.path.display()))?;
         set_header_params(&mut read.history, &command_line_params(args), &selected)?;
     }
     // Tokens that are declared not to fence leave nothing for an inferred `stale-writes` to check.
@@ -388,7 +344,7 @@ fn load_check_job(args: &CheckArgs) -> Result<CheckJob, CheckError> {
 fn select_checkers(
     args: &CheckArgs,
     history: &mut History,
-) -> Result<Vec<&'static dyn Checker>, UnknownChecker> {
+) -> anyhow::Result<Vec<&'static dyn Checker>> {
     if !uses_default_checkers(args) {
         return check::select_built_in(&args.checker, &history.header);
     }
@@ -416,7 +372,7 @@ fn select_checkers(
 }
 
 /// Sets a header parameter to a JSON value, or else to the text as a string. Returns its stored name.
-fn set_header_param(history: &mut History, name: &str, text: &str) -> Result<String, CheckError> {
+fn set_header_param(history: &mut History, name: &str, text: &str) -> anyhow::Result<String> {
     let value = serde_json::from_str(text).unwrap_or_else(|_| json!(text));
     let (name, value) = checkers::params::to_header(name, value)?;
     history.header.params.insert(name.clone(), value);
@@ -470,12 +426,12 @@ fn set_header_params(
     history: &mut History,
     given: &[String],
     selected: &[&'static dyn Checker],
-) -> Result<(), CheckError> {
+) -> anyhow::Result<()> {
     let mut names = Vec::new();
     for param in given {
         let (name, value) = param
             .split_once('=')
-            .ok_or_else(|| CheckError::Form(param.clone()))?;
+            .ok_or_else(|| anyhow!("--param {param}: expected NAME=VALUE"))?;
         let name = set_header_param(history, name, value)?;
         checkers::params::find(selected, &name)?;
         names.push(name);
@@ -487,10 +443,8 @@ fn set_header_params(
     }
     for checker in selected {
         let name = checker.name();
-        checkers::params::check(*checker, &history.header).map_err(|error| CheckError::Value {
-            checker: name,
-            error,
-        })?;
+        checkers::params::check(*checker, &history.header)
+            .map_err(|error| anyhow!("parameter of {name}: {error}"))?;
     }
     Ok(())
 }

@@ -12,12 +12,12 @@ mod timeouts;
 mod user_workload;
 
 use anyhow::bail;
-use cluster::{Backend, Cluster, ClusterSpec, LinkPolicy, NodeEventKind};
+use cluster::{Backend, Cluster, LinkPolicy, NodeEventKind};
 use report::result::Exit;
 use systems::protocol::Hello;
 use tempfile::TempDir;
 use workloads::Workload;
-use workloads::client_checks::{ClientChecks, Results};
+use workloads::client_checks::ClientChecks;
 
 use self::command::ClientCommand;
 use self::session::{CheckResult, CheckSession};
@@ -33,9 +33,8 @@ use crate::definitions::services::service_names;
 use crate::definitions::suite::{self, Cell, VAULT};
 use crate::run::backend::{node_needs, probe_system};
 use crate::run::client_session::ClientSession;
-use crate::run::clients;
 use crate::run::deploy::{self, Layout, Observers};
-use crate::run::error::StageError;
+use crate::run::error::{error_in, not_ready, service_error};
 use crate::run::own_executable;
 
 /// The pseudo-workload that tests the client of a protected resource.
@@ -65,15 +64,9 @@ pub async fn client_test(mut args: ClientTestArgs) -> CommandResult {
         // Probing reports a missing program more clearly than a node that fails to start.
         if !matches!(cell.cluster.backend, Backend::Guests(_)) {
             let params = &cell.system_params;
+            let backend = &cell.cluster.backend;
             let exe = own_executable()?;
-            probe_system(
-                &cell.cluster.backend,
-                &cell.system,
-                params,
-                &exe,
-                RECONNECT_WITHIN,
-            )
-            .await?;
+            probe_system(backend, &cell.system, params, &exe, RECONNECT_WITHIN).await?;
         }
         let mut checks = test_on_cluster(&cell, &requested, None).await?;
         if let Some(cell) = &with_members {
@@ -217,7 +210,7 @@ async fn test_on_cluster(
     cell: &Cell,
     requested: &[&'static dyn Workload],
     client: Option<String>,
-) -> Result<Vec<CheckResult>, StageError> {
+) -> anyhow::Result<Vec<CheckResult>> {
     let mut test_cluster = TestCluster::start(cell).await?;
     if let Some(client) = client {
         test_cluster.client = client;
@@ -227,44 +220,35 @@ async fn test_on_cluster(
 }
 
 impl TestCluster<'_> {
-    async fn destroy<T>(self, result: Result<T, StageError>) -> Result<T, StageError> {
+    async fn destroy<T>(self, result: anyhow::Result<T>) -> anyhow::Result<T> {
         let TestCluster { cluster, dir, .. } = self;
         let destroyed = cluster.destroy().await;
         drop(dir);
         let checks = result?;
-        destroyed.map_err(StageError::for_component("cluster"))?;
+        destroyed.map_err(error_in("cluster"))?;
         Ok(checks)
     }
 
-    async fn start(cell: &Cell) -> Result<TestCluster<'_>, StageError> {
+    async fn start(cell: &Cell) -> anyhow::Result<TestCluster<'_>> {
         cell.system.ask_secrets().await?;
-        let dir = tempfile::tempdir().map_err(StageError::for_file(&std::env::temp_dir()))?;
+        let dir = tempfile::tempdir().map_err(error_in(std::env::temp_dir().display()))?;
         let layout = Layout::new(cell);
         let system_dir = deploy::copy_system(&cell.system, &dir.path().join(cell.system_dir()))?;
-        let spec = ClusterSpec {
-            nodes: layout.node_names(),
-            seed: 1,
-            dir: dir.path().join("nodes"),
-            exe: None,
-            backend: cell.cluster.backend.clone(),
-            shared: vec![system_dir],
-        };
+        let nodes_dir = dir.path().join("nodes");
+        let mut spec = deploy::cluster_spec(layout.node_names(), nodes_dir, &cell.cluster.backend);
+        spec.seed = 1;
+        spec.shared.push(system_dir.clone());
 
         let cluster = cluster::create_with(&spec, &node_needs(cell))
             .await
-            .map_err(StageError::for_component("cluster"))?;
+            .map_err(error_in("cluster"))?;
         deploy::bind_systems_to_cluster(cell, dir.path(), &cluster);
-        let client = deploy::client_script(
-            &cell.system,
-            &cell.system_params,
-            &dir.path().join(cell.system_dir()),
-            &cluster,
-        )?;
+        let client =
+            deploy::client_script(&cell.system, &cell.system_params, &system_dir, &cluster)?;
         let exits = crate::run::exits::watch_exits(&cluster);
         let hello = build_hello(cell, &layout, &cluster, "register");
         let within = 2 * RECONNECT_WITHIN;
-        let observer =
-            deploy::observer_script(cell, &dir.path().join(cell.system_dir()), &cluster)?;
+        let observer = deploy::observer_script(cell, &system_dir, &cluster)?;
         let up = deploy::start(cell, &layout, &cluster, &exits, &observer, &hello, within);
         let observers = up.await?;
         Ok(TestCluster {
@@ -281,7 +265,7 @@ impl TestCluster<'_> {
     async fn check_workloads(
         &mut self,
         requested: &[&'static dyn Workload],
-    ) -> Result<Vec<CheckResult>, StageError> {
+    ) -> anyhow::Result<Vec<CheckResult>> {
         let mut checks = Vec::new();
         let all = suite::driven_workloads_of(&self.cell.system);
         for &workload in if requested.is_empty() {
@@ -290,25 +274,18 @@ impl TestCluster<'_> {
             requested
         } {
             let client = self.connect(workload.name()).await?;
-            let missing = missing_required_functions(&client.hello().can, workload);
+            let missing = missing_required_functions(&client.hello.can, workload);
             let declared = workload.client_checks();
             if !missing.is_empty() {
                 // A system's own workload is meant for its client.
-                checks.extend(declared.is_none().then(|| CheckResult {
-                    workload: workload.name(),
-                    what: "the handshake".to_owned(),
-                    failure: Some(format!("the client lacks {}", missing.join(", "))),
-                }));
+                if declared.is_none() {
+                    let failure = Some(format!("the client lacks {}", missing.join(", ")));
+                    checks.push(CheckResult::new(workload.name(), "the handshake", failure));
+                }
                 continue;
             }
-            let mut session = CheckSession {
-                workload: workload.name(),
-                client,
-                server: self.pick_leader_or_first_server().await,
-                results: Results::new(workload.name()),
-                follow_ups: Vec::new(),
-                checks: &mut checks,
-            };
+            let mut session = CheckSession::new(workload.name(), client, &mut checks);
+            session.server = self.pick_leader_or_first_server().await;
             let slack = self.cell.system.lease_slack(&self.cell.system_params);
             session.check_unknown_function().await;
             let dir = self.dir.path().join(self.cell.system_dir());
@@ -324,7 +301,7 @@ impl TestCluster<'_> {
             if let Some(other) = declared.resembles.and_then(workloads::find)
                 && requested.is_empty()
                 && session.has_failed()
-                && missing_required_functions(&session.client.hello().can, other).is_empty()
+                && missing_required_functions(&session.client.hello.can, other).is_empty()
             {
                 let name = workload.name();
                 let other = other.name();
@@ -354,10 +331,7 @@ impl TestCluster<'_> {
 
     /// Tests the operations that holders send to a protected resource, if the client supports
     /// `put`.
-    async fn check_resource_operations(
-        &self,
-        checks: &mut Vec<CheckResult>,
-    ) -> Result<(), StageError> {
+    async fn check_resource_operations(&self, checks: &mut Vec<CheckResult>) -> anyhow::Result<()> {
         let client = self.connect(RESOURCE).await?;
         if !client.supports("put") {
             return Ok(());
@@ -366,14 +340,7 @@ impl TestCluster<'_> {
             "testing {} as a protected resource that lock holders write to",
             self.cell.system.name()
         ));
-        let mut session = CheckSession {
-            workload: RESOURCE,
-            client,
-            server: None,
-            results: Results::new(RESOURCE),
-            follow_ups: Vec::new(),
-            checks,
-        };
+        let mut session = CheckSession::new(RESOURCE, client, checks);
         session.check_unknown_function().await;
         session.check_resource_writes().await;
         self.check_clean_exit(session).await;
@@ -400,17 +367,14 @@ impl TestCluster<'_> {
         self.layout.servers.first().cloned()
     }
 
-    async fn connect(&self, workload: &str) -> Result<ClientSession, StageError> {
+    async fn connect(&self, workload: &str) -> anyhow::Result<ClientSession> {
         let node = deploy::find_node(&self.cluster, &self.layout.clients[0])?;
         // A client that was started only for its handshake may still be running.
         let _ = node.stop(CLIENT_SERVICE).await;
         let spec = deploy::shell_service(CLIENT_SERVICE, &self.client, self.cell.system.secrets());
         let hello = build_hello(self.cell, &self.layout, &self.cluster, workload);
-        let greeted = clients::start_and_handshake(node, &spec, &hello, RECONNECT_WITHIN).await;
-        match greeted {
-            Ok(greeted) => Ok(ClientSession::new(greeted)),
-            Err(error) => Err(deploy::client_error(node, CLIENT_SERVICE, error).await),
-        }
+        let started = ClientSession::start(node, &spec, &hello, RECONNECT_WITHIN).await;
+        deploy::explain_client_start(node, CLIENT_SERVICE, started).await
     }
 
     /// Partitions the client from the servers during an update.
@@ -418,9 +382,9 @@ impl TestCluster<'_> {
         &self,
         session: &mut CheckSession<'_>,
         checks: &ClientChecks,
-    ) -> Result<(), StageError> {
+    ) -> anyhow::Result<()> {
         let network = self.cluster.network();
-        let failed = &StageError::for_component("network");
+        let failed = &error_in("network");
         let healed = network.clear_matrix();
         let mut cut = network.clear_matrix();
         for server in &self.layout.servers {
@@ -442,30 +406,30 @@ impl TestCluster<'_> {
         &self,
         session: &mut CheckSession<'_>,
         checks: &ClientChecks,
-    ) -> Result<(), StageError> {
+    ) -> anyhow::Result<()> {
         let mut services = Vec::new();
         for node in self.layout.server_nodes(&self.cluster) {
             let names = service_names(self.cell, node.name());
             services.extend(names.into_iter().map(|service| (node, service)));
         }
         for (node, service) in &services {
-            let failed = StageError::for_service(node, service);
+            let failed = service_error(node, service);
             node.freeze(service).await.map_err(failed)?;
         }
         let killed = async {
             tokio::time::sleep(SHORT_TIMEOUT / 2).await;
             for (node, service) in &services {
-                let failed = StageError::for_service(node, service);
+                let failed = service_error(node, service);
                 let signal = nix::libc::SIGKILL;
                 node.kill(service, signal).await.map_err(failed)?;
             }
-            Ok::<_, StageError>(())
+            anyhow::Ok(())
         };
         let (response, killed) =
             tokio::join!(session.send_update(checks, 98, 2 * SHORT_TIMEOUT), killed);
         killed?;
         for (node, service) in &services {
-            let failed = StageError::for_service(node, service);
+            let failed = service_error(node, service);
             self.exits
                 .supervisor()
                 .restart(node.name(), service)
@@ -486,10 +450,8 @@ impl TestCluster<'_> {
             }
         };
         let ready = tokio::time::timeout(2 * RECONNECT_WITHIN, ready).await;
-        ready.map_err(|_| StageError::NotReady {
-            within: format!("{:?}", 2 * RECONNECT_WITHIN),
-            why: "the server did not recover after it was killed".to_owned(),
-        })?;
+        let why = "the server did not recover after it was killed";
+        ready.map_err(|_| not_ready(format!("{:?}", 2 * RECONNECT_WITHIN), why))?;
         session.server = self.pick_leader_or_first_server().await;
         session.check_update_did_not_succeed("when the server is killed", &response);
         session
@@ -500,14 +462,8 @@ impl TestCluster<'_> {
 
     /// Closes the client's input, and checks that the client exits.
     async fn check_clean_exit(&self, session: CheckSession<'_>) {
-        let CheckSession {
-            workload,
-            client,
-            checks,
-            ..
-        } = session;
         let mut events = self.cluster.events();
-        drop(client);
+        drop(session.client);
         let ended = async {
             while let Some(event) = events.next().await {
                 if let NodeEventKind::ServiceExit { service, exit, .. } = event.kind
@@ -529,12 +485,8 @@ impl TestCluster<'_> {
                 Some("still running after the end of input".to_owned())
             }
         };
-        let what = "exits at the end of input".to_owned();
-        checks.push(CheckResult {
-            workload,
-            what,
-            failure,
-        });
+        let check = CheckResult::new(session.workload, "exits at the end of input", failure);
+        session.checks.push(check);
     }
 }
 

@@ -24,13 +24,13 @@ pub async fn control(request: Request, args: &ControlArgs) -> CommandResult {
             output::eprintln(why.trim_end());
             return Err(Exit::Usage);
         }
-        Reply::Status(status) if args.json => {
-            output::line(json!(status));
-            return Ok(report_violations(&status.violations, Exit::Passed));
-        }
         Reply::Status(status) => {
-            up::print_nodes(&status);
-            print_faults(&status.faults);
+            if args.json {
+                output::line(json!(status));
+            } else {
+                up::print_nodes(&status);
+                print_faults(&status.faults);
+            }
             return Ok(report_violations(&status.violations, Exit::Passed));
         }
         Reply::Failed(why) => return Err(harness_error(why)),

@@ -35,7 +35,7 @@ pub async fn power(args: PowerArgs) -> CommandResult {
         ..Options::without_follow_up(args.results.clone())
     };
     if let Some(within) = within {
-        return Ok(search::run_until_all_bugs_detected(mutant, &options, within, &interrupt).await);
+        return search::run_until_all_bugs_detected(mutant, &options, within, &interrupt).await;
     }
     let ended = run_suite(&mutant, &options, &interrupt, Progress::new(), None).await?;
     // Violations are the goal here, so only a signal changes the exit code.

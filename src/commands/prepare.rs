@@ -6,10 +6,10 @@ use std::sync::Arc;
 
 use cluster::Backend;
 use report::result::Exit;
-use tokio::sync::watch;
 
 use super::{harness_error, usage_error};
 use crate::base::error::Failure;
+use crate::base::interrupt::Interrupt;
 use crate::base::output;
 use crate::commands::cli::BackendArgs;
 use crate::definitions::suite::{self, Cell, Suite};
@@ -61,7 +61,7 @@ impl SuiteSelection<'_> {
 pub(super) async fn load_runnable_suite(
     spec: &Path,
     selection: &SuiteSelection<'_>,
-    interrupt: &watch::Receiver<Option<Exit>>,
+    interrupt: &Interrupt,
 ) -> Result<Suite, Exit> {
     let overrides = super::parse_params(selection.system_params, "--system-param")?;
     let suite = suite::load_with_overrides(spec, &overrides).map_err(super::spec_error)?;
@@ -98,7 +98,7 @@ pub(super) async fn assign_and_check_backends(
 pub(super) async fn select_runnable_cells(
     mut suite: Suite,
     selection: &SuiteSelection<'_>,
-    interrupt: &watch::Receiver<Option<Exit>>,
+    interrupt: &Interrupt,
 ) -> Result<Suite, Exit> {
     select_cells(&mut suite, selection.cells)?;
     if selection.is_exact {
@@ -124,9 +124,7 @@ pub(super) async fn select_runnable_cells(
     for (name, why) in &problems.missing {
         match lacks_system {
             true => refusals.push(format!("{name}: {why}")),
-            false => {
-                (suite.warnings).push(format!("skipping {name}, which is not installed: {why}"))
-            }
+            false => suite.warn(format!("skipping {name}, which is not installed: {why}")),
         }
     }
     if suite.cells.is_empty() {
@@ -171,7 +169,7 @@ pub(super) fn print_spec_errors(errors: Vec<params::SpecError>) -> Exit {
 pub(super) async fn run_suite(
     suite: &Suite,
     options: &Options,
-    interrupt: &watch::Receiver<Option<Exit>>,
+    interrupt: &Interrupt,
     progress: Progress,
     github: Option<GithubErrors>,
 ) -> Result<Arc<SuiteOutcome>, Exit> {
@@ -232,10 +230,9 @@ fn assign_backends(suite: &mut Suite, selection: &SuiteSelection<'_>) -> Result<
         }
         let image = selection.image.or(cell.cluster.image.as_deref());
         if let Some(image) = image.filter(|_| !backend::uses_image(name)) {
-            let id = &cell.id;
-            suite.warnings.push(format!(
-                "{id}: the backend {name} tests the installed programs, not the image {image}"
-            ));
+            suite.warnings.push(cell.warning(format!(
+                "the backend {name} tests the installed programs, not the image {image}"
+            )));
         }
         let Some(backend) = backend::by_name(name, image, &cell.system) else {
             let known = backend::BACKENDS.iter().copied();
@@ -283,13 +280,9 @@ pub(super) fn select_cells(suite: &mut Suite, selection: &[String]) -> Result<()
     let is_wanted = |cell: &Cell| selection.iter().any(|text| has(cell, text));
     suite.identity.partial |= !suite.cells.iter().all(is_wanted);
     suite.cells.retain(is_wanted);
-    let is_of = |warning: &String, cell: &Cell| {
-        let rest = warning.strip_prefix(cell.id.as_str());
-        rest.is_some_and(|rest| rest.starts_with(": "))
-    };
-    let cells = &suite.cells;
+    let is_kept = |id: &String| suite.cells.iter().any(|cell| cell.id == *id);
     suite
         .warnings
-        .retain(|warning| cells.iter().any(|cell| is_of(warning, cell)));
+        .retain(|it| it.cell.as_ref().is_some_and(is_kept));
     Ok(())
 }

@@ -2,15 +2,14 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Duration;
 
 use chrono::Utc;
 use report::result::Exit;
-use tokio::sync::watch;
 
 use super::prepare::{HINT, SuiteSelection, load_runnable_suite, run_suite, select_runnable_cells};
 use super::shrink::shrink_with_time_limit;
 use super::{CommandResult, exact_error, parse_duration_flag};
+use crate::base::interrupt::Interrupt;
 use crate::base::{interrupt, output};
 use crate::commands::cli::{CustomCheckerArgs, RunArgs, ShrinkArgs};
 use crate::definitions::suite::Suite;
@@ -33,11 +32,7 @@ pub async fn run(mut args: RunArgs) -> CommandResult {
     let follow_up = follow_up?;
     let interrupt = interrupt::listen();
     let mut suite = load_selected_suite(&args, &interrupt).await?;
-    let old_generators = suite
-        .cells
-        .iter()
-        .filter_map(|cell| cell.old_generator_warning(args.seed));
-    suite.warnings.extend(old_generators);
+    suite.warn_of_old_generators(args.seed);
     if args.dry_run {
         return Ok(crate::run::attach::print_dry_run(&suite, args.seed));
     }
@@ -86,10 +81,7 @@ pub async fn run(mut args: RunArgs) -> CommandResult {
 }
 
 /// The suite that the arguments name or describe.
-async fn load_selected_suite(
-    args: &RunArgs,
-    interrupt: &watch::Receiver<Option<Exit>>,
-) -> Result<Suite, Exit> {
+async fn load_selected_suite(args: &RunArgs, interrupt: &Interrupt) -> Result<Suite, Exit> {
     let wanted = SuiteSelection {
         cells: &args.cell,
         system_params: &args.system_param,
@@ -113,11 +105,9 @@ async fn shrink_new_violations(
     machines: Option<PathBuf>,
     options: &Options,
     outcome: &SuiteOutcome,
-    interrupt: &watch::Receiver<Option<Exit>>,
+    interrupt: &Interrupt,
 ) {
-    let follow_up = options
-        .follow_up
-        .unwrap_or(Duration::from_nanos(suite.follow_up));
+    let follow_up = options.follow_up.unwrap_or(suite.follow_up);
     if follow_up.is_zero() {
         return;
     }
@@ -141,6 +131,7 @@ async fn shrink_new_violations(
             jobs: options.jobs,
             machines: machines.clone(),
         };
-        shrink_with_time_limit(args, within, interrupt).await;
+        // A failure has been printed, and does not change the suite's exit code.
+        let _ = shrink_with_time_limit(args, within, interrupt).await;
     }
 }

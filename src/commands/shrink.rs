@@ -8,8 +8,8 @@ use report::result::Exit;
 use report::results::short_id;
 
 use super::prepare::{SuiteSelection, run_suite};
-use super::usage_error;
 use super::violating_plan::ViolatingPlan;
+use super::{CommandResult, usage_error};
 use crate::base::error::Failure;
 use crate::base::interrupt::{self, Interrupt};
 use crate::base::{cleanup, output};
@@ -32,7 +32,9 @@ const SMALLEST: &str = "smallest.toml";
 pub async fn shrink(args: ShrinkArgs) -> Exit {
     match params::parse_duration(&args.within) {
         Ok(within) => {
-            shrink_with_time_limit(args, Duration::from_nanos(within), &interrupt::listen()).await
+            shrink_with_time_limit(args, Duration::from_nanos(within), &interrupt::listen())
+                .await
+                .unwrap_or_else(std::convert::identity)
         }
         Err(error) => usage_error(format_args!("--within: {error}")),
     }
@@ -43,20 +45,15 @@ pub(super) async fn shrink_with_time_limit(
     args: ShrinkArgs,
     within: Duration,
     interrupt: &Interrupt,
-) -> Exit {
+) -> CommandResult {
     let wanted = SuiteSelection {
         machines: args.machines.as_deref(),
         ..SuiteSelection::default()
     };
-    let loaded = ViolatingPlan::load(&args.run, &wanted, args.custom, "shrunk", interrupt);
-    let ViolatingPlan {
-        suite,
-        cell,
-        fingerprint,
-    } = match loaded.await {
-        Ok(plan) => plan,
-        Err(exit) => return exit,
-    };
+    let plan = ViolatingPlan::load(&args.run, &wanted, args.custom, "shrunk", interrupt).await?;
+    let cell = plan.cell;
+    let suite = plan.suite;
+    let fingerprint = plan.fingerprint;
     output::eprintln(format_args!(
         "{fingerprint} in a plan of {}",
         describe_size(&cell)
@@ -73,7 +70,7 @@ pub(super) async fn shrink_with_time_limit(
         (_, runs) => {
             let runs = report::plural(runs as u64, "run");
             output::error(format_args!("the violation was not reproduced in {runs}"));
-            return interrupt.borrow().unwrap_or(Exit::Inconclusive);
+            return Err(interrupt.borrow().unwrap_or(Exit::Inconclusive));
         }
     };
     candidates.tries = runs * TRIES;
@@ -94,10 +91,7 @@ pub(super) async fn shrink_with_time_limit(
     drop(candidates);
     let about = "the smallest plan that reproduces a violation";
     let suite = suite.with_other_cells(suite.name.clone(), about, vec![smallest]);
-    let ended = match run_suite(&suite, &options, interrupt, Progress::new(), None).await {
-        Ok(ended) => ended,
-        Err(exit) => return exit,
-    };
+    let ended = run_suite(&suite, &options, interrupt, Progress::new(), None).await?;
     if ended.night.runs.is_empty() {
         output::error(
             "no time left to measure the reproduction rate: raise --within (--follow-up for `schism run`)",
@@ -109,9 +103,9 @@ pub(super) async fn shrink_with_time_limit(
         Err(error) => output::error(format_args!("{}: {error}", left.display())),
     }
     match ended.exit {
-        Exit::Interrupted | Exit::Terminated => ended.exit,
+        Exit::Interrupted | Exit::Terminated => Err(ended.exit),
         // Violations are the goal here.
-        _ => Exit::Passed,
+        _ => Ok(Exit::Passed),
     }
 }
 
@@ -149,13 +143,8 @@ impl Candidates {
             cleanup::remove_dir(&self.dir).unwrap_or_else(output::warning);
             Some(sample)
         };
-        let rate = repeat(
-            Times::UntilShown {
-                at_most: self.tries,
-            },
-            run,
-        )
-        .await;
+        let at_most = self.tries;
+        let rate = repeat(Times::UntilShown { at_most }, run).await;
         let runs = report::plural(rate.runs.into(), "run");
         let (tried, message) = match rate.hits {
             1.. => (

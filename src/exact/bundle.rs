@@ -4,6 +4,7 @@ use std::fs::{self, File};
 use std::io::{self, BufReader, Read, Write};
 use std::path::{Path, PathBuf};
 
+use anyhow::bail;
 use sha2::{Digest, Sha256};
 
 use super::archive;
@@ -20,17 +21,8 @@ const MIB: u64 = 1 << 20;
 /// No file may be this many times larger than its bundle. An image shrinks to about a quarter.
 const EXPANSION_MAX: u64 = 1000;
 
-/// A file that exceeds its limit.
-#[derive(Debug, thiserror::Error)]
-#[error("{name} has {mib} MiB, and its limit in a bundle is {limit_mib} MiB")]
-struct TooLarge {
-    name: String,
-    mib: u64,
-    limit_mib: u64,
-}
-
 /// Checks the size of a file of a bundle. `docs/guides/sharing.md` states the limits.
-fn check_size(name: &str, bytes: u64) -> Result<(), TooLarge> {
+fn check_size(name: &str, bytes: u64) -> anyhow::Result<()> {
     let limit_mib = match name {
         RECORD => 1,
         JOB => 256,
@@ -38,14 +30,11 @@ fn check_size(name: &str, bytes: u64) -> Result<(), TooLarge> {
         DISK => 8192,
         _ => 64,
     };
-    match bytes.div_ceil(MIB) {
-        mib if mib > limit_mib => Err(TooLarge {
-            name: name.to_owned(),
-            mib,
-            limit_mib,
-        }),
-        _ => Ok(()),
+    let mib = bytes.div_ceil(MIB);
+    if mib > limit_mib {
+        bail!("{name} has {mib} MiB, and its limit in a bundle is {limit_mib} MiB");
     }
+    Ok(())
 }
 
 /// Prints what a bundle of the run at `place` would contain, and checks that it may be written.

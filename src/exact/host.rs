@@ -18,12 +18,8 @@ const ON_DEBIAN: &str =
 /// Checks that this host can build images and run them, and returns the version of QEMU.
 pub fn check_prerequisites() -> Result<String, ExactError> {
     let qemu = qemu_version()?;
-    for (program, remedy) in [
-        ("dpkg-query", ON_DEBIAN),
-        ("apt-get", ON_DEBIAN),
-        ("apt-cache", ON_DEBIAN),
-    ] {
-        require(program, remedy)?;
+    for program in ["dpkg-query", "apt-get", "apt-cache"] {
+        require(program, ON_DEBIAN)?;
     }
     if !fs::read_dir(cache_path("kernels")).is_ok_and(|mut all| all.next().is_some()) {
         kernel_package()?;

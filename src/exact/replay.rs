@@ -1,6 +1,5 @@
 //! Replays an exact run, to its end or up to an inspection, and compares the history.
 
-use std::fs;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -8,7 +7,7 @@ use history::History;
 use indicatif::{ProgressBar, ProgressStyle};
 
 use super::archive;
-use super::error::{ExactError, error_at};
+use super::error::ExactError;
 use super::image::Image;
 use super::job::PackedJob;
 use super::machine::{Launch, Order, Output};
@@ -171,10 +170,7 @@ impl<'a> Replay<'a> {
 }
 
 fn parse_history(text: &[u8]) -> Result<History, ExactError> {
-    let dir = tempfile::tempdir().map_err(error_at(&std::env::temp_dir()))?;
-    let path = dir.path().join(HISTORY);
-    fs::write(&path, text).map_err(error_at(&path))?;
-    let read = history::read_path(&path).map(|read| read.history);
+    let read = history::read_bytes(text).map(|read| read.history);
     read.map_err(|error| ExactError::Guest(format!("{HISTORY}: {error}")))
 }
 

@@ -10,11 +10,13 @@ use std::time::Duration;
 
 use checkers::assertions::ASSERTION;
 use cluster::Node;
-use history::{Event, Kind, Process};
+use history::Event;
 use serde_json::{Value, json};
 use tokio::sync::mpsc::UnboundedSender;
 
 use self::output::Output;
+
+use super::observations::observer_event;
 
 const POLL: Duration = Duration::from_millis(20);
 /// How many polls a running program gets to complete its last record.
@@ -109,9 +111,7 @@ impl AssertionFiles {
 
 impl NodeFiles {
     async fn read(&mut self, node: &Node, sink: &UnboundedSender<Event>) {
-        let event = |value| {
-            Event::new(0, Process::observer(), Kind::Info, ASSERTION, value).with_node(node.name())
-        };
+        let event = |value| observer_event(ASSERTION, node.name(), value);
         for file in &mut self.open {
             let unreadable = format!(
                 "the assertions of {} on {} cannot be read",

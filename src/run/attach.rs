@@ -67,11 +67,12 @@ impl Servers {
         services: &[String],
     ) -> Result<Servers, Exit> {
         match (file.pod_selection().map_err(print_error)?, machines) {
-            (Some(selection), None) => {
+            (Some((kubectl, selection)), None) => {
                 let mut allowed = file.settings.allow_faults.iter();
                 let may_remove =
                     file.deploys() || allowed.any(|name| safety::removes_pods(name.get_ref()));
-                let pods = AttachedPods::find(selection, file.dir(), may_remove, services).await;
+                let pods =
+                    AttachedPods::find(kubectl, selection, file.dir(), may_remove, services).await;
                 Ok(Servers::Pods(Arc::new(
                     pods.map_err(error_text).map_err(refuse)?,
                 )))
@@ -243,20 +244,17 @@ pub async fn retarget_suite(
         ));
         cell.cluster.attach = Some(Arc::clone(&attach));
     }
-    if std::mem::take(&mut suite.follow_up) > 0 {
-        suite
-            .warnings
-            .push("`follow-up` is off with `--attach`".to_owned());
+    if !std::mem::take(&mut suite.follow_up).is_zero() {
+        suite.warn("`follow-up` is off with `--attach`".to_owned());
     }
     inspect::check_cluster_is_attachable(suite, &attach).await?;
     // The inspection may have found that a fault is not supported.
     attacher.assign_all(suite)?;
     for cell in suite.cells.iter().filter(|it| it.schedule.draws_all_faults) {
-        let id = &cell.id;
         let names = cell.nemesis.random_faults.join(", ");
-        (suite.warnings).push(format!(
-            "{id}: on this cluster, `faults = \"all\"` means {names}"
-        ));
+        suite
+            .warnings
+            .push(cell.warning(format!("on this cluster, `faults = \"all\"` means {names}")));
     }
     Ok(attacher)
 }

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use anyhow::anyhow;
+use anyhow::{anyhow, bail};
 use cluster::attachment::Attachment;
-use cluster::{Cluster, Node, ServiceSpec, ShellCommand};
+use cluster::{Cluster, Node, ServiceSpec};
 use futures_util::future::join_all;
 use history::clock::Clock;
 use params::shell::quote;
@@ -15,7 +15,7 @@ use serde_json::Value;
 use systems::protocol::{DELETE_PREFIX, Hello, Invoke, KEY_PREFIX};
 
 use super::context::RunContext;
-use super::error::StageError;
+use super::error::error_in;
 use super::exits::Exits;
 use super::identify::SystemFacts;
 use super::journal::Journal;
@@ -71,11 +71,12 @@ pub(super) async fn check_health(cell: &Cell) -> anyhow::Result<()> {
 pub(super) async fn attach(
     cell: &Cell,
     cluster: &Cluster,
-    (pods, exits): (Option<&Arc<LivePods>>, &Exits),
+    pods: Option<&Arc<LivePods>>,
+    exits: &Exits,
     client: &str,
     mut hello: Hello,
     journal: &mut Journal,
-) -> Result<Hello, StageError> {
+) -> anyhow::Result<Hello> {
     let Some(attach) = cell.cluster.attach.clone() else {
         return Ok(hello);
     };
@@ -91,9 +92,7 @@ pub(super) async fn attach(
         .params
         .insert(KEY_PREFIX.to_owned(), prefix.unwrap_or_default().into());
     let options = pods.map_or("`--machines` and `--attach`", |_| "`--attach`");
-    journal
-        .notes
-        .push(format!("{note}; a replay needs {options}"));
+    journal.note(format!("{note}; a replay needs {options}"));
     let secrets = cell.system.secrets();
     for node in attached_servers(cell, cluster) {
         // The services of a pod are attached by the agent inside it.
@@ -103,15 +102,9 @@ pub(super) async fn attach(
             .then(|| cleanup_script(client, &hello, node.name()));
         let attachment = Attachment {
             services: services.iter().map(Service::control).collect(),
-            cleanup: ShellCommand {
-                script: script.unwrap_or_default(),
-                env: secrets.env().to_vec(),
-                timeout: CLEANUP_WITHIN,
-            },
+            cleanup: deploy::shell_command(&script.unwrap_or_default(), secrets, CLEANUP_WITHIN),
         };
-        node.attach(attachment)
-            .await
-            .map_err(|error| StageError::Attached(error.to_string()))?;
+        node.attach(attachment).await?;
         for service in services {
             let name = service.control().name;
             // If the follower exits, the run fails as for any unwatched service.
@@ -119,26 +112,21 @@ pub(super) async fn attach(
                 name: format!("log follower of {name}"),
                 ..deploy::shell_service(&name, &service.follow_log, secrets)
             };
-            node.start(&follower)
-                .await
-                .map_err(StageError::for_node(node))?;
+            node.start(&follower).await.map_err(error_in(node.name()))?;
         }
     }
     if let Some(pods) = pods {
         let exits = exits.clone();
         let on_change =
             move |node: &str, service: &str, change| exits.handle_pod_change(node, service, change);
-        let followed = pods
-            .follow(cluster, &cell.system, Arc::new(on_change))
-            .await;
-        followed.map_err(|error| StageError::Attached(error_text(error)))?;
+        pods.follow(cluster, &cell.system, Arc::new(on_change))
+            .await?;
         let faults = Vec::from_iter(
             cell.possible_faults()
                 .map(|(it, params)| it.effect(&params)),
         );
         if faults.iter().any(|effect| !effect.hits_programs()) {
-            let routes = inspect::survey_routes(cell, cluster).await;
-            let routes = routes.map_err(|error| StageError::Attached(error.to_string()))?;
+            let routes = inspect::survey_routes(cell, cluster).await?;
             pods.routes.get_or_init(|| routes);
         }
     }
@@ -149,7 +137,8 @@ pub(super) async fn attach(
 pub(super) async fn read_version(
     cell: &Cell,
     attach: &AttachedCluster,
-    (cluster, pods): (&Cluster, Option<&LivePods>),
+    cluster: &Cluster,
+    pods: Option<&LivePods>,
     facts: &mut SystemFacts,
     journal: &mut Journal,
 ) {
@@ -172,17 +161,11 @@ pub(super) async fn read_version(
         .flatten();
     let installed = installed.filter(|_| services.iter().all(|service| !service.is_container));
     if let Some(script) = attach.version.clone().or(installed) {
-        match run_script(&node, &script)
-            .await
-            .map(|output| systems::look::version_in(&output))
-        {
+        let output = run_script(&node, &script).await;
+        match output.map(|output| systems::look::version_in(&output)) {
             Ok(Some(version)) => facts.version = version,
-            Ok(None) => journal
-                .notes
-                .push("`version` printed no version".to_owned()),
-            Err(why) => journal
-                .notes
-                .push(error_text(why.context("`version` failed"))),
+            Ok(None) => journal.note("`version` printed no version"),
+            Err(why) => journal.note(error_text(why.context("`version` failed"))),
         }
     }
     for service in services {
@@ -246,9 +229,7 @@ pub(super) async fn detach(
     if let Some(pods) = pods
         && let Err(why) = pods.stop_and_save_events(&run.dir.join("nodes")).await
     {
-        journal
-            .notes
-            .push(error_text(why.context("the Kubernetes events are missing")));
+        journal.note(error_text(why.context("the Kubernetes events are missing")));
     }
     let restored = async {
         let observers = Vec::from_iter((0..cell.workloads().len()).map(observe::service_name));
@@ -314,9 +295,10 @@ async fn skip_cleanup_through_stopped_pods(cell: &Cell, servers: &[&Node]) {
 /// Waits until each workload that runs from the start has succeeded on an attached cluster.
 pub(super) async fn wait_for_first_success(
     cell: &Cell,
-    (state, ok): (&RunState, &AtomicU64),
+    state: &RunState,
+    ok: &AtomicU64,
     clock: Clock,
-) -> Result<(), StageError> {
+) -> anyhow::Result<()> {
     // A command has passed once already.
     let has_to_wait =
         cell.cluster.attach.is_some() && !cell.nemesis.faults.is_empty() && cell.command.is_none();
@@ -333,11 +315,11 @@ pub(super) async fn wait_for_first_success(
     let workloads = cell.initial_workloads();
     while let Some((name, what)) = workloads.iter().find_map(|it| Some((it, missing(it)?))) {
         if clock.now() >= cell.times.time_limit {
-            return Err(StageError::Attached(format!(
+            bail!(
                 "no fault was injected, because no {what} succeeded in {} of the workload `{name}`: \
                  see the errors in the history, and check the client's credentials and permissions",
                 params::format_ns(cell.times.time_limit)
-            )));
+            );
         }
         tokio::time::sleep(SUCCESS_POLL).await;
     }
@@ -350,7 +332,7 @@ pub(super) async fn wait_for_unplanned_disruption(
     servers: Vec<String>,
     cluster: &Cluster,
     pods: Option<&LivePods>,
-) -> StageError {
+) -> anyhow::Error {
     let Some(attach) = attach else {
         return std::future::pending().await;
     };
@@ -367,7 +349,7 @@ pub(super) async fn wait_for_unplanned_disruption(
         why = attach.health.wait_for_failure() => why,
         why = interference => why,
     };
-    StageError::Attached(attach.halted().get_or_insert(why).clone())
+    anyhow!(attach.halted().get_or_insert(why).clone())
 }
 
 fn first_disruption(errors: &[cluster::Error], pods: Option<&LivePods>) -> Option<String> {

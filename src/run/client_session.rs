@@ -3,12 +3,16 @@
 use std::borrow::Cow;
 use std::time::Duration;
 
+use cluster::{Node, PipeReader, PipeWriter, ServiceSpec};
+use history::{Event, Kind};
 use serde_json::Value;
 use systems::client::Failure;
-use systems::protocol::{ClientHello, Invoke, ProtocolError};
-use systems::transport::{Message, TransportError};
+use systems::protocol::{ClientHello, Hello, Invoke, ProtocolError};
+use systems::transport::{Message, Transport, TransportError};
+use workloads::Driver;
+use workloads::generator::{Invocation, Outcome, Update};
 
-use super::clients::ClientConnection;
+use super::clients::ClientError;
 
 /// How long to wait for a reply beyond the request's own time limit.
 pub const RESPONSE_SLACK: Duration = Duration::from_millis(500);
@@ -73,35 +77,67 @@ pub struct Request<'a> {
     pub timeout: Duration,
 }
 
+impl<'a> Request<'a> {
+    /// A request of thread 0 to one server, without a key or a value.
+    pub fn to(node: &'a str, f: &'a str, timeout: Duration) -> Request<'a> {
+        Request {
+            thread: 0,
+            node: Some(node),
+            f,
+            key: Value::Null,
+            value: Value::Null,
+            timeout,
+        }
+    }
+}
+
+/// A connection to a client process that has completed the handshake.
 pub struct ClientSession {
-    connection: ClientConnection,
+    pub hello: ClientHello,
+    pub stdin: PipeWriter,
+    pub stdout: PipeReader,
+    /// The protocol state. Requests are tagged with their ids.
+    pub transport: Transport<u64>,
     last_id: u64,
 }
 
 impl ClientSession {
-    /// Wraps a connection that has completed the handshake.
-    pub fn new(connection: ClientConnection) -> ClientSession {
-        ClientSession {
-            connection,
-            last_id: 0,
-        }
-    }
-
-    pub fn into_connection(self) -> ClientConnection {
-        self.connection
-    }
-
-    pub fn hello(&self) -> &ClientHello {
-        &self.connection.hello
+    /// Starts a client process on a node and performs the handshake.
+    pub async fn start(
+        node: &Node,
+        spec: &ServiceSpec,
+        hello: &Hello,
+        within: Duration,
+    ) -> Result<ClientSession, ClientError> {
+        let mut pipe = node.spawn(spec).await?;
+        let mut transport = Transport::default();
+        transport.hello(hello);
+        pipe.stdin.write(transport.take_output()).await?;
+        let handshake = async {
+            loop {
+                transport.receive(&pipe.stdout.read().await.ok_or(ClientError::Ended)?);
+                if let Some(Message::Hello(hello)) = transport.next_message().transpose()? {
+                    return Ok(ClientSession {
+                        hello,
+                        stdin: pipe.stdin,
+                        stdout: pipe.stdout,
+                        transport,
+                        last_id: 0,
+                    });
+                }
+            }
+        };
+        let connected = tokio::time::timeout(within, handshake).await;
+        connected.map_err(|_| TransportError::HandshakeTimeout(within))?
     }
 
     /// Whether the client's `acquire` waits for a lock that is taken.
     pub fn acquire_waits(&self) -> bool {
-        self.connection.transport.lock_use().waits
+        self.transport.lock_use().waits
     }
 
     pub fn supports(&self, function: &str) -> bool {
-        self.connection.hello.can.iter().any(|can| can == function)
+        self.hello.can.iter().any(|can| can == function)
     }
 
     /// Sends a request and waits up to `within` for its response.
@@ -125,24 +161,17 @@ impl ClientSession {
             value: Cow::Borrowed(&request.value),
             timeout_ms: u64::try_from(request.timeout.as_millis()).unwrap_or(u64::MAX),
         };
-        self.connection.transport.invoke(&invoke, id);
-        let line = self.connection.transport.take_output();
-        self.connection
-            .stdin
-            .write(line)
-            .await
-            .map_err(|_| CallError::Ended)?;
+        self.transport.invoke(&invoke, id);
+        let line = self.transport.take_output();
+        self.stdin.write(line).await.map_err(|_| CallError::Ended)?;
         let response = tokio::time::timeout(within, self.read_response(id)).await;
         response.unwrap_or(Err(CallError::Timeout(within)))
     }
 
     async fn read_response(&mut self, id: u64) -> Result<Response, CallError> {
         let mut found = None;
-        let ClientConnection {
-            transport, stdout, ..
-        } = &mut self.connection;
         loop {
-            while let Some(message) = transport.next_message() {
+            while let Some(message) = self.transport.next_message() {
                 match message {
                     Ok(Message::Response(of, result)) if of == id => {
                         found = Some(Ok(match result {
@@ -159,7 +188,38 @@ impl ClientSession {
             if let Some(found) = found {
                 return found;
             }
-            transport.receive(&stdout.read().await.ok_or(CallError::Ended)?);
+            let bytes = self.stdout.read().await.ok_or(CallError::Ended)?;
+            self.transport.receive(&bytes);
         }
     }
+}
+
+/// Turns the event of an invocation into that of its completion, and tells the generator.
+pub fn complete_operation(
+    op: &Invocation,
+    response: Result<Response, CallError>,
+    event: &mut Event,
+    driver: &mut Driver,
+    time: u64,
+) {
+    let (outcome, kind, result) = match response {
+        Ok(Response::Ok(value)) => (Outcome::Ok, Kind::Ok, Ok(value)),
+        Ok(Response::Fail(error)) => (Outcome::Fail, Kind::Fail, Err(error)),
+        Ok(Response::Info(error)) => (Outcome::Info, Kind::Info, Err(error)),
+        Err(error) => (Outcome::Info, Kind::Info, Err(error.to_string())),
+    };
+    event.kind = kind;
+    match result {
+        Ok(value) => event.value = value,
+        Err(error) => event.error = Some(error),
+    }
+    driver.report(&Update {
+        time,
+        thread: op.thread,
+        f: op.f,
+        key: &op.key,
+        value: &event.value,
+        error: event.error.as_deref(),
+        outcome,
+    });
 }

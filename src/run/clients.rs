@@ -9,9 +9,7 @@ mod launcher;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use cluster::{Node, Pipe, PipeReader, PipeWriter, ServiceSpec};
-use systems::protocol::{ClientHello, Hello};
-use systems::transport::{Message, Transport, TransportError};
+use systems::transport::TransportError;
 use tokio::sync::mpsc;
 
 pub use dispatcher::link::{ClientLink, FromClient, OpenConnections};
@@ -46,56 +44,4 @@ pub enum ClientError {
         client: String,
         missing: Vec<String>,
     },
-}
-
-/// A connection to a client process that has completed the handshake.
-pub struct ClientConnection {
-    pub hello: ClientHello,
-    pub stdin: PipeWriter,
-    pub stdout: PipeReader,
-    /// The protocol state. Requests are tagged with their ids.
-    pub transport: Transport<u64>,
-}
-
-/// Starts a client process on a node and performs the handshake.
-pub async fn start_and_handshake(
-    node: &Node,
-    spec: &ServiceSpec,
-    hello: &Hello,
-    within: Duration,
-) -> Result<ClientConnection, ClientError> {
-    let Pipe {
-        stdin, mut stdout, ..
-    } = node.spawn(spec).await?;
-    let mut transport = Transport::default();
-    transport.hello(hello);
-    stdin.write(transport.take_output()).await?;
-    let handshake = async {
-        loop {
-            transport.receive(&stdout.read().await.ok_or(ClientError::Ended)?);
-            if let Some(Message::Hello(hello)) = transport.next_message().transpose()? {
-                return Ok(ClientConnection {
-                    hello,
-                    stdin,
-                    stdout,
-                    transport,
-                });
-            }
-        }
-    };
-    let connected = tokio::time::timeout(within, handshake).await;
-    connected.map_err(|_| TransportError::HandshakeTimeout(within))?
-}
-
-fn require_supported_functions(hello: &ClientHello, functions: &[&str]) -> Result<(), ClientError> {
-    let unknown = |function: &&str| !hello.can.iter().any(|can| can == *function);
-    let missing = functions.iter().copied().filter(unknown);
-    let missing: Vec<String> = missing.map(str::to_owned).collect();
-    if missing.is_empty() {
-        return Ok(());
-    }
-    Err(ClientError::MissingFunctions {
-        client: hello.client.clone(),
-        missing,
-    })
 }

@@ -1,15 +1,16 @@
 //! Checks the functions that triggers name, and profiles Go programs for a search.
 
 use cluster::Cluster;
-use cluster::actions::{Action, ActionCall, Stage};
+use cluster::actions::{Action, Stage};
 use history::Event;
 use nemeses::TriggerEvent;
 use serde_json::Value;
 
 use super::context::RunContext;
 use super::deploy;
-use super::exits::observer_event;
 use super::journal::Abort;
+use super::observations::observer_event;
+use super::preflight::actions::action_call;
 use crate::definitions::suite::Profiling;
 
 /// The observer event with the number of calls of each function, for each node that runs a Go program.
@@ -19,7 +20,8 @@ pub const PROFILE: &str = "profile";
 async fn ask(
     run: &RunContext,
     cluster: &Cluster,
-    (action, stage): (Action, Stage),
+    action: Action,
+    stage: Stage,
     is_wanted: impl Fn(&String) -> bool,
 ) -> Vec<(String, Result<Value, cluster::Error>)> {
     let programs = deploy::programs_by_node(&run.cell, &run.layout)
@@ -27,13 +29,8 @@ async fn ask(
         .filter(|it| is_wanted(&it.0));
     let requests = programs.filter_map(|(name, services)| {
         let node = cluster.node(&name)?;
-        let call = ActionCall {
-            fault: 0,
-            stage,
-            action: action.clone(),
-            services,
-            data_dir: None,
-        };
+        let mut call = action_call(&action, stage);
+        call.services = services;
         Some(async move { (name, node.act(&call).await.map(|it| it.facts)) })
     });
     futures_util::future::join_all(Vec::from_iter(requests)).await
@@ -52,13 +49,8 @@ pub(super) async fn prepare(run: &RunContext, cluster: &Cluster) -> Result<(), A
             checked.push(on);
             let on_clients = watched.is_aimed_at_clients(&roster) && !run.cell.is_observed();
             let is_wanted = |node: &String| roster.clients.contains(node) == on_clients;
-            let answers = ask(
-                run,
-                cluster,
-                (Action::FunctionTrigger(on.clone()), Stage::Verify),
-                is_wanted,
-            )
-            .await;
+            let action = Action::FunctionTrigger(on.clone());
+            let answers = ask(run, cluster, action, Stage::Verify, is_wanted).await;
             let mut errors = answers
                 .iter()
                 .filter_map(|(node, it)| Some((node, it.as_ref().err()?)));
@@ -79,13 +71,13 @@ pub(super) async fn prepare(run: &RunContext, cluster: &Cluster) -> Result<(), A
     }
     if run.cell.schedule.profiling == Some(Profiling::CountCalls) {
         // A node that cannot be profiled reports no calls, and the search says that it has no function.
-        ask(run, cluster, (Action::Profile, Stage::Arm), |_| true).await;
+        ask(run, cluster, Action::Profile, Stage::Arm, |_| true).await;
     }
     Ok(())
 }
 
 pub(super) async fn finish_profile(run: &RunContext, cluster: &Cluster) -> Vec<Event> {
-    let answers = ask(run, cluster, (Action::Profile, Stage::Verify), |_| {
+    let answers = ask(run, cluster, Action::Profile, Stage::Verify, |_| {
         run.cell.schedule.profiling.is_some()
     })
     .await;

@@ -62,16 +62,9 @@ pub(super) async fn collect(
             .await;
     }
     journal.announce_stage("logs");
-    let logs = driver
-        .record_events_until(logs::scan(
-            shared.cluster,
-            &run.cell,
-            &run.layout,
-            &header,
-            &shared.system.expected_errors,
-            &shared.sink,
-        ))
-        .await;
+    let expected = &shared.system.expected_errors;
+    let scan = logs::scan(shared.cluster, run, &header, expected, &shared.sink);
+    let logs = driver.record_events_until(scan).await;
     journal.record_result("logs", &logs);
     let output = shared.exits.supervisor().last_output();
     let reasons = logs::exit_reasons(shared.cluster, &run.cell, output);
@@ -139,7 +132,7 @@ fn close_history(
     journal: &mut Journal,
 ) -> Result<(), CloseError> {
     if stats.late > 0 {
-        journal.notes.push(format!(
+        journal.note(format!(
             "the history records {} that arrived after `op-timeout`",
             report::plural(stats.late, "response")
         ));

@@ -26,9 +26,9 @@ use self::script::{OUTPUT, script};
 use super::clients::HELLO_WITHIN;
 use super::context::RunContext;
 use super::deploy;
-use super::error::StageError;
 use super::exits::describe_exit;
 use super::journal::{Abort, Journal, abort_in_stage};
+use super::observations::cluster_event;
 use super::observe::{self, OBSERVER, Observer};
 use super::system::RunningSystem;
 use crate::definitions::suite::UserCommand;
@@ -165,13 +165,7 @@ impl CommandRunner {
         let own_sink = sink.clone();
         if probe.is_none() {
             let what = "only the command shows whether the system recovered: its client has no write to probe with";
-            let _ = sink.send(Event::new(
-                0,
-                Process::observer(),
-                Kind::Info,
-                checkers::BLIND_SPOT,
-                what.into(),
-            ));
+            let _ = sink.send(cluster_event(checkers::BLIND_SPOT, what.into()));
         }
         task.spawn(async move {
             while !*stopped.borrow() && !self.was_disk_full {
@@ -205,7 +199,8 @@ impl CommandRunner {
         let before = self.packets_sent().await;
         let ExecutionResult { kind, error, tests } = self.execute(is_final.then_some(FINAL)).await;
         let mut record = Execution::default();
-        (record.number, record.is_final) = (self.executions, is_final);
+        record.number = self.executions;
+        record.is_final = is_final;
         record.packets = self
             .packets_sent()
             .await
@@ -232,7 +227,8 @@ impl CommandRunner {
         );
         self.failures += u64::from(error.is_some());
         completion.error = error;
-        let _ = (sink.send(record.to_event()), sink.send(completion));
+        let _ = sink.send(record.to_event());
+        let _ = sink.send(completion);
         kind == Kind::Ok && !record.missing.is_empty()
     }
 
@@ -301,13 +297,8 @@ impl CommandRunner {
         if self.was_disk_full {
             // The history and the result need the space. The full disk is already reported.
             let script = format!("rm -rf {}", script::OUTPUT_DIR);
-            let _ = self
-                .node
-                .run(ShellCommand {
-                    script,
-                    ..self.shell.clone()
-                })
-                .await;
+            let command = deploy::shell_command(&script, &self.secrets, self.shell.timeout);
+            let _ = self.node.run(command).await;
         } else if let Some(name) = name.or(is_kept_failure.then(|| self.executions.to_string())) {
             let relative = Path::new(report::result::ARTIFACTS).join(name);
             let stored = files.store(&self.dir.join(&relative)).await;
@@ -353,16 +344,15 @@ async fn find_probe(
     run: &RunContext,
     cluster: &Cluster,
     system: &RunningSystem,
-) -> Result<Option<RecoveryProbe>, StageError> {
+) -> anyhow::Result<Option<RecoveryProbe>> {
     let node = deploy::find_node(cluster, &run.layout.servers[0])?;
     let mut spec =
         deploy::shell_service(OBSERVER, &system.client_script, run.cell.system.secrets());
     spec.name = observe::service_name(1);
     let port = deploy::server_template_vars(node).port(0);
-    match Observer::start(node, spec, vec![system.hello.clone()], port, HELLO_WITHIN).await {
-        Ok(client) => Ok(RecoveryProbe::find(client, run.layout.servers.clone()).await),
-        Err(error) => Err(deploy::client_error(node, OBSERVER, error).await),
-    }
+    let started = Observer::start(node, spec, vec![system.hello.clone()], port, HELLO_WITHIN).await;
+    let client = deploy::explain_client_start(node, OBSERVER, started).await?;
+    Ok(RecoveryProbe::find(client, run.layout.servers.clone()).await)
 }
 
 /// The command's directory as the client node sees it.

@@ -63,7 +63,7 @@ impl CheckedHistory {
 }
 
 /// Judges the run, writes the plan and the reports, and returns the result.
-pub(super) async fn conclude(
+pub(super) fn conclude(
     run: &RunContext,
     mut journal: Journal,
     facts: SystemFacts,
@@ -73,7 +73,7 @@ pub(super) async fn conclude(
     clock: Clock,
 ) -> RunResult {
     if let Err(error) = report::inventory::record(&run.dir) {
-        journal.notes.push(error.to_string());
+        journal.note(error);
     }
     explain_early_stop(run, &checked.properties, &mut journal);
     let Judgement {
@@ -187,7 +187,7 @@ fn explain_early_stop(run: &RunContext, properties: &[Property], journal: &mut J
     if matches!(verdict, Some(Verdict::Invalid | Verdict::Unknown(_))) {
         let drive = journal.stages.iter().find(|stage| stage.name == "drive");
         let after = drive.map_or(0, |stage| stage.took_ms * 1_000_000);
-        journal.notes.push(format!(
+        journal.note(format!(
             "stopped early at {} of {}: {name} was violated",
             params::format_ns(after),
             params::format_ns(run.cell.times.time_limit)
@@ -206,33 +206,32 @@ fn describe_environment(
     host_health: Option<HostHealth>,
     image: BTreeMap<String, String>,
 ) -> BTreeMap<String, String> {
-    let host = host_health.map(|health| (report::result::HOST.to_owned(), health.describe()));
-    let facts = environment::describe().into_iter().chain(host);
-    let planned_ns = run.suite_cell.times.time_limit;
-    let planned = (planned_ns != run.cell.times.time_limit).then(|| {
-        (
-            report::result::PLANNED_TIME_LIMIT.to_owned(),
-            params::exact_ns(planned_ns),
-        )
-    });
-    let changed = crate::definitions::suite::settings::changed_keys(&run.cell).join(", ");
-    let (declared, unused) = run
-        .cell
-        .system
-        .declared_and_unused_parameters(run.cell.cluster.attach.is_some());
-    let random = match run.suite_cell.nemesis.random_faults.is_empty() {
-        true => String::new(),
-        false => serde_json::json!(super::header::random_fault_ids(run)).to_string(),
+    let mut facts = environment::describe();
+    let mut set = |key: &str, text: String| {
+        if !text.is_empty() {
+            facts.insert(key.to_owned(), text);
+        }
     };
-    let lists = [
-        (report::result::CHANGED_SETTINGS, changed),
-        (report::result::DECLARED_PARAMETERS, declared.join(", ")),
-        (report::result::UNUSED_PARAMETERS, unused.join(", ")),
-        (report::result::RANDOM_FAULTS, random),
-    ];
-    let lists = lists.into_iter().filter(|(_, list)| !list.is_empty());
-    let lists = lists.map(|(key, list)| (key.to_owned(), list));
-    facts.chain(planned).chain(lists).chain(image).collect()
+    if let Some(health) = host_health {
+        set(report::result::HOST, health.describe());
+    }
+    let planned_ns = run.suite_cell.times.time_limit;
+    if planned_ns != run.cell.times.time_limit {
+        let limit = params::exact_ns(planned_ns);
+        set(report::result::PLANNED_TIME_LIMIT, limit);
+    }
+    let changed = crate::definitions::suite::settings::changed_keys(&run.cell).join(", ");
+    set(report::result::CHANGED_SETTINGS, changed);
+    let is_attached = run.cell.cluster.attach.is_some();
+    let (declared, unused) = run.cell.system.declared_and_unused_parameters(is_attached);
+    set(report::result::DECLARED_PARAMETERS, declared.join(", "));
+    set(report::result::UNUSED_PARAMETERS, unused.join(", "));
+    if !run.suite_cell.nemesis.random_faults.is_empty() {
+        let ids = serde_json::json!(super::header::random_fault_ids(run));
+        set(report::result::RANDOM_FAULTS, ids.to_string());
+    }
+    facts.extend(image);
+    facts
 }
 
 /// Writes `plan.toml` with the resolved fault targets, and returns its text.
@@ -241,7 +240,7 @@ fn write_plan(run: &RunContext, faults: &[FaultOutcome], journal: &mut Journal) 
     let hits = faults.iter().map(|fault| fault.resolved.as_str());
     let text = run.cell.to_toml(run.seed, &hits.collect::<Vec<_>>());
     if let Err(error) = results::write_whole(&plan, text.as_bytes()) {
-        journal.notes.push(error.to_string());
+        journal.note(error);
     }
     text
 }
@@ -260,15 +259,10 @@ async fn check_history(
             return unchecked_properties(Reason::Bug(why));
         }
     };
-    let mut properties = check::run_checkers(
-        history,
-        &selected,
-        run.cell.checks.limits,
-        &run.cell.checks.asserts,
-    )
-    .await;
-    let own = &run.cell.checks.custom_checkers;
-    let asserts = &run.cell.checks.asserts;
+    let checks = &run.cell.checks;
+    let asserts = &checks.asserts;
+    let mut properties = check::run_checkers(history, &selected, checks.limits, asserts).await;
+    let own = &checks.custom_checkers;
     properties.extend(custom::run_checkers(history, own, asserts, custom::Permission::Run).await);
     journal.record_success("check");
     if is_truncated {

@@ -9,7 +9,6 @@ use tokio::sync::mpsc;
 use super::clients::{self, Clients};
 use super::context::RunContext;
 use super::deploy;
-use super::error::StageError;
 use super::journal::{Abort, Journal, abort_in_stage};
 use super::system::RunningSystem;
 use crate::definitions::services::CLIENT_SERVICE;
@@ -33,7 +32,7 @@ async fn start_clients(
     run: &RunContext,
     cluster: &Cluster,
     system: &RunningSystem,
-) -> Result<Clients, StageError> {
+) -> anyhow::Result<Clients> {
     let (to_driver, incoming) = mpsc::channel(256);
     let workloads = run.cell.workloads();
     let by_client = run.cell.workload_by_client();
@@ -63,15 +62,9 @@ async fn start_clients(
             index,
             to_driver.clone(),
         );
-        match launcher.start(node).await {
-            Ok(link) => {
-                links.push(link);
-                launchers.insert(name.clone(), launcher.into());
-            }
-            Err(error) => {
-                return Err(deploy::client_error(node, CLIENT_SERVICE, error).await);
-            }
-        }
+        let started = launcher.start(node).await;
+        links.push(deploy::explain_client_start(node, CLIENT_SERVICE, started).await?);
+        launchers.insert(name.clone(), launcher.into());
     }
     Ok(Clients {
         links,
@@ -87,7 +80,7 @@ fn client_spec(
     cluster: &Cluster,
     client: &str,
     has_holder: bool,
-) -> Result<ServiceSpec, StageError> {
+) -> anyhow::Result<ServiceSpec> {
     let secrets = run.cell.system.secrets();
     let mut spec = deploy::shell_service(CLIENT_SERVICE, client, secrets);
     if !has_holder {

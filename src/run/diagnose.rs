@@ -121,13 +121,8 @@ async fn store_dumps(run: &RunContext, node: &Node, service: &str) {
             return;
         }
         Err(error) => {
-            return store(
-                run,
-                node,
-                service,
-                Content::Threads,
-                &format!("Not collected: {error}\n"),
-            );
+            let text = format!("Not collected: {error}\n");
+            return store(run, node, service, Content::Threads, &text);
         }
     };
     for mut dump in dumps {

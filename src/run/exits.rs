@@ -3,14 +3,15 @@
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 
+use anyhow::bail;
 use cluster::{Cluster, Exit, Node, NodeEventKind};
-use history::{Event, Kind, Process};
-use serde_json::{Value, json};
+use history::Event;
+use serde_json::json;
 use tokio::sync::{mpsc, oneshot};
 
 use super::deploy::{Programs, is_helper, log_file};
-use super::error::StageError;
 use super::logs::last_output::LastOutput;
+use super::observations::observer_event;
 use super::supervisor::Supervisor;
 use crate::definitions::services::CLIENT_SERVICE;
 
@@ -147,10 +148,7 @@ impl Exits {
 
     /// Checks that services of the protected resource exited only when a fault killed them.
     /// `killed` lists a service once for each fault that killed it.
-    pub fn reject_unplanned_resource_exits(
-        &self,
-        mut killed: Vec<String>,
-    ) -> Result<(), StageError> {
+    pub fn reject_unplanned_resource_exits(&self, mut killed: Vec<String>) -> anyhow::Result<()> {
         let Ok(state) = self.0.lock() else {
             return Ok(());
         };
@@ -160,63 +158,38 @@ impl Exits {
             let fault = killed.iter().position(|service| *service == exited.service);
             fault.map(|at| killed.swap_remove(at)).is_none()
         };
-        match state
-            .unexpected
-            .iter()
-            .filter(is_ours)
-            .find(is_unplanned)
-            .cloned()
-        {
-            Some(ExitRecord { node, service, how }) => Err(StageError::Ended {
-                node,
-                service,
-                how,
-                log: String::new(),
-            }),
+        match state.unexpected.iter().filter(is_ours).find(is_unplanned) {
+            Some(ExitRecord { node, service, how }) => bail!("{node}: {service} exited ({how})"),
             None => Ok(()),
         }
     }
 
     /// The exit status or signal of a service, if it has exited.
     pub fn exit_status(&self, node: &str, service: &str) -> Option<String> {
-        let state = self.0.lock().ok()?;
-        let exited = state
-            .unexpected
-            .iter()
-            .find(|exited| exited.node == node && exited.service == service)?;
-        Some(exited.how.clone())
+        let exited = self.find_unexpected(|it| it.node == node && it.service == service)?;
+        Some(exited.how)
     }
 
     /// Describes the exit of a service other than a client, if there was one.
     pub(super) fn describe_server_exit(&self) -> Option<String> {
-        let state = self.0.lock().ok()?;
-        let exited = state
-            .unexpected
-            .iter()
-            .find(|it| !is_harness_service(it) && it.service != CLIENT_SERVICE)?;
-        Some(format!(
-            "{} on {} ended with {}",
-            exited.service, exited.node, exited.how
-        ))
+        let ExitRecord { node, service, how } =
+            self.find_unexpected(|it| !is_harness_service(it) && it.service != CLIENT_SERVICE)?;
+        Some(format!("{service} on {node} ended with {how}"))
     }
 
     pub(super) fn first_service_exit(&self) -> Option<ExitRecord> {
+        self.find_unexpected(|it| !is_harness_service(it))
+    }
+
+    fn find_unexpected(&self, is_wanted: impl Fn(&ExitRecord) -> bool) -> Option<ExitRecord> {
         let state = self.0.lock().ok()?;
-        state
-            .unexpected
-            .iter()
-            .find(|exited| !is_harness_service(exited))
-            .cloned()
+        state.unexpected.iter().find(|it| is_wanted(it)).cloned()
     }
 }
 
 /// Whether the exited service belongs to the harness, and so may exit at any time.
 fn is_harness_service(exited: &ExitRecord) -> bool {
     is_helper(&exited.service)
-}
-
-pub(super) fn observer_event(f: &str, node: &str, value: Value) -> Event {
-    Event::new(0, Process::observer(), Kind::Info, f, value).with_node(node)
 }
 
 /// Starts a task that tracks the service exits that agents report. Those of the services in pods
@@ -242,14 +215,8 @@ pub fn watch_exits(cluster: &Cluster) -> Exits {
                     .any(|pod| pod.agent.name() == event.node && pod.containers.contains(&service))
             {
                 let how = describe_exit(&exit);
-                own.handle_exit(
-                    ExitRecord {
-                        node: event.node,
-                        service,
-                        how,
-                    },
-                    pid,
-                );
+                let node = event.node;
+                own.handle_exit(ExitRecord { node, service, how }, pid);
             }
         }
     });

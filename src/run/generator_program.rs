@@ -13,7 +13,7 @@ use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use anyhow::{Context as _, bail};
+use anyhow::{Context as _, anyhow, bail};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
@@ -25,7 +25,6 @@ use workloads::generator::{Context, Generator, Invocation, Next, Outcome, RECONF
 use workloads::random::Seed;
 
 use self::keys::UsedKeys;
-use super::error::StageError;
 use crate::base::error::error_text;
 use crate::check::process::{LINE_BYTES_MAX, Program, quote};
 use crate::definitions::suite::CellWorkload;
@@ -111,13 +110,13 @@ impl GeneratorProgram {
         workload: &CellWorkload,
         setup: &Setup,
         wake: Arc<Notify>,
-    ) -> Result<GeneratorProgram, StageError> {
+    ) -> anyhow::Result<GeneratorProgram> {
         let name = workload.name();
         let params = &workload.params;
         let failed = move |why: String| format!("the generator of `{name}` {why}");
         let started = Program::start(command, dir);
         let (program, input, output) =
-            started.map_err(|it| StageError::Generator(failed(format!("cannot start: {it}"))))?;
+            started.map_err(|it| anyhow!(failed(format!("cannot start: {it}"))))?;
         let (requests, queued) = mpsc::unbounded_channel();
         let state = State {
             threads: (0..setup.threads).map(|_| Thread::Busy).collect(),
@@ -149,7 +148,7 @@ impl GeneratorProgram {
         tasks.spawn(write_requests(input, queued));
         for _ in 0..setup.threads {
             if let Err(why) = reader.read_answer(HELLO_WITHIN).await {
-                return Err(StageError::Generator(failed(explain(why, program).await)));
+                return Err(anyhow!(failed(explain(why, program).await)));
             }
         }
         let (report, failure) = watch::channel(None);
@@ -355,7 +354,8 @@ impl Generator for ProgramOps {
                     let read = self.read_back.as_ref().filter(|_| is_unread);
                     self.proposed = (thread, read.is_some());
                     if let Some(argument) = read {
-                        (op.f, op.value) = (READ, argument.clone());
+                        op.f = READ;
+                        op.value = argument.clone();
                     }
                     return Next::Op { at, op };
                 }

@@ -3,13 +3,13 @@
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
+use anyhow::anyhow;
 use futures_util::future::select_all;
 use tokio::sync::Notify;
 use workloads::Setup;
 use workloads::generator::Generator;
 
 use super::context::RunContext;
-use super::error::StageError;
 use super::generator_program::GeneratorProgram;
 use crate::definitions::suite::CellWorkload;
 
@@ -32,7 +32,7 @@ fn setup_of(run: &RunContext, workload: &CellWorkload) -> Setup {
 
 impl Generators {
     /// Starts the generator programs, in the run's copy of the system's directory.
-    pub async fn start(run: &RunContext) -> Result<Generators, StageError> {
+    pub async fn start(run: &RunContext) -> anyhow::Result<Generators> {
         let mut programs = Vec::new();
         let wake = Arc::new(Notify::new());
         let dir = run.dir.join(run.cell.system_dir());
@@ -91,14 +91,14 @@ impl Generators {
     }
 
     /// Waits for the programs' last answers, so that a hang shortly before the end is noticed.
-    pub async fn wait_for_last_answers(&self) -> Result<(), StageError> {
+    pub async fn wait_for_last_answers(&self) -> anyhow::Result<()> {
         let answered = async {
             while !self.programs.iter().flatten().all(|it| it.is_idle()) {
                 tokio::time::sleep(std::time::Duration::from_millis(1)).await;
             }
         };
         tokio::select! {
-            why = self.wait_for_failure() => Err(StageError::Generator(why)),
+            why = self.wait_for_failure() => Err(anyhow!(why)),
             () = answered => Ok(()),
         }
     }

@@ -134,7 +134,8 @@ fn workload_parts(cell: &Cell) -> Vec<WorkloadPart> {
             .contains_key(name)
             .then_some(name);
         let checkers = one.workload.checkers(&one.params).into_iter().chain(model);
-        (part.name, part.checkers) = (name.to_owned(), checkers.map(str::to_owned).collect());
+        part.name = name.to_owned();
+        part.checkers = checkers.map(str::to_owned).collect();
         if name != cell.workload.name() {
             part.params = of_first
                 .keys()

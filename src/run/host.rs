@@ -13,14 +13,16 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use cluster::{BEAT, Cluster, Gap, Guest, Node, Rhythm};
+use history::Event;
 use history::clock::Clock;
-use history::{Event, Kind, Process};
 use nix::sys::statvfs::statvfs;
 use nix::unistd::geteuid;
 use serde_json::{Value, json};
 use tokio::sync::{mpsc, oneshot};
 
 use self::disk::DiskProbe;
+
+use super::observations::cluster_event;
 
 /// The interval at which agents are polled.
 const POLL_EVERY: Duration = Duration::from_secs(1);
@@ -156,22 +158,16 @@ struct ProblemLog {
 
 impl ProblemLog {
     /// Records a host problem. Times are those of `CLOCK_MONOTONIC`.
-    fn record_problem(
-        &self,
-        node: Option<&str>,
-        why: &str,
-        (from_ns, until_ns): (u64, u64),
-        details: Value,
-    ) {
+    fn record_problem(&self, node: Option<&str>, why: &str, span_ns: Range<u64>, details: Value) {
         let mut value = json!({
             "why": why,
-            "from_ns": from_ns.saturating_sub(self.began_ns),
-            "until_ns": until_ns.saturating_sub(self.began_ns),
+            "from_ns": span_ns.start.saturating_sub(self.began_ns),
+            "until_ns": span_ns.end.saturating_sub(self.began_ns),
         });
         if let (Some(value), Value::Object(details)) = (value.as_object_mut(), details) {
             value.extend(details);
         }
-        let mut event = Event::new(0, Process::observer(), Kind::Info, "host", value);
+        let mut event = cluster_event("host", value);
         event.node = node.map(str::to_owned);
         // The recorder is gone when the run is being torn down.
         let _ = self.sink.send(event);
@@ -179,7 +175,7 @@ impl ProblemLog {
 
     /// Records a stall, and returns its duration in nanoseconds.
     fn record_stall(&self, node: Option<&str>, gap: Gap) -> u64 {
-        let span = (gap.from_ns, gap.until_ns);
+        let span = gap.from_ns..gap.until_ns;
         if gap.suspended_ns > 0 {
             let more = json!({ "suspended_ns": gap.suspended_ns });
             self.record_problem(node, "suspended", span, more);
@@ -289,7 +285,7 @@ impl NodeMonitor {
     /// Records the time since the last poll as a stall, because the node's agent is gone.
     fn record_agent_loss(&mut self, problems: &ProblemLog) {
         let now_ns = cluster::clock::monotonic_ns();
-        let span = (self.polled_ns, now_ns);
+        let span = self.polled_ns..now_ns;
         problems.record_problem(Some(self.node.name()), "stopped", span, Value::Null);
         self.polled_ns = now_ns;
     }
@@ -302,9 +298,9 @@ impl NodeMonitor {
     ) {
         let name = self.node.name();
         health.clocks_within = health.clocks_within.max(self.node.clock_within());
-        let span = (self.polled_ns, vitals.at_ns);
+        let span = self.polled_ns..vitals.at_ns;
         let injected = self.vm_suspensions();
-        let gaps = vitals.gaps.iter().filter(|gap| gap.until_ns > span.0);
+        let gaps = vitals.gaps.iter().filter(|gap| gap.until_ns > span.start);
         for gap in gaps.flat_map(|&gap| subtract_suspensions(gap, &injected)) {
             let ns = problems.record_stall(Some(name), gap);
             health.record_stall(ns, name);
@@ -317,8 +313,8 @@ impl NodeMonitor {
         let overlap = |range: &Range<u64>| {
             range
                 .end
-                .min(span.1)
-                .saturating_sub(range.start.max(span.0))
+                .min(span.end)
+                .saturating_sub(range.start.max(span.start))
         };
         let injected_ns: u64 = injected.iter().map(overlap).sum();
         // A thread that was runnable when its guest was suspended has waited throughout.
@@ -327,7 +323,7 @@ impl NodeMonitor {
             .map(|ns| ns.checked_sub(injected_ns).unwrap_or(ns))
             .max()
             .unwrap_or(0);
-        let polled_ns = span.1.saturating_sub(span.0 + injected_ns);
+        let polled_ns = span.end.saturating_sub(span.start + injected_ns);
         let waited = |percent: u64| waited_ns * 100 > polled_ns * percent;
         if waited(NOTED_PERCENT) {
             let why = match waited(STARVED_PERCENT) {
@@ -335,7 +331,7 @@ impl NodeMonitor {
                 false => "waited",
             };
             let last = injected.iter().rfind(|range| overlap(range) > 0);
-            let span = (last.map_or(span.0, |range| range.end.min(span.1)), span.1);
+            let span = last.map_or(span.start, |range| range.end.min(span.end))..span.end;
             problems.record_problem(Some(name), why, span, json!({ "waited_ns": waited_ns }));
         }
         if self.is_server {
@@ -410,7 +406,7 @@ impl HarnessMonitor {
             // Every record of a lasting interruption begins at its start. Consecutive pieces would
             // look like the short pauses of a starved host, which make a gap inconclusive.
             let details = json!({ "cause": "the connection to Kubernetes was interrupted" });
-            (self.problems).record_problem(None, "stopped", (period.start, period.end), details);
+            (self.problems).record_problem(None, "stopped", period.clone(), details);
             self.interrupted_until_ns = period.end;
         }
     }
@@ -418,7 +414,7 @@ impl HarnessMonitor {
     /// Records the current period with a full disk, if there is one.
     fn end_disk_full_period(&mut self) {
         if let Some(since_ns) = self.full_since_ns.take() {
-            let span = (since_ns, self.rhythm.last_ns());
+            let span = since_ns..self.rhythm.last_ns();
             self.problems
                 .record_problem(None, "disk-full", span, Value::Null);
         }

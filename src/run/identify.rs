@@ -5,12 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::time::Duration;
 
-use cluster::{Cluster, ContainerLauncher, Image, ShellCommand};
+use cluster::{Cluster, ContainerLauncher, Image};
 use report::result::NodeInfo;
 
 use super::context::RunContext;
 use super::deploy;
 use super::journal::Journal;
+use crate::attached::script::run_script;
 use crate::run::backend::client_uses_host_programs;
 use crate::run::events::CellEvent;
 
@@ -138,18 +139,14 @@ async fn note_unused_settings(run: &RunContext, cluster: &Cluster, journal: &mut
     let Some(node) = first.filter(|_| !settings.is_empty()) else {
         return;
     };
-    let used = node.run(ShellCommand {
-        script: format!("test -e {}", ContainerLauncher::ENTRYPOINT_MARKER),
-        env: Vec::new(),
-        timeout: WITHIN,
-    });
-    if !used.await.is_ok_and(|output| output.succeeded()) {
+    let script = format!("test -e {}", ContainerLauncher::ENTRYPOINT_MARKER);
+    if run_script(node, &script).await.is_err() {
         let note = format!(
             "the start script bypasses the image's {}; to start the image as the engine does, use `exec entrypoint ARGS`",
             settings.join(", ")
         );
         run.events.emit(CellEvent::Warning(note.clone()));
-        journal.notes.push(note);
+        journal.note(note);
     }
 }
 

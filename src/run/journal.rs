@@ -5,7 +5,6 @@ use history::clock::Clock;
 use report::result::Stage;
 
 use super::context::RunContext;
-use super::error::StageError;
 use crate::base::error::error_text;
 use crate::run::events::{CellEvent, CellEvents};
 
@@ -61,6 +60,10 @@ impl Journal {
         self.stage_clock = Clock::start();
     }
 
+    pub fn note(&mut self, note: impl ToString) {
+        self.notes.push(note.to_string());
+    }
+
     pub fn record_success(&mut self, stage: &str) {
         self.record_stage(stage, None);
     }
@@ -69,7 +72,7 @@ impl Journal {
         self.record_stage(stage, Some(error));
     }
 
-    pub fn record_result(&mut self, stage: &str, result: &Result<(), StageError>) {
+    pub fn record_result(&mut self, stage: &str, result: &anyhow::Result<()>) {
         self.record_stage(stage, result.as_ref().err().map(ToString::to_string));
     }
 

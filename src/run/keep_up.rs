@@ -20,7 +20,6 @@ use self::faults::{FaultControl, FaultResolver};
 use self::health::HealthCheck;
 use super::context::{RunContext, RunSpec};
 use super::exits::describe_exit;
-use super::host::HostMonitor;
 use super::journal::{Abort, Journal, abort_in_stage};
 use super::recording::SharedState;
 use super::testbed::Testbed;
@@ -91,15 +90,14 @@ async fn serve(
     let clock = Clock::start();
     let state = RunState::default();
     let (sink, observed) = mpsc::unbounded_channel();
-    let sources = (&system.observers, Default::default());
-    let shared = SharedState::new(run, testbed, sources, (clock, state.clone(), sink)).await?;
-    let events = EventLog::start(observed, clock, state);
-    let health = HealthCheck::new(run, &shared, &system.observers, events, &status.version);
+    let observers = &system.observers;
+    let clients = Default::default();
+    let shared = SharedState::new(run, testbed, observers, clients, clock, state, sink).await?;
+    let events = EventLog::start(observed, clock, shared.state.clone());
+    let health = HealthCheck::new(run, &shared, observers, events, &status.version);
     let health = health.map_err(abort_in_stage("drive"))?;
     // Its events tell an out-of-memory kill or a full disk from a crash.
-    let monitored = [&run.layout.servers[..], &run.layout.roles].concat();
-    let host_monitor =
-        HostMonitor::start(cluster, &monitored, &run.dir, clock, shared.sink.clone());
+    let host_monitor = shared.monitor_host(run);
     let control = FaultControl::new(&health, prepared, &shared, resolve_fault, status.clone());
     up::print_nodes(&status);
     output::line(format_args!(

@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use anyhow::{Context as _, anyhow};
 use async_trait::async_trait;
-use cluster::actions::{Action, ActionCall, Stage, names::Names, script::Script};
-use cluster::{Cluster, Node, ShellCommand};
+use cluster::actions::{Action, Stage, names::Names, script::Script};
+use cluster::{Cluster, Node};
 use history::Event;
 use history::clock::Clock;
 use nemeses::{Deployment, PlannedFault, PodRemoval, Restart, TriggerEvent, Until};
@@ -25,10 +25,11 @@ use tokio::time::Instant;
 
 use super::clients::Launchers;
 use super::deploy::{self, Layout, NodeDefinition, Observers};
-use super::error::StageError;
-use super::exits::{Exits, observer_event};
+use super::exits::Exits;
 use super::logs::expected::{ExpectedErrors, ExpectedKind};
+use super::observations::observer_event;
 use super::observe::{self, Observer};
+use super::preflight::actions::action_call;
 use super::supervisor::Supervisor;
 use crate::attached::kubernetes::LivePods;
 use crate::base::error::error_text;
@@ -77,13 +78,13 @@ impl LiveSystem {
     /// Takes over a system that is ready, and starts recording what its servers report.
     pub async fn new(
         cell: &Cell,
-        (cluster, pods): (&Cluster, Option<Arc<LivePods>>),
+        cluster: &Cluster,
         observers: &Observers,
         exits: &Exits,
         clients: Launchers,
         clock: Clock,
         sink: mpsc::UnboundedSender<Event>,
-    ) -> Result<LiveSystem, StageError> {
+    ) -> anyhow::Result<LiveSystem> {
         let layout = Layout::new(cell);
         let members = layout.all_server_template_vars(cluster);
         let params = layout
@@ -92,7 +93,7 @@ impl LiveSystem {
         let system = LiveSystem {
             expected_errors: ExpectedErrors::default(),
             recording: OnceLock::new(),
-            pods,
+            pods: None,
             cell: cell.clone(),
             nodes: cluster
                 .nodes()
@@ -124,11 +125,14 @@ impl LiveSystem {
                 .follow(system.nodes[node].clone(), system.sink.clone());
             system.state().watches.spawn(follow);
         }
-        if let Some(pods) = system.pods.clone() {
-            let record = record_unplanned_replacements(pods, clock, system.sink.clone());
-            system.state().watches.spawn(record);
-        }
         Ok(system)
+    }
+
+    /// Makes known the tested pods, and starts recording their unplanned replacements.
+    pub fn follow_pods(&mut self, pods: &Arc<LivePods>) {
+        let record = record_unplanned_replacements(pods.clone(), self.clock, self.sink.clone());
+        self.state().watches.spawn(record);
+        self.pods = Some(pods.clone());
     }
 
     /// The system or resource that runs on a node.
@@ -180,7 +184,7 @@ impl LiveSystem {
         }
     }
 
-    fn follow_logs(&self) -> Result<(), StageError> {
+    fn follow_logs(&self) -> anyhow::Result<()> {
         let steps = self.cell.phases.iter();
         let mut texts = BTreeSet::from_iter(steps.filter_map(|step| step.log_pattern()));
         for fault in &self.cell.nemesis.faults {
@@ -305,14 +309,8 @@ impl LiveSystem {
         script: String,
         timeout: Duration,
     ) -> anyhow::Result<String> {
-        let env = self.cell.system.secrets().env().to_vec();
-        let output = self.nodes[node]
-            .run(ShellCommand {
-                script,
-                env,
-                timeout,
-            })
-            .await?;
+        let command = deploy::shell_command(&script, self.cell.system.secrets(), timeout);
+        let output = self.nodes[node].run(command).await?;
         match output.succeeded() {
             true => Ok(output.stdout),
             false => Err(anyhow!("on {node}, it {output}")),
@@ -453,13 +451,7 @@ impl Deployment for LiveSystem {
             node: node.to_owned(),
             heir: heir.map(str::to_owned),
         });
-        let call = ActionCall {
-            fault: 0,
-            stage: Stage::Install,
-            action,
-            services: Vec::new(),
-            data_dir: None,
-        };
+        let call = action_call(&action, Stage::Install);
         let reports = futures_util::future::try_join_all(Vec::from_iter(
             self.nodes.values().map(|it| it.act(&call)),
         ));

@@ -14,6 +14,7 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 use std::time::Duration;
 
+use anyhow::anyhow;
 use checkers::log_pattern::{MUST, MUST_NOT, RESOURCE_MUST_NOT, normalize};
 use cluster::{Cluster, Error, Node};
 use history::{Event, Header};
@@ -22,9 +23,10 @@ use serde_json::{Value, json};
 use systems::System;
 use tokio::sync::mpsc;
 
+use super::context::RunContext;
 use super::deploy::{self, Layout};
-use super::error::StageError;
-use super::exits::observer_event;
+use super::error::{error_in, service_error};
+use super::observations::observer_event;
 use crate::definitions::services::service_names;
 use crate::definitions::suite::{Cell, VAULT};
 use expected::{ExpectedErrors, ExpectedKind};
@@ -90,13 +92,13 @@ pub struct LogPatterns {
 
 impl LogPatterns {
     /// The patterns in these parameters of a history's header.
-    fn from_header(header: &Header, params: &[&str]) -> Result<LogPatterns, StageError> {
+    fn from_header(header: &Header, params: &[&str]) -> anyhow::Result<LogPatterns> {
         let named = |param| header.params.get(param).and_then(Value::as_array);
         let named = params.iter().copied().filter_map(named).flatten();
         LogPatterns::new(named.filter_map(Value::as_str).map(str::to_owned).collect())
     }
 
-    fn new(texts: Vec<String>) -> Result<LogPatterns, StageError> {
+    fn new(texts: Vec<String>) -> anyhow::Result<LogPatterns> {
         let set = RegexSet::new(&texts)?;
         Ok(LogPatterns { texts, set })
     }
@@ -109,12 +111,12 @@ impl LogPatterns {
 /// The last log that could not be read. The others are still scanned.
 pub async fn scan(
     cluster: &Cluster,
-    cell: &Cell,
-    layout: &Layout,
+    run: &RunContext,
     header: &Header,
     expected_errors: &ExpectedErrors,
     sink: &mpsc::UnboundedSender<Event>,
-) -> Result<(), StageError> {
+) -> anyhow::Result<()> {
+    let RunContext { cell, layout, .. } = run;
     let mut result = Ok(());
     // The logs of the harness's helpers are not the system's.
     let ours = deploy::HELPERS.map(deploy::log_file);
@@ -126,15 +128,11 @@ pub async fn scan(
         let definition = cell.system_on_node(node.name());
         let files = files::find(node, definition)
             .await
-            .map_err(StageError::for_node(node))?;
+            .map_err(error_in(node.name()))?;
         for file in files.into_iter().filter(|file| !ours.contains(file)) {
             let expected = expected_errors.byte_ranges_in_log(node.name(), &file);
-            let read = tokio::time::timeout(
-                READ_WITHIN,
-                scan_log(node, &file, patterns, definition, &expected),
-            )
-            .await;
-            match read {
+            let read = scan_log(node, &file, patterns, definition, &expected);
+            match tokio::time::timeout(READ_WITHIN, read).await {
                 Ok(Ok(log)) => {
                     // Ignore failure: the recorder outlives the scan.
                     let _ = sink.send(observer_event(
@@ -143,13 +141,12 @@ pub async fn scan(
                         log.to_event_value(&file),
                     ));
                 }
-                Ok(Err(error)) => result = Err(StageError::for_service(node, &file)(error)),
+                Ok(Err(error)) => result = Err(service_error(node, &file)(error)),
                 Err(_) => {
-                    result = Err(StageError::LogTimeout {
-                        node: node.name().to_owned(),
-                        file: file.clone(),
-                        within: READ_WITHIN,
-                    });
+                    let node = node.name();
+                    result = Err(anyhow!(
+                        "{node}: reading {file} timed out after {READ_WITHIN:?}"
+                    ));
                 }
             }
         }

@@ -40,6 +40,7 @@ pub mod live_system;
 mod locks;
 mod logs;
 mod nemesis;
+mod observations;
 pub mod observe;
 mod observed;
 mod ports;
@@ -72,7 +73,6 @@ pub use conclude::{store_result, write_reports};
 use context::RunContext;
 pub use context::RunSpec;
 pub use deploy::own_executable;
-use error::StageError;
 use generators::Generators;
 pub use header::ELECTION_TIMEOUT_MS;
 use identify::SystemFacts;
@@ -83,6 +83,8 @@ pub use logs::LOG_LENGTHS;
 use recording::Recording;
 use shared::Lane;
 use testbed::Testbed;
+
+use error::error_in;
 pub use testbed::systems_with_copy_dirs;
 
 /// Runs a cell and writes its result directory.
@@ -93,7 +95,7 @@ pub async fn run(spec: RunSpec) -> RunResult {
 /// Runs a cell in a lane of shared servers, or else on a cluster of its own.
 pub async fn run_in(mut lane: Option<&mut Lane>, mut spec: RunSpec) -> RunResult {
     let clock = Clock::start();
-    let mutation_score = spec.mutation_score.take();
+    let score = spec.mutation_score.take();
     let mut run = RunContext::new(spec);
     let mut journal = Journal::new(&run);
     let (facts, collected, checked) = match run.suite_cell.with_drawn_plan(run.seed) {
@@ -115,16 +117,7 @@ pub async fn run_in(mut lane: Option<&mut Lane>, mut spec: RunSpec) -> RunResult
         Some(checked) => checked,
         None => CheckedHistory::read_and_check(&run, &collected, &mut journal).await,
     };
-    let mut result = conclude::conclude(
-        &run,
-        journal,
-        facts,
-        collected,
-        checked,
-        mutation_score,
-        clock,
-    )
-    .await;
+    let mut result = conclude::conclude(&run, journal, facts, collected, checked, score, clock);
     if let Some(lane) = lane {
         lane.link_system(&run, &mut result);
     }
@@ -143,7 +136,7 @@ pub async fn abort(spec: RunSpec, abort: Abort) -> RunResult {
     let collected = Collected::default();
     let checked = CheckedHistory::read_and_check(&run, &collected, &mut journal).await;
     let clock = Clock::start();
-    let result = conclude::conclude(&run, journal, facts, collected, checked, None, clock).await;
+    let result = conclude::conclude(&run, journal, facts, collected, checked, None, clock);
     store_result(&run.dir, result)
 }
 
@@ -188,7 +181,7 @@ async fn run_on_cluster(
             .take_if(|_| outcome == Some(Outcome::Passed));
         if let Err(error) = lane.leave(run, &testbed.cluster, passed).await {
             let note = format!("cannot keep the system's files and the clients' logs: {error}");
-            journal.notes.push(note);
+            journal.note(note);
         }
         return (testbed.facts, collected, checked);
     }
@@ -257,6 +250,6 @@ async fn test_system(
     Ok(collect::collect(run, recording, healed, journal).await)
 }
 
-pub fn make_dir(dir: &Path) -> Result<(), StageError> {
-    std::fs::create_dir_all(dir).map_err(StageError::for_file(dir))
+pub fn make_dir(dir: &Path) -> anyhow::Result<()> {
+    std::fs::create_dir_all(dir).map_err(error_in(dir.display()))
 }

@@ -19,10 +19,11 @@ use tokio::sync::oneshot;
 
 use super::context::RunContext;
 use super::deploy;
-use super::error::StageError;
+use super::error::error_in;
 use super::experiment::analyze_file;
 use super::fault_events::FaultEvents;
 use super::live_system::LiveHistory;
+use super::observations::cluster_event;
 use super::observed::ObservedLog;
 use super::recording::SharedState;
 use crate::definitions::services::service_names;
@@ -35,13 +36,11 @@ use dispatcher::leaders::LeaderTracker;
 type RefusedHeals = Vec<(u64, String)>;
 
 pub struct NemesisTask {
-    time_limit: Arc<AtomicU64>,
-    nemesis: Arc<Nemesis>,
+    built: BuiltNemesis,
     /// The time limit before any fault moved it.
     planned_limit_ns: u64,
     /// Whether the time limit is derived, and so extends while a fault is injected or healed.
     is_elastic: bool,
-    fault_events: Arc<Mutex<FaultEvents>>,
     stop: oneshot::Sender<()>,
     task: tokio::task::JoinHandle<(NemesisOutcome, RefusedHeals)>,
 }
@@ -73,7 +72,7 @@ impl BuiltNemesis {
 pub(super) fn build_nemesis(
     run: &RunContext,
     shared: &SharedState<'_>,
-) -> Result<BuiltNemesis, StageError> {
+) -> anyhow::Result<BuiltNemesis> {
     let cell = &run.cell;
     let system = &shared.system;
     let state = &shared.state;
@@ -86,7 +85,7 @@ pub(super) fn build_nemesis(
         faults,
         cell.nemesis.max_harmed,
     )?;
-    let file = File::create(&ledger).map_err(StageError::for_file(&ledger))?;
+    let file = File::create(&ledger).map_err(error_in(ledger.display()))?;
     let clock: nemeses::Clock = Arc::new(move || run_clock.now());
     for fault in plan.faults() {
         system.add_to_plan(fault.clone());
@@ -173,14 +172,10 @@ pub(super) fn build_nemesis(
 
 impl NemesisTask {
     /// Builds the plan and starts the nemesis.
-    pub fn start(run: &RunContext, shared: &SharedState<'_>) -> Result<NemesisTask, StageError> {
-        let BuiltNemesis {
-            nemesis,
-            time_limit,
-            fault_events,
-        } = build_nemesis(run, shared)?;
+    pub fn start(run: &RunContext, shared: &SharedState<'_>) -> anyhow::Result<NemesisTask> {
+        let built = build_nemesis(run, shared)?;
         let refusals = shared.sink.clone();
-        let handle = nemesis.clone();
+        let nemesis = built.nemesis.clone();
         let (stop, stopped) = oneshot::channel::<()>();
         let task = tokio::spawn(async move {
             let outcome = nemesis
@@ -196,11 +191,9 @@ impl NemesisTask {
             (outcome, refused)
         });
         Ok(NemesisTask {
-            time_limit,
-            nemesis: handle,
+            built,
             planned_limit_ns: run.cell.times.time_limit,
             is_elastic: run.cell.schedule.derives_time_limit,
-            fault_events,
             stop,
             task,
         })
@@ -210,28 +203,25 @@ impl NemesisTask {
     /// still being injected or healed, or waiting for its `until` condition. Any limit moves by the time
     /// that faults have waited for a failover.
     pub fn time_limit(&self, now_ns: u64) -> u64 {
-        if let overtime_ns @ 1.. = self.nemesis.overtime_ns() {
+        if let overtime_ns @ 1.. = self.built.nemesis.overtime_ns() {
             self.extend_time_limit(self.planned_limit_ns + overtime_ns);
         }
-        if self.is_elastic && self.nemesis.is_changing() {
-            self.time_limit.fetch_max(
-                (now_ns + SECOND).next_multiple_of(SECOND),
-                Ordering::Relaxed,
-            );
+        if self.is_elastic && self.built.nemesis.is_changing() {
+            self.extend_time_limit(now_ns + SECOND);
         }
-        self.time_limit.load(Ordering::Relaxed)
+        self.built.time_limit.load(Ordering::Relaxed)
     }
 
     /// Makes the workload go on at least until this time.
     pub fn extend_time_limit(&self, until_ns: u64) {
-        (self.time_limit).fetch_max(until_ns.next_multiple_of(SECOND), Ordering::Relaxed);
+        (self.built.time_limit).fetch_max(until_ns.next_multiple_of(SECOND), Ordering::Relaxed);
     }
 
     /// Stops the nemesis and waits until all faults are healed.
     pub async fn heal(self) -> NemesisReport {
         drop(self.stop);
         let joined = self.task.await.map_err(|error| error.to_string());
-        let events = std::mem::take(&mut *lock_fault_events(&self.fault_events));
+        let events = std::mem::take(&mut *self.built.fault_events());
         match joined {
             Ok((finished, refused)) => build_nemesis_report(finished, &refused, events),
             Err(why) => NemesisReport {
@@ -362,16 +352,8 @@ impl Targets for LiveTargets {
         let mut events = lock_fault_events(&self.fault_events);
         events.victims.insert(fault, processes.to_vec());
         if let Some(sink) = &self.script {
-            let process = history::Process::observer();
-            let kind = history::Kind::Info;
             // The recorder is gone only during teardown.
-            let _ = sink.send(history::Event::new(
-                0,
-                process,
-                kind,
-                workloads::FAULT_BEGAN,
-                fault.into(),
-            ));
+            let _ = sink.send(cluster_event(workloads::FAULT_BEGAN, fault.into()));
         }
     }
 

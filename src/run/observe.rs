@@ -13,15 +13,16 @@ use std::time::Duration;
 
 use checkers::leaders::MALFORMED_STATUS;
 use cluster::{Node, ServiceSpec};
+use history::Event;
 use history::clock::Clock;
-use history::{Event, Kind, Process};
 use serde_json::Value;
 use systems::protocol::{Hello, NodeAddr};
 use tokio::sync::mpsc;
 
 use self::report::StatusReport;
 use super::client_session::{CallError, ClientSession, Request, Response};
-use super::clients::{ClientError, start_and_handshake};
+use super::clients::ClientError;
+use super::observations::observer_event;
 use crate::definitions::services::STATUS;
 
 /// The interval at which each node is polled.
@@ -90,8 +91,7 @@ impl Observer {
     ) -> Result<Observer, ClientError> {
         let mut processes = Vec::new();
         for hello in hellos {
-            let session =
-                ClientSession::new(start_and_handshake(node, &spec, &hello, within).await?);
+            let session = ClientSession::start(node, &spec, &hello, within).await?;
             processes.push((spec.clone(), hello, session));
             spec.name = service_name(processes.len());
         }
@@ -184,26 +184,15 @@ impl Observer {
         within: Duration,
     ) -> Result<StatusReport, StatusError> {
         let (spec, hello, session) = &mut self.processes[workload];
-        let request = Request {
-            thread: 0,
-            node: Some(self.node.name()),
-            f: STATUS,
-            key: Value::Null,
-            value: if ready {
-                Value::Bool(true)
-            } else {
-                Value::Null
-            },
-            timeout: within,
-        };
+        let mut request = Request::to(self.node.name(), STATUS, within);
+        request.value = ready.then_some(true).into();
         match session.call(&request, within).await {
             Ok(Response::Ok(value)) => StatusReport::parse(value)
                 .map_err(|error| StatusError::Malformed(error.to_string())),
             Ok(Response::Fail(why) | Response::Info(why)) => Err(StatusError::Refused(why)),
             Err(CallError::Ended) => {
                 // The kernel may have killed the client. Start another for the next request.
-                let greeted = start_and_handshake(&self.node, spec, hello, within).await?;
-                *session = ClientSession::new(greeted);
+                *session = ClientSession::start(&self.node, spec, hello, within).await?;
                 Err(CallError::Ended.into())
             }
             Err(error) => Err(error.into()),
@@ -237,8 +226,7 @@ pub async fn poll_leader(
         };
         for (group, mut value) in status.into_leader_events(&mut groups) {
             value["asked_ns"] = asked_ns.into();
-            let mut event =
-                Event::new(0, Process::observer(), Kind::Info, "leader", value).with_node(&name);
+            let mut event = observer_event("leader", &name, value);
             event.key = group.map(Value::from);
             event.error.clone_from(&error);
             if sink.send(event).is_err() {

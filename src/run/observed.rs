@@ -17,6 +17,7 @@ mod timestamp;
 use std::sync::Arc;
 use std::time::Duration;
 
+use anyhow::bail;
 use checkers::suspicions::{Symptom, Unready};
 use cluster::Cluster;
 use tokio::sync::watch;
@@ -24,7 +25,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::deploy::{self, Layout, NodeDefinition};
-use super::error::StageError;
+use super::error::not_ready;
 use super::exits::Exits;
 use crate::attached::kubernetes::LivePods;
 use crate::definitions::suite::Cell;
@@ -53,7 +54,7 @@ impl ObservedApplication {
         cluster: &Cluster,
         exits: &Exits,
         pods: Option<Arc<LivePods>>,
-    ) -> Result<Option<ObservedApplication>, StageError> {
+    ) -> anyhow::Result<Option<ObservedApplication>> {
         let Some(events) = cell.system.events() else {
             return Ok(None);
         };
@@ -67,7 +68,7 @@ impl ObservedApplication {
         let stop = watch::Sender::new(false);
         let mut sources = JoinSet::new();
         for name in names {
-            let node = cluster.node(&name).ok_or(StageError::NoNode(name))?;
+            let node = deploy::find_node(cluster, &name)?;
             let definition = NodeDefinition::at_run_start(cell, cluster, node)?;
             let source = EventReader::new(cell, &definition, events, &log, exits).await?;
             sources.spawn(source.run(stop.subscribe()));
@@ -93,9 +94,7 @@ impl ObservedApplication {
             deploy::ensure_no_exits(cluster, exits).await?;
             if Instant::now() >= deadline {
                 if lacks_lease() {
-                    return Err(StageError::Events(
-                        "no pod holds the Lease: check `lease` in the attach file".to_owned(),
-                    ));
+                    bail!("no pod holds the Lease: check `lease` in the attach file");
                 }
                 let logs = deploy::log_tails(cell, &layout, cluster).await;
                 let mut hint = match log.holder() {
@@ -110,12 +109,9 @@ impl ObservedApplication {
                     .restart_loop_notes()
                     .pop()
                     .unwrap_or(hint);
-                return Err(StageError::NotReady {
-                    within: params::format_ns(cell.times.start_within),
-                    why: format!(
-                        "no successful `put`, `act` or `run` was reported: {hint}\n{logs}"
-                    ),
-                });
+                let why =
+                    format!("no successful `put`, `act` or `run` was reported: {hint}\n{logs}");
+                return Err(not_ready(params::format_ns(cell.times.start_within), why));
             }
             sleep(POLL).await;
         }
@@ -143,7 +139,7 @@ impl ObservedApplication {
         &self,
         since_ns: i64,
         first_fault_ms: Option<u64>,
-    ) -> Result<Option<Unready>, StageError> {
+    ) -> anyhow::Result<Option<Unready>> {
         self.log.ensure_no_error()?;
         let last_ns = self
             .log
@@ -165,7 +161,7 @@ impl ObservedApplication {
     }
 
     /// Stops the event sources, after waiting for each to deliver its pending events.
-    pub async fn stop(&mut self, cell: &Cell, is_interrupted: bool) -> Result<(), StageError> {
+    pub async fn stop(&mut self, cell: &Cell, is_interrupted: bool) -> anyhow::Result<()> {
         self.stop.send_replace(true);
         if !is_interrupted && self.log.ensure_no_error().is_ok() {
             let all = async { while self.sources.join_next().await.is_some() {} };

@@ -4,7 +4,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use anyhow::ensure;
+use anyhow::{anyhow, bail, ensure};
 use cluster::{Backend, Cluster, Node, RefusalKind};
 use futures_util::future::join_all;
 
@@ -13,20 +13,6 @@ use crate::definitions::suite::Cell;
 
 /// The host connects to itself, so only a firewall or a full backlog takes this long.
 const CONNECT_WITHIN: Duration = Duration::from_secs(5);
-
-/// Why a node cannot listen on an address.
-#[derive(Debug, thiserror::Error)]
-enum PortError {
-    #[error(
-        "{0} is already in use by a server that schism did not start; stop that server, \
-         use another host, or change the port in system.toml"
-    )]
-    InUse(SocketAddr),
-    #[error("{other} needs {addr} too; add a host, or change `port` in system.toml")]
-    Shared { addr: SocketAddr, other: String },
-    #[error("cannot verify that {0} is free ({1}); check the host's listeners and firewall")]
-    Unverified(SocketAddr, Box<cluster::Error>),
-}
 
 /// Checks the declared ports of the system on all servers, and those of the protected resource.
 /// Each is probed by a connection on which nothing is sent. Only existing hosts are checked: the
@@ -71,8 +57,8 @@ pub async fn ensure_ports_free(
             .iter()
             .filter(|(other, _)| other.index() < node.index());
         let shared = earlier.find(|(_, other)| *other == addr).map(|(other, _)| {
-            let other = other.name().to_owned();
-            PortError::Shared { addr, other }
+            let other = other.name();
+            anyhow!("{other} needs {addr} too; add a host, or change `port` in system.toml")
         });
         if let Some(error) = probed.err().or(shared) {
             let host = machines[node.index()].name();
@@ -83,12 +69,17 @@ pub async fn ensure_ports_free(
     Ok(())
 }
 
-async fn check_port_is_free(node: &Node, addr: SocketAddr) -> Result<(), PortError> {
+async fn check_port_is_free(node: &Node, addr: SocketAddr) -> anyhow::Result<()> {
     let Err(error) = node.connect(addr, CONNECT_WITHIN).await else {
-        return Err(PortError::InUse(addr));
+        bail!(
+            "{addr} is already in use by a server that schism did not start; stop that server, \
+             use another host, or change the port in system.toml"
+        );
     };
     match error.refusal() {
         Some(refusal) if refusal.kind == RefusalKind::Unreachable => Ok(()),
-        _ => Err(PortError::Unverified(addr, error.into())),
+        _ => bail!(
+            "cannot verify that {addr} is free ({error}); check the host's listeners and firewall"
+        ),
     }
 }

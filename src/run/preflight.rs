@@ -56,11 +56,7 @@ pub fn fault_capabilities(found: &[cluster::Capability]) -> Capabilities {
 /// fault needs an optional capability.
 pub async fn unsupported_faults(suite: &Suite) -> Vec<String> {
     let mut refusals: Vec<String> = suite.cells.iter().flat_map(shared_clock_errors).collect();
-    for cell in suite
-        .cells
-        .iter()
-        .filter(|cell| cell.attached_pods().is_none())
-    {
+    for cell in cells_without_pods(suite) {
         let faults = cell
             .possible_faults()
             .filter(|(fault, _)| needs_pods(*fault));
@@ -108,6 +104,10 @@ pub async fn unsupported_faults(suite: &Suite) -> Vec<String> {
     refusals
 }
 
+fn cells_without_pods(suite: &Suite) -> impl Iterator<Item = &Cell> {
+    suite.cells.iter().filter(|it| it.attached_pods().is_none())
+}
+
 /// The faults that the SSH hosts cannot inject. The hosts are probed only if a fault needs an
 /// optional capability.
 async fn faults_unsupported_over_ssh(suite: &Suite) -> Vec<String> {
@@ -119,11 +119,7 @@ async fn faults_unsupported_over_ssh(suite: &Suite) -> Vec<String> {
         })
     };
     let mut machines: Vec<Machine> = Vec::new();
-    let over_ssh = suite
-        .cells
-        .iter()
-        .filter(|cell| cell.attached_pods().is_none());
-    for cell in over_ssh.filter(|cell| needs_more(cell)) {
+    for cell in cells_without_pods(suite).filter(|cell| needs_more(cell)) {
         machines.extend_from_slice(machines::hosts_of(cell));
     }
     if machines.is_empty() {
@@ -299,7 +295,7 @@ pub async fn probe_systems(suite: &Suite) -> SystemProblems {
             return problems;
         }
     };
-    let mut probes: Vec<(&System, (Params, &Backend), Option<SystemInfo>)> = Vec::new();
+    let mut probes: Vec<(_, Option<SystemInfo>)> = Vec::new();
     for cell in &suite.cells {
         // Clients on other hosts can be probed only once their nodes exist.
         if matches!(
@@ -312,16 +308,14 @@ pub async fn probe_systems(suite: &Suite) -> SystemProblems {
             continue;
         }
         for (at, (system, params)) in system_configurations(cell).into_iter().enumerate() {
-            let same = |(other, with, _): &&(&System, (Params, &Backend), _)| {
-                other.name() == system.name() && with.0 == params && with.1 == &cell.cluster.backend
-            };
-            let info = if let Some((_, _, info)) = probes.iter().find(same) {
+            let key = (system.name(), params.clone(), &cell.cluster.backend);
+            let info = if let Some((_, info)) = probes.iter().find(|it| it.0 == key) {
                 info.clone()
             } else {
                 let within = Duration::from_nanos(cell.times.start_within);
                 let probed = probe_system(&cell.cluster.backend, system, &params, &exe, within);
                 let info = problems.record_probe(system, &params, probed.await);
-                probes.push((system, (params, &cell.cluster.backend), info.clone()));
+                probes.push((key, info.clone()));
                 info
             };
             let Some(info) = info else { continue };

@@ -20,10 +20,9 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 
 use super::client_session::{ClientSession, RESPONSE_SLACK, Request};
-use super::clients::{ClientConnection, HELLO_WITHIN, start_and_handshake};
+use super::clients::HELLO_WITHIN;
 use super::context::RunContext;
 use super::deploy;
-use super::error::StageError;
 use super::observe::FURTHER_OBSERVER;
 use super::system::RunningSystem;
 use crate::definitions::services::STATUS;
@@ -41,7 +40,7 @@ const LOG: &str = "probe";
 
 /// The client process that probes one server.
 pub(super) struct ProbeClient {
-    connection: ClientConnection,
+    connection: ClientSession,
     server: String,
     function: &'static str,
     /// The id of each thread's pending write, and when it was sent.
@@ -55,7 +54,7 @@ pub(super) async fn connect(
     run: &RunContext,
     cluster: &Cluster,
     system: &RunningSystem,
-) -> Result<Vec<ProbeClient>, StageError> {
+) -> anyhow::Result<Vec<ProbeClient>> {
     let declared = run.cell.system.probe_function();
     let Some((function, workload)) = declared.filter(|_| run.cell.sends_probes) else {
         return Ok(Vec::new());
@@ -77,18 +76,12 @@ pub(super) async fn connect(
             seed: run.stream_seed(&spec.name),
             ..hello.clone()
         };
-        let connection = match start_and_handshake(node, &spec, &hello, HELLO_WITHIN).await {
-            Ok(connection) => connection,
-            Err(error) => return Err(deploy::client_error(node, LOG, error).await),
-        };
+        let started = ClientSession::start(node, &spec, &hello, HELLO_WITHIN).await;
+        let mut connection = deploy::explain_client_start(node, LOG, started).await?;
+        let first = &run.layout.servers[0];
+        prepare(&mut connection, [first, server], function, timeout).await;
         Ok(ProbeClient {
-            connection: prepare(
-                connection,
-                [&run.layout.servers[0], server],
-                function,
-                timeout,
-            )
-            .await,
+            connection,
             server: server.clone(),
             function,
             threads: [None; PENDING_MAX],
@@ -103,31 +96,26 @@ pub(super) async fn connect(
 ///
 /// A first write can be slow, and each probe that followed it would open another connection.
 async fn prepare(
-    connection: ClientConnection,
+    session: &mut ClientSession,
     servers: [&str; 2],
     function: &str,
     timeout: Duration,
-) -> ClientConnection {
-    let mut session = ClientSession::new(connection);
+) {
     let calls = [
         (STATUS, Value::Null, true.into()),
         (function, FIRST_KEY.into(), 0.into()),
     ];
     for (server, (f, key, value)) in servers.into_iter().zip(calls) {
         let request = Request {
-            thread: 0,
-            node: Some(server),
-            f,
             key,
             value,
-            timeout,
+            ..Request::to(server, f, timeout)
         };
         if session.supports(f) {
             // A follower may refuse. The run reports it if no later write succeeds either.
             let _ = session.call(&request, timeout + RESPONSE_SLACK).await;
         }
     }
-    session.into_connection()
 }
 
 /// The probes of a run while they write.
@@ -147,7 +135,7 @@ impl Probes {
         let count = clients.len() as u64;
         let tasks = (0..).zip(clients).map(|(index, client)| {
             let first_ns = clock.now() + PROBE_INTERVAL_NS * index / count;
-            tokio::spawn(client.write_until(stopped.clone(), (clock, first_ns), sink.clone()))
+            tokio::spawn(client.write_until(stopped.clone(), clock, first_ns, sink.clone()))
         });
         Probes {
             tasks: tasks.collect(),
@@ -170,7 +158,8 @@ impl ProbeClient {
     async fn write_until(
         mut self,
         mut stopped: watch::Receiver<()>,
-        (clock, first_ns): (Clock, u64),
+        clock: Clock,
+        first_ns: u64,
         sink: mpsc::UnboundedSender<Event>,
     ) -> Result<(), String> {
         let period = Duration::from_nanos(PROBE_INTERVAL_NS);

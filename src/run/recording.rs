@@ -58,21 +58,28 @@ impl<'a> SharedState<'a> {
     pub async fn new(
         run: &RunContext,
         testbed: &'a Testbed,
-        (observers, clients): (&Observers, Launchers),
-        (clock, state, sink): (Clock, RunState, mpsc::UnboundedSender<Event>),
+        observers: &Observers,
+        clients: Launchers,
+        clock: Clock,
+        state: RunState,
+        sink: mpsc::UnboundedSender<Event>,
     ) -> Result<SharedState<'a>, Abort> {
         let cell = &run.cell;
         let cluster = &testbed.cluster;
         let exits = &testbed.exits;
-        let system = LiveSystem::new(
+        let started = LiveSystem::new(
             cell,
-            (cluster, testbed.pods.clone()),
+            cluster,
             observers,
             exits,
             clients,
             clock,
             sink.clone(),
         );
+        let mut system = started.await.map_err(abort_in_stage("drive"))?;
+        if let Some(pods) = &testbed.pods {
+            system.follow_pods(pods);
+        }
         Ok(SharedState {
             cluster,
             exits,
@@ -80,10 +87,16 @@ impl<'a> SharedState<'a> {
             application: None,
             clock,
             state,
-            system: Arc::new(system.await.map_err(abort_in_stage("drive"))?),
+            system: Arc::new(system),
             sink,
             ok: Arc::default(),
         })
+    }
+
+    pub fn monitor_host(&self, run: &RunContext) -> HostMonitor {
+        let nodes = [&run.layout.servers[..], &run.layout.roles].concat();
+        let sink = self.sink.clone();
+        HostMonitor::start(self.cluster, &nodes, &run.dir, self.clock, sink)
     }
 }
 
@@ -134,9 +147,10 @@ impl<'a> Recording<'a> {
         if run.cell.has_resource() {
             recorder.state.track_locks(&header);
         }
-        let sources = (observers, clients.launchers);
+        let launchers = clients.launchers;
         let state = recorder.state.clone();
-        let mut shared = SharedState::new(run, testbed, sources, (clock, state, sink)).await?;
+        let mut shared =
+            SharedState::new(run, testbed, observers, launchers, clock, state, sink).await?;
         shared.application = application.as_ref().map(|it| it.log.clone());
         if let Some(log) = &shared.application {
             log.begin_history(clock, shared.state.clone(), shared.ok.clone());
@@ -146,13 +160,7 @@ impl<'a> Recording<'a> {
             // The receiver is still here.
             let _ = shared.sink.send(event);
         }
-        let mut host_monitor = HostMonitor::start(
-            cluster,
-            &[&run.layout.servers[..], &run.layout.roles].concat(),
-            &run.dir,
-            clock,
-            shared.sink.clone(),
-        );
+        let mut host_monitor = shared.monitor_host(run);
         // An exact guest keeps its files in memory.
         if matches!(
             run.cell.cluster.backend,

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use checkers::suspicions::lagging_replicas;
 use futures_util::future::join_all;
-use history::{Event, Kind, Process};
+use history::Event;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use systems::protocol::REPLICA_STATE;
@@ -100,7 +100,7 @@ pub(super) async fn read_replicas(
     let names = run.cell.client_names();
     for (index, workload) in run.cell.workloads().iter().enumerate() {
         if moment == Moment::AfterFinalReads || workload.declaration().has_consuming_reads {
-            read_workload(run, driver, system, down, (index, &names[index]), moment).await;
+            read_workload(run, driver, system, down, index, &names[index], moment).await;
         }
     }
 }
@@ -110,7 +110,8 @@ async fn read_workload(
     driver: &mut Driver,
     system: &LiveSystem,
     down: &[String],
-    (workload, names): (usize, &FunctionNames),
+    workload: usize,
+    names: &FunctionNames,
     moment: Moment,
 ) {
     let qualify = |event| Event {
@@ -184,14 +185,7 @@ pub(super) async fn ask(
     observer: &Mutex<Observer>,
     workload: usize,
 ) -> Result<Option<ReplicaState>, ReadError> {
-    let request = Request {
-        thread: 0,
-        node: Some(node),
-        f: REPLICA_STATE,
-        key: Value::Null,
-        value: Value::Null,
-        timeout: TIMEOUT,
-    };
+    let request = Request::to(node, REPLICA_STATE, TIMEOUT);
     let mut observer = observer.lock().await;
     match observer
         .call(workload, &request, TIMEOUT + RESPONSE_SLACK)
@@ -246,7 +240,7 @@ fn to_events(readings: &Readings) -> Vec<Event> {
 }
 
 fn event(node: &str, value: Value) -> Event {
-    Event::new(0, Process::observer(), Kind::Info, REPLICA_STATE, value).with_node(node)
+    super::observations::observer_event(REPLICA_STATE, node, value)
 }
 
 #[cfg(test)]

@@ -35,7 +35,7 @@ pub(super) async fn fetch_secrets(
         && !has_other_users
         && let Err(error) = fs::set_permissions(&run.dir, Permissions::from_mode(0o700))
     {
-        journal.notes.push(format!(
+        journal.note(format!(
             "cannot make the run's directory private, so other users may read its secrets until they are redacted: {error}"
         ));
     }
@@ -87,6 +87,6 @@ pub(super) fn redact(
         && let Err(error) = fs::set_permissions(&run.dir, permissions)
     {
         let note = format!("cannot restore the permissions of the run's directory: {error}");
-        journal.notes.push(note);
+        journal.note(note);
     }
 }

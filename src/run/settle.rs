@@ -16,8 +16,7 @@ use super::deploy::{self, Observers};
 use super::experiment::Experiment;
 use super::generators::Generators;
 use super::journal::Journal;
-use super::observed::ObservedApplication;
-use super::recording::{Recording, SharedState};
+use super::recording::Recording;
 use super::replicas::{Moment, read_replicas};
 use super::unready::Examiner;
 use super::workload::Healed;
@@ -43,27 +42,22 @@ pub(super) async fn settle_and_read(
     mut command: Option<Repetition>,
     journal: &mut Journal,
 ) {
-    let Recording {
-        driver,
-        shared,
-        application,
-        header,
-        generators,
-        ..
-    } = recording;
     journal.announce_stage("settle");
     if run.cell.schedule.derives_op_timeout {
-        driver.raise_op_timeout(FINAL_OP_TIMEOUT);
+        recording.driver.raise_op_timeout(FINAL_OP_TIMEOUT);
     }
     let is_decided = journal.stopped_by.is_some();
     let probe = command.as_mut().and_then(|it| it.probe.as_mut());
     let (recovery, unready) = match run.has_quorum_without(&healed.events.down) {
         true => tokio::select! {
-            recovery = await_recovery(run, driver, (shared, observers), (application.as_ref(), probe), healed, is_decided) => recovery,
+            recovery = await_recovery(run, recording, observers, probe, healed, is_decided) => recovery,
             () = run.until_cancelled() => (Recovery::Failed("the run was interrupted".to_owned()), None),
         },
         false => (Recovery::NoQuorum, None),
     };
+    let driver = &mut recording.driver;
+    let shared = &recording.shared;
+    let generators = &recording.generators;
     // The failure of a minority may be known, and then the others must still be checked.
     let down = [
         &healed.events.down[..],
@@ -88,7 +82,7 @@ pub(super) async fn settle_and_read(
     }
     journal.record_success("settle");
     let needs_states = |name: &String| checkers::needs(name, Situation::ReplicaStates);
-    let reads_replicas = is_ready && header.checkers.iter().any(needs_states);
+    let reads_replicas = is_ready && recording.header.checkers.iter().any(needs_states);
     if reads_replicas && !journal.interrupted {
         read_replicas(run, driver, &shared.system, &down, Moment::BeforeFinalReads).await;
     }
@@ -131,12 +125,14 @@ async fn wait_while_leaders_conflict(run: &RunContext, leaders: &LeaderTracker) 
 /// unless it concerns the whole cluster.
 async fn await_recovery(
     run: &RunContext,
-    driver: &mut Driver,
-    (shared, observers): (&SharedState<'_>, &Observers),
-    (application, mut probe): (Option<&ObservedApplication>, Option<&mut RecoveryProbe>),
+    recording: &mut Recording<'_>,
+    observers: &Observers,
+    mut probe: Option<&mut RecoveryProbe>,
     healed: &Healed,
     is_decided: bool,
 ) -> (Recovery, Option<Vec<String>>) {
+    let Recording { driver, shared, .. } = recording;
+    let application = recording.application.as_ref();
     let cell = &run.cell;
     let leaders = &shared.state.leaders;
     let faults = &healed.outcomes;
@@ -163,11 +159,8 @@ async fn await_recovery(
             }
         }
         if let Some(probe) = probe.as_mut().filter(|_| reasons.is_empty()) {
-            reasons.extend(
-                driver
-                    .record_events_until(probe.check(&healed.events.down))
-                    .await,
-            );
+            let check = probe.check(&healed.events.down);
+            reasons.extend(driver.record_events_until(check).await);
         }
         driver.record_external_event(suspicions::readiness_event(&reasons));
         let nodes = reasons.iter().map(|reason| reason.node.clone()).collect();
@@ -198,12 +191,8 @@ async fn probe_until_serving(run: &RunContext, driver: &mut Driver, generators: 
         {
             return;
         }
-        driver
-            .run(
-                probe.time_limit(run.cell.times.settle).boxed(),
-                &mut run.cancel.clone(),
-            )
-            .await;
+        let probe = probe.time_limit(run.cell.times.settle).boxed();
+        driver.run(probe, &mut run.cancel.clone()).await;
     }
 }
 
@@ -231,12 +220,8 @@ async fn run_final_reads(
     checkers.retain(|name| checkers::needs(name, Situation::CaughtUp));
     loop {
         let before = driver.stats().ok;
-        driver
-            .run(
-                reads.clone().time_limit(round_ns).boxed(),
-                &mut run.cancel.clone(),
-            )
-            .await;
+        let round = reads.clone().time_limit(round_ns).boxed();
+        driver.run(round, &mut run.cancel.clone()).await;
         driver.flush_history();
         let is_answered = driver.stats().ok > before;
         let checkers = checkers.clone();

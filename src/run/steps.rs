@@ -3,11 +3,12 @@
 use cluster::Cluster;
 use cluster::actions::step::{Message, Recording};
 use dispatcher::steps::Steps;
+use history::Event;
 use history::clock::Clock;
-use history::{Event, Kind, Process};
 use serde_json::json;
 use systems::secrets::Secrets;
 
+use super::observations::observer_event;
 use crate::definitions::suite::Cell;
 
 /// How much of a message's text or payload a history keeps.
@@ -57,16 +58,7 @@ pub async fn take_messages(
             }
             message.text = masked(message.text, &secrets);
             message.payload = masked(message.payload, &secrets);
-            events.push(
-                Event::new(
-                    0,
-                    Process::observer(),
-                    Kind::Info,
-                    checkers::MESSAGE,
-                    json!(message),
-                )
-                .with_node(name),
-            );
+            events.push(observer_event(checkers::MESSAGE, name, json!(message)));
         }
     }
     Ok(events)

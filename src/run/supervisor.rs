@@ -7,13 +7,13 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use checkers::suspicions::{Symptom, Unready};
-use cluster::{Node, ShellCommand};
+use cluster::Node;
 use systems::System;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::assertions::AssertionFiles;
-use super::deploy::{log_file, shell_service};
+use super::deploy::{log_file, shell_command, shell_service};
 use super::logs::last_output::LastOutput;
 use crash_loops::{ExitLog, Purpose};
 
@@ -76,6 +76,12 @@ struct State {
     tasks: JoinSet<()>,
 }
 
+impl State {
+    fn set_pending(&mut self, key: &ServiceKey, symptom: Symptom, why: &str) {
+        self.pending.insert(key.clone(), (symptom, why.to_owned()));
+    }
+}
+
 fn service_key(node: &str, service: &str) -> ServiceKey {
     (node.to_owned(), service.to_owned())
 }
@@ -114,11 +120,6 @@ impl Supervisor {
     pub fn shut_down(&self) {
         let state = std::mem::take(&mut *self.state());
         drop(state);
-    }
-
-    /// Why a service outside the `down` nodes is not fully started, if there is one.
-    pub fn not_started_reason(&self, down: &[String]) -> Option<String> {
-        Some(self.unstarted_services(down).into_iter().next()?.why)
     }
 
     /// The services outside the `down` nodes whose start is not complete.
@@ -178,12 +179,8 @@ impl Supervisor {
     pub async fn restart(&self, node: &str, service: &str) -> Result<(), cluster::Error> {
         self.start(node, service).await?;
         let deadline = Instant::now() + HOOK_WITHIN;
-        while self
-            .state()
-            .pending
-            .contains_key(&service_key(node, service))
-            && Instant::now() < deadline
-        {
+        let key = service_key(node, service);
+        while self.state().pending.contains_key(&key) && Instant::now() < deadline {
             sleep(RETRY_AFTER / 4).await;
         }
         Ok(())
@@ -222,12 +219,10 @@ impl Supervisor {
         if let Some(how) = expected {
             state.expected.record_exit(&key, how, Instant::now());
         }
-        state.pending.insert(
-            key,
-            (
-                Symptom::Unobserved,
-                "Kubernetes has not restarted it yet".to_owned(),
-            ),
+        state.set_pending(
+            &key,
+            Symptom::Unobserved,
+            "Kubernetes has not restarted it yet",
         );
     }
 
@@ -245,9 +240,10 @@ impl Supervisor {
             // This fails if the service left no child process behind.
             let _ = node.kill(&key.1, nix::libc::SIGKILL).await;
             if let Err(error) = self.start_service_under_lock(&key, &mut latest).await {
-                self.state().pending.insert(
-                    key,
-                    (Symptom::Unobserved, format!("cannot restart it: {error}")),
+                self.state().set_pending(
+                    &key,
+                    Symptom::Unobserved,
+                    &format!("cannot restart it: {error}"),
                 );
             }
         }
@@ -272,13 +268,7 @@ impl Supervisor {
         *latest = Some((pid, Instant::now()));
         if let Some(script) = policy.after_start.clone() {
             let mut state = self.state();
-            state.pending.insert(
-                key.clone(),
-                (
-                    Symptom::NotReady,
-                    "`after-start` has not finished".to_owned(),
-                ),
-            );
+            state.set_pending(key, Symptom::NotReady, "`after-start` has not finished");
             state.tasks.spawn(self.clone().retry_after_start_hook(
                 key.clone(),
                 policy,
@@ -301,11 +291,7 @@ impl Supervisor {
             sleep(RETRY_AFTER / 4).await;
         }
         loop {
-            let command = ShellCommand {
-                script: script.clone(),
-                env: policy.system.secrets().env().to_vec(),
-                timeout: ATTEMPT_WITHIN,
-            };
+            let command = shell_command(&script, policy.system.secrets(), ATTEMPT_WITHIN);
             let result = policy.node.run(command).await;
             if self
                 .lock_latest_start(&key)
@@ -319,16 +305,14 @@ impl Supervisor {
                 Ok(output) => format!("`after-start` {output}"),
                 Err(error) => format!("`after-start` failed: {error}"),
             };
-            self.state()
-                .pending
-                .insert(key.clone(), (Symptom::NotReady, why));
+            self.state().set_pending(&key, Symptom::NotReady, &why);
             sleep(RETRY_AFTER).await;
         }
     }
 
-    fn is_kept_down(&self, (node, service): &ServiceKey) -> bool {
+    fn is_kept_down(&self, key: &ServiceKey) -> bool {
         let keeps_down = self.state().keeps_down.clone();
-        keeps_down.is_some_and(|keeps_down| keeps_down(node, service))
+        keeps_down.is_some_and(|keeps_down| keeps_down(&key.0, &key.1))
     }
 
     async fn lock_latest_start(

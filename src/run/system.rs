@@ -12,7 +12,7 @@ use tokio::sync::oneshot;
 
 use super::context::RunContext;
 use super::deploy::{self, Observers};
-use super::error::StageError;
+use super::error::error_in;
 use super::journal::{Abort, Journal, abort_in_stage};
 use super::testbed::Testbed;
 use super::{attached, exits, ports};
@@ -44,7 +44,7 @@ pub(super) async fn start(
     ports::ensure_ports_free(cell, layout, cluster)
         .await
         .map_err(abort_in_stage("system"))?;
-    let failure = abort_in_stage::<StageError>("system");
+    let failure = abort_in_stage::<anyhow::Error>("system");
     let actions = run.needed_actions();
     prepare_nodes(run, cluster, &actions)
         .await
@@ -73,14 +73,8 @@ pub(super) async fn start(
         .map_err(&failure)?;
     let lost_node = exits::watch_agent_loss(cluster);
     let hello = layout.client_hello(cell, cluster);
-    let hello = attached::attach(
-        cell,
-        cluster,
-        (testbed.pods.as_ref(), exits),
-        &client,
-        hello,
-        journal,
-    );
+    let pods = testbed.pods.as_ref();
+    let hello = attached::attach(cell, cluster, pods, exits, &client, hello, journal);
     let mut hello = hello.await.map_err(&failure)?;
     let within = Duration::from_nanos(cell.times.start_within);
     let observer = deploy::observer_script(cell, &dir, cluster).map_err(&failure)?;
@@ -106,14 +100,8 @@ pub(super) async fn start(
         .map_err(&failure)?;
     match &cell.cluster.attach {
         Some(attach) => {
-            attached::read_version(
-                cell,
-                attach,
-                (cluster, testbed.pods.as_deref()),
-                facts,
-                journal,
-            )
-            .await
+            let pods = testbed.pods.as_deref();
+            attached::read_version(cell, attach, cluster, pods, facts, journal).await
         }
         None => {
             facts.read_version(run, cluster, journal).await;
@@ -126,7 +114,7 @@ pub(super) async fn start(
     // A selected commit has no order.
     if systems::look::version_in(&facts.version).is_some_and(|it| cell.is_bug_fixed_in(&it)) {
         run.cell.drop_expectation();
-        journal.notes.push(format!(
+        journal.note(format!(
             "no violation is expected: version {} has the fix",
             facts.version
         ));
@@ -149,7 +137,7 @@ async fn prepare_nodes(
     run: &RunContext,
     cluster: &Cluster,
     actions: &[Action],
-) -> Result<(), StageError> {
+) -> anyhow::Result<()> {
     let targets_resource = run
         .cell
         .nemesis
@@ -165,7 +153,7 @@ async fn prepare_nodes(
         for action in actions {
             prepare_node(node, action, data_dir)
                 .await
-                .map_err(StageError::for_node(node))?;
+                .map_err(error_in(node.name()))?;
         }
     }
     Ok(())

@@ -4,11 +4,11 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster::{Backend, Cluster, ClusterSpec, LinkPolicy};
+use cluster::{Backend, Cluster, LinkPolicy};
 use systems::System;
 
 use super::context::RunContext;
-use super::error::StageError;
+use super::error::error_in;
 use super::exits::{Exits, watch_exits};
 use super::identify::SystemFacts;
 use super::journal::{Abort, Journal, abort_in_stage};
@@ -45,14 +45,11 @@ impl Testbed {
             .map_err(abort_in_stage("system"))?;
         let shared = copy_systems(run).map_err(abort_in_stage("system"))?;
         journal.announce_stage("cluster");
-        let spec = ClusterSpec {
-            nodes: run.layout.node_names(),
-            seed: run.stream_seed("switch"),
-            dir: run.dir.join("nodes"),
-            exe: None,
-            backend: run.cell.cluster.backend.clone(),
-            shared,
-        };
+        let cell = &run.cell;
+        let dir = run.dir.join("nodes");
+        let mut spec = deploy::cluster_spec(run.layout.node_names(), dir, &cell.cluster.backend);
+        spec.seed = run.stream_seed("switch");
+        spec.shared = shared;
         let within = match run.cell.cluster.backend {
             // Hosts first receive a copy of this executable, and VMs must boot.
             Backend::Machines(_) | Backend::Guests(_) => MACHINES_WITHIN,
@@ -64,11 +61,7 @@ impl Testbed {
             match &run.cell.cluster.attach {
                 Some(attach) => {
                     attach
-                        .create_cluster(
-                            &spec,
-                            &needs.isolated,
-                            (&run.cell.system, run.cell.cluster.nodes),
-                        )
+                        .create_cluster(&spec, &needs.isolated, &cell.system, cell.cluster.nodes)
                         .await
                 }
                 None => Ok((cluster::create_with(&spec, &needs).await?, None)),
@@ -137,7 +130,7 @@ impl Testbed {
         {
             let top = dir.split_once('/').map_or(dir.as_str(), |(top, _)| top);
             if let Err(error) = cleanup::remove_dir(&run.dir.join(top)) {
-                journal.notes.push(error.to_string());
+                journal.note(error);
             }
         }
         self.facts
@@ -185,11 +178,11 @@ pub fn systems_with_copy_dirs(cell: &Cell) -> impl Iterator<Item = (&System, Str
 }
 
 /// Copies the directories of the system and the resource into the run directory, for the nodes.
-fn copy_systems(run: &RunContext) -> Result<Vec<PathBuf>, StageError> {
+fn copy_systems(run: &RunContext) -> anyhow::Result<Vec<PathBuf>> {
     if let Some(source) = run.cell.system.directory() {
         let path = run.dir.join(report::published::SYSTEM_SOURCE);
         std::fs::write(&path, source.as_os_str().as_encoded_bytes())
-            .map_err(StageError::for_file(&path))?;
+            .map_err(error_in(path.display()))?;
     }
     systems_with_copy_dirs(&run.cell)
         .map(|(system, dir)| deploy::copy_system(system, &run.dir.join(dir)))

@@ -8,10 +8,11 @@ use std::time::Duration;
 
 use checkers::UNUSED_SERVERS;
 use cluster::{Cluster, Node, ShellCommand};
-use history::{Event, Kind, Process};
+use history::Event;
 
 use super::context::RunContext;
 use super::deploy::Programs;
+use super::observations::cluster_event;
 
 const INSPECT_WITHIN: Duration = Duration::from_secs(10);
 
@@ -59,15 +60,7 @@ pub(super) async fn find(
             unused.push(name.as_str());
         }
     }
-    (is_any_used && !unused.is_empty()).then(|| {
-        Event::new(
-            0,
-            Process::observer(),
-            Kind::Info,
-            UNUSED_SERVERS,
-            unused.into(),
-        )
-    })
+    (is_any_used && !unused.is_empty()).then(|| cluster_event(UNUSED_SERVERS, unused.into()))
 }
 
 /// What the kernel of a server's node knows about its use of the network.

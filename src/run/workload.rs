@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use anyhow::anyhow;
 use history::clock::Clock;
-use history::{Event, Kind, Process};
 use policy::{MissedFault, Observation};
 use report::result::FaultOutcome;
 use serde_json::json;
@@ -19,13 +19,13 @@ use workloads::generator::Update;
 use self::phases::Phases;
 use self::recovery_phase::RecoveryPhase;
 use super::context::RunContext;
-use super::error::StageError;
 use super::fail_fast::FailFast;
 use super::fault_events::FaultEvents;
 use super::generators::Generators;
 use super::header::FURTHER_MIN_OK;
 use super::journal::Journal;
 use super::nemesis::NemesisTask;
+use super::observations::cluster_event;
 use super::recording::{Recording, SharedState};
 use crate::definitions::suite::Cell;
 use crate::run::events::{CellEvent, CellEvents};
@@ -52,7 +52,7 @@ pub(super) async fn drive(
     recording: &mut Recording<'_>,
     lost_node: oneshot::Receiver<String>,
     journal: &mut Journal,
-) -> (RecoveryPhase, Result<(), StageError>) {
+) -> (RecoveryPhase, anyhow::Result<()>) {
     let Recording {
         driver,
         shared,
@@ -78,7 +78,7 @@ async fn run_workload(
     shared: &SharedState<'_>,
     lost: oneshot::Receiver<String>,
     journal: &mut Journal,
-) -> (RecoveryPhase, Result<(), StageError>) {
+) -> (RecoveryPhase, anyhow::Result<()>) {
     let mut generator = generators.main(run);
     let phases = Phases::of(&run.cell);
     for change in phases.iter().flat_map(Phases::initial_changes) {
@@ -97,7 +97,7 @@ async fn run_workload(
     let stop = async {
         tokio::select! {
             injected = inject_faults(run, shared, phases.as_ref(), &mut nemesis, journal) => result = injected,
-            why = generators.wait_for_failure() => result = Err(StageError::Generator(why)),
+            why = generators.wait_for_failure() => result = Err(anyhow!(why)),
             error = interference => result = Err(error),
             property = fail_fast.wait_for_violation() => journal.stopped_by = Some(property),
             Some(()) = async { shared.application.as_ref()?.wait_for_failure().await; Some(()) } => {}
@@ -113,7 +113,7 @@ async fn run_workload(
     }
     let asked =
         json!({ "until_ns": driver.stats().generated_until_ns.min(run.cell.times.time_limit) });
-    let asked = Event::new(0, Process::observer(), Kind::Info, "asked", asked);
+    let asked = cluster_event("asked", asked);
     driver.record_external_event(asked);
     let mut obligations = run.cell.obligations();
     if run.cell.is_scripted() {
@@ -128,9 +128,7 @@ async fn run_workload(
         driver.record_external_event(phases.progress().to_event());
     }
     for what in blind_spots::describe(&run.cell) {
-        let process = Process::observer();
-        let f = checkers::BLIND_SPOT;
-        driver.record_external_event(Event::new(0, process, Kind::Info, f, what.into()));
+        driver.record_external_event(cluster_event(checkers::BLIND_SPOT, what.into()));
     }
     if let Some(window) = nemesis.window {
         driver.record_external_event(window.to_event());
@@ -145,8 +143,8 @@ async fn inject_faults(
     phases: Option<&Phases>,
     nemesis: &mut RecoveryPhase,
     journal: &mut Journal,
-) -> Result<(), StageError> {
-    super::attached::wait_for_first_success(&run.cell, (&shared.state, &shared.ok), shared.clock)
+) -> anyhow::Result<()> {
+    super::attached::wait_for_first_success(&run.cell, &shared.state, &shared.ok, shared.clock)
         .await?;
     retime_faults_for_granted_lease(run, shared, journal).await;
     let running = nemesis.nemesis.insert(NemesisTask::start(run, shared)?);
@@ -241,21 +239,19 @@ async fn retime_faults_for_granted_lease(
         .with_drawn_plan(run.seed)
     {
         Ok(fitted) => run.adopt_fault_times(fitted),
-        Err(error) => journal.notes.push(format!(
+        Err(error) => journal.note(format!(
             "the random faults are too short for the granted lease: {error}"
         )),
     }
 }
 
 /// The error for a lost node, with the last line of its agent's log.
-fn lost_node_error(run: &RunContext, node: &str) -> StageError {
+fn lost_node_error(run: &RunContext, node: &str) -> anyhow::Error {
     let log = run.dir.join("nodes").join(format!("{node}.agent.log"));
     let log = std::fs::read_to_string(log).unwrap_or_default();
     let last = log.lines().rfind(|line| !line.trim().is_empty());
-    StageError::Lost {
-        node: node.to_owned(),
-        why: last.unwrap_or("its agent exited").to_owned(),
-    }
+    let why = last.unwrap_or("its agent exited");
+    anyhow!("{node} was lost: {why}")
 }
 
 /// Heals all faults, and then waits for open operations: a paused client can reply only now.

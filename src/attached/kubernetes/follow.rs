@@ -84,7 +84,7 @@ impl LivePods {
             let mut followers = Vec::new();
             for service in self.services(node.name()) {
                 let follower =
-                    Follower::attach(self, cluster, (index, node), system, service, &on_change);
+                    Follower::attach(self, cluster, index, node, system, service, &on_change);
                 followers.push(follower.await.with_context(|| node.name().to_owned())?);
             }
             let pods = Arc::clone(self);
@@ -205,7 +205,8 @@ impl Follower {
     async fn attach(
         pods: &Arc<LivePods>,
         cluster: &Cluster,
-        (index, node): (usize, &Node),
+        index: usize,
+        node: &Node,
         system: &System,
         service: Service,
         on_change: &OnChange,
@@ -255,7 +256,9 @@ impl Follower {
 
     async fn move_to(&mut self, uid: &str) -> anyhow::Result<()> {
         self.service = self.service_in(uid);
-        (self.uid, self.run, self.is_attached) = (uid.to_owned(), 0, false);
+        self.uid = uid.to_owned();
+        self.run = 0;
+        self.is_attached = false;
         Ok(self.relay_log().await?)
     }
 
@@ -284,7 +287,8 @@ impl Follower {
             let attachment = Attachment::without_cleanup(vec![self.service.control()]);
             self.node.beside_services().attach(attachment).await?;
         }
-        (self.is_attached, self.is_running) = (true, true);
+        self.is_attached = true;
+        self.is_running = true;
         self.set_awaited(false);
         (self.on_change)(self.node.name(), &self.name, ServiceChange::Started);
         Ok(())

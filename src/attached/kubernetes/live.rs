@@ -133,8 +133,9 @@ impl LivePods {
         container: &str,
         restarts: Option<u64>,
     ) -> Service {
-        let pod = (self.namespace.as_str(), name_of(pod), uid_of(pod));
-        Service::for_container_of_pod(service, pod, container, restarts)
+        let name = name_of(pod);
+        let uid = uid_of(pod);
+        Service::for_container_of_pod(service, &self.namespace, name, uid, container, restarts)
     }
 
     /// The image of the first server's first service.

@@ -3,10 +3,13 @@
 //! and the history file.
 
 use std::path::Path;
+use std::time::Duration;
 
-use cluster::{Backend, ClusterSpec};
+use anyhow::bail;
+use cluster::Backend;
 use history::Header;
 use history::clock::Clock;
+use nix::time::ClockId;
 use params::Params;
 use serde_json::Map;
 use systems::protocol::{Hello, PROTOCOL};
@@ -17,10 +20,9 @@ use tokio::sync::{mpsc, watch};
 use workloads::Setup;
 use workloads::generator::Generator;
 
-use super::error::BenchError;
 use crate::base::output;
 use crate::run::clients;
-use crate::run::error::StageError;
+use crate::run::error::error_in;
 use crate::run::{deploy, own_executable};
 use dispatcher::drive::{self, Driver};
 use dispatcher::recorder::Recorder;
@@ -37,7 +39,7 @@ struct Measurement {
 }
 
 /// Measures with one client process and with five, and prints a table.
-pub async fn measure(seconds: u64) -> Result<(), BenchError> {
+pub async fn measure(seconds: u64) -> anyhow::Result<()> {
     let mut table = Builder::new();
     table.push_record([
         "client processes",
@@ -66,20 +68,11 @@ pub async fn measure(seconds: u64) -> Result<(), BenchError> {
     Ok(())
 }
 
-async fn measure_with_echo_clients(
-    clients: usize,
-    seconds: u64,
-) -> Result<Measurement, BenchError> {
+async fn measure_with_echo_clients(clients: usize, seconds: u64) -> anyhow::Result<Measurement> {
     let dir = tempfile::tempdir()?;
     let names: Vec<String> = (1..=clients).map(|number| format!("c{number}")).collect();
-    let spec = ClusterSpec {
-        nodes: names.clone(),
-        seed: 1,
-        dir: dir.path().join("nodes"),
-        exe: None,
-        backend: Backend::Local,
-        shared: Vec::new(),
-    };
+    let mut spec = deploy::cluster_spec(names, dir.path().join("nodes"), &Backend::Local);
+    spec.seed = 1;
     let cluster = cluster::create(&spec).await?;
     let exe = own_executable()?;
     let spec = deploy::shell_service(
@@ -107,11 +100,7 @@ async fn measure_with_echo_clients(
             to_driver.clone(),
         );
         let link = launcher.start(node).await;
-        links.push(link.map_err(|error| StageError::Client {
-            node: node.name().to_owned(),
-            error,
-            log: String::new(),
-        })?);
+        links.push(link.map_err(error_in(node.name()))?);
     }
     let result = measure_throughput(dir.path(), links, incoming, seconds).await;
     cluster.destroy().await?;
@@ -123,7 +112,7 @@ async fn measure_throughput(
     links: Vec<clients::ClientLink>,
     incoming: mpsc::Receiver<(usize, clients::FromClient)>,
     seconds: u64,
-) -> Result<Measurement, BenchError> {
+) -> anyhow::Result<Measurement> {
     let workload = workloads::find("register").expect("it is in the list");
     let params = Params::resolve(workload.params(), [("rate".to_owned(), 0.into())]);
     let params = params.expect("every register workload has a rate");
@@ -160,7 +149,7 @@ async fn measure_throughput(
     let cpu_after = cpu_seconds();
     let (recorder, stats, _) = driver.finish();
     if let Some(fault) = stats.protocol_errors.first() {
-        return Err(BenchError::Client(fault.clone()));
+        bail!("echo client: {fault}");
     }
     recorder.finish()?;
     let file = std::fs::metadata(&path)?.len();
@@ -183,14 +172,6 @@ fn resident_bytes() -> u64 {
 
 /// The CPU time of this process in seconds, in user and kernel mode.
 fn cpu_seconds() -> f64 {
-    let text = std::fs::read_to_string("/proc/self/stat").unwrap_or_default();
-    // The second field is the name in brackets; utime and stime are the 14th and 15th.
-    let rest = text.rsplit_once(')').map_or("", |(_, rest)| rest);
-    let ticks = |field: usize| -> f64 {
-        rest.split_whitespace()
-            .nth(field - 3)
-            .and_then(|n| n.parse().ok())
-            .unwrap_or(0.0)
-    };
-    (ticks(14) + ticks(15)) / 100.0
+    let time = ClockId::CLOCK_PROCESS_CPUTIME_ID.now();
+    time.map_or(0.0, |it| Duration::from(it).as_secs_f64())
 }

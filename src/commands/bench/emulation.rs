@@ -2,11 +2,10 @@
 
 use cluster::bench::{self, Effort};
 
-use super::error::BenchError;
 use crate::base::output;
 
 /// Runs the benchmark and prints the results.
-pub async fn measure() -> Result<(), BenchError> {
+pub async fn measure() -> anyhow::Result<()> {
     let dir = tempfile::tempdir()?;
     output::eprintln("measuring; this takes about half a minute");
     let report = bench::run(dir.path(), None, &Effort::default()).await?;

@@ -2,24 +2,22 @@
 
 mod drive;
 mod emulation;
-mod error;
 pub mod startup;
 
 use report::result::Exit;
 
+use crate::base::error::Failure;
 use crate::commands::cli::{BenchArgs, BenchWhat};
-use crate::commands::{exit_code_of, usage_error};
-use error::BenchError;
+use crate::commands::exit_code_of;
 
 /// Runs the selected benchmark and prints the results.
 pub async fn bench(args: BenchArgs) -> Exit {
-    let result = match args.what {
-        BenchWhat::Cluster => emulation::measure().await,
-        BenchWhat::Startup(args) => startup::measure(&args).await,
-        BenchWhat::Drive { seconds } => drive::measure(seconds).await,
-    };
-    match result {
-        Err(BenchError::Usage(why)) => usage_error(why),
-        result => exit_code_of(result),
+    match args.what {
+        BenchWhat::Cluster => exit_code_of(emulation::measure().await),
+        BenchWhat::Startup(args) => {
+            let measured = startup::measure(&args).await;
+            measured.map_or_else(Failure::print, |()| Exit::Passed)
+        }
+        BenchWhat::Drive { seconds } => exit_code_of(drive::measure(seconds).await),
     }
 }

@@ -1,13 +1,13 @@
 //! `schism bench startup`: measures the time from starting `schism run` to the first successful
 //! operation on conclave.
 
-use std::io;
 use std::path::{Path, PathBuf};
 
+use anyhow::anyhow;
 use report::result::RunResult;
 use report::results::wall_clock;
 
-use super::error::BenchError;
+use crate::base::error::Failure;
 use crate::base::output;
 
 const SUITE: &str = r#"
@@ -37,15 +37,15 @@ pub struct StartupArgs {
 }
 
 /// Runs the benchmark and prints the results.
-pub async fn measure(args: &StartupArgs) -> Result<(), BenchError> {
+pub async fn measure(args: &StartupArgs) -> Result<(), Failure> {
     let mut times_ms = Vec::new();
     for number in 1..=args.repeat {
         let dir = tempfile::tempdir()?;
         let began = wall_clock();
         let run_dir = run_in_subprocess(args, dir.path()).await?;
         let result = std::fs::read(run_dir.join("result.json"))?;
-        let result: RunResult = serde_json::from_slice(&result).map_err(io::Error::other)?;
-        let read = history::read_path(&run_dir.join("history.jsonl")).map_err(io::Error::other)?;
+        let result: RunResult = serde_json::from_slice(&result)?;
+        let read = history::read_path(&run_dir.join("history.jsonl"))?;
         let first_ns = read
             .history
             .ops()
@@ -55,7 +55,7 @@ pub async fn measure(args: &StartupArgs) -> Result<(), BenchError> {
         let (zero, first_ns) = result
             .clock_zero
             .zip(first_ns)
-            .ok_or_else(|| io::Error::other("no operation succeeded"))?;
+            .ok_or_else(|| anyhow!("no operation succeeded"))?;
         let total_ms = (zero - began).num_milliseconds() + (first_ns / 1_000_000) as i64;
         let stages = result
             .harness
@@ -85,7 +85,7 @@ pub async fn measure(args: &StartupArgs) -> Result<(), BenchError> {
 }
 
 /// Runs the suite in a new process, and returns the run's directory.
-async fn run_in_subprocess(args: &StartupArgs, dir: &Path) -> Result<PathBuf, BenchError> {
+async fn run_in_subprocess(args: &StartupArgs, dir: &Path) -> Result<PathBuf, Failure> {
     let suite = dir.join("startup.toml");
     std::fs::write(&suite, SUITE)?;
     #[expect(
@@ -106,7 +106,7 @@ async fn run_in_subprocess(args: &StartupArgs, dir: &Path) -> Result<PathBuf, Be
     match output.status.code() {
         // A run this short may be inconclusive.
         Some(0 | 3) => Ok(dir.join("startup/latest/startup")),
-        Some(2) => Err(BenchError::Usage(printed)),
-        _ => Err(io::Error::other(printed).into()),
+        Some(2) => Err(Failure::usage(anyhow!(printed))),
+        _ => Err(anyhow!(printed).into()),
     }
 }

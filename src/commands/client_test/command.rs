@@ -96,12 +96,9 @@ impl ClientCommand {
     pub(super) async fn run_checks(&self, cell: &Cell) -> anyhow::Result<Vec<CheckResult>> {
         let mut checks = Vec::new();
         for &workload in &self.workloads {
-            let findings = self.check_protocol(workload).await?;
-            checks.extend(findings.into_iter().map(|(what, failure)| CheckResult {
-                workload: workload.name(),
-                what: what.to_owned(),
-                failure,
-            }));
+            for (what, failure) in self.check_protocol(workload).await? {
+                checks.push(CheckResult::new(workload.name(), what, failure));
+            }
         }
         let can = cell.system.functions().unwrap_or_default();
         let mut on_node = self.workloads.clone();

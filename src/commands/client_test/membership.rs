@@ -5,7 +5,6 @@ use nemeses::Deployment;
 
 use super::TestCluster;
 use super::session::CheckResult;
-use crate::run::error::StageError;
 use crate::run::live_system::LiveSystem;
 
 /// The size of a cluster that keeps its quorum when a member is removed.
@@ -13,18 +12,17 @@ pub(super) const NODES_MIN: u8 = 3;
 
 impl TestCluster<'_> {
     /// Lists the members, removes a follower, and adds it again. Stops at the first failure.
-    pub(super) async fn check_membership(&self) -> Result<Vec<CheckResult>, StageError> {
+    pub(super) async fn check_membership(&self) -> anyhow::Result<Vec<CheckResult>> {
         let leader = self.pick_leader_or_first_server().await;
         let mut servers = self.layout.servers.iter();
         let member = servers
             .rfind(|name| Some(*name) != leader.as_ref())
             .expect("there are several servers");
         let (sink, _events) = tokio::sync::mpsc::unbounded_channel();
-        let cluster = (&self.cluster, None);
         let clients = Default::default();
         let system = LiveSystem::new(
             self.cell,
-            cluster,
+            &self.cluster,
             &self.observers,
             &self.exits,
             clients,
@@ -35,11 +33,7 @@ impl TestCluster<'_> {
         let mut checks = Vec::new();
         let mut passes = |what: String, failure: Option<String>| {
             let has_passed = failure.is_none();
-            checks.push(CheckResult {
-                workload: "membership",
-                what,
-                failure,
-            });
+            checks.push(CheckResult::new("membership", what, failure));
             has_passed
         };
         let list = async || system.reported_members().await.err();

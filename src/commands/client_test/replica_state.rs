@@ -1,7 +1,6 @@
 //! Checks the optional client function `replica-state`.
 
 use anyhow::bail;
-use serde_json::Value;
 use systems::protocol::REPLICA_STATE;
 use tokio::time::Instant;
 use workloads::client_checks::ClientChecks;
@@ -46,14 +45,7 @@ impl CheckSession<'_> {
         node: &str,
         is_wanted: impl Fn(&ReplicaState) -> bool,
     ) -> anyhow::Result<Option<ReplicaState>> {
-        let request = Request {
-            thread: 0,
-            node: Some(node),
-            f: REPLICA_STATE,
-            key: Value::Null,
-            value: Value::Null,
-            timeout: TIMEOUT,
-        };
+        let request = Request::to(node, REPLICA_STATE, TIMEOUT);
         let started = Instant::now();
         loop {
             let failure = match self.client.call(&request, TIMEOUT + SLACK).await {

@@ -25,6 +25,16 @@ pub(super) struct CheckResult {
     pub failure: Option<String>,
 }
 
+impl CheckResult {
+    pub fn new(workload: &'static str, what: impl Into<String>, failure: Option<String>) -> Self {
+        CheckResult {
+            workload,
+            what: what.into(),
+            failure,
+        }
+    }
+}
+
 /// Runs checks against one client process.
 pub(super) struct CheckSession<'a> {
     pub workload: &'static str,
@@ -37,7 +47,22 @@ pub(super) struct CheckSession<'a> {
     pub checks: &'a mut Vec<CheckResult>,
 }
 
-impl CheckSession<'_> {
+impl<'a> CheckSession<'a> {
+    pub fn new(
+        name: &'static str,
+        client: ClientSession,
+        checks: &'a mut Vec<CheckResult>,
+    ) -> Self {
+        CheckSession {
+            workload: name,
+            client,
+            server: None,
+            results: Results::new(name),
+            follow_ups: Vec::new(),
+            checks,
+        }
+    }
+
     pub(super) async fn call(
         &mut self,
         thread: u64,
@@ -65,11 +90,8 @@ impl CheckSession<'_> {
     }
 
     pub(super) fn record_check(&mut self, what: impl Into<String>, failure: Option<String>) {
-        self.checks.push(CheckResult {
-            workload: self.workload,
-            what: what.into(),
-            failure,
-        });
+        self.checks
+            .push(CheckResult::new(self.workload, what, failure));
     }
 
     /// Records a check, which fails unless the response satisfies `is_right`.
@@ -93,7 +115,7 @@ impl CheckSession<'_> {
     }
 
     pub(super) async fn run_steps(&mut self, steps: &[Step], slack: LeaseSlack) {
-        let renews = self.client.hello().renews == Some(Renews::Background);
+        let renews = self.client.hello.renews == Some(Renews::Background);
         for step in steps {
             if !self.client.supports(step.requires) {
                 continue;

@@ -12,7 +12,7 @@ use history::{Event, Header, HistoryBuilder, Kind, Process};
 use params::Params;
 use serde_json::Value;
 use workloads::client_checks::{ClientChecks, call};
-use workloads::generator::{Invocation, Outcome, Update};
+use workloads::generator::Invocation;
 use workloads::{Driver, Setup, Step, Workload};
 
 use super::session::{CheckSession, describe_response};
@@ -20,7 +20,7 @@ use super::timeouts::{SLACK, TIMEOUT};
 use crate::base::error::error_text;
 use crate::check::{self, Limits, custom};
 use crate::definitions::suite::{Cell, CellWorkload, find_user_workload, model_checker};
-use crate::run::client_session::{CallError, Request, Response};
+use crate::run::client_session::{CallError, Request, Response, complete_operation};
 use crate::run::generator_program::GeneratorProgram;
 
 /// The number of operations, and the time in nanoseconds, after which the workload stops.
@@ -181,33 +181,16 @@ impl CheckSession<'_> {
             let _ = sample.history.push(&event);
             let response = self.send(&op).await;
             let described = describe_response(&response);
-            let outcome;
-            (outcome, event.kind, event.error) = match response {
-                Ok(Response::Ok(value)) => {
-                    event.value = value;
-                    (Outcome::Ok, Kind::Ok, None)
-                }
-                Ok(Response::Fail(error)) => (Outcome::Fail, Kind::Fail, Some(error)),
-                Ok(Response::Info(error)) => (Outcome::Info, Kind::Info, Some(error)),
-                Err(error) => (Outcome::Info, Kind::Info, Some(error.to_string())),
-            };
-            event.time = clock.now();
+            let time = clock.now();
+            complete_operation(&op, response, &mut event, &mut driver, time);
+            event.time = time;
             let _ = sample.history.push(&event);
-            driver.report(&Update {
-                time: event.time,
-                thread: op.thread,
-                f: op.f,
-                key: &op.key,
-                value: &event.value,
-                error: event.error.as_deref(),
-                outcome,
-            });
-            let is_refused = outcome == Outcome::Fail || event.value == false;
+            let is_refused = event.kind == Kind::Fail || event.value == false;
             unfinished = (sample.then.contains_key(op.f) && !is_refused).then_some(op.thread);
             let latest = sample.latest.entry(op.f).or_insert(LatestCall::Failed {
                 response: described,
             });
-            if outcome == Outcome::Ok {
+            if event.kind == Kind::Ok {
                 *latest = LatestCall::Succeeded(op);
             }
         }

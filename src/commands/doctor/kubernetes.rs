@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use cluster::{Backend, ClusterSpec};
+use cluster::Backend;
 use params::Params;
 use report::result::Exit;
 use serde_json::json;
@@ -16,6 +16,7 @@ use crate::commands::adhoc::suite_for_cluster;
 use crate::commands::{CommandResult, harness_error, spec_error};
 use crate::run::attach::inspect::check_netem;
 use crate::run::attach::{self, FoundPods, ON_PODS};
+use crate::run::deploy::cluster_spec;
 
 /// A table that belongs to a process, as the link faults need one.
 const NFT_CHECK: &str = "nft 'add table inet schism_doctor { flags owner; }'";
@@ -40,14 +41,8 @@ pub(super) async fn report(file: &Path, as_json: bool) -> CommandResult {
     let pods = &found.pods;
     let inspected = inspect_pods(file, &found).await?;
     let dir = tempfile::tempdir().map_err(harness_error)?;
-    let spec = ClusterSpec {
-        nodes: vec!["c1".to_owned()],
-        seed: 0,
-        dir: dir.path().to_owned(),
-        exe: None,
-        backend: Backend::Local,
-        shared: Vec::new(),
-    };
+    let nodes = vec!["c1".to_owned()];
+    let spec = cluster_spec(nodes, dir.path().to_owned(), &Backend::Local);
     let created = pods.start_agents(&spec, Default::default()).await;
     let (cluster, _) = created.map_err(harness_error)?;
     let node = &cluster.nodes()[0];

@@ -6,12 +6,12 @@ use std::time::Duration;
 use checkers::Verdict;
 use params::format_ns;
 use report::result::{Exit, Outcome, RunResult};
-use tokio::sync::watch;
 use tokio::time::Instant;
 
+use crate::base::interrupt::Interrupt;
 use crate::base::output;
 use crate::commands::prepare::run_suite;
-use crate::commands::print_table;
+use crate::commands::{CommandResult, print_table};
 use crate::definitions::suite::{Cell, Suite};
 use crate::runner::progress::Progress;
 use crate::strategies::batch::Options;
@@ -40,8 +40,8 @@ pub(super) async fn run_until_all_bugs_detected(
     mut suite: Suite,
     options: &Options,
     within: Duration,
-    interrupt: &watch::Receiver<Option<Exit>>,
-) -> Exit {
+    interrupt: &Interrupt,
+) -> CommandResult {
     let mut queue: VecDeque<Cell> = std::mem::take(&mut suite.cells).into();
     let mut bugs: BTreeMap<String, BugProgress> = queue
         .iter()
@@ -60,10 +60,7 @@ pub(super) async fn run_until_all_bugs_detected(
         suite.cells = next_batch(&mut queue, (undetected / jobs).max(1) * jobs);
         options.deadline = Some(within.saturating_sub(clock.elapsed()));
         let progress = Progress::without_summary();
-        let ended = match run_suite(&suite, &options, interrupt, progress, None).await {
-            Ok(ended) => ended,
-            Err(exit) => return exit,
-        };
+        let ended = run_suite(&suite, &options, interrupt, progress, None).await?;
         let results = || ended.night.runs.iter().map(|run| &run.result);
         for result in results() {
             record_mutant_run(&mut bugs, result);
@@ -73,16 +70,15 @@ pub(super) async fn run_until_all_bugs_detected(
         let signal = *interrupt.borrow();
         if let Some(exit) = signal.or(is_broken.then_some(Exit::Harness)) {
             print_results(&bugs, clock.elapsed());
-            return exit;
+            return Err(exit);
         }
         queue.retain(|cell| bugs[split_mutant_id(&cell.id).1].detected.is_none());
         options.seed = options.seed.map(|seed| seed.wrapping_add(1));
     }
     print_results(&bugs, clock.elapsed());
-    if queue.is_empty() {
-        Exit::Passed
-    } else {
-        Exit::Inconclusive
+    match queue.is_empty() {
+        true => Ok(Exit::Passed),
+        false => Ok(Exit::Inconclusive),
     }
 }
 

@@ -21,7 +21,8 @@ impl Watchdog {
     pub fn check(&mut self, heartbeat: u64, cpu: Duration, slept: Duration) -> Option<String> {
         self.idle += slept;
         if cpu >= self.cpu + CPU_MIN {
-            (self.cpu, self.idle) = (cpu, Duration::ZERO);
+            self.cpu = cpu;
+            self.idle = Duration::ZERO;
         }
         if std::mem::replace(&mut self.heartbeat, heartbeat) != heartbeat {
             self.cpu_at_heartbeat = cpu;

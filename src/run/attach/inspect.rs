@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 
 use anyhow::{anyhow, bail};
 use cluster::attachment::Inspection;
-use cluster::{Cluster, ClusterSpec, Node};
+use cluster::{Cluster, Node};
 use futures_util::future::join_all;
 use nemeses::{Effect, Routes};
 use report::result::Exit;
@@ -18,18 +18,11 @@ use crate::attached::kubernetes::{LivePods, PodTraits};
 use crate::attached::script::{COMMAND_WITHIN, run_script};
 use crate::attached::service::Service;
 use crate::attached::target::AttachedCluster;
-use crate::base::error::error_text;
+use crate::base::error::{Failure, error_text};
 use crate::base::output;
 use crate::definitions::machines::hosts_of;
 use crate::definitions::suite::{Cell, Suite};
 use crate::run::deploy::{self, Layout};
-
-/// An exit code and its reason.
-type InspectError = (Exit, anyhow::Error);
-
-fn harness_error(error: impl Into<anyhow::Error>) -> InspectError {
-    (Exit::Harness, error.into())
-}
 
 /// Checks the hosts' markers, the services, the client and the health command.
 pub(super) async fn check_cluster_is_attachable(
@@ -42,26 +35,19 @@ pub(super) async fn check_cluster_is_attachable(
     };
     let cell = &cell.with_fresh_definitions();
     let inspected = async {
-        cell.system.ask_secrets().await.map_err(harness_error)?;
-        let dir = tempfile::tempdir().map_err(harness_error)?;
-        let system_dir = deploy::copy_system(&cell.system, &dir.path().join(cell.system_dir()))
-            .map_err(harness_error)?;
+        cell.system.ask_secrets().await?;
+        let dir = tempfile::tempdir()?;
+        let system_dir = deploy::copy_system(&cell.system, &dir.path().join(cell.system_dir()))?;
         let layout = Layout::new(cell);
-        let spec = ClusterSpec {
-            nodes: attach
-                .pods
-                .as_ref()
-                .map_or_else(|| layout.node_names(), |_| layout.servers.clone()),
-            seed: 0,
-            dir: dir.path().join("nodes"),
-            exe: None,
-            backend: cell.cluster.backend.clone(),
-            shared: vec![system_dir.clone()],
+        let nodes = match attach.pods {
+            Some(_) => layout.servers,
+            None => layout.node_names(),
         };
+        let mut spec = deploy::cluster_spec(nodes, dir.path().join("nodes"), &cell.cluster.backend);
+        spec.shared.push(system_dir.clone());
         let (cluster, pods) = attach
-            .create_cluster(&spec, &[], (&cell.system, cell.cluster.nodes))
-            .await
-            .map_err(harness_error)?;
+            .create_cluster(&spec, &[], &cell.system, cell.cluster.nodes)
+            .await?;
         deploy::bind_systems_to_cluster(cell, dir.path(), &cluster);
         let checked = async {
             let has_access_check = check_client(cell, attach, &cluster, &system_dir).await?;
@@ -75,25 +61,23 @@ pub(super) async fn check_cluster_is_attachable(
                 .and_then(|()| check_no_shared_service_is_used(pods.as_deref(), &inspected));
             let mut faults = suite.cells.iter().flat_map(Cell::possible_faults);
             match &pods {
-                Some(pods) => {
-                    check_pods(suite, (cell, attach), &cluster, pods, network.err()).await
-                }
+                Some(pods) => check_pods(suite, cell, attach, &cluster, pods, network.err()).await,
                 None if faults.all(|(it, params)| it.effect(&params).hits_programs()) => Ok(()),
-                None => network.map_err(|why| (Exit::Usage, why)),
+                None => network.map_err(Failure::usage),
             }
         };
         let mut checked = checked
             .await
-            .and(cluster.destroy().await.map_err(harness_error));
+            .and(cluster.destroy().await.map_err(Failure::from));
         if let Some(pods) = pods {
-            checked = checked.and(pods.destroy().await.map_err(harness_error));
+            checked = checked.and(pods.destroy().await.map_err(Failure::from));
         }
         checked?;
-        attach.health.check().await.map_err(harness_error)
+        attach.health.check().await.map_err(Failure::from)
     };
-    inspected.await.map_err(|(exit, why)| {
-        output::error(cell.system.secrets().hide(error_text(why)));
-        exit
+    inspected.await.map_err(|failure| {
+        output::error(cell.system.secrets().hide(error_text(failure.error)));
+        failure.exit
     })
 }
 
@@ -101,23 +85,23 @@ pub(super) async fn check_cluster_is_attachable(
 /// traffic would pass a network fault.
 async fn check_pods(
     suite: &Suite,
-    (cell, attach): (&Cell, &AttachedCluster),
+    cell: &Cell,
+    attach: &AttachedCluster,
     cluster: &Cluster,
     pods: &LivePods,
     bypass: Option<anyhow::Error>,
-) -> Result<(), InspectError> {
+) -> Result<(), Failure> {
     let faults = suite.cells.iter().flat_map(Cell::possible_faults);
     let names = Vec::from_iter(faults.map(|(fault, _)| fault.name()));
     if let Some(pod) = pods.unmanaged_pod()
         && let Some(fault) = names.iter().find(|name| removes_pods(name))
     {
-        return Err((
-            Exit::Usage,
-            anyhow!("no controller would replace the pod {pod}: remove `{fault}`"),
-        ));
+        return Err(Failure::usage(anyhow!(
+            "no controller would replace the pod {pod}: remove `{fault}`"
+        )));
     }
     let nodes = cluster.nodes();
-    let routes = survey_routes(cell, cluster).await.map_err(harness_error)?;
+    let routes = survey_routes(cell, cluster).await?;
     let unverifiable = (routes.blocks_datagrams() && !routes.has_connections()).then(|| {
         "the pods reach each other neither on UDP port 7 nor on a port of system.toml: allow one in \
          their network policy"
@@ -167,7 +151,7 @@ async fn check_services_are_targetable<'a>(
     attach: &AttachedCluster,
     cluster: &'a Cluster,
     pods: Option<&LivePods>,
-) -> Result<Inspected<'a>, InspectError> {
+) -> Result<Inspected<'a>, Failure> {
     let faults = suite.cells.iter().flat_map(Cell::possible_faults);
     let effects = Vec::from_iter(faults.map(|(fault, params)| fault.effect(&params)));
     let stops = effects.iter().any(|effect| {
@@ -190,14 +174,14 @@ async fn check_services_are_targetable<'a>(
         for service in services {
             let checked = inspect_service(node, service, stops).await;
             let inspection =
-                checked.map_err(|(exit, why)| (exit, why.context(location.clone())))?;
+                checked.map_err(|it| Failure::new(it.exit, it.error.context(location.clone())))?;
             let location = format!("{location}: {}", service.control().name);
             output::eprintln(format_args!(
                 "{location} is process {} ({})",
                 inspection.main.pid, inspection.main.command
             ));
             let ports = service_ports(node, service, &inspection).await;
-            let ports = ports.map_err(|why| harness_error(why.context(location.clone())))?;
+            let ports = ports.map_err(|why| why.context(location.clone()))?;
             if services.len() > 1 && !cell.system.ports().any(|port| ports.contains(&port)) {
                 output::eprintln(format_args!(
                     "warning: {location} listens on no port of system.toml, so nothing shows that it \
@@ -257,7 +241,7 @@ async fn check_port_ownership(
     port: u16,
     owned: &BTreeSet<u16>,
     location: &str,
-) -> Result<(), InspectError> {
+) -> Result<(), Failure> {
     if port == 0 {
         output::eprintln(format_args!(
             "warning: {location}: system.toml has no `port`, so nothing shows that clients reach these services"
@@ -275,7 +259,7 @@ async fn check_port_ownership(
                 }
                 None => "check `address` in the machines file and",
             };
-            harness_error(anyhow!("{error}; {remedy} `port` in system.toml"))
+            anyhow!("{error}; {remedy} `port` in system.toml")
         })?;
     if owned.contains(&port) {
         return Ok(());
@@ -286,26 +270,23 @@ async fn check_port_ownership(
     } else {
         ports.join(", ")
     };
-    Err((
-        Exit::Usage,
-        anyhow!(
-            "{location}: {address} belongs to another process than the attached services (their ports: {ports}), so \
+    Err(Failure::usage(anyhow!(
+        "{location}: {address} belongs to another process than the attached services (their ports: {ports}), so \
              faults would hit the wrong one\nhint: name the service that listens there, or correct `port` in \
              system.toml; if a unit runs a container, use `container`"
-        ),
-    ))
+    )))
 }
 
 async fn inspect_service(
     node: &Node,
     service: &Service,
     will_be_stopped: bool,
-) -> Result<Inspection, InspectError> {
+) -> Result<Inspection, Failure> {
     let name = service.control().name;
     let inspection = node.inspect(service.control()).await;
     let inspection = inspection.map_err(|error| match error.refusal() {
-        Some(refusal) => harness_error(refusal.clone()),
-        None => harness_error(error),
+        Some(refusal) => Failure::from(refusal.clone()),
+        None => Failure::from(error),
     })?;
     if let Err(why) = run_script(&node.beside_services(), &service.check_log).await {
         let remedy = match node.pod() {
@@ -316,14 +297,14 @@ async fn inspect_service(
             "cannot read the log of {name}: {}; {remedy}",
             error_text(why)
         );
-        return Err((Exit::Usage, why));
+        return Err(Failure::usage(why));
     }
     if let Some(script) = service.check_stop.as_ref().filter(|_| will_be_stopped) {
         let remedy =
             "remove `kill` and restarts from the suite, or attach with `start`, `stop` and `pid`";
         if let Err(why) = run_script(node, script).await {
             let why = anyhow!("{name} must not be stopped: {}; {remedy}", error_text(why));
-            return Err((Exit::Usage, why));
+            return Err(Failure::usage(why));
         }
     }
     Ok(inspection)

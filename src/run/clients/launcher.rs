@@ -9,10 +9,8 @@ use systems::protocol::Hello;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
-use super::{
-    ClientConnection, ClientError, ClientLink, FromClient, HELLO_WITHIN,
-    require_supported_functions, start_and_handshake,
-};
+use super::{ClientError, ClientLink, FromClient, HELLO_WITHIN};
+use crate::run::client_session::ClientSession;
 
 /// How long a restart waits for the last output of the previous process.
 const OUTPUT_WITHIN: Duration = Duration::from_secs(2);
@@ -74,13 +72,14 @@ impl ClientLauncher {
     }
 
     async fn connect(&self, node: &Node) -> Result<(ClientLink, PipeReader), ClientError> {
-        let ClientConnection {
-            hello,
-            stdin,
-            stdout,
-            transport,
-        } = start_and_handshake(node, &self.spec, &self.hello, HELLO_WITHIN).await?;
-        require_supported_functions(&hello, &self.functions)?;
+        let client = ClientSession::start(node, &self.spec, &self.hello, HELLO_WITHIN).await?;
+        let missing = self.functions.iter().filter(|f| !client.supports(f));
+        let missing = Vec::from_iter(missing.map(ToString::to_string));
+        if !missing.is_empty() {
+            let client = client.hello.client;
+            return Err(ClientError::MissingFunctions { client, missing });
+        }
+        let stdin = client.stdin;
         let (out, mut to_write) = mpsc::unbounded_channel::<Vec<u8>>();
         tokio::spawn(async move {
             while let Some(bytes) = to_write.recv().await {
@@ -91,12 +90,12 @@ impl ClientLauncher {
         });
         let link = ClientLink {
             name: node.name().to_owned(),
-            hello,
-            transport,
+            hello: client.hello,
+            transport: client.transport,
             out,
             is_dead: false,
         };
-        Ok((link, stdout))
+        Ok((link, client.stdout))
     }
 
     fn spawn_reader(&mut self, mut stdout: PipeReader) {

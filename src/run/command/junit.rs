@@ -81,7 +81,8 @@ impl TestResults {
                 ("testsuite", _) => suites.push(get("name")),
                 ("testcase", _) if is_report => test = Some(OpenTest::new(&element, &suites)),
                 ("skipped", Some(test)) => {
-                    (test.is_skipped, test.may_fail) = (true, get("type") == "todo")
+                    test.is_skipped = true;
+                    test.may_fail = get("type") == "todo";
                 }
                 (name, Some(test)) if FAILURES.contains(&name) => {
                     test.failure.get_or_insert(get("message"));

@@ -11,7 +11,6 @@ use systems::{Server, Service, System};
 use super::layout::{Layout, server_template_vars};
 use super::programs::own_executable_on_nodes;
 use crate::definitions::suite::{Cell, VAULT};
-use crate::run::error::StageError;
 use crate::run::supervisor::ServicePolicy;
 
 /// Tells the system and resource definitions from [`Cell::with_fresh_definitions`] their
@@ -50,7 +49,7 @@ impl NodeDefinition {
         cell: &Cell,
         cluster: &Cluster,
         node: &Node,
-    ) -> Result<NodeDefinition, StageError> {
+    ) -> anyhow::Result<NodeDefinition> {
         let (system, params, members) = match node.name() {
             VAULT => (
                 &cell.resource,

@@ -1,5 +1,6 @@
 //! Explains a failed startup with exit statuses and log excerpts.
 
+use anyhow::bail;
 use cluster::{Cluster, Node};
 
 use super::layout::Layout;
@@ -7,13 +8,12 @@ use super::programs::log_file;
 use crate::definitions::services::service_names;
 use crate::definitions::suite::Cell;
 use crate::run::clients::ClientError;
-use crate::run::error::StageError;
 use crate::run::exits::{ExitRecord, Exits};
 
 const LOG_LINES: usize = 12;
 
 /// Fails if a service on any node has exited, so that startup does not wait for it.
-pub async fn ensure_no_exits(cluster: &Cluster, exits: &Exits) -> Result<(), StageError> {
+pub async fn ensure_no_exits(cluster: &Cluster, exits: &Exits) -> anyhow::Result<()> {
     let Some(ExitRecord { node, service, how }) = exits.first_service_exit() else {
         return Ok(());
     };
@@ -21,21 +21,21 @@ pub async fn ensure_no_exits(cluster: &Cluster, exits: &Exits) -> Result<(), Sta
         Some(node) => log_tail(node, &service).await,
         None => String::new(),
     };
-    Err(StageError::Ended {
-        node,
-        service,
-        how: format!("{how}, before it was ready"),
-        log,
-    })
+    bail!("{node}: {service} exited ({how}, before it was ready){log}")
 }
 
-/// The error for an unusable client, with the tail of its standard error.
-pub async fn client_error(node: &Node, service: &str, error: ClientError) -> StageError {
-    StageError::Client {
-        node: node.name().to_owned(),
-        error,
-        log: log_tail(node, service).await,
-    }
+/// Adds the node and the tail of its standard error to the error of a client that did not start.
+pub async fn explain_client_start<T>(
+    node: &Node,
+    service: &str,
+    started: Result<T, ClientError>,
+) -> anyhow::Result<T> {
+    let error = match started {
+        Ok(client) => return Ok(client),
+        Err(error) => error,
+    };
+    let log = log_tail(node, service).await;
+    bail!("{}: {error}{log}", node.name())
 }
 
 /// The last lines of a service's log with a heading; empty if there are none.

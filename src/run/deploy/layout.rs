@@ -1,13 +1,15 @@
 //! Assigns a cell's roles to nodes.
 
-use cluster::{Cluster, Node};
+use std::path::PathBuf;
+
+use anyhow::anyhow;
+use cluster::{Backend, Cluster, ClusterSpec, Node};
 use report::result::NodeInfo;
 use systems::Server;
 use systems::protocol::{Hello, NodeAddr, PROTOCOL, VaultAddr};
 
 use super::read_only::hello_params;
 use crate::definitions::suite::{Cell, VAULT};
-use crate::run::error::StageError;
 
 /// The nodes of a cell, by role.
 #[derive(Debug, Clone)]
@@ -143,9 +145,9 @@ pub fn hello_of(
     hello
 }
 
-pub fn find_node<'a>(cluster: &'a Cluster, name: &str) -> Result<&'a Node, StageError> {
+pub fn find_node<'a>(cluster: &'a Cluster, name: &str) -> anyhow::Result<&'a Node> {
     let node = cluster.node(name);
-    node.ok_or_else(|| StageError::NoNode(name.to_owned()))
+    node.ok_or_else(|| anyhow!("the node {name} is missing"))
 }
 
 /// A node's name, address and directory, for templates.
@@ -154,5 +156,17 @@ pub fn server_template_vars(node: &Node) -> Server {
         name: node.name().to_owned(),
         addr: node.addr(),
         dir: node.dir().to_owned(),
+    }
+}
+
+/// A cluster with the seed 0 that shares no directory with its nodes.
+pub fn cluster_spec(nodes: Vec<String>, dir: PathBuf, backend: &Backend) -> ClusterSpec {
+    ClusterSpec {
+        nodes,
+        seed: 0,
+        dir,
+        exe: None,
+        backend: backend.clone(),
+        shared: Vec::new(),
     }
 }

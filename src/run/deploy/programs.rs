@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
-use cluster::{Cluster, ServiceSpec};
+use cluster::{Cluster, ServiceSpec, ShellCommand};
 use systems::System;
 use systems::secrets::Secrets;
 
@@ -11,7 +12,7 @@ use super::layout::Layout;
 use crate::definitions::services::CLIENT_SERVICE;
 use crate::definitions::services::service_names;
 use crate::definitions::suite::Cell;
-use crate::run::error::StageError;
+use crate::run::error::error_in;
 use crate::run::observe::{FURTHER_OBSERVER, OBSERVER};
 
 /// The service name of the script that prints the system's version.
@@ -42,25 +43,19 @@ pub fn programs_by_node(cell: &Cell, layout: &Layout) -> Programs {
 }
 
 /// The path of the running executable, which also serves as client, agent and conclave.
-pub fn own_executable() -> Result<String, StageError> {
-    let path = cluster::own_program().map_err(StageError::Executable)?;
+pub fn own_executable() -> anyhow::Result<String> {
+    let path = cluster::own_program().map_err(error_in("cannot locate the schism executable"))?;
     Ok(path.display().to_string())
 }
 
 /// The path of the running executable, as the nodes see it.
-pub fn own_executable_on_nodes(cluster: &Cluster) -> Result<String, StageError> {
-    let path = cluster::own_program().map_err(StageError::Executable)?;
+pub fn own_executable_on_nodes(cluster: &Cluster) -> anyhow::Result<String> {
+    let path = PathBuf::from(own_executable()?);
     Ok(cluster.seen(&path).display().to_string())
 }
 
-/// A script that runs a client command in its system's directory.
-fn prefix_with_cd(dir: &Path, line: &str) -> String {
-    let dir = params::shell::quote(&dir.to_string_lossy());
-    format!("export NODE_DIR=\"$PWD\"\ncd {dir} || exit\n{line}")
-}
-
 /// Copies a system's directory for a run. The copy must be shared with the cluster's nodes.
-pub fn copy_system(system: &System, dir: &Path) -> Result<PathBuf, StageError> {
+pub fn copy_system(system: &System, dir: &Path) -> anyhow::Result<PathBuf> {
     system.folder().write_to(dir)?;
     Ok(dir.canonicalize().unwrap_or_default())
 }
@@ -71,13 +66,13 @@ pub fn client_script(
     params: &params::Params,
     dir: &Path,
     cluster: &Cluster,
-) -> Result<String, StageError> {
+) -> anyhow::Result<String> {
     let line = system.client_line(params, &own_executable_on_nodes(cluster)?)?;
     Ok(script_in_copy(system, dir, cluster, line))
 }
 
 /// The script of the program that reports a server's status: the system's `status`, or its client.
-pub fn observer_script(cell: &Cell, dir: &Path, cluster: &Cluster) -> Result<String, StageError> {
+pub fn observer_script(cell: &Cell, dir: &Path, cluster: &Cluster) -> anyhow::Result<String> {
     let system = &cell.system;
     let params = &cell.system_params;
     match system.status_line(params, &own_executable_on_nodes(cluster)?)? {
@@ -86,12 +81,12 @@ pub fn observer_script(cell: &Cell, dir: &Path, cluster: &Cluster) -> Result<Str
     }
 }
 
+/// A script that runs a client command in its system's directory.
 fn script_in_copy(system: &System, dir: &Path, cluster: &Cluster, line: String) -> String {
     let line = crate::run::backend::wrap_client_command(system, cluster, line);
-    prefix_with_cd(
-        &cluster.seen(&dir.canonicalize().unwrap_or_default()),
-        &line,
-    )
+    let dir = cluster.seen(&dir.canonicalize().unwrap_or_default());
+    let dir = params::shell::quote(&dir.to_string_lossy());
+    format!("export NODE_DIR=\"$PWD\"\ncd {dir} || exit\n{line}")
 }
 
 /// A service that runs a shell script, with the secrets in its environment.
@@ -107,4 +102,13 @@ pub fn shell_service(name: &str, script: &str, secrets: &Secrets) -> ServiceSpec
 /// The name of a service's log file, in its node's directory.
 pub fn log_file(service: &str) -> String {
     format!("{service}.log")
+}
+
+/// A script that runs once, with the secrets in its environment.
+pub fn shell_command(script: &str, secrets: &Secrets, timeout: Duration) -> ShellCommand {
+    ShellCommand {
+        script: script.to_owned(),
+        env: secrets.env().to_vec(),
+        timeout,
+    }
 }

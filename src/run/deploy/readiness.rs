@@ -11,7 +11,6 @@ use futures_util::future::join_all;
 use super::diagnostics::ensure_no_exits;
 use super::layout::Layout;
 use crate::definitions::suite::Cell;
-use crate::run::error::StageError;
 use crate::run::exits::Exits;
 use crate::run::observe::Observer;
 use dispatcher::leaders::LeaderTracker;
@@ -27,7 +26,7 @@ pub(super) async fn wait_ready(
     observer: &tokio::sync::Mutex<Observer>,
     exits: &Exits,
     set_pending: impl Fn(String),
-) -> Result<(), StageError> {
+) -> anyhow::Result<()> {
     let mut observer = observer.lock().await;
     loop {
         ensure_no_exits(cluster, exits).await?;

@@ -3,18 +3,18 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use cluster::{Cluster, Node, ShellCommand};
+use cluster::{Cluster, Node};
 use futures_util::future::try_join_all;
 use systems::protocol::Hello;
 
 use super::definition::NodeDefinition;
-use super::diagnostics::{client_error, ensure_no_exits, log_tails};
+use super::diagnostics::{ensure_no_exits, explain_client_start, log_tails};
 use super::layout::{Layout, find_node, hello_of_each_workload, server_template_vars};
-use super::programs::shell_service;
+use super::programs::{shell_command, shell_service};
 use super::readiness::{Observers, POLL, RESPONSE_WITHIN, has_leader, wait_ready};
 use crate::definitions::suite::{Cell, VAULT};
 use crate::run::clients::HELLO_WITHIN;
-use crate::run::error::StageError;
+use crate::run::error::{error_in, not_ready, service_error};
 use crate::run::exits::Exits;
 use crate::run::observe::{OBSERVER, Observer};
 use crate::run::supervisor::RETRY_AFTER;
@@ -31,7 +31,7 @@ pub async fn start(
     client: &str,
     hello: &Hello,
     within: Duration,
-) -> Result<Observers, StageError> {
+) -> anyhow::Result<Observers> {
     let startup = Startup {
         cell,
         cluster,
@@ -44,10 +44,8 @@ pub async fn start(
     }
     let pending_reason = startup.pending_reason.into_inner().unwrap_or_default();
     let logs = log_tails(cell, layout, cluster).await;
-    Err(StageError::NotReady {
-        within: params::format_ns(within.as_nanos() as u64),
-        why: format!("{pending_reason}\n{logs}"),
-    })
+    let within = params::format_ns(within.as_nanos() as u64);
+    Err(not_ready(within, format!("{pending_reason}\n{logs}")))
 }
 
 struct Startup<'a> {
@@ -70,7 +68,7 @@ impl Startup<'_> {
         layout: &Layout,
         client: &str,
         hello: &Hello,
-    ) -> Result<Observers, StageError> {
+    ) -> anyhow::Result<Observers> {
         let cell = self.cell;
         let cluster = self.cluster;
         let exits = self.exits;
@@ -84,18 +82,10 @@ impl Startup<'_> {
             let node = find_node(cluster, &server.name)?;
             let port = server.port(cell.system.port_of(&server.name));
             let spec = shell_service(OBSERVER, client, cell.system.secrets());
-            let started = Observer::start(
-                node,
-                spec,
-                hello_of_each_workload(cell, hello),
-                port,
-                HELLO_WITHIN,
-            )
-            .await;
-            match started {
-                Ok(started) => Ok(Arc::new(tokio::sync::Mutex::new(started))),
-                Err(error) => Err(client_error(node, OBSERVER, error).await),
-            }
+            let hellos = hello_of_each_workload(cell, hello);
+            let started = Observer::start(node, spec, hellos, port, HELLO_WITHIN).await;
+            let observer = explain_client_start(node, OBSERVER, started).await?;
+            anyhow::Ok(Arc::new(tokio::sync::Mutex::new(observer)))
         });
         self.set_wait_reason("a client has not completed its handshake".to_owned());
         let observers = try_join_all(observers).await?;
@@ -111,7 +101,7 @@ impl Startup<'_> {
     }
 
     /// Starts all services, and runs the `setup` and `after-start` hooks.
-    async fn start_services(&self, layout: &Layout) -> Result<(), StageError> {
+    async fn start_services(&self, layout: &Layout) -> anyhow::Result<()> {
         let cell = self.cell;
         let cluster = self.cluster;
         let exits = self.exits;
@@ -125,14 +115,11 @@ impl Startup<'_> {
             if cell.is_attached(node.name()) {
                 continue;
             }
-            for (path, content) in definition
-                .services()?
-                .into_iter()
-                .flat_map(|service| service.files)
-            {
+            let services = definition.services()?.into_iter();
+            for (path, content) in services.flat_map(|service| service.files) {
                 node.put_file(&path, content, 0o644)
                     .await
-                    .map_err(StageError::for_node(node))?;
+                    .map_err(error_in(node.name()))?;
             }
             definitions.push(definition);
         }
@@ -149,15 +136,15 @@ impl Startup<'_> {
         }
         supervisor.mark_setup_done();
         self.start_services_in_order(&definitions, true).await?;
-        while let Some(why) = supervisor.not_started_reason(&[]) {
-            self.set_wait_reason(why);
+        while let Some(service) = supervisor.unstarted_services(&[]).into_iter().next() {
+            self.set_wait_reason(service.why);
             ensure_no_exits(cluster, exits).await?;
             tokio::time::sleep(POLL).await;
         }
         Ok(())
     }
 
-    async fn wait_for_port(&self, node: &Node, port: u16) -> Result<(), StageError> {
+    async fn wait_for_port(&self, node: &Node, port: u16) -> anyhow::Result<()> {
         let addr = server_template_vars(node).port(port);
         loop {
             ensure_no_exits(self.cluster, self.exits).await?;
@@ -174,7 +161,7 @@ impl Startup<'_> {
         &self,
         definitions: &[NodeDefinition],
         after_setup: bool,
-    ) -> Result<(), StageError> {
+    ) -> anyhow::Result<()> {
         let mut previous: &[NodeDefinition] = &[];
         for stage in
             definitions.chunk_by(|one, other| start_stage_index(one) == start_stage_index(other))
@@ -207,13 +194,13 @@ impl Startup<'_> {
         &self,
         stage: &[NodeDefinition],
         after_setup: bool,
-    ) -> Result<(), StageError> {
+    ) -> anyhow::Result<()> {
         for NodeDefinition { node, system, .. } in stage {
             let services: Vec<_> = system.services_on(node.name()).collect();
             for (name, service) in services {
                 if service.after_setup == after_setup {
                     let started = self.exits.supervisor().start(node.name(), name).await;
-                    started.map_err(StageError::for_service(node, name))?;
+                    started.map_err(service_error(node, name))?;
                 }
             }
         }
@@ -221,7 +208,7 @@ impl Startup<'_> {
     }
 
     /// Retries the `setup` hook until it succeeds, and stores the secrets that it generated.
-    async fn run_setup_hook(&self, definition: &NodeDefinition) -> Result<(), StageError> {
+    async fn run_setup_hook(&self, definition: &NodeDefinition) -> anyhow::Result<()> {
         let NodeDefinition { node, system, .. } = definition;
         let Some(setup) = system.setup() else {
             return Ok(());
@@ -231,15 +218,8 @@ impl Startup<'_> {
         self.set_wait_reason(format!("`setup` on {} has not finished", node.name()));
         loop {
             // An attempt gets the secrets of the previous one. `start-within` limits them all.
-            let command = ShellCommand {
-                script: script.clone(),
-                env: secrets.env().to_vec(),
-                timeout: Duration::from_secs(24 * 3600),
-            };
-            let mut output = node
-                .run(command)
-                .await
-                .map_err(StageError::for_node(node))?;
+            let command = shell_command(&script, &secrets, Duration::from_secs(24 * 3600));
+            let mut output = node.run(command).await.map_err(error_in(node.name()))?;
             secrets = system.split_secrets(&mut output.stdout);
             if output.succeeded() {
                 return Ok(system.set_secrets(secrets)?);

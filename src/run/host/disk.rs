@@ -45,7 +45,7 @@ impl DiskProbe {
                     let until_ns = monotonic_ns();
                     if until_ns - from_ns > SLOW_NS {
                         let details = json!({ "waited_ns": until_ns - from_ns });
-                        problems.record_problem(None, "waited", (from_ns, until_ns), details);
+                        problems.record_problem(None, "waited", from_ns..until_ns, details);
                     }
                 }
             })?;

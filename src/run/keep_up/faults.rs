@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Mutex, PoisonError};
 
-use anyhow::ensure;
+use anyhow::{anyhow, bail, ensure};
 use nemeses::{Nemesis, PlannedFault, Requirement};
 use tokio::task::JoinSet;
 
@@ -14,17 +14,6 @@ use crate::run::up::control::{Reply, Request, Status};
 
 /// Resolves the text of a fault for the cluster.
 pub type FaultResolver = Box<dyn Fn(&str) -> Result<PlannedFault, params::SpecError>>;
-
-/// Why a request is refused. The requesting command prints the message as it is.
-#[derive(Debug, thiserror::Error)]
-enum RequestError {
-    #[error("{}", suite::render(.0, false))]
-    Invalid(Box<params::SpecError>),
-    #[error("error: the nodes were not prepared for `{0}`: start the cluster with `--allow {0}`")]
-    NotPrepared(&'static str),
-    #[error("error: there is no fault {0}: `schism status` lists them")]
-    NoSuchFault(u64),
-}
 
 pub(super) struct FaultControl<'a> {
     shared: &'a SharedState<'a>,
@@ -65,6 +54,7 @@ impl<'a> FaultControl<'a> {
         };
         let faults = match outcomes {
             Ok(outcomes) => outcomes.into_iter().map(to_report_outcome).collect(),
+            // The requesting command prints the message as it is.
             Err(why) => return Reply::Refused(why.to_string()),
         };
         if matches!(request, Request::Fault(_)) {
@@ -87,8 +77,9 @@ impl<'a> FaultControl<'a> {
         }
     }
 
-    async fn inject(&self, text: &str) -> Result<Vec<nemeses::FaultOutcome>, RequestError> {
-        let planned = (self.resolve)(text).map_err(|error| RequestError::Invalid(error.into()))?;
+    async fn inject(&self, text: &str) -> anyhow::Result<Vec<nemeses::FaultOutcome>> {
+        let planned =
+            (self.resolve)(text).map_err(|error| anyhow!(suite::render(&error, false)))?;
         self.check_prepared(&planned)?;
         let nemesis = self.nemesis.clone();
         let id = self.nemesis.add(&planned);
@@ -104,7 +95,7 @@ impl<'a> FaultControl<'a> {
     }
 
     /// Refuses a fault that needs something that only a starting cluster can get.
-    fn check_prepared(&self, planned: &PlannedFault) -> Result<(), RequestError> {
+    fn check_prepared(&self, planned: &PlannedFault) -> anyhow::Result<()> {
         let fault = planned.fault;
         let prepared = &self.prepared;
         let is_allowed =
@@ -115,16 +106,18 @@ impl<'a> FaultControl<'a> {
             || fault.requirements().contains(&Requirement::Spare)
             || in_containers && fault.action(&planned.params).is_some()
             || in_containers && matches!(planned.effect(), nemeses::Effect::ClockMoved { .. });
-        match is_allowed || !needs_preparation {
-            true => Ok(()),
-            false => Err(RequestError::NotPrepared(fault.name())),
-        }
+        ensure!(
+            is_allowed || !needs_preparation,
+            "error: the nodes were not prepared for `{0}`: start the cluster with `--allow {0}`",
+            fault.name()
+        );
+        Ok(())
     }
 
-    async fn heal(&self, mut ids: Vec<u64>) -> Result<Vec<nemeses::FaultOutcome>, RequestError> {
+    async fn heal(&self, mut ids: Vec<u64>) -> anyhow::Result<Vec<nemeses::FaultOutcome>> {
         let all = self.nemesis.outcomes();
         if let Some(id) = ids.iter().find(|&&id| all.iter().all(|it| it.id != id)) {
-            return Err(RequestError::NoSuchFault(*id));
+            bail!("error: there is no fault {id}: `schism status` lists them");
         }
         if ids.is_empty() {
             ids.extend(all.iter().filter(|it| !it.healed).map(|it| it.id));

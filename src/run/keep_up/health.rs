@@ -13,7 +13,7 @@ use nemeses::Nemesis;
 use super::events::EventLog;
 use crate::run::context::RunContext;
 use crate::run::deploy::{self, Observers};
-use crate::run::error::StageError;
+use crate::run::error::not_ready;
 use crate::run::header::history_header;
 use crate::run::logs;
 use crate::run::nemesis::{BuiltNemesis, build_nemesis};
@@ -40,7 +40,7 @@ impl<'a> HealthCheck<'a> {
         observers: &'a Observers,
         events: EventLog,
         version: &str,
-    ) -> Result<HealthCheck<'a>, StageError> {
+    ) -> anyhow::Result<HealthCheck<'a>> {
         shared
             .exits
             .start_recording(shared.sink.clone(), shared.programs.clone());
@@ -74,7 +74,7 @@ impl<'a> HealthCheck<'a> {
     ///
     /// # Errors
     /// If a status or a log cannot be read.
-    pub async fn check(&self) -> Result<(), StageError> {
+    pub async fn check(&self) -> anyhow::Result<()> {
         for (id, why) in self.faults.nemesis.refused_heals() {
             self.record(RECOVERY, format!("fault {id} cannot be healed: {why}"));
         }
@@ -84,7 +84,7 @@ impl<'a> HealthCheck<'a> {
             recovered = self.wait_until_recovered() => {
                 if let Err(Unready { symptom, why, .. }) = recovered {
                     let within = params::format_ns(self.run.cell.times.settle);
-                    let error = StageError::NotReady { within, why };
+                    let error = not_ready(within, why);
                     match symptom {
                         Symptom::Unobserved => return Err(error),
                         _ => self.record(RECOVERY, error.to_string()),
@@ -101,15 +101,7 @@ impl<'a> HealthCheck<'a> {
         let shared = self.shared;
         let (sink, mut scans) = tokio::sync::mpsc::unbounded_channel();
         let expected = &shared.system.expected_errors;
-        let scanned = logs::scan(
-            shared.cluster,
-            &run.cell,
-            &run.layout,
-            &self.header,
-            expected,
-            &sink,
-        )
-        .await;
+        let scanned = logs::scan(shared.cluster, run, &self.header, expected, &sink).await;
         self.run_checker("log-pattern", std::iter::from_fn(|| scans.try_recv().ok()));
         scanned
     }

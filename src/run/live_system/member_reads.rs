@@ -10,15 +10,16 @@ use std::time::Duration;
 
 use history::{Event, History, Kind, MEMBER_READ, Process, WorkloadPart};
 use nemeses::Deployment;
-use serde_json::{Value, json};
+use serde_json::json;
 use tokio::time::{sleep, sleep_until};
-use workloads::generator::{Generator, Invocation, Outcome, Update};
+use workloads::generator::{Generator, Invocation};
 use workloads::{Driver, Step};
 
 use super::{LiveSystem, SharedObserver};
-use crate::run::client_session::RESPONSE_SLACK;
-use crate::run::client_session::{Request, Response};
-use crate::run::exits::observer_event;
+use crate::run::client_session::{
+    CallError, RESPONSE_SLACK, Request, Response, complete_operation,
+};
+use crate::run::observations::observer_event;
 use dispatcher::drive::FunctionNames;
 use dispatcher::state::RunState;
 
@@ -80,7 +81,7 @@ impl LiveSystem {
         is_disturbed: &(dyn Fn() -> bool + Sync),
     ) {
         for (workload, names) in self.cell.client_names().iter().enumerate() {
-            self.read_workload(node, is_disturbed, (workload, names))
+            self.read_workload(node, is_disturbed, workload, names)
                 .await;
         }
     }
@@ -89,7 +90,8 @@ impl LiveSystem {
         &self,
         node: &str,
         is_disturbed: &(dyn Fn() -> bool + Sync),
-        (workload, names): (usize, &FunctionNames),
+        workload: usize,
+        names: &FunctionNames,
     ) {
         let one = self.cell.workloads().swap_remove(workload);
         let observer = self.state().observers.get(node).cloned();
@@ -164,45 +166,29 @@ impl MemberReader<'_> {
                     sleep_until(clock.instant(until_ns.min(deadline_ns)).into()).await;
                 }
                 Step::Invoke(op) => {
-                    let (outcome, done) = self.perform_operation(&op, &process).await;
-                    driver.report(&Update {
-                        time: clock.now(),
-                        thread: op.thread,
-                        f: op.f,
-                        key: &op.key,
-                        value: &done.value,
-                        error: done.error.as_deref(),
-                        outcome,
-                    });
-                    if outcome == Outcome::Info {
+                    let f = self.names.for_history(op.f);
+                    let mut event =
+                        Event::new(0, process.clone(), Kind::Invoke, &f, op.value.clone())
+                            .with_node(self.node);
+                    event.key = (!op.key.is_null()).then(|| op.key.clone());
+                    let response = self.perform(&op, event.clone()).await;
+                    complete_operation(&op, response, &mut event, &mut driver, clock.now());
+                    if event.kind == Kind::Info {
                         process = self.recording.next_reader_process();
                     }
                     // Ignore failure: the recorder is gone only during teardown.
-                    let _ = sink.send(done);
+                    let _ = sink.send(event);
                     after_each();
                 }
             }
         }
     }
 
-    /// Records an invocation, performs it, and returns its completion.
-    async fn perform_operation(&self, op: &Invocation, process: &Process) -> (Outcome, Event) {
+    /// Records an invocation, and performs it.
+    async fn perform(&self, op: &Invocation, event: Event) -> Result<Response, CallError> {
         let LiveSystem { cell, sink, .. } = self.system;
-        let node = self.node;
-        let event = |kind, value: Value| {
-            let mut event = Event::new(
-                0,
-                process.clone(),
-                kind,
-                &self.names.for_history(op.f),
-                value,
-            )
-            .with_node(node);
-            event.key = (!op.key.is_null()).then(|| op.key.clone());
-            event
-        };
         let invoked = self.recording.state.named_invocation.notified();
-        if sink.send(event(Kind::Invoke, op.value.clone())).is_ok() {
+        if sink.send(event).is_ok() {
             invoked.await;
         }
         let timeout = Duration::from_nanos(cell.times.op_timeout);
@@ -210,26 +196,14 @@ impl MemberReader<'_> {
         let request = Request {
             // A client may derive an identity from its thread.
             thread: placement.threads() as u64,
-            node: Some(node),
+            node: Some(self.node),
             f: self.names.for_client(op.f),
             key: self.names.keys.for_client(&op.key).into_owned(),
             value: op.value.clone(),
             timeout,
         };
-        let response = self
-            .observer
-            .lock()
-            .await
-            .call(self.workload, &request, timeout + RESPONSE_SLACK)
-            .await;
-        let (outcome, kind, error) = match response {
-            Ok(Response::Ok(value)) => return (Outcome::Ok, event(Kind::Ok, value)),
-            Ok(Response::Fail(error)) => (Outcome::Fail, Kind::Fail, error),
-            Ok(Response::Info(error)) => (Outcome::Info, Kind::Info, error),
-            Err(error) => (Outcome::Info, Kind::Info, error.to_string()),
-        };
-        let mut failed = event(kind, op.value.clone());
-        failed.error = Some(error);
-        (outcome, failed)
+        let within = timeout + RESPONSE_SLACK;
+        let mut observer = self.observer.lock().await;
+        observer.call(self.workload, &request, within).await
     }
 }

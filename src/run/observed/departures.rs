@@ -146,7 +146,7 @@ impl<'a> HolderNode<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::run::exits::observer_event;
+    use crate::run::observations::observer_event;
 
     use params::SECOND;
 

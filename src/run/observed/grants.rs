@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use anyhow::anyhow;
 use history::Kind;
 use serde_json::json;
 
 use super::line::{Function, GrantEvidence, Operation};
-use crate::run::error::StageError;
 
 fn is_grant(op: &Operation) -> bool {
     op.f == Function::Acquire && op.kind == Kind::Ok
@@ -53,7 +53,7 @@ pub(super) fn mark_writes_without_grant(operations: &mut [Operation], from_start
 
 /// Numbers the grants if no operation has a token, and gives other operations the token and TTL of
 /// their node's latest grant for the same key, or else for its only lock.
-pub(super) fn inherit_tokens_and_ttls(operations: &mut [Operation]) -> Result<(), StageError> {
+pub(super) fn inherit_tokens_and_ttls(operations: &mut [Operation]) -> anyhow::Result<()> {
     // Generated numbers cannot be compared with the application's tokens.
     let has_tokens = operations.iter().any(|op| op.token.is_some());
     let mut order: Vec<&mut Operation> = operations.iter_mut().collect();
@@ -63,7 +63,8 @@ pub(super) fn inherit_tokens_and_ttls(operations: &mut [Operation]) -> Result<()
         .filter(|op| is_grant(op) && !has_tokens)
         .zip(1..)
     {
-        (grant.token, grant.value) = (Some(number), json!({ history::NUMBERED: true }));
+        grant.token = Some(number);
+        grant.value = json!({ history::NUMBERED: true });
     }
     order.sort_by_key(|op| op.begin_ns);
     let mut grants: BTreeMap<String, BTreeMap<String, Operation>> = BTreeMap::new();
@@ -86,11 +87,12 @@ pub(super) fn inherit_tokens_and_ttls(operations: &mut [Operation]) -> Result<()
             op.token.get_or_insert(0);
         }
         if is_write(op) && op.token.is_none() && op.grant != GrantEvidence::Never {
-            result = Err(StageError::Events(format!(
+            result = Err(anyhow!(
                 "`[events]` reported a write by {} without a token: the source \
                  must add `token` or report the `acquire` of the key {}",
-                op.by, op.key
-            )));
+                op.by,
+                op.key
+            ));
         }
     }
     result

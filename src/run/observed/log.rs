@@ -14,7 +14,6 @@ use tokio::time::{Instant, sleep};
 
 use super::aim::PauseTimer;
 use super::line::{Function, Operation};
-use crate::run::error::StageError;
 use dispatcher::state::RunState;
 
 pub(super) const POLL: Duration = Duration::from_millis(20);
@@ -128,11 +127,11 @@ impl ObservedLog {
         }
     }
 
-    pub(super) fn ensure_no_error(&self) -> Result<(), StageError> {
+    pub(super) fn ensure_no_error(&self) -> anyhow::Result<()> {
         self.state()
             .error
             .clone()
-            .map_or(Ok(()), |error| Err(StageError::Events(error)))
+            .map_or(Ok(()), |error| Err(anyhow!(error)))
     }
 
     pub(super) fn record_error(&self, error: String) {
@@ -210,7 +209,8 @@ impl LogState {
             && (op.f == Function::Acquire
                 || (op.f.is_protected_work() && self.has_tokens.is_none()));
         if claims {
-            (self.claim, self.is_released) = (Some(self.operations.len()), false);
+            self.claim = Some(self.operations.len());
+            self.is_released = false;
         }
         if claims && (op.f == Function::Acquire || !is_holder) {
             self.aim.reset_for_new_holder(op);

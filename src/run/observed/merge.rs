@@ -13,7 +13,7 @@ use super::grants::{inherit_tokens_and_ttls, mark_writes_without_grant};
 use super::line::{Function, GrantEvidence, Operation};
 use crate::definitions::suite::{Cell, Expect};
 use crate::run::context::RunContext;
-use crate::run::error::StageError;
+use crate::run::error::error_in;
 
 /// How long a successor's grant may be reported before the release that allowed it.
 const RELEASE_DELAY_NS: i64 = 250_000_000;
@@ -24,10 +24,10 @@ pub fn merge_observed(
     log: &ObservedLog,
     is_truncated: bool,
     notes: &mut Vec<String>,
-) -> Result<(), StageError> {
+) -> anyhow::Result<()> {
     let path = run.history_path();
     let cell = &mut run.cell;
-    let failed = StageError::for_file(&path);
+    let failed = error_in(path.display());
     let recorded = history::read_path(&path)
         .map_err(|error| failed(io::Error::other(error)))?
         .history;
@@ -254,7 +254,7 @@ mod tests {
     use super::super::line::tests::parse_line;
     use super::*;
 
-    fn parse_events(lines: &str, from_start: bool) -> Result<Vec<Event>, StageError> {
+    fn parse_events(lines: &str, from_start: bool) -> anyhow::Result<Vec<Event>> {
         let mut operations: Vec<_> = lines
             .lines()
             .filter_map(|line| parse_line(line, false).unwrap())
@@ -268,7 +268,7 @@ mod tests {
         ))
     }
 
-    fn ok_event_summaries(lines: &str) -> Result<Vec<String>, StageError> {
+    fn ok_event_summaries(lines: &str) -> anyhow::Result<Vec<String>> {
         let events = parse_events(lines, true)?;
         let ok = events.iter().filter(|event| event.kind == Kind::Ok);
         let summary = |event: &Event| {

@@ -17,7 +17,7 @@ use super::log::{ObservedLog, POLL};
 use crate::base::error::error_text;
 use crate::definitions::suite::Cell;
 use crate::run::deploy::{self, EVENTS, NodeDefinition};
-use crate::run::error::StageError;
+use crate::run::error::error_in;
 use crate::run::exits::Exits;
 
 /// The longest time between the system's readiness and the start of its sources.
@@ -40,7 +40,7 @@ impl EventReader {
         events: &EventSource,
         log: &ObservedLog,
         exits: &Exits,
-    ) -> Result<EventReader, StageError> {
+    ) -> anyhow::Result<EventReader> {
         let node = definition.node.clone();
         let secrets = cell.system.secrets().clone();
         let script = events
@@ -53,7 +53,7 @@ impl EventReader {
             has_peers: log.sources > 1,
             zero_ns: wall_clock_offset_ns(&node, log)
                 .await
-                .map_err(StageError::for_node(&node))?,
+                .map_err(error_in(node.name()))?,
             earliest_ns: -cell.times.start_within.cast_signed() - STARTUP_SLACK_NS,
             time_zone: events.time_zone,
         };

@@ -1,10 +1,11 @@
-//! Finds out whether nodes support the actions of a suite, by preparing them on a trial cluster.
+//! Finds out whether nodes support the actions of a suite, by preparing them on a temporary cluster.
 
 use cluster::actions::{Action, ActionCall, Stage};
-use cluster::{Backend, ClusterSpec, Node};
+use cluster::{Backend, Node};
 
 use crate::base::output;
 use crate::definitions::suite::Suite;
+use crate::run::deploy::cluster_spec;
 
 /// One message for each fault of each cell that its backend cannot inject.
 pub async fn unsupported_actions(suite: &Suite) -> Vec<String> {
@@ -22,19 +23,14 @@ pub async fn unsupported_actions(suite: &Suite) -> Vec<String> {
             .filter(|action| result(&tried, action).is_none())
             .collect();
         let reasons = probe_actions(&cell.cluster.backend, &new).await;
-        tried.extend(
-            new.into_iter()
-                .zip(reasons)
-                .map(|(action, why)| (&cell.cluster.backend, action, why)),
-        );
-        refusals.extend(
-            cell.needed_actions()
-                .into_iter()
-                .filter_map(|(fault, action)| {
-                    let why = result(&tried, &action)??;
-                    Some(format!("{}: cannot inject `{fault}` here: {why}", cell.id))
-                }),
-        );
+        for (action, why) in new.into_iter().zip(reasons) {
+            tried.push((&cell.cluster.backend, action, why));
+        }
+        for (fault, action) in cell.needed_actions() {
+            if let Some(Some(why)) = result(&tried, &action) {
+                refusals.push(format!("{}: cannot inject `{fault}` here: {why}", cell.id));
+            }
+        }
     }
     refusals.dedup();
     refusals
@@ -43,21 +39,15 @@ pub async fn unsupported_actions(suite: &Suite) -> Vec<String> {
 /// For each action, why the nodes of a backend refuse it. The list is empty if no cluster can be
 /// created, which a run reports as a harness failure.
 pub async fn probe_actions(backend: &Backend, actions: &[Action]) -> Vec<Option<String>> {
-    let (false, Ok(dir)) = (actions.is_empty(), tempfile::tempdir()) else {
+    let Some(Ok(dir)) = (!actions.is_empty()).then(tempfile::tempdir) else {
         return Vec::new();
     };
     let count = match backend {
         Backend::Machines(hosts) => hosts.len(),
         _ => 1,
     };
-    let spec = ClusterSpec {
-        nodes: (1..=count).map(|number| format!("n{number}")).collect(),
-        seed: 0,
-        dir: dir.path().to_owned(),
-        exe: None,
-        backend: backend.clone(),
-        shared: Vec::new(),
-    };
+    let nodes = (1..=count).map(|number| format!("n{number}")).collect();
+    let spec = cluster_spec(nodes, dir.path().to_owned(), backend);
     let Ok(cluster) = cluster::create_for(&spec, actions).await else {
         return Vec::new();
     };
@@ -67,12 +57,8 @@ pub async fn probe_actions(backend: &Backend, actions: &[Action]) -> Vec<Option<
             .nodes()
             .iter()
             .map(|node| prepare_node(node, action, Some("data")));
-        reasons.push(
-            futures_util::future::try_join_all(nodes)
-                .await
-                .err()
-                .map(|error| error.to_string()),
-        );
+        let prepared = futures_util::future::try_join_all(nodes).await;
+        reasons.push(prepared.err().map(|error| error.to_string()));
     }
     if let Err(error) = cluster.destroy().await {
         output::warning(format_args!(
@@ -88,12 +74,18 @@ pub async fn prepare_node(
     action: &Action,
     data_dir: Option<&str>,
 ) -> Result<(), cluster::Error> {
-    let call = ActionCall {
+    let mut call = action_call(action, Stage::Prepare);
+    call.data_dir = data_dir.map(str::to_owned);
+    node.act(&call).await.map(drop)
+}
+
+/// A call that belongs to no fault.
+pub fn action_call(action: &Action, stage: Stage) -> ActionCall {
+    ActionCall {
         fault: 0,
-        stage: Stage::Prepare,
+        stage,
         action: action.clone(),
         services: Vec::new(),
-        data_dir: data_dir.map(str::to_owned),
-    };
-    node.act(&call).await.map(drop)
+        data_dir: None,
+    }
 }

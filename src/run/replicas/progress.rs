@@ -38,7 +38,8 @@ impl Progress {
         if position > self.highest || is_new && self.setbacks < 2 {
             self.advanced_ns = now_ns;
         }
-        (self.latest, self.highest) = (position, position.max(self.highest));
+        self.latest = position;
+        self.highest = position.max(self.highest);
     }
 }
 

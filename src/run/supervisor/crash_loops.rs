@@ -127,7 +127,7 @@ impl ExitLog {
             true => STABLE_MIN + last.uptime,
             false => STABLE_MIN,
         };
-        let baseline = self.baseline((service, &last.how), down, (first_fault, now));
+        let baseline = self.baseline(service, &last.how, down, first_fault, now);
         if now >= started.max(last.at) + stable || self.is_routine(&own, purpose, &baseline) {
             return None;
         }
@@ -145,9 +145,11 @@ impl ExitLog {
 
     fn baseline(
         &self,
-        (service, how): (&str, &str),
+        service: &str,
+        how: &str,
         down: &[String],
-        (first_fault, now): (Instant, Instant),
+        first_fault: Instant,
+        now: Instant,
     ) -> Baseline<'_> {
         let mut baseline = Baseline::default();
         for ((node, _), lives) in self.lives.iter().filter(|(key, _)| key.1 == service) {

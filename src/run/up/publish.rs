@@ -70,7 +70,10 @@ async fn forward(mut stream: TcpStream, node: Node, argv: Vec<String>) {
         env: Vec::new(),
         log: ".schism-exec/relay".to_owned(),
     };
-    let (Ok(mut pipe), Ok(())) = (node.spawn(&spec).await, stream.set_nodelay(true)) else {
+    if stream.set_nodelay(true).is_err() {
+        return;
+    }
+    let Ok(mut pipe) = node.spawn(&spec).await else {
         return;
     };
     let (mut from_client, mut to_client) = stream.split();

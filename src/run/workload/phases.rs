@@ -3,12 +3,12 @@
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use history::{Event, Kind, Process};
 use nemeses::{Deployment, TriggerEvent};
 use policy::PhaseProgress;
 use serde_json::{Map, Value, json};
 
 use crate::definitions::suite::{Action, Cell, Step, WARM_UP_NS};
+use crate::run::observations::cluster_event;
 use crate::run::recording::SharedState;
 
 /// The pause between two attempts of a command.
@@ -32,7 +32,7 @@ fn workload_change(step: &Step) -> Option<Value> {
 }
 
 fn announce(shared: &SharedState<'_>, value: Value) {
-    let event = Event::new(0, Process::observer(), Kind::Info, workloads::PHASE, value);
+    let event = cluster_event(workloads::PHASE, value);
     // Ignore failure: the recorder is gone only during teardown.
     let _ = shared.sink.send(event);
 }
@@ -74,13 +74,15 @@ impl Phases {
         for (number, step) in (1..).zip(&self.steps) {
             let text = step.describe();
             self.update(|progress| {
-                (progress.step, progress.reason) = (text.clone(), None);
+                progress.step = text.clone();
+                progress.reason = None;
             });
             if matches!(step.action, Action::Start(_)) {
                 tokio::time::sleep_until(shared.clock.instant(WARM_UP_NS).into()).await;
             }
             let mut value = workload_change(step).unwrap_or_else(|| json!({}));
-            (value["number"], value["step"]) = (json!(number), json!(text));
+            value["number"] = json!(number);
+            value["step"] = json!(text);
             announce(shared, value);
             let begin_ns = shared.clock.now();
             let within = Duration::from_nanos(step.within_ns);

@@ -85,7 +85,8 @@ impl RecoveryPhase {
                 }
             };
             if !is_open || !experiment.pause(took).await {
-                (self.window, self.was_led) = (Some(window), is_led && !self.is_stuck);
+                self.window = Some(window);
+                self.was_led = is_led && !self.is_stuck;
                 return;
             }
             // A server that is still starting explains a stall.

@@ -5,15 +5,14 @@ use std::path::Path;
 use anyhow::anyhow;
 use cluster::Cluster;
 use report::result::Exit;
-use serde_json::Value;
 use systems::protocol::{CHECK_ACCESS, DELETE_PREFIX, Hello, KEY_PREFIX};
 
-use super::{InspectError, harness_error};
 use crate::attached::script::COMMAND_WITHIN;
 use crate::attached::target::AttachedCluster;
+use crate::base::error::Failure;
 use crate::definitions::suite::Cell;
 use crate::run::client_session::{ClientSession, ErrorCode, Request, Response};
-use crate::run::clients::{HELLO_WITHIN, start_and_handshake};
+use crate::run::clients::HELLO_WITHIN;
 use crate::run::deploy::{self, Layout};
 
 fn hello_with_prefix(cell: &Cell, attach: &AttachedCluster, cluster: &Cluster) -> Hello {
@@ -30,15 +29,12 @@ async fn start_client(
     system_dir: &Path,
     name: &str,
     hello: &Hello,
-) -> Result<ClientSession, InspectError> {
-    let script = deploy::client_script(&cell.system, &cell.system_params, system_dir, cluster)
-        .map_err(harness_error)?;
+) -> anyhow::Result<ClientSession> {
+    let script = deploy::client_script(&cell.system, &cell.system_params, system_dir, cluster)?;
     let node = &cluster.nodes()[0];
     let spec = deploy::shell_service(name, &script, cell.system.secrets());
-    match start_and_handshake(node, &spec, hello, HELLO_WITHIN).await {
-        Ok(client) => Ok(ClientSession::new(client)),
-        Err(error) => Err(harness_error(deploy::client_error(node, name, error).await)),
-    }
+    let started = ClientSession::start(node, &spec, hello, HELLO_WITHIN).await;
+    deploy::explain_client_start(node, name, started).await
 }
 
 /// Checks that the client starts and, if necessary, supports key prefixes. It gets no real server
@@ -48,20 +44,17 @@ pub(super) async fn check_client(
     attach: &AttachedCluster,
     cluster: &Cluster,
     system_dir: &Path,
-) -> Result<bool, InspectError> {
+) -> Result<bool, Failure> {
     let mut hello = hello_with_prefix(cell, attach, cluster);
     for node in &mut hello.nodes {
         node.addr = "127.0.0.1:0".to_owned();
     }
     let client = start_client(cell, cluster, system_dir, "client", &hello).await?;
     if cell.needs_key_prefix() && !client.supports(DELETE_PREFIX) {
-        return Err((
-            Exit::Usage,
-            anyhow!(
-                "the client of {} does not support `{DELETE_PREFIX}`, so it may overwrite existing keys; see `schism docs attach`",
-                cell.system.name()
-            ),
-        ));
+        return Err(Failure::usage(anyhow!(
+            "the client of {} does not support `{DELETE_PREFIX}`, so it may overwrite existing keys; see `schism docs attach`",
+            cell.system.name()
+        )));
     }
     Ok(client.supports(CHECK_ACCESS))
 }
@@ -72,30 +65,23 @@ pub(super) async fn check_access(
     attach: &AttachedCluster,
     cluster: &Cluster,
     system_dir: &Path,
-) -> Result<(), InspectError> {
+) -> Result<(), Failure> {
     let hello = hello_with_prefix(cell, attach, cluster);
     let node = &cluster.nodes()[0];
     let system = cell.system.name();
-    let request = Request {
-        thread: 0,
-        node: Some(node.name()),
-        f: CHECK_ACCESS,
-        key: Value::Null,
-        value: Value::Null,
-        timeout: COMMAND_WITHIN / 2,
-    };
+    let request = Request::to(node.name(), CHECK_ACCESS, COMMAND_WITHIN / 2);
     let mut client = start_client(cell, cluster, system_dir, CHECK_ACCESS, &hello).await?;
     let why = match client.call(&request, COMMAND_WITHIN).await {
         Ok(Response::Ok(_)) => return Ok(()),
         Ok(Response::Fail(why) | Response::Info(why)) => why,
         Err(error) => error.to_string(),
     };
-    Err((
-        if ErrorCode::of(&why) == ErrorCode::Unauthorized {
-            Exit::Usage
-        } else {
-            Exit::Harness
-        },
+    let exit = match ErrorCode::of(&why) {
+        ErrorCode::Unauthorized => Exit::Usage,
+        _ => Exit::Harness,
+    };
+    Err(Failure::new(
+        exit,
         anyhow!(
             "the client of {system} cannot use {}: {why}\nhint: `[secrets]` or `[kubernetes.secrets]` \
              in the attach file gives it credentials; see `schism docs attach`",
