@@ -83,11 +83,11 @@ pub enum Command {
     Plan(PlanArgs),
     /// Merge results from shards and retries.
     Merge(MergeArgs),
-    /// Generate a sharded nightly suite run or search for Slurm or GitHub Actions.
+    /// Generate a sharded nightly suite run, search or sweep for Slurm or GitHub Actions.
     Render(RenderArgs),
-    /// Show a suite's results over time, with its violations and regressions.
+    /// Show results over time, with their violations and regressions.
     Trends(TrendsArgs),
-    /// Compare two suite runs or two single runs.
+    /// Compare two suite runs, searches, sweeps or single runs.
     Compare(CompareArgs),
     /// Browse results in a web browser, including runs in progress.
     Serve(ServeArgs),
@@ -294,8 +294,8 @@ pub struct RenderArgs {
     /// The number of shards.
     #[arg(long, value_name = "N")]
     pub shards: usize,
-    /// A search to schedule instead of a suite: `-- explore etcd --within 4h`.
-    #[arg(last = true, value_name = "explore ARGS")]
+    /// A search or sweep to schedule instead of a suite: `-- explore etcd --within 4h`.
+    #[arg(last = true, value_name = "COMMAND")]
     pub search: Vec<String>,
 }
 
@@ -311,7 +311,7 @@ pub enum Scheduler {
 /// Arguments of `schism trends`.
 #[derive(Debug, Args)]
 pub struct TrendsArgs {
-    /// A suite's results directory, such as results/first.
+    /// The results of a suite, or the searches or sweeps of a system: results/first, results/sweep-etcd.
     #[arg(value_name = "DIR")]
     pub suite: PathBuf,
     /// Show only the last N suite runs.
@@ -325,7 +325,7 @@ pub struct TrendsArgs {
 /// Arguments of `schism compare`.
 #[derive(Debug, Args)]
 pub struct CompareArgs {
-    /// The directory of a suite run or a single run.
+    /// The directory of a suite run, a search, a sweep or a single run.
     #[arg(value_parser = evidence_path_parser())]
     pub a: PathBuf,
     /// The directory to compare it with.
@@ -352,6 +352,9 @@ pub struct PruneArgs {
     /// How many passing runs of each suite to keep.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     pub keep: u64,
+    /// Also delete old searches and sweeps that have no findings.
+    #[arg(long)]
+    pub all_kinds: bool,
     /// List what would be deleted, and delete nothing.
     #[arg(long)]
     pub dry_run: bool,

@@ -16,6 +16,7 @@ use crate::strategies::explore::record::{SCHEMA, Search, Settings};
 use crate::strategies::explore::scheduler::{self, Limits};
 use crate::strategies::explore::space::{Selection, Space};
 use crate::strategies::explore::{first_run, opening_sweep, publish};
+use crate::strategies::summary;
 use crate::{exact, runner};
 
 /// Runs or resumes a search, and prints its findings.
@@ -78,7 +79,8 @@ pub async fn explore(args: ExploreArgs) -> CommandResult {
         exit = Exit::worst([exit, Failure::from(error).print()]);
         output::eprintln(HINT);
     }
-    Ok(runner::exit_code(exit, &interrupt))
+    let exit = runner::exit_code(exit, &interrupt);
+    Ok(summary::conclude(&dir, &search, exit))
 }
 
 fn new_search(args: &ExploreArgs, space: &Space, left_out: Vec<String>) -> Search {

@@ -1,7 +1,5 @@
 //! `schism merge`: merges results from shards and retries into one suite run, search or sweep.
 
-use std::path::PathBuf;
-
 use report::night::identity::Identity;
 use report::night::merge;
 use report::regressions::ImpactTrends;
@@ -12,55 +10,42 @@ use crate::base::error::Failure;
 use crate::base::output;
 use crate::commands::cli::MergeArgs;
 use crate::runner::progress;
-use crate::runner::store::{self, Head, Record};
-use crate::strategies::explore::{self, record::Search};
+use crate::strategies::kinds::KINDS;
 use crate::strategies::summary::{self, GithubErrors};
-use crate::strategies::sweep::{self, record::Sweep};
 
-/// Merges suite runs, writes the summary, and returns the exit code that a single run would have
+/// Merges the shards, writes the summary, and returns the exit code that a single run would have
 /// had.
 pub fn merge(args: &MergeArgs) -> Exit {
     let run_id = args.run_id.as_deref();
     let is_selected = |id: &Option<String>| run_id.is_none() || id.as_deref() == run_id;
-    let searches = find::<Search>(args, |it| is_selected(&it.run_id));
     let mut suite_runs = merge::find(&args.dirs);
     suite_runs.retain(|dir| is_selected(&Identity::read(dir).run_id));
-    // A whole sweep may lie beside other results, as that with which a search opens.
-    let is_alone = searches.is_empty() && suite_runs.is_empty();
-    let sweeps = find::<Sweep>(args, |it| {
-        is_selected(&it.run_id) && (is_alone || it.shard.is_some())
-    });
-    let kinds = [
-        (&searches, "search"),
-        (&sweeps, "sweep"),
-        (&suite_runs, "suite run"),
-    ];
-    let kinds = Vec::from_iter(
-        kinds
-            .iter()
-            .filter_map(|(dirs, noun)| Some(format!("{} is a {noun}", dirs.first()?.display()))),
-    );
-    let merged = if kinds.len() > 1 {
+    let mut found = Vec::new();
+    for kind in KINDS {
+        let mut dirs = (kind.find)(&args.dirs);
+        // A damaged record stays, because its run id is unknown.
+        dirs.retain(|dir| (kind.head)(dir).is_none_or(|it| is_selected(&it.run_id)));
+        found.extend((!dirs.is_empty()).then_some((kind, dirs)));
+    }
+    if found.len() > 1 || !suite_runs.is_empty() {
+        found.retain(|(kind, dirs)| {
+            let mut heads = dirs.iter().map(|dir| (kind.head)(dir));
+            !kind.may_accompany || heads.any(|head| head.is_none_or(|it| it.shard.is_some()))
+        });
+    }
+    let kinds = found.iter().map(|(kind, dirs)| (&dirs[0], kind.noun));
+    let kinds = kinds.chain(suite_runs.first().map(|dir| (dir, "suite run")));
+    let kinds = Vec::from_iter(kinds.map(|(dir, noun)| format!("{} is a {noun}", dir.display())));
+    if kinds.len() > 1 {
         return usage_error(kinds.join(" and ") + ": merge them separately");
-    } else if searches.is_empty() && sweeps.is_empty() {
+    }
+    let Some((kind, dirs)) = found.first() else {
         return merge_suite_runs(args);
-    } else if let Some(missing) = args.dirs.iter().find(|dir| !dir.is_dir()) {
-        return harness_error(format_args!("{}: no such directory", missing.display()));
-    } else if sweeps.is_empty() {
-        explore::merge::merge(&searches, &args.results, run_id)
-            .map(|(dir, it)| explore::publish::conclude(&dir, &it))
-    } else {
-        sweep::merge::merge(&sweeps, &args.results, run_id)
-            .map(|(dir, it)| super::sweep::conclude(&dir, &it))
     };
-    merged.unwrap_or_else(Failure::print)
-}
-
-/// The selected records among the inputs, and the damaged ones, whose run id is unknown.
-fn find<R: Record>(args: &MergeArgs, is_selected: impl Fn(Head) -> bool) -> Vec<PathBuf> {
-    let mut dirs = store::find::<R>(&args.dirs);
-    dirs.retain(|dir| store::read_own_file::<R>(dir).map_or(true, |it| is_selected(it.head())));
-    dirs
+    if let Some(missing) = args.dirs.iter().find(|dir| !dir.is_dir()) {
+        return harness_error(format_args!("{}: no such directory", missing.display()));
+    }
+    (kind.merge)(dirs, &args.results, run_id).unwrap_or_else(Failure::print)
 }
 
 fn merge_suite_runs(args: &MergeArgs) -> Exit {
@@ -94,8 +79,7 @@ fn merge_suite_runs(args: &MergeArgs) -> Exit {
             .runs
             .iter()
             .for_each(|run| github.report_run(&run.result));
-        github.report_absent_cells(&night);
-        github.report_regressions(&record);
+        github.report_end(&night, &record);
     }
     progress::print_suite_results(&dir, &night, &record, exit);
     exit

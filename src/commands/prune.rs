@@ -1,6 +1,7 @@
-//! `schism prune`: deletes old passing suite runs.
+//! `schism prune`: deletes old passing suite runs, and on request searches and sweeps.
 
 use std::fs;
+use std::path::Path;
 
 use report::result::Exit;
 use report::{plural, prune, results};
@@ -8,6 +9,8 @@ use report::{plural, prune, results};
 use super::{harness_error, usage_error};
 use crate::base::output;
 use crate::commands::cli::PruneArgs;
+use crate::runner::store;
+use crate::strategies::kinds::{self, Kind};
 
 /// Deletes and lists the prunable suite runs.
 pub fn prune(args: &PruneArgs) -> Exit {
@@ -18,7 +21,14 @@ pub fn prune(args: &PruneArgs) -> Exit {
         ));
     }
     let keep = usize::try_from(args.keep).unwrap_or(usize::MAX);
-    let nights = match prune::prunable(&args.results, keep, results::wall_clock()) {
+    let read_other = |dir: &Path| {
+        // A directory that was renamed belongs to the user.
+        let kind = Kind::by_name(dir.file_name()?.to_str()?);
+        let kind = kind.filter(|_| args.all_kinds && !store::is_locked(dir))?;
+        Some((kinds::read(dir, |_| None).ok()?, kind.files))
+    };
+    let nights = match prune::prunable_with(&args.results, keep, results::wall_clock(), read_other)
+    {
         Ok(nights) => nights,
         Err(error) => {
             return harness_error(format_args!(
@@ -44,6 +54,11 @@ pub fn prune(args: &PruneArgs) -> Exit {
     } else {
         "removed"
     };
-    output::eprintln(format_args!("{}: {done}", plural(count, "suite run")));
+    let noun = if args.all_kinds {
+        "result"
+    } else {
+        "suite run"
+    };
+    output::eprintln(format_args!("{}: {done}", plural(count, noun)));
     exit
 }

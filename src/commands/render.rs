@@ -1,30 +1,32 @@
-//! `schism render`: generates a scheduler job for a sharded suite run or search. The job relies
+//! `schism render`: generates a scheduler job for a sharded suite run, search or sweep. The job relies
 //! only on the exit codes of its shards and of `schism merge`, so any other scheduler can do the
 //! same (`docs/guides/nights.md`).
 
 use std::path::Path;
 use std::time::Duration;
 
-use clap::Parser;
+use clap::CommandFactory;
+use clap::parser::ValueSource;
 use params::shell;
 use report::result::Exit;
 
 use super::adhoc::suite_for_cluster;
 use super::{CommandResult, usage_error};
 use crate::base::output;
-use crate::commands::cli::{Cli, Command, RenderArgs, Scheduler};
+use crate::commands::cli::{Cli, RenderArgs, Scheduler};
+use crate::strategies::kinds::KINDS;
 
 const SLURM: &str = include_str!("render/slurm.sh");
 const GITHUB: &str = include_str!("render/github.yml");
 /// The most jobs that a GitHub Actions matrix may have.
 const SEARCH_SHARDS_MAX: usize = 256;
-/// The longest search that leaves a job on GitHub time for its setup and its last trials.
+/// The longest search that leaves a job on GitHub time for its setup and its last runs.
 const GITHUB_SEARCH_MAX: Duration = Duration::from_secs(6 * 3600 - 15 * 60);
 
 /// What the shards of a job run.
 struct Work {
     name: String,
-    /// `suite` or `search`.
+    /// `suite`, or the noun of another strategy.
     kind: &'static str,
     /// The subcommand, its first argument, and its further arguments.
     command: &'static str,
@@ -62,36 +64,29 @@ fn suite_work(spec: &Path, shards: usize) -> Result<Work, Exit> {
     })
 }
 
-fn search_work(words: &[String], shards: usize) -> Result<Work, Exit> {
-    const FORM: &str = "after `--`, write a search such as `explore etcd --within 4h`";
-    let line = ["schism"]
-        .into_iter()
-        .chain(words.iter().map(String::as_str));
-    let (search, options) = match (Cli::try_parse_from(line), words) {
-        (
-            Ok(Cli {
-                command: Command::Explore(search),
-                ..
-            }),
-            [_, system, options @ ..],
-        ) if *system == search.system => (search, options),
-        (Err(error), [first, ..]) if first == "explore" => {
-            let error = error.to_string();
-            return Err(usage_error(
-                error
-                    .trim_start_matches("error: ")
-                    .lines()
-                    .next()
-                    .unwrap_or(FORM),
-            ));
-        }
-        _ => return Err(usage_error(FORM)),
+/// Reads the command after `--`. Every strategy has the arguments that are named here.
+fn strategy_work(words: &[String], shards: usize) -> Result<Work, Exit> {
+    const FORM: &str = "after `--`, write a command and its system, such as `explore etcd --within 4h` or `sweep etcd`";
+    let [command, system, options @ ..] = words else {
+        return Err(usage_error(FORM));
     };
-    let sets_results = options.iter().any(|word| word.starts_with("--results"));
-    if search.shards.shard.is_some()
-        || search.shards.run_id.is_some()
-        || search.shards.resume
-        || sets_results
+    let kind = KINDS.iter().find(|it| it.command == command);
+    let kind = kind.ok_or_else(|| usage_error(FORM))?;
+    let parsed = Cli::command()
+        .no_binary_name(true)
+        .try_get_matches_from(words);
+    let parsed = parsed.map_err(|error| {
+        let error = error.to_string();
+        let first = error.lines().next().unwrap_or(FORM);
+        usage_error(first.trim_start_matches("error: "))
+    })?;
+    let args = parsed.subcommand_matches(command);
+    let args = args.filter(|it| it.get_one("system") == Some(system));
+    let args = args.ok_or_else(|| usage_error(FORM))?;
+    let is_given = |name| args.value_source(name) == Some(ValueSource::CommandLine);
+    if ["shard", "run_id", "resume", "results"]
+        .into_iter()
+        .any(is_given)
     {
         return Err(usage_error(
             "the job sets `--shard`, `--run-id` and `--results`, and resumes by itself: remove them",
@@ -103,31 +98,42 @@ fn search_work(words: &[String], shards: usize) -> Result<Work, Exit> {
         )));
     }
     if words.iter().any(|word| word.contains(char::is_control)) {
-        return Err(usage_error("the search must have no control characters"));
+        return Err(usage_error("the command must have no control characters"));
     }
-    let within = super::parse_time_limit("--within", &search.within)?;
-    let nodes = search.nodes.first().copied();
-    let suite = suite_for_cluster("explore", &search.system, nodes, &search.system_param);
+    let within = args.get_one::<String>("within");
+    let within = within.map(|it| super::parse_time_limit("--within", it));
+    let duration = within.transpose()?;
+    let params: Vec<String> = args
+        .get_many("system_param")
+        .unwrap_or_default()
+        .cloned()
+        .collect();
+    let suite = suite_for_cluster(
+        kind.command,
+        system,
+        args.get_one("nodes").copied(),
+        &params,
+    );
     let suite = suite.map_err(super::spec_error)?;
     Ok(Work {
-        name: format!("explore-{}", suite.cells[0].system.name()),
-        kind: "search",
-        command: "explore",
-        subject: search.system,
+        name: format!("{command}-{}", suite.cells[0].system.name()),
+        kind: kind.noun,
+        command: kind.command,
+        subject: system.clone(),
         options: options.to_vec(),
-        duration: Some(within),
+        duration,
     })
 }
 
 pub fn render(args: &RenderArgs) -> CommandResult {
     let work = match &args.spec {
         Some(spec) => suite_work(spec, args.shards)?,
-        None => search_work(&args.search, args.shards)?,
+        None => strategy_work(&args.search, args.shards)?,
     };
     if matches!(args.scheduler, Scheduler::Github) && work.duration > Some(GITHUB_SEARCH_MAX) {
         output::eprintln(
             "warning: GitHub ends a job after six hours, which leaves too little time for this \
-             search: use `--within 5h30m` and more shards, or a self-hosted runner with \
+             command: use `--within 5h30m` and more shards, or a self-hosted runner with \
              `timeout-minutes`",
         );
     }

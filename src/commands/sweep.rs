@@ -1,9 +1,5 @@
 //! `schism sweep`: tries one fault at every step of a lock client's conversations.
 
-use std::path::Path;
-
-use policy::Exit;
-
 use super::prepare::{SuiteSelection, select_runnable_cells};
 use super::{
     CommandResult, adhoc, load_known, parse_duration_flag, parse_time_limit, spec_error,
@@ -12,7 +8,7 @@ use super::{
 use crate::base::{interrupt, output};
 use crate::commands::cli::SweepArgs;
 use crate::runner;
-use crate::strategies::sweep::record::Sweep;
+use crate::strategies::summary;
 use crate::strategies::sweep::{self, Options};
 
 pub async fn sweep(args: SweepArgs) -> CommandResult {
@@ -49,17 +45,11 @@ pub async fn sweep(args: SweepArgs) -> CommandResult {
         columns: args.fault,
         jobs: args.jobs.map(usize::from),
     };
-    let exit = match sweep::run(&cells[0], &options, &interrupt).await {
-        Ok((dir, sweep)) => conclude(&dir, &sweep),
-        Err(failure) => failure.print(),
-    };
-    Ok(runner::exit_code(exit, &interrupt))
-}
-
-/// Prints the results, and returns the sweep's exit code.
-pub(super) fn conclude(dir: &Path, sweep: &Sweep) -> Exit {
-    output::line(sweep::text::for_terminal(sweep, dir));
-    sweep.exit()
+    let swept = sweep::run(&cells[0], &options, &interrupt).await;
+    let (dir, sweep) = swept.map_err(|it| runner::exit_code(it.print(), &interrupt))?;
+    output::line(sweep::text::for_terminal(&sweep, &dir));
+    let exit = runner::exit_code(sweep.exit(), &interrupt);
+    Ok(summary::conclude(&dir, &sweep, exit))
 }
 
 /// The flags that change what is swept.

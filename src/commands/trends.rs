@@ -1,20 +1,21 @@
-//! `schism trends` shows a suite's results over time; `schism compare` compares two suite runs or
-//! two single runs.
+//! `schism trends` shows the results of a suite, a search or a sweep over time. `schism compare` compares
+//! two of them, or two single runs.
 
 use std::path::Path;
 
 use report::night::Night;
 use report::regressions::{ImpactTrends, terminal};
 use report::result::Exit;
-use report::trends::{Trends, signs};
-use report::{cell_impact, compare, printable};
+use report::trends::signs;
+use report::{compare, printable};
 
 use crate::base::output;
 use crate::commands::cli::{CompareArgs, TrendsArgs};
+use crate::strategies::kinds;
 
 /// Prints each cell's outcome in each suite run, and each violation with its first occurrence.
 pub fn trends(args: &TrendsArgs) -> Exit {
-    let trends = Trends::read(&args.suite, args.last);
+    let trends = kinds::trends(&args.suite, args.last);
     for why in &trends.skipped {
         output::eprintln(printable(&format!("skipped: {why}")));
     }
@@ -23,7 +24,9 @@ pub fn trends(args: &TrendsArgs) -> Exit {
             "no suite results found in {}",
             args.suite.display()
         ));
-        output::eprintln("hint: suite runs are stored in results/<suite>");
+        output::eprintln(
+            "hint: pass results/<suite>, results/explore-<system> or results/sweep-<system>",
+        );
         return Exit::Nothing;
     };
     let title = format!("{} to {}", start_date(first), start_date(last));
@@ -72,19 +75,11 @@ fn start_date(night: &Night) -> String {
 /// Prints the differences between two suite runs or two single runs.
 pub fn compare(args: &CompareArgs) -> Exit {
     let read = |dir: &Path| {
-        let mut night = Night::read_or_run(dir);
-        if let Some(night) = &mut night {
-            cell_impact::measure_old_runs(night, dir);
-        } else {
-            output::error(format_args!(
-                "{}: {}",
-                dir.display(),
-                report::night::why_unreadable(dir)
-            ));
-        }
-        night
+        kinds::read(dir, Night::read_or_run)
+            .map(|night| night.with_impact(dir))
+            .map_err(|why| output::error(format_args!("{}: {why}", dir.display())))
     };
-    let (Some(a), Some(b)) = (read(&args.a), read(&args.b)) else {
+    let (Ok(a), Ok(b)) = (read(&args.a), read(&args.b)) else {
         return Exit::Usage;
     };
     for why in a.skipped.iter().chain(&b.skipped) {

@@ -102,7 +102,8 @@ impl SharedServers {
         self.testbed.destroy(&self.run, &mut self.journal).await;
         secrets::redact(&self.run, &mut self.journal, &mut [], self.permissions);
         let failure = self.journal.stages.into_iter().find_map(|it| it.error);
-        failure.map_or(Ok(()), |why| bail!(why))
+        let recorded = report::inventory::record(&self.run.dir);
+        failure.map_or_else(|| Ok(recorded?), |why| bail!(why))
     }
 }
 
@@ -233,6 +234,7 @@ impl Lane {
         if result.outcome == Outcome::Passed
             && !run.cell.system.is_built_in()
             && let Err(error) = std::os::unix::fs::symlink(shared.join(&copy), run.dir.join(copy))
+                .and_then(|()| report::inventory::record(&run.dir).map_err(std::io::Error::other))
         {
             let note = format!("cannot link the system's files, which the plan needs: {error}");
             result.notes.push(note);

@@ -4,16 +4,15 @@ use std::fs::{self, File, TryLockError};
 use std::io;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context as _, bail, ensure};
+use anyhow::{Context as _, ensure};
 use chrono::{DateTime, Utc};
 use history::History;
-use report::night::{Shard, folders};
+use report::night::{Shard, find_dirs};
 use report::results::{is_suite, write_whole};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-/// The maximum directory depth at which records are found.
-const DEPTH_MAX: usize = 6;
+const LOCK: &str = ".lock";
 
 /// What resuming and merging need to know of a suite run, a search or a sweep.
 #[derive(Debug, Clone, Default)]
@@ -101,29 +100,32 @@ pub fn read_own_file<R: Record>(dir: &Path) -> anyhow::Result<R> {
 
 /// The directories with such a record in and below these directories.
 pub fn find<R: Record>(dirs: &[PathBuf]) -> Vec<PathBuf> {
-    fn below(dir: &Path, files: &[&str], depth: usize) -> Vec<PathBuf> {
-        if files.iter().any(|name| dir.join(name).is_file()) {
-            return vec![dir.to_owned()];
-        }
-        let names = folders(dir).into_iter().filter(|_| depth > 0);
-        names
-            .flat_map(|name| below(&dir.join(name), files, depth - 1))
-            .collect()
-    }
-    dirs.iter()
-        .flat_map(|dir| below(dir, R::FILES, DEPTH_MAX))
-        .collect()
+    find_dirs(dirs, &|dir| {
+        R::FILES.iter().any(|name| dir.join(name).is_file())
+    })
 }
 
 /// Keeps other processes from resuming in this directory until the returned file is closed.
 pub fn lock(dir: &Path) -> anyhow::Result<File> {
-    let path = dir.join(".lock");
+    let path = dir.join(LOCK);
     let file = File::options().create(true).append(true).open(&path);
     let file = file.context(path.display().to_string())?;
-    if matches!(file.try_lock(), Err(TryLockError::WouldBlock)) {
-        bail!("{}: another process is still running it", dir.display());
+    // `is_locked` in another process holds a shared lock for a moment.
+    while matches!(file.try_lock(), Err(TryLockError::WouldBlock)) {
+        ensure!(
+            !is_locked(dir),
+            "{}: another process is still running it",
+            dir.display()
+        );
     }
     Ok(file)
+}
+
+/// Whether a process is running in this directory.
+pub fn is_locked(dir: &Path) -> bool {
+    let path = dir.join(LOCK);
+    let is_held = |file: File| matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock));
+    path.is_file() && File::open(path).is_ok_and(is_held)
 }
 
 pub fn read_history(run: &Path) -> Option<History> {

@@ -30,6 +30,7 @@ mod progress;
 pub mod publish;
 pub mod record;
 mod repeats;
+mod rows;
 pub mod scheduler;
 pub mod set_aside;
 pub mod space;

@@ -3,7 +3,9 @@
 
 pub mod batch;
 pub mod explore;
+pub mod kinds;
 pub mod power;
+pub mod rows;
 pub mod shrink;
 pub mod summary;
 pub mod sweep;

@@ -1,16 +1,18 @@
-//! Writes the summary pages and machine-readable files of a suite run. A failure to write one is a
+//! Writes the files and annotations of a summary, for every strategy. A failure to write one is a
 //! warning and does not change the exit code.
 
 use std::path::Path;
 
 use report::night::{Night, github, identity, json, junit, prometheus};
 use report::regressions::{ImpactTrends, Record};
-use report::result::{Exit, RunResult};
+use report::result::{Exit, Outcome, RunResult};
 use report::results::{Error, LATEST, link_latest, write_whole};
 use report::trends::{NIGHTS_SHOWN, Trends};
 
+use super::rows::{Summarized, summarize};
 use crate::base::output;
 use crate::run::events::{CellEvent, Event, Reporter};
+use crate::runner::store::{self, Head};
 
 /// The reporter that writes the summary files when a suite ends.
 pub struct Summary;
@@ -27,38 +29,60 @@ impl Reporter for Summary {
 
 /// Writes the summary files of a suite run into its directory, and updates `latest`.
 pub fn write(dir: &Path, night: &Night, impact: &ImpactTrends, exit: Exit) {
-    if let Err(error) = impact.store_latest() {
-        output::eprintln(format_args!("warning: {error}"));
-    }
+    impact.store_latest().unwrap_or_else(output::warning);
     let record = impact.latest();
-    let put = |name: &str, content: Result<String, Error>| {
-        let written = content.and_then(|text| write_whole(&dir.join(name), text.as_bytes()));
-        if let Err(error) = written {
-            output::eprintln(format_args!("warning: {name}: {error}"));
-        }
-    };
-    put("summary.json", json::render_compared(night, exit, &record));
-    put("junit.xml", junit::render_compared(night, &record));
-    put(
-        "metrics.prom",
-        Ok(prometheus::render_compared(night, exit, &record)),
-    );
-    put(
-        "summary.md",
-        Ok(report::index::markdown_compared(night, exit, &record)),
-    );
+    write_for_programs(dir, night, &record, exit);
+    let text = report::index::markdown_compared(night, exit, &record);
+    put(dir, "summary.md", Ok(text));
     let trends = Trends::read(dir.parent().unwrap_or(dir), NIGHTS_SHOWN);
-    put(
-        "index.html",
-        Ok(report::index::render_compared(
-            night, exit, &trends, impact, None,
-        )),
-    );
-    if identity::supersedes(dir, &dir.with_file_name(LATEST))
-        && let Err(error) = link_latest(dir)
-    {
-        output::eprintln(format_args!("warning: {error}"));
+    let page = report::index::render_compared(night, exit, &trends, impact, None);
+    put(dir, "index.html", Ok(page));
+    if identity::supersedes(dir, &dir.with_file_name(LATEST)) {
+        link_latest(dir).unwrap_or_else(output::warning);
     }
+}
+
+/// Like [`write()`] for a search or a sweep, which writes its own pages and may still be running.
+pub fn update<R: Summarized>(dir: &Path, record: &R) {
+    let exit = record.verdict().0;
+    write_for_programs(dir, &summarize(dir, record, exit), &Record::default(), exit);
+    // Neither a shard nor the merge of old shards may hide a whole result from monitoring.
+    let new = record.head();
+    let is_whole = |it: &Head| it.shard.is_none_or(|shard| shard.count() == 1);
+    let stays = |old: Head| {
+        is_whole(&old) && (!is_whole(&new) || new.is_merged && new.started < old.started)
+    };
+    if !store::read_own_file::<R>(&dir.with_file_name(LATEST)).is_ok_and(|it| stays(it.head())) {
+        link_latest(dir).unwrap_or_else(output::warning);
+    }
+}
+
+/// Writes the summary with the command's exit code, which a signal or a failure may have changed, and
+/// annotates the verdict and the violations. Returns `exit`.
+pub fn conclude<R: Summarized>(dir: &Path, record: &R, exit: Exit) -> Exit {
+    let night = summarize(dir, record, exit);
+    write_for_programs(dir, &night, &Record::default(), exit);
+    if let Some(github) = GithubErrors::if_in_github_actions() {
+        for (at, row) in night.runs.iter().enumerate() {
+            if at == 0 || row.result.outcome == Outcome::Violation {
+                github.report_run(&row.result);
+            }
+        }
+    }
+    exit
+}
+
+fn write_for_programs(dir: &Path, night: &Night, record: &Record, exit: Exit) {
+    let json = json::render_compared(night, exit, record);
+    put(dir, "summary.json", json);
+    put(dir, "junit.xml", junit::render_compared(night, record));
+    let metrics = prometheus::render_compared(night, exit, record);
+    put(dir, "metrics.prom", Ok(metrics));
+}
+
+fn put(dir: &Path, name: &str, content: Result<String, Error>) {
+    let written = content.and_then(|text| write_whole(&dir.join(name), text.as_bytes()));
+    written.unwrap_or_else(|error| output::warning(format_args!("{name}: {error}")));
 }
 
 /// The reporter that emits a GitHub Actions error for each failing cell, as soon as it fails.
@@ -77,17 +101,13 @@ impl GithubErrors {
         }
     }
 
-    /// Emits an error for each regression that fails the suite run.
-    pub fn report_regressions(&self, record: &Record) {
-        for finding in record.failures() {
-            output::print_unescaped(&github::error(&finding.first.cell, &finding.to_string()));
-        }
-    }
-
-    /// Emits an error for each cell without a result.
-    pub fn report_absent_cells(&self, night: &Night) {
+    /// Emits an error for each cell without a result, and each regression that fails the suite run.
+    pub fn report_end(&self, night: &Night, record: &Record) {
         for cell in night.absent() {
             output::print_unescaped(&github::error(cell, &night.why_absent(cell)));
+        }
+        for finding in record.failures() {
+            output::print_unescaped(&github::error(&finding.first.cell, &finding.to_string()));
         }
     }
 }
@@ -106,8 +126,7 @@ impl Reporter for GithubErrors {
                 let runs = ended.night.runs.iter().map(|run| &run.result);
                 runs.filter(|run| run.missed_its_violation())
                     .for_each(|run| self.report_run(run));
-                self.report_absent_cells(&ended.night);
-                self.report_regressions(&ended.impact.latest());
+                self.report_end(&ended.night, &ended.impact.latest());
             }
             _ => {}
         }

@@ -1,5 +1,5 @@
-//! `schism sweep`: one fault at every step of a lock client's conversations. It has no verdict logic of
-//! its own: every case is an ordinary cell of the workload `conversation`.
+//! `schism sweep`: one fault at every message of a lock client's conversations. It has no verdict logic
+//! of its own: it runs ordinary cells of the workload `conversation`.
 //!
 //! ```text
 //! agenda --> plan --> scheduler --> status --> record --> findings, table --> text, page
@@ -18,6 +18,7 @@ pub mod page;
 pub mod plan;
 pub mod record;
 mod repetitions;
+mod rows;
 mod scheduler;
 pub mod status;
 mod steps;

@@ -103,31 +103,22 @@ fn an_interrupted_search_resumes_and_minimizes_its_finding_to_a_cell_that_shows_
 }
 
 #[test]
-fn shards_of_a_correct_system_pass_only_together_and_keep_only_summaries() {
+fn a_search_passes_once_it_has_tried_every_workload_and_keeps_only_summaries() {
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();
     // A second is enough to start one trial, so one workload is untested until the search goes on.
-    let shard = |shard: &str, within: &str| {
+    let search = |within: &str| {
         format!(
             "explore conclave --workload set,ids --workload-param rate=50 --nodes 1 --fault none \
-             --jobs 1 --run-id 7 --results shards --shard {shard} --within {within}"
+             --jobs 1 --run-id 7 --within {within}"
         )
     };
-    let short = assert_exits(3, dir, &split_args(&shard("1/2", "1s")));
+    let short = assert_exits(3, dir, &split_args(&search("1s")));
     assert_contains(&short.stdout, &["reached a verdict; raise `--within`"]);
-    let mut searches = std::fs::read_dir(dir.join("shards/explore-conclave")).unwrap();
-    let stored = searches.find_map(|it| std::fs::read(it.ok()?.path().join("search.json")).ok());
-    let stored: Value = serde_json::from_slice(&stored.unwrap()).unwrap();
+    let stored = read_search(dir);
     let longer = format!("{}ms", stored["spent_ms"].as_u64().unwrap() + 1000);
-    let extended = assert_exits(0, dir, &split_args(&shard("1/2", &longer)));
+    let extended = assert_exits(0, dir, &split_args(&search(&longer)));
     assert_contains(&extended.stderr, &["resuming"]);
-    let merge = split_args("merge shards --run-id 7");
-    assert_contains(
-        &assert_exits(4, dir, &merge).stdout,
-        &["shard 2/2 is missing"],
-    );
-    assert_exits(3, dir, &split_args(&shard("2/2", "1s")));
-    assert_exits(0, dir, &merge);
     let trials = read_json_lines(dir.join(LATEST).join("trials.jsonl"));
     assert!(trials.iter().all(|trial| trial["outcome"] == "passed"));
     assert!(!trials.is_empty() && !dir.join(LATEST).join("runs").exists());

@@ -45,6 +45,7 @@ mod released;
 mod rootless;
 mod schedulers;
 mod serve;
+mod strategies;
 mod suite_runs;
 mod support;
 mod sweep;

@@ -12,13 +12,13 @@ use crate::suite_runs::SUITE;
 use crate::support::{command, program_command, run_to_exit, suite_run_dir};
 
 /// A `schism serve` process, killed when dropped.
-struct Server {
+pub struct Server {
     _process: BackgroundProcess,
     address: String,
 }
 
 impl Server {
-    fn start(dir: &Path) -> Server {
+    pub fn start(dir: &Path) -> Server {
         let mut command = command(dir, &["serve", "--port", "0"]);
         let mut child = command.stdout(Stdio::piped()).spawn().unwrap();
         let mut line = String::new();
@@ -48,7 +48,7 @@ impl Server {
         String::from_utf8_lossy(&response).into_owned()
     }
 
-    fn get(&self, path: &str) -> String {
+    pub fn get(&self, path: &str) -> String {
         self.request(&format!("GET {path}"), &self.address)
     }
 }

@@ -146,7 +146,7 @@ fn known_violation_toml(fingerprint: &str, expires: &str) -> String {
     )
 }
 
-const VIOLATED: &str = "log-pattern:required-pattern-never-said";
+pub const VIOLATED: &str = "log-pattern:required-pattern-never-said";
 
 #[test]
 fn a_known_violation_is_shown_and_fails_only_after_it_expires() {

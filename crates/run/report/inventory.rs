@@ -37,20 +37,38 @@ pub fn generated_files(run: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(files)
 }
 
-/// Whether schism wrote every file below the directory of a suite run. False if one cannot be listed.
-pub(crate) fn has_only_generated_files(dir: &Path, night: &Night) -> bool {
+/// The directories in which the runs of a suite run may be, relative to it.
+pub(crate) fn planned_runs(dir: &Path, night: &Night) -> BTreeSet<PathBuf> {
+    let attempts = folders(&dir.join(ATTEMPTS)).into_iter();
+    let attempts = attempts.map(|number| Path::new(ATTEMPTS).join(number));
+    let roots = attempts.chain([PathBuf::new()]);
+    roots
+        .flat_map(|root| night.planned.cells.iter().map(move |cell| root.join(cell)))
+        .collect()
+}
+
+/// The directories of a search or a sweep that list their files, relative to it.
+pub(crate) fn recorded_runs(dir: &Path) -> BTreeSet<PathBuf> {
+    let below = |root| {
+        folders(&dir.join(root))
+            .into_iter()
+            .map(move |it| Path::new(root).join(it))
+    };
+    let all = below("").chain(below("runs"));
+    all.filter(|it| dir.join(it).join(INVENTORY).is_file())
+        .collect()
+}
+
+/// Whether every file below a directory is a summary, is part of the `record`, or was written by one of
+/// the `runs`. False if one cannot be listed.
+pub(crate) fn has_only_generated_files(
+    dir: &Path,
+    runs: &BTreeSet<PathBuf>,
+    record: &[&str],
+) -> bool {
     let Ok(files) = files_below(dir) else {
         return false;
     };
-    let attempts = folders(&dir.join(ATTEMPTS));
-    let attempts = attempts
-        .iter()
-        .map(|number| Path::new(ATTEMPTS).join(number));
-    let roots: Vec<PathBuf> = attempts.chain([PathBuf::new()]).collect();
-    let cells = night.planned.cells.iter();
-    let runs: BTreeSet<PathBuf> = cells
-        .flat_map(|cell| roots.iter().map(move |root| root.join(cell)))
-        .collect();
     let mut current: Option<(&Path, GeneratedRunFiles)> = None;
     files.iter().all(|file| {
         let Some(run) = file
@@ -58,7 +76,8 @@ pub(crate) fn has_only_generated_files(dir: &Path, night: &Night) -> bool {
             .skip(1)
             .find(|parent| runs.contains(*parent))
         else {
-            return is_listed_in(file, SUITE_RUN_FILES);
+            return is_listed_in(file, SUITE_RUN_FILES)
+                || record.iter().any(|it| file == Path::new(it));
         };
         current.take_if(|(other, _)| *other != run);
         let (_, own) =
@@ -164,7 +183,11 @@ mod tests {
             create("summary.json");
             let planned = SuitePlan::now("s", vec!["a/b".to_owned()], None);
             let night = Night::of(String::new(), planned, Vec::new(), Vec::new());
-            assert!(has_only_generated_files(dir, &night));
+            assert!(has_only_generated_files(
+                dir,
+                &planned_runs(dir, &night),
+                &[]
+            ));
             let later = SystemTime::from(crate::results::wall_clock()) + 5 * COPY_SLACK;
             for file in [
                 "notes.md",
@@ -177,7 +200,10 @@ mod tests {
                 "attempts/2/a/b/notes.md",
             ] {
                 create(file).set_modified(later).unwrap();
-                assert!(!has_only_generated_files(dir, &night), "{file}");
+                assert!(
+                    !has_only_generated_files(dir, &planned_runs(dir, &night), &[]),
+                    "{file}"
+                );
                 fs::remove_file(dir.join(file)).unwrap();
             }
         }

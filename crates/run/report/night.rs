@@ -202,6 +202,11 @@ pub struct Run {
 }
 
 impl Run {
+    /// Whether it stands for several runs of a search or a sweep, and so has no seed or counts of its own.
+    pub(crate) fn is_row(&self) -> bool {
+        self.result.backend.is_empty()
+    }
+
     /// The sort key that selects which of a cell's attempts determines its outcome; the greatest
     /// wins. A further run never hides a violation or an inconclusive run, but replaces a harness
     /// failure. An expected violation needs to occur only once. Among passes, one in which
@@ -532,6 +537,23 @@ pub fn folders(dir: &Path) -> Vec<String> {
         .collect();
     names.sort();
     names
+}
+
+/// The wanted directories in and below these, without those inside a wanted one.
+#[doc(hidden)]
+pub fn find_dirs(dirs: &[PathBuf], is_wanted: &dyn Fn(&Path) -> bool) -> Vec<PathBuf> {
+    const LEVELS_MAX: usize = 6;
+    let mut found = Vec::new();
+    let mut pending = Vec::from_iter(dirs.iter().rev().map(|dir| (dir.clone(), 0)));
+    while let Some((dir, level)) = pending.pop() {
+        if is_wanted(&dir) {
+            found.push(dir);
+        } else if level < LEVELS_MAX {
+            let names = folders(&dir).into_iter().rev();
+            pending.extend(names.map(|name| (dir.join(name), level + 1)));
+        }
+    }
+    found
 }
 
 /// Collects the runs below a directory. The path of each run must equal its cell id.

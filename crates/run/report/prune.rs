@@ -1,7 +1,7 @@
 //! Selects suite runs to delete: old ones with no violations other than expected ones, which no
 //! published report cites.
 //!
-//! Only suite run directories two levels below the results directory are selected, and symlinks are
+//! Only directories two levels below the results directory are selected, and symlinks are
 //! not followed. When in doubt, a suite run is kept.
 
 use std::cmp::Reverse;
@@ -12,11 +12,11 @@ use std::path::{Path, PathBuf};
 
 use chrono::{DateTime, TimeDelta, Utc};
 
-use crate::inventory::has_only_generated_files;
+use crate::inventory::{files_below, has_only_generated_files, planned_runs, recorded_runs};
 use crate::night::identity::Identity;
-use crate::night::{Night, folders};
+use crate::night::{Night, RESULT, folders, read_file};
 use crate::regressions::{Record, rule};
-use crate::result::{Exit, Outcome};
+use crate::result::{Exit, Outcome, RunResult};
 use crate::results::{PUBLISHED, is_night, is_suite};
 
 /// A suite run without a summary may still be running if it is younger than this.
@@ -27,23 +27,38 @@ const RUNNING_MAX: TimeDelta = TimeDelta::hours(48);
 /// # Errors
 /// If a published report cannot be read, because the runs that it cites are then unknown.
 pub fn prunable(results: &Path, keep: usize, now: DateTime<Utc>) -> io::Result<Vec<PathBuf>> {
-    let mut published = Vec::new();
-    read_all_files(&results.join(PUBLISHED), &mut published)?;
+    prunable_with(results, keep, now, |_| None)
+}
+
+/// Like [`prunable`], and among the directories for which `read_other` gives a summary and the files of a record.
+#[doc(hidden)]
+pub fn prunable_with(
+    results: &Path,
+    keep: usize,
+    now: DateTime<Utc>,
+    read_other: impl Fn(&Path) -> Option<(Night, &'static [&'static str])>,
+) -> io::Result<Vec<PathBuf>> {
+    let published = read_all_files(&results.join(PUBLISHED))?;
     let mut prunable = Vec::new();
     for suite in folders(results) {
         if !is_suite(&suite) {
             continue;
         }
         let suite = results.join(suite);
-        let mut nights: Vec<(PathBuf, Night)> = (folders(&suite).into_iter())
-            .filter(|name| is_night(name))
-            .map(|name| suite.join(name))
-            .filter_map(|dir| Some((dir.clone(), Night::read(&dir)?)))
-            .collect();
-        nights.sort_by_key(|(_, night)| Reverse(night.planned.started));
+        let read = |name: String| match is_night(&name) {
+            true => Some((Night::read(&suite.join(name))?, &[][..])),
+            false => read_other(&suite.join(name)),
+        };
+        let mut nights = Vec::from_iter(folders(&suite).into_iter().filter_map(read));
+        nights.sort_by_key(|(night, _)| Reverse(night.planned.started));
         let mut passed = 0;
         let mut baselines = BTreeSet::new();
-        for (dir, night) in nights {
+        for (night, record_files) in nights {
+            let dir = suite.join(&night.name);
+            let runs = match record_files {
+                [] => planned_runs(&dir, &night),
+                _ => recorded_runs(&dir),
+            };
             let Ok(record) = Record::read(&dir) else {
                 continue;
             };
@@ -61,8 +76,8 @@ pub fn prunable(results: &Path, keep: usize, now: DateTime<Utc>) -> io::Result<V
                 || baselines.contains(&night.name)
                 || may_run
                 || has_violation_or_unreadable_file(&night)
-                || is_cited_in_publications(&night, &published)
-                || !has_only_generated_files(&dir, &night))
+                || is_cited_in_publications(&night, runs.iter().map(|it| dir.join(it)), &published)
+                || !has_only_generated_files(&dir, &runs, record_files))
             {
                 prunable.push(dir);
             }
@@ -80,36 +95,33 @@ fn has_violation_or_unreadable_file(night: &Night) -> bool {
 }
 
 /// Whether a published file mentions the suite run, one of its run ids or one of its digests.
-fn is_cited_in_publications(night: &Night, published: &[String]) -> bool {
-    let runs = night.runs.iter().chain(&night.attempts);
-    let mut names = runs.flat_map(|run| {
-        let digests = run.result.digests.values();
-        std::iter::once(&run.result.id).chain(digests)
-    });
+fn is_cited_in_publications(
+    night: &Night,
+    runs: impl Iterator<Item = PathBuf>,
+    published: &[String],
+) -> bool {
+    let results =
+        runs.filter_map(|dir| RunResult::from_json(&read_file(&dir.join(RESULT)).ok()??).ok());
+    let names = results.flat_map(|it| it.digests.into_values().chain([it.id]));
+    // The rows of a search or a sweep have its id.
+    let mut names = names.chain(night.runs.first().map(|it| it.result.id.clone()));
     let is_there = |name: &str| {
         published
             .iter()
             .any(|text| !name.is_empty() && text.contains(name))
     };
-    is_there(&night.name) || names.any(|name| is_there(name))
+    is_there(&night.name) || names.any(|name| is_there(&name))
 }
 
-fn read_all_files(dir: &Path, texts: &mut Vec<String>) -> io::Result<()> {
-    let entries = match fs::read_dir(dir) {
-        Ok(entries) => entries,
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
-        Err(error) => return Err(error),
-    };
-    for entry in entries {
-        let entry = entry?;
-        let kind = entry.file_type()?;
-        if kind.is_dir() {
-            read_all_files(&entry.path(), texts)?;
-        } else if kind.is_file() {
-            texts.push(String::from_utf8_lossy(&fs::read(entry.path())?).into_owned());
-        }
+fn read_all_files(dir: &Path) -> io::Result<Vec<String>> {
+    if !dir.try_exists()? {
+        return Ok(Vec::new());
     }
-    Ok(())
+    let files = files_below(dir)?.into_iter().map(|it| dir.join(it));
+    files
+        .filter(|it| it.symlink_metadata().map_or(true, |it| it.is_file()))
+        .map(|it| Ok(String::from_utf8_lossy(&fs::read(it)?).into_owned()))
+        .collect()
 }
 
 #[cfg(test)]

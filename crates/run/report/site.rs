@@ -67,7 +67,7 @@ pub fn suites_in(dir: Option<&Path>, suites: &[Suite], others: &[String]) -> Str
                 p { "No results yet. " code { "schism run SUITE" } " writes them to results/." }
             } @else {
                 div.scroll { table.wide {
-                    thead { tr { th scope="col" { "suite" } th scope="col" { "latest suite run" } th scope="col" { "suite runs, oldest first" } } }
+                    thead { tr { th scope="col" { "name" } th scope="col" { "latest" } th scope="col" { "verdicts, oldest first" } } }
                     tbody { @for suite in suites { (suite_row(suite, dir)) } }
                 } }
             }
@@ -97,7 +97,7 @@ fn suite_row(suite: &Suite, dir: Option<&Path>) -> Markup {
             th scope="row" { a href={ (link::to_path(name)) "/" } { (name) } }
             td { @if let Some(last) = nights.last() {
                 a href=(link(last)) { (last.planned.started.format("%Y-%m-%d %H:%M UTC")) }
-                br; small { (index::describe_outcomes(last, suite.unfinished.as_ref())) }
+                br; small { (describe_latest(last, suite)) }
             } }
             td { div.strip { @for (at, night) in nights.iter().enumerate() {
                 @let (label, style) = index::status_headline(&night.cells(), exit(night), unfinished(at));
@@ -106,6 +106,15 @@ fn suite_row(suite: &Suite, dir: Option<&Path>) -> Markup {
                 }
             } } }
         }
+    }
+}
+
+/// The first row of a search or a sweep is its verdict.
+fn describe_latest(night: &Night, suite: &Suite) -> String {
+    match night.runs.first().filter(|it| it.is_row()) {
+        Some(_) if suite.unfinished.is_some() => "It is still running.".to_owned(),
+        Some(verdict) => verdict.result.sentence.clone(),
+        None => index::describe_outcomes(night, suite.unfinished.as_ref()),
     }
 }
 
@@ -138,7 +147,7 @@ pub fn suite_with_impact(suite: &Suite, impact: &ImpactTrends) -> String {
             @if let (Some(unfinished), Some(last)) = (&suite.unfinished, trends.nights.last()) {
                 @let (label, style) = index::status_headline(&last.cells(), last.exit(), Some(unfinished));
                 p { "Latest suite run: " a.v.(style) href={ (link::to_path(&last.name)) "/index.html" } { (label) } " "
-                    (index::describe_outcomes(last, Some(unfinished))) }
+                    (describe_latest(last, suite)) }
             }
             (page::findings(impact))
             (trends::render_outcome_grid(trends, "", ""))
@@ -201,8 +210,8 @@ pub fn compared_with_files(a: Side<'_>, b: Side<'_>, dirs: Option<[&Path; 2]>) -
                 @if !counts.is_empty() { (table(["count", "first", "second", ""], counts)) }
             } @else {
                 p.muted { "Select a cell to compare the counts of its two runs:" }
-                ul { @for run in &b.night.runs {
-                    @if let Some(first_run) = a.night.runs.iter().find(|first_run| first_run.result.cell == run.result.cell) {
+                ul { @for run in b.night.runs.iter().filter(|it| it.dir != ".") {
+                    @if let Some(first_run) = a.night.runs.iter().find(|first_run| first_run.result.cell == run.result.cell && first_run.dir != ".") {
                         li { a href={ "/?a=" (encode_run_path(a.path, &first_run.dir)) "&b=" (encode_run_path(b.path, &run.dir)) } { (run.result.cell) } }
                     }
                 } }

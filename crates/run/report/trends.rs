@@ -9,7 +9,7 @@ use maud::{Markup, html};
 use crate::label::Label;
 use crate::link;
 use crate::night::rates::{Rate, is_decided};
-use crate::night::{Night, Run, folders};
+use crate::night::{Night, Run, folders, why_unreadable};
 use crate::result::{Outcome, RunResult};
 use crate::results::is_night;
 use crate::settings::{ParameterUse, describe_changes};
@@ -63,8 +63,12 @@ pub struct Side<'a> {
 impl Trends {
     /// Reads the latest suite runs from a suite's results directory.
     pub fn read(suite: &Path, nights_max: usize) -> Trends {
-        let is_whole = |night: &Night| night.planned.shard.is_none();
-        Trends::read_matching_suite_runs(suite, nights_max, Night::read, is_whole)
+        Trends::read_with(
+            suite,
+            nights_max,
+            |dir| Night::read(dir).ok_or_else(|| why_unreadable(dir)),
+            |night| night.planned.shard.is_none(),
+        )
     }
 
     /// Reads a run's cell from the latest suite runs, including its own. Empty unless `dir` is the
@@ -76,8 +80,8 @@ impl Trends {
         if !dir.ends_with(&run.cell) {
             return Trends::default();
         }
-        let read = |dir: &Path| Night::read_cell(dir, &run.cell);
-        let mut trends = Trends::read_matching_suite_runs(suite, nights_max, read, |_| true);
+        let read = |dir: &Path| Night::read_cell(dir, &run.cell).ok_or_else(|| why_unreadable(dir));
+        let mut trends = Trends::read_with(suite, nights_max, read, |_| true);
         // Add the run itself, whose report is written before its result.
         let mut nights = trends.nights.iter_mut();
         if let Some(own) = nights.find(|own| night.ends_with(&own.name)) {
@@ -90,27 +94,27 @@ impl Trends {
         trends
     }
 
-    fn read_matching_suite_runs(
+    /// Reads the latest wanted directories of any strategy.
+    #[doc(hidden)]
+    pub fn read_with(
         suite: &Path,
         nights_max: usize,
-        read: impl Fn(&Path) -> Option<Night>,
+        read: impl Fn(&Path) -> Result<Night, String>,
         is_wanted: impl Fn(&Night) -> bool,
     ) -> Trends {
         let mut names = folders(suite);
         names.retain(|name| !name.starts_with('.'));
-        let (mut nights, mut skipped) = (Vec::new(), Vec::new());
+        let mut nights = Vec::new();
+        let mut skipped = Vec::new();
         // Names start with a timestamp, so the newest sort last.
         for name in names.iter().rev() {
             if nights.len() == nights_max {
                 break;
             }
             match read(&suite.join(name)) {
-                Some(night) if is_wanted(&night) => nights.push(night),
-                Some(_) => {}
-                None => skipped.push(format!(
-                    "{name}: {}",
-                    crate::night::why_unreadable(&suite.join(name))
-                )),
+                Ok(night) if is_wanted(&night) => nights.push(night),
+                Ok(_) => {}
+                Err(why) => skipped.push(format!("{name}: {why}")),
             }
         }
         nights.sort_by(|a, b| (a.planned.started, &a.name).cmp(&(b.planned.started, &b.name)));
@@ -285,7 +289,8 @@ pub(crate) fn render_outcome_grid(trends: &Trends, up: &str, own: &str) -> Marku
                         None => span.v.none title={ (night.name) ": not run" } { "·" },
                         Some(run) => {
                             @let label = Label::of(&run.result);
-                            a.v.(label.style) href=(link(&night.name, &format!("{}/report.html", run.dir)))
+                            @let page = if run.dir == "." { "index.html".to_owned() } else { format!("{}/report.html", run.dir) };
+                            a.v.(label.style) href=(link(&night.name, &page))
                                 title={ (night.name) ": " (label.words) (label.caveat()) } { (label.sign) }
                         },
                     } }

@@ -16,6 +16,9 @@ use report::results::{PUBLISHED, is_night, wall_clock};
 use report::site::{self as pages, Entry, Side, Suite};
 use report::trends::{NIGHTS_SHOWN, Trends};
 
+use crate::runner::store;
+use crate::strategies::kinds::{self, Kind};
+
 const INDEX: &str = "index.html";
 const REPORT: &str = "report.html";
 /// The memory limit for reading a history to render its page.
@@ -170,7 +173,7 @@ impl Site {
             let (_, path) = pairs.find(|(key, _)| key == name)?;
             let inside = safe_relative_path(Path::new(path.trim_start_matches('/')))?;
             let dir = self.resolve_within_root(&inside)?;
-            let night = Night::read_or_run(&dir)?;
+            let night = kinds::read(&dir, Night::read_or_run).ok()?;
             Some((path.into_owned(), night, dir))
         };
         let (Some(a), Some(b)) = (asked("a"), asked("b")) else {
@@ -209,17 +212,26 @@ fn is_suite_run_dir(dir: &Path) -> bool {
     dir.join(NIGHT).is_file() || is_night(&name.to_string_lossy())
 }
 
-/// Whether a directory contains suite runs.
+/// Whether a directory contains suite runs, searches or sweeps.
 fn is_suite_dir(dir: &Path) -> bool {
-    !dir.ends_with(PUBLISHED) && folders(dir).iter().any(|name| is_night(name))
+    let is_result = |name: &String| is_night(name) || Kind::by_name(name).is_some();
+    !dir.ends_with(PUBLISHED) && folders(dir).iter().any(is_result)
 }
 
 /// Reads the latest runs of a suite. `path` is its directory relative to the root.
 fn read_suite(dir: &Path, path: &str, nights_max: usize) -> Suite {
-    let trends = Trends::read(dir, nights_max);
-    let last = trends.nights.last();
-    let unfinished =
-        last.and_then(|night| SuiteProgress::of(&dir.join(&night.name), night, wall_clock()));
+    let trends = kinds::trends(dir, nights_max);
+    let unfinished = trends.nights.last().and_then(|night| {
+        let dir = dir.join(&night.name);
+        match Kind::of(&dir) {
+            Some(_) => store::is_locked(&dir).then(|| SuiteProgress {
+                begun: Vec::new(),
+                last_sign: night.finished(),
+                is_going_on: true,
+            }),
+            None => SuiteProgress::of(&dir, night, wall_clock()),
+        }
+    });
     Suite {
         name: dir
             .file_name()
@@ -241,7 +253,9 @@ fn is_live(suite: &Suite) -> bool {
 /// Renders the page of the suite run in this directory, if there is one.
 fn render_suite_run_page(dir: &Path) -> Option<Reply> {
     if !is_suite_run_dir(dir) {
-        return None;
+        // Until a search or a sweep has written its page, its files are listed.
+        let has_no_page = Kind::of(dir).is_some() && !dir.join(INDEX).exists();
+        return has_no_page.then(|| Reply::Redirect("./".to_owned()));
     }
     let night = Night::read(dir)?.with_impact(dir);
     let trends = Trends::read(dir.parent()?, NIGHTS_SHOWN);

@@ -3,14 +3,13 @@
 
 use std::path::Path;
 
-use report::night::github;
 use report::result::Exit;
-use report::results::{digest_of, link_latest, write_whole};
+use report::results::{digest_of, write_whole};
 
 use super::record::Search;
 use super::{page, text};
 use crate::base::output;
-use crate::strategies::summary::GithubErrors;
+use crate::strategies::summary;
 
 const SUITE: &str = "findings.toml";
 /// Takes the place of [`SUITE`] once the user has edited that.
@@ -33,12 +32,10 @@ fn is_edited(path: &Path, suite: &str) -> bool {
     })
 }
 
-/// Writes the pages and makes the search the latest. Returns what [`write_pages`] does.
+/// Writes the pages and the summary. Returns what [`write_pages`] does.
 pub(super) fn write_reports(dir: &Path, search: &Search) -> Option<&'static str> {
     let name = write_pages(dir, search);
-    if let Err(error) = link_latest(dir) {
-        output::eprintln(format_args!("warning: {error}"));
-    }
+    summary::update(dir, search);
     name
 }
 
@@ -47,9 +44,10 @@ pub fn write_pages(dir: &Path, search: &Search) -> Option<&'static str> {
     let suite = text::as_suite(search);
     let mut names = [SUITE, SUITE_BESIDE_EDITED].into_iter();
     let name = names.find(|name| !is_edited(&dir.join(name), suite.as_deref().unwrap_or_default()));
+    let document = page::document(search);
     let files = [
-        ("index.html", Some(page::render(search))),
-        ("summary.md", Some(text::as_markdown(search))),
+        ("index.html", Some(document.as_html())),
+        ("summary.md", Some(document.as_markdown())),
         (
             name.unwrap_or(SUITE),
             name.and(suite).as_deref().map(with_digest),
@@ -75,12 +73,6 @@ pub fn conclude(dir: &Path, search: &Search) -> Exit {
             "warning: {SUITE} and {SUITE_BESIDE_EDITED} were edited, and are kept; move one away \
              to get the current findings"
         )),
-    }
-    if GithubErrors::if_in_github_actions().is_some() {
-        for finding in search.causes().iter().filter(|it| it.is_new()) {
-            let title = format!("finding {}", finding.number);
-            output::print_unescaped(&github::error(&title, &finding.evidence.summary));
-        }
     }
     output::line(text::for_terminal(search, dir));
     search.verdict().0

@@ -69,6 +69,8 @@ fn copy_run(shard: &Path, source: &Path, merged: &Path, run: &str) -> io::Result
         if let Ok(inside) = entry.path().canonicalize()?.strip_prefix(&shard) {
             if !merged.join(inside).exists() {
                 copy_tree(&shard.join(inside), &merged.join(inside))?;
+                let servers = merged.join(inside.iter().next().unwrap_or_default());
+                report::inventory::record(&servers).map_err(io::Error::other)?;
             }
             let link = merged.join(run).join(entry.file_name());
             std::os::unix::fs::symlink(Path::new("../..").join(inside), link)?;

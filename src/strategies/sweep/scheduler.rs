@@ -96,6 +96,7 @@ pub async fn run(
         Err(failure)
             if !failure.error.is::<ServerExit>() && sweep.exit() != policy::Exit::Violation =>
         {
+            crate::strategies::summary::conclude(&dir, &sweep, failure.exit);
             Err(failure)
         }
         _ => Ok((dir, sweep)),

@@ -12,13 +12,14 @@ use std::io;
 use std::path::Path;
 
 use anyhow::ensure;
-use report::results::{is_suite, link_latest, write_whole};
+use report::results::{is_suite, write_whole};
 
 use super::columns::COLUMNS;
+use super::page;
 use super::record::{SCHEMA, Sweep};
 use super::text::runs::Runs;
-use super::{page, text};
 use crate::runner::store::{self, Head, Record};
+use crate::strategies::summary;
 
 pub const SWEEP: &str = "sweep.json";
 /// The HTML page and the Markdown page.
@@ -72,20 +73,21 @@ impl Record for Sweep {
     }
 }
 
-/// Writes the record and the pages, and makes the sweep the latest.
+/// Writes the record, the pages and the summary.
 pub fn save(dir: &Path, sweep: &Sweep) -> anyhow::Result<()> {
     store::save(dir, sweep)?;
-    write_reports(dir, sweep)?;
-    Ok(link_latest(dir)?)
+    Ok(write_reports(dir, sweep)?)
 }
 
 pub fn write_reports(dir: &Path, sweep: &Sweep) -> io::Result<()> {
+    summary::update(dir, sweep);
     write_pages(dir, pages(sweep, Runs::Beside(dir)))
 }
 
 /// The content of the [`PAGES`].
 pub fn pages(sweep: &Sweep, runs: Runs<'_>) -> [String; 2] {
-    [page::render(sweep, runs), text::as_markdown(sweep, runs)]
+    let document = page::document(sweep, runs);
+    [document.as_html(), document.as_markdown()]
 }
 
 pub fn write_pages(dir: &Path, pages: [String; 2]) -> io::Result<()> {

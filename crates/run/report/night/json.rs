@@ -78,7 +78,8 @@ struct CellSummary<'a> {
     workload: &'a str,
     system: &'a str,
     version: &'a str,
-    seed: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    seed: Option<u64>,
     started: DateTime<Utc>,
     duration_ms: u64,
     /// Other runs of the same cell in this suite run.
@@ -169,7 +170,8 @@ pub fn render_compared(night: &Night, exit: Exit, record: &Record) -> Result<Str
     Ok(serde_json::to_string_pretty(&summary)? + "\n")
 }
 
-fn summarize_cell<'a>(night: &'a Night, Run { dir, result }: &'a Run) -> CellSummary<'a> {
+fn summarize_cell<'a>(night: &'a Night, run: &'a Run) -> CellSummary<'a> {
+    let Run { dir, result } = run;
     let attempts = night.attempts_of(&result.cell).map(|run| Attempt {
         dir: &run.dir,
         outcome: run.result.outcome,
@@ -197,7 +199,7 @@ fn summarize_cell<'a>(night: &'a Night, Run { dir, result }: &'a Run) -> CellSum
         workload: &result.workload,
         system: &result.system.name,
         version: &result.system.version,
-        seed: result.seed,
+        seed: (!run.is_row()).then_some(result.seed),
         started: result.started,
         duration_ms: result.duration_ms,
         attempts: attempts.collect(),

@@ -92,13 +92,17 @@ fn test_case_for_run(night: &Night, run: &Run) -> TestCase {
     for spot in result.blind_spots() {
         case.add_property(("blind-spot", spot));
     }
-    let evidence = sentence::describe_evidence(result);
-    let (seed, dir) = (result.seed, &run.dir);
+    let evidence = match run.is_row() {
+        true => result.sentence.clone(),
+        false => format!(
+            "{}\nseed {}",
+            sentence::describe_evidence(result),
+            result.seed
+        ),
+    };
     let answer = [vec![Label::of(result).to_string()], result.impact_lines()]
         .concat()
         .join("\n");
-    case.set_system_out(format!(
-        "{answer}\n{evidence}\nseed {seed}\nfiles in {dir}\n"
-    ));
+    case.set_system_out(format!("{answer}\n{evidence}\nfiles in {}\n", run.dir));
     case
 }

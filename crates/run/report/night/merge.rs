@@ -12,12 +12,9 @@ use std::path::{Path, PathBuf};
 use super::identity::{self, Identity};
 use super::membership::{self, MergeInput};
 use super::unfinished::SUMMARY;
-use super::{NIGHT, Night, SKIPPED, SuitePlan, folders, place};
+use super::{NIGHT, Night, SKIPPED, SuitePlan, place};
 use crate::regressions::Record;
 use crate::results::{Error, is_night, is_suite, short_id, write_whole};
-
-/// The maximum directory depth searched for suite runs.
-const DEPTH_MAX: usize = 6;
 
 /// An error that prevents a merge.
 #[derive(Debug, thiserror::Error)]
@@ -35,21 +32,10 @@ pub enum MergeError {
 
 /// Finds the directories of suite runs in and below these directories.
 pub fn find(dirs: &[PathBuf]) -> Vec<PathBuf> {
-    fn collect_suite_runs(dir: &Path, depth: usize, found: &mut Vec<PathBuf>) {
+    super::find_dirs(dirs, &|dir| {
         let name = dir.file_name().unwrap_or_default().to_string_lossy();
-        if dir.join(NIGHT).is_file() || is_night(&name) && dir.join(SUMMARY).is_file() {
-            found.push(dir.to_owned());
-        } else if depth > 0 {
-            for name in folders(dir) {
-                collect_suite_runs(&dir.join(name), depth - 1, found);
-            }
-        }
-    }
-    let mut found = Vec::new();
-    for dir in dirs {
-        collect_suite_runs(dir, DEPTH_MAX, &mut found);
-    }
-    found
+        dir.join(NIGHT).is_file() || is_night(&name) && dir.join(SUMMARY).is_file()
+    })
 }
 
 /// Merges the suite runs in these directories into one below `results`, and returns its path.
