@@ -8,7 +8,7 @@ use report::result::Exit;
 
 use super::prepare::{HINT, SuiteSelection, load_runnable_suite, run_suite, select_runnable_cells};
 use super::shrink::shrink_with_time_limit;
-use super::{CommandResult, exact_error, parse_duration_flag};
+use super::{CommandResult, exact_error, parse_duration_flag, written_flags};
 use crate::base::interrupt::Interrupt;
 use crate::base::{interrupt, output};
 use crate::commands::cli::{CustomCheckerArgs, RunArgs, ShrinkArgs};
@@ -39,7 +39,17 @@ pub async fn run(mut args: RunArgs) -> CommandResult {
     for cell in &mut suite.cells {
         cell.compresses_history |= args.compress_history;
     }
+    let flags = [
+        written_flags("repeat", Some(args.repeat).filter(|&it| it > 1)),
+        written_flags("seed", args.seed),
+        written_flags("backend", &args.backend.backend),
+        written_flags("image", &args.backend.image),
+        Vec::from_iter(args.backend.machines.as_ref().map(|_| "--machines".into())),
+        Vec::from_iter(args.attach.map(|_| "--attach".into())),
+        Vec::from_iter(args.exact.then(|| "--exact".into())),
+    ];
     let mut options = Options {
+        flags: flags.concat(),
         exact: None,
         results: args.results,
         jobs: args.jobs,
@@ -66,18 +76,14 @@ pub async fn run(mut args: RunArgs) -> CommandResult {
         options.exact = Some(Arc::new(exact?));
     }
     let github = GithubErrors::if_in_github_actions();
-    let exit = match run_suite(&suite, &options, &interrupt, Progress::new(), github).await {
-        Ok(ended) => {
-            shrink_new_violations(&suite, args.backend.machines, &options, &ended, &interrupt)
-                .await;
-            ended.exit
-        }
-        Err(exit) => exit,
-    };
-    if exit == Exit::Harness {
+    let ended = run_suite(&suite, &options, &interrupt, Progress::new(), github).await?;
+    shrink_new_violations(&suite, args.backend.machines, &options, &ended, &interrupt).await;
+    if ended.night.was_stopped() {
+        output::eprintln("hint: the same command with `--resume` runs the remaining cells");
+    } else if ended.exit == Exit::Harness {
         output::eprintln(HINT);
     }
-    Ok(exit)
+    Ok(ended.exit)
 }
 
 /// The suite that the arguments name or describe.

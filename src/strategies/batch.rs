@@ -43,6 +43,8 @@ pub struct Options {
     /// Whether to keep the nodes' data directories as well as their logs.
     pub keep_data: bool,
     pub shards: ShardArgs,
+    /// The flags that change the runs without changing the cells. `--resume` must repeat them.
+    pub flags: Vec<String>,
     /// The number of runs of each cell.
     pub repeat: usize,
     /// Overrides the suite's `deadline`.
@@ -94,9 +96,7 @@ pub async fn run(
     interrupt: &Interrupt,
     events: &Events,
 ) -> Result<Arc<SuiteOutcome>, Failure> {
-    let within = options
-        .deadline
-        .unwrap_or(Duration::from_nanos(suite.deadline));
+    let within = options.deadline.unwrap_or(suite.deadline);
     let (mut night, dir, _lock) = open(suite, options, within)?;
     // An exact guest keeps one core busy.
     let jobs = options
@@ -119,7 +119,7 @@ pub async fn run(
         cells: own.len(),
         jobs: runner.jobs(),
         dir: dir.clone(),
-        warnings: suite.warnings.clone(),
+        warnings: suite.warnings.iter().map(ToString::to_string).collect(),
     });
     let mut strategy = SuiteRun {
         runner: &runner,
@@ -143,9 +143,7 @@ pub async fn run(
         strategy.queue(missed.filter_map(cell_of), number, CONTROL_RUNS, None);
         night.extend(strategy.run_queue().await?);
     }
-    let follow_up = options
-        .follow_up
-        .unwrap_or(Duration::from_nanos(suite.follow_up));
+    let follow_up = options.follow_up.unwrap_or(suite.follow_up);
     let new = if !follow_up.is_zero() {
         new_violations(&dir, &night.runs)
     } else {
@@ -191,34 +189,28 @@ fn open(
         run_id: options.shards.run_id.clone(),
         ..suite.identity.clone()
     };
+    let mut new = StoredPlan {
+        planned,
+        identity,
+        options: options.flags.clone(),
+    };
     // Without `--resume`, a suite run under a known run id is a retry, which `merge` adds to the first.
+    let shards = &options.shards;
     let read_head = |dir: &Path| {
-        let text = options
-            .shards
-            .resume
-            .then(|| fs::read(dir.join(NIGHT)))?
-            .ok()?;
-        Some(head(
-            &serde_json::from_slice(&text).ok()?,
-            &Identity::read(dir),
-        ))
+        let text = shards.resume.then(|| fs::read(dir.join(NIGHT)))?.ok()?;
+        Some(serde_json::from_slice::<StoredPlan>(&text).ok()?.head())
     };
     let parent = options.results.join(&suite.name);
-    let dir = match options.shards.find_earlier(
-        "suite run",
-        &parent,
-        &head(&planned, &identity),
-        read_head,
-    )? {
+    let dir = match shards.find_earlier("suite run", &parent, &new.head(), read_head)? {
         Some(dir) => dir,
         None => Batch::create(&options.results, &suite.name)?.dir,
     };
     let lock = store::lock(&dir).map_err(Failure::usage)?;
     if let Some(earlier) = read_head(&dir) {
-        planned.started = earlier.started;
-        set_aside_unfinished_runs(&dir, &planned.cells, options.repeat + RERUNS_MAX)?;
+        new.planned.started = earlier.started;
+        set_aside_unfinished_runs(&dir, &new.planned.cells, options.repeat + RERUNS_MAX)?;
     }
-    identity.write(&planned, &dir)?;
+    results::write_whole(&dir.join(NIGHT), &serde_json::to_vec_pretty(&new)?)?;
     if suite.fail_on_regression {
         Record::enable_failing(&dir)?;
     }
@@ -227,15 +219,28 @@ fn open(
     Ok((night, dir, lock))
 }
 
-fn head(planned: &SuitePlan, identity: &Identity) -> Head {
-    Head {
-        options: vec![format!("--repeat {}", identity.repeat)],
-        inputs: format!("{:?} {:?}", identity.suite_digest, planned.cells),
-        run_id: identity.run_id.clone(),
-        shard: planned.shard,
-        started: planned.started,
-        is_merged: identity.merged,
-        ..Head::default()
+/// The content of `night.json`.
+#[derive(serde::Serialize, serde::Deserialize)]
+struct StoredPlan {
+    #[serde(flatten)]
+    planned: SuitePlan,
+    #[serde(flatten)]
+    identity: Identity,
+    #[serde(default)]
+    options: Vec<String>,
+}
+
+impl StoredPlan {
+    fn head(&self) -> Head {
+        Head {
+            options: self.options.clone(),
+            inputs: format!("{:?} {:?}", self.identity.suite_digest, self.planned.cells),
+            run_id: self.identity.run_id.clone(),
+            shard: self.planned.shard,
+            started: self.planned.started,
+            is_merged: self.identity.merged,
+            ..Head::default()
+        }
     }
 }
 

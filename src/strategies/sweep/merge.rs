@@ -30,6 +30,7 @@ pub fn merge(
     };
     let dir = store::create(results, &merged)?;
     for (number, (from, mut shard)) in (1..).zip(found) {
+        merged.known.retain(|it| shard.known.contains(it));
         shard.left_out.retain(|it| !merged.left_out.contains(it));
         merged.left_out.extend(shard.left_out);
         for mut case in shard.cases {

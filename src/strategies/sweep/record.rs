@@ -33,7 +33,7 @@ pub struct Sweep {
     /// The digest of the system's files, and its installed version.
     #[serde(default)]
     pub definition: String,
-    /// The known violations that had not expired when the sweep began.
+    /// The known violations that had not expired when the sweep was last resumed.
     #[serde(default)]
     pub known: Vec<Known>,
     pub run_id: Option<String>,

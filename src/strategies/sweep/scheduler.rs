@@ -76,6 +76,7 @@ pub async fn run(
         sweep,
         lacks_renewal: !info.can("renew"),
     };
+    session.apply_known()?;
     let mut result = session.run_stages(Stage::Faults, "cluster").await;
     if let Some((_, control)) = &options.control
         && result.is_ok()
@@ -135,7 +136,6 @@ fn new_sweep(base: &Cell, info: &SystemInfo, options: &Options) -> Sweep {
         left_out: Vec::from_iter((!info.can("renew")).then(|| no_renewals.to_owned())),
         unfinished: Some("no run has finished".to_owned()),
         definition: format!("{} {}", base.system.folder().digest(), info.version),
-        known: options.known.clone(),
         run_id: options.shards.run_id.clone(),
         shard: options.shards.shard,
         ..Sweep::default()
@@ -176,6 +176,19 @@ impl Session<'_> {
             runner.drive(&mut scheduler).await.map_err(Failure::from)
         };
         swept.await.and(lanes.stop().await.map_err(Failure::from))
+    }
+
+    /// A run is recorded with one of its violations, which must be a new one if it has any.
+    fn apply_known(&mut self) -> anyhow::Result<()> {
+        self.sweep.known.clone_from(&self.options.known);
+        let mut cases = std::mem::take(&mut self.sweep.cases);
+        let runs = cases.iter_mut().flat_map(|it| &mut it.runs);
+        for run in runs.filter(|it| !it.is_control && it.status.undocumented().is_some()) {
+            let result = read_result(&self.dir.join(&run.dir))?;
+            run.status = self.status_of(&result.context(format!("{} has no result", run.dir))?);
+        }
+        self.sweep.cases = cases;
+        Ok(())
     }
 
     fn announce_stage(&self) {
