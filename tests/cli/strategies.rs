@@ -44,7 +44,8 @@ fn a_suite_has_everything_for_nightly_use() {
 fn a_search_has_everything_for_nightly_use() {
     check(&Strategy {
         name: "explore-db",
-        passing: "explore ./db --workload set --workload-param rate=50 --nodes 1 --fault none --seed 1 --jobs 1",
+        passing: "explore ./db --workload set --workload-param rate=50 --nodes 1 --fault kill \
+            --scenario cluster-restart --seed 1 --jobs 1",
         cell: "workload/set",
         enough_time: "--within 1s",
         // Its first run finishes in any case, which suffices for one workload.
@@ -107,7 +108,7 @@ fn check(it: &Strategy) {
     assert_contains(&out.stdout, &[&format!("::error title={}::", it.cell)]);
     let violated = latest_with_exit(dir, it, 1);
     let entry = format!(
-        "known = {{ fingerprint = '{fingerprint}', issue = 'DB-1', owner = 'us', expires = 2999-01-01 }}"
+        "known = {{ fingerprint = '{fingerprint}', issue = 'https://example.org/1', owner = 'us', expires = 2999-01-01 }}"
     );
     write(dir, "known.toml", &entry);
     write(dir, "violating.toml", violating + &entry);
