@@ -86,7 +86,7 @@ fn main() -> ExitCode {
         Command::Serve(args) => with_runtime(commands::serve::serve(args)),
         Command::Prune(args) => commands::prune::prune(&args),
         Command::Publish(args) => with_runtime(commands::publish::publish(args)),
-        Command::Verify(args) => with_runtime(commands::verify::verify(args)),
+        Command::Verify(args) => with_runtime(commands::publish::verify(args)),
         Command::Power(args) => with_runtime_fallible(commands::power::power(args)),
         Command::Shrink(args) => with_runtime(commands::shrink::shrink(args)),
         Command::Replay(args) => {

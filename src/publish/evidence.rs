@@ -6,12 +6,42 @@ use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 
+use anyhow::anyhow;
 use report::published::{EVIDENCE, RUNS};
 use tempfile::TempDir;
 
 pub use self::limits::check_histories;
 
 const LEVEL: i32 = 12;
+
+/// Where the files of a report are.
+pub(super) struct Evidence {
+    /// The directory with its record and its pages.
+    pub dir: PathBuf,
+    /// The content of its archive, if it has one.
+    pub unpacked: Option<TempDir>,
+}
+
+impl Evidence {
+    pub fn open(dir: &Path, is_archived: bool) -> anyhow::Result<Evidence> {
+        let unpacked = is_archived
+            .then(|| unpack(dir, &std::env::temp_dir()))
+            .transpose()
+            .map_err(|why| anyhow!("it cannot be unpacked into the temporary directory: {why}"))?;
+        let dir = dir.to_owned();
+        Ok(Evidence { dir, unpacked })
+    }
+
+    /// The directory that has `runs/`.
+    pub fn root(&self) -> &Path {
+        self.unpacked.as_ref().map_or(&self.dir, TempDir::path)
+    }
+
+    /// The text of a page; empty if it is missing.
+    pub fn page(&self, name: &str) -> String {
+        fs::read_to_string(self.dir.join(name)).unwrap_or_default()
+    }
+}
 
 /// Archives a directory. The same files give the same bytes.
 pub fn pack(dir: &Path) -> io::Result<Vec<u8>> {

@@ -1,15 +1,13 @@
-//! Reads the part of a run's plan that says which case it is.
+//! Reads the part of a run's plan that says which cell it is.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context as _, anyhow, bail};
+use anyhow::{Context as _, anyhow};
 use cluster::actions::step::Direction;
 use nemeses::TriggerEvent;
 use params::Params;
-pub(super) use report::result::PLAN;
-use report::result::RunResult;
-use report::results::digest_of;
+use report::result::PLAN;
 use serde::Deserialize;
 
 use crate::strategies::sweep::columns::COLUMNS;
@@ -41,20 +39,17 @@ struct Fault {
 }
 
 impl Plan {
-    /// Reads the plan of the run in `dir`, unless it was changed.
-    pub fn read(dir: &Path, result: &RunResult) -> anyhow::Result<Plan> {
+    /// Reads the plan of the run in `dir`.
+    pub fn read(dir: &Path) -> anyhow::Result<Plan> {
         #[derive(Deserialize)]
         struct Suite {
             cell: (Plan,),
         }
         let text = fs::read_to_string(dir.join(PLAN)).context(PLAN)?;
-        if result.digests.get(PLAN) != Some(&digest_of(text.as_bytes())) {
-            bail!("its plan does not match the recorded digest");
-        }
         let suite = toml::from_str::<Suite>(&text);
         suite
             .map(|it| it.cell.0)
-            .map_err(|error| anyhow!("its plan is not that of a case: {}", error.message()))
+            .map_err(|error| anyhow!("its plan is not that of a sweep: {}", error.message()))
     }
 
     pub fn is_of(&self, case: &Case, sweep: &Sweep) -> bool {
@@ -106,7 +101,7 @@ impl Fault {
 }
 
 /// The copy of a user's system that a run's plan names, if it is within the sweep in `root`.
-pub(super) fn system_copy(root: &Path, run: &str, system: &str) -> Option<PathBuf> {
-    let dir = root.join(run).join(system).canonicalize().ok()?;
+pub(super) fn system_copy(root: &Path, run: &Path, system: &str) -> Option<PathBuf> {
+    let dir = run.join(system).canonicalize().ok()?;
     dir.starts_with(root.canonicalize().ok()?).then_some(dir)
 }

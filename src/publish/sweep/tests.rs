@@ -1,15 +1,14 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use clap::Parser;
 use report::result::Exit;
 use report::{inventory, results};
 use serde_json::json;
 
+use crate::base::error::Failure;
 use crate::check::custom::Permission;
-use crate::commands::cli::PublishArgs;
-use crate::commands::recheck::recheck;
-use crate::publish::evidence;
+use crate::publish::recheck::recheck;
+use crate::publish::{Options, evidence};
 use crate::strategies::sweep::findings::tests::sweep_of;
 use crate::strategies::sweep::record::{Status, Sweep};
 use crate::strategies::sweep::status::tests::result_of;
@@ -55,11 +54,7 @@ async fn stored_sweep(results: &Path, id: &str) -> (PathBuf, Sweep) {
         ["plan.toml", "history.jsonl"]
             .map(|it| (it.to_owned(), results::digest(&run.join(it)).unwrap())),
     );
-    let result = recheck(&run, &result, Permission::Run)
-        .await
-        .unwrap()
-        .kept
-        .run;
+    let result = recheck(run.clone(), result, Permission::Run).await.now.run;
     results::write_result(&run, &result).unwrap();
     sweep.cases[0].runs[0].status = Status::of(&result, |_| None);
     store::save(&dir, &sweep).unwrap();
@@ -67,20 +62,22 @@ async fn stored_sweep(results: &Path, id: &str) -> (PathBuf, Sweep) {
 }
 
 async fn verify(dir: &Path) -> Exit {
-    super::verify(dir, Permission::Run).await
+    crate::publish::verify(dir, Permission::Run)
+        .await
+        .unwrap_or_else(Failure::print)
 }
 
 async fn publish(dirs: &[&Path], out: &Path, flags: &[&str]) -> Exit {
-    #[derive(Parser)]
-    struct Line {
-        #[command(flatten)]
-        args: PublishArgs,
-    }
-    let mut words = [&["publish", "--out", out.to_str().unwrap()], flags].concat();
-    words.extend(dirs.iter().map(|it| it.to_str().unwrap()));
-    super::publish(&Line::parse_from(words).args)
+    let options = Options {
+        out: Some(out.to_owned()),
+        disclose: flags.contains(&"--disclose"),
+        history_bytes_max: u64::MAX,
+        permission: Permission::Run,
+    };
+    let dirs = Vec::from_iter(dirs.iter().map(PathBuf::from));
+    crate::publish::publish(&dirs, &options)
         .await
-        .unwrap_or_else(|exit| exit)
+        .map_or_else(Failure::print, |_| Exit::Passed)
 }
 
 #[tokio::test]
@@ -179,4 +176,69 @@ async fn a_census_has_only_what_readers_need_and_can_be_published_again() {
     );
     fs::remove_dir_all(again.join("db-2")).unwrap();
     assert_eq!(verify(&again).await, Exit::Violation);
+}
+
+#[tokio::test]
+async fn a_shard_is_published_only_after_a_merge() {
+    let results = tempfile::tempdir().unwrap();
+    let (dir, mut sweep) = stored_sweep(results.path(), "a").await;
+    let out = results.path().join("out");
+    sweep.shard = Some("1/2".parse().unwrap());
+    store::save(&dir, &sweep).unwrap();
+    assert_eq!(verify(&dir).await, Exit::Passed);
+    assert_eq!(publish(&[&dir], &out, &["--disclose"]).await, Exit::Usage);
+    let (merged, _) = crate::strategies::sweep::merge::merge(&[dir], results.path(), None).unwrap();
+    assert_eq!(
+        publish(&[&merged], &out, &["--disclose"]).await,
+        Exit::Passed
+    );
+    assert_eq!(verify(&out).await, Exit::Passed);
+}
+
+#[tokio::test]
+async fn a_killed_sweep_verifies_unless_it_omits_a_violation() {
+    let results = tempfile::tempdir().unwrap();
+    let (dir, mut sweep) = stored_sweep(results.path(), "a").await;
+    let out = results.path().join("out");
+    sweep.unfinished = Some("killed".to_owned());
+    store::save(&dir, &sweep).unwrap();
+    for page in store::PAGES {
+        fs::remove_file(dir.join(page)).unwrap();
+    }
+    fs::create_dir(dir.join("runs/L2")).unwrap();
+    assert_eq!(verify(&dir).await, Exit::Passed);
+    assert_eq!(publish(&[&dir], &out, &["--disclose"]).await, Exit::Passed);
+    assert_eq!(verify(&out).await, Exit::Passed);
+    fs::copy(
+        dir.join("runs/L1/result.json"),
+        dir.join("runs/L2/result.json"),
+    )
+    .unwrap();
+    assert_eq!(verify(&dir).await, Exit::Violation);
+    assert_eq!(
+        publish(&[&dir], &out.join("again"), &["--disclose"]).await,
+        Exit::Inconclusive
+    );
+}
+
+#[tokio::test]
+async fn a_known_violation_hides_no_other_one_of_its_run() {
+    let results = tempfile::tempdir().unwrap();
+    let (dir, mut sweep) = stored_sweep(results.path(), "a").await;
+    let recorded = sweep.cases[0].runs[0].status.clone();
+    let known = json!([{"fingerprint": recorded.label(), "issue": "https://example.org/1", "owner": "ann", "expires": "2099-01-01"}]);
+    sweep.known = serde_json::from_value(known).unwrap();
+    store::save(&dir, &sweep).unwrap();
+    assert_eq!(
+        publish(&[&dir], &results.path().join("out"), &[]).await,
+        Exit::Passed
+    );
+
+    let stored = results::read_result(&dir.join("runs/L1")).unwrap().unwrap();
+    let mut other = stored.properties[0].clone();
+    other.fingerprint = Some("lease-stuck:other".to_owned());
+    let mut run = recheck(dir.join("runs/L1"), stored, Permission::Run).await;
+    run.now.run.properties.push(other);
+    let refusal = super::check_excuse(&sweep, &recorded, &dir, "conclave", &run).unwrap_err();
+    assert_eq!(refusal.exit, Exit::Violation);
 }

@@ -1,0 +1,199 @@
+//! Copies records and their runs without payloads and the paths of this host. The copies are
+//! verified, since those are what readers get, and nothing is written unless all of them verify.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context as _, anyhow};
+use report::night::folders;
+use report::published::{EVIDENCE, RUNS, SYSTEM_SOURCE};
+use report::result::Exit;
+use report::results::PUBLISHED;
+use tempfile::TempDir;
+
+use super::evidence::{self, Evidence};
+use super::recheck::unconfirmed;
+use super::verifier::{Verifiable, Verifier};
+use crate::base::error::Failure;
+use crate::base::output;
+use crate::base::sharing::host_paths::HostPaths;
+use crate::base::sharing::payloads;
+use crate::base::sharing::runs::Changes;
+use crate::check::custom::Permission;
+use crate::runner::store::{self, Record, copy_tree};
+
+pub struct Options {
+    pub out: Option<PathBuf>,
+    pub disclose: bool,
+    pub history_bytes_max: u64,
+    pub permission: Permission,
+}
+
+impl Options {
+    /// The report's directory, which by default has this name.
+    pub(super) fn destination(&self, name: &str) -> PathBuf {
+        let default = || PathBuf::from_iter(["results", PUBLISHED, name]);
+        self.out.clone().unwrap_or_else(default)
+    }
+}
+
+pub(super) trait Publishable: Record + Verifiable {
+    /// What its published runs include besides the system's files.
+    const CONTENT: &str;
+
+    /// Refuses a record that would make an empty or misleading report.
+    fn check_publishable(&self) -> Result<(), Failure>;
+
+    fn has_new_findings(&self) -> bool;
+
+    /// Writes the record's files. Returns the directory of the user's system, if it has left that out.
+    fn write_record(&mut self, dir: &Path) -> anyhow::Result<Option<String>>;
+
+    /// Copies what readers need of its runs.
+    fn copy_runs(&self, copier: &mut Copier<'_>) -> anyhow::Result<()>;
+
+    fn write_pages(&self, evidence: &Evidence) -> anyhow::Result<()>;
+}
+
+pub(super) struct Copier<'a> {
+    pub from: &'a Path,
+    pub to: &'a Path,
+    pub paths: &'a HostPaths,
+    pub changes: &'a mut Changes,
+}
+
+/// Reads a record, unless it must not be published.
+pub(super) fn read<R: Publishable>(dir: &Path, options: &Options) -> Result<R, Failure> {
+    let record: R = store::read(dir)?;
+    let place = dir.display();
+    if record.has_new_findings() && !options.disclose {
+        return Err(Failure::usage(anyhow!(
+            "{place} has new findings, which may be unreported bugs: publish them with `--disclose`"
+        )));
+    }
+    let checked = record.check_publishable();
+    checked.map_err(|it| Failure::new(it.exit, it.error.context(place.to_string())))?;
+    Ok(record)
+}
+
+/// Publishes the record of `dir` by itself.
+pub(super) async fn publish<R: Publishable>(
+    dir: &Path,
+    record: R,
+    options: &Options,
+) -> Result<PathBuf, Failure> {
+    let mut publisher = Publisher::new(&format!("{}-{}", R::NOUN, record.head().id), options)?;
+    publisher.add(dir, record, "").await?;
+    publisher.deliver(R::CONTENT)
+}
+
+pub(super) struct Publisher {
+    pub staged: TempDir,
+    out: PathBuf,
+    changes: Changes,
+    verifier: Verifier,
+}
+
+impl Publisher {
+    pub fn new(default_name: &str, options: &Options) -> Result<Publisher, Failure> {
+        let out = options.destination(default_name);
+        if out.read_dir().is_ok_and(|mut it| it.next().is_some()) {
+            return Err(Failure::usage(anyhow!(
+                "{} is not empty: choose another directory with --out",
+                out.display()
+            )));
+        }
+        Ok(Publisher {
+            staged: TempDir::new()?,
+            out,
+            changes: Changes::default(),
+            verifier: Verifier::new(options.permission),
+        })
+    }
+
+    /// Stages and verifies a copy in the report's subdirectory `name`, and returns the copy's record.
+    pub async fn add<R: Publishable>(
+        &mut self,
+        dir: &Path,
+        mut record: R,
+        name: &str,
+    ) -> anyhow::Result<R> {
+        let failed = || format!("cannot copy {}", dir.display());
+        let source = Evidence::open(dir, R::IS_ARCHIVED && dir.join(EVIDENCE).is_file())
+            .with_context(failed)?;
+        let copy = Evidence {
+            dir: self.staged.path().join(name),
+            unpacked: R::IS_ARCHIVED.then(TempDir::new).transpose()?,
+        };
+        fs::create_dir_all(&copy.dir)?;
+        let paths = host_paths(source.root(), record.write_record(&copy.dir)?)?;
+        for path in R::FILES.iter().map(|it| copy.dir.join(it)) {
+            fs::write(&path, paths.remove_from(&fs::read(&path)?))?;
+        }
+        let record: R = store::read(&copy.dir)?;
+        let mut copier = Copier {
+            from: source.root(),
+            to: copy.root(),
+            paths: &paths,
+            changes: &mut self.changes,
+        };
+        record.copy_runs(&mut copier).with_context(failed)?;
+        record.write_pages(&copy)?;
+        self.verifier.prefix = format!("{}: ", dir.display());
+        // The copy need not have the runs that the record omits.
+        self.verifier.check_omissions(&record, source.root());
+        self.verifier.check(&record, &copy).await;
+        if R::IS_ARCHIVED {
+            fs::write(copy.dir.join(EVIDENCE), evidence::pack(copy.root())?)?;
+        }
+        Ok(record)
+    }
+
+    /// Writes the report, and tells the author what to review.
+    pub fn deliver(self, content: &str) -> Result<PathBuf, Failure> {
+        if self.verifier.exit != Exit::Passed {
+            if self.changes.has_changed_history {
+                output::eprintln(
+                    "payloads or paths of this host were removed from the histories before the check; keep such paths out of keys, values and custom checkers",
+                );
+            }
+            return Err(unconfirmed(
+                "nothing was published, because the runs do not confirm their record\nhint: restore those runs, or run them again",
+            ));
+        }
+        copy_tree(self.staged.path(), &self.out).context(self.out.display().to_string())?;
+        if self.changes.without_payloads > 0 {
+            output::eprintln(payloads::NOTICE);
+        }
+        for name in self.changes.definitions.iter().map(|it| it.display()) {
+            output::warning(format_args!(
+                "{name} named a path of this host; readers must fill in their own to run the plans"
+            ));
+        }
+        for name in self.changes.left_out.iter().map(|it| it.display()) {
+            output::warning(format_args!(
+                "{name} is left out, because it has a key, or is binary and has a path of this host"
+            ));
+        }
+        output::eprintln(format_args!(
+            "the kept runs include {content} and the system's files; check that they hold no credentials"
+        ));
+        Ok(self.out)
+    }
+}
+
+/// The paths of this host that the runs below `dir` may name. Each shard and each resumed session
+/// may have had the system in another directory.
+fn host_paths(dir: &Path, system_dir: Option<String>) -> Result<HostPaths, regex::Error> {
+    let sources = [dir.to_owned(), dir.join(RUNS)]
+        .into_iter()
+        .flat_map(|parent| folders(&parent).into_iter().map(move |it| parent.join(it)))
+        .filter_map(|it| fs::read_to_string(it.join(SYSTEM_SOURCE)).ok());
+    let systems = Vec::from_iter(sources.chain(system_dir).map(PathBuf::from));
+    let own = [
+        dir.canonicalize().ok(),
+        std::env::home_dir(),
+        Some(systems::software::cache_home()),
+    ];
+    HostPaths::new(&systems, &Vec::from_iter(own.into_iter().flatten()))
+}

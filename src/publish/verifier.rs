@@ -1,0 +1,234 @@
+//! Checks a record against its runs and its pages, and prints each problem.
+
+use std::collections::BTreeSet;
+use std::fmt::Display;
+use std::fs;
+use std::path::{Component, Path};
+
+use checkers::Verdict;
+use futures_util::StreamExt;
+use report::night::folders;
+use report::published::{self, EVIDENCE, FileStatus, HISTORY, PublishedRun, RUNS, page_difference};
+use report::result::{Exit, PLAN, RunResult};
+use report::{plural, printable, results};
+
+use super::evidence::Evidence;
+use super::recheck::{Rechecked, in_parallel, mismatch, recheck, unconfirmed};
+use crate::base::error::{Failure, error_text};
+use crate::base::output;
+use crate::check::custom::Permission;
+use crate::runner::store::{self, Record};
+use crate::strategies::sweep::store::PAGES;
+use crate::strategies::sweep::text::wording::WRITTEN_BY;
+
+/// What precedes the version in [`WRITTEN_BY`].
+const BEFORE_VERSION: &str = "Written by schism ";
+
+/// A record that rests on runs.
+pub(super) trait Verifiable {
+    /// Whether its runs are in an archive once it is published.
+    const IS_ARCHIVED: bool;
+
+    /// The directories of the runs on which it rests, such as `runs/L0001`.
+    fn runs(&self) -> Vec<String>;
+
+    /// Whether a stored run may be missing from [`Self::runs`].
+    fn may_omit(&self, run: &str, result: &RunResult) -> bool;
+
+    /// Returns a function that compares a run with the record, given its index in [`Self::runs`].
+    fn comparison(&self, root: &Path) -> impl FnMut(usize, &Rechecked) -> Result<(), Failure>;
+
+    /// Compares a run's files with each other. By default they are as the run wrote them, so a
+    /// checker that was interrupted or ran out of time then may reach a verdict now.
+    fn check_result(&self, run: &Rechecked) -> Result<(), Failure> {
+        if results::digest(&run.dir.join(PLAN)).ok().as_ref() != run.stored.digests.get(PLAN) {
+            return Err(mismatch("its plan does not match the recorded digest"));
+        }
+        let mut decided = run.stored.clone();
+        decided
+            .properties
+            .retain(|it| it.asserted && !matches!(it.checked.verdict, Verdict::Unknown(_)));
+        let differences = published::differences(&decided, &run.now.run.properties);
+        differences.first().map_or(Ok(()), |why| Err(mismatch(why)))
+    }
+
+    /// Reports what the pages state without support from the record and its rechecked `runs`.
+    fn check_pages(&self, evidence: &Evidence, runs: Vec<PublishedRun>, verifier: &mut Verifier);
+}
+
+pub(super) struct Verifier {
+    permission: Permission,
+    /// Precedes each problem, to say which of several records has it.
+    pub prefix: String,
+    pub exit: Exit,
+    pub has_other_wording: bool,
+    /// The part of the conclusion about digests.
+    files: String,
+    runs: usize,
+    /// The number of runs whose verdict was reproduced.
+    confirmed: usize,
+}
+
+impl Verifier {
+    pub fn new(permission: Permission) -> Verifier {
+        Verifier {
+            permission,
+            prefix: String::new(),
+            exit: Exit::Passed,
+            has_other_wording: false,
+            files: String::new(),
+            runs: 0,
+            confirmed: 0,
+        }
+    }
+
+    pub fn report(&mut self, place: impl Display, problem: Failure) {
+        let why = error_text(problem.error);
+        output::line(printable(&format!("{}{place}: {why}", self.prefix)));
+        self.exit = Exit::worst([self.exit, problem.exit]);
+    }
+
+    /// Compares the files in `dir` with its `SHA256SUMS`.
+    pub fn check_sums(&mut self, dir: &Path) -> anyhow::Result<()> {
+        let files = published::compare_sums(dir)?;
+        let mut unchanged = 0;
+        for (name, status) in &files {
+            match status {
+                FileStatus::Same => unchanged += 1,
+                FileStatus::Changed => {
+                    self.report(name, mismatch("it was changed: its digest differs"))
+                }
+                FileStatus::Gone if name.contains(HISTORY) => {
+                    self.report(name, unconfirmed("it is missing"))
+                }
+                FileStatus::Gone => self.report(name, mismatch("it is missing")),
+            }
+        }
+        let all = plural(files.len() as u64, "file");
+        self.files = format!("{unchanged} of {all} as published; ");
+        Ok(())
+    }
+
+    pub async fn read_and_check<R: Record + Verifiable>(
+        &mut self,
+        dir: &Path,
+    ) -> Result<R, Failure> {
+        let record = store::read(dir)
+            .map_err(|why| Failure::usage(why.context(format!("not a readable {}", R::NOUN))))?;
+        match Evidence::open(dir, R::IS_ARCHIVED && dir.join(EVIDENCE).is_file()) {
+            Ok(evidence) => self.check(&record, &evidence).await,
+            Err(why) => self.report(EVIDENCE, unconfirmed(why)),
+        }
+        Ok(record)
+    }
+
+    pub async fn check(&mut self, record: &impl Verifiable, evidence: &Evidence) {
+        let root = evidence.root();
+        let names = record.runs();
+        let permission = self.permission;
+        let rechecks = names.iter().map(|name| {
+            let mut parts = Path::new(name).components();
+            let is_inside = parts.all(|it| matches!(it, Component::Normal(_)));
+            let dir = is_inside.then(|| root.join(name));
+            async move {
+                let stored = results::read_result(dir.as_ref()?).ok()??;
+                Some(recheck(dir?, stored, permission).await)
+            }
+        });
+        let mut rechecks = in_parallel(rechecks).enumerate();
+        let mut compare = record.comparison(root);
+        let mut seen = BTreeSet::new();
+        let mut runs = Vec::new();
+        while let Some((index, rechecked)) = rechecks.next().await {
+            let name = &names[index];
+            match rechecked {
+                _ if !seen.insert(name) => self.report(name, mismatch("it is listed twice")),
+                Err(panic) => self.report(name, panic.into()),
+                Ok(None) => self.report(
+                    name,
+                    mismatch("the report cites this run, but its result is missing or unreadable"),
+                ),
+                Ok(Some(run)) => {
+                    let agreement = record.check_result(&run).and(compare(index, &run));
+                    runs.push(self.judge(name, run, agreement));
+                }
+            }
+        }
+        self.runs += names.len();
+        self.check_omissions(record, root);
+        record.check_pages(evidence, runs, self);
+    }
+
+    fn judge(
+        &mut self,
+        name: &str,
+        run: Rechecked,
+        agreement: Result<(), Failure>,
+    ) -> PublishedRun {
+        // The harness failed before it recorded anything, and the pages say so.
+        let is_empty = !run.stored.digests.contains_key(HISTORY)
+            && published::history_of(&run.dir).is_none()
+            && run.stored.properties.is_empty()
+            && Exit::of([run.stored.outcome]) != Exit::Passed;
+        let mut problems = Vec::from_iter(run.unconfirmed.iter().map(unconfirmed));
+        problems.extend(run.history.err().filter(|_| !is_empty).or(agreement.err()));
+        self.confirmed += usize::from(problems.is_empty() && !is_empty);
+        for problem in problems {
+            self.report(format_args!("{} ({name})", run.stored.cell), problem);
+        }
+        run.now
+    }
+
+    /// Reports the runs below `root` that the record should list.
+    pub fn check_omissions(&mut self, record: &impl Verifiable, root: &Path) {
+        let listed = BTreeSet::from_iter(record.runs());
+        for name in folders(&root.join(RUNS)) {
+            let run = format!("{RUNS}/{name}");
+            if !listed.contains(&run)
+                && let Ok(Some(result)) = results::read_result(&root.join(&run))
+                && !record.may_omit(&run, &result)
+            {
+                let why = "the record does not list it; after a kill, `--resume` adds it";
+                self.report(run, mismatch(why));
+            }
+        }
+    }
+
+    /// Compares the [`PAGES`] in `dir` with those that this version renders.
+    pub fn compare_pages(&mut self, dir: &Path, computed: [String; 2]) {
+        for (name, computed) in PAGES.iter().zip(computed) {
+            let difference = match fs::read_to_string(dir.join(name)) {
+                Err(error) => Some(error.to_string()),
+                Ok(page) if page == computed => None,
+                Ok(page) => match [&page, &computed].map(|it| it.rsplit_once(BEFORE_VERSION)) {
+                    [Some(stated), Some(right)] if !page.contains(WRITTEN_BY) => {
+                        self.has_other_wording = true;
+                        page_difference(stated.0, right.0, r"[✓✗≈~·?]|\d+")
+                    }
+                    _ => page_difference(&page, &computed, r"[^<>\r\n]+"),
+                },
+            };
+            if let Some(why) = difference {
+                self.report(name, mismatch(why));
+            }
+        }
+    }
+
+    /// Prints how much was confirmed, and returns the exit code.
+    pub fn conclude(self) -> Exit {
+        if self.has_other_wording {
+            output::warning(
+                "another version of schism made this report: its verdicts and numbers were compared, but not its wording",
+            );
+        }
+        let runs = plural(self.runs as u64, "run");
+        output::line(format_args!(
+            "{}{} of {runs} rechecked with the same verdict",
+            self.files, self.confirmed
+        ));
+        match self.exit {
+            Exit::Passed if self.runs == 0 => Exit::Nothing,
+            exit => exit,
+        }
+    }
+}
