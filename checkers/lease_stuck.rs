@@ -14,12 +14,12 @@ use crate::gravity::{Gravity, InForce};
 use crate::locks::claims;
 use crate::recovery::progress;
 use crate::recovery::rules::{self, Rules};
-use crate::registry::property::Property;
+use crate::registry::property::{Property, metrics};
 use crate::ties::{self, CLOCK_ERROR, TIES};
 use crate::words::{self, Story};
 use crate::{
-    Budget, Count, Declaration, Evidence, Example, Findings, Functions, Law, Metric, Reason,
-    Subject, ViolationKind,
+    Budget, Count, Declaration, Evidence, Example, Findings, Functions, Law, Reason, Subject,
+    ViolationKind,
 };
 use analysis::faults::faults;
 use analysis::holds::{self, ClockError, RENEWS, is_refused_as_held, ttl_of};
@@ -116,26 +116,17 @@ at 1601 ms must not be refused.",
         TIES,
         CLOCK_ERROR,
     ],
-    counts: &[
-        Metric::number("grants", "locks granted"),
-        Metric::number(
-            "broken_calls",
+    counts: metrics! {
+        number "grants": "locks granted",
+        number claims::BROKEN_CALLS:
             "calls of a conversation that raised an exception, or waited in vain, without a fault",
-        ),
-        Metric::number(
-            "missed_grants",
+        number claims::MISSED_GRANTS:
             "faults of a conversation that hit a refusal instead of a handover",
-        ),
-        Metric::number("refused", "acquires refused because the lock was held"),
-        Metric::number(
-            "refused_too_late",
-            "acquires refused after the lock should have been free",
-        ),
-        Metric::ms(
-            "refused_after_max",
+        number "refused": "acquires refused because the lock was held",
+        number "refused_too_late": "acquires refused after the lock should have been free",
+        ms "refused_after_max":
             "longest time from the last grant or renewal of a lock to a refusal",
-        ),
-    ],
+    },
     evidence: &[Evidence::of(&["grants"], 1)],
     example: Example {
         history: r#"param slack_ms 500

@@ -83,7 +83,9 @@ pub use interpretation::hints::mapping_hint;
 pub use interpretation::recheck::{findings_beside, run, run_beside};
 pub use interpretation::vocabulary::functions;
 #[doc(hidden)]
-pub use locks::claims::{FormsOfText, MESSAGE, SCRIPT_ENDED};
+pub use locks::claims::{
+    BROKEN_CALLS, FormsOfText, LEASE_LIMITS, MESSAGE, MISSED_GRANTS, SCRIPT_ENDED,
+};
 pub use recovery::{progress, suspicions};
 pub use registers::anomalies::{register_anomalies, register_violations};
 pub use registry::list::{CHECKERS, declaration, find, needs};

@@ -14,12 +14,12 @@ use rustc_hash::FxHashMap;
 
 use crate::gravity::{Gravity, InForce};
 use crate::locks::claims;
-use crate::registry::property::Property;
+use crate::registry::property::{Property, metrics};
 use crate::ties::CLOCK_ERROR;
 use crate::words::{self, Story};
 use crate::{
-    Budget, Count, Declaration, Evidence, Example, Findings, Functions, Law, Metric, Reason,
-    Situation, Subject, Violation, ViolationKind, actors,
+    Budget, Count, Declaration, Evidence, Example, Findings, Functions, Law, Reason, Situation,
+    Subject, Violation, ViolationKind, actors,
 };
 use analysis::holds::{self, ClockError, Drift, End, Hold, Holds};
 use analysis::intervals::{Interval, LatestIntervals, measure_overlap, overlapping_pairs};
@@ -102,27 +102,16 @@ drift).",
         actors::THREADS,
         actors::CLIENTS,
     ],
-    counts: &[
-        Metric::number("grants", "locks granted"),
-        Metric::number("acts", "successful `act` operations"),
-        Metric::ms(
-            "two_holders",
-            "time during which a lock had two definite holders",
-        ),
-        Metric::number("two_holders_episodes", "periods with two definite holders"),
-        Metric::number(
-            "acts_in_anothers_hold",
-            "`act` operations during another process's definite hold",
-        ),
-        Metric::number(
-            "releases_not_owned",
-            "releases acknowledged to a process that held nothing",
-        ),
-        Metric::number(
-            "lease_limits",
+    counts: metrics! {
+        number "grants": "locks granted",
+        number "acts": "successful `act` operations",
+        ms "two_holders": "time during which a lock had two definite holders",
+        number "two_holders_episodes": "periods with two definite holders",
+        number "acts_in_anothers_hold": "`act` operations during another process's definite hold",
+        number "releases_not_owned": "releases acknowledged to a process that held nothing",
+        number claims::LEASE_LIMITS:
             "when a library's claims are judged: overlaps that every lease allows",
-        ),
-    ],
+    },
     evidence: &[Evidence::of(&["grants"], 1)],
     example: Example {
         history: r#"0-100 A acquire L {"ttl_ms":1000} -> {"token":1}

@@ -23,6 +23,14 @@ pub use self::wire::{FormsOfText, MESSAGE};
 use crate::words::{self, Story};
 use crate::{Findings, Subject, ViolationKind, actors};
 
+/// The count of failures that neither the network nor the host explains, so that another attempt
+/// cannot make up for them.
+pub const BROKEN_CALLS: &str = "broken_calls";
+/// The count of faults that were aimed at a handover, and hit a refusal.
+pub const MISSED_GRANTS: &str = "missed_grants";
+/// The count of overlaps of holders that every lease allows.
+pub const LEASE_LIMITS: &str = "lease_limits";
+
 const TWO_HOLDERS: ViolationKind = ViolationKind::new("two-holders", "Two holders");
 const UNNOTICED_LOSS: ViolationKind = ViolationKind::new("unnoticed-loss", "Unnoticed loss");
 const HEALTHY_HOLDER: ViolationKind = ViolationKind::new("healthy-holder", "Healthy holder");
@@ -59,7 +67,7 @@ pub(crate) fn check_exclusion(history: &History) -> Findings {
         .filter_map(|(loser, winner)| claims.unnoticed_loss(loser, winner));
     let mut result = claims.conclude(both.chain(unnoticed), "grants");
     if result.counterexample.is_none() && !overlaps.is_empty() {
-        result = result.count("lease_limits", overlaps.len() as u64).blind_spot(
+        result = result.count(LEASE_LIMITS, overlaps.len() as u64).blind_spot(
             "a holder with a fault still claimed the lock when another got it, which only a fencing token makes safe",
         );
         if overlaps

@@ -45,6 +45,24 @@ pub fn detail(
     }
 }
 
+/// A summary without the bound or the quoted log that follows it. [`Counterexample`] is released and
+/// stored, and has no field for the parts.
+#[doc(hidden)]
+pub fn main_clause(summary: &str) -> &str {
+    summary.split(';').next().unwrap_or_default()
+}
+
+/// What was not served, from a summary with an account. Its form is
+/// `[TITLE: ]WHAT[ (failures: ...)][: EXCUSES, TIME counted]; BOUND`.
+#[doc(hidden)]
+pub fn unserved(summary: &str) -> &str {
+    let gap = main_clause(summary);
+    let counted = gap.strip_suffix(" counted");
+    let with_account = counted.and_then(|it| it.rsplit_once(": "));
+    let gap = with_account.map_or(gap, |it| it.0);
+    gap.split(" (failures: ").next().unwrap_or_default()
+}
+
 /// The words of a custom checker's message after its [`violation_kind`], without numbers, ids and
 /// names. Lines that differ only in those count once, in any order.
 fn normalize_custom_message(message: &str, history: &History) -> String {

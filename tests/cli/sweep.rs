@@ -7,7 +7,7 @@ use crate::files::{read, write};
 fn a_correct_lock_passes_and_a_changed_table_does_not_verify() {
     let dir = tempfile::tempdir().unwrap();
     let sweep = "sweep conclave --nodes 1 --script gives-up --fault reset --jobs 4";
-    assert_exit_and_output(&dir, sweep, 0, "5 cases, 5 passed");
+    assert_exit_and_output(&dir, sweep, 0, "5 cells, 5 passed");
     assert_exit_and_output(
         &dir,
         "publish results/sweep-conclave/latest --out out",

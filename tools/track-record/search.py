@@ -79,7 +79,7 @@ def measure(search: Search, schism: str, results: Path) -> float | None:
             tried += len(new)
             for finding in new:
                 code = run_control(search, finding["number"], schism, results, log)
-                found = f"{finding['anomaly']['fingerprint']} in trial {finding['origin']} after {seconds:.0f} s"
+                found = f"{finding['anomaly']['fingerprint']} in run {finding['origin']} after {seconds:.0f} s"
                 print(f"{search.name}: {found}; the control exits {code}", file=sys.stderr)
                 if code == 0:
                     return seconds

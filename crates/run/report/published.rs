@@ -20,7 +20,8 @@
 mod by_system;
 mod claims;
 mod conclusions;
-mod document;
+#[doc(hidden)]
+pub mod document;
 mod facts;
 mod files;
 mod findings;

@@ -9,7 +9,7 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use super::record::{Search, Trial};
 
 /// The link to the report of a kept run.
-pub(super) fn report_link(run: &str) -> String {
+fn report_link(run: &str) -> String {
     let parts = run.split('/');
     let parts = parts.map(|part| utf8_percent_encode(part, NON_ALPHANUMERIC).to_string());
     format!("./{}/report.html", Vec::from_iter(parts).join("/"))
@@ -98,7 +98,7 @@ impl Search {
             .filter(|&name| self.decided().any(|it| it.parked.contains(name)));
         (!self.functions.is_empty()).then(|| {
             format!(
-                "{} of {} profiled functions were parked in a trial with a verdict",
+                "{} of {} profiled functions were parked in a run with a verdict",
                 parked.count(),
                 self.functions.len()
             )

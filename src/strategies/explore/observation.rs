@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use checkers::leaders::{self, Leaders};
 use checkers::progress::{self, Window};
-use checkers::{Counterexample, Reason, Subject, Verdict, log_pattern, suspicions};
+use checkers::{Counterexample, Reason, Subject, Verdict, log_pattern, prose, suspicions};
 use history::{FaultEvent, History, Programs, ValueRef};
 use params::Params;
 use regex::RegexSet;
@@ -339,26 +339,16 @@ fn wording(counterexample: &Counterexample) -> String {
 /// The [`wording`] of what was not served. The rest of an account varies with the faults that
 /// happened to overlap the gap.
 fn wording_of_gap(counterexample: &Counterexample) -> String {
-    // The form is `[TITLE: ]WHAT[ (failures: ...)][: EXCUSES, TIME counted]; BOUND`.
-    let gap = counterexample.summary.split(';').next().unwrap_or_default();
-    let with_account = gap
-        .strip_suffix(" counted")
-        .and_then(|it| it.rsplit_once(": "));
-    let gap = with_account
-        .map_or(gap, |it| it.0)
-        .split(" (failures: ")
-        .next();
     wording(&Counterexample {
-        summary: gap.unwrap_or_default().to_owned(),
+        summary: prose::unserved(&counterexample.summary).to_owned(),
         rows: Vec::new(),
     })
 }
 
 /// The [`wording`] without the quoted log. A fatal error is in the fingerprint, and other lines vary.
 fn wording_of_crash(counterexample: &Counterexample) -> String {
-    let exit = counterexample.summary.split(';').next().unwrap_or_default();
     wording(&Counterexample {
-        summary: exit.to_owned(),
+        summary: prose::main_clause(&counterexample.summary).to_owned(),
         rows: counterexample.rows.clone(),
     })
 }

@@ -194,10 +194,7 @@ mod tests {
         let dir = store::create(results, &search).unwrap();
         RunLog::write(&dir, &search).unwrap();
         let (dir, mut merged) = merge::merge(&[dir], results, None).ok().unwrap();
-        assert_eq!(
-            merged.verdict().1,
-            "2 new findings in the sweep and 1 trial."
-        );
+        assert_eq!(merged.verdict().1, "2 new findings in the sweep and 1 run.");
         assert!(text::for_terminal(&merged, &dir).contains("A gap\n  found: by the sweep"));
         merged.set_known(vec![Known {
             fingerprint: "gap".to_owned(),

@@ -1,16 +1,19 @@
-//! The HTML report of a search: its findings, the pairs of workload and fault that it tried, and
+//! The report of a search: its findings, the pairs of workload and fault that it tried, and
 //! whether it was still seeing new behaviour.
 
 use std::fmt::Write as _;
+use std::path::Path;
 
 use maud::{Markup, html};
 use report::plural;
+use report::published::document::{
+    Block, Document, Line, Span, collapsible_section, column_titles, file_link, line, style_of,
+};
 use report::result::Exit;
 
-use super::guarantees::report_link;
 use super::record::{Finding, Search};
 use super::summary::Group;
-use super::text::{describe_variant, finding_facts};
+use super::text::{describe_related, finding_card};
 use crate::runner::progress::format_minutes;
 
 /// The size of the chart, and the margin for its labels.
@@ -18,153 +21,146 @@ const WIDTH: usize = 1000;
 const HEIGHT: usize = 160;
 const MARGIN: usize = 50;
 
-pub(super) fn render(search: &Search) -> String {
+const ABOUT_SCENARIOS: &str = "A guarantee held (✓) in a run in which all faults of the scenario took \
+    effect, was violated (✗) after the scenario had begun, which need not be the cause, or was not \
+    reached (·). The run of each entry is kept, and";
+const ABOUT_PAIRS: &str = "Runs with a verdict in which the fault took effect. A marked pair was in a \
+    run with a violation, which it need not have caused.";
+
+pub(super) fn document(search: &Search) -> Document {
     let (exit, sentence) = search.verdict();
-    let (style, headline) = match exit {
-        Exit::Violation => ("bad", "VIOLATION"),
-        Exit::Passed => ("good", "passed"),
-        Exit::Inconclusive => ("warn", "inconclusive"),
-        _ => ("dull", "harness failed"),
-    };
     let system = &search.settings.system;
-    let body = html! {
-        header class=(style) { div {
-            h1 { (headline) }
-            span.what {
-                "search of " (system) " " (search.version) " · " (format_minutes(search.spent_ms))
-                @if let Some(shard) = search.shard { " · shard " (shard) }
-                @if !search.is_complete { " · unfinished" }
-            }
-            p { (sentence) }
-            @for spot in search.blind_spots() { p.more { "blind spot: " (spot) } }
-        } }
-        main {
-            (findings_section(search))
-            (scenarios_section(search))
-            h2 { "What was tried" }
-            @for figure in search.figures() { p { (figure) } }
-            (pairs_table(search))
-            (behaviour_chart(search))
-            (groups_section("Trials without a verdict", &search.undecided_reasons()))
-            (groups_section("Blind spots of the trials", &search.blind_spots_of_trials()))
-            footer {
-                "schism explore " (system) " " (search.settings.options.join(" ")) "; seed "
-                (search.seed) ", started " (search.started.format("%Y-%m-%d %H:%M UTC")) ". "
-                a href="trials.jsonl" { "trials.jsonl" } " has every trial."
-            }
+    let mut about = vec![search.version.clone(), format_minutes(search.spent_ms)];
+    about.extend(search.shard.map(|it| format!("shard {it}")));
+    about.extend((!search.is_complete).then(|| "unfinished".to_owned()));
+    let mut blocks = Vec::from_iter(search.causes().iter().map(|it| finding(search, it)));
+    if search
+        .findings
+        .iter()
+        .any(|it| !it.evidence.cell.is_empty())
+    {
+        blocks.push(Block::Text(line("To repeat the findings:")));
+        blocks.push(Block::Code("schism run findings.toml".to_owned()));
+    }
+    blocks.extend(scenarios(search));
+    blocks.push(Block::Section("What was tried".to_owned()));
+    blocks.extend(search.figures().into_iter().map(line).map(Block::Text));
+    blocks.extend([Block::Text(line(ABOUT_PAIRS)), pairs_table(search)]);
+    blocks.push(Block::Figure(behaviour_chart(search), String::new()));
+    let undecided = search.undecided_reasons();
+    blocks.extend(groups("Runs without a verdict", &undecided));
+    let blind_spots = search.blind_spots_of_trials();
+    blocks.extend(groups("Blind spots of the runs", &blind_spots));
+    Document {
+        style: style_of(exit),
+        headline: match exit {
+            Exit::Violation => "VIOLATION",
+            Exit::Passed => "passed",
+            Exit::Inconclusive => "inconclusive",
+            _ => "harness failed",
+        },
+        subject: format!("search of {system}"),
+        about: about.join(" · "),
+        sentence,
+        blind_spots: search.blind_spots(),
+        blocks,
+        settings: format!(
+            "schism explore {system} {}; seed {}, started {}.",
+            search.settings.options.join(" "),
+            search.seed,
+            search.started.format("%Y-%m-%d %H:%M UTC")
+        ),
+        footer: vec![
+            file_link("trials.jsonl", "trials.jsonl"),
+            Span::Text("has every run.".to_owned()),
+        ],
+        ..Document::default()
+    }
+}
+
+fn scenarios(search: &Search) -> Vec<Block> {
+    let mut blocks = Vec::new();
+    if !search.scenarios.is_empty() {
+        blocks = vec![
+            Block::Section("Scenarios and guarantees".to_owned()),
+            Block::Figure(search.table_as_html(), search.table_as_text()),
+            Block::Text(vec![
+                Span::Text(ABOUT_SCENARIOS.to_owned()),
+                Span::Code("schism verify".to_owned()),
+                Span::Text("checks them all.".to_owned()),
+                Span::Code("schism docs scenarios".to_owned()),
+                Span::Text("describes the rows.".to_owned()),
+            ]),
+        ];
+    }
+    if !search.other_scenarios.is_empty() {
+        let others = search.other_scenarios.iter();
+        let list = Block::List(
+            others
+                .map(|it| line(format!("{}: {}", it.0, it.1)))
+                .collect(),
+        );
+        let title = "Scenarios that do not apply";
+        blocks.push(collapsible_section(title, "other-scenarios", vec![list]));
+    }
+    blocks
+}
+
+/// The link to the report of a run, if it was kept.
+fn report_link(text: &str, run: Option<&String>) -> Option<Span> {
+    Some(file_link(text, &format!("{}/report.html", run?)))
+}
+
+fn with_report(text: &str, run: Option<&String>) -> Line {
+    [line(text), Vec::from_iter(report_link("Report", run))].concat()
+}
+
+/// The card of a finding, with its runs, its cell and its related findings.
+fn finding(search: &Search, finding: &Finding) -> Block {
+    let mut card = finding_card(search, finding, Path::new(""));
+    let details = &mut card.details;
+    let link = |&number: &u64| report_link(&number.to_string(), search.trial(number)?.run.as_ref());
+    let kept = Vec::from_iter(finding.trials.iter().filter_map(link));
+    if !kept.is_empty() {
+        details.push(Block::Text([line("Reports of its runs:"), kept].concat()));
+    }
+    let title = "The cell, to paste into a suite";
+    let cell = Block::Code(finding.evidence.cell.clone());
+    let id = format!("cell-{}", finding.number);
+    match finding.is_minimized() {
+        _ if finding.evidence.cell.is_empty() => {}
+        true => details.extend([Block::Heading(title.to_owned()), cell]),
+        false => details.push(collapsible_section(title, id, vec![cell])),
+    }
+    for related in &finding.variants {
+        let evidence = &related.evidence;
+        let summary = with_report(&evidence.summary, evidence.run.as_ref());
+        details.push(collapsible_section(
+            format!("Related {}", describe_related(related)),
+            format!("finding-{}", related.number),
+            vec![Block::Text(summary), Block::Code(evidence.cell.clone())],
+        ));
+    }
+    Block::Finding(card)
+}
+
+fn pairs_table(search: &Search) -> Block {
+    let row = |fault: Option<&str>| {
+        let mut row = vec![line(fault.unwrap_or("no fault"))];
+        for workload in &search.workloads {
+            let runs = search.trials_of_pair(workload, fault);
+            let is_violated = runs.clone().any(|run| !run.violations.is_empty());
+            row.push(match runs.count() {
+                0 => line("·"),
+                count if is_violated => vec![Span::Verdict("bad", count.to_string())],
+                count => line(count.to_string()),
+            });
         }
+        row
     };
-    let title = format!("{headline} · search of {system} · schism");
-    report::html::document(&title, &body).into_string()
-}
-
-fn scenarios_section(search: &Search) -> Markup {
-    html! {
-        @if !search.scenarios.is_empty() {
-            h2 { "Scenarios and guarantees" }
-            p.muted {
-                "✓ held in a trial in which all faults of the scenario took effect. ✗ violated after the \
-                 scenario had begun, which need not be the cause. · not reached. Each entry links to a run, and "
-                code { "schism verify" } " checks them all. " code { "schism docs scenarios" } " describes the rows."
-            }
-            (search.table_as_html())
-        }
-        @if !search.other_scenarios.is_empty() {
-            details {
-                summary { "Scenarios that do not apply" }
-                ul { @for (name, why) in &search.other_scenarios { li { (name) ": " (why) } } }
-            }
-        }
-    }
-}
-
-fn findings_section(search: &Search) -> Markup {
-    html! {
-        @if !search.findings.is_empty() {
-            h2 { "Findings" }
-            @if search.findings.iter().any(|finding| !finding.evidence.cell.is_empty()) {
-                p { code data-copy { "schism run findings.toml" } " repeats them." }
-            }
-            @for finding in &search.causes() { (finding_card(search, finding)) }
-        }
-    }
-}
-
-fn finding_card(search: &Search, finding: &Finding) -> Markup {
-    let evidence = &finding.evidence;
-    let trials = finding.trials.iter().filter_map(|&one| search.trial(one));
-    let kept = trials.filter_map(|trial| Some((trial.number, trial.run.as_ref()?)));
-    let kept = Vec::from_iter(kept);
-    html! {
-        section.story id={ "finding-" (finding.number) } {
-            h3 {
-                @if finding.set_aside.is_some() { span.v.expected { "set aside" } }
-                @else if finding.known.is_some() { span.v.expected { "known" } } @else { span.v.bad { "new" } }
-                " Finding " (finding.number) ": " code { (finding.anomaly.fingerprint) }
-            }
-            p {
-                (evidence.summary) " "
-                @if let Some(run) = &evidence.run { a href=(report_link(run)) { "Report" } }
-            }
-            table { tbody {
-                @for (label, fact) in finding_facts(search, finding) {
-                    tr { th scope="row" { (label) } td.any { (fact) } }
-                }
-                @if !kept.is_empty() {
-                    tr { th scope="row" { "trials" } td.any {
-                        @for (number, run) in kept { a href=(report_link(run)) { (number) } " " }
-                    } }
-                }
-            } }
-            @if !evidence.cell.is_empty() {
-                details open[finding.is_minimized()] {
-                    summary { "The cell, to paste into a suite" }
-                    pre { (evidence.cell) }
-                }
-            }
-            @for variant in &finding.variants {
-                details id={ "finding-" (variant.number) } {
-                    summary { "Variant " (variant.number) ": " (describe_variant(variant)) }
-                    p {
-                        (variant.evidence.summary) " "
-                        @if let Some(run) = &variant.evidence.run { a href=(report_link(run)) { "Report" } }
-                    }
-                    pre { (variant.evidence.cell) }
-                }
-            }
-        }
-    }
-}
-
-fn pairs_table(search: &Search) -> Markup {
     let faults = search.faults.iter().map(|fault| Some(fault.as_str()));
-    let count = |workload, fault| {
-        let trials = search.trials_of_pair(workload, fault);
-        let is_violated = trials.clone().any(|trial| !trial.violations.is_empty());
-        html! {
-            @match trials.count() {
-                0 => td.n.muted { "·" },
-                count if is_violated => td.n { span.v.bad title="with a violation" { (count) } },
-                count => td.n { (count) },
-            }
-        }
-    };
-    html! {
-        p.muted {
-            "Trials with a verdict in which the fault took effect. A marked pair was in a trial \
-             with a violation, which it need not have caused."
-        }
-        div.scroll { table {
-            thead { tr {
-                th scope="col" { "fault" }
-                @for workload in &search.workloads { th.n scope="col" { (workload) } }
-            } }
-            tbody { @for fault in [None].into_iter().chain(faults) { tr {
-                th scope="row" { (fault.unwrap_or("no fault")) }
-                @for workload in &search.workloads { (count(workload, fault)) }
-            } } }
-        } }
-    }
+    let head = [column_titles(&["fault"]), search.workloads.clone()].concat();
+    Block::Grid(head, [None].into_iter().chain(faults).map(row).collect())
 }
 
 /// The number of distinct behaviours after each trial.
@@ -190,33 +186,28 @@ fn behaviour_chart(search: &Search) -> Markup {
                 "Distinct log templates, client errors and leader patterns so far. While the line \
                  rises, a longer search reaches code that this one did not."
             }
-            svg viewBox={ "0 0 " (WIDTH) " " (HEIGHT + 20) } role="img" aria-label="distinct behaviours by trial" {
+            svg viewBox={ "0 0 " (WIDTH) " " (HEIGHT + 20) } role="img" aria-label="distinct behaviours by run" {
                 path.rule fill="none" d={ "M" (MARGIN) " 0V" (HEIGHT) "H" (WIDTH) } {}
                 path.line.ok d=(line) {}
                 text.axis x=(MARGIN - 6) y="14" { (total) }
                 text.axis x=(MARGIN - 6) y=(HEIGHT) { "0" }
-                text.axis x=(WIDTH) y=(HEIGHT + 14) { (plural(trials as u64, "trial")) }
+                text.axis x=(WIDTH) y=(HEIGHT + 14) { (plural(trials as u64, "run")) }
             }
         }
     }
 }
 
-fn groups_section(title: &str, groups: &[Group<'_>]) -> Markup {
-    html! {
-        @if !groups.is_empty() {
-            h2 { (title) }
-            table.wide {
-                thead { tr { th.n scope="col" { "times" } th scope="col" { "example" } } }
-                tbody { @for group in groups { tr {
-                    td.n { (group.count) }
-                    td.any {
-                        (group.trial.workload) ": " (group.example) " "
-                        @if let Some(run) = &group.trial.run { a href=(report_link(run)) { "Report" } }
-                    }
-                } } }
-            }
-        }
+fn groups(title: &str, groups: &[Group<'_>]) -> Vec<Block> {
+    if groups.is_empty() {
+        return Vec::new();
     }
+    let rows = groups.iter().map(|group| {
+        let example = format!("{}: {}", group.trial.workload, group.example);
+        let example = with_report(&example, group.trial.run.as_ref());
+        vec![line(group.count.to_string()), example]
+    });
+    let table = Block::Table(column_titles(&["times", "example"]), rows.collect());
+    vec![Block::Section(title.to_owned()), table]
 }
 
 #[cfg(test)]
@@ -229,9 +220,11 @@ mod tests {
         let mut search = Search::default();
         add_trial(&mut search, &[], &["gap/<img src=x>"]);
         search.findings[0].evidence.run = Some("javascript:x/\"y".to_owned());
-        let page = render(&search);
-        assert!(page.contains("&lt;img src=x&gt;") && !page.contains("<img"));
-        assert!(page.contains("href=\"./javascript%3Ax/%22y/report.html\""));
-        assert!(page.find("Finding 1").unwrap() < page.find("What was tried").unwrap());
+        let document = document(&search);
+        for page in [document.as_html(), document.as_markdown()] {
+            assert!(page.contains("&lt;img src=x&gt;") && !page.contains("<img"));
+            assert!(page.contains("./javascript%3Ax/%22y/report.html"));
+            assert!(page.find("Finding 1").unwrap() < page.find("What was tried").unwrap());
+        }
     }
 }

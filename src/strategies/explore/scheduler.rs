@@ -316,9 +316,9 @@ impl<'s> Scheduler<'s> {
             .clone()
             .filter(|it| it.workloads().any(|name| *name == last.workload));
         let which = if trials.take_while(has_failed).count() >= HARNESS_FAILURES_MAX {
-            format!("{HARNESS_FAILURES_MAX} trials in a row")
+            format!("{HARNESS_FAILURES_MAX} runs in a row")
         } else if alike.clone().count() >= FIRST_FAILURES_MAX && alike.all(|it| has_failed(&it)) {
-            format!("every trial of `{}`", last.workload)
+            format!("every run of `{}`", last.workload)
         } else {
             return Ok(());
         };

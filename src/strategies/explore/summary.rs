@@ -29,7 +29,7 @@ impl Search {
     pub fn verdict(&self) -> (Exit, String) {
         let new = self.causes().iter().filter(|it| it.is_new()).count();
         let decided = self.decided().count();
-        let trials = plural(self.trials.len() as u64, "trial");
+        let trials = plural(self.trials.len() as u64, "run");
         let untested = self.untested_workloads().join(", ");
         let inconclusive = |why: String| (Exit::Inconclusive, format!("Inconclusive: {why}."));
         if new > 0 {
@@ -42,28 +42,28 @@ impl Search {
         } else if decided == 0 && self.outcome_count(Outcome::HarnessFailed) > 0 {
             (
                 Exit::Harness,
-                "The harness failed, and no trial reached a verdict.".to_owned(),
+                "The harness failed, and no run reached a verdict.".to_owned(),
             )
         } else if 2 * decided < self.trials.len() {
             inconclusive(format!("only {decided} of {trials} reached a verdict"))
         } else if let Some((feature, decided, all)) = self.feature_without_verdicts() {
             inconclusive(format!(
                 "{decided} of {} with {feature} reached a verdict, which may be a bug",
-                plural(all as u64, "trial")
+                plural(all as u64, "run")
             ))
         } else if let Some(trial) = self.unresolved_trial() {
             inconclusive(format!(
-                "the system did not recover in trial {}, which may be a bug",
+                "the system did not recover in run {}, which may be a bug",
                 trial.number
             ))
         } else if !self.is_complete {
             inconclusive(format!("unfinished after {trials}; `--resume` continues"))
         } else if !untested.is_empty() {
             inconclusive(format!(
-                "no trial of {untested} reached a verdict; raise `--within`, or use `--skip-workload`"
+                "no run of {untested} reached a verdict; raise `--within`, or use `--skip-workload`"
             ))
         } else if !self.faults.is_empty() && self.untested_faults().len() == self.faults.len() {
-            inconclusive("no fault took effect in a trial with a verdict; raise `--within`".into())
+            inconclusive("no fault took effect in a run with a verdict; raise `--within`".into())
         } else {
             let sentence =
                 format!("No new finding in {trials}, of which {decided} reached a verdict.");
@@ -161,15 +161,15 @@ impl Search {
         let late = &self.trials[self.trials.len() - self.trials.len().div_ceil(4)..];
         let new_late: usize = late.iter().map(|trial| trial.behaviours.len()).sum();
         vec![
-            format!("Trials: {}.", Vec::from_iter(counts).join(", ")),
+            format!("Runs: {}.", Vec::from_iter(counts).join(", ")),
             format!(
-                "Faults were active for {faulty}% of the trials' time, and {} of {} pairs of a \
+                "Faults were active for {faulty}% of the runs' time, and {} of {} pairs of a \
                  workload and a fault were tried.",
                 BTreeSet::from_iter(pairs).len(),
                 self.workloads.len() * self.faults.len()
             ),
             format!(
-                "The last quarter of the trials showed {new_late} of the {} behaviours (log \
+                "The last quarter of the runs showed {new_late} of the {} behaviours (log \
                  templates, client errors and leader patterns) for the first time.",
                 sum(|trial| trial.behaviours.len() as u64)
             ),
@@ -185,10 +185,10 @@ impl Search {
         for (what, names) in [
             ("no verdict for the workloads", self.untested_workloads()),
             (
-                "no trial with a verdict was affected by the faults",
+                "no run with a verdict was affected by the faults",
                 self.untested_faults(),
             ),
-            ("no trial reached the milestones", self.missed_milestones()),
+            ("no run reached the milestones", self.missed_milestones()),
         ] {
             spots.extend((!names.is_empty()).then(|| format!("{what} {}", names.join(", "))));
         }
@@ -196,14 +196,14 @@ impl Search {
         let unconfirmed = Vec::from_iter(unconfirmed).join(", ");
         if !unconfirmed.is_empty() {
             spots.push(format!(
-                "these trials left a symptom undecided: {unconfirmed}"
+                "these runs left a symptom undecided: {unconfirmed}"
             ));
         }
         let limited = self.decided().filter(|trial| !trial.blind_spots.is_empty());
         if let Some(most) = self.blind_spots_of_trials().first() {
             spots.push(format!(
                 "the verdicts of {} have blind spots, which the report lists; most often: {}",
-                plural(limited.count() as u64, "trial"),
+                plural(limited.count() as u64, "run"),
                 most.example
             ));
         }
@@ -263,7 +263,7 @@ mod tests {
         assert_eq!(passing.verdict().0, Exit::Passed);
         assert_eq!(
             passing.blind_spots(),
-            ["no trial with a verdict was affected by the faults cut"]
+            ["no run with a verdict was affected by the faults cut"]
         );
         let exit_after = |change: &dyn Fn(&mut Search)| {
             let mut search = passing.clone();

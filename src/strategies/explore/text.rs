@@ -1,9 +1,10 @@
-//! A search's results as text: for the terminal, as Markdown, and as a suite of its findings.
+//! A search's results as text: for the terminal, and as a suite of its findings.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::path::Path;
 
+use report::published::document::FindingCard;
 use report::{plural, printable};
 
 use super::record::{Finding, Search, Stage};
@@ -28,14 +29,15 @@ pub(super) fn describe_rate(rate: Rate) -> String {
     }
 }
 
-/// Describes a variant of a finding in one line.
-pub(super) fn describe_variant(variant: &Finding) -> String {
-    let needs = match variant.is_minimized() {
-        true => format!("needs {}", describe_needs(variant)),
+/// Describes a related finding in one line.
+pub(super) fn describe_related(related: &Finding) -> String {
+    let needs = match related.is_minimized() {
+        true => format!("needs {}", describe_needs(related)),
         false => "not minimized".to_owned(),
     };
-    let trials = plural(variant.trials.len() as u64, "trial");
-    format!("{} in {trials}; {needs}", variant.anomaly.fingerprint)
+    let runs = plural(related.trials.len() as u64, "run");
+    let name = &related.anomaly.fingerprint;
+    format!("finding {}: {name} in {runs}; {needs}", related.number)
 }
 
 fn describe_needs(finding: &Finding) -> String {
@@ -46,10 +48,10 @@ fn describe_needs(finding: &Finding) -> String {
 }
 
 /// The facts about a finding, as pairs of label and text.
-pub(super) fn finding_facts<'f>(search: &Search, finding: &'f Finding) -> Vec<(&'f str, String)> {
+fn finding_facts<'f>(search: &Search, finding: &'f Finding) -> Vec<(&'f str, String)> {
     let evidence = &finding.evidence;
     let workloads = Vec::from_iter(finding.workloads.iter().cloned()).join(", ");
-    let trials = plural(finding.trials.len() as u64, "trial");
+    let trials = plural(finding.trials.len() as u64, "run");
     let mut facts = vec![("found", format!("in {trials} of {workloads}"))];
     if let Some(of_sweep) = &finding.sweep_facts {
         facts = vec![("found", "by the sweep".to_owned())];
@@ -102,30 +104,34 @@ pub(super) fn finding_facts<'f>(search: &Search, finding: &'f Finding) -> Vec<(&
     facts
 }
 
+/// `dir` is the search's directory as the reader would name it.
+pub(super) fn finding_card(search: &Search, finding: &Finding, dir: &Path) -> FindingCard {
+    let facts = finding_facts(search, finding).into_iter();
+    let known = finding.known.as_ref().map(|_| "known");
+    let run = finding.evidence.run.as_ref();
+    FindingCard {
+        number: finding.number,
+        fingerprint: finding.anomaly.fingerprint.clone(),
+        excuse: finding.set_aside.as_ref().map(|_| "set aside").or(known),
+        summary: finding.evidence.summary.clone(),
+        facts: facts.map(|it| (it.0.to_owned(), it.1)).collect(),
+        report: run.map(|it| display_path(&dir.join(it).join("report.html"))),
+        command: None,
+        details: Vec::new(),
+    }
+}
+
 /// The results for the terminal: the findings, what qualifies the verdict, and the verdict.
 pub(super) fn for_terminal(search: &Search, dir: &Path) -> String {
     let mut text = String::new();
     for finding in &search.causes() {
-        let number = finding.number;
-        let evidence = &finding.evidence;
-        let _ = writeln!(text, "\nfinding {number}: {}", finding.anomaly.fingerprint);
-        let _ = writeln!(text, "  {}", evidence.summary);
-        let report = evidence.run.as_ref();
-        let report = report.map(|run| ("report", display_path(&dir.join(run).join("report.html"))));
-        for (label, fact) in finding_facts(search, finding).into_iter().chain(report) {
-            let _ = writeln!(text, "  {label}: {fact}");
-        }
-        for variant in &finding.variants {
-            let _ = writeln!(
-                text,
-                "  variant {}: {}",
-                variant.number,
-                describe_variant(variant)
-            );
+        let _ = write!(text, "\n{}", finding_card(search, finding, dir).as_text());
+        for related in &finding.variants {
+            let _ = writeln!(text, "  related {}", describe_related(related));
         }
         if finding.is_minimized() {
             text.push('\n');
-            for line in evidence.cell.lines() {
+            for line in finding.evidence.cell.lines() {
                 let _ = writeln!(text, "    {line}");
             }
         }
@@ -146,7 +152,7 @@ pub(super) fn for_terminal(search: &Search, dir: &Path) -> String {
         let _ = writeln!(text, "{figure}");
     }
     for group in search.undecided_reasons().iter().take(REASONS_SHOWN) {
-        let trials = plural(group.count, "trial");
+        let trials = plural(group.count, "run");
         let _ = writeln!(text, "no verdict in {trials}, such as: {}", group.example);
     }
     for spot in search.blind_spots() {
@@ -155,18 +161,6 @@ pub(super) fn for_terminal(search: &Search, dir: &Path) -> String {
     let _ = writeln!(text, "{}", search.verdict().1);
     let _ = writeln!(text, "{}", display_path(&dir.join("index.html")));
     Vec::from_iter(text.lines().map(printable)).join("\n")
-}
-
-/// The results as Markdown. They are an indented code block, in which no text is markup.
-pub(super) fn as_markdown(search: &Search) -> String {
-    let mut text = "## schism explore\n\n".to_owned();
-    let system = &search.settings.system;
-    let version = &search.version;
-    let head = printable(&format!("{system} {version}: {}", search.verdict().1)).into_owned();
-    for line in format!("{head}\n{}", for_terminal(search, Path::new(""))).lines() {
-        let _ = writeln!(text, "    {line}");
-    }
-    text
 }
 
 /// A suite with a cell for each finding; `None` if there is none.

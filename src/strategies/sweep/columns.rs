@@ -1,4 +1,4 @@
-//! The faults that a sweep tries at each step.
+//! The faults that a sweep tries at each message.
 
 pub struct Column {
     pub name: &'static str,

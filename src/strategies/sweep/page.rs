@@ -1,78 +1,97 @@
-//! The HTML report of a sweep: its findings with their timelines, and the table of steps by faults.
+//! The report of a sweep: its findings with their timelines, and the table of messages by faults.
 
 pub mod census;
 
 use std::path::Path;
 
 use maud::{Markup, html};
-use report::result::Exit;
+use report::published::document::{Block, Document, FindingCard, Span, file_link, style_of};
 
 use super::findings::Finding;
 use super::record::{Status, Sweep};
-use super::table::{Entry, LEGEND, Table};
+use super::table::{Entry, LEGEND, Table, WIDTH};
 use super::text::runs::{Runs, replay_command};
 use super::text::wording;
+use crate::runner::progress::display_path;
 
-pub fn render(sweep: &Sweep, runs: Runs<'_>) -> String {
-    let exit = sweep.exit();
+/// The most rows and keys of a finding's timeline as text.
+pub(super) struct Excerpt {
+    pub rows: usize,
+    pub keys: usize,
+}
+
+const IN_MARKDOWN: Excerpt = Excerpt { rows: 40, keys: 10 };
+
+pub(super) fn document(sweep: &Sweep, runs: Runs<'_>) -> Document {
     let findings = sweep.findings();
-    let remarks = wording::remarks(sweep);
-    let headline = wording::headline(exit);
-    let style = match exit {
-        Exit::Violation => "bad",
-        Exit::Passed => "good",
-        _ => "warn",
-    };
-    let body = html! {
-        header class=(style) { div {
-            h1 { (headline) }
-            span.what { "sweep of " (sweep.system) " " (sweep.version) }
-            p { (wording::totals(sweep)) }
-            @for gap in sweep.gaps() { p.more { "blind spot: " (gap) } }
-        } }
-        main {
-            @if !findings.is_empty() { h2 { "Findings" } }
-            @for finding in &findings {
-                p { a.v.bad href={ "#finding-" (finding.number) } { "Finding " (finding.number) } " " (finding.violated.summary) }
-            }
-            (table_section(&Table::of(sweep, &findings), runs))
-            @if !remarks.is_empty() {
-                h2 { "Set aside and left out" }
-                (facts_table(remarks))
-            }
-            @for finding in &findings { (finding_section(sweep, finding, runs)) }
-            footer {
-                (wording::settings(sweep)) " " a href="sweep.json" { "sweep.json" } " lists every run, and "
-                code { "schism verify" } " checks them again. " (wording::WRITTEN_BY)
-            }
-        }
-    };
-    let title = format!("{headline} · sweep of {} · schism", sweep.system);
-    report::html::document(&title, &body).into_string()
-}
-
-fn facts_table(facts: Vec<(&str, String)>) -> Markup {
-    html! { table { tbody { @for (label, fact) in facts { tr { th scope="row" { (label) } td.any { (fact) } } } } } }
-}
-
-fn finding_section(sweep: &Sweep, finding: &Finding<'_>, runs: Runs<'_>) -> Markup {
-    html! {
-        h2 id={ "finding-" (finding.number) } { "Finding " (finding.number) ": " code { (finding.violated.fingerprint) } }
-        section.story {
-            p {
-                (finding.violated.summary) " "
-                @if let Some(report) = runs.report(finding.run) { a href=(report::link_to(&report)) { "Report" } }
-            }
-            (facts_table(wording::facts(sweep, finding)))
-            p { code data-copy { (replay_command(Path::new(""), finding.run)) } " in the directory of this page repeats it." }
-            @if let Some(conversation) = runs.conversation(finding.run) { (conversation.as_html()) }
-        }
+    let table = Table::of(sweep, &findings);
+    let card = |it| finding_card(sweep, it, runs, Path::new(""), &IN_MARKDOWN);
+    Document {
+        blocks: vec![Block::Figure(
+            overview(&table, &findings, runs),
+            table.as_text(),
+        )],
+        appendix: findings.iter().map(card).map(Block::Finding).collect(),
+        footer: vec![
+            file_link("sweep.json", "sweep.json"),
+            Span::Text("lists every run, and".to_owned()),
+            Span::Code("schism verify".to_owned()),
+            Span::Text(format!("checks them again. {}", wording::WRITTEN_BY)),
+        ],
+        ..conclusion(sweep)
     }
 }
 
-fn table_section(table: &Table<'_>, runs: Runs<'_>) -> Markup {
+/// The verdict, and what qualifies it.
+pub(super) fn conclusion(sweep: &Sweep) -> Document {
+    Document {
+        style: style_of(sweep.exit()),
+        headline: wording::headline(sweep.exit()),
+        subject: format!("sweep of {}", sweep.system),
+        about: sweep.version.clone(),
+        sentence: wording::totals(sweep),
+        blind_spots: sweep.gaps(),
+        remarks: wording::remarks(sweep),
+        settings: wording::settings(sweep),
+        ..Document::default()
+    }
+}
+
+/// `dir` is the sweep's directory as the reader would name it.
+pub(super) fn finding_card(
+    sweep: &Sweep,
+    finding: &Finding<'_>,
+    runs: Runs<'_>,
+    dir: &Path,
+    excerpt: &Excerpt,
+) -> FindingCard {
+    let timeline = runs.conversation(finding.run).map(|it| {
+        let lines = it.as_lines(excerpt.rows, excerpt.keys, WIDTH - 2);
+        Block::Figure(it.as_html(), lines.join("\n") + "\n")
+    });
+    let facts = wording::facts(sweep, finding).into_iter();
+    let report = runs.report(finding.run);
+    FindingCard {
+        number: finding.number as u64,
+        fingerprint: finding.violated.fingerprint.clone(),
+        excuse: finding.known.map(|_| "known"),
+        summary: finding.violated.summary.clone(),
+        facts: facts.map(|it| (it.0.to_owned(), it.1)).collect(),
+        report: report.map(|it| display_path(&dir.join(it))),
+        command: Some(replay_command(dir, finding.run)),
+        details: Vec::from_iter(timeline),
+    }
+}
+
+/// The table, with the keys to its findings, signs and faults.
+fn overview(table: &Table<'_>, findings: &[Finding<'_>], runs: Runs<'_>) -> Markup {
     html! {
-        h2 id="table" { "Steps and faults" }
+        @if !findings.is_empty() { h2 { "Findings" } }
+        @for it in findings { p {
+            @let (style, noun) = it.known.map_or(("bad", "Finding "), |_| ("expected", "Known finding "));
+            a.v.(style) href={ "#finding-" (it.number) } { (noun) (it.number) } " " (it.violated.summary)
+        } }
+        h2 id="table" { "Messages and faults" }
         p.muted { (LEGEND.replace("  ", "; ")) }
         div.scroll { table.nights { @for (name, rows) in &table.groups { tbody {
             tr {
@@ -85,7 +104,7 @@ fn table_section(table: &Table<'_>, runs: Runs<'_>) -> Markup {
             } }
         } } } }
         h3 { "The faults" }
-        (facts_table(table.faults.iter().map(|it| (it.name, it.about.to_owned())).collect()))
+        table { tbody { @for it in &table.faults { tr { th scope="row" { (it.name) } td.any { (it.about) } } } } }
     }
 }
 
@@ -94,7 +113,7 @@ fn entry_link(entry: &Entry<'_>, runs: Runs<'_>) -> Markup {
         return html! { (entry.symbol()) };
     };
     let style = match run.status {
-        _ if entry.finding.is_some() => "bad",
+        _ if entry.is_new => "bad",
         Status::Passed => "good",
         Status::LeaseLimit | Status::Violated(_) => "expected",
         Status::NotReached => "none",
@@ -119,9 +138,10 @@ mod tests {
     #[test]
     fn text_stays_text_and_nothing_links_into_an_archive() {
         let sweep = sweep_of(&["<img> alone <img> drop: <img>", " alone -: passed"]);
-        let page = render(&sweep, Runs::Beside(Path::new("none")));
+        let page = document(&sweep, Runs::Beside(Path::new("none"))).as_html();
         assert!(page.contains("&lt;img&gt;") && !page.contains("<img"));
         assert!(page.contains("href=\"runs/L2/result.json\""));
-        assert!(!render(&sweep, Runs::Archived(Path::new("none"))).contains("href=\"runs/"));
+        let page = document(&sweep, Runs::Archived(Path::new("none"))).as_html();
+        assert!(!page.contains("href=\"runs/") && !page.contains("href=\"./runs/"));
     }
 }

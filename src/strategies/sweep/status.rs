@@ -1,6 +1,6 @@
 //! Reduces the result of a run to its status in a sweep. The verdict is the run's own.
 
-use checkers::Verdict;
+use checkers::{BROKEN_CALLS, LEASE_LIMITS, MISSED_GRANTS, Verdict};
 use report::result::{Known, Outcome, Property, RunResult};
 
 use super::record::{Case, CaseRun, Status, Violated};
@@ -25,7 +25,7 @@ pub(super) fn precedence(fingerprint: &str) -> usize {
 /// Whether a run shows that the library fails without any fault, which no other run makes up for.
 pub(super) fn has_broken_calls(result: &RunResult) -> bool {
     let mut properties = result.properties.iter();
-    properties.any(|it| it.checked.counted("broken_calls") > Some(0))
+    properties.any(|it| it.checked.counted(BROKEN_CALLS) > Some(0))
 }
 
 pub fn known_entry<'k>(known: &'k [Known], fingerprint: &str) -> Option<&'k Known> {
@@ -68,10 +68,10 @@ impl Status {
         }) {
             return Status::Violated(first);
         }
-        let hit_refusal = |it: &Property| it.checked.counted("missed_grants") > Some(0);
+        let hit_refusal = |it: &Property| it.checked.counted(MISSED_GRANTS) > Some(0);
         let is_valid =
             |it: &Property| !it.asserted || it.checked.verdict == Verdict::Valid || hit_refusal(it);
-        let has_lease_limit = |it: &Property| it.checked.counted("lease_limits") > Some(0);
+        let has_lease_limit = |it: &Property| it.checked.counted(LEASE_LIMITS) > Some(0);
         let missed_its_step = (result.faults.iter().any(|it| it.begin_ms.is_none())
             || result.properties.iter().any(hit_refusal))
             && result.harness.iter().all(|it| it.error.is_none())

@@ -37,7 +37,7 @@ impl Record for Sweep {
             id: self.id.clone(),
             subject: self.system.clone(),
             options: self.options.iter().cloned().chain(control).collect(),
-            inputs: format!("{} {:?}", self.definition, self.known),
+            inputs: self.definition.clone(),
             run_id: self.run_id.clone(),
             shard: self.shard,
             started: self.started,

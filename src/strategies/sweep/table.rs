@@ -1,4 +1,4 @@
-//! The table of a sweep: steps by faults, grouped by variant and script.
+//! The table of a sweep: messages by faults, grouped by variant and script.
 
 use std::fmt::Write as _;
 
@@ -32,6 +32,8 @@ pub(super) struct Entry<'a> {
     pub run: Option<&'a CaseRun>,
     /// The number of the finding that the run shows.
     pub finding: Option<usize>,
+    /// Whether that finding is not a known one.
+    pub is_new: bool,
 }
 
 impl Entry<'_> {
@@ -99,6 +101,7 @@ impl<'a> Table<'a> {
             Entry {
                 run,
                 finding: finding.map(|it| it.number),
+                is_new: finding.is_some_and(|it| it.known.is_none()),
             }
         };
         for cases in sweep.cases_by_step() {
@@ -110,6 +113,7 @@ impl<'a> Table<'a> {
                 // A conversation may be recorded more than once, and a pass must not hide the rest.
                 own.map(entry).max_by_key(|it| {
                     (
+                        it.is_new,
                         it.finding.is_some(),
                         it.run.is_none_or(|run| !run.status.is_pass()),
                     )

@@ -1,114 +1,63 @@
-//! A sweep's results as text: for the terminal, and as Markdown.
+//! A sweep's results for the terminal.
 
 pub mod runs;
 pub mod wording;
 
 use std::path::Path;
 
-use report::{markdown, printable, terminal};
+use report::printable;
+use report::published::document::labelled_lines;
 
-use super::findings::Finding;
+use super::page::{self, Excerpt};
 use super::record::Sweep;
-use super::table::{Table, WIDTH};
+use super::table::Table;
 use crate::runner::progress::display_path;
-use runs::{Runs, replay_command};
+use runs::Runs;
 
-/// The most rows and keys of a finding's timeline.
-const IN_TERMINAL: (usize, usize) = (13, 3);
-const IN_MARKDOWN: (usize, usize) = (40, 10);
+const IN_TERMINAL: Excerpt = Excerpt { rows: 13, keys: 3 };
 
 /// The table, the findings, what qualifies the verdict, and the verdict.
 pub fn for_terminal(sweep: &Sweep, dir: &Path) -> String {
     let findings = sweep.findings();
     let mut text = format!("\n{}\n", Table::of(sweep, &findings).as_text());
     for finding in &findings {
-        text += &format!(
-            "finding {}: {}\n",
-            finding.number, finding.violated.fingerprint
-        );
-        text += &indent(
-            &describe_finding(sweep, finding, Runs::Beside(dir), dir, IN_TERMINAL),
-            "  ",
-        );
+        text += &page::finding_card(sweep, finding, Runs::Beside(dir), dir, &IN_TERMINAL).as_text();
         text.push('\n');
     }
-    text += &conclusion(sweep);
+    let conclusion = page::conclusion(sweep);
+    text += &labelled_lines(&conclusion.qualifications());
+    text += &labelled_lines(&[(conclusion.headline.to_owned(), conclusion.sentence)]);
     text += &display_path(&dir.join("index.html"));
     printable(&text).into_owned()
-}
-
-/// The same as Markdown, in indented code blocks, in which no text is markup.
-pub fn as_markdown(sweep: &Sweep, runs: Runs<'_>) -> String {
-    let findings = sweep.findings();
-    let block = |text: &str| indent(&printable(text), "    ");
-    let title = markdown::text(&printable(&format!("{} {}", sweep.system, sweep.version)));
-    let mut text = format!(
-        "## Sweep of {title}\n\n{}\n",
-        block(&(conclusion(sweep) + &wording::settings(sweep)))
-    );
-    text += &block(&Table::of(sweep, &findings).as_text());
-    for finding in &findings {
-        let body = describe_finding(sweep, finding, runs, Path::new(""), IN_MARKDOWN);
-        text += &format!(
-            "\n### Finding {}\n\n{}{}",
-            finding.number,
-            block(&finding.violated.fingerprint),
-            block(&body)
-        );
-    }
-    format!("{text}\n{}\n", wording::WRITTEN_BY)
-}
-
-/// `dir` is the sweep's directory as the reader would name it.
-fn describe_finding(
-    sweep: &Sweep,
-    finding: &Finding<'_>,
-    runs: Runs<'_>,
-    dir: &Path,
-    (rows_max, keys_max): (usize, usize),
-) -> String {
-    let mut text = wrap(&finding.violated.summary);
-    for (label, fact) in wording::facts(sweep, finding) {
-        text += &wrap(&format!("{label}: {fact}"));
-    }
-    if let Some(conversation) = runs.conversation(finding.run) {
-        text += &format!(
-            "\n{}\n\n",
-            conversation
-                .as_lines(rows_max, keys_max, WIDTH - 2)
-                .join("\n")
-        );
-    }
-    if let Some(report) = runs.report(finding.run) {
-        text += &format!("report: {}\n", display_path(&dir.join(report)));
-    }
-    format!("{text}repeat: {}\n", replay_command(dir, finding.run))
-}
-
-fn conclusion(sweep: &Sweep) -> String {
-    let mut lines = wording::remarks(sweep);
-    lines.extend(sweep.gaps().into_iter().map(|it| ("blind spot", it)));
-    lines.push((wording::headline(sweep.exit()), wording::totals(sweep)));
-    lines
-        .iter()
-        .map(|(label, text)| wrap(&format!("{label}: {text}")))
-        .collect()
-}
-
-fn wrap(text: &str) -> String {
-    terminal::wrap_hanging(&printable(text), WIDTH - 2)
-}
-
-fn indent(text: &str, prefix: &str) -> String {
-    text.lines()
-        .map(|line| format!("{prefix}{line}").trim_end().to_owned() + "\n")
-        .collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::strategies::sweep::findings::tests::sweep_of;
+
+    fn assert_every_format_has(sweep: &Sweep, parts: &[&str]) {
+        let dir = Path::new("none");
+        let page = page::document(sweep, Runs::Beside(dir));
+        for text in [page.as_html(), page.as_markdown(), for_terminal(sweep, dir)] {
+            assert!(parts.iter().all(|it| text.contains(it)), "{text}");
+            assert!(!text.contains("VIOLATION") && !text.contains("\"v bad\""));
+        }
+    }
+
+    #[test]
+    fn a_known_finding_a_shard_and_an_incomplete_merge_are_named() {
+        let mut sweep = sweep_of(&[" alone acquire drop: x", " alone acquire kill: passed"]);
+        let known = r#"{"fingerprint":"x","issue":"ticket 7","owner":"us","expires":"2999-01-01"}"#;
+        sweep.known = vec![serde_json::from_str(known).unwrap()];
+        assert_every_format_has(&sweep, &["0 new findings and 1 known", "ticket 7"]);
+        sweep.shard = "1/2".parse().ok();
+        assert_every_format_has(&sweep, &["This is only shard 1/2"]);
+        sweep.shard = None;
+        sweep.is_merged = true;
+        sweep.unfinished = Some("shard 2/2 is missing".to_owned());
+        assert_every_format_has(&sweep, &["incomplete", "shard 2/2 is missing"]);
+    }
 
     #[test]
     fn a_finding_has_its_rate_control_and_plan_and_the_rest_is_listed_apart() {
@@ -122,19 +71,19 @@ mod tests {
         sweep.left_out = vec!["waits\n<b>".to_owned()];
         let text = for_terminal(&sweep, Path::new("my results"));
         for part in [
-            "shown: in 1 case, and in 1 of 1 repetition",
+            "shown: in 1 cell, and in 1 of 1 repetition",
             "control: patch=all removes it",
             "schism run 'my results/runs/L2/plan.toml'",
-            "in 1 case is documented: The manual says so.",
+            "in 1 cell is documented: The manual says so.",
             "left out: waits",
-            "4 cases, 1 passed, 1 violated, 1 documented, 1 not reached.",
+            "4 cells, 1 passed, 1 violated, 1 documented, 1 not reached.",
         ] {
             assert!(text.contains(part), "{part}: {text}");
         }
         assert!(!text.contains('\u{1b}'));
-        let markdown = as_markdown(&sweep, Runs::Beside(Path::new("my results")));
+        let markdown = page::document(&sweep, Runs::Beside(Path::new("my results"))).as_markdown();
         assert!(
-            markdown.contains("    <b>") && !markdown.contains("my results"),
+            markdown.contains("waits &lt;b&gt;") && !markdown.contains("my results"),
             "{markdown}"
         );
     }

@@ -6,13 +6,8 @@ use analysis::holds::is_refused_as_held;
 use history::{History, Kind, Lease, Op, Outcome, Rule};
 
 use super::{SCRIPT_ENDED, SUBJECT, end_of, handover, is_granted, is_of_subject, thread_name};
+use crate::locks::claims::{BROKEN_CALLS, MISSED_GRANTS};
 use crate::{Findings, Reason, words};
-
-/// The count of failures that neither the network nor the host explains, so that another attempt
-/// cannot make up for them.
-const BROKEN_CALLS: &str = "broken_calls";
-/// The count of faults that were aimed at a handover, and hit a refusal.
-const MISSED_GRANTS: &str = "missed_grants";
 
 /// The header parameter that says that the first holder must be killed.
 const HOLDER_DIES: &str = "holder_dies";

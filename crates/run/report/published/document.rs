@@ -1,12 +1,15 @@
 //! A small document model that renders as both HTML and Markdown.
 
+mod page;
+
 use maud::{Markup, html};
 
-use crate::markdown;
+pub use self::page::{Document, Fact, FindingCard, labelled_lines, style_of};
+use crate::{link, markdown, printable};
 
 /// An inline element of a document, such as text, code or a link.
 #[derive(Debug, Clone)]
-pub(super) enum Span {
+pub enum Span {
     Text(String),
     /// Small text on a line of its own.
     Below(String),
@@ -17,15 +20,21 @@ pub(super) enum Span {
     Link(String, String),
     /// A verdict label: its CSS class, and its symbol and text.
     Verdict(&'static str, String),
+    Break,
 }
 
-pub(super) type Line = Vec<Span>;
+pub type Line = Vec<Span>;
 
-pub(super) fn line(text: impl Into<String>) -> Line {
+pub fn line(text: impl Into<String>) -> Line {
     vec![Span::Text(text.into())]
 }
 
-pub(super) fn column_titles(titles: &[&str]) -> Vec<String> {
+/// A link to a file in the page's directory. No path can make it lead to another host.
+pub fn file_link(text: impl Into<String>, path: &str) -> Span {
+    Span::Link(text.into(), format!("./{}", link::to_path(path)))
+}
+
+pub fn column_titles(titles: &[&str]) -> Vec<String> {
     titles.iter().map(|&title| title.to_owned()).collect()
 }
 
@@ -49,26 +58,34 @@ pub(super) fn warning_span(words: impl Into<String>) -> Span {
     Span::Verdict("warn", format!("? {}", words.into()))
 }
 
-pub(super) enum Block {
+pub enum Block {
     /// A collapsed section with an id that links can target.
     Fold {
         title: String,
         id: String,
         blocks: Vec<Block>,
     },
+    /// The heading of a section.
+    Section(String),
     /// A heading within a section.
     Heading(String),
     Text(Line),
     List(Vec<Line>),
     /// Column titles and rows. The first cell of each row is its header.
     Table(Vec<String>, Vec<Vec<Line>>),
+    /// Like a table, but for numbers or signs. On a narrow screen, it scrolls.
+    Grid(Vec<String>, Vec<Vec<Line>>),
+    /// A drawing or other content with its own layout, and the fixed-width text that Markdown has in
+    /// its place, which may be empty.
+    Figure(Markup, String),
+    Finding(FindingCard),
     /// Code for the reader to copy.
     Code(String),
     /// The events of a counterexample, one per line.
     Counterexample(Vec<String>),
 }
 
-pub(super) fn collapsible_section(
+pub fn collapsible_section(
     title: impl Into<String>,
     id: impl Into<String>,
     blocks: Vec<Block>,
@@ -96,7 +113,11 @@ pub(super) fn rewrite_links(blocks: &mut [Block], change: &dyn Fn(&str) -> Optio
             Block::Fold { blocks, .. } => rewrite_links(blocks, change),
             Block::Text(line) => line.iter_mut().for_each(rewrite),
             Block::List(lines) => lines.iter_mut().flatten().for_each(rewrite),
-            Block::Table(_, rows) => rows.iter_mut().flatten().flatten().for_each(rewrite),
+            Block::Finding(card) => rewrite_links(&mut card.details, change),
+            Block::Table(_, rows) | Block::Grid(_, rows) => {
+                rows.iter_mut().flatten().flatten().for_each(rewrite)
+            }
+            Block::Section(_) | Block::Figure(..) => {}
             Block::Heading(_) | Block::Code(_) | Block::Counterexample(_) => {}
         }
     }
@@ -118,6 +139,7 @@ pub(super) fn render_html(blocks: &[Block]) -> Markup {
 
 fn html_block(block: &Block) -> Markup {
     html! { @match block {
+        Block::Section(title) => h2 { (title) },
         Block::Heading(title) => h3 { (title) },
         Block::Text(line) => p { (html_line(line)) },
         Block::List(items) => ul { @for item in items { li { (html_line(item)) } } },
@@ -130,6 +152,14 @@ fn html_block(block: &Block) -> Markup {
         },
         // On a narrow screen, the cells are stacked under their column titles.
         Block::Table(head, rows) => (html_table(head, rows)),
+        Block::Grid(head, rows) => div.scroll { table {
+            thead { tr { @for (index, title) in head.iter().enumerate() { th.n[index > 0] scope="col" { (title) } } } }
+            tbody { @for row in rows { tr { @for (index, cell) in row.iter().enumerate() {
+                @if index == 0 { th scope="row" { (html_line(cell)) } } @else { td.n { (html_line(cell)) } }
+            } } } }
+        } },
+        Block::Figure(markup, _) => (markup),
+        Block::Finding(card) => (card.as_html()),
     } }
 }
 
@@ -143,17 +173,14 @@ fn html_line(line: &[Span]) -> Markup {
             Span::Quote(text) => q { (text) },
             Span::Link(text, address) => a href=(address) { (text) },
             Span::Verdict(style, words) => span.v.(style) { (words) },
+            Span::Break => { br; },
         }
     } }
 }
 
 pub(super) fn render_markdown(blocks: &[Block]) -> String {
-    let mut out = String::new();
-    for block in blocks {
-        out.push_str(&markdown_block(block));
-        out.push('\n');
-    }
-    out
+    let shown = blocks.iter().map(markdown_block);
+    String::from_iter(shown.map(|it| it + "\n"))
 }
 
 fn markdown_block(block: &Block) -> String {
@@ -162,6 +189,9 @@ fn markdown_block(block: &Block) -> String {
         format!("| {} |\n", cells.join(" | "))
     };
     match block {
+        Block::Section(title) => format!("## {}\n", markdown::text(title)),
+        Block::Figure(_, text) => textwrap::indent(&printable(text), "    "),
+        Block::Finding(card) => card.as_markdown(),
         Block::Heading(title) => format!("### {}\n", markdown::text(title)),
         Block::Text(line) => format!("{}\n", markdown_line(line)),
         Block::List(items) => {
@@ -179,7 +209,7 @@ fn markdown_block(block: &Block) -> String {
                 .replace('\n', " "),
             render_markdown(blocks)
         ),
-        Block::Table(head, rows) => {
+        Block::Table(head, rows) | Block::Grid(head, rows) => {
             let mut out = row(&mut head.iter().map(|title| markdown::text(title)));
             out.push_str(&format!("|{}\n", "---|".repeat(head.len())));
             for cells in rows {
@@ -206,6 +236,7 @@ fn markdown_line(line: &[Span]) -> String {
             Span::Quote(text) => format!("“{}”", markdown::text(text)),
             Span::Link(text, address) => format!("[{}](<{address}>)", markdown::text(text)),
             Span::Verdict(_, words) => format!("**{}**", markdown::text(words)),
+            Span::Break => "<br>".to_owned(),
         });
     }
     out

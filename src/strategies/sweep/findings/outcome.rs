@@ -64,14 +64,14 @@ impl Sweep {
         // A shard has only some of the faults, so the merge decides whether they suffice.
         let is_whole = self.shard.is_none_or(|it| it.count() == 1);
         if is_whole && !with_fault.any(|it| it.status.is_pass()) {
-            gaps.push("no case with a fault passed".to_owned());
+            gaps.push("no cell with a fault passed".to_owned());
         }
         let undecided =
             self.cases.len() - self.count_entries(|it| !matches!(it, Status::Undecided(_)));
         if undecided > 0 {
             gaps.push(format!(
                 "{} had no verdict",
-                plural(undecided as u64, "case")
+                plural(undecided as u64, "cell")
             ));
         }
         let is_missed = |&index: &usize| {
@@ -87,7 +87,7 @@ impl Sweep {
         if is_whole && missed > 0 {
             gaps.push(format!(
                 "no fault reached {}",
-                plural(missed as u64, "step")
+                plural(missed as u64, "message")
             ));
         }
         gaps

@@ -1,7 +1,7 @@
 //! The front pages of a census: one row for each of several published sweeps.
 
-use maud::html;
-use report::{link_to, markdown, printable};
+use report::link_to;
+use report::published::document::{Block, Document, Line, Span, column_titles, line};
 
 use crate::runner::progress::format_minutes;
 use crate::strategies::sweep::record::{Status, Sweep};
@@ -9,111 +9,75 @@ use crate::strategies::sweep::text::wording::{self, WRITTEN_BY, count};
 
 const TITLE: &str = "Census of lock libraries";
 const METHOD: &str = "Each sweep tries one fault at a time at the requests and replies of a library. \
-    A case that did not reach its step is not a pass. A finding is a recorded violation, which the \
+    A cell that did not reach its message is not a pass. A finding is a recorded violation, which the \
     library's maintainers need not regard as a bug.";
 const HEAD: [&str; 7] = [
     "library",
     "version",
-    "cases",
+    "cells",
     "not reached",
     "duration",
     "findings",
     "control",
 ];
 
-/// The lines of a table cell, each with the anchor on the sweep's page that it links to.
-type Cell = Vec<(String, Option<String>)>;
-
-fn cells(sweep: &Sweep) -> [Cell; HEAD.len()] {
-    let findings = sweep.findings();
-    let plain = |text: String| (text, None);
-    let mut library = vec![(sweep.system.clone(), Some(String::new()))];
-    library.extend((!sweep.options.is_empty()).then(|| plain(sweep.options.join(" "))));
-    let mut found = Vec::from_iter(findings.iter().map(|it| {
-        (
-            format!("{}: {}", it.number, it.violated.fingerprint),
-            Some(format!("#finding-{}", it.number)),
-        )
-    }));
-    found.extend(
-        findings
-            .is_empty()
-            .then(|| plain(format!("none ({})", wording::headline(sweep.exit())))),
-    );
-    found.extend(sweep.gaps().into_iter().map(plain));
-    let controls = findings.iter().filter_map(|it| {
-        Some(plain(format!(
-            "{}: {}",
-            it.number,
-            wording::control(sweep, it)?
-        )))
-    });
-    [
+/// `page` is the link to the sweep's own page.
+fn row(sweep: &Sweep, page: &str) -> Vec<Line> {
+    let mut library = vec![Span::Link(sweep.system.clone(), page.to_owned())];
+    library.extend((!sweep.options.is_empty()).then(|| Span::Below(sweep.options.join(" "))));
+    let mut found = Vec::new();
+    let mut controls = Vec::new();
+    for finding in sweep.findings() {
+        let number = finding.number;
+        let known = finding.known.map_or("", |_| " (known)");
+        let name = format!("{number}: {}{known}", finding.violated.fingerprint);
+        found.push(vec![Span::Link(name, format!("{page}#finding-{number}"))]);
+        let control = wording::control(sweep, &finding);
+        controls.extend(control.map(|it| line(format!("{number}: {it}"))));
+    }
+    if found.is_empty() {
+        found.push(line(format!("none ({})", wording::headline(sweep.exit()))));
+    }
+    found.extend(sweep.gaps().into_iter().map(line));
+    let not_reached = sweep.count_entries(|it| *it == Status::NotReached);
+    vec![
         library,
-        vec![plain(sweep.version.clone())],
-        vec![plain(sweep.cases.len().to_string())],
-        vec![plain(
-            sweep
-                .count_entries(|it| *it == Status::NotReached)
-                .to_string(),
-        )],
-        vec![plain(format_minutes(sweep.duration_ms))],
-        found,
-        controls.collect(),
+        line(&sweep.version),
+        line(sweep.cases.len().to_string()),
+        line(not_reached.to_string()),
+        line(format_minutes(sweep.duration_ms)),
+        found.join(&Span::Break),
+        controls.join(&Span::Break),
     ]
 }
 
-fn totals(sweeps: &[(String, Sweep)]) -> String {
-    let cases = count(sweeps.iter().map(|it| it.1.cases.len()).sum(), "case");
-    let findings = count(
-        sweeps.iter().map(|it| it.1.findings().len()).sum(),
-        "finding",
-    );
-    format!(
-        "{} with {cases} and {findings}.",
-        count(sweeps.len(), "sweep")
-    )
+/// Each sweep comes with the name of its directory, in which its row links to the file `page`.
+fn document(sweeps: &[(String, Sweep)], page: &str) -> Document {
+    let all = || sweeps.iter();
+    let cells = count(all().map(|it| it.1.cases.len()).sum(), "cell");
+    let findings = count(all().map(|it| it.1.findings().len()).sum(), "finding");
+    let rows = all().map(|it| row(&it.1, &format!("{}/{page}", link_to(&it.0))));
+    let table = Block::Table(column_titles(&HEAD), rows.collect());
+    let sweeps = count(sweeps.len(), "sweep");
+    Document {
+        style: "dull",
+        headline: TITLE,
+        sentence: format!("{sweeps} with {cells} and {findings}."),
+        blocks: vec![Block::Text(line(METHOD)), table],
+        footer: vec![
+            Span::Code("schism verify".to_owned()),
+            Span::Text(format!("checks every run again. {WRITTEN_BY}")),
+        ],
+        ..Document::default()
+    }
 }
 
-/// Each sweep comes with the name of its directory.
 pub fn as_html(sweeps: &[(String, Sweep)]) -> String {
-    let body = html! {
-        header.dull { div { h1 { (TITLE) } p { (totals(sweeps)) } } }
-        main {
-            p { (METHOD) }
-            div.scroll { table.wide {
-                thead { tr { @for title in HEAD { th scope="col" { (title) } } } }
-                tbody { @for (name, sweep) in sweeps { tr {
-                    @for (title, cell) in HEAD.iter().zip(cells(sweep)) { td data-l=(title) {
-                        @for (text, anchor) in cell { div {
-                            @if let Some(anchor) = anchor { a href={ (link_to(name)) "/index.html" (anchor) } { (text) } } @else { (text) }
-                        } }
-                    } }
-                } } }
-            } }
-            footer { code { "schism verify" } " checks every run again. " (WRITTEN_BY) }
-        }
-    };
-    report::html::document(&format!("{TITLE} · schism"), &body).into_string()
+    document(sweeps, "index.html").as_html()
 }
 
 pub fn as_markdown(sweeps: &[(String, Sweep)]) -> String {
-    let mut table = format!("| {} |\n|{}\n", HEAD.join(" | "), "---|".repeat(HEAD.len()));
-    for (name, sweep) in sweeps {
-        let line = |(text, anchor): (String, Option<String>)| {
-            let text = markdown::text(&printable(&text));
-            match anchor {
-                Some(anchor) => format!("[{text}]({}/summary.md{anchor})", link_to(name)),
-                None => text,
-            }
-        };
-        let row = cells(sweep).map(|cell| Vec::from_iter(cell.into_iter().map(line)).join("<br>"));
-        table += &format!("| {} |\n", row.join(" | "));
-    }
-    format!(
-        "# {TITLE}\n\n{} {METHOD}\n\n{table}\n`schism verify` checks every run again. {WRITTEN_BY}\n",
-        totals(sweeps)
-    )
+    document(sweeps, "summary.md").as_markdown()
 }
 
 #[cfg(test)]
@@ -132,7 +96,7 @@ mod tests {
         let markdown = as_markdown(&sweeps);
         assert!(page.contains("a/index.html#finding-1") && !page.contains("<img"));
         assert!(
-            markdown.contains(r"[1: &lt;img&gt;\|](a/summary.md#finding-1)"),
+            markdown.contains(r"[1: &lt;img&gt;\|](<a/summary.md#finding-1>)"),
             "{markdown}"
         );
         assert!(

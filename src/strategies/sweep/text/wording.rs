@@ -3,11 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use report::plural;
+use report::published::document::Fact;
 use report::result::Exit;
 
 use crate::runner::progress::format_minutes;
 use crate::strategies::sweep::findings::{Control, Finding};
-use crate::strategies::sweep::record::{Status, Sweep};
+use crate::strategies::sweep::record::{Case, Status, Sweep};
 use crate::strategies::sweep::table::describe_case;
 
 /// Ends every page, so that `schism verify` knows whether to expect its own wording.
@@ -24,43 +25,37 @@ pub fn headline(exit: Exit) -> &'static str {
     match exit {
         Exit::Violation => "VIOLATION",
         Exit::Passed => "passed",
+        Exit::Harness => "incomplete",
         _ => "inconclusive",
     }
 }
 
-/// The numbers of findings and cases in one sentence.
+/// The numbers of findings and cells, and whether they are those of one shard.
 pub fn totals(sweep: &Sweep) -> String {
-    let parts = [
-        (sweep.count_entries(Status::is_pass), "passed"),
-        (
-            sweep.count_entries(|it| it.undocumented().is_some()),
-            "violated",
-        ),
-        (
-            sweep.count_entries(|it| matches!(it, Status::Violated(it) if it.documented.is_some())),
-            "documented",
-        ),
-        (
-            sweep.count_entries(|it| *it == Status::NotReached),
-            "not reached",
-        ),
-        (
-            sweep.count_entries(|it| matches!(it, Status::Undecided(_))),
-            "undecided",
-        ),
-        (sweep.cases.len() - sweep.count_entries(|_| true), "not run"),
-    ];
-    let parts = parts
-        .iter()
-        .filter(|it| it.0 > 0)
-        .map(|(number, what)| format!(", {number} {what}"));
-    let findings = count(sweep.findings().len(), "finding");
-    let cases = count(sweep.cases.len(), "case");
-    format!(
-        "{findings} in {}; {cases}{}.",
-        format_minutes(sweep.duration_ms),
-        String::from_iter(parts)
-    )
+    let word = |cell: &Case| match cell.entry().map(|it| &it.status) {
+        Some(Status::Passed | Status::LeaseLimit) => (0, "passed"),
+        Some(Status::Violated(it)) if it.documented.is_none() => (1, "violated"),
+        Some(Status::Violated(_)) => (2, "documented"),
+        Some(Status::NotReached) => (3, "not reached"),
+        Some(Status::Undecided(_)) => (4, "undecided"),
+        None => (5, "not run"),
+    };
+    let mut ranked = Vec::from_iter(sweep.cases.iter().map(word));
+    ranked.sort_unstable();
+    let mut cells = count(sweep.cases.len(), "cell");
+    for same in ranked.chunk_by(PartialEq::eq) {
+        cells += &format!(", {} {}", same.len(), same[0].1);
+    }
+    let all = sweep.findings();
+    let new = all.iter().filter(|it| it.known.is_none()).count();
+    let findings = match all.len() - new {
+        0 => count(new, "finding"),
+        known => format!("{} and {known} known", count(new, "new finding")),
+    };
+    let time = format_minutes(sweep.duration_ms);
+    let shard = sweep.shard.filter(|it| it.count() > 1);
+    let shard = shard.map(|it| format!(" This is only shard {it}; `schism merge` decides."));
+    format!("{findings} in {time}; {cells}.") + &shard.unwrap_or_default()
 }
 
 pub fn settings(sweep: &Sweep) -> String {
@@ -93,13 +88,8 @@ pub fn facts(sweep: &Sweep, finding: &Finding<'_>) -> Vec<(&'static str, String)
         0 => "not repeated".to_owned(),
         all => format!("in {} of {}", finding.repeated, count(all, "repetition")),
     };
-    let mut facts = vec![
-        ("case", describe_case(cases[0])),
-        (
-            "shown",
-            format!("in {}, and {repeated}", count(cases.len(), "case")),
-        ),
-    ];
+    let shown = format!("in {}, and {repeated}", count(cases.len(), "cell"));
+    let mut facts = vec![("cell", describe_case(cases[0])), ("shown", shown)];
     facts.extend(finding.known.map(|it| ("known", it.issue.clone())));
     let variants = BTreeSet::from_iter(cases.iter().map(|it| &*it.variant));
     if variants.len() > 1 {
@@ -112,17 +102,13 @@ pub fn facts(sweep: &Sweep, finding: &Finding<'_>) -> Vec<(&'static str, String)
     facts.extend(others.map(|&it| ("also shows", it.to_owned())));
     let controls = Vec::from_iter(cases.iter().filter_map(|it| it.control_entry()));
     let passed = controls.iter().filter(|it| it.status.is_pass()).count();
-    facts.extend(control(sweep, finding).map(|it| {
-        (
-            "control",
-            format!("{it}; {passed} of {} passed", count(controls.len(), "case")),
-        )
-    }));
+    let passed = format!("{passed} of {} passed", count(controls.len(), "cell"));
+    facts.extend(control(sweep, finding).map(|it| ("control", format!("{it}; {passed}"))));
     facts
 }
 
 /// What was set aside, left out or undecided, as pairs of label and text.
-pub fn remarks(sweep: &Sweep) -> Vec<(&'static str, String)> {
+pub fn remarks(sweep: &Sweep) -> Vec<Fact> {
     let mut documented: BTreeMap<_, BTreeSet<usize>> = BTreeMap::new();
     for (index, case) in sweep.cases.iter().enumerate() {
         for run in case.own_runs() {
@@ -136,24 +122,17 @@ pub fn remarks(sweep: &Sweep) -> Vec<(&'static str, String)> {
             }
         }
     }
-    let mut remarks = Vec::from_iter(documented.iter().map(|((fingerprint, about), cases)| {
-        (
-            "set aside",
-            format!(
-                "{fingerprint} in {} is documented: {about}",
-                count(cases.len(), "case")
-            ),
-        )
-    }));
+    let mut remarks = Vec::new();
+    for ((fingerprint, about), cells) in documented {
+        let cells = count(cells.len(), "cell");
+        let remark = format!("{fingerprint} in {cells} is documented: {about}");
+        remarks.push(("set aside", remark));
+    }
     let limits = sweep.count_entries(|it| *it == Status::LeaseLimit);
     if limits > 0 {
-        remarks.push((
-            "set aside",
-            format!(
-                "{} passed with an overlap of holders that every lease allows",
-                count(limits, "case")
-            ),
-        ));
+        let cells = count(limits, "cell");
+        let remark = format!("{cells} passed with an overlap of holders that every lease allows");
+        remarks.push(("set aside", remark));
     }
     remarks.extend(sweep.left_out.iter().map(|it| ("left out", it.clone())));
     let undecided = sweep.cases.iter().filter_map(|case| {
@@ -161,11 +140,8 @@ pub fn remarks(sweep: &Sweep) -> Vec<(&'static str, String)> {
         let Status::Undecided(why) = &run.status else {
             return None;
         };
-        Some((
-            "undecided",
-            format!("{} ({}): {why}", describe_case(case), run.dir),
-        ))
+        Some(format!("{} ({}): {why}", describe_case(case), run.dir))
     });
-    remarks.extend(undecided.take(UNDECIDED_SHOWN));
-    remarks
+    remarks.extend(undecided.take(UNDECIDED_SHOWN).map(|it| ("undecided", it)));
+    Vec::from_iter(remarks.into_iter().map(|it| (it.0.to_owned(), it.1)))
 }
