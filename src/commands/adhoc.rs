@@ -87,7 +87,7 @@ pub(super) fn suite_for_run(system: &str, args: &CellArgs) -> Result<Suite, Spec
     Ok(suite)
 }
 
-/// Builds the quiet conversation on which `schism sweep` bases its cases.
+/// Builds the quiet conversation on which `schism sweep` bases its cells.
 pub(super) fn suite_for_sweep(args: &crate::commands::cli::SweepArgs) -> Result<Suite, SpecError> {
     let mut draft = SuiteBuilder::new("sweep");
     draft.add_cluster_settings("sweep", &args.system, args.nodes, &args.system_param)?;
@@ -95,14 +95,8 @@ pub(super) fn suite_for_sweep(args: &crate::commands::cli::SweepArgs) -> Result<
     // The sweep uses `renew` if the client has it, so the checks before it must not require it.
     draft.toml += "workload-params.renewable = false\n";
     if let Some(ttl) = &args.ttl {
-        draft.add_flag(
-            "--ttl",
-            ttl,
-            Ok(format!(
-                "workload-params.ttl = {}",
-                Value::from(ttl.as_str())
-            )),
-        )?;
+        let line = format!("workload-params.ttl = {}", Value::from(ttl.as_str()));
+        draft.add_flag("--ttl", ttl, Ok(line))?;
     }
     draft.build()
 }
@@ -123,7 +117,7 @@ pub(super) fn suite_for_cluster(
     nodes: Option<u32>,
     params: &[String],
 ) -> Result<Suite, SpecError> {
-    suite_with_faults(command, system, nodes, params, ("", &[]))
+    suite_with_faults(command, system, nodes, params, "", &[])
 }
 
 /// Like [`suite_for_cluster`], with the faults of a flag. They last until they are healed, unless
@@ -133,7 +127,8 @@ pub(super) fn suite_with_faults(
     system: &str,
     nodes: Option<u32>,
     params: &[String],
-    (flag, faults): (&str, &[String]),
+    flag: &str,
+    faults: &[String],
 ) -> Result<Suite, SpecError> {
     let mut draft = SuiteBuilder::new(command);
     draft.add_cluster_settings(command, system, nodes, params)?;

@@ -77,7 +77,7 @@ fn create_system_dir(args: &InitArgs) -> Result<(), Exit> {
     )
 }
 
-fn report_file_error((path, error): (PathBuf, std::io::Error)) -> Exit {
+fn report_file_error(path: &Path, error: &std::io::Error) -> Exit {
     usage_error(format_args!("{}: {error}", path.display()))
 }
 
@@ -96,7 +96,7 @@ fn find_language(name: &str) -> Result<&'static Language, Exit> {
 }
 
 fn write_scaffold(dir: &Path, language: &Language) -> Result<(), Exit> {
-    for file in init::write(dir, language).map_err(report_file_error)? {
+    for file in init::write(dir, language).map_err(|(path, why)| report_file_error(&path, &why))? {
         output::line(file.display());
     }
     let dir = dir.display();
@@ -115,21 +115,14 @@ fn write_scaffold(dir: &Path, language: &Language) -> Result<(), Exit> {
 
 /// The files of a built-in system, with its suite pointed at the `copy`.
 fn built_in_files(system: &System, copy: &str) -> Files {
-    let suite = built_in::SUITES
+    let (name, text) = built_in::SUITES
         .iter()
         .chain(OTHER_SUITES)
         .find(|(name, _)| *name == system.name())
-        .or(Some(&LIBRARY_SUITE));
+        .unwrap_or(&LIBRARY_SUITE);
     let mut files = init::files_of(system);
-    files.extend(suite.map(|(name, text)| {
-        (
-            SUITE.to_owned(),
-            text.replace(
-                &format!("system = \"{name}\""),
-                &format!("system = \"{copy}\""),
-            ),
-        )
-    }));
+    let line = |system: &str| format!("system = \"{system}\"");
+    files.push((SUITE.to_owned(), text.replace(&line(name), &line(copy))));
     files
 }
 
@@ -143,9 +136,9 @@ fn validate_and_write_files(dir: &Path, mut files: Files, summary: &str) -> Resu
         *suite = suite.replacen(line, &format!("name = {}", toml::Value::from(&*name)), 1);
     }
     let staging =
-        tempfile::tempdir().map_err(|error| report_file_error((std::env::temp_dir(), error)))?;
+        tempfile::tempdir().map_err(|error| report_file_error(&std::env::temp_dir(), &error))?;
     let staged = staging.path().join(&*name);
-    init::write_files(&staged, &files).map_err(report_file_error)?;
+    init::write_files(&staged, &files).map_err(|(path, why)| report_file_error(&path, &why))?;
     suite::load(&staged.join(SUITE)).map_err(|error| {
         usage_error(format_args!(
             "cannot create {}: {}",
@@ -153,7 +146,9 @@ fn validate_and_write_files(dir: &Path, mut files: Files, summary: &str) -> Resu
             error.message
         ))
     })?;
-    for file in init::write_files(dir, &files).map_err(report_file_error)? {
+    for file in
+        init::write_files(dir, &files).map_err(|(path, why)| report_file_error(&path, &why))?
+    {
         output::line(file.display());
     }
     output::eprintln(format_args!(

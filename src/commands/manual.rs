@@ -25,266 +25,113 @@ enum Text {
     Written(&'static str),
 }
 
-/// A page that is included from its file in `docs/`.
-macro_rules! written {
-    ($group:literal, $topic:literal, $about:literal) => {
-        Page {
+/// Lists pages by group. A page is included from `docs/`, unless `=>` names its generator.
+macro_rules! pages {
+    ($($group:literal { $($topic:literal: $about:literal $(=> $generate:path)?,)* })*) => {
+        &[$($(Page {
             group: $group,
             topic: $topic,
             about: $about,
-            text: Text::Written(include_str!(concat!(
-                "../../docs/",
-                $group,
-                "/",
-                $topic,
-                ".md"
-            ))),
-        }
+            text: pages!(@text $group, $topic $(, $generate)?),
+        },)*)*]
+    };
+    (@text $group:literal, $topic:literal) => {
+        Text::Written(include_str!(concat!("../../docs/", $group, "/", $topic, ".md")))
+    };
+    (@text $group:literal, $topic:literal, $generate:path) => {
+        Text::Generated($generate)
     };
 }
 
-const fn generated_page(topic: &'static str, about: &'static str, render: fn() -> String) -> Page {
-    let text = Text::Generated(render);
-    Page {
-        group: REFERENCE,
-        topic,
-        about,
-        text,
+pub static PAGES: &[Page] = pages! {
+    "start" {
+        "tutorial": "test a Raft service from nothing, in ten chapters",
+        "concepts": "the parts of a test, and how they fit together",
+        "time": "which timeout or bound to change",
+        "commands": "run without a suite, keep a cluster up, copy a system",
+        "jepsen": "a comparison with Jepsen",
+        "glossary": "the terms that schism uses",
+        "limits": "limits and platform requirements",
+        "troubleshooting": "common errors and their remedies",
+        "stability": "what an upgrade keeps, and what it may change",
     }
-}
-
-pub static PAGES: &[Page] = &[
-    written!(
-        "start",
-        "tutorial",
-        "test a Raft service from nothing, in ten chapters"
-    ),
-    written!(
-        "start",
-        "concepts",
-        "the parts of a test, and how they fit together"
-    ),
-    written!("start", "time", "which timeout or bound to change"),
-    written!(
-        "start",
-        "commands",
-        "run without a suite, keep a cluster up, copy a system"
-    ),
-    written!("start", "jepsen", "a comparison with Jepsen"),
-    written!("start", "glossary", "the terms that schism uses"),
-    written!("start", "limits", "limits and platform requirements"),
-    written!(
-        "start",
-        "troubleshooting",
-        "common errors and their remedies"
-    ),
-    written!(
-        "start",
-        "stability",
-        "what an upgrade keeps, and what it may change"
-    ),
-    written!("tutorial", "define", "1. define a system"),
-    written!("tutorial", "client", "2. write a client"),
-    written!("tutorial", "pass", "3. a test that passes"),
-    written!("tutorial", "fail", "4. a test that fails"),
-    written!("tutorial", "report", "5. read the report"),
-    written!("tutorial", "diagnose", "6. from a failed run to its cause"),
-    written!("tutorial", "fix", "7. fix the bug"),
-    written!("tutorial", "search", "8. search for more bugs"),
-    written!("tutorial", "nightly", "9. run every night"),
-    written!("tutorial", "publish", "10. publish the results"),
-    written!(
-        "guides",
-        "fencing",
-        "find and prevent a stale write with etcd"
-    ),
-    written!("guides", "lock-library", "test a lock library"),
-    written!(
-        "guides",
-        "sweep",
-        "try a fault at every request and reply of a lock client"
-    ),
-    written!(
-        "guides",
-        "code-points",
-        "delay or kill a Go program at a function"
-    ),
-    written!(
-        "guides",
-        "names",
-        "fail lookups, move addresses and limit connections"
-    ),
-    written!(
-        "guides",
-        "assertions",
-        "check assertions inside your program"
-    ),
-    written!("guides", "porting", "port a Jepsen test"),
-    written!(
-        "guides",
-        "inconclusive",
-        "read and repair an inconclusive run"
-    ),
-    written!(
-        "guides",
-        "exact",
-        "replay a failure exactly, and look inside it"
-    ),
-    written!(
-        "guides",
-        "explore",
-        "search a system for bugs, without a suite"
-    ),
-    written!(
-        "guides",
-        "applications",
-        "test an unmodified application that elects a leader"
-    ),
-    written!(
-        "guides",
-        "own-workloads",
-        "define operations, generators and models"
-    ),
-    written!(
-        "guides",
-        "own-tests",
-        "run your tests under faults, inject faults from them, or script a cell"
-    ),
-    written!("guides", "custom-checkers", "check a property of your own"),
-    written!("guides", "transactions", "test isolation levels"),
-    written!(
-        "guides",
-        "messaging",
-        "test queues and logs for lost and duplicated messages"
-    ),
-    written!(
-        "guides",
-        "kafka",
-        "test Kafka, its consumer groups and its transactions"
-    ),
-    written!(
-        "guides",
-        "zones",
-        "groups of nodes, and the latency between them"
-    ),
-    written!(
-        "guides",
-        "impact",
-        "how long writes stopped, and how many were lost"
-    ),
-    written!(
-        "guides",
-        "hangs",
-        "find where a server or client is blocked"
-    ),
-    written!(
-        "guides",
-        "long-runs",
-        "budgets, compression and checking during a run"
-    ),
-    written!(
-        "guides",
-        "nights",
-        "nightly runs, shards, shrinking, known violations and trends"
-    ),
-    written!(
-        "guides",
-        "sharing",
-        "what bundles, images and published searches contain"
-    ),
-    written!("guides", "publishing", "reports that others can verify"),
-    written!(
-        "deploy",
-        "install",
-        "install a system or a client's libraries by version"
-    ),
-    written!(
-        "deploy",
-        "backends",
-        "namespaces, containers, VMs and SSH hosts"
-    ),
-    written!("deploy", "containers", "test the image that you deploy"),
-    written!("deploy", "ssh", "run on existing hosts"),
-    written!("deploy", "attach", "test a cluster that is already running"),
-    written!(
-        "deploy",
-        "kubernetes",
-        "test the pods of a Kubernetes workload"
-    ),
-    written!(
-        "reference",
-        "verdicts",
-        "what a verdict means, and what to do"
-    ),
-    generated_page("suites", "the keys of a suite file", suite::docs::markdown),
-    generated_page(
-        "workloads",
-        "client workloads and their parameters",
-        workloads::docs::markdown,
-    ),
-    generated_page(
-        "faults",
-        "faults and how each is verified",
-        nemeses::markdown,
-    ),
-    generated_page(
-        "scenarios",
-        "situations in which coordination systems are known to fail",
-        suite::scenarios::markdown,
-    ),
-    generated_page(
-        "checkers",
-        "properties and how each is checked",
-        checkers::docs::overview,
-    ),
-    generated_page(
-        "systems",
-        "built-in systems, and how to define your own",
-        systems::docs::markdown,
-    ),
-    written!(
-        "reference",
-        "client-protocol",
-        "how to write a client in any language"
-    ),
-    generated_page(
-        "histories",
-        "which files `schism check` reads",
-        history::docs::markdown,
-    ),
-    written!("reference", "formats", "file formats and their versions"),
-    written!(
-        "evidence",
-        "track-record",
-        "public bugs that schism reproduces"
-    ),
-    written!(
-        "evidence",
-        "performance",
-        "throughput, checker speed and build time"
-    ),
-    written!(
-        "internals",
-        "add-a-checker",
-        "how to add a checker to schism"
-    ),
-    written!("internals", "add-a-fault", "how to add a fault to schism"),
-    written!(
-        "internals",
-        "add-a-workload",
-        "how to add a workload to schism"
-    ),
-    written!(
-        "internals",
-        "add-a-backend",
-        "how to add a backend to schism"
-    ),
-    written!(
-        "internals",
-        "scheduler",
-        "how a search shares its time among cells"
-    ),
-];
+    "tutorial" {
+        "define": "1. define a system",
+        "client": "2. write a client",
+        "pass": "3. a test that passes",
+        "fail": "4. a test that fails",
+        "report": "5. read the report",
+        "diagnose": "6. from a failed run to its cause",
+        "fix": "7. fix the bug",
+        "search": "8. search for more bugs",
+        "nightly": "9. run every night",
+        "publish": "10. publish the results",
+    }
+    "guides" {
+        "fencing": "find and prevent a stale write with etcd",
+        "lock-library": "test a lock library",
+        "sweep": "try a fault at every request and reply of a lock client",
+        "code-points": "delay or kill a Go program at a function",
+        "names": "fail lookups, move addresses and limit connections",
+        "assertions": "check assertions inside your program",
+        "porting": "port a Jepsen test",
+        "inconclusive": "read and repair an inconclusive run",
+        "exact": "replay a failure exactly, and look inside it",
+        "explore": "search a system for bugs, without a suite",
+        "applications": "test an unmodified application that elects a leader",
+        "own-workloads": "define operations, generators and models",
+        "own-tests": "run your tests under faults, inject faults from them, or script a cell",
+        "custom-checkers": "check a property of your own",
+        "transactions": "test isolation levels",
+        "messaging": "test queues and logs for lost and duplicated messages",
+        "kafka": "test Kafka, its consumer groups and its transactions",
+        "zones": "groups of nodes, and the latency between them",
+        "impact": "how long writes stopped, and how many were lost",
+        "hangs": "find where a server or client is blocked",
+        "long-runs": "budgets, compression and checking during a run",
+        "nights": "nightly runs, shards, shrinking, known violations and trends",
+        "sharing": "what bundles, images and published searches contain",
+        "publishing": "reports that others can verify",
+    }
+    "deploy" {
+        "install": "install a system or a client's libraries by version",
+        "backends": "namespaces, containers, VMs and SSH hosts",
+        "containers": "test the image that you deploy",
+        "ssh": "run on existing hosts",
+        "attach": "test a cluster that is already running",
+        "kubernetes": "test the pods of a Kubernetes workload",
+    }
+    "reference" {
+        "verdicts": "what a verdict means, and what to do",
+        "suites": "the keys of a suite file"
+            => suite::docs::markdown,
+        "workloads": "client workloads and their parameters"
+            => workloads::docs::markdown,
+        "faults": "faults and how each is verified"
+            => nemeses::markdown,
+        "scenarios": "situations in which coordination systems are known to fail"
+            => suite::scenarios::markdown,
+        "checkers": "properties and how each is checked"
+            => checkers::docs::overview,
+        "systems": "built-in systems, and how to define your own"
+            => systems::docs::markdown,
+        "client-protocol": "how to write a client in any language",
+        "histories": "which files `schism check` reads"
+            => history::docs::markdown,
+        "formats": "file formats and their versions",
+    }
+    "evidence" {
+        "track-record": "public bugs that schism reproduces",
+        "performance": "throughput, checker speed and build time",
+    }
+    "internals" {
+        "add-a-checker": "how to add a checker to schism",
+        "add-a-fault": "how to add a fault to schism",
+        "add-a-workload": "how to add a workload to schism",
+        "add-a-backend": "how to add a backend to schism",
+        "scheduler": "how a search shares its time among cells",
+    }
+};
 
 /// The page that a topic names. A topic of an earlier release names the page that replaced it.
 pub fn current_topic(topic: &str) -> &str {

@@ -13,20 +13,17 @@ use crate::run::preflight;
 /// Lists the cells with their ids, which depend only on the suite.
 pub async fn plan(args: &PlanArgs) -> CommandResult {
     let overrides = super::parse_params(&args.system_param, "--system-param")?;
-    let mut suite = crate::definitions::suite::load_with_overrides(&args.spec, &overrides)
+    let mut suite = crate::definitions::suite::load_without_digest(&args.spec, &overrides)
         .map_err(super::spec_error)?;
-    let old_generators = suite
-        .cells
-        .iter()
-        .filter_map(|cell| cell.old_generator_warning(args.seed));
-    suite.warnings.extend(old_generators);
+    suite.warn_of_old_generators(args.seed);
     let mut interrupt = interrupt::listen();
     let review = tokio::select! {
         review = preflight::clients::check_clients(&suite, !args.no_client) => review,
         // Dropping the review kills the client and deletes its directory.
         _ = interrupt.changed() => return Err(interrupt.borrow().unwrap_or(Exit::Interrupted)),
     };
-    for warning in suite.warnings.iter().chain(&review.warnings) {
+    let warnings = suite.warnings.iter().map(ToString::to_string);
+    for warning in warnings.chain(review.warnings) {
         output::eprintln(format_args!("warning: {warning}"));
     }
     if !review.errors.is_empty() {

@@ -4,6 +4,9 @@
 use params::{Param, ParamKind};
 use serde_json::{Map, Value, json};
 
+use crate::definitions::backend::BACKENDS;
+use crate::definitions::suite::scenarios;
+
 /// The keys of a table, in groups of one type.
 type Keys<'a> = &'a [(&'a str, Value)];
 
@@ -168,9 +171,7 @@ fn cell_schema(manual: &Manual<'_>) -> Value {
             (
                 "scenario",
                 one_or_list(name_like(
-                    crate::definitions::suite::scenarios::built_in()
-                        .iter()
-                        .map(|it| it.name.as_str()),
+                    scenarios::built_in().iter().map(|it| it.name.as_str()),
                 )),
             ),
             ("workload-params system-params resource-params", object()),
@@ -184,10 +185,7 @@ fn cell_schema(manual: &Manual<'_>) -> Value {
                 one_or_list(name_like(workloads::WORKLOADS.iter().map(|it| it.name()))),
             ),
             ("system", name_like(systems::names())),
-            (
-                "backend",
-                name_like(crate::definitions::backend::BACKENDS.iter().copied()),
-            ),
+            ("backend", name_like(BACKENDS.iter().copied())),
             (
                 "asserts claims",
                 list(name_like(checkers::CHECKERS.iter().map(|it| it.name()))),

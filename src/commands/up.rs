@@ -26,7 +26,7 @@ pub async fn up(args: &UpArgs) -> CommandResult {
     let nodes = args.nodes;
     let params = args.system_param.clone();
     let with_faults = move |flag: &str, faults: &[String]| {
-        adhoc::suite_with_faults("up", &system, nodes, &params, (flag, faults))
+        adhoc::suite_with_faults("up", &system, nodes, &params, flag, faults)
     };
     let mut suite = with_faults("--allow", &args.allow).map_err(super::spec_error)?;
     // They are about the plan of a run.

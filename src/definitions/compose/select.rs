@@ -40,7 +40,7 @@ impl Project<'_> {
         let mut groups = Vec::new();
         let mut others: Vec<&NamedService> = all
             .iter()
-            .filter(|entry| !is_helper_service(entry, all))
+            .filter(|(name, service)| !is_helper_service(name, service, all))
             .collect();
         if wanted.is_empty() {
             for (name, node) in others {
@@ -77,7 +77,7 @@ impl Project<'_> {
             .map(|service| &service.name)
             .collect();
         for entry in all.iter().filter(|(name, _)| !chosen.contains(name)) {
-            self.omissions.add(&entry.0, match is_helper_service(entry, all) {
+            self.omissions.add(&entry.0, match is_helper_service(&entry.0, &entry.1, all) {
                 true => "the whole service: it looks like a job, a tool or a Sentinel; a job belongs in `setup`",
                 false => "the whole service: the servers of --service do not use it",
             });
@@ -205,7 +205,7 @@ fn guess_server_group(groups: &[ServiceGroup]) -> Option<usize> {
     Some(groups.iter().enumerate().rev().max_by_key(rank)?.0)
 }
 
-fn is_helper_service((name, service): &NamedService, all: &[NamedService]) -> bool {
+fn is_helper_service(name: &str, service: &Node, all: &[NamedService]) -> bool {
     let command = ["entrypoint", "command"]
         .into_iter()
         .flat_map(|key| service.items_of(key));

@@ -1,5 +1,7 @@
 //! Resolves what a cell checks: `asserts`, `expect`, `known` and `checker-params`.
 
+use std::sync::LazyLock;
+
 use checkers::{Scope, Situation, log_pattern};
 use history::Header;
 use params::{SpecError, did_you_mean};
@@ -14,8 +16,11 @@ use super::{Cell, Expect};
 
 /// The checkers that run in this scope.
 fn checkers_in_scope(scope: Scope) -> impl Iterator<Item = &'static str> {
-    let names = checkers::CHECKERS.iter().map(|checker| checker.name());
-    names.filter(move |name| checkers::declaration(name).is_some_and(|all| all.scope == scope))
+    static SCOPES: LazyLock<Vec<(&str, Scope)>> = LazyLock::new(|| {
+        let all = checkers::CHECKERS.iter();
+        Vec::from_iter(all.filter_map(|it| Some((it.name(), it.declaration()?.scope))))
+    });
+    SCOPES.iter().filter(move |it| it.1 == scope).map(|it| it.0)
 }
 
 impl Cell {
@@ -23,8 +28,8 @@ impl Cell {
     /// or configures.
     pub fn checkers(&self) -> Vec<&'static str> {
         let mut names = Vec::new();
-        for one in self.workloads() {
-            let mut own = one.workload.checkers(&one.params);
+        for (workload, params) in self.workloads_with_params() {
+            let mut own = workload.checkers(params);
             own.retain(|name| !names.contains(name));
             names.extend(own);
         }
@@ -76,8 +81,8 @@ impl Cell {
     /// The checkers that run although no workload lists them. They see the first workload.
     pub fn checkers_of_no_workload(&self) -> Vec<&'static str> {
         let mut names = self.checkers();
-        for one in self.workloads() {
-            let listed = one.workload.checkers(&one.params);
+        for (workload, params) in self.workloads_with_params() {
+            let listed = workload.checkers(params);
             names.retain(|name| !listed.contains(name));
         }
         names
@@ -140,9 +145,9 @@ impl Cell {
     }
 
     fn checker_reads_param(&self, checker: &str, param: &str) -> bool {
-        self.workloads().iter().any(|one| {
-            let mut header = Header::new(one.name(), &[]);
-            header.params = one.workload.header_params(&one.params);
+        self.workloads_with_params().any(|(workload, params)| {
+            let mut header = Header::new(workload.name(), &[]);
+            header.params = workload.header_params(params);
             header.params.extend(self.checks.checker_params.clone());
             let params = checkers::find(checker).map(|checker| checker.params_of(&header));
             params.into_iter().flatten().any(|it| it.name == param)
@@ -316,6 +321,9 @@ impl SuiteResolver<'_> {
 
 /// Removes the parameters that none of the cell's checkers reads.
 fn drop_unused_params(raw: &RawCell, cell: &mut Cell, usage: &mut SettingUsage) {
+    if raw.checker_params.is_empty() && !raw.workload_params.contains_key("notice-bound") {
+        return;
+    }
     let checked = cell.checkers();
     for name in raw.checker_params.keys() {
         let is_read = checked

@@ -23,10 +23,7 @@ const KEPT_PER_PERIOD: u64 = 30;
 impl Cell {
     /// The operations per second of all workloads that have a rate.
     fn expected_rate(&self) -> u64 {
-        let rates = self.workloads().into_iter().filter_map(|one| {
-            let (_, rate) = one.params.iter().find(|(name, _)| *name == "rate")?;
-            rate.as_u64()
-        });
+        let rates = self.request_rates();
         let rates = rates.map(|rate| if rate == 0 { UNLIMITED_RATE } else { rate });
         rates.sum()
     }
@@ -68,12 +65,13 @@ impl Cell {
         let kept_rate =
             (self.sampling_period_ns()).map_or(u64::MAX, |ns| KEPT_PER_PERIOD * SECOND / ns.max(1));
         let ops = self.expected_rate().min(kept_rate) * (self.times.time_limit / SECOND);
-        let about = format!("about {} operations", report::format_thousands(ops));
+        let about = || format!("about {} operations", report::format_thousands(ops));
         let mib = (ops * CHECKER_BYTES_PER_OP) >> 20;
         if mib > self.checks.limits.bytes >> 20 {
             return Some(format!(
-                "checking {about} needs about {mib} MiB, and `check-memory` is {}: raise it, or \
+                "checking {} needs about {mib} MiB, and `check-memory` is {}: raise it, or \
                  lower `rate` or `time-limit`",
+                about(),
                 self.checks.limits.bytes >> 20
             ));
         }
@@ -86,9 +84,10 @@ impl Cell {
         let limit_ns = |text: &str| params::parse_duration(text).unwrap_or(0);
         let (name, model) = models.find(|(_, model)| limit_ns(&model.timeout) < needed_ns)?;
         Some(format!(
-            "the model `{name}` may need {} for {about}, and has {}: raise `check-time-limit`, \
+            "the model `{name}` may need {} for {}, and has {}: raise `check-time-limit`, \
              or lower `rate` or `time-limit`",
             format_ns(needed_ns),
+            about(),
             model.timeout
         ))
     }

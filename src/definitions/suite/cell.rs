@@ -1,6 +1,5 @@
-//! A cell: one test case of a suite.
+//! A cell: one test of a suite.
 
-use std::borrow::Cow;
 use std::sync::Arc;
 
 use cluster::Backend;
@@ -12,15 +11,15 @@ use serde_json::{Map, Value};
 use systems::System;
 use workloads::Workload;
 
-use super::Expect;
 use super::command::UserCommand;
 use super::phases::Step;
 use super::schedule::Schedule;
 use super::workloads::CellWorkload;
 use super::zones::Zones;
+use super::{Expect, Warning};
 use crate::attached::target::AttachedCluster;
 
-/// One test case, with every setting resolved.
+/// One test, with every setting resolved.
 #[derive(Clone)]
 pub struct Cell {
     pub suite: String,
@@ -128,6 +127,12 @@ impl std::fmt::Debug for Cell {
 }
 
 impl Cell {
+    /// A warning about this cell.
+    pub fn warning(&self, message: String) -> Warning {
+        let cell = Some(self.id.clone());
+        Warning { cell, message }
+    }
+
     /// The nodes of the cell, by role.
     pub fn roster(&self) -> Roster {
         let clients = self.placement().client_nodes;
@@ -249,27 +254,23 @@ impl Cell {
         }
     }
 
-    /// The system's parameters at the start, and after each rolling restart that changes them.
-    fn all_system_params(&self) -> Vec<Cow<'_, Params>> {
-        let mut all = vec![Cow::Borrowed(&self.system_params)];
+    /// The longest and the shortest election timeout that the system has during a run.
+    pub fn system_timing(&self) -> systems::Timing {
+        let mut all = self.system.timing(&self.system_params);
+        // Each rolling restart changes the parameters that the previous one left.
+        let mut changed = None;
         for fault in &self.nemesis.faults {
             if fault.system_params.iter().next().is_some() {
-                all.push(Cow::Owned(all[all.len() - 1].merged(&fault.system_params)));
+                let before = changed.as_ref().unwrap_or(&self.system_params);
+                let params = before.merged(&fault.system_params);
+                let timing = self.system.timing(&params);
+                let minimums = [all.election_timeout_min, timing.election_timeout_min];
+                all.election_timeout_min = minimums.into_iter().flatten().min();
+                all.election_timeout = all.election_timeout.max(timing.election_timeout);
+                changed = Some(params);
             }
         }
         all
-    }
-
-    /// The longest and the shortest election timeout that the system has during a run.
-    pub fn system_timing(&self) -> systems::Timing {
-        let all = self.all_system_params();
-        let timings = || all.iter().map(|params| self.system.timing(params));
-        systems::Timing {
-            election_timeout: timings().filter_map(|timing| timing.election_timeout).max(),
-            election_timeout_min: timings()
-                .filter_map(|timing| timing.election_timeout_min)
-                .min(),
-        }
     }
 
     /// The lease that clients request, and the system's timeouts.
@@ -281,10 +282,10 @@ impl Cell {
                 .get(Lease::TTL_MS)
                 .and_then(Value::as_u64)
                 .map(|ms| ms * 1_000_000)
-                .or(self
-                    .system
-                    .lease_ns(&self.system_params)
-                    .filter(|_| self.is_observed())),
+                .or_else(|| {
+                    self.is_observed()
+                        .then(|| self.system.lease_ns(&self.system_params))?
+                }),
             election_timeout_ns: system.election_timeout,
             election_timeout_ns_min: system.election_timeout_min,
             op_timeout_ns: Some(self.times.op_timeout),

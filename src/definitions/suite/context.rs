@@ -1,10 +1,8 @@
 //! The source text of a spec, and helpers that read its values. Errors carry a location and a hint.
 
-use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::ops::Range;
-use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 
 use checkers::params::ParamError;
 use params::{Param, Params, SpecError, did_you_mean, parse_duration};
@@ -12,7 +10,6 @@ use serde_json::{Map, Value};
 use systems::System;
 use toml::Spanned;
 
-use super::names::CellIds;
 use super::raw::RawParams;
 
 /// The source text of a suite file, and the state for resolving its cells.
@@ -21,16 +18,17 @@ pub(super) struct SuiteResolver<'a> {
     pub(super) source: &'a str,
     /// The system parameters from the command line.
     pub(super) overrides: Params,
-    /// The ids of the cells so far.
-    pub(super) ids: RefCell<CellIds>,
-    /// The custom systems loaded so far, by directory.
-    pub(super) systems: RefCell<BTreeMap<PathBuf, Arc<System>>>,
+    /// The systems loaded so far, by the text that names them.
+    pub(super) systems: Mutex<BTreeMap<String, Arc<System>>>,
+    /// The `[zones]` of each of those systems, by its address in memory.
+    pub(super) system_zones: Mutex<BTreeMap<usize, Option<Spanned<toml::Table>>>>,
     /// A cache of the warnings for each validated system configuration, because rendering is slow.
-    reviews: RefCell<BTreeMap<Configuration, Vec<String>>>,
+    reviews: Mutex<BTreeMap<Configuration, Vec<String>>>,
 }
 
-/// A cache key: the system's address in memory, the number of nodes, and the parameters as JSON.
-type Configuration = (*const System, usize, String);
+/// A cache key: the system's address in memory, the number of nodes, and the parameters
+/// that differ from its defaults, as JSON.
+type Configuration = (usize, usize, String);
 
 impl<'a> SuiteResolver<'a> {
     pub(super) fn new(path: &'a str, source: &'a str) -> SuiteResolver<'a> {
@@ -38,9 +36,9 @@ impl<'a> SuiteResolver<'a> {
             path,
             source,
             overrides: Params::default(),
-            ids: RefCell::default(),
-            systems: RefCell::default(),
-            reviews: RefCell::default(),
+            systems: Mutex::default(),
+            system_zones: Mutex::default(),
+            reviews: Mutex::default(),
         }
     }
 }
@@ -57,17 +55,20 @@ impl SuiteResolver<'_> {
         nodes: usize,
         params: &Params,
     ) -> Result<Vec<String>, SpecError> {
+        let mut defaults = system.defaults().iter();
+        let changed = Vec::from_iter(params.iter().filter(|it| Some(*it) != defaults.next()));
         let key = (
-            Arc::as_ptr(system),
+            Arc::as_ptr(system).addr(),
             nodes,
-            serde_json::to_string(params).unwrap_or_default(),
+            serde_json::to_string(&changed).unwrap_or_default(),
         );
-        if let Some(warnings) = self.reviews.borrow().get(&key) {
+        let reviews = || self.reviews.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(warnings) = reviews().get(&key) {
             return Ok(warnings.clone());
         }
         system.validate(nodes, params)?;
         let warnings = system.warnings(nodes, params);
-        self.reviews.borrow_mut().insert(key, warnings.clone());
+        reviews().insert(key, warnings.clone());
         Ok(warnings)
     }
 
@@ -146,12 +147,15 @@ impl SuiteResolver<'_> {
         let mut values = Vec::new();
         for (name, value) in given {
             let entry = (name.get_ref().clone(), toml_to_json(value.get_ref()));
-            resolve(vec![entry.clone()]).map_err(|error| {
+            let alone = resolve(vec![entry.clone()]).map_err(|error| {
                 let unknown = matches!(error, params::Error::Unknown { .. });
                 let span = if unknown { name.span() } else { value.span() };
                 let error = self.error_at(span, error.to_string());
                 suggest_unit(error, default_of(&entry.0).as_ref(), &entry.1)
             })?;
+            if given.len() == 1 {
+                return Ok(alone);
+            }
             values.push(entry);
         }
         resolve(values).map_err(|error| self.error_at(0..0, error.to_string()))
@@ -223,6 +227,16 @@ impl SuiteResolver<'_> {
     ) -> Result<&'r Spanned<String>, SpecError> {
         value.ok_or_else(|| self.error_at(span.clone(), format!("the cell has no `{field}`")))
     }
+}
+
+/// Reads the tables of a system's definition that `T` declares.
+pub(super) fn system_tables<T: serde::de::DeserializeOwned>(
+    system: &System,
+) -> Result<T, SpecError> {
+    let (path, source) = system.definition_text();
+    toml::from_str(source).map_err(|it| {
+        system.locate_error(SpecError::grammar(path, source, it.span(), it.message()))
+    })
 }
 
 /// Adds a hint about units to an error, if a bare number was given for a duration.

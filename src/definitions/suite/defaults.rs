@@ -84,10 +84,9 @@ impl Cell {
             .checks
             .min_ok
             .saturating_mul(2 * self.cluster.nodes as u64);
-        let seconds = self.workloads().into_iter().filter_map(|one| {
-            let (_, rate) = one.params.iter().find(|(name, _)| *name == "rate")?;
-            requests.checked_div(rate.as_u64()?)
-        });
+        let seconds = self
+            .request_rates()
+            .filter_map(|rate| requests.checked_div(rate));
         let seconds = seconds.max();
         seconds.unwrap_or(0).min(LOW_RATE_SECONDS_MAX) * 1_000_000_000
     }
@@ -219,14 +218,19 @@ impl Cell {
 
     /// The workload's parameters with one value replaced.
     pub fn workload_params_with(&self, name: &str, value: Value) -> Result<Params, params::Error> {
-        let others = self.workload_params.iter().filter(|other| other.0 != name);
-        let others = others.map(|(other, value)| (other.to_owned(), value.clone()));
-        let given = others.chain([(name.to_owned(), value)]);
-        Params::resolve(self.workload.params(), given)
+        let declared = self.workload.params();
+        let own = declared.iter().find(|param| param.name == name);
+        let declared = own.map_or(declared, std::slice::from_ref);
+        let changed = Params::resolve(declared, [(name.to_owned(), value)])?;
+        Ok(self.workload_params.merged(&changed))
     }
 
     pub(super) fn set_workload_param(&mut self, name: &str, value: impl Into<Value>) {
-        let params = self.workload_params_with(name, value.into());
+        let value = value.into();
+        if self.workload_param(name) == Some(&value) {
+            return;
+        }
+        let params = self.workload_params_with(name, value);
         self.workload_params = params.expect("derived values are within their bounds");
     }
 }

@@ -3,7 +3,9 @@
 use anyhow::bail;
 use cluster::actions::Action;
 use cluster::actions::disk::Disk;
-use nemeses::{ANY_EXIT, Effect, Fault, PlannedFault, Requirement, ScriptedFault, TriggerEvent};
+use nemeses::{
+    ANY_EXIT, Effect, Fault, PlannedFault, Requirement, Roster, ScriptedFault, TriggerEvent,
+};
 use params::Params;
 use systems::System;
 use systems::hooks::DeclaredEffect;
@@ -16,15 +18,18 @@ pub fn default_params(fault: &dyn Fault) -> Params {
 
 impl Cell {
     /// Refuses a fault that applies only to servers, or to services, if its target has others.
-    pub(super) fn check_target_kind(&self, planned: &PlannedFault) -> anyhow::Result<()> {
+    pub(super) fn check_target_kind(
+        &self,
+        planned: &PlannedFault,
+        roster: &Roster,
+    ) -> anyhow::Result<()> {
         let fault = planned.fault;
-        let roster = self.roster();
         let needs = |requirement| fault.requirements().contains(&requirement);
         // The holder of an observed application is a server.
         let on_clients =
-            planned.is_aimed_at_clients(&roster) && !(needs_pods(fault) && self.is_observed());
+            planned.is_aimed_at_clients(roster) && !(needs_pods(fault) && self.is_observed());
         let is_scripted = self.system.fault(fault.name()).is_some();
-        if (needs(Requirement::Servers) && (on_clients && !is_scripted || planned.may_target(VAULT, &roster)))
+        if (needs(Requirement::Servers) && (on_clients && !is_scripted || planned.may_target(VAULT, roster)))
             || (needs(Requirement::DataDir) && on_clients)
             // A command is not a service, so the fault would miss it.
             || (self.command.is_some() && on_clients)
@@ -38,6 +43,9 @@ impl Cell {
     /// observed application.
     pub(super) fn reject_unsuitable_role_faults(&self) -> Result<(), (String, &'static str)> {
         use nemeses::Effect::{ClockMoved, MachineClockMoved};
+        if self.system.events().is_none() && self.system.roles().is_empty() {
+            return Ok(());
+        }
         let roster = self.roster();
         let sources = self
             .system
@@ -217,13 +225,21 @@ impl Cell {
 
     /// The clients whose messages the switch follows: those of step triggers, and a script's subject.
     pub fn tapped_clients(&self) -> Vec<String> {
-        let is_named = |client: &String| {
-            self.nemesis.faults.iter().filter_map(|fault| fault.trigger.as_ref()).any(|trigger| {
-matches!(&trigger.on, TriggerEvent::Step(step) if step.client.as_ref().is_none_or(|it| it == client)) })
-        };
+        let faults = self.nemesis.faults.iter();
+        let named = Vec::from_iter(
+            faults.filter_map(|fault| match &fault.trigger.as_ref()?.on {
+                TriggerEvent::Step(step) => Some(step.client.as_ref()),
+                _ => None,
+            }),
+        );
+        let is_scripted = self.is_scripted();
+        if named.is_empty() && !is_scripted {
+            return Vec::new();
+        }
+        let is_named = |client: &String| named.iter().any(|it| it.is_none_or(|it| it == client));
         let clients = self.roster().clients.into_iter().enumerate();
         clients
-            .filter(|(at, client)| *at == 0 && self.is_scripted() || is_named(client))
+            .filter(|(at, client)| *at == 0 && is_scripted || is_named(client))
             .map(|it| it.1)
             .collect()
     }

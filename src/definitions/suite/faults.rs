@@ -3,7 +3,9 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-use nemeses::{FAULTS_BEFORE_V3, Fault, Plan, PlannedFault, RawFault as NemesisFault, Requirement};
+use nemeses::{
+    FAULTS_BEFORE_V3, Fault, Plan, PlannedFault, RawFault as NemesisFault, Requirement, Roster,
+};
 use params::{Params, SpecError, did_you_mean};
 use toml::Spanned;
 
@@ -26,11 +28,15 @@ impl SuiteResolver<'_> {
         cell: &mut Cell,
         usage: &mut SettingUsage,
     ) -> Result<(), SpecError> {
-        let entries = raw.faults.iter().flatten();
         let timing = cell.effective_timing();
-        let entries = entries.map(|entry| self.resolve_scaled_times(entry, &timing));
-        let (entries, scaled): (Vec<_>, Vec<_>) = entries.collect::<Result<_, _>>()?;
-        let mut written = Vec::new();
+        let mut entries = raw.faults.clone().unwrap_or_default();
+        let mut scaled = Vec::new();
+        for entry in &mut entries {
+            scaled.push(self.resolve_scaled_times(entry.get_mut(), &timing)?);
+        }
+        cell.nemesis.faults.reserve_exact(entries.len());
+        let roster = cell.roster();
+        let mut written = Vec::with_capacity(entries.len());
         // The entry of each fault of the cell, which has one fault for each repetition of a trigger.
         let mut origins = Vec::new();
         for (index, entry) in entries.iter().enumerate() {
@@ -38,15 +44,15 @@ impl SuiteResolver<'_> {
             let mut planned = self.resolve_fault(entry, cell, usage)?;
             planned.name = raw.name.clone().map(Spanned::into_inner);
             planned.trigger = self.resolve_trigger(raw, index, cell)?;
-            self.aim_function_trigger(entry, &mut planned, cell)?;
+            self.aim_function_trigger(entry, &mut planned, cell, &roster)?;
             planned.every = self.resolve_every(raw, &planned)?;
             planned.until = self.resolve_until(raw, &planned, cell)?;
             planned.optional = raw.optional;
             planned.system_params = self.resolve_restart_params(entry, &planned, cell)?;
-            self.check_fault_support(entry, &planned, cell)?;
+            self.check_fault_support(entry, &planned, cell, &roster)?;
             self.check_target_process(entry, &planned, cell)?;
             let starts = self.bind_fault_to_phases(entry, index, &mut planned, cell)?;
-            planned.awaits_failover = self.resolve_failover_wait(raw, &planned, cell)?;
+            planned.awaits_failover = self.resolve_failover_wait(raw, &planned, cell, &roster)?;
             let repeat = raw.repeat.as_ref().filter(|_| raw.on.is_some());
             for _ in 0..starts.unwrap_or(self.parse_count(repeat, &fields::REPEAT)?) {
                 cell.nemesis.faults.push(planned.clone());
@@ -59,8 +65,8 @@ impl SuiteResolver<'_> {
             }
             written.push(planned);
         }
-        self.check_triggers(&entries, &written, cell)?;
-        if !cell.uses_names() && cell.has_fault_that_needs(Requirement::Names) {
+        self.check_triggers(&entries, &written, &roster)?;
+        if cell.has_fault_that_needs(Requirement::Names) && !cell.uses_names() {
             if let Some(given) = raw
                 .system_params
                 .keys()
@@ -87,14 +93,14 @@ impl SuiteResolver<'_> {
         let all = spans().map(|it| it.start).min().unwrap_or(0)
             ..spans().map(|it| it.end).max().unwrap_or(0);
         Plan::new(
-            cell.roster(),
+            roster.clone(),
             0,
             cell.nemesis.faults.clone(),
             cell.nemesis.max_harmed,
         )
         .map_err(|error| self.nemesis_error(&error, all))?;
         for (entry, planned) in origins.into_iter().zip(&cell.nemesis.faults) {
-            self.check_injectable(entry, planned, cell)?;
+            self.check_injectable(entry, planned, cell, &roster)?;
         }
         if let Some(random) = &raw.random_faults {
             self.resolve_random_faults(random, cell)?;
@@ -115,17 +121,12 @@ impl SuiteResolver<'_> {
         name: &Spanned<String>,
         cell: &Cell,
     ) -> Result<&'static dyn Fault, SpecError> {
-        let custom = cell.system.faults().map(|(name, _)| name);
-        let known: Vec<&str> = custom
+        let custom = Vec::from_iter(cell.system.faults().map(|(name, _)| name));
+        let known = custom
+            .into_iter()
             .chain(nemeses::FAULTS.iter().map(|fault| fault.name()))
-            .chain(nemeses::ALIASES.iter().map(|(alias, _)| *alias))
-            .collect();
-        self.ok_or_unknown_name_error(
-            "fault",
-            name,
-            cell.find_fault(name.get_ref()),
-            known.into_iter(),
-        )
+            .chain(nemeses::ALIASES.iter().map(|(alias, _)| *alias));
+        self.ok_or_unknown_name_error("fault", name, cell.find_fault(name.get_ref()), known)
     }
 
     /// The `system-params` of a fault.
@@ -177,15 +178,16 @@ impl SuiteResolver<'_> {
         entry: &Spanned<RawFault>,
         planned: &PlannedFault,
         cell: &Cell,
+        roster: &Roster,
     ) -> Result<(), SpecError> {
         let fault = planned.fault;
         let target = planned.target();
         let needs = |requirement| fault.requirements().contains(&requirement);
-        cell.check_target_kind(planned).map_err(|why| {
+        cell.check_target_kind(planned, roster).map_err(|why| {
             let error = self.error_at(entry.span(), error_text(why));
             error.help("target servers, such as `leader` or `n1`")
         })?;
-        let system = if planned.may_target(VAULT, &cell.roster()) {
+        let system = if planned.may_target(VAULT, roster) {
             &cell.resource
         } else {
             &cell.system
@@ -280,7 +282,9 @@ impl SuiteResolver<'_> {
     ) -> Result<PlannedFault, SpecError> {
         let raw = entry.get_ref();
         let fault = self.find_fault(&raw.fault, cell)?;
-        self.resolve_params(&nemeses::declared(fault), &raw.params)?;
+        if !raw.params.is_empty() {
+            self.resolve_params(&nemeses::declared(fault), &raw.params)?;
+        }
         let at_ns = self.parse_duration(raw.at.as_ref(), &fields::AT)?;
         if let Some(lasts) = raw.r#for.as_ref().filter(|lasts| lasts.get_ref() != "end") {
             self.parse_duration(Some(lasts), &fields::FOR)?;
@@ -340,6 +344,7 @@ impl SuiteResolver<'_> {
         entry: &Spanned<RawFault>,
         planned: &PlannedFault,
         cell: &Cell,
+        roster: &Roster,
     ) -> Result<(), SpecError> {
         let raw = entry.get_ref();
         if planned.at_ns >= cell.times.time_limit {
@@ -348,7 +353,7 @@ impl SuiteResolver<'_> {
             let error = self.error_at(raw.at.as_ref().map_or(entry.span(), Spanned::span), message);
             return Err(error.help("lower `at`, or raise `time-limit`"));
         }
-        if planned.needs_holder(&cell.roster()) && !cell.has_holders() {
+        if planned.needs_holder(roster) && !cell.has_holders() {
             let span = raw.target.as_ref().map_or(entry.span(), Spanned::span);
             let error = self.error_at(span, "this workload has no lock holders");
             let with_holders = workloads::WORKLOADS.iter().filter(|workload| {

@@ -29,6 +29,29 @@ const fn int_param(
     Param { name, kind, about }
 }
 
+pub const ALL: &[Param] = &[
+    JOBS,
+    DEADLINE,
+    FOLLOW_UP,
+    NODES,
+    SPARES,
+    FAULT_JITTER,
+    MAX_HARMED,
+    START_WITHIN,
+    TIME_LIMIT,
+    OP_TIMEOUT,
+    SETTLE,
+    CHECK_TIME_LIMIT,
+    CHECK_MEMORY,
+    AT,
+    DELAY,
+    REPEAT,
+    EVERY,
+    FOR,
+    VERSION,
+    RATE,
+];
+
 pub const JOBS: Param = int_param(
     "jobs",
     [1, 1, 1_000],

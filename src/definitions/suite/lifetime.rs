@@ -93,11 +93,10 @@ impl Cell {
     /// How long one injection is expected to last. The `for` of a fault with `until` is only a
     /// bound, up to which a derived time limit extends while the fault is active.
     pub(super) fn expected_duration_ns(&self, fault: &PlannedFault) -> u64 {
-        let default_ns = self.default_fault_duration_ns();
         match (fault.for_ns, &fault.until) {
             (Some(for_ns), None) => for_ns,
-            (Some(bound_ns), Some(_)) => bound_ns.min(default_ns),
-            (None, _) => default_ns,
+            (Some(bound_ns), Some(_)) => bound_ns.min(self.default_fault_duration_ns()),
+            (None, _) => self.default_fault_duration_ns(),
         }
     }
 

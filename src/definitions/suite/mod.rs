@@ -3,6 +3,7 @@
 //! `raw.rs` defines the grammar, and `resolve.rs` builds cells from the parsed file. A resolved
 //! cell round-trips through [`Cell::to_toml`].
 
+mod all_cells;
 mod assertions;
 mod budgets;
 pub mod built_in;
@@ -43,13 +44,14 @@ pub mod settings;
 mod triggers;
 mod usage;
 mod user_workloads;
+mod warning;
 mod workloads;
 mod zones;
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::path::Path;
-use std::sync::Arc;
+use std::time::Duration;
 
 use params::{Params, SpecError};
 use report::night::identity::Identity;
@@ -72,10 +74,10 @@ pub use policy::Expect;
 use raw::RawSuite;
 pub use schedule::Profiling;
 pub use schedule::{WARM_UP_NS, fresh_seed};
-use usage::SettingUsage;
 pub use user_workloads::{
     check_model_functions, driven_workloads_of, find_user_workload, workloads_of,
 };
+pub use warning::Warning;
 
 #[derive(Debug, Default)]
 pub struct Suite {
@@ -83,17 +85,17 @@ pub struct Suite {
     pub about: String,
     /// How many cells may run at once.
     pub jobs: usize,
-    /// The time limit of a suite run, in nanoseconds.
-    pub deadline: u64,
-    /// The time for rerunning and shrinking new violations, in nanoseconds.
-    pub follow_up: u64,
+    /// The time limit of a suite run.
+    pub deadline: Duration,
+    /// The time for rerunning and shrinking new violations.
+    pub follow_up: Duration,
     /// Whether a fault that costs more than in earlier suite runs fails the suite run.
     pub fail_on_regression: bool,
     pub cells: Vec<Cell>,
     /// The id prefixes that are excluded from the matrix, each with its reason.
     pub without: BTreeMap<String, String>,
     /// Warnings to show before the suite runs.
-    pub warnings: Vec<String>,
+    pub warnings: Vec<Warning>,
     /// Whether the suite comes from a command line without `--workload`, and so sends no operations.
     pub omits_workload: bool,
     /// The suite's digest and run id, and whether only some of its cells are selected.
@@ -103,6 +105,24 @@ pub struct Suite {
 }
 
 impl Suite {
+    /// Adds a warning that concerns no single cell.
+    pub fn warn(&mut self, message: String) {
+        let cell = None;
+        self.warnings.push(Warning { cell, message });
+    }
+
+    /// Warns of each cell whose seed, or else the given one, selects an old plan generator.
+    pub fn warn_of_old_generators(&mut self, seed: Option<u64>) {
+        for cell in &self.cells {
+            self.warnings.extend(cell.old_generator_warning(seed));
+        }
+    }
+
+    fn with_digest(mut self) -> Suite {
+        self.identity.suite_digest = Some(plan_file::suite_digest(&self.cells));
+        self
+    }
+
     /// A suite of other cells, with this suite's `jobs` and `deadline`.
     pub fn with_other_cells(&self, name: String, about: &str, cells: Vec<Cell>) -> Suite {
         Suite {
@@ -126,6 +146,11 @@ pub fn load(path: &Path) -> Result<Suite, SpecError> {
 
 /// Reads a spec file, and sets these parameters in every system that declares them.
 pub fn load_with_overrides(path: &Path, overrides: &Params) -> Result<Suite, SpecError> {
+    load_without_digest(path, overrides).map(Suite::with_digest)
+}
+
+/// Reads a suite that will not run. Its digest would take as long as resolving it.
+pub fn load_without_digest(path: &Path, overrides: &Params) -> Result<Suite, SpecError> {
     let suite = read_suite_file(path, false, overrides)?;
     suite.check_overrides(overrides).map(|()| suite)
 }
@@ -164,7 +189,7 @@ fn read_suite_file(path: &Path, is_included: bool, overrides: &Params) -> Result
 /// Parses a spec from memory. `path` appears in messages, and directories are resolved relative to
 /// it.
 pub fn parse(path: &str, source: &str) -> Result<Suite, SpecError> {
-    resolve_suite(path, source, false, &Params::default())
+    resolve_suite(path, source, false, &Params::default()).map(Suite::with_digest)
 }
 
 fn resolve_suite(
@@ -182,12 +207,18 @@ fn resolve_suite(
     let name = raw.name.get_ref().clone();
     names::check_suite_name(&name)
         .map_err(|why| context.error_at(raw.name.span(), why.to_string()))?;
+    let duration = |text, field| {
+        context
+            .parse_duration(text, field)
+            .map(Duration::from_nanos)
+    };
+    let mut ids = names::CellIds::default();
     let mut suite = Suite {
         name,
         about: std::mem::take(&mut raw.about),
         jobs: context.parse_count(raw.jobs.as_ref(), &fields::JOBS)?,
-        deadline: context.parse_duration(raw.deadline.as_ref(), &fields::DEADLINE)?,
-        follow_up: context.parse_duration(raw.follow_up.as_ref(), &fields::FOLLOW_UP)?,
+        deadline: duration(raw.deadline.as_ref(), &fields::DEADLINE)?,
+        follow_up: duration(raw.follow_up.as_ref(), &fields::FOLLOW_UP)?,
         fail_on_regression: raw.fail_on_regression,
         without: (raw.without.iter())
             .map(|(begin, why)| (begin.get_ref().clone(), why.clone()))
@@ -202,7 +233,7 @@ fn resolve_suite(
         }
         let included = read_suite_file(&here.join(include.get_ref()), true, overrides)?;
         for mut cell in included.cells {
-            context.ids.borrow_mut().add(&cell.id).map_err(|why| {
+            ids.add(&cell.id).map_err(|why| {
                 context.error_at(include.span(), format!("cell `{}`: {why}", cell.id))
             })?;
             cell.suite.clone_from(&suite.name);
@@ -226,27 +257,12 @@ fn resolve_suite(
         );
         return Err(error.help("move the settings into the included file"));
     }
-    let mut usage = SettingUsage::default();
-    let shared_source: Arc<str> = source.into();
-    for (cell, span) in cells {
-        let origin = Origin {
-            path: path.to_owned(),
-            source: shared_source.clone(),
-            span: span.clone(),
-            raw: cell.with_defaults(&raw.defaults),
-        };
-        let (cell, warnings) = context.resolve_cell(&suite, &origin.raw, span, &mut usage)?;
-        suite.origins.insert(cell.id.clone(), origin);
-        suite.warnings.extend(warnings);
-        suite.cells.push(cell);
-    }
-    suite.warnings.extend(usage.reject_unused(&context)?);
+    context.add_cells(&mut suite, cells, &raw.defaults, ids)?;
     if suite.cells.is_empty() {
         let mut error = context.error_at(0..0, "the suite has no cell");
         error.selects_nothing = true;
         return Err(error.help("add a [[cell]] with an id, a workload and a system"));
     }
-    suite.identity.suite_digest = Some(plan_file::suite_digest(&suite.cells));
     suite.identity.partial = plan_file::is_stored_plan(&suite.cells, path, source);
     Ok(suite)
 }

@@ -55,7 +55,7 @@ pub fn check_suite_name(name: &str) -> Result<(), NameError> {
 
 /// Validates a cell id, and checks that it conflicts with none of `others`.
 fn check_cell_id<'a>(id: &str, others: impl IntoIterator<Item = &'a str>) -> Result<(), NameError> {
-    let fits = |c: char| c.is_ascii_alphanumeric() || "-_./".contains(c);
+    let fits = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.' | '/');
     if !id.chars().all(fits) {
         return Err(NameError::Characters);
     }
@@ -68,7 +68,8 @@ fn check_cell_id<'a>(id: &str, others: impl IntoIterator<Item = &'a str>) -> Res
     check_length(id)?;
     let as_dir = |id: &str| format!("{}/", id.to_ascii_lowercase());
     let own = as_dir(id);
-    if let Some(file) = TAKEN.iter().find(|file| own.starts_with(&as_dir(file))) {
+    let top = own.split('/').next().unwrap_or_default();
+    if let Some(file) = TAKEN.iter().find(|file| **file == top) {
         return Err(NameError::File(file));
     }
     for other in others {

@@ -6,16 +6,33 @@ use std::sync::Arc;
 use params::SpecError;
 use toml::Spanned;
 
-use super::raw::RawCell;
+use super::raw::{RawCell, RawParams};
 use super::{Cell, Suite};
 
 /// The text that a cell was resolved from.
 #[derive(Debug)]
 pub struct Origin {
-    pub(super) path: String,
-    pub(super) source: Arc<str>,
-    pub(super) span: Range<usize>,
-    pub(super) raw: RawCell,
+    path: String,
+    source: Arc<str>,
+    span: Range<usize>,
+    workload: Option<Range<usize>>,
+    workload_params: RawParams,
+    resource: Option<Range<usize>>,
+    system: Option<Range<usize>>,
+}
+
+impl Origin {
+    pub(super) fn new(path: &str, source: Arc<str>, span: Range<usize>, raw: &RawCell) -> Origin {
+        Origin {
+            path: path.to_owned(),
+            source,
+            span,
+            workload: raw.workload.as_ref().map(Spanned::span),
+            workload_params: raw.workload_params.clone(),
+            resource: raw.resource.as_ref().map(Spanned::span),
+            system: raw.system.as_ref().map(Spanned::span),
+        }
+    }
 }
 
 /// The setting of a cell that an error is about.
@@ -35,17 +52,15 @@ impl Suite {
         let Some(origin) = self.origins.get(&cell.id) else {
             return SpecError::at(&self.name, "", 0..0, message);
         };
-        let raw = &origin.raw;
-        let of = |value: &Option<Spanned<String>>| value.as_ref().map(Spanned::span);
-        let workload = raw.workload.as_ref().map(Spanned::span);
+        let workload = origin.workload.clone();
         let span = match setting {
             Setting::Workload => workload,
             Setting::WorkloadParam(name) => {
-                let given = raw.workload_params.get(name).map(Spanned::span);
+                let given = origin.workload_params.get(name).map(Spanned::span);
                 given.or(workload)
             }
-            Setting::Resource => of(&raw.resource),
-            Setting::System => of(&raw.system),
+            Setting::Resource => origin.resource.clone(),
+            Setting::System => origin.system.clone(),
         };
         let span = span.unwrap_or(origin.span.clone());
         SpecError::at(&origin.path, &origin.source, span, message)

@@ -1,6 +1,6 @@
 //! Resolves the two settings that let a bound on outages decide: `probe` and `awaits-failover`.
 
-use nemeses::PlannedFault;
+use nemeses::{PlannedFault, Roster};
 use params::SpecError;
 
 use super::Cell;
@@ -14,15 +14,16 @@ const OUTAGE_BOUND: &str = "outage_bound_ms";
 impl SuiteResolver<'_> {
     /// Whether a cell sends probe writes. A stored plan says so itself, or else ran without them.
     pub(super) fn resolve_probe(&self, raw: &RawCell, cell: &Cell) -> Result<bool, SpecError> {
-        let obstacle = cell.probe_obstacle();
-        match (&raw.probe, obstacle) {
-            (Some(given), Some((why, remedy))) if *given.get_ref() => {
-                Err(self.error_at(given.span(), why).help(remedy))
-            }
-            (Some(given), _) => Ok(*given.get_ref()),
-            (None, _) => Ok(obstacle.is_none()
-                && !raw.is_stored_plan()
-                && (cell.sets_bound(AVAILABILITY_BOUND) || cell.sets_bound(OUTAGE_BOUND))),
+        match &raw.probe {
+            Some(given) => match cell.probe_obstacle().filter(|_| *given.get_ref()) {
+                Some((why, remedy)) => Err(self.error_at(given.span(), why).help(remedy)),
+                None => Ok(*given.get_ref()),
+            },
+            None => Ok(
+                (cell.sets_bound(AVAILABILITY_BOUND) || cell.sets_bound(OUTAGE_BOUND))
+                    && !raw.is_stored_plan()
+                    && cell.probe_obstacle().is_none(),
+            ),
         }
     }
 
@@ -32,6 +33,7 @@ impl SuiteResolver<'_> {
         raw: &RawFault,
         planned: &PlannedFault,
         cell: &Cell,
+        roster: &Roster,
     ) -> Result<bool, SpecError> {
         let is_suitable = planned.effect().stops()
             && planned.for_ns.is_some()
@@ -47,8 +49,8 @@ impl SuiteResolver<'_> {
             None => Ok(is_suitable
                 && raw.r#for.is_none()
                 && cell.should_fail_over()
-                && !planned.needs_holder(&cell.roster())
-                && !planned.is_aimed_at_clients(&cell.roster())),
+                && !planned.needs_holder(roster)
+                && !planned.is_aimed_at_clients(roster)),
         }
     }
 }
@@ -61,7 +63,8 @@ impl Cell {
     fn should_fail_over(&self) -> bool {
         self.cluster.nodes > 1
             && !self.is_scripted()
-            && (self.timing().election_timeout_ns.is_some() || self.sets_bound(AVAILABILITY_BOUND))
+            && (self.system_timing().election_timeout.is_some()
+                || self.sets_bound(AVAILABILITY_BOUND))
     }
 
     /// Whether only the servers' statuses show a failover, as in a system that has no data.

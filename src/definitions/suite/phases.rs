@@ -44,7 +44,9 @@ impl SuiteResolver<'_> {
         raw: &RawCell,
         cell: &Cell,
     ) -> Result<Vec<Step>, SpecError> {
-        let entries = raw.phases.as_deref().unwrap_or_default();
+        let Some(entries) = &raw.phases else {
+            return Ok(Vec::new());
+        };
         let steps = entries.iter().map(|entry| self.resolve_step(entry, cell));
         let steps = steps.collect::<Result<Vec<_>, _>>()?;
         self.check_step_order(entries, &steps, raw)?;

@@ -123,6 +123,9 @@ impl RawSuite {
                 return Err((begin.span(), message));
             }
         }
+        if self.cells.is_empty() {
+            return Ok(all);
+        }
         let mut of_matrix: BTreeMap<_, _> = all.iter().map(|(cell, _)| id(cell)).zip(0..).collect();
         for cell in std::mem::take(&mut self.cells) {
             let span = cell.span();
@@ -137,7 +140,7 @@ impl RawSuite {
     }
 }
 
-/// A cell, or the defaults of all cells. `docs.rs` describes each key.
+/// A cell, or the defaults of all cells. `guide.md` describes each key.
 #[derive(Debug, Default, Clone, Deserialize, PartialEq)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
 pub struct RawCell {

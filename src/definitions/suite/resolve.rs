@@ -1,10 +1,9 @@
 //! Resolves a parsed cell: looks up names, validates parameters against the declarations of the
 //! workload, system and faults, and fills in defaults.
 
-use std::collections::btree_map::Entry;
 use std::ops::Range;
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use cluster::Backend;
@@ -24,15 +23,21 @@ use crate::definitions::backend;
 impl SuiteResolver<'_> {
     /// Looks up a system by its name or by its directory relative to the spec, and applies `@VERSION`.
     fn resolve_system(&self, written: &Spanned<String>) -> Result<Arc<System>, SpecError> {
+        let mut loaded = self.systems.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(system) = loaded.get(written.get_ref()) {
+            return Ok(system.clone());
+        }
         let here = Path::new(self.path).parent().unwrap_or(Path::new(""));
         let (name, version) = super::split_version_unless_dir(here, written.get_ref());
         let system = self.find_system(here, &Spanned::new(written.span(), name.to_owned()))?;
-        match version {
+        let system = match version {
             Some(version) => system
                 .at_version(version)
-                .map_err(|why| self.error_at(written.span(), why)),
-            None => Ok(system),
-        }
+                .map_err(|why| self.error_at(written.span(), why))?,
+            None => system,
+        };
+        loaded.insert(written.get_ref().clone(), system.clone());
+        Ok(system)
     }
 
     fn find_system(&self, here: &Path, name: &Spanned<String>) -> Result<Arc<System>, SpecError> {
@@ -45,13 +50,7 @@ impl SuiteResolver<'_> {
                     "paths are relative to this file; `schism init` creates a system directory",
                 ));
             }
-            return match self.systems.borrow_mut().entry(dir) {
-                Entry::Occupied(loaded) => Ok(loaded.get().clone()),
-                Entry::Vacant(entry) => {
-                    let system = System::load(entry.key())?;
-                    Ok(entry.insert(system).clone())
-                }
-            };
+            return System::load(&dir);
         }
         let known = systems::names();
         self.ok_or_unknown_name_error("system", name, systems::find(text), known)
@@ -110,15 +109,10 @@ impl SuiteResolver<'_> {
     pub(super) fn resolve_cell(
         &self,
         suite: &Suite,
-        raw: &RawCell,
+        raw: RawCell,
         span: Range<usize>,
         usage: &mut SettingUsage,
     ) -> Result<(Cell, Vec<String>), SpecError> {
-        let id = self.require_key("id", raw.id.as_ref(), &span)?;
-        self.ids
-            .borrow_mut()
-            .add(id.get_ref())
-            .map_err(|why| self.error_at(id.span(), why.to_string()))?;
         let Some(scenarios) = &raw.scenario else {
             return self.resolve_settings(suite, raw, span, usage);
         };
@@ -129,30 +123,27 @@ impl SuiteResolver<'_> {
             ..raw.clone()
         };
         let (plain, _) =
-            self.resolve_settings(suite, &plain, span.clone(), &mut SettingUsage::default())?;
-        let raw = self.with_scenarios(raw, scenarios, &plain)?;
-        self.resolve_settings(suite, &raw, span, usage)
+            self.resolve_settings(suite, plain, span.clone(), &mut SettingUsage::default())?;
+        let raw = self.with_scenarios(&raw, scenarios, &plain)?;
+        self.resolve_settings(suite, raw, span, usage)
     }
 
     fn resolve_settings(
         &self,
         suite: &Suite,
-        raw: &RawCell,
+        mut raw: RawCell,
         span: Range<usize>,
         usage: &mut SettingUsage,
     ) -> Result<(Cell, Vec<String>), SpecError> {
-        let id = self.require_key("id", raw.id.as_ref(), &span)?;
         let system =
             self.resolve_system(self.require_key("system", raw.system.as_ref(), &span)?)?;
-        let mut further = self.resolve_workloads(raw, &system)?;
+        let mut further = self.resolve_workloads(&raw, &system)?;
         let workload = further.remove(0);
         let names = Vec::from_iter(further.iter().map(|workload| workload.name()));
         let (own_params, mut further_params) = split_params(&raw.workload_params, &names);
-        let with_params = |workload_params| RawCell {
-            workload_params,
-            ..raw.clone()
-        };
-        let raw = &with_params(own_params);
+        raw.workload_params = own_params;
+        let raw = &raw;
+        let id = self.require_key("id", raw.id.as_ref(), &span)?;
         let zones = self.resolve_zones(raw, &system)?;
         let workload_params = self.resolve_params(workload.params(), &raw.workload_params)?;
         let declared_nodes = zones.zones.server_count().or(system.default_nodes());
@@ -247,7 +238,10 @@ impl SuiteResolver<'_> {
             },
         };
         for workload in further {
-            let raw = with_params(further_params.remove(workload.name()).unwrap_or_default());
+            let raw = RawCell {
+                workload_params: further_params.remove(workload.name()).unwrap_or_default(),
+                ..raw.clone()
+            };
             let resolved = self.resolve_further_workload(&cell, workload, &raw)?;
             cell.further_workloads.push(resolved);
         }
@@ -255,8 +249,8 @@ impl SuiteResolver<'_> {
         cell.add_model_checkers()?;
         self.resolve_assertions(raw, &mut cell, usage)?;
         cell.derive_defaults(raw);
-        for one in cell.workloads() {
-            let valid = one.workload.validate(&one.params);
+        for (workload, params) in cell.workloads_with_params() {
+            let valid = workload.validate(params);
             valid.map_err(|error| self.error_at(span.clone(), error.to_string()))?;
         }
         zones.check(&cell)?;
@@ -266,15 +260,8 @@ impl SuiteResolver<'_> {
         cell.reject_unsuitable_role_faults()
             .map_err(|(message, remedy)| self.error_at(span, message).help(remedy))?;
         warnings.extend(cell.warnings());
-        warnings.extend(
-            cell.zone_latency_warning()
-                .into_iter()
-                .chain(cell.budget_warning()),
-        );
-        let warnings = warnings
-            .iter()
-            .map(|warning| format!("{}: {warning}", cell.id))
-            .collect();
+        warnings.extend(cell.zone_latency_warning());
+        warnings.extend(cell.budget_warning());
         Ok((cell, warnings))
     }
 

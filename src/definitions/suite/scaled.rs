@@ -110,15 +110,13 @@ impl ScaledTimes {
 }
 
 impl SuiteResolver<'_> {
-    /// A fault with plain durations in place of those that scale, and the latter.
+    /// Replaces the durations that scale with plain ones, and returns the former.
     pub(super) fn resolve_scaled_times(
         &self,
-        entry: &Spanned<RawFault>,
+        raw: &mut RawFault,
         timing: &Timing,
-    ) -> Result<(Spanned<RawFault>, ScaledTimes), SpecError> {
-        let mut entry = entry.clone();
+    ) -> Result<ScaledTimes, SpecError> {
         let mut scaled = ScaledTimes::default();
-        let raw = entry.get_mut();
         let times: [(_, &Param); 4] = [
             (&mut raw.at, &fields::AT),
             (&mut raw.delay, &fields::DELAY),
@@ -142,7 +140,7 @@ impl SuiteResolver<'_> {
             *scaled = Some(duration);
             *text.get_mut() = exact_ns(duration.ns(timing));
         }
-        Ok((entry, scaled))
+        Ok(scaled)
     }
 }
 

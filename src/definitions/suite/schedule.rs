@@ -11,9 +11,9 @@ use params::{Params, exact_ns, format_ns};
 use random::Seed;
 use serde::{Deserialize, Serialize};
 
-use super::Cell;
 use super::lifetime::derived_duration_ns;
 use super::scaled::ScaledTimes;
+use super::{Cell, Warning};
 
 /// How long the workload runs before a fault that has no `at`.
 pub const WARM_UP_NS: u64 = 2 * SECOND;
@@ -150,13 +150,14 @@ impl Cell {
     /// The cell's timing, with the lease replaced by the longest time until an abandoned lock is
     /// free.
     pub fn effective_timing(&self) -> Timing {
+        let mut timing = self.timing();
+        timing.ttl_ns = self.lease_ns(&timing).map(|ns| self.expiry_ns(ns));
+        timing
+    }
+
+    fn expiry_ns(&self, lease_ns: u64) -> u64 {
         let slack = self.system.lease_slack(&self.system_params);
-        let expiry_ns =
-            |ttl_ns: u64| (ttl_ns as f64 * slack.expiry_factor) as u64 + slack.lock_delay_ns;
-        Timing {
-            ttl_ns: self.lease_ns().map(expiry_ns),
-            ..self.timing()
-        }
+        (lease_ns as f64 * slack.expiry_factor) as u64 + slack.lock_delay_ns
     }
 
     /// How long the workload must go on after a fault is healed, if the time limit is derived.
@@ -165,7 +166,7 @@ impl Cell {
             // The workload goes on by itself for as long as a unit is stalled.
             return SECOND;
         }
-        (5 * SECOND).max(2 * self.timing().election_timeout_ns.unwrap_or(0))
+        (5 * SECOND).max(2 * self.system_timing().election_timeout.unwrap_or(0))
     }
 
     /// How long the workload must go on after a fault begins, if the time limit is derived.
@@ -251,32 +252,30 @@ impl Cell {
         warnings
     }
 
-    fn lease_ns(&self) -> Option<u64> {
-        self.timing().ttl_ns.max(self.schedule.granted_ttl_ns)
+    fn lease_ns(&self, timing: &Timing) -> Option<u64> {
+        timing.ttl_ns.max(self.schedule.granted_ttl_ns)
     }
 
     /// The default duration of a fault: long enough for an election, and for a lease to expire and
     /// another client to acquire the lock, or for a whole execution of the command after that.
     pub(crate) fn default_fault_duration_ns(&self) -> u64 {
-        let takeover_ns =
-            self.lease_ns()
-                .zip(self.effective_timing().ttl_ns)
-                .map(|(lease_ns, expiry_ns)| {
-                    if self.is_observed() {
-                        return expiry_ns + lease_ns.max(APPLICATION_TAKEOVER_NS);
-                    }
-                    let ns = |name| {
-                        self.workload_param(name)
-                            .map_or(0, |_| self.workload_params.duration_ns(name))
-                    };
-                    expiry_ns + lease_ns.max(2 * ns("backoff") + ns("check-to-write-pause"))
-                });
+        let timing = self.timing();
+        let takeover_ns = self.lease_ns(&timing).map(|lease_ns| {
+            let expiry_ns = self.expiry_ns(lease_ns);
+            if self.is_observed() {
+                return expiry_ns + lease_ns.max(APPLICATION_TAKEOVER_NS);
+            }
+            let ns = |name| {
+                self.workload_param(name)
+                    .map_or(0, |_| self.workload_params.duration_ns(name))
+            };
+            expiry_ns + lease_ns.max(2 * ns("backoff") + ns("check-to-write-pause"))
+        });
         // A script is about its clients, which need no election.
         if let Some(ns) = takeover_ns.filter(|_| self.is_scripted()) {
             return ns;
         }
-        (2 * self.timing().longest_ns()).max(takeover_ns.unwrap_or(0))
-            + 2 * self.schedule.command_ns
+        (2 * timing.longest_ns()).max(takeover_ns.unwrap_or(0)) + 2 * self.schedule.command_ns
     }
 
     /// How long a released lock may take to reach another client.
@@ -327,16 +326,15 @@ impl Cell {
     }
 
     /// A warning if the cell's seed, or else the given one, selects an old plan generator.
-    pub fn old_generator_warning(&self, given: Option<u64>) -> Option<String> {
+    pub(super) fn old_generator_warning(&self, given: Option<u64>) -> Option<Warning> {
         let seed = self.seed.or(given)?;
         let is_implicit = self.schedule.generator.is_none() && self.schedule.dense.is_none();
         (is_implicit && !self.nemesis.random_faults.is_empty() && !FRESH_SEEDS.contains(&seed)).then(|| {
-            format!(
-                "{}: the seed {seed} selects version {} of the plan generator, which varies no fault \
+            self.warning(format!(
+                "the seed {seed} selects version {} of the plan generator, which varies no fault \
                  parameters; set `version = 4` in `random-faults`, unless you are replaying an earlier run",
-                self.id,
                 generator_of(seed)
-            )
+            ))
         })
     }
 

@@ -296,7 +296,8 @@ fn unused_servers_of_a_single_server_system_get_a_warning() {
         ("conclave", "", false),
     ] {
         let text = suite_text("lock", rest).replace("conclave", system);
-        let warnings = parse("s.toml", &text).unwrap().warnings.concat();
+        let warnings = parse("s.toml", &text).unwrap().warnings;
+        let warnings = String::from_iter(warnings.iter().map(ToString::to_string));
         assert_eq!(warnings.contains("`nodes = 1`"), is_warned, "{text}");
     }
 }

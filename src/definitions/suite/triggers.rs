@@ -3,7 +3,7 @@
 use cluster::actions::code_point::FunctionTrigger;
 use cluster::actions::step::{HANDOVER, StepTrigger};
 use dispatcher::state::milestone_pattern;
-use nemeses::{FileTrigger, OpTrigger, PlannedFault, Requirement, Trigger, TriggerEvent};
+use nemeses::{FileTrigger, OpTrigger, PlannedFault, Requirement, Roster, Trigger, TriggerEvent};
 use params::{SpecError, did_you_mean};
 use toml::Spanned;
 
@@ -57,9 +57,9 @@ impl SuiteResolver<'_> {
         entry: &Spanned<RawFault>,
         planned: &mut PlannedFault,
         cell: &Cell,
+        roster: &Roster,
     ) -> Result<(), SpecError> {
         let raw = entry.get_ref();
-        let roster = cell.roster();
         let error = |why: &dyn ToString| {
             self.error_at(
                 raw.on.as_ref().map_or(entry.span(), Spanned::span),
@@ -110,14 +110,14 @@ impl SuiteResolver<'_> {
             );
         }
         match planned
-            .watched(&roster)
+            .watched(roster)
             .transpose()
             .map_err(|why| error(&why))?
         {
-            Some(it) if it.needs_trigger(&roster) => Err(error(
+            Some(it) if it.needs_trigger(roster) => Err(error(
                 &"the target of a trigger cannot be `trigger`: choose nodes, such as `leader`",
             )),
-            Some(it) if it.needs_holder(&roster) && !cell.has_holders() => Err(error(
+            Some(it) if it.needs_holder(roster) && !cell.has_holders() => Err(error(
                 &"this workload has no lock holders: target `clients`",
             )),
             _ => Ok(()),
@@ -219,7 +219,7 @@ impl SuiteResolver<'_> {
         &self,
         entries: &[Spanned<RawFault>],
         faults: &[PlannedFault],
-        cell: &Cell,
+        roster: &Roster,
     ) -> Result<(), SpecError> {
         let named = |name: &str| {
             faults
@@ -262,7 +262,7 @@ impl SuiteResolver<'_> {
                     fault.fault.name()
                 ));
             }
-            let needs_trigger = fault.needs_trigger(&cell.roster());
+            let needs_trigger = fault.needs_trigger(roster);
             if needs_trigger && fault.trigger.is_none() {
                 return refuse("the target `trigger` needs `on`".to_owned());
             }

@@ -34,6 +34,12 @@ impl SettingUsage {
         is_used
     }
 
+    /// Adds the uses by later cells.
+    pub(super) fn merge(&mut self, later: SettingUsage) {
+        self.used.extend(later.used);
+        self.unused.extend(later.unused);
+    }
+
     /// Refuses the first setting that no cell uses. A stored `plan.toml` only gets warnings:
     /// earlier releases copied unused defaults into it.
     pub(super) fn reject_unused(

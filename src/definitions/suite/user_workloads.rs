@@ -85,21 +85,14 @@ enum RawAccess {
 
 /// The workloads that a system defines.
 pub fn user_workloads(system: &System) -> Result<&'static [UserWorkload], SpecError> {
-    // Workloads are never freed, and a search resolves its system for every trial.
+    // Workloads are never freed, and a search resolves its system for every run.
     static BY_SOURCE: Mutex<BTreeMap<String, &[UserWorkload]>> = Mutex::new(BTreeMap::new());
     let mut cache = BY_SOURCE.lock().unwrap_or_else(PoisonError::into_inner);
     let (path, source) = system.definition_text();
     if let Some(known) = cache.get(source) {
         return Ok(known);
     }
-    let raw: RawTables = toml::from_str(source).map_err(|error| {
-        system.locate_error(SpecError::grammar(
-            path,
-            source,
-            error.span(),
-            error.message(),
-        ))
-    })?;
+    let raw: RawTables = super::context::system_tables(system)?;
     let resolver = SuiteResolver::new(path, source);
     let all = raw.workloads.into_iter();
     let all = all.map(|(name, raw)| resolver.resolve_user_workload(&name, raw));

@@ -24,20 +24,39 @@ use super::user_workloads::{
 impl Cell {
     /// The cell's workloads, in order.
     pub fn workloads(&self) -> Vec<CellWorkload> {
-        let first = CellWorkload {
-            workload: self.workload,
-            params: self.workload_params.clone(),
-        };
-        [&[first], &self.further_workloads[..]].concat()
+        let all = self
+            .workloads_with_params()
+            .map(|(workload, params)| CellWorkload {
+                workload,
+                params: params.clone(),
+            });
+        all.collect()
+    }
+
+    /// Like [`Cell::workloads`], without copying the parameters.
+    pub(super) fn workloads_with_params(
+        &self,
+    ) -> impl Iterator<Item = (&'static dyn Workload, &Params)> {
+        let further = self.further_workloads.iter();
+        std::iter::once((self.workload, &self.workload_params))
+            .chain(further.map(|one| (one.workload, &one.params)))
+    }
+
+    /// The `rate` of each workload that has one.
+    pub(super) fn request_rates(&self) -> impl Iterator<Item = u64> {
+        self.workloads_with_params()
+            .filter_map(|(_, params)| params.iter().find(|(name, _)| *name == "rate")?.1.as_u64())
     }
 
     pub fn workload_names(&self) -> Vec<&'static str> {
-        self.workloads().iter().map(CellWorkload::name).collect()
+        let all = self.workloads_with_params();
+        all.map(|(workload, _)| workload.name()).collect()
     }
 
     /// The client nodes and processes of all workloads.
     pub fn placement(&self) -> Placement {
-        workloads::combined_placement(self.workloads().iter().map(CellWorkload::placement))
+        let all = self.workloads_with_params();
+        workloads::combined_placement(all.map(|(workload, params)| workload.placement(params)))
     }
 
     /// The index in [`Cell::workloads`] of each client node's workload.

@@ -2,6 +2,8 @@
 
 mod table;
 
+use std::sync::PoisonError;
+
 use anyhow::{anyhow, bail};
 use params::{SpecError, format_ns};
 use serde::Deserialize;
@@ -10,7 +12,7 @@ use toml::{Spanned, Table};
 
 pub use self::table::Zones;
 use super::Cell;
-use super::context::SuiteResolver;
+use super::context::{SuiteResolver, system_tables};
 use super::raw::RawCell;
 use crate::base::error::error_text;
 
@@ -28,17 +30,29 @@ pub(super) struct WrittenZones {
 impl WrittenZones {
     /// Checks that the zones fit the cell's nodes.
     pub(super) fn check(&self, cell: &Cell) -> Result<(), SpecError> {
-        match (&self.place, cell.check_zones()) {
-            (Some(place), Err(error)) => Err(SpecError {
-                message: error_text(error),
-                ..place.clone()
-            }),
-            _ => Ok(()),
-        }
+        let Some(place) = &self.place else {
+            return Ok(());
+        };
+        cell.check_zones().map_err(|error| SpecError {
+            message: error_text(error),
+            ..place.clone()
+        })
     }
 }
 
 impl SuiteResolver<'_> {
+    fn zones_of_system(&self, system: &System) -> Result<Option<Spanned<Table>>, SpecError> {
+        let mut cache = self
+            .system_zones
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        let key = std::ptr::from_ref(system).addr();
+        if !cache.contains_key(&key) && system.definition_text().1.contains("zones") {
+            cache.insert(key, system_tables::<RawTables>(system)?.zones);
+        }
+        Ok(cache.entry(key).or_default().clone())
+    }
+
     /// The cell's `zones`, or else those of its system.
     pub(super) fn resolve_zones(
         &self,
@@ -49,18 +63,7 @@ impl SuiteResolver<'_> {
         let (place, written) = match &raw.zones {
             Some(own) => (self.error_at(own.span(), ""), own.get_ref().clone()),
             None => {
-                let grammar = |error: toml::de::Error| {
-                    system.locate_error(SpecError::grammar(
-                        path,
-                        source,
-                        error.span(),
-                        error.message(),
-                    ))
-                };
-                let has_zones = source.contains("zones");
-                let tables = has_zones.then(|| toml::from_str::<RawTables>(source));
-                let Some(table) = tables.transpose().map_err(grammar)?.and_then(|it| it.zones)
-                else {
+                let Some(table) = self.zones_of_system(system)? else {
                     return Ok(WrittenZones {
                         zones: Zones::default(),
                         place: None,

@@ -421,7 +421,7 @@ impl Choices<'_> {
             params: params.unwrap_or_default(),
         };
         let planned = cell.plan_fault(fault, raw)?;
-        cell.check_target_kind(&planned)?;
+        cell.check_target_kind(&planned, &cell.roster())?;
         let roster = cell.roster();
         let mut times = ["at", "delay", "for", "every"].into_iter();
         if planned.needs_leader(&roster) && !self.has_leader {
