@@ -5,6 +5,7 @@
 //! holder is *healthy* while no fault has touched it or the servers, and must then keep its lock. Any
 //! other holder may lose it, and must stop claiming it.
 
+mod counts;
 mod standstills;
 #[cfg(test)]
 mod tests;
@@ -16,20 +17,13 @@ use analysis::host::downgrade_for_host_problem;
 use analysis::host::runnable::RunnableTime;
 use history::{EventRef, History, Lease, Rule};
 
+pub use self::counts::{BROKEN_CALLS, LEASE_LIMITS, MISSED_GRANTS};
 pub use self::standstills::SCRIPT_ENDED;
 pub(crate) use self::standstills::check_standstills;
 use self::standstills::thread_name;
 pub use self::wire::{FormsOfText, MESSAGE};
 use crate::words::{self, Story};
 use crate::{Findings, Subject, ViolationKind, actors};
-
-/// The count of failures that neither the network nor the host explains, so that another attempt
-/// cannot make up for them.
-pub const BROKEN_CALLS: &str = "broken_calls";
-/// The count of faults that were aimed at a handover, and hit a refusal.
-pub const MISSED_GRANTS: &str = "missed_grants";
-/// The count of overlaps of holders that every lease allows.
-pub const LEASE_LIMITS: &str = "lease_limits";
 
 const TWO_HOLDERS: ViolationKind = ViolationKind::new("two-holders", "Two holders");
 const UNNOTICED_LOSS: ViolationKind = ViolationKind::new("unnoticed-loss", "Unnoticed loss");

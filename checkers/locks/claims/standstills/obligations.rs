@@ -6,7 +6,7 @@ use analysis::holds::is_refused_as_held;
 use history::{History, Kind, Lease, Op, Outcome, Rule};
 
 use super::{SCRIPT_ENDED, SUBJECT, end_of, handover, is_granted, is_of_subject, thread_name};
-use crate::locks::claims::{BROKEN_CALLS, MISSED_GRANTS};
+use crate::locks::claims::counts::{BROKEN_CALLS, MISSED_GRANTS};
 use crate::{Findings, Reason, words};
 
 /// The header parameter that says that the first holder must be killed.
