@@ -15,6 +15,7 @@ mod tables;
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeSet;
 use std::path::Path;
 
 use checkers::impact::Impact;
@@ -79,8 +80,10 @@ pub fn render(run: &RunResult, history: &History, dir: Option<&Path>) -> String 
             })
             .collect();
     stories.sort_by_key(|(property, _)| (!property.asserted, !property.is_red()));
-    let violations = violation_times(run, history, &stories);
-    let focus = focus(run, history, &stories);
+    let asserted = stories.iter().filter(|it| it.0.asserted);
+    let dated = Vec::from_iter(asserted.filter_map(|it| focus_of(run, history, &it.1)));
+    let violations = Vec::from_iter(BTreeSet::from_iter(dated.iter().map(|it| it.violation)));
+    let focus = dated.first().copied();
     let moment = focus.map(|focus| focus.violation);
     let samples = Samples::of(history, timeline.end, moment);
     let times = focus
@@ -115,37 +118,13 @@ pub fn render(run: &RunResult, history: &History, dir: Option<&Path>) -> String 
     document(&title, &page.body()).into_string()
 }
 
-fn focus(
-    run: &RunResult,
-    history: &History,
-    stories: &[(&Property, CounterexampleView)],
-) -> Option<Focus> {
-    let mut asserted = stories.iter().filter(|(property, _)| property.asserted);
-    asserted.find_map(|(_, story)| {
-        let violation = violation_time(run, history, story)?;
-        Some(Focus {
-            first_event: story
-                .rows
-                .iter()
-                .map(|row| row.at)
-                .fold(violation, u64::min),
-            violation,
-        })
+fn focus_of(run: &RunResult, history: &History, story: &CounterexampleView) -> Option<Focus> {
+    let violation = violation_time(run, history, story)?;
+    let times = story.rows.iter().map(|row| row.at);
+    Some(Focus {
+        first_event: times.fold(violation, u64::min),
+        violation,
     })
-}
-
-/// Times at which asserted properties were violated.
-fn violation_times(
-    run: &RunResult,
-    history: &History,
-    stories: &[(&Property, CounterexampleView)],
-) -> Vec<u64> {
-    let asserted = stories.iter().filter(|(property, _)| property.asserted);
-    let moments = asserted.filter_map(|(_, story)| violation_time(run, history, story));
-    let mut times: Vec<u64> = moments.collect();
-    times.sort_unstable();
-    times.dedup();
-    times
 }
 
 /// The time of a violation. Logs are scanned at the end of a run, so a log match is dated by its

@@ -14,6 +14,7 @@ use crate::html::document;
 use crate::label::Label;
 use crate::night::Night;
 use crate::night::unfinished::SuiteProgress;
+use crate::ordered::grouped;
 use crate::regressions::{ImpactTrends, Record, page};
 use crate::result::{Exit, Known, Outcome, RunResult};
 use crate::trends::{self, Trends};
@@ -148,12 +149,7 @@ pub fn markdown_compared(night: &Night, exit: Exit, record: &Record) -> String {
     let controls = describe_expected_violations(night);
     let timing = describe_timing(night);
     out.push_str(&format!("{outcomes}\n\n{controls}\n\n{timing}\n"));
-    let unreadable = |why: &String| {
-        format!(
-            "\n- **Unreadable**: {}",
-            markdown::text(&text::truncate_long(why))
-        )
-    };
+    let unreadable = |why: &String| markdown_item("Unreadable", &text::truncate_long(why));
     let mut sections: Vec<String> = night.skipped.iter().map(unreadable).collect();
     for cell in night.absent() {
         let (why, cell) = (night.why_absent(cell), markdown::text(cell));
@@ -162,23 +158,18 @@ pub fn markdown_compared(night: &Night, exit: Exit, record: &Record) -> String {
     let sorted = sorted_by_severity(&cells);
     let (not_passed, passed): (Vec<&Cell<'_>>, Vec<&Cell<'_>>) =
         (sorted.iter()).partition(|cell| cell.run.outcome != Outcome::Passed);
-    sections.extend(not_passed.iter().map(|cell| {
-        let sentence = markdown::text(&text::truncate_long(&cell.run.sentence));
-        format!("\n- **{}**: {sentence}", markdown::text(&cell.run.cell))
-    }));
-    let findings = record
-        .findings()
-        .into_iter()
-        .map(|it| (it.heading, it.details));
-    sections.extend(
-        findings
-            .chain(crate::cell_impact::describe_repeated(night))
-            .map(markdown_list),
-    );
+    for Cell { run, .. } in &not_passed {
+        let sentence = text::truncate_long(&run.sentence);
+        sections.push(markdown_item(&run.cell, &sentence));
+    }
+    for finding in record.findings() {
+        sections.push(markdown_list(&finding.heading, &finding.details));
+    }
+    for (heading, details) in crate::cell_impact::describe_repeated(night) {
+        sections.push(markdown_list(&heading, &details));
+    }
     for shown in night.shown() {
-        let cell = markdown::text(shown.cell);
-        let shown = markdown::text(&shown.to_string());
-        sections.push(format!("\n- **{cell}**: {shown}"));
+        sections.push(markdown_item(shown.cell, &shown.to_string()));
     }
     for cell in &cells {
         let known = cell
@@ -187,8 +178,7 @@ pub fn markdown_compared(night: &Night, exit: Exit, record: &Record) -> String {
             .map(describe_unreproduced_violation)
             .chain(cell.run.warnings().cloned())
             .chain(cell.run.blind_spot_lines());
-        let name = markdown::text(&cell.run.cell);
-        sections.extend(known.map(|known| format!("\n- **{name}**: {}", markdown::text(&known))));
+        sections.extend(known.map(|known| markdown_item(&cell.run.cell, &known)));
     }
     sections.push(
         "\n\n| cell | result | impact | evidence | took |\n|---|---|---|---|--:|\n".to_owned(),
@@ -237,11 +227,15 @@ fn impact_column(run: &RunResult) -> Vec<String> {
     }
 }
 
-fn markdown_list((heading, details): (String, Vec<String>)) -> String {
+fn markdown_item(name: &str, text: &str) -> String {
+    format!("\n- **{}**: {}", markdown::text(name), markdown::text(text))
+}
+
+fn markdown_list(heading: &str, details: &[String]) -> String {
     let details = Vec::from_iter(details.iter().map(|it| markdown::text(it)));
     format!(
         "\n- **{}**\n  - {}",
-        markdown::text(&heading),
+        markdown::text(heading),
         details.join("\n  - ")
     )
 }
@@ -376,24 +370,15 @@ pub(crate) fn describe_outcomes(night: &Night, unfinished: Option<&SuiteProgress
         Some(unfinished) if unfinished.is_going_on => "to come",
         _ => "! ABSENT",
     };
-    let mut tally: Vec<(String, u64)> = Vec::new();
     let labels = night
         .runs
         .iter()
         .map(|run| Label::of(&run.result))
         .map(|label| format!("{} {}", label.sign, label.words));
     let absent = night.absent().into_iter().map(|_| missing.to_owned());
-    for label in labels.chain(absent) {
-        match tally.iter_mut().find(|(counted, _)| *counted == label) {
-            Some((_, number)) => *number += 1,
-            None => tally.push((label, 1)),
-        }
-    }
-    let cells = tally.iter().map(|(_, number)| number).sum();
-    let parts = tally
-        .iter()
-        .map(|(label, count)| format!("{count} {label}"));
-    let parts: Vec<String> = parts.collect();
+    let groups = grouped(labels.chain(absent).map(|label| (label, ())));
+    let cells = groups.iter().map(|group| group.1.len() as u64).sum();
+    let parts = Vec::from_iter(groups.iter().map(|it| format!("{} {}", it.1.len(), it.0)));
     let stoppages = crate::label::describe_stoppages(night.runs.iter().map(|run| &run.result));
     let caveat = stoppages.map_or_else(String::new, |stoppages| format!("; {stoppages}"));
     format!(

@@ -50,6 +50,7 @@ mod link;
 mod logs;
 pub mod markdown;
 pub mod night;
+mod ordered;
 mod plot;
 pub mod prune;
 pub mod published;

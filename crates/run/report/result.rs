@@ -158,13 +158,7 @@ impl RunResult {
         let results = checked
             .map(|property| &property.checked)
             .chain([&self.coverage]);
-        let mut all: Vec<&str> = Vec::new();
-        for spot in results.flat_map(Checked::blind_spots) {
-            if !all.contains(&spot) {
-                all.push(spot);
-            }
-        }
-        all
+        crate::ordered::distinct(results.flat_map(Checked::blind_spots))
     }
 
     /// The [blind spots](Self::blind_spots), with their kinds and subjects.

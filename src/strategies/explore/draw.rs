@@ -228,7 +228,7 @@ impl<'s> Attempt<'s> {
                     _ => scenario.is_none_or(|it| trial.scenarios.contains(&it.name)),
                 };
                 let weights = workloads::weights(space, self.search, is_alike);
-                workloads::draw_workloads(self.dice, space, &weights, (scenario, side), count)
+                workloads::draw_workloads(self.dice, space, &weights, scenario, side, count)
             }
         };
         let tables = choices.iter().map(|choice| match is_plain {
@@ -322,12 +322,8 @@ impl<'s> Attempt<'s> {
                 .filter(|it| milestone.is_some() && it.aims_at_milestone()),
         );
         if let Some(scenario) = self.dice.pick(&aimed) {
-            add(
-                &mut expansion,
-                scenario,
-                Some(self.dice.below(1 << 32)),
-                milestone,
-            )?;
+            let seed = self.dice.below(1 << 32);
+            add(&mut expansion, scenario, Some(seed), milestone)?;
         }
         if let Some(scenario) = earlier {
             add(&mut expansion, scenario, cell.seed, milestone)?;
@@ -341,12 +337,8 @@ impl<'s> Attempt<'s> {
                 (0, Some(other)) => add(&mut expansion, other, cell.seed, None)?,
                 (1, _) => {
                     for _ in 1..REPEAT_FOR_NS / expansion.end_ns(cell).max(SECOND) {
-                        add(
-                            &mut expansion,
-                            scenario,
-                            Some(self.dice.below(1 << 32)),
-                            None,
-                        )?;
+                        let seed = self.dice.below(1 << 32);
+                        add(&mut expansion, scenario, Some(seed), None)?;
                     }
                 }
                 _ => {}

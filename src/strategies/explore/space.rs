@@ -118,8 +118,7 @@ pub struct WorkloadChoice {
 
 impl WorkloadChoice {
     fn params_in(&self, cell: &Table) -> Option<Params> {
-        let given = cell.get(WORKLOAD_PARAMS).and_then(Value::as_table);
-        let given = given.into_iter().flatten();
+        let given = params_of(cell, WORKLOAD_PARAMS);
         let given = given.map(|(name, value)| (name.clone(), serde_json::json!(value)));
         Params::resolve(self.workload.params(), given).ok()
     }
@@ -291,11 +290,7 @@ impl Space {
     pub fn check_scenario(&self, scenario: &Scenario) -> anyhow::Result<()> {
         let mut error = None;
         for cell in self.plain_cells().flatten() {
-            let mut expansion = Expansion::default();
-            if expansion
-                .add(scenario, &cell, &mut self.scenario_choices())
-                .is_ok()
-            {
+            if let Ok(expansion) = self.expand(scenario, &cell) {
                 let mut table = table_of_plan(&cell.to_toml(0, &[]))?;
                 table.remove("time-limit");
                 if let Some(Value::Table(params)) = table.get_mut(SYSTEM_PARAMS) {
@@ -331,23 +326,12 @@ impl Space {
                 ));
                 continue;
             }
-            let add =
-                |cell| Expansion::default().add(&scenario, cell, &mut self.scenario_choices());
-            match cells
-                .iter()
-                .map(add)
-                .map(Result::err)
-                .collect::<Option<Vec<_>>>()
-            {
+            let reason = |cell| self.expand(&scenario, cell).err().map(error_text);
+            match cells.iter().map(reason).collect::<Option<Vec<_>>>() {
                 None => self.scenarios.push(scenario),
-                Some(reasons) => removed.push((
-                    scenario.name,
-                    reasons
-                        .into_iter()
-                        .next()
-                        .map(error_text)
-                        .unwrap_or_default(),
-                )),
+                Some(all) => {
+                    removed.push((scenario.name, all.first().cloned().unwrap_or_default()))
+                }
             }
         }
         self.faults.retain(|fault| {
@@ -368,18 +352,27 @@ impl Space {
         removed
     }
 
+    /// Whether some workloads have leases and some do not.
+    pub(super) fn has_both_sides(&self) -> bool {
+        let leases = || self.workloads.iter().map(WorkloadChoice::has_leases);
+        leases().any(|has| has) && leases().any(|has| !has)
+    }
+
+    /// The faults of a scenario as it is written, or why it does not apply to the cell.
+    fn expand(&self, scenario: &Scenario, cell: &Cell) -> anyhow::Result<Expansion> {
+        let mut expansion = Expansion::default();
+        expansion.add(scenario, cell, &mut self.scenario_choices())?;
+        Ok(expansion)
+    }
+
     fn sides_of(&self, scenario: &Scenario, cells: &[Cell]) -> &'static [Side] {
         let silences_servers = |cell: &Cell| {
-            let mut expansion = Expansion::default();
-            let is_added = expansion
-                .add(scenario, cell, &mut self.scenario_choices())
-                .is_ok();
+            let expansion = self.expand(scenario, cell).unwrap_or_default();
             let mut faults = expansion
                 .faults
                 .iter()
                 .filter_map(|it| cell.find_fault(it.get("fault")?.as_str()?));
-            is_added
-                && cell.cluster.nodes > 1
+            cell.cluster.nodes > 1
                 && faults.any(|it| {
                     matches!(
                         it.effect(&default_params(it)),
@@ -387,14 +380,9 @@ impl Space {
                     )
                 })
         };
-        let has_side = |has_leases| {
-            self.workloads
-                .iter()
-                .any(|it| it.has_leases() == has_leases)
-        };
         match scenario.needs {
             Some(Need::Reads) => &[Side::WithoutLeases],
-            None if has_side(true) && has_side(false) && cells.iter().any(silences_servers) => {
+            None if self.has_both_sides() && cells.iter().any(silences_servers) => {
                 &[Side::WithoutLeases, Side::WithLeases]
             }
             _ => &[Side::Both],
@@ -479,12 +467,7 @@ pub(super) fn combine_workloads(tables: &[Table]) -> Option<Table> {
         if let Some(params) = table.get(WORKLOAD_PARAMS) {
             set_param(&mut combined, WORKLOAD_PARAMS, name, params);
         }
-        for (name, value) in table
-            .get(CHECKER_PARAMS)
-            .and_then(Value::as_table)
-            .into_iter()
-            .flatten()
-        {
+        for (name, value) in params_of(table, CHECKER_PARAMS) {
             set_param(&mut combined, CHECKER_PARAMS, name, value);
         }
     }
@@ -506,9 +489,7 @@ pub(super) fn table_of_workload(cell: &Table, name: &str) -> Table {
         .and_then(|it| it.get(0).unwrap_or(it).as_str());
     let all = cell.get(WORKLOAD_PARAMS).and_then(Value::as_table);
     let params = match first == Some(name) {
-        true => all
-            .into_iter()
-            .flatten()
+        true => params_of(cell, WORKLOAD_PARAMS)
             .filter(|it| !it.1.is_table())
             .map(|(key, value)| (key.clone(), value.clone()))
             .collect(),
@@ -522,6 +503,11 @@ pub(super) fn table_of_workload(cell: &Table, name: &str) -> Table {
     alone
 }
 
+fn params_of<'c>(cell: &'c Table, table: &str) -> impl Iterator<Item = (&'c String, &'c Value)> {
+    let params = cell.get(table).and_then(Value::as_table);
+    params.into_iter().flatten()
+}
+
 /// Sets `table.name` in the table of a cell.
 pub fn set_param(cell: &mut Table, table: &str, name: &str, value: impl serde::Serialize) {
     let params = cell.entry(table).or_insert(Table::new().into());
@@ -532,6 +518,5 @@ pub fn set_param(cell: &mut Table, table: &str, name: &str, value: impl serde::S
 
 /// Whether the table of a cell has `table.name`.
 pub fn has_param(cell: &Table, table: &str, name: &str) -> bool {
-    cell.get(table)
-        .is_some_and(|params| params.get(name).is_some())
+    params_of(cell, table).any(|it| it.0 == name)
 }

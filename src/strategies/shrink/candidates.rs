@@ -6,9 +6,8 @@ use nemeses::{Effect, Fault, PlannedFault, RawFault, Requirement, TriggerEvent};
 use params::SECOND;
 use params::format_ns;
 
-use crate::definitions::suite::default_params;
 use crate::definitions::suite::settings::{CLIENTS, WORKLOAD_PARAMS, changed_settings};
-use crate::definitions::suite::{Cell, Checks, ClusterSetup, NemesisPlan};
+use crate::definitions::suite::{Cell, default_params};
 
 /// A smaller plan.
 pub(super) struct Candidate {
@@ -165,13 +164,8 @@ pub(super) fn more_defaults(cell: &Cell, pinned: &[String]) -> Vec<Candidate> {
 pub(super) fn fewer_nodes(cell: &Cell) -> Vec<Candidate> {
     let counts = BTreeSet::from_iter(cell.system.node_counts());
     let with_nodes = |nodes| {
-        let fewer = Cell {
-            cluster: ClusterSetup {
-                nodes,
-                ..cell.cluster.clone()
-            },
-            ..cell.clone()
-        };
+        let mut fewer = cell.clone();
+        fewer.cluster.nodes = nodes;
         let drawable = fewer.drawable_faults();
         let is_possible = |planned: &PlannedFault| {
             let mut names = drawable.iter().map(|fault| fault.name());
@@ -255,25 +249,12 @@ fn with_faults(cell: &Cell, mut faults: Vec<PlannedFault>) -> Cell {
     let is_planned = |name: &String| {
         cell.find_fault(name).is_none() || faults.iter().any(|fault| fault.fault.name() == name)
     };
-    let required = cell.checks.required.as_ref();
-    let required = required.map(|names| {
-        names
-            .iter()
-            .filter(|name| is_planned(name))
-            .cloned()
-            .collect()
-    });
-    Cell {
-        nemesis: NemesisPlan {
-            faults,
-            ..cell.nemesis.clone()
-        },
-        checks: Checks {
-            required,
-            ..cell.checks.clone()
-        },
-        ..cell.clone()
+    let mut smaller = cell.clone();
+    if let Some(required) = &mut smaller.checks.required {
+        required.retain(is_planned);
     }
+    smaller.nemesis.faults = faults;
+    smaller
 }
 
 /// Whether the workload, the system and every fault accept the cell's parameters and nodes.

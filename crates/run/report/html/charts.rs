@@ -3,6 +3,7 @@
 use maud::{Markup, html};
 
 use super::Page;
+use crate::ordered::grouped;
 use crate::plot::{self, Axis};
 use crate::samples::Samples;
 use crate::text;
@@ -38,12 +39,7 @@ impl Page<'_> {
                 div.legend {
                     @for state in plot::legend_states(&self.timeline) { (state_legend(state)) }
                     @if self.timeline.holders.iter().any(|lane| !lane.outlived.is_empty()) {
-                        span {
-                            svg viewBox="0 0 16 12" aria-hidden="true" {
-                                line class="lease" x1="8" x2="8" y1="0" y2="12" {}
-                            }
-                            "lease expired"
-                        }
+                        (legend_entry("lease expired", &html! { line class="lease" x1="8" x2="8" y1="0" y2="12" {} }))
                     }
                 }
                 @if !is_empty { div.scroll { (plot::draw_lane_chart(&axis)) } }
@@ -60,8 +56,9 @@ impl Page<'_> {
             h3 { "Rate" small { "operations per second, in bins of " (text::format_duration(self.samples.end / self.samples.completions_per_bin().len().max(1) as u64)) } }
             figure {
                 div.legend {
-                    span { (legend_line_swatch("ok")) "ok" } span { (legend_line_swatch("fail")) "failed" }
-                    span { (legend_line_swatch("info")) "unknown" }
+                    (path_legend("line ok", "M0 6h16", "ok"))
+                    (path_legend("line fail", "M0 6h16", "failed"))
+                    (path_legend("line info", "M0 6h16", "unknown"))
                 }
                 div.scroll { (plot::draw_rate_chart(&axis, &self.samples)) }
             }
@@ -125,32 +122,22 @@ impl Page<'_> {
 
     fn fault_legend(&self, axis: &Axis<'_>) -> Markup {
         let bands = &self.timeline.bands;
-        let entries: Vec<(String, bool, String)> = if bands.len() <= FAULTS_NAMED_MAX {
-            bands
-                .iter()
-                .map(|band| (axis.fault_class(&band.fault), band.landed, band_label(band)))
-                .collect()
-        } else {
-            count_by_kind(bands)
-                .into_iter()
-                .map(|(fault, number)| {
-                    (axis.fault_class(fault), true, format!("{fault} × {number}"))
-                })
-                .collect()
+        let entry = |fault: &str, landed: bool, words: &str| {
+            let swatch = html! {
+                rect class={ "band " (axis.fault_class(fault)) @if !landed { " missed" } }
+                    x="0.5" y="0.5" width="15" height="11" {}
+            };
+            legend_entry(words, &swatch)
         };
         html! {
-            @if entries.is_empty() {
+            @if bands.is_empty() {
                 p.muted { "No fault was injected in this run." }
+            } @else if bands.len() <= FAULTS_NAMED_MAX {
+                div.legend { @for band in bands { (entry(&band.fault, band.landed, &band_label(band))) } }
             } @else {
                 div.legend {
-                    @for (class, landed, words) in entries {
-                        span {
-                            svg viewBox="0 0 16 12" aria-hidden="true" {
-                                rect class={ "band " (class) @if !landed { " missed" } }
-                                    x="0.5" y="0.5" width="15" height="11" {}
-                            }
-                            (words)
-                        }
+                    @for (fault, all) in grouped(bands.iter().map(|band| (&band.fault, band))) {
+                        (entry(fault, true, &format!("{fault} × {}", all.len())))
                     }
                 }
             }
@@ -163,60 +150,37 @@ fn band_label(band: &FaultBand) -> String {
     format!("{} {}{landed}", band.name(), band.time_range())
 }
 
-fn count_by_kind(bands: &[FaultBand]) -> Vec<(&str, usize)> {
-    let mut kinds: Vec<(&str, usize)> = Vec::new();
-    for band in bands {
-        match kinds.iter_mut().find(|(fault, _)| *fault == band.fault) {
-            Some((_, number)) => *number += 1,
-            None => kinds.push((&band.fault, 1)),
-        }
-    }
-    kinds
+fn legend_entry(words: &str, swatch: &Markup) -> Markup {
+    html! { span { svg viewBox="0 0 16 12" aria-hidden="true" { (swatch) } (words) } }
+}
+
+fn path_legend(class: &str, path: &str, words: &str) -> Markup {
+    legend_entry(words, &html! { path class=(class) d=(path) {} })
 }
 
 fn state_legend(state: State) -> Markup {
-    html! {
-        span {
-            svg viewBox="0 0 16 12" aria-hidden="true" {
-                rect class={ "seg " (plot::state_css_class(state)) } x="0.5" y="0.5" width="15" height="11" {}
-                @if plot::is_hatched(state) {
-                    rect fill="url(#hatch)" x="0.5" y="0.5" width="15" height="11" {}
-                }
-            }
-            (state.display_name())
-        }
-    }
+    let swatch = html! {
+        rect class={ "seg " (plot::state_css_class(state)) } x="0.5" y="0.5" width="15" height="11" {}
+        @if plot::is_hatched(state) { rect fill="url(#hatch)" x="0.5" y="0.5" width="15" height="11" {} }
+    };
+    legend_entry(state.display_name(), &swatch)
 }
 
 fn latency_legend(samples: &Samples) -> Markup {
-    let mark = |class: &str, path: &'static str, words: &str| {
-        html! {
-            span {
-                svg viewBox="0 0 16 12" aria-hidden="true" { path class=(class) d=(path) {} }
-                (words)
-            }
-        }
-    };
     html! {
         div.legend {
             @for (style, name) in samples.series_names().iter().enumerate() {
-                (mark(&format!("swatch g{style}"), "M3 6h10", name))
+                (path_legend(&format!("swatch g{style}"), "M3 6h10", name))
             }
             @if samples.is_binned() {
-                (mark("heat s1", "M1 6h14", "ok, shaded by count"))
-                (mark("quantile p50", "M0 6h16", "p50 of ok"))
-                (mark("quantile p99", "M0 6h16", "p99 of ok"))
+                (path_legend("heat s1", "M1 6h14", "ok, shaded by count"))
+                (path_legend("quantile p50", "M0 6h16", "p50 of ok"))
+                (path_legend("quantile p99", "M0 6h16", "p99 of ok"))
             } @else {
-                (mark("mark ok", "M8 6h0", "ok"))
+                (path_legend("mark ok", "M8 6h0", "ok"))
             }
-            (mark("mark fail", "M5 3.5l5 5m0-5l-5 5", "failed"))
-            (mark("mark info", "M8 3l3 6h-6z", "unknown outcome"))
+            (path_legend("mark fail", "M5 3.5l5 5m0-5l-5 5", "failed"))
+            (path_legend("mark info", "M8 3l3 6h-6z", "unknown outcome"))
         }
-    }
-}
-
-fn legend_line_swatch(class: &str) -> Markup {
-    html! {
-        svg viewBox="0 0 16 12" aria-hidden="true" { path class={ "line " (class) } d="M0 6h16" {} }
     }
 }

@@ -5,6 +5,7 @@ use maud::{Markup, html};
 use super::Page;
 use super::evidence::verdict_label;
 use crate::counts::FormatCount;
+use crate::ordered::distinct;
 use crate::result::{FaultOutcome, NodeInfo};
 use crate::text;
 use crate::timeline::{FaultBand, LeaderGap, describe_gaps};
@@ -243,16 +244,8 @@ fn per_node_or_function_table(counts: &[Count]) -> Markup {
             .iter()
             .filter_map(|count| Some((count, count.of.as_deref()?)))
     };
-    let mut columns: Vec<&str> = Vec::new();
-    let mut rows: Vec<&str> = Vec::new();
-    for (count, of) in each() {
-        if !columns.contains(&count.name.as_str()) {
-            columns.push(&count.name);
-        }
-        if !rows.contains(&of) {
-            rows.push(of);
-        }
-    }
+    let columns = distinct(each().map(|it| it.0.name.as_str()));
+    let rows = distinct(each().map(|it| it.1));
     let number = |column: &str, row: &str| {
         let mut found = each().filter(|(count, of)| (count.name.as_str(), *of) == (column, row));
         found

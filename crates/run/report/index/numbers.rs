@@ -4,6 +4,7 @@ use checkers::Count;
 use maud::{Markup, html};
 
 use crate::counts::{self, FormatCount};
+use crate::ordered::grouped;
 use crate::{Cell, markdown, text};
 
 /// The maximum number of cells compared side by side.
@@ -132,17 +133,10 @@ fn format_count(number: &Option<Count>) -> String {
 
 /// Builds a comparison for each group of at least two related cells, in order of first appearance.
 pub fn compare_related_cells<'a>(cells: &[Cell<'a>]) -> Vec<Comparison<'a>> {
-    let mut groups: Vec<(&str, Vec<Cell<'a>>)> = Vec::new();
-    for cell in cells {
-        let Some((group, _)) = cell.run.cell.rsplit_once('/') else {
-            continue;
-        };
-        match groups.iter_mut().find(|(name, _)| *name == group) {
-            Some((_, members)) => members.push(*cell),
-            None => groups.push((group, vec![*cell])),
-        }
-    }
-    groups
+    let related = cells
+        .iter()
+        .filter_map(|cell| Some((cell.run.cell.rsplit_once('/')?.0, *cell)));
+    grouped(related)
         .into_iter()
         .filter(|(_, members)| members.len() > 1)
         .map(|(group, members)| compare_cell_group(group, &members))

@@ -4,6 +4,7 @@ use std::fmt::Write as _;
 
 use maud::{Markup, html};
 
+use crate::ordered::distinct;
 use crate::text;
 use crate::timeline::{FaultBand, Timeline};
 
@@ -30,12 +31,7 @@ pub struct Axis<'a> {
 impl<'a> Axis<'a> {
     /// Creates the axis from a timeline and the times of violations.
     pub fn new(timeline: &'a Timeline, violations: &'a [u64]) -> Axis<'a> {
-        let mut kinds: Vec<&str> = Vec::new();
-        for band in &timeline.bands {
-            if !kinds.contains(&band.fault.as_str()) {
-                kinds.push(&band.fault);
-            }
-        }
+        let kinds = distinct(timeline.bands.iter().map(|band| band.fault.as_str()));
         Axis {
             timeline,
             violations,
@@ -81,7 +77,6 @@ impl<'a> Axis<'a> {
 
     /// Draws one path per kind of fault, covering the times at which one was active.
     fn draw_merged_fault_bands(&self, top: f64, bottom: f64) -> Markup {
-        let (y, height) = (format_decimal(top), format_decimal(bottom - top));
         let paths = self.kinds.iter().map(|&kind| {
             let mut columns = vec![false; WIDTH as usize + 1];
             let bands = self.timeline.bands.iter();
@@ -90,17 +85,7 @@ impl<'a> Axis<'a> {
                 let to = self.x(band.end.unwrap_or(self.timeline.end)) as usize;
                 columns[from..=to].fill(true);
             }
-            let mut path = String::new();
-            let mut from = 0;
-            for run in columns.chunk_by(|a, b| a == b) {
-                if run[0] {
-                    let width = run.len();
-                    let rectangle = format_args!("M{from} {y}h{width}v{height}h-{width}z");
-                    append_to_path(&mut path, rectangle);
-                }
-                from += run.len();
-            }
-            (kind, path)
+            (kind, columns_path(&columns, &true, top, bottom - top))
         });
         html! {
             @for (kind, path) in paths {
@@ -154,6 +139,21 @@ pub(super) fn wrap_in_svg(height: f64, about: &str, axis: &Axis<'_>, content: &M
             (content)
         }
     }
+}
+
+/// The path that fills the pixel columns with this value.
+pub(super) fn columns_path<T: PartialEq>(columns: &[T], value: &T, y: f64, height: f64) -> String {
+    let [y, height] = [y, height].map(format_decimal);
+    let mut path = String::new();
+    let mut from = 0;
+    for run in columns.chunk_by(|a, b| a == b) {
+        let width = run.len();
+        if run[0] == *value {
+            path += &format!("M{from} {y}h{width}v{height}h-{width}z");
+        }
+        from += width;
+    }
+    path
 }
 
 fn band_title(band: &FaultBand) -> String {

@@ -3,7 +3,8 @@
 
 use maud::{Markup, html};
 
-use super::axis::{Axis, LEFT, RIGHT, WIDTH, append_to_path, format_decimal, wrap_in_svg};
+use super::axis::{Axis, LEFT, RIGHT, WIDTH, columns_path, format_decimal, wrap_in_svg};
+use crate::ordered::grouped;
 use crate::text;
 use crate::timeline::{Lane, Segment, State, Timeline};
 
@@ -174,25 +175,10 @@ fn draw_dense_lane(axis: &Axis<'_>, lane: &Lane, y: f64) -> Markup {
             *column = (*column).max(segment.state);
         }
     }
-    let mut paths: Vec<(State, String)> = Vec::new();
-    let mut from = 0;
-    for run in columns.chunk_by(|a, b| a == b) {
-        if run[0] != State::Unseen {
-            let at = paths
-                .iter()
-                .position(|(state, _)| *state == run[0])
-                .unwrap_or_else(|| {
-                    paths.push((run[0], String::new()));
-                    paths.len() - 1
-                });
-            let width = run.len();
-            let piece = format_args!("M{from} {}h{width}v{LANE}h-{width}z", format_decimal(y));
-            append_to_path(&mut paths[at].1, piece);
-        }
-        from += run.len();
-    }
+    let seen = columns.iter().filter(|&&state| state != State::Unseen);
     html! {
-        @for (state, path) in &paths {
+        @for (state, _) in grouped(seen.map(|state| (state, ()))) {
+            @let path = columns_path(&columns, state, y, LANE);
             path class={ "seg " (state_css_class(*state)) } d=(path) { title { (state.display_name()) } }
             @if is_hatched(*state) { path fill="url(#hatch)" pointer-events="none" d=(path) {} }
         }

@@ -23,7 +23,8 @@ const SHADES: [f64; 3] = [0.0, 0.03, 0.25];
 
 /// Draws the latency chart; `None` if no operation completed.
 pub fn draw_latency_chart(axis: &Axis<'_>, samples: &Samples) -> Option<Markup> {
-    let scale = LogScale::fit_to_latencies(samples)?;
+    let (low, high) = samples.latency_decade_range()?;
+    let scale = LogScale { low, high };
     let content = html! {
         (axis.draw_fault_bands(TOP - 26.0, BOTTOM, false))
         (axis.draw_ticks(TOP - 26.0, BOTTOM))
@@ -54,11 +55,6 @@ struct LogScale {
 }
 
 impl LogScale {
-    fn fit_to_latencies(samples: &Samples) -> Option<LogScale> {
-        let (low, high) = samples.latency_decade_range()?;
-        Some(LogScale { low, high })
-    }
-
     fn y(&self, ns: f64) -> f64 {
         let share = (ns.max(1.0).log10() - f64::from(self.low)) / f64::from(self.high - self.low);
         BOTTOM - (BOTTOM - TOP) * share.clamp(0.0, 1.0)

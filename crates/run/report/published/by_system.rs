@@ -4,12 +4,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::document::{
-    Block, Line, Span, collapsible_section, column_titles, failure_span, line, passed_span,
-    rewrite_links, warning_span,
+    Block, Line, Span, column_titles, failure_span, line, passed_span, rewrite_links, warning_span,
 };
 use super::layout::{DETAILS, EVIDENCE, PAGES, RUNS};
 use super::report::Report;
-use super::sections::verification_instructions;
+use super::sections::verification_section;
 use super::trials::Trial;
 
 impl Report {
@@ -114,19 +113,12 @@ impl Report {
             blocks.extend(self.overview_table(&trials));
         }
         blocks.extend(background.iter().map(line).map(Block::Text));
-        let mut instructions = verification_instructions();
-        instructions.push(Block::Text(vec![
+        let archive = vec![
             Span::Text("The plan, result and history of every run are in".to_owned()),
             Span::Link(EVIDENCE.to_owned(), EVIDENCE.to_owned()),
-        ]));
-        blocks.extend([
-            collapsible_section(
-                "Limits of this report",
-                "limits",
-                self.limitations_section(),
-            ),
-            collapsible_section("Verify and reproduce", "verify", instructions),
-        ]);
+        ];
+        blocks.push(self.limitations_section());
+        blocks.push(verification_section(Some(archive)));
         blocks
     }
 

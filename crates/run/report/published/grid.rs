@@ -7,15 +7,11 @@ use super::document::{Block, Line, Span, column_titles, line, warning_span};
 use super::report::{NO_RESULT, OTHER_SHARD, Report};
 use super::runs::{describe_faults, system_and_version};
 use super::trials::Trial;
+use crate::ordered::distinct;
 use crate::text;
 
 fn first_cell_id_component(id: &str) -> &str {
     id.split('/').next().unwrap_or(id)
-}
-
-fn deduplicate<'a>(items: impl Iterator<Item = &'a str>) -> Vec<&'a str> {
-    let mut seen = BTreeSet::new();
-    items.filter(|item| seen.insert(*item)).collect()
 }
 
 /// Whether a cell is absent because its suite excludes it.
@@ -29,12 +25,10 @@ impl Report {
             .iter()
             .map(|trial| &trial.first_run().cell)
             .chain(&self.withheld);
-        let ids = deduplicate(cells.map(String::as_str));
+        let ids = distinct(cells.map(String::as_str));
         let parts: Vec<(&str, &str)> = ids.iter().filter_map(|id| id.rsplit_once('/')).collect();
-        let (rows, columns) = (
-            deduplicate(parts.iter().map(|part| part.0)),
-            deduplicate(parts.iter().map(|part| part.1)),
-        );
+        let rows = distinct(parts.iter().map(|part| part.0));
+        let columns = distinct(parts.iter().map(|part| part.1));
         let is_matrix = parts.len() == ids.len()
             && rows.len() > 1
             && columns.len() > 1
@@ -60,7 +54,7 @@ impl Report {
             .absent
             .iter()
             .filter(|(_, why)| is_excluded_by_suite(why));
-        let reasons = deduplicate(excluded.map(|(_, why)| why.as_str())).join("; ");
+        let reasons = distinct(excluded.map(|(_, why)| why.as_str())).join("; ");
         let note = (!reasons.is_empty())
             .then(|| Block::Text(vec![Span::Below(format!("Not applicable: {reasons}."))]));
         std::iter::once(table).chain(note).collect()

@@ -23,16 +23,8 @@ impl Report {
                 trials.iter().map(Trial::details_section).collect(),
             ),
             collapsible_section("Versions and settings", "versions", self.versions_section()),
-            collapsible_section(
-                "Limits of this report",
-                "limits",
-                self.limitations_section(),
-            ),
-            collapsible_section(
-                "Verify and reproduce",
-                "verify",
-                verification_instructions(),
-            ),
+            self.limitations_section(),
+            verification_section(None),
         ]);
         blocks
     }
@@ -41,7 +33,7 @@ impl Report {
         self.runs.iter().filter(|entry| entry.is_conclusive())
     }
 
-    pub(super) fn limitations_section(&self) -> Vec<Block> {
+    pub(super) fn limitations_section(&self) -> Block {
         let voided = self.runs.iter().filter(|entry| !entry.is_conclusive());
         let voided = voided.map(|entry| {
             let run = &entry.run;
@@ -49,7 +41,7 @@ impl Report {
             vec![line(&run.cell), vec![Span::Code(run.id.clone())], line(why)]
         });
         let voided: Vec<Vec<Line>> = voided.collect();
-        vec![
+        let blocks = vec![
             Block::List(self.harness_reliability_notes()),
             Block::Heading("What was not tested".to_owned()),
             Block::List(self.untested_cases()),
@@ -58,7 +50,8 @@ impl Report {
                 true => Block::Text(line("None.")),
                 false => Block::Table(column_titles(&["cell", "run", "why"]), voided),
             },
-        ]
+        ];
+        collapsible_section("Limits of this report", "limits", blocks)
     }
 
     fn harness_reliability_notes(&self) -> Vec<Line> {
@@ -96,13 +89,15 @@ impl Report {
     }
 }
 
-pub(super) fn verification_instructions() -> Vec<Block> {
-    vec![
+pub(super) fn verification_section(closing_note: Option<Line>) -> Block {
+    let mut blocks = vec![
         Block::Text(line(
             "In the directory of this report, this checks every history again and compares the verdicts and counts with these pages:",
         )),
         Block::Code("schism verify .".to_owned()),
         Block::Text(line("This repeats a run:")),
         Block::Code("schism run runs/ID/plan.toml".to_owned()),
-    ]
+    ];
+    blocks.extend(closing_note.map(Block::Text));
+    collapsible_section("Verify and reproduce", "verify", blocks)
 }

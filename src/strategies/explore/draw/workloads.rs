@@ -97,7 +97,8 @@ pub(super) fn draw_workloads<'s>(
     dice: &mut Dice,
     space: &'s Space,
     weights: &[u64],
-    (scenario, side): (Option<&Scenario>, Side),
+    scenario: Option<&Scenario>,
+    side: Side,
     count: usize,
 ) -> Vec<&'s WorkloadChoice> {
     // A scenario depends on its load. Of the workloads with leases, it takes those that can follow it best.
@@ -106,13 +107,7 @@ pub(super) fn draw_workloads<'s>(
     };
     let with_leases = space.workloads.iter().filter(|it| it.has_leases());
     let fewest = with_leases.filter_map(missing).min();
-    let has_side = |has_leases| {
-        space
-            .workloads
-            .iter()
-            .any(|it| it.has_leases() == has_leases)
-    };
-    let has_both_sides = scenario.is_some() && has_side(true) && has_side(false);
+    let has_both_sides = scenario.is_some() && space.has_both_sides();
     let mut drawn: Vec<&WorkloadChoice> = Vec::new();
     for _ in 0..count {
         let need = scenario
