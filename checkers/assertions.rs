@@ -7,11 +7,11 @@ use analysis::faults::faults;
 use analysis::host;
 use history::{EventRef, History};
 
-use crate::registry::property::Property;
+use crate::registry::property::{Property, metrics};
 use crate::words::{self, Story};
 use crate::{
-    Budget, Declaration, Evidence, Example, Findings, Functions, Metric, Reason, Subject,
-    Violation, ViolationKind,
+    Budget, Declaration, Evidence, Example, Findings, Functions, Reason, Subject, Violation,
+    ViolationKind,
 };
 
 /// The observer event with a program's declaration or evaluation of an assertion.
@@ -48,10 +48,10 @@ The check takes O(n) time.
 Then the condition of the `Always` assertion \"terms rise\" is false on n1.",
     declaration: Declaration::reading(Functions::Any),
     params: &[],
-    counts: &[
-        Metric::number("assertions", "distinct assertions"),
-        Metric::number("evaluated", "assertions that were evaluated"),
-    ],
+    counts: metrics! {
+        number "assertions": "distinct assertions",
+        number "evaluated": "assertions that were evaluated",
+    },
     evidence: &[Evidence::of(&["assertions"], 1)],
     example: Example {
         history: r#"1 observer assertion - {"message":"terms rise","kind":"always","condition":true} @n1"#,

@@ -9,8 +9,8 @@ use liveness::params::{
 use verdict::params::{Param, Takes};
 
 use crate::recovery::rules::Rules;
-use crate::registry::property::Property;
-use crate::{Declaration, Evidence, Example, Functions, Metric, Scope, actors};
+use crate::registry::property::{Property, metrics};
+use crate::{Declaration, Evidence, Example, Functions, Scope, actors};
 
 pub(crate) static AVAILABILITY: Property = Property {
     name: "availability",
@@ -127,66 +127,26 @@ Then 501 ms pass between the completions of the two writes, and the bound is 500
         actors::THREADS,
         actors::CLIENTS,
     ],
-    counts: &[
-        Metric::number(
-            "writes_ok",
-            "writes that succeeded or failed their precondition",
-        ),
-        Metric::number("writes_tried", "writes invoked"),
-        Metric::number(
-            "failovers",
-            "leaders that were replaced during the fault that removed them",
-        ),
-        Metric::ms(
-            "longest_gap",
+    counts: metrics! {
+        number "writes_ok": "writes that succeeded or failed their precondition",
+        number "writes_tried": "writes invoked",
+        number "failovers": "leaders that were replaced during the fault that removed them",
+        ms "longest_gap":
             "longest time in which a connected majority was sent writes and served none",
-        ),
-        Metric::ms(
-            "suspended_gap",
-            "`longest_gap` if a slow quorum is no excuse, where it was one",
-        ),
-        Metric::ms("gap_bound", "bound on the longest gap, if any"),
-        Metric::ms(
-            "gap_part",
-            "the parts of the printed account, and its `counted` time",
-        )
-        .each("reason"),
-        Metric::ms(
-            "excused",
+        ms "suspended_gap": "`longest_gap` if a slow quorum is no excuse, where it was one",
+        ms "gap_bound": "bound on the longest gap, if any",
+        ms "gap_part" per "reason": "the parts of the printed account, and its `counted` time",
+        ms "excused" per "reason":
             "the excused time of the gaps that were longer than the bound, and passed",
-        )
-        .each("reason"),
-        Metric::number(
-            "gap_refused",
-            "requests invoked in the longest gap that failed",
-        ),
-        Metric::number(
-            "gap_queued",
-            "requests invoked in the longest gap that succeeded after it",
-        ),
-        Metric::number(
-            "gap_reads",
-            "reads that were invoked and succeeded in the longest gap",
-        ),
-        Metric::number(
-            "gap_unanswered",
-            "requests invoked in the longest gap whose outcome is unknown",
-        ),
-        Metric::ms("longest_leaderless", "longest time without a leader"),
-        Metric::number(
-            "leader_claims",
-            "statuses in which a server led, if `leaderless-bound` is set",
-        ),
-        Metric::percent(
-            "write_success",
-            "share of writes that succeeded or failed their precondition",
-        ),
-        Metric::percent(
-            "write_success",
-            "`write_success` of the writes sent to one node",
-        )
-        .each("node"),
-    ],
+        number "gap_refused": "requests invoked in the longest gap that failed",
+        number "gap_queued": "requests invoked in the longest gap that succeeded after it",
+        number "gap_reads": "reads that were invoked and succeeded in the longest gap",
+        number "gap_unanswered": "requests invoked in the longest gap whose outcome is unknown",
+        ms "longest_leaderless": "longest time without a leader",
+        number "leader_claims": "statuses in which a server led, if `leaderless-bound` is set",
+        percent "write_success": "share of writes that succeeded or failed their precondition",
+        percent "write_success" per "node": "`write_success` of the writes sent to one node",
+    },
     evidence: &[Evidence::of(
         &["writes_ok", "leader_claims", "failovers"],
         1,

@@ -11,11 +11,11 @@ use verdict::params::{Param, Takes};
 
 use crate::collections::elements::{entry_mut, key_index, op_key_id};
 use crate::ident::integer;
-use crate::registry::property::Property;
+use crate::registry::property::{Property, metrics};
 use crate::words::{self, Story};
 use crate::{
-    Budget, Declaration, Evidence, Example, Findings, Functions, Law, Metric, Reason, Situation,
-    Subject, ViolationKind,
+    Budget, Declaration, Evidence, Example, Findings, Functions, Law, Reason, Situation, Subject,
+    ViolationKind,
 };
 use analysis::unknown::not_applicable;
 
@@ -70,18 +70,15 @@ Then the first read sums to 10, and the second to 11.",
             about: "whether a balance may be negative",
         },
     ],
-    counts: &[
-        Metric::number("transfers", "successful transfers"),
-        Metric::number("reads", "reads that returned balances"),
-        Metric::number("wrong_total", "reads with an incorrect total"),
-        Metric::number(
-            "negative",
-            "reads with a negative balance that is not allowed",
-        ),
-        Metric::number("nil", "reads with a non-integer balance"),
-        Metric::number("unexpected", "reads with an unexpected account"),
-        Metric::number("missing", "reads that omit an expected account"),
-    ],
+    counts: metrics! {
+        number "transfers": "successful transfers",
+        number "reads": "reads that returned balances",
+        number "wrong_total": "reads with an incorrect total",
+        number "negative": "reads with a negative balance that is not allowed",
+        number "nil": "reads with a non-integer balance",
+        number "unexpected": "reads with an unexpected account",
+        number "missing": "reads that omit an expected account",
+    },
     evidence: &[Evidence::of(&["reads"], 1)],
     example: Example {
         history: r#"0-1 A read - null -> {"a":10,"b":0}

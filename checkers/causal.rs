@@ -6,10 +6,9 @@ use verdict::params::{Param, Takes};
 use crate::registers::accesses::{self, Registers};
 use crate::registers::causality::{self, Level, Sessions};
 use crate::registers::sessions;
-use crate::registry::property::Property;
+use crate::registry::property::{Property, metrics};
 use crate::{
-    Budget, Declaration, Evidence, Example, Findings, Functions, Metric, Reason, Situation,
-    Violation,
+    Budget, Declaration, Evidence, Example, Findings, Functions, Reason, Situation, Violation,
 };
 use analysis::unknown::not_applicable;
 
@@ -78,19 +77,16 @@ value of `q` too.",
         verdict::params::FAILS,
         crate::actors::THREADS,
     ],
-    counts: &[
-        Metric::number("keys", "registers read or written"),
-        Metric::number("sessions", "sessions that read or wrote"),
-        Metric::number("reads", "reads checked"),
-        Metric::number("values_read", "reads that returned a written value"),
-        Metric::number("writes", "successful writes"),
-        Metric::number("unanswered", "writes whose outcome is unknown"),
-        Metric::number(
-            "seen_of_others",
-            "reads that saw a write of another session",
-        ),
-        Metric::number("orders_told", "write-order constraints inferred from reads"),
-    ],
+    counts: metrics! {
+        number "keys": "registers read or written",
+        number "sessions": "sessions that read or wrote",
+        number "reads": "reads checked",
+        number "values_read": "reads that returned a written value",
+        number "writes": "successful writes",
+        number "unanswered": "writes whose outcome is unknown",
+        number "seen_of_others": "reads that saw a write of another session",
+        number "orders_told": "write-order constraints inferred from reads",
+    },
     evidence: &[Evidence::of(&["values_read"], 1)],
     example: Example {
         history: "0-1 A write q 1 -> 1
@@ -144,9 +140,7 @@ fn check(history: &History, budget: &Budget) -> Findings {
 }
 
 fn violations(history: &History, budget: &Budget) -> Vec<Violation> {
-    Vec::from_iter(sessions::recheck_without_unwritten_reads(
-        &CAUSAL, history, budget,
-    ))
+    sessions::recheck_without_unwritten_reads(&CAUSAL, history, budget)
 }
 
 #[cfg(test)]

@@ -5,12 +5,10 @@ use rustc_hash::FxHashMap;
 use verdict::params;
 
 use crate::ident::Ident;
-use crate::registry::property::Property;
+use crate::registry::property::{Property, metrics};
 use crate::ties::{self, Ties};
 use crate::words::{self, Story};
-use crate::{
-    Budget, Declaration, Evidence, Example, Findings, Functions, Law, Metric, Reason, Subject,
-};
+use crate::{Budget, Declaration, Evidence, Example, Findings, Functions, Law, Reason, Subject};
 use analysis::fields::param_names;
 use analysis::unknown::not_applicable;
 
@@ -47,14 +45,14 @@ Then C sees 2 without 1, although the write of 1 was acknowledged before the wri
         "add",
     ])),
     params: &[params::READS, params::FAILS, ties::TIES, ties::CLOCK_ERROR],
-    counts: &[
-        Metric::number("writes", "values that were written, or may have been"),
-        Metric::number("acknowledged", "acknowledged values"),
-        Metric::number("reads", "reads that returned a list"),
-        Metric::number("values_read", "values returned by reads"),
-        Metric::number("unwritten", "values read but never written"),
-        Metric::number("reversed", "reads in which an earlier value is missing"),
-    ],
+    counts: metrics! {
+        number "writes": "values that were written, or may have been",
+        number "acknowledged": "acknowledged values",
+        number "reads": "reads that returned a list",
+        number "values_read": "values returned by reads",
+        number "unwritten": "values read but never written",
+        number "reversed": "reads in which an earlier value is missing",
+    },
     evidence: &[
         Evidence::of(&["acknowledged"], 1),
         Evidence::of(&["values_read"], 1),

@@ -3,12 +3,12 @@
 use history::{History, Op, Outcome};
 use rustc_hash::{FxHashMap, FxHashSet};
 
-use crate::registry::property::Property;
+use crate::registry::property::{Property, metrics};
 use crate::run_records::executions::Execution;
 use crate::words::{self, Story};
 use crate::{
     BlindSpot, BlindSpotKind, Budget, Declaration, Evidence, Example, Findings, Functions, Law,
-    Metric, Reason, Subject, Violation, ViolationKind,
+    Reason, Subject, Violation, ViolationKind,
 };
 use analysis::faults::faults;
 use analysis::unknown::not_applicable;
@@ -43,10 +43,10 @@ The check takes O(n) time for each fault.
 Then the second execution fails in the test `test_read`.",
     declaration: Declaration::reading(Functions::Named(&[EXECUTE])),
     params: &[],
-    counts: &[
-        Metric::number("executions", "executions of the command"),
-        Metric::number("failed", "executions that failed"),
-    ],
+    counts: metrics! {
+        number "executions": "executions of the command",
+        number "failed": "executions that failed",
+    },
     evidence: &[Evidence::of(&["executions"], 1)],
     example: Example {
         history: "0-1 A execute - 1 -> 1

@@ -6,11 +6,11 @@ use verdict::params::{Param, Takes};
 
 use crate::ident::Ident;
 use crate::recovery::rules;
-use crate::registry::property::Property;
+use crate::registry::property::{Property, metrics};
 use crate::words::{self, Story};
 use crate::{
-    Budget, Declaration, Evidence, Example, Findings, Functions, Metric, Reason, Situation,
-    Subject, ViolationKind,
+    Budget, Declaration, Evidence, Example, Findings, Functions, Reason, Situation, Subject,
+    ViolationKind,
 };
 use analysis::exits;
 use analysis::faults::faults;
@@ -54,13 +54,13 @@ Then n2 lacks the element 1, which n1 has.",
         default: "false",
         about: "whether the order of list elements matters",
     }],
-    counts: &[
-        Metric::number("final_reads", "successful final reads that name their node"),
-        Metric::number("answers", "non-empty final reads"),
-        Metric::number("nodes", "nodes that were read"),
-        Metric::number("keys", "keys that were read"),
-        Metric::number("diverged", "keys on which two nodes differ"),
-    ],
+    counts: metrics! {
+        number "final_reads": "successful final reads that name their node",
+        number "answers": "non-empty final reads",
+        number "nodes": "nodes that were read",
+        number "keys": "keys that were read",
+        number "diverged": "keys on which two nodes differ",
+    },
     evidence: &[Evidence::of(&["nodes"], 2), Evidence::of(&["answers"], 2)],
     example: Example {
         history: "0-1 A final-read - null -> [1,2] @n1

@@ -15,12 +15,12 @@ use verdict::params::{self, Param, Takes};
 use self::subset_sum::has_subset_sum;
 use crate::collections::elements::{entry_mut, key_index, op_key_id};
 use crate::ident::integer;
-use crate::registry::property::Property;
+use crate::registry::property::{Property, metrics};
 use crate::ties::{self, CLOCK_ERROR, TIES};
 use crate::words::{self, Story};
 use crate::{
-    Budget, Declaration, Evidence, Example, Exhausted, Findings, Functions, Law, Metric, Reason,
-    Situation, Subject, ViolationKind,
+    Budget, Declaration, Evidence, Example, Exhausted, Findings, Functions, Law, Reason, Situation,
+    Subject, ViolationKind,
 };
 use analysis::unknown::not_applicable;
 
@@ -75,16 +75,13 @@ The read can return only 2 or 5, depending on whether the addition of 3 took eff
         TIES,
         CLOCK_ERROR,
     ],
-    counts: &[
-        Metric::number("additions", "additions that were acknowledged"),
-        Metric::number("reads", "reads that returned a number"),
-        Metric::number("wrong", "reads that returned an impossible number"),
-        Metric::number("exact_reads", "reads with only one possible value"),
-        Metric::number(
-            "width_max",
-            "largest difference between a read's upper and lower bounds",
-        ),
-    ],
+    counts: metrics! {
+        number "additions": "additions that were acknowledged",
+        number "reads": "reads that returned a number",
+        number "wrong": "reads that returned an impossible number",
+        number "exact_reads": "reads with only one possible value",
+        number "width_max": "largest difference between a read's upper and lower bounds",
+    },
     evidence: &[Evidence::of(&["reads"], 1)],
     example: Example {
         history: "0-1 A add - 2 -> 2

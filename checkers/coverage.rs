@@ -11,11 +11,11 @@ use rustc_hash::{FxHashMap, FxHashSet};
 use verdict::params::{self, Param, Takes};
 
 use crate::ident::Ident;
-use crate::registry::property::Property;
+use crate::registry::property::{Property, metrics};
 use crate::run_records::condensed::{condensed, condensed_by_function};
 use crate::{
     BlindSpot, BlindSpotKind, Budget, Count, Declaration, Evidence, Example, Findings, Functions,
-    Metric, Reason, Subject,
+    Reason, Subject,
 };
 use analysis::error_codes::{error_code, is_assumed_refusal};
 use analysis::faults::{ClientFaults, Fault, faults};
@@ -94,36 +94,25 @@ Then only one operation has succeeded and `min_ok` requires two, so the verdict 
             ..params::READS
         },
     ],
-    counts: &[
-        Metric::number("ok", "successful operations"),
-        Metric::number("fail", "failed operations"),
-        Metric::number("info", "operations whose outcome is unknown"),
-        Metric::number(
-            "ok_before_faults",
-            "successful operations before the first fault",
-        ),
-        Metric::number("ok_during_faults", "successful operations during faults"),
-        Metric::number(
-            "ok_after_faults",
-            "successful operations between or after faults",
-        ),
-        Metric::number("values_read", "distinct non-null values read"),
-        Metric::number(
-            "faults_landed",
-            "injected faults, excluding unverified ones",
-        ),
-        Metric::number("faults_unverified", "faults that could not be verified"),
-        Metric::number("leader_changes", "observed leader changes"),
-        Metric::number(
-            "leader_reports",
+    counts: metrics! {
+        number "ok": "successful operations",
+        number "fail": "failed operations",
+        number "info": "operations whose outcome is unknown",
+        number "ok_before_faults": "successful operations before the first fault",
+        number "ok_during_faults": "successful operations during faults",
+        number "ok_after_faults": "successful operations between or after faults",
+        number "values_read": "distinct non-null values read",
+        number "faults_landed": "injected faults, excluding unverified ones",
+        number "faults_unverified": "faults that could not be verified",
+        number "leader_changes": "observed leader changes",
+        number "leader_reports":
             "status responses that named a leader, in a run without operations",
-        ),
-        Metric::number("handovers", "times a lock passed to another client thread"),
-        Metric::number("final_reads", "successful final reads"),
-        Metric::number("ok_before_faults", "`ok_before_faults` of one function").each("function"),
-        Metric::number("ok_during_faults", "`ok_during_faults` of one function").each("function"),
-        Metric::number("ok_after_faults", "`ok_after_faults` of one function").each("function"),
-    ],
+        number "handovers": "times a lock passed to another client thread",
+        number "final_reads": "successful final reads",
+        number "ok_before_faults" per "function": "`ok_before_faults` of one function",
+        number "ok_during_faults" per "function": "`ok_during_faults` of one function",
+        number "ok_after_faults" per "function": "`ok_after_faults` of one function",
+    },
     evidence: &[Evidence::of(&["ok", "leader_reports"], 1)],
     example: Example {
         history: "param min_ok 2

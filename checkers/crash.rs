@@ -7,11 +7,11 @@ use rustc_hash::FxHashSet;
 use serde_json::Value;
 
 use crate::log_pattern::normalize;
-use crate::registry::property::Property;
+use crate::registry::property::{Property, metrics};
 use crate::words::{self, Story};
 use crate::{
-    BlindSpot, BlindSpotKind, Budget, Declaration, Evidence, Example, Findings, Functions, Metric,
-    Reason, Scope, Subject, Violation,
+    BlindSpot, BlindSpotKind, Budget, Declaration, Evidence, Example, Findings, Functions, Reason,
+    Scope, Subject, Violation,
 };
 use analysis::exit_reasons::ExitReasons;
 use analysis::exits::{
@@ -99,16 +99,13 @@ tests, which fail on a panic.
 Then the fault kills n2, so nothing explains the exit on n1.",
     declaration: Declaration::reading(Functions::Any).in_scope(Scope::Always),
     params: &[],
-    counts: &[
-        Metric::number("watched", "services monitored for exits"),
-        Metric::number("exits", "exits of services"),
-        Metric::number("by_faults", "exits that a fault explains"),
-        Metric::number(
-            "by_host",
-            "exits explained by a full disk or an out-of-memory kill",
-        ),
-        Metric::number("crashes", "unexplained exits"),
-    ],
+    counts: metrics! {
+        number "watched": "services monitored for exits",
+        number "exits": "exits of services",
+        number "by_faults": "exits that a fault explains",
+        number "by_host": "exits explained by a full disk or an out-of-memory kill",
+        number "crashes": "unexplained exits",
+    },
     evidence: &[Evidence::of(&["watched"], 1)],
     example: Example {
         history: r#"0 observer start - {"service":"db"} @n1

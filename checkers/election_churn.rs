@@ -4,11 +4,10 @@ use history::{EventRef, History};
 use verdict::params::{Param, Takes};
 
 use crate::recovery::rules;
-use crate::registry::property::Property;
+use crate::registry::property::{Property, metrics};
 use crate::words::{self, Story};
 use crate::{
-    Budget, Declaration, Evidence, Example, Findings, Functions, Metric, Scope, Subject,
-    ViolationKind,
+    Budget, Declaration, Evidence, Example, Findings, Functions, Scope, Subject, ViolationKind,
 };
 use analysis::host::Host;
 use analysis::leaders::{Leaders, View, views};
@@ -61,16 +60,13 @@ Then there are three terms (5, 6 and 7) within a minute, and the limit is two.",
             about: "maximum leader changes per minute",
         },
     ],
-    counts: &[
-        Metric::number("observations", "leader status observations"),
-        Metric::number("terms", "total new terms, including the first"),
-        Metric::number("terms_per_minute_max", "most new terms in any 60 s window"),
-        Metric::number("leader_changes", "total leader changes"),
-        Metric::number(
-            "leader_changes_per_minute_max",
-            "most leader changes in any 60 s window",
-        ),
-    ],
+    counts: metrics! {
+        number "observations": "leader status observations",
+        number "terms": "total new terms, including the first",
+        number "terms_per_minute_max": "most new terms in any 60 s window",
+        number "leader_changes": "total leader changes",
+        number "leader_changes_per_minute_max": "most leader changes in any 60 s window",
+    },
     evidence: &[Evidence::of(&["observations"], 2)],
     example: Example {
         history: r#"param max_terms 2

@@ -4,10 +4,10 @@ use history::{History, NONE, Op, Outcome, ValueRef};
 use rustc_hash::FxHashMap;
 
 use crate::ident::Ident;
-use crate::registry::property::Property;
+use crate::registry::property::{Property, metrics};
 use crate::words::{self, Story};
 use crate::{
-    Budget, Declaration, Evidence, Example, Findings, Functions, Law, Metric, Situation, Subject,
+    Budget, Declaration, Evidence, Example, Findings, Functions, Law, Situation, Subject,
     ViolationKind,
 };
 use analysis::unknown::not_applicable;
@@ -35,12 +35,12 @@ Then n1 and n2 both run the job `j` for 12:00.",
     declaration: Declaration::reading(Functions::Named(&["run", "acquire", "renew", "release"]))
         .needing(&[Situation::Contention]),
     params: &[],
-    counts: &[
-        Metric::number("runs", "successful runs"),
-        Metric::number("firings", "distinct pairs of job and firing time"),
-        Metric::number("repeated", "duplicate runs"),
-        Metric::number("unanswered", "runs whose outcome is unknown"),
-    ],
+    counts: metrics! {
+        number "runs": "successful runs",
+        number "firings": "distinct pairs of job and firing time",
+        number "repeated": "duplicate runs",
+        number "unanswered": "runs whose outcome is unknown",
+    },
     evidence: &[Evidence::of(&["runs"], 2)],
     example: Example {
         history: r#"0-1 n1 run j "12:00" -> "12:00"

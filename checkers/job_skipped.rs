@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use history::{History, NONE, Op, Outcome};
 
 use crate::job_once::{firing_time, job_name};
-use crate::registry::property::Property;
+use crate::registry::property::{Property, metrics};
 use crate::words::{self, Story};
 use crate::{
-    Budget, Declaration, Evidence, Example, Findings, Functions, Law, Metric, Situation, Subject,
+    Budget, Declaration, Evidence, Example, Findings, Functions, Law, Situation, Subject,
     ViolationKind,
 };
 use analysis::unknown::not_applicable;
@@ -39,13 +39,10 @@ Then firings 6 and 8 have run, but firing 7 has not.",
     declaration: Declaration::reading(Functions::Named(&["run", "acquire", "renew", "release"]))
         .needing(&[Situation::Contention]),
     params: &[],
-    counts: &[
-        Metric::number(
-            "intervals",
-            "pairs of successive successful firings of a job",
-        ),
-        Metric::number("skipped", "firings that did not run"),
-    ],
+    counts: metrics! {
+        number "intervals": "pairs of successive successful firings of a job",
+        number "skipped": "firings that did not run",
+    },
     evidence: &[Evidence::of(&["intervals"], 1)],
     example: Example {
         history: "0-1 n1 run j 6 -> 6

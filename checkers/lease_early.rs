@@ -12,11 +12,11 @@ use verdict::params::Param;
 use self::outages::{LeaseSurvival, SURVIVES_OUTAGES};
 use crate::gravity::{InForce, gravest};
 use crate::locks::claims;
-use crate::registry::property::Property;
+use crate::registry::property::{Property, metrics};
 use crate::ties::CLOCK_ERROR;
 use crate::words::{self, Story};
 use crate::{
-    Budget, Count, Declaration, Evidence, Example, Findings, Functions, Law, Metric, Subject,
+    Budget, Count, Declaration, Evidence, Example, Findings, Functions, Law, Subject,
     ViolationKind, actors,
 };
 use analysis::holds::{self, ClockError, Drift, Hold, Holds, Renewal};
@@ -114,30 +114,17 @@ is 1 ms early.",
         actors::THREADS,
         actors::CLIENTS,
     ],
-    counts: &[
-        Metric::number("leases", "grants with a time to live"),
-        Metric::number("renewals", "acknowledged renewals"),
-        Metric::number(
-            "given_early",
-            "grants to another client before the lease's deadline",
-        ),
-        Metric::number(
-            "refused_early",
-            "renewals refused as not held before the lease's deadline",
-        ),
-        Metric::ms(
-            "early_by_max",
-            "longest time by which a lease expired early",
-        ),
-        Metric::number(
-            "survived_outage",
+    counts: metrics! {
+        number "leases": "grants with a time to live",
+        number "renewals": "acknowledged renewals",
+        number "given_early": "grants to another client before the lease's deadline",
+        number "refused_early": "renewals refused as not held before the lease's deadline",
+        ms "early_by_max": "longest time by which a lease expired early",
+        number "survived_outage":
             "with `survives-outages`: leases renewed after an outage that outlasted them",
-        ),
-        Metric::number(
-            "lost_in_outage",
+        number "lost_in_outage":
             "with `survives-outages`: leases lost before their extended deadline",
-        ),
-    ],
+    },
     evidence: &[Evidence::of(&["leases"], 1)],
     example: Example {
         history: r#"param drift_ms 0

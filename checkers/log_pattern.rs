@@ -8,6 +8,7 @@ use rustc_hash::FxHashSet;
 
 use verdict::params::{Param, Takes};
 
+use crate::registry::property::metrics;
 use crate::words::{Story, counted};
 use crate::{
     BlindSpot, BlindSpotKind, Budget, Checked, Checker, Counterexample, Declaration, Evidence,
@@ -116,14 +117,12 @@ Then no log of n1 matches the required pattern `ready`."
     }
 
     fn counts(&self) -> &'static [Metric] {
-        const {
-            &[
-                Metric::number("logs", "logs searched"),
-                Metric::number("lines", "log lines searched"),
-                Metric::number("patterns", "patterns searched for"),
-                Metric::number("matches", "lines that match a forbidden pattern"),
-                Metric::number("nodes_without_log", "nodes without a searched log"),
-            ]
+        metrics! {
+            number "logs": "logs searched",
+            number "lines": "log lines searched",
+            number "patterns": "patterns searched for",
+            number "matches": "lines that match a forbidden pattern",
+            number "nodes_without_log": "nodes without a searched log",
         }
     }
 

@@ -9,10 +9,10 @@ use verdict::numbers::{NULL, Numbers};
 use verdict::params::{self, Param, Takes};
 
 use crate::collections::elements;
-use crate::registry::property::Property;
+use crate::registry::property::{Property, metrics};
 use crate::words::{self, Story};
 use crate::{
-    Budget, Declaration, Evidence, Example, Findings, Functions, Law, Metric, Reason, Subject,
+    Budget, Declaration, Evidence, Example, Findings, Functions, Law, Reason, Subject,
     ViolationKind,
 };
 use analysis::fields::list_items;
@@ -57,22 +57,17 @@ Then B sees only the write of key 1, and C sees only the write of key 2.",
         },
         params::FAILS,
     ],
-    counts: &[
-        Metric::number("writes", "writes that may have taken effect"),
-        Metric::number("reads", "reads that were checked"),
-        Metric::number("groups", "groups of keys that were read more than once"),
-        Metric::number(
-            "other_reads",
+    counts: metrics! {
+        number "writes": "writes that may have taken effect",
+        number "reads": "reads that were checked",
+        number "groups": "groups of keys that were read more than once",
+        number "other_reads":
             "reads skipped for a different group size, a repeated key or more than 64 keys",
-        ),
-        Metric::number("early_reads", "reads that saw none of the writes"),
-        Metric::number("late_reads", "reads that saw all of the writes"),
-        Metric::number(
-            "forks",
-            "adjacent sets of observed writes where neither contains the other",
-        ),
-        Metric::number("unexpected", "values read but never written"),
-    ],
+        number "early_reads": "reads that saw none of the writes",
+        number "late_reads": "reads that saw all of the writes",
+        number "forks": "adjacent sets of observed writes where neither contains the other",
+        number "unexpected": "values read but never written",
+    },
     evidence: &[Evidence::of(&["reads"], 2)],
     example: Example {
         history: r#"0-9 A txn - [["w",1,1],["w",2,1]] -> [["w",1,1],["w",2,1]]

@@ -9,12 +9,12 @@ use verdict::params::{Param, Takes};
 use crate::gravity::{InForce, gravest};
 use crate::locks::claims;
 use crate::recovery::rules;
-use crate::registry::property::Property;
+use crate::registry::property::{Property, metrics};
 use crate::ties::CLOCK_ERROR;
 use crate::words::{self, Story};
 use crate::{
-    Budget, Count, Declaration, Evidence, Example, Findings, Functions, Metric, Subject,
-    ViolationKind, actors,
+    Budget, Count, Declaration, Evidence, Example, Findings, Functions, Subject, ViolationKind,
+    actors,
 };
 use analysis::holds::{self, ClockError, Drift, End, Hold, Holds};
 use analysis::host::Host;
@@ -107,15 +107,12 @@ A's lease expires at 1100 ms at the latest, so an `act` at 2101 ms exceeds the b
         actors::THREADS,
         actors::CLIENTS,
     ],
-    counts: &[
-        Metric::number("grants", "locks granted"),
-        Metric::number("lost", "locks still used after they were lost"),
-        Metric::number("noticed_late", "lost locks used for longer than the bound"),
-        Metric::ms(
-            "noticed_after_max",
-            "longest use of a lost lock, excluding pauses and host stalls",
-        ),
-    ],
+    counts: metrics! {
+        number "grants": "locks granted",
+        number "lost": "locks still used after they were lost",
+        number "noticed_late": "lost locks used for longer than the bound",
+        ms "noticed_after_max": "longest use of a lost lock, excluding pauses and host stalls",
+    },
     evidence: &[Evidence::of(&["grants"], 1)],
     example: Example {
         history: r#"param loss_bound_ms 1000

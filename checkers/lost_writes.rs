@@ -15,12 +15,12 @@ use crate::ident::Ident;
 use crate::impact::Losses;
 use crate::recovery::rules;
 use crate::registers::anomalies::LOST_WRITE;
-use crate::registry::property::Property;
+use crate::registry::property::{Property, metrics};
 use crate::ties::{self, CLOCK_ERROR, TIES, Ties};
 use crate::words::{self, Story};
 use crate::{
-    Budget, Declaration, Evidence, Example, Findings, Functions, Law, Metric, Reason, Situation,
-    Subject, Violation, ViolationKind,
+    Budget, Declaration, Evidence, Example, Findings, Functions, Law, Reason, Situation, Subject,
+    Violation, ViolationKind,
 };
 use analysis::membership::undisturbed_member_reads;
 use analysis::unknown::not_applicable;
@@ -85,29 +85,18 @@ Then the final read of n1 lacks the element 2, whose `add` was acknowledged.",
         TIES,
         CLOCK_ERROR,
     ],
-    counts: &[
-        Metric::number("acknowledged", "writes that were acknowledged"),
-        Metric::number("final_reads", "successful final reads"),
-        Metric::number(
-            "lost",
+    counts: metrics! {
+        number "acknowledged": "writes that were acknowledged",
+        number "final_reads": "successful final reads",
+        number "lost":
             "acknowledged writes missing from every later final read (for registers, from \
              any)",
-        ),
-        Metric::number(
-            "lost_on_a_node",
-            "acknowledged set elements missing from only some final reads",
-        ),
-        Metric::number("unexpected", "values read but never written"),
-        Metric::number(
-            "recovered",
-            "elements found whose add was never acknowledged",
-        ),
-        Metric::number(
-            "failed_but_present",
-            "elements found whose add was reported as failed",
-        ),
-        Metric::number("duplicates", "elements found more than once in one read"),
-    ],
+        number "lost_on_a_node": "acknowledged set elements missing from only some final reads",
+        number "unexpected": "values read but never written",
+        number "recovered": "elements found whose add was never acknowledged",
+        number "failed_but_present": "elements found whose add was reported as failed",
+        number "duplicates": "elements found more than once in one read",
+    },
     evidence: &[
         Evidence::of(&["acknowledged"], 1),
         Evidence::of(&["final_reads"], 1),

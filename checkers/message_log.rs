@@ -17,11 +17,10 @@ use history::{History, Rule};
 use verdict::params;
 
 use crate::collections::deliveries::DELIVERY;
-use crate::registry::property::Property;
+use crate::registry::property::{Property, metrics};
 use crate::words::counted;
 use crate::{
-    Budget, Declaration, Evidence, Example, Findings, Functions, Law, Metric, Reason, Situation,
-    Violation,
+    Budget, Declaration, Evidence, Example, Findings, Functions, Law, Reason, Situation, Violation,
 };
 use analysis::unknown::not_applicable;
 
@@ -98,44 +97,24 @@ it is lost.",
     ]))
     .needing(&[Situation::CaughtUp]),
     params: &[DELIVERY, ISOLATION, OFFSETS, params::FAILS],
-    counts: &[
-        Metric::number("acknowledged", "messages that were acknowledged"),
-        Metric::number("polled", "messages delivered to consumers"),
-        Metric::number(
-            "lost",
-            "acknowledged messages never delivered, although a later one was",
-        ),
-        Metric::number(
-            "conflicts",
-            "responses that report a different message at a known offset",
-        ),
-        Metric::number("aborted", "messages delivered although their sends failed"),
-        Metric::number("repeated", "messages with more offsets than sends"),
-        Metric::number(
-            "reordered",
-            "messages stored before the same client's previous message",
-        ),
-        Metric::number("skipped", "times a consumer skipped messages"),
-        Metric::number("went_back", "times a consumer's offset did not increase"),
-        Metric::number(
-            "uncommitted",
-            "messages delivered to the transaction that sent them",
-        ),
-        Metric::number("cycles", "write-read cycles between transactions"),
-        Metric::number(
-            "reconsumed",
-            "messages that a group consumed again after committing them",
-        ),
-        Metric::number(
-            "group_skipped",
+    counts: metrics! {
+        number "acknowledged": "messages that were acknowledged",
+        number "polled": "messages delivered to consumers",
+        number "lost": "acknowledged messages never delivered, although a later one was",
+        number "conflicts": "responses that report a different message at a known offset",
+        number "aborted": "messages delivered although their sends failed",
+        number "repeated": "messages with more offsets than sends",
+        number "reordered": "messages stored before the same client's previous message",
+        number "skipped": "times a consumer skipped messages",
+        number "went_back": "times a consumer's offset did not increase",
+        number "uncommitted": "messages delivered to the transaction that sent them",
+        number "cycles": "write-read cycles between transactions",
+        number "reconsumed": "messages that a group consumed again after committing them",
+        number "group_skipped":
             "messages that a group never consumed, although it consumed a later one",
-        ),
-        Metric::number(
-            "missing",
-            "missing messages that an indeterminate poll may have consumed",
-        ),
-        Metric::number("unexpected", "delivered messages with no recorded send"),
-    ],
+        number "missing": "missing messages that an indeterminate poll may have consumed",
+        number "unexpected": "delivered messages with no recorded send",
+    },
     evidence: &[
         Evidence::of(&["acknowledged"], 1),
         Evidence::of(&["polled"], 1),

@@ -14,10 +14,10 @@ use verdict::params::{Param, Takes};
 
 use crate::ident::integer;
 use crate::registers::constraints::{Before, Constraints};
-use crate::registry::property::Property;
+use crate::registry::property::{Property, metrics};
 use crate::words::{self, Story};
 use crate::{
-    Budget, Declaration, Evidence, Example, Findings, Functions, Law, Metric, Reason, Subject,
+    Budget, Declaration, Evidence, Example, Findings, Functions, Law, Reason, Subject,
     ViolationKind,
 };
 use analysis::unknown::not_applicable;
@@ -65,11 +65,11 @@ Then the values of `x` put A's read before B's, and the values of `y` put B's re
         "final-read",
     ])),
     params: &[ORDER],
-    counts: &[
-        Metric::number("counters", "counters with an observed value"),
-        Metric::number("increments", "successful increments"),
-        Metric::number("reads", "reads that returned a value"),
-    ],
+    counts: metrics! {
+        number "counters": "counters with an observed value",
+        number "increments": "successful increments",
+        number "reads": "reads that returned a value",
+    },
     evidence: &[Evidence::of(&["reads"], 2)],
     example: Example {
         history: r#"0-3 A read - null -> {"x":3,"y":6}

@@ -57,11 +57,7 @@ fn check(history: &History, budget: &Budget) -> Findings {
 }
 
 fn violations(history: &History, budget: &Budget) -> Vec<Violation> {
-    Vec::from_iter(sessions::recheck_without_unwritten_reads(
-        &MONOTONIC_WRITES,
-        history,
-        budget,
-    ))
+    sessions::recheck_without_unwritten_reads(&MONOTONIC_WRITES, history, budget)
 }
 
 #[cfg(test)]

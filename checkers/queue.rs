@@ -8,12 +8,12 @@ use verdict::params;
 
 use crate::collections::deliveries::{self, Anomaly, DELIVERY, DeliveryGuarantees, FUNCTIONS};
 use crate::collections::elements::{self, Elements};
-use crate::registry::property::Property;
+use crate::registry::property::{Property, metrics};
 use crate::ties::{self, CLOCK_ERROR, TIES};
 use crate::words::{self, Story};
 use crate::{
-    Budget, Declaration, Evidence, Example, Findings, Functions, Law, Metric, Reason, Subject,
-    Violation, ViolationKind,
+    Budget, Declaration, Evidence, Example, Findings, Functions, Law, Reason, Subject, Violation,
+    ViolationKind,
 };
 use analysis::unknown::not_applicable;
 
@@ -53,18 +53,12 @@ Then B dequeues 2, which nobody enqueued.",
         TIES,
         CLOCK_ERROR,
     ],
-    counts: &[
-        Metric::number("enqueues", "enqueues that may have taken effect"),
-        Metric::number("delivered", "elements delivered"),
-        Metric::number(
-            "unexpected",
-            "elements delivered without an earlier enqueue",
-        ),
-        Metric::number(
-            "repeated",
-            "elements delivered more often than enqueued so far",
-        ),
-    ],
+    counts: metrics! {
+        number "enqueues": "enqueues that may have taken effect",
+        number "delivered": "elements delivered",
+        number "unexpected": "elements delivered without an earlier enqueue",
+        number "repeated": "elements delivered more often than enqueued so far",
+    },
     evidence: &[Evidence::of(&["delivered"], 1)],
     example: Example {
         history: "0-1 A enqueue - 1 -> 1

@@ -9,11 +9,11 @@ use history::{EventRef, History};
 
 pub use self::lag::lagging_replicas;
 use self::replica::{IDLE_NS, Replica, answers, group_of, number};
-use crate::registry::property::Property;
+use crate::registry::property::{Property, metrics};
 use crate::words::{self, Story};
 use crate::{
-    BlindSpot, BlindSpotKind, Budget, Declaration, Evidence, Example, Findings, Functions, Metric,
-    Reason, Scope, Situation, Subject, Violation, ViolationKind,
+    BlindSpot, BlindSpotKind, Budget, Declaration, Evidence, Example, Findings, Functions, Reason,
+    Scope, Situation, Subject, Violation, ViolationKind,
 };
 use analysis::damaged_nodes::DamagedNodes;
 use analysis::host;
@@ -67,10 +67,10 @@ Then n1 and n2 store different values for `key a` at the same log position, 9.",
         .in_scope(Scope::Clients)
         .optional(),
     params: &[],
-    counts: &[
-        Metric::number("replicas", "replicas that were compared"),
-        Metric::number("entries", "entries of the largest replica"),
-    ],
+    counts: metrics! {
+        number "replicas": "replicas that were compared",
+        number "entries": "entries of the largest replica",
+    },
     evidence: &[Evidence::of(&["replicas"], 2)],
     example: Example {
         history: r#"0 observer replica-state - {"position":9,"state":{"key a":1}} @n1

@@ -12,12 +12,12 @@ use crate::linearizable::Linearizable;
 use crate::registers::accesses::{self, Registers};
 use crate::registers::causality::{self, Level, Sessions};
 use crate::registers::sessions;
-use crate::registry::property::Property;
+use crate::registry::property::{Property, metrics};
 use crate::shrink::ddmin;
 use crate::words::{self, ROWS_MAX, Story};
 use crate::{
-    Budget, Checker, Declaration, Evidence, Example, Exhausted, Findings, Functions, Metric,
-    Reason, Situation, Subject, Verdict, Violation, ViolationKind,
+    Budget, Checker, Declaration, Evidence, Example, Exhausted, Findings, Functions, Reason,
+    Situation, Subject, Verdict, Violation, ViolationKind,
 };
 use analysis::unknown::not_applicable;
 
@@ -107,23 +107,17 @@ at least one of the reads must see a write.",
         verdict::params::FAILS,
         crate::actors::THREADS,
     ],
-    counts: &[
-        Metric::number("keys", "registers read or written"),
-        Metric::number("sessions", "sessions that read or wrote"),
-        Metric::number("reads", "reads checked"),
-        Metric::number("values_read", "reads that returned a written value"),
-        Metric::number("writes", "successful writes"),
-        Metric::number("unanswered", "writes whose outcome is unknown"),
-        Metric::number(
-            "seen_of_others",
-            "reads that saw a write of another session",
-        ),
-        Metric::number(
-            "by_linearizability",
-            "1 if the history was shown to be linearizable",
-        ),
-        Metric::number("choices", "branches explored by the search"),
-    ],
+    counts: metrics! {
+        number "keys": "registers read or written",
+        number "sessions": "sessions that read or wrote",
+        number "reads": "reads checked",
+        number "values_read": "reads that returned a written value",
+        number "writes": "successful writes",
+        number "unanswered": "writes whose outcome is unknown",
+        number "seen_of_others": "reads that saw a write of another session",
+        number "by_linearizability": "1 if the history was shown to be linearizable",
+        number "choices": "branches explored by the search",
+    },
     evidence: &[Evidence::of(&["values_read"], 1)],
     example: Example {
         history: "0-1 A write x 1 -> 1
@@ -160,11 +154,7 @@ fn check(history: &History, budget: &Budget) -> Findings {
 }
 
 fn violations(history: &History, budget: &Budget) -> Vec<Violation> {
-    Vec::from_iter(sessions::recheck_without_unwritten_reads(
-        &SEQUENTIAL,
-        history,
-        budget,
-    ))
+    sessions::recheck_without_unwritten_reads(&SEQUENTIAL, history, budget)
 }
 
 /// Whether a cheap check proves the history linearizable. False unless `linearizable` is sure to

@@ -3,10 +3,8 @@
 use history::History;
 
 use crate::recovery::suspicions::unready_servers;
-use crate::registry::property::Property;
-use crate::{
-    Budget, Declaration, Evidence, Example, Findings, Functions, Metric, Scope, Violation,
-};
+use crate::registry::property::{Property, metrics};
+use crate::{Budget, Declaration, Evidence, Example, Findings, Functions, Scope, Violation};
 use analysis::unknown::not_applicable;
 use liveness::readiness::rounds;
 
@@ -50,7 +48,9 @@ Then n1 fails every readiness check for 8 ms, and the time limit (`start_ns`) is
         .in_scope(Scope::Always)
         .optional(),
     params: &[],
-    counts: &[Metric::number("checks", "rounds of readiness checks")],
+    counts: metrics! {
+        number "checks": "rounds of readiness checks",
+    },
     evidence: &[Evidence::of(&["checks"], 1)],
     example: Example {
         history: r#"nodes n1

@@ -12,12 +12,12 @@ use crate::collections::LOST_ELEMENT;
 use crate::collections::elements::entry_mut;
 use crate::collections::sets::{Removals, Sets, last_read_per_node};
 use crate::registers::anomalies::STALE_READ;
-use crate::registry::property::Property;
+use crate::registry::property::{Property, metrics};
 use crate::ties::{self, CLOCK_ERROR, TIES, Ties};
 use crate::words::{self, Story};
 use crate::{
-    Budget, Count, Declaration, Evidence, Example, Findings, Functions, Law, Metric, Reason,
-    Situation, Subject, Violation, ViolationKind,
+    Budget, Count, Declaration, Evidence, Example, Findings, Functions, Law, Reason, Situation,
+    Subject, Violation, ViolationKind,
 };
 use analysis::fields::list_items;
 use analysis::unknown::not_applicable;
@@ -97,35 +97,25 @@ Then the element 1, which was acknowledged and read, is missing from the last re
         TIES,
         CLOCK_ERROR,
     ],
-    counts: &[
-        Metric::number("acknowledged", "elements whose add was acknowledged"),
-        Metric::number("reads", "successful reads"),
-        Metric::number("stable", "elements that were read and not lost"),
-        Metric::number("stale", "stable elements that a read omitted"),
-        Metric::number("lost", "elements that disappeared"),
-        Metric::number(
-            "lost_on_a_node",
+    counts: metrics! {
+        number "acknowledged": "elements whose add was acknowledged",
+        number "reads": "successful reads",
+        number "stable": "elements that were read and not lost",
+        number "stale": "stable elements that a read omitted",
+        number "lost": "elements that disappeared",
+        number "lost_on_a_node":
             "elements missing from a final read, but present in a concurrent or later read",
-        ),
-        Metric::number(
-            "never_read",
-            "acknowledged elements with no subsequent read",
-        ),
-        Metric::number(
-            "recovered",
-            "elements read whose add was never acknowledged",
-        ),
-        Metric::number("duplicated", "elements found more than once in one read"),
-        Metric::number("unexpected", "elements read that had not been added"),
-        Metric::ms(
-            "stale_for_max",
+        number "never_read": "acknowledged elements with no subsequent read",
+        number "recovered": "elements read whose add was never acknowledged",
+        number "duplicated": "elements found more than once in one read",
+        number "unexpected": "elements read that had not been added",
+        ms "stale_for_max":
             "longest time from a stale element becoming known to the invocation of a read \
              that omits it",
-        ),
-        Metric::number("lost_prefix", "missing elements older than all present").each("node"),
-        Metric::number("lost_middle", "missing elements between those present").each("node"),
-        Metric::number("lost_postfix", "missing elements newer than all present").each("node"),
-    ],
+        number "lost_prefix" per "node": "missing elements older than all present",
+        number "lost_middle" per "node": "missing elements between those present",
+        number "lost_postfix" per "node": "missing elements newer than all present",
+    },
     evidence: &[Evidence::of(&["stable"], 1)],
     example: Example {
         history: "0-1 A add - 1 -> 1

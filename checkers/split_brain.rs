@@ -20,10 +20,10 @@ use verdict::params::{Param, Takes};
 use self::rivals::ClaimOverlaps;
 use self::term_regression::TermRegression;
 use crate::ident::Ident;
-use crate::registry::property::Property;
+use crate::registry::property::{Property, metrics};
 use crate::words::{self, Story};
 use crate::{
-    Budget, Count, Declaration, Evidence, Example, Findings, Functions, Law, Metric, Reason, Scope,
+    Budget, Count, Declaration, Evidence, Example, Findings, Functions, Law, Reason, Scope,
     Subject, Violation, ViolationKind, actors,
 };
 use analysis::damaged_nodes::DamagedNodes;
@@ -147,22 +147,17 @@ Then n1 and n2 both claim to lead in term 5.",
         actors::THREADS,
         actors::CLIENTS,
     ],
-    counts: &[
-        Metric::number("observations", "status responses that named a leader"),
-        Metric::number("terms", "terms with a leader"),
-        Metric::number("grants", "locks or leaderships granted"),
-        Metric::number("terms_with_two_leaders", "terms with two leaders"),
-        Metric::ms(
-            "overlapping_leaders",
-            "time during which two nodes claimed leadership",
-        ),
-        Metric::number("overlapping_leaders_episodes", "number of such periods"),
-        Metric::ms(
-            "overlapping_holders",
+    counts: metrics! {
+        number "observations": "status responses that named a leader",
+        number "terms": "terms with a leader",
+        number "grants": "locks or leaderships granted",
+        number "terms_with_two_leaders": "terms with two leaders",
+        ms "overlapping_leaders": "time during which two nodes claimed leadership",
+        number "overlapping_leaders_episodes": "number of such periods",
+        ms "overlapping_holders":
             "time during which two processes believed they held the same lock",
-        ),
-        Metric::number("overlapping_holders_episodes", "number of such periods"),
-    ],
+        number "overlapping_holders_episodes": "number of such periods",
+    },
     evidence: &[Evidence::of(&["observations", "grants"], 1)],
     example: Example {
         history: r#"0 observer leader - {"leader":"n1","term":5} @n1

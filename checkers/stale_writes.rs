@@ -19,12 +19,12 @@ use self::fencing::{FENCING, TokenKinds};
 use self::sequence::Sequences;
 use self::writes::{StaleWrite, Writes};
 use crate::gravity::{InForce, gravest};
-use crate::registry::property::Property;
+use crate::registry::property::{Property, metrics};
 use crate::ties::{self, CLOCK_ERROR, TIES, Ties};
 use crate::words::{self, Story};
 use crate::{
-    Budget, Count, Declaration, Evidence, Example, Findings, Functions, Law, Metric, Reason,
-    Situation, Subject, Violation, ViolationKind, actors,
+    Budget, Count, Declaration, Evidence, Example, Findings, Functions, Law, Reason, Situation,
+    Subject, Violation, ViolationKind, actors,
 };
 use analysis::holds::{self, Hold, Holds};
 use analysis::unknown::not_applicable;
@@ -112,23 +112,15 @@ The property comes from Kleppmann, How to do distributed locking (2016).
 Then the resource accepts A's write with token 33, although it has already accepted token 34.",
     declaration: Declaration::reading(Functions::Locks).needing(&[Situation::Contention]),
     params: &[FENCING, actors::THREADS, actors::CLIENTS, TIES, CLOCK_ERROR],
-    counts: &[
-        Metric::number("guarded_ok", "guarded operations that were accepted"),
-        Metric::number(
-            "stale_accepted",
-            "accepted with a token older than one already accepted",
-        ),
-        Metric::number("stale_refused", "refused because their token was stale"),
-        Metric::number("grants", "grants that returned a token"),
-        Metric::number(
-            "tokens_out_of_order",
-            "grants whose token is not larger than one granted before",
-        ),
-        Metric::ms(
-            "damage_window",
+    counts: metrics! {
+        number "guarded_ok": "guarded operations that were accepted",
+        number "stale_accepted": "accepted with a token older than one already accepted",
+        number "stale_refused": "refused because their token was stale",
+        number "grants": "grants that returned a token",
+        number "tokens_out_of_order": "grants whose token is not larger than one granted before",
+        ms "damage_window":
             "longest time from the first acceptance of a newer token to the last stale one",
-        ),
-    ],
+    },
     evidence: &[Evidence::of(&["grants", "guarded_ok", "stale_refused"], 1)],
     example: Example {
         history: r#"0-1 A put r {"v":1,"token":33} -> {"v":1}

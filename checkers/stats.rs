@@ -8,11 +8,9 @@ use std::collections::BTreeMap;
 use history::{History, Outcome};
 use verdict::params::{Param, Takes};
 
-use crate::registry::property::Property;
+use crate::registry::property::{Property, metrics};
 use crate::run_records::condensed::condensed_by_function;
-use crate::{
-    Budget, Count, Declaration, Evidence, Example, Findings, Functions, Metric, Reason, Scope,
-};
+use crate::{Budget, Count, Declaration, Evidence, Example, Findings, Functions, Reason, Scope};
 
 const MIN_OK: &str = "min_ok_per_function";
 const MIN_SHARE: &str = "min_ok_percent";
@@ -49,14 +47,14 @@ Then no `read` has succeeded, and the verdict is `unknown`.",
             about: "minimum success rate per function, in percent",
         },
     ],
-    counts: &[
-        Metric::number("ok", "successful operations"),
-        Metric::number("fail", "failed operations"),
-        Metric::number("info", "operations whose outcome is unknown"),
-        Metric::number("ok", "`ok` of one function").each("function"),
-        Metric::number("fail", "`fail` of one function").each("function"),
-        Metric::number("info", "`info` of one function").each("function"),
-    ],
+    counts: metrics! {
+        number "ok": "successful operations",
+        number "fail": "failed operations",
+        number "info": "operations whose outcome is unknown",
+        number "ok" per "function": "`ok` of one function",
+        number "fail" per "function": "`fail` of one function",
+        number "info" per "function": "`info` of one function",
+    },
     evidence: &[Evidence::of(&["ok"], 1)],
     example: Example {
         history: "0-1 A write x 1 -> 1

@@ -8,12 +8,12 @@ use verdict::params;
 use crate::collections::LOST_ELEMENT;
 use crate::collections::deliveries::{self, Anomaly, DELIVERY, DeliveryGuarantees, FUNCTIONS};
 use crate::collections::elements::{self, Elements};
-use crate::registry::property::Property;
+use crate::registry::property::{Property, metrics};
 use crate::ties::{self, CLOCK_ERROR, TIES};
 use crate::words::{self, Story};
 use crate::{
-    Budget, Declaration, Evidence, Example, Findings, Functions, Law, Metric, Reason, Subject,
-    Violation, ViolationKind,
+    Budget, Declaration, Evidence, Example, Findings, Functions, Law, Reason, Subject, Violation,
+    ViolationKind,
 };
 use analysis::unknown::not_applicable;
 
@@ -63,28 +63,16 @@ is lost.",
         TIES,
         CLOCK_ERROR,
     ],
-    counts: &[
-        Metric::number("acknowledged", "enqueues that were acknowledged"),
-        Metric::number("delivered", "elements delivered"),
-        Metric::number("lost", "acknowledged elements that were definitely lost"),
-        Metric::number("unexpected", "elements delivered but never enqueued"),
-        Metric::number(
-            "duplicated",
-            "deliveries beyond the number of enqueues of an element",
-        ),
-        Metric::number(
-            "recovered",
-            "elements delivered whose enqueue was never acknowledged",
-        ),
-        Metric::number(
-            "unaccounted",
-            "missing elements that a crashed dequeue or drain may have taken",
-        ),
-        Metric::number(
-            "undrained",
-            "missing elements acknowledged after the queue was last found empty",
-        ),
-    ],
+    counts: metrics! {
+        number "acknowledged": "enqueues that were acknowledged",
+        number "delivered": "elements delivered",
+        number "lost": "acknowledged elements that were definitely lost",
+        number "unexpected": "elements delivered but never enqueued",
+        number "duplicated": "deliveries beyond the number of enqueues of an element",
+        number "recovered": "elements delivered whose enqueue was never acknowledged",
+        number "unaccounted": "missing elements that a crashed dequeue or drain may have taken",
+        number "undrained": "missing elements acknowledged after the queue was last found empty",
+    },
     evidence: &[
         Evidence::of(&["acknowledged"], 1),
         Evidence::of(&["delivered"], 1),

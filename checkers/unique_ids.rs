@@ -4,11 +4,10 @@ use history::{History, Op, Outcome, Rule};
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use crate::ident::Ident;
-use crate::registry::property::Property;
+use crate::registry::property::{Property, metrics};
 use crate::words::{self, Story};
 use crate::{
-    Budget, Declaration, Evidence, Example, Findings, Functions, Law, Metric, Subject,
-    ViolationKind,
+    Budget, Declaration, Evidence, Example, Findings, Functions, Law, Subject, ViolationKind,
 };
 use analysis::unknown::not_applicable;
 
@@ -30,12 +29,12 @@ property comes from Cilium issue 42920.
 Then A and B both get the id `\"a\"`.",
     declaration: Declaration::reading(Functions::Named(&["generate"])),
     params: &[],
-    counts: &[
-        Metric::number("generated", "ids returned"),
-        Metric::number("duplicates", "ids returned that had been returned before"),
-        Metric::number("without_id", "responses without an id"),
-        Metric::number("unanswered", "requests whose outcome is unknown"),
-    ],
+    counts: metrics! {
+        number "generated": "ids returned",
+        number "duplicates": "ids returned that had been returned before",
+        number "without_id": "responses without an id",
+        number "unanswered": "requests whose outcome is unknown",
+    },
     evidence: &[Evidence::of(&["generated"], 2)],
     example: Example {
         history: r#"0-1 A generate - null -> "a"

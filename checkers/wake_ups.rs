@@ -6,10 +6,10 @@ use history::{EventRef, History, NONE, Op};
 use verdict::params::{Param, Takes};
 
 use crate::actors::{Actors, THREADS};
-use crate::registry::property::Property;
+use crate::registry::property::{Property, metrics};
 use crate::words::{self, Story};
 use crate::{
-    Budget, Declaration, Evidence, Example, Findings, Functions, Law, Metric, Reason, Subject,
+    Budget, Declaration, Evidence, Example, Findings, Functions, Law, Reason, Subject,
     ViolationKind,
 };
 use analysis::unknown::not_applicable;
@@ -55,19 +55,13 @@ Then A's departure wakes both B and C, and the default limit is one wake-up.",
         "wait", "acquire", "renew", "release", "put", "get",
     ])),
     params: &[LIMIT, THREADS],
-    counts: &[
-        Metric::number("candidates", "client threads that waited"),
-        Metric::number("failovers", "leaders whose departure woke a candidate"),
-        Metric::number("wake_ups", "wake-ups in total"),
-        Metric::number(
-            "per_failover_median",
-            "median number of wake-ups per failover",
-        ),
-        Metric::number(
-            "per_departure_max",
-            "most wake-ups after one leader or other candidate left",
-        ),
-    ],
+    counts: metrics! {
+        number "candidates": "client threads that waited",
+        number "failovers": "leaders whose departure woke a candidate",
+        number "wake_ups": "wake-ups in total",
+        number "per_failover_median": "median number of wake-ups per failover",
+        number "per_departure_max": "most wake-ups after one leader or other candidate left",
+    },
     evidence: &[Evidence::of(&["failovers"], 1)],
     example: Example {
         history: r#"0-1 A acquire E null -> {"token":1}

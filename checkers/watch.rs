@@ -19,11 +19,10 @@ mod writes;
 use history::{History, Rule};
 use verdict::params::{Param, Takes};
 
-use crate::registry::property::Property;
+use crate::registry::property::{Property, metrics};
 use crate::words::{self, Story};
 use crate::{
-    Budget, Declaration, Evidence, Example, Findings, Functions, Law, Metric, Reason, Subject,
-    Violation,
+    Budget, Declaration, Evidence, Example, Findings, Functions, Law, Reason, Subject, Violation,
 };
 
 use guarantees::{Breach, Expected, GUARANTEES, Guarantee, GuaranteeFindings};
@@ -130,35 +129,23 @@ Then the watcher skips revision 11, which was committed.",
         },
         silence::SILENCE_BOUND,
     ],
-    counts: &[
-        Metric::number("watchers", "streams of events"),
-        Metric::number("events", "events seen"),
-        Metric::number("committed", "revisions known to be committed"),
-        Metric::number("out_of_order", "events whose revision decreased"),
-        Metric::number("repeated", "duplicate events"),
-        Metric::number("gaps", "revisions missing from a stream"),
-        Metric::number(
-            "split",
-            "event lists that continue the previous list's revision",
-        ),
-        Metric::number(
-            "not_resumed",
-            "revisions skipped or too old when a stream resumed",
-        ),
-        Metric::number(
-            "progress_wrong",
-            "revisions that contradict a progress notification",
-        ),
-        Metric::number("not_asked_for", "events that do not match the watch"),
-        Metric::number("prev_wrong", "events with an incorrect previous value"),
-        Metric::number("create_wrong", "events with an incorrect `create` flag"),
-        Metric::number("unwritten", "events that match no write of the run"),
-        Metric::number(
-            "missing_at_end",
-            "revisions after the last event of their stream",
-        ),
-        Metric::number("old_reads", "reads at an old revision, if there are any"),
-    ],
+    counts: metrics! {
+        number "watchers": "streams of events",
+        number "events": "events seen",
+        number "committed": "revisions known to be committed",
+        number "out_of_order": "events whose revision decreased",
+        number "repeated": "duplicate events",
+        number "gaps": "revisions missing from a stream",
+        number "split": "event lists that continue the previous list's revision",
+        number "not_resumed": "revisions skipped or too old when a stream resumed",
+        number "progress_wrong": "revisions that contradict a progress notification",
+        number "not_asked_for": "events that do not match the watch",
+        number "prev_wrong": "events with an incorrect previous value",
+        number "create_wrong": "events with an incorrect `create` flag",
+        number "unwritten": "events that match no write of the run",
+        number "missing_at_end": "revisions after the last event of their stream",
+        number "old_reads": "reads at an old revision, if there are any",
+    },
     evidence: &[Evidence::of(&["events"], 1)],
     example: Example {
         history: r#"param committed_revisions [10,11,12]

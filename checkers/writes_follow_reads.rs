@@ -58,11 +58,7 @@ fn check(history: &History, budget: &Budget) -> Findings {
 }
 
 fn violations(history: &History, budget: &Budget) -> Vec<Violation> {
-    Vec::from_iter(sessions::recheck_without_unwritten_reads(
-        &WRITES_FOLLOW_READS,
-        history,
-        budget,
-    ))
+    sessions::recheck_without_unwritten_reads(&WRITES_FOLLOW_READS, history, budget)
 }
 
 #[cfg(test)]

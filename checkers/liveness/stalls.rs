@@ -25,7 +25,7 @@ use crate::params::{AVAILABILITY_BOUND, SECOND};
 use crate::readiness::{last_advance, unready_servers};
 use crate::reason::Reason;
 use crate::requests::{Reply, Request};
-use crate::suspicion::{Experiment, MARGIN_NS, Suspicion};
+use crate::suspicion::{Experiment, MARGIN_NS, Suspicion, asserts};
 use crate::units::{Scope, Unit};
 use crate::window::Window;
 
@@ -41,12 +41,7 @@ pub fn stalls(history: &History, window: Window) -> Vec<Suspicion> {
 
 /// A server that `server-recovery` reports is down for everything else, so it is one violation.
 pub(crate) fn detector_at(history: &History, now: u64) -> Detector<'_> {
-    let is_asserted = history
-        .header
-        .asserts
-        .iter()
-        .flatten()
-        .any(|it| it == "server-recovery");
+    let is_asserted = asserts(history, "server-recovery");
     let unready = if is_asserted {
         unready_servers(history, final_state)
     } else {

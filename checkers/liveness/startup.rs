@@ -9,7 +9,7 @@ use history::{EventRef, History, ValueRef};
 
 use crate::params::SECOND;
 use crate::readiness::{last_advance, rounds};
-use crate::suspicion::{Experiment, Symptom};
+use crate::suspicion::{Experiment, Symptom, asserts};
 
 /// How long a server may start in a history without recorded bounds.
 const START_DEFAULT: u64 = 60 * SECOND;
@@ -28,12 +28,7 @@ pub(crate) struct Startup<'a, 'h> {
 
 impl<'a, 'h> Startup<'a, 'h> {
     pub(crate) fn of(history: &'h History, views: &'a [View<'h>]) -> Startup<'a, 'h> {
-        let is_asserted = history
-            .header
-            .asserts
-            .iter()
-            .flatten()
-            .any(|it| it == "server-recovery");
+        let is_asserted = asserts(history, "server-recovery");
         let last = rounds(history)
             .pop()
             .filter(|_| is_asserted)

@@ -233,12 +233,7 @@ impl<'h> Experiment<'h> {
 /// reports an orphaned lock if the run asserts it, and `availability` everything else.
 pub fn reported_by(checker: &str, history: &History, stalls: &[Suspicion]) -> Vec<Violation> {
     const LOCKS: &str = "lease-stuck";
-    let asserts_locks = history
-        .header
-        .asserts
-        .iter()
-        .flatten()
-        .any(|name| name == LOCKS);
+    let asserts_locks = asserts(history, LOCKS);
     let mut seen = Vec::new();
     let own = stalls.iter().filter(|stall| {
         let is_new = stall.violation.is_some() && !seen.contains(&stall.symptom);
@@ -262,4 +257,10 @@ pub fn story_of<'h>(rows: impl IntoIterator<Item = (EventRef<'h>, &'static str)>
         }
     }
     story
+}
+
+/// Whether the run asserts the property with this name.
+pub(crate) fn asserts(history: &History, property: &str) -> bool {
+    let mut asserted = history.header.asserts.iter().flatten();
+    asserted.any(|name| name == property)
 }

@@ -22,6 +22,7 @@ use verdict::params::{Param, Takes};
 
 use crate::registers::accesses::{self, Access, INITIAL, Registers};
 use crate::registers::constraints::{Before, Constraints};
+use crate::registry::property::metrics;
 use crate::ties::{self, Ties};
 use crate::words::{self, Story};
 use crate::{Budget, Checker, Evidence, Exhausted, Findings, Metric, Reason, Subject, Violation};
@@ -51,26 +52,17 @@ pub(crate) const PARAMS_WITH_ORDER: &[Param] = &[
 ];
 
 /// The counts of all four session guarantees.
-pub(crate) const COUNTS: &[Metric] = &[
-    Metric::number("keys", "registers read or written"),
-    Metric::number("sessions", "sessions that read or wrote"),
-    Metric::number("reads", "reads checked"),
-    Metric::number("values_read", "reads that returned a written value"),
-    Metric::number("writes", "successful writes"),
-    Metric::number("unanswered", "writes whose outcome is unknown"),
-    Metric::number(
-        "seen_of_others",
-        "reads that saw a write of another session",
-    ),
-    Metric::number(
-        "pairs",
-        "pairs of operations in a session that the guarantee constrains",
-    ),
-    Metric::number(
-        "keys_undecided",
-        "registers for which the guarantee could not be decided",
-    ),
-];
+pub(crate) const COUNTS: &[Metric] = metrics! {
+    number "keys": "registers read or written",
+    number "sessions": "sessions that read or wrote",
+    number "reads": "reads checked",
+    number "values_read": "reads that returned a written value",
+    number "writes": "successful writes",
+    number "unanswered": "writes whose outcome is unknown",
+    number "seen_of_others": "reads that saw a write of another session",
+    number "pairs": "pairs of operations in a session that the guarantee constrains",
+    number "keys_undecided": "registers for which the guarantee could not be decided",
+};
 
 /// The minimum evidence for a pass of any session guarantee.
 pub(crate) const EVIDENCE: &[Evidence] = &[Evidence::of(&["values_read"], 1)];
@@ -443,7 +435,13 @@ pub(crate) fn recheck_without_unwritten_reads(
     checker: &dyn Checker,
     history: &History,
     budget: &Budget,
-) -> Option<Violation> {
+) -> Vec<Violation> {
+    let rest = without_unwritten_reads(history, budget);
+    Vec::from_iter(rest.and_then(|rest| checker.findings(&rest, budget).counterexample))
+}
+
+/// A copy of the history in which reads of unwritten values fail, if it has such reads.
+fn without_unwritten_reads(history: &History, budget: &Budget) -> Option<History> {
     let registers = Registers::of(history, budget).ok()?;
     registers.unwritten?;
     let mut builder = HistoryBuilder::new(history.header.clone());
@@ -461,7 +459,7 @@ pub(crate) fn recheck_without_unwritten_reads(
         }
         builder.push(&copy).ok()?;
     }
-    checker.findings(&builder.finish(), budget).counterexample
+    Some(builder.finish())
 }
 
 /// The `invalid` verdict for a read of a value that was never written.

@@ -7,6 +7,17 @@ use crate::{
     Metric, Param, Violation,
 };
 
+/// Declares a checker's counts as a table, with rows such as `ms "gap" per "node": "description",`.
+///
+/// A row begins with its unit, which names a constructor of [`Metric`]. The name is a string or
+/// the path of a constant. The optional `per` is [`Metric::each`].
+macro_rules! metrics {
+    ($($unit:ident $($name:tt)::+ $(per $each:literal)?: $about:literal,)*) => {
+        const { &[$($crate::Metric::$unit($($name)::+, $about)$(.each($each))?),*] }
+    };
+}
+pub(crate) use metrics;
+
 /// See [`Checker::violations`].
 type FindViolations = fn(&History, &Budget) -> Vec<Violation>;
 
