@@ -17,7 +17,8 @@ COMMANDS = {
     "search": "explore conclave --workload register --fault kill --scenario none --nodes 1 --within 50s --jobs 3",
     "sweep": "sweep conclave --nodes 1 --script alone --fault reset,slow,kill",
 }
-LIFE_MAX_S = 25
+# About twice the time until the first run ends.
+LIFE_MAX_S = {"suite": 15, "search": 45, "sweep": 25}
 
 
 def load(path: Path) -> dict:
@@ -70,7 +71,7 @@ def complete_once(schism: str, strategy: str, moments: list[float], results: Pat
 def check(strategy: str) -> str:
     schism, seed, kills = [*sys.argv[1:], "20"][:3]
     dice = random.Random(seed + strategy)
-    moments = [dice.uniform(0, LIFE_MAX_S) for _ in range(int(kills))]
+    moments = [dice.uniform(0, LIFE_MAX_S[strategy]) for _ in range(int(kills))]
     kept = []
     while moments:
         with tempfile.TemporaryDirectory() as results:

@@ -108,7 +108,12 @@ pub(super) async fn select_runnable_cells(
     assign_and_check_backends(&mut suite, selection).await?;
     let mut refusals = match selection.is_exact {
         true => Vec::new(),
-        false => preflight::unsupported_faults(&suite).await,
+        false => Vec::from_iter(
+            preflight::unsupported_faults(&suite)
+                .await
+                .iter()
+                .map(ToString::to_string),
+        ),
     };
     let problems = preflight::probe_systems(&suite).await;
     // The probes have cleaned up by now.

@@ -15,7 +15,7 @@ use systems::System;
 use systems::look::{LookError, SystemInfo};
 
 use crate::definitions::machines;
-use crate::definitions::suite::{Cell, Suite, needs_pods};
+use crate::definitions::suite::{Cell, Suite, Warning, needs_pods};
 use crate::run::backend::probe_system;
 use crate::run::own_executable;
 
@@ -54,18 +54,19 @@ pub fn fault_capabilities(found: &[cluster::Capability]) -> Capabilities {
 
 /// One message for each fault of a suite that its nodes cannot inject. Hosts are probed only if a
 /// fault needs an optional capability.
-pub async fn unsupported_faults(suite: &Suite) -> Vec<String> {
-    let mut refusals: Vec<String> = suite.cells.iter().flat_map(shared_clock_errors).collect();
+pub async fn unsupported_faults(suite: &Suite) -> Vec<Warning> {
+    let mut refusals: Vec<Warning> = suite.cells.iter().flat_map(shared_clock_errors).collect();
     for cell in cells_without_pods(suite) {
         let faults = cell
             .possible_faults()
             .filter(|(fault, _)| needs_pods(*fault));
         let names = BTreeSet::from_iter(faults.map(|(fault, _)| fault.name()));
-        refusals.extend(
-            names
-                .iter()
-                .map(|name| format!("{}: cannot inject `{name}` here: {NEEDS_PODS}", cell.id)),
-        );
+        refusals.extend(names.iter().map(|name| {
+            Warning::new(
+                Some(&cell.id),
+                format!("cannot inject `{name}` here: {NEEDS_PODS}"),
+            )
+        }));
     }
     for cell in &suite.cells {
         let is_remote = matches!(cell.cluster.backend, Backend::Machines(_));
@@ -90,10 +91,9 @@ pub async fn unsupported_faults(suite: &Suite) -> Vec<String> {
             ),
         ];
         refusals.extend(
-            lacks
-                .iter()
-                .filter(|it| it.0)
-                .map(|(_, why)| format!("{}: {why}: use the local backend", cell.id)),
+            lacks.iter().filter(|it| it.0).map(|(_, why)| {
+                Warning::new(Some(&cell.id), format!("{why}: use the local backend"))
+            }),
         );
     }
     refusals.extend(faults_unsupported_locally(suite).await);
@@ -110,7 +110,7 @@ fn cells_without_pods(suite: &Suite) -> impl Iterator<Item = &Cell> {
 
 /// The faults that the SSH hosts cannot inject. The hosts are probed only if a fault needs an
 /// optional capability.
-async fn faults_unsupported_over_ssh(suite: &Suite) -> Vec<String> {
+async fn faults_unsupported_over_ssh(suite: &Suite) -> Vec<Warning> {
     let needs_more = |cell: &Cell| {
         let agents = [Capability::Freeze, Capability::Kill, Capability::Restart];
         cell.possible_faults().any(|(fault, params)| {
@@ -129,9 +129,9 @@ async fn faults_unsupported_over_ssh(suite: &Suite) -> Vec<String> {
     machines.dedup();
     let probes = match cluster::look(&machines).await {
         Ok(probes) => probes,
-        Err(error) => return vec![error.to_string()],
+        Err(error) => return vec![Warning::new(None, error)],
     };
-    let mut refusals: BTreeMap<String, Vec<&str>> = BTreeMap::new();
+    let mut refusals: BTreeMap<Warning, Vec<&str>> = BTreeMap::new();
     for (machine, found) in machines.iter().zip(probes) {
         // An unusable host is reported when its node is created.
         let Ok(found) = found else { continue };
@@ -145,7 +145,10 @@ async fn faults_unsupported_over_ssh(suite: &Suite) -> Vec<String> {
     }
     let refusals = refusals.into_iter();
     refusals
-        .map(|(why, machines)| format!("{}: {why}", machines.join(", ")))
+        .map(|(why, machines)| Warning {
+            message: format!("{}: {}", machines.join(", "), why.message),
+            ..why
+        })
         .collect()
 }
 
@@ -165,7 +168,7 @@ fn host_capabilities(cell: &Cell, found: &[cluster::Capability]) -> Capabilities
 }
 
 /// One error for each fault that would set a system clock that several nodes share.
-fn shared_clock_errors(cell: &Cell) -> Vec<String> {
+fn shared_clock_errors(cell: &Cell) -> Vec<Warning> {
     let assigned = match &cell.cluster.backend {
         Backend::Machines(assigned) => assigned,
         Backend::Containers(_) => return capability_errors(cell, &fault_capabilities(&[])),
@@ -182,7 +185,7 @@ fn shared_clock_errors(cell: &Cell) -> Vec<String> {
     capability_errors(cell, &capabilities)
 }
 
-async fn faults_unsupported_locally(suite: &Suite) -> Vec<String> {
+async fn faults_unsupported_locally(suite: &Suite) -> Vec<Warning> {
     let needs_clock = |cell: &Cell| {
         cell.possible_faults().any(|(fault, params)| {
             let needed = Capability::needed_for(fault.effect(&params));
@@ -196,7 +199,12 @@ async fn faults_unsupported_locally(suite: &Suite) -> Vec<String> {
     }
     let capabilities = match cluster::capabilities(None).await {
         Ok(found) => fault_capabilities(&found),
-        Err(error) => return vec![format!("cannot probe this host's capabilities: {error}")],
+        Err(error) => {
+            return vec![Warning::new(
+                None,
+                format!("cannot probe this host's capabilities: {error}"),
+            )];
+        }
     };
     cells()
         .flat_map(|cell| capability_errors(cell, &capabilities))
@@ -204,11 +212,11 @@ async fn faults_unsupported_locally(suite: &Suite) -> Vec<String> {
 }
 
 /// One message for each distinct fault of a cell that needs a missing capability.
-fn capability_errors(cell: &Cell, capabilities: &Capabilities) -> Vec<String> {
-    let refused: BTreeSet<String> = cell
+fn capability_errors(cell: &Cell, capabilities: &Capabilities) -> Vec<Warning> {
+    let refused: BTreeSet<Warning> = cell
         .possible_faults()
         .flat_map(|(fault, params)| nemeses::refuse(fault, &params, capabilities))
-        .map(|refused| format!("{}: {refused}", cell.id))
+        .map(|refused| Warning::new(Some(&cell.id), refused))
         .collect();
     refused.into_iter().collect()
 }

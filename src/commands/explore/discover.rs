@@ -551,10 +551,9 @@ async fn refusals_by_fault(
             return Ok(reasons);
         }
         for refusal in refusals {
-            let prefix = |index: &usize| format!("{}: ", id(faults[*index].0));
-            let index = (0..faults.len()).find(|index| refusal.contains(&prefix(index)));
+            let index = faults.iter().position(|it| refusal.cell == Some(id(it.0)));
             let index = index.ok_or_else(|| harness_error(&refusal))?;
-            reasons[index] = Some(refusal.replacen(&prefix(&index), "", 1));
+            reasons[index] = Some(refusal.message);
             suite.cells.retain(|cell| cell.id != id(faults[index].0));
         }
     }

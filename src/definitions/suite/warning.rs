@@ -1,11 +1,20 @@
 //! The warnings that are shown before a suite runs.
 
-/// A warning about a suite, or about one of its cells.
-#[derive(Debug, PartialEq)]
+/// A warning or a refusal that concerns a suite, or one of its cells.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Warning {
     /// The id of the cell.
     pub cell: Option<String>,
     pub message: String,
+}
+
+impl Warning {
+    pub fn new(cell: Option<&String>, message: impl ToString) -> Warning {
+        Warning {
+            cell: cell.cloned(),
+            message: message.to_string(),
+        }
+    }
 }
 
 impl std::fmt::Display for Warning {

@@ -63,7 +63,12 @@ async fn probe(job: &CellJob) -> io::Result<Exit> {
         .nemesis
         .random_faults
         .clone_from(&job.further_faults);
-    let mut refusals = preflight::unsupported_faults(&suite).await;
+    let mut refusals = Vec::from_iter(
+        preflight::unsupported_faults(&suite)
+            .await
+            .iter()
+            .map(ToString::to_string),
+    );
     let problems = preflight::probe_systems(&suite).await;
     let lacks_program = !problems.missing.is_empty() || !problems.refusals.is_empty();
     let missing = problems

@@ -4,11 +4,11 @@ use cluster::actions::{Action, ActionCall, Stage};
 use cluster::{Backend, Node};
 
 use crate::base::output;
-use crate::definitions::suite::Suite;
+use crate::definitions::suite::{Suite, Warning};
 use crate::run::deploy::cluster_spec;
 
 /// One message for each fault of each cell that its backend cannot inject.
-pub async fn unsupported_actions(suite: &Suite) -> Vec<String> {
+pub async fn unsupported_actions(suite: &Suite) -> Vec<Warning> {
     let mut refusals = Vec::new();
     let mut tried: Vec<(&Backend, Action, Option<String>)> = Vec::new();
     for cell in &suite.cells {
@@ -28,7 +28,10 @@ pub async fn unsupported_actions(suite: &Suite) -> Vec<String> {
         }
         for (fault, action) in cell.needed_actions() {
             if let Some(Some(why)) = result(&tried, &action) {
-                refusals.push(format!("{}: cannot inject `{fault}` here: {why}", cell.id));
+                refusals.push(Warning::new(
+                    Some(&cell.id),
+                    format!("cannot inject `{fault}` here: {why}"),
+                ));
             }
         }
     }
