@@ -16,6 +16,8 @@ pub async fn plan(args: &PlanArgs) -> CommandResult {
     let mut suite = crate::definitions::suite::load_without_digest(&args.spec, &overrides)
         .map_err(super::spec_error)?;
     suite.warn_of_old_generators(args.seed);
+    // The process is about to exit, and freeing thousands of cells would delay that.
+    let suite = std::mem::ManuallyDrop::new(suite);
     let mut interrupt = interrupt::listen();
     let review = tokio::select! {
         review = preflight::clients::check_clients(&suite, !args.no_client) => review,

@@ -10,7 +10,7 @@ use std::time::Duration;
 use chrono::TimeDelta;
 use futures_util::FutureExt;
 use report::night::identity::Identity;
-use report::night::{NIGHT, Night, Run, SuitePlan, place, unfinished};
+use report::night::{NIGHT, Night, RESULT, Run, SuitePlan, place, unfinished};
 use report::regressions::{ImpactTrends, Record};
 use report::result::Outcome;
 use report::results::{self, Batch};
@@ -245,17 +245,19 @@ impl StoredPlan {
 }
 
 /// Moves each run that was killed, interrupted or failed by the harness to an attempt after `rounds`,
-/// so that it runs again and its files are kept.
+/// so that it runs again and its history and logs are kept.
 fn set_aside_unfinished_runs(dir: &Path, cells: &[String], rounds: usize) -> anyhow::Result<()> {
     cleanup::remove_file(&dir.join(unfinished::SUMMARY))?;
     for cell in cells {
         let path = |round| dir.join(place(cell, round));
         for run in (1..=rounds).map(path).filter(|it| it.exists()) {
-            match results::read_result(&run) {
-                Ok(Some(it))
-                    if matches!(it.outcome, Outcome::Interrupted | Outcome::HarnessFailed) => {}
-                // With both of its reports, a run without a result would count as damaged.
-                Ok(None) => cleanup::remove_file(&run.join("report.md"))?,
+            match results::read_result(&run).map(|it| Some(it?.outcome)) {
+                Ok(Some(Outcome::HarnessFailed)) => {}
+                // Such a run is no sample of its cell. With both reports, it would count as damaged.
+                Ok(None | Some(Outcome::Interrupted)) => {
+                    cleanup::remove_file(&run.join("report.md"))?;
+                    cleanup::remove_file(&run.join(RESULT))?;
+                }
                 _ => continue,
             }
             let free = (rounds + 1..)

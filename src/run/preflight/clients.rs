@@ -144,15 +144,11 @@ pub(super) fn check_system_functions(
                 .help(help),
         ];
     }
-    let roster = cell.roster();
-    let needs_leader = cell
-        .nemesis
-        .faults
-        .iter()
-        .any(|fault| fault.needs_leader(&roster));
+    let mut faults = cell.nemesis.faults.iter();
     if !client_functions.iter().any(|f| f == STATUS)
         && !cell.is_observed()
-        && (needs_leader || !cell.nemesis.random_faults.is_empty())
+        && (faults.any(|it| it.needs_leader(&cell.roster()))
+            || !cell.nemesis.random_faults.is_empty())
     {
         let message = format!(
             "a fault may target the leader, but the client of {} has no `{STATUS}` function to identify it",
