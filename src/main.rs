@@ -102,6 +102,15 @@ fn main() -> ExitCode {
         Command::Bench(args) => with_runtime(bench::bench(args)),
         Command::Init(args) => commands::init::init(&args),
         Command::EnvFile { name, files } => commands::init::print_env_file_variable(&name, &files),
+        Command::Isolate {
+            user,
+            read,
+            command,
+        } => {
+            let Err(error) = run::isolate::exec(&user, &read, &command);
+            output::error(base::error::error_text(error));
+            return base::error::FAILED.into();
+        }
         Command::ClientTest(args) => {
             with_runtime_fallible(commands::client_test::client_test(args))
         }

@@ -143,6 +143,19 @@ pub enum Command {
         #[arg(required = true)]
         files: Vec<PathBuf>,
     },
+    /// Execute a server without access to the host; systems made from configuration files use it.
+    #[command(hide = true)]
+    Isolate {
+        /// The name of the server's user, which need not exist on the host.
+        #[arg(long, value_name = "NAME", default_value = "schism")]
+        user: String,
+        /// A further file or directory that the server may read.
+        #[arg(long, value_name = "PATH")]
+        read: Vec<PathBuf>,
+        /// The program and its arguments.
+        #[arg(last = true, required = true)]
+        command: Vec<std::ffi::OsString>,
+    },
     /// Run a lock holder between the harness and a system's client.
     #[command(hide = true)]
     Holder(HolderArgs),

@@ -34,6 +34,7 @@ pub mod guest;
 mod header;
 mod host;
 mod identify;
+pub mod isolate;
 mod journal;
 mod keep_up;
 pub mod live_system;

@@ -1,0 +1,82 @@
+//! `schism isolate`: executes a server so that its configuration cannot make it harm the host.
+//!
+//! An operator's files name production directories, scripts, sockets and hosts, under keys that no
+//! importer can all know. The server therefore sees only what [`visible`] lists. The program
+//! replaces this process, so faults treat it like any other service.
+
+mod node;
+mod privileges;
+mod root;
+mod visible;
+
+use std::convert::Infallible;
+use std::ffi::OsString;
+use std::fs::File;
+use std::os::unix::process::CommandExt;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::{Context, Result, anyhow, ensure};
+use nix::errno::Errno;
+use nix::sched::{CloneFlags, unshare};
+
+use crate::base::error::error_text;
+use visible::Visible;
+
+const HOME: &str = "/tmp";
+
+/// Executes `command` as `user`, who may also read the paths `read`. It returns only to refuse.
+pub fn exec(user: &str, read: &[PathBuf], command: &[OsString]) -> Result<Infallible> {
+    let (program, args) = command.split_first().context("name a program after `--`")?;
+    let program = Path::new(program);
+    isolate(user, read, program)
+        .with_context(|| format!("refusing to start `{}`", program.display()))?;
+    #[expect(clippy::disallowed_methods, reason = "it replaces this process")]
+    let error = Command::new(program)
+        .args(args)
+        .envs([("USER", user), ("LOGNAME", user)])
+        .envs([("HOME", HOME), ("TMPDIR", HOME)])
+        .exec();
+    Err(anyhow!(
+        "cannot execute `{}`: {error}; install it, or pass the directory of its installation with `--read`",
+        program.display()
+    ))
+}
+
+fn isolate(user: &str, read: &[PathBuf], program: &Path) -> Result<()> {
+    let is_allowed = |it: char| it.is_ascii_alphanumeric() || "_-.".contains(it);
+    ensure!(
+        !user.is_empty() && user.chars().all(is_allowed),
+        "`--user` is {user:?}; use letters, digits, `_`, `-` and `.`"
+    );
+    let dir = std::env::current_dir().context("cannot read the working directory")?;
+    node::require(&dir)?;
+    let visible = Visible::find(program, read)?;
+    enter(user, &visible, &dir).map_err(|error| {
+        anyhow!(
+            "{}; use the local backend on Linux 5.12 or later, with user namespaces and overlayfs enabled",
+            error_text(error)
+        )
+    })
+}
+
+fn enter(user: &str, visible: &Visible, dir: &Path) -> Result<()> {
+    // The new root's `/proc` is read-only, so the user is mapped through this one.
+    let process = File::open("/proc/self").context("cannot open /proc/self")?;
+    let namespaces = CloneFlags::CLONE_NEWNS | CloneFlags::CLONE_NEWIPC;
+    // Root changes its user last, because it may need its capabilities to reach the paths.
+    match unshare(namespaces) {
+        Err(Errno::EPERM) => {
+            privileges::change_user(&process)?;
+            unshare(namespaces).context("cannot create a mount namespace")?;
+            root::enter(user, visible, dir)?;
+        }
+        created => {
+            created.context("cannot create a mount namespace")?;
+            root::enter(user, visible, dir)?;
+            privileges::change_user(&process)?;
+        }
+    }
+    privileges::release_descriptors().context("cannot close the inherited descriptors")?;
+    privileges::drop_all().context("cannot drop the privileges")
+}

@@ -1,0 +1,112 @@
+//! Lists the files of the host that an isolated server may read.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::env;
+use std::path::{self, Path, PathBuf};
+
+use anyhow::{Result, ensure};
+use nix::unistd::{AccessFlags, access};
+
+const PREFIXES: [&str; 3] = ["/", "/usr", "/usr/local"];
+/// This omits `etc` and `var`, where a server of the host keeps its secrets and data.
+const IN_PREFIX: &str = "bin sbin lib lib32 lib64 libexec";
+const SHARED: [&str; 3] = ["/usr/share", "/usr/local/share", "/nix/store"];
+/// What a JDK or a virtual environment of Python needs beside `bin`.
+const BESIDE_BIN: &str = "lib lib64 conf/security pyvenv.cfg";
+const IN_ETC: &str = "alternatives crypto-policies hosts ld.so.cache locale.alias localtime \
+    os-release pki/tls/openssl.cnf protocols resolv.conf services ssl/openssl.cnf";
+/// Directories of `/etc` whose names go on with a version.
+const RUNTIMES: [&str; 2] = ["java", "python3"];
+
+#[derive(Default)]
+pub(super) struct Visible {
+    paths: BTreeSet<PathBuf>,
+    /// The canonical path of each path that leads through a symbolic link.
+    pub links: BTreeMap<PathBuf, PathBuf>,
+}
+
+impl Visible {
+    pub fn find(program: &Path, read: &[PathBuf]) -> Result<Visible> {
+        let mut visible = Visible::default();
+        for prefix in PREFIXES {
+            visible.add_below(Path::new(prefix), IN_PREFIX);
+        }
+        visible.add_below(Path::new("/etc"), IN_ETC);
+        let runtimes = entries(Path::new("/etc")).filter(|path| {
+            let name = path.file_name().unwrap_or_default().to_string_lossy();
+            RUNTIMES.iter().any(|it| name.starts_with(it))
+        });
+        let shared = SHARED.map(PathBuf::from);
+        for path in runtimes.chain(shared).chain(env::current_exe()) {
+            visible.add(&path);
+        }
+        if let Some(software) = env::var_os("SOFTWARE").filter(|it| !it.is_empty()) {
+            visible.add(Path::new(&software));
+        }
+        // Otherwise another version, from a later directory of the `PATH`, could run unnoticed.
+        if let Some(program) = locate(program) {
+            visible.add_program(&program);
+        }
+        for path in read {
+            ensure!(
+                path.is_file() || path.is_dir(),
+                "`--read {}` is neither a regular file nor a directory; correct or remove it",
+                path.display()
+            );
+            visible.add(path);
+        }
+        Ok(visible)
+    }
+
+    /// The canonical paths, without those that another one contains.
+    pub fn outermost(&self) -> impl Iterator<Item = &PathBuf> {
+        let is_covered = |path: &Path| path.ancestors().skip(1).any(|it| self.paths.contains(it));
+        self.paths.iter().filter(move |path| !is_covered(path))
+    }
+
+    /// Adds a path if it exists.
+    fn add(&mut self, path: &Path) {
+        if let Ok(canonical) = path.canonicalize()
+            && let Ok(path) = path::absolute(path)
+        {
+            if path != canonical {
+                self.links
+                    .insert(path.components().collect(), canonical.clone());
+            }
+            self.paths.insert(canonical);
+        }
+    }
+
+    fn add_below(&mut self, dir: &Path, names: &str) {
+        for name in names.split_whitespace() {
+            self.add(&dir.join(name));
+        }
+    }
+
+    fn add_program(&mut self, program: &Path) {
+        self.add(program);
+        if let Ok(program) = program.canonicalize()
+            && let Some(bin) = program.parent().filter(|it| it.ends_with("bin"))
+            && let Some(prefix) = bin.parent()
+        {
+            self.add(bin);
+            self.add_below(prefix, BESIDE_BIN);
+        }
+    }
+}
+
+fn entries(dir: &Path) -> impl Iterator<Item = PathBuf> + use<> {
+    let entries = dir.read_dir().into_iter().flatten().flatten();
+    entries.map(|entry| entry.path())
+}
+
+/// Looks a program up. It skips the shims of version managers, which need the home directory.
+fn locate(program: &Path) -> Option<PathBuf> {
+    if program.components().count() > 1 {
+        return program.is_file().then(|| program.to_owned());
+    }
+    env::split_paths(&env::var_os("PATH")?)
+        .filter(|dir| !dir.ends_with("shims"))
+        .map(|dir| dir.join(program))
+        .find(|path| path.is_file() && access(path, AccessFlags::X_OK).is_ok())
+}
