@@ -1,0 +1,115 @@
+//! Copies a deployment of etcd.
+//!
+//! The list of settings has a section for each member whose files were given. A key keeps the
+//! spelling of its file, and the copy passes it on in the same way, because etcd treats the three
+//! ways differently: it refuses an unknown flag, but ignores an unknown variable or YAML key.
+
+mod copy;
+mod files;
+mod member;
+mod membership;
+mod pod;
+mod remedies;
+#[cfg(test)]
+mod tests;
+
+use params::SpecError;
+
+use super::product::{Parsed, Product};
+use super::{Change, Layout, Remedy, Setting, Source, Sources, SystemCopy};
+use member::{Member, Syntax, flag_name};
+
+pub struct Etcd;
+
+/// Ends the key of an added setting with the number of its section, so that a diff finds the file.
+const SECTION_MARK: char = '@';
+
+impl Product for Etcd {
+    fn name(&self) -> &'static str {
+        "etcd"
+    }
+
+    fn recognizes(&self, source: &Source) -> bool {
+        files::kind_of(source).is_some()
+    }
+
+    fn parse(&self, sources: &mut Sources) -> Result<Parsed, SpecError> {
+        files::parse(sources)
+    }
+
+    fn copy(&self, settings: &[Setting], layout: &Layout) -> Result<SystemCopy, SpecError> {
+        copy::build(&Member::all(settings), layout)
+    }
+
+    fn remedies(&self, settings: &[Setting], layout: &Layout) -> Vec<Remedy> {
+        remedies::list(&Member::all(settings), layout)
+    }
+
+    fn is_resettable(&self, setting: &Setting) -> bool {
+        const IDENTITY: &[&str] = &[
+            "name",
+            "dir",
+            "urls",
+            "file",
+            "tls",
+            "cert",
+            "allowed",
+            "discovery",
+            "log",
+            "logger",
+        ];
+        let name = flag_name(&setting.key);
+        setting.key != member::IMAGE
+            && !name.starts_with("initial-cluster")
+            && !name.split('-').any(|word| IDENTITY.contains(&word))
+    }
+
+    fn line(&self, setting: &Setting, source: &Source) -> String {
+        let key = written_key(&setting.key);
+        let pair = format!("{key}={}", params::shell::quote(&setting.value));
+        let exports = source
+            .lines()
+            .any(|(_, line)| line.starts_with("export ETCD_"));
+        match (Syntax::of(key), files::kind_of(source)) {
+            (Syntax::Flag, Some(files::Kind::Pod)) => format!("- {key}={}", setting.value),
+            (Syntax::Flag, _) => pair,
+            (_, Some(files::Kind::Pod)) => format!("- {{name: {key}, value: {:?}}}", setting.value),
+            (_, Some(files::Kind::Unit)) => format!("Environment={pair}"),
+            _ if exports => format!("export {pair}"),
+            _ => pair,
+        }
+    }
+
+    fn nested_key(&self, setting: &Setting, _source: &Source) -> Option<String> {
+        (Syntax::of(&setting.key) == Syntax::Yaml).then(|| written_key(&setting.key).to_owned())
+    }
+
+    fn neighbour<'a>(&self, settings: &'a [Setting], new: &Setting) -> Option<&'a Setting> {
+        let index = new.key.rsplit_once(SECTION_MARK)?.1.parse().ok()?;
+        let section = member::sections(settings).nth(index)?;
+        section
+            .iter()
+            .rfind(|old| old.key != member::IMAGE && Syntax::of(&old.key) == Syntax::of(&new.key))
+    }
+
+    /// A change applies to every member. A flag's bare name stands for all its spellings.
+    fn apply(&self, settings: &mut Vec<Setting>, change: &Change) {
+        let Some(value) = &change.value else {
+            return settings
+                .retain(|old| old.key != change.key && flag_name(&old.key) != change.key);
+        };
+        let mut members = Member::all(settings);
+        for (index, member) in members.iter_mut().enumerate() {
+            let count = member.settings.len();
+            member.set(&flag_name(&change.key), value);
+            if let Some(added) = member.settings.get_mut(count) {
+                added.key += &format!("{SECTION_MARK}{index}");
+            }
+        }
+        *settings = member::join(members);
+    }
+}
+
+fn written_key(key: &str) -> &str {
+    key.split(SECTION_MARK).next().unwrap_or(key)
+}

@@ -1,0 +1,338 @@
+//! Writes the system that runs each member's settings, with its own paths and certificates.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::sync::LazyLock;
+
+use params::SpecError;
+use regex::Regex;
+
+use super::super::definition::Definition;
+use super::super::hosts::{self, Address};
+use super::super::passwords::Passwords;
+use super::super::{Layout, NoteKind, Setting, SystemCopy, certificates, nested, shell, template};
+use super::member::{IMAGE, Member, Syntax, flag_name};
+use super::membership::Membership;
+use super::{remedies, written_key};
+
+const BASE: &str = r#"
+data = "data"
+version = "etcd --version"
+diagnose = false
+membership = false
+"#;
+
+/// A suite that the generated key can use, and that HTTP/2 allows.
+const CIPHER_SUITE: &str = "TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256";
+
+/// With auto-TLS, etcd uses the certificates that it finds in `fixtures`. The test's clients could
+/// not verify those that it makes itself.
+const AUTO_TLS: &str = "[ -e tls/peer ] || { ln -s . tls/peer; ln -s . tls/client; }
+[ -e data/etcd/fixtures ] || { mkdir -p -m 700 data/etcd; ln -s ../../tls data/etcd/fixtures; }
+";
+
+pub fn build(members: &[Member], layout: &Layout) -> Result<SystemCopy, SpecError> {
+    let version = named_version(members, layout);
+    let to_install = version
+        .as_deref()
+        .filter(|version| Some(*version) != host_version());
+    let mut definition = Definition::extending("etcd", to_install);
+    definition.merge(BASE);
+    for image in members.iter().filter_map(|member| member.value(IMAGE)) {
+        let server = version
+            .as_ref()
+            .map_or("The installed etcd".to_owned(), |version| {
+                format!("etcd {version}")
+            });
+        let image = shell::replace_unknown(image.rsplit('/').next().unwrap_or(image), "...");
+        definition.note(NoteKind::Replaced, format!("{server} runs in place of the image {image}, without the container's limits and probes."));
+    }
+    definition.note(NoteKind::Assumed, "No member is a learner, and users need no password: etcd keeps both in its data, not in these files.");
+    let membership = Membership::of(members, layout.servers, &mut definition)?;
+    let names = membership.names();
+    let mut passwords = Passwords::default();
+    let mut starts = Vec::new();
+    let mut documents = Vec::new();
+    let mut endpoints = Vec::new();
+    let mut peer_ports = BTreeSet::new();
+    let mut uses_tls = false;
+    for node in 0..names.len() {
+        let mut member = membership.settings_of(node, &mut definition)?;
+        replace_directories(&mut member, &mut definition);
+        admit_clients(&mut member, &mut definition);
+        member.settings = kept_settings(&member, &mut passwords, &mut definition)?;
+        endpoints.extend(client_endpoint(&member)?);
+        peer_ports.extend(
+            member
+                .urls("listen-peer-urls")?
+                .iter()
+                .filter_map(|url| url.port.map(i64::from)),
+        );
+        let certificates = certificate_commands(&member);
+        uses_tls |= !certificates.is_empty();
+        starts.push(certificates + &command(&member));
+        member
+            .settings
+            .retain(|setting| Syntax::of(&setting.key) == Syntax::Yaml);
+        documents.push(template::literal(&nested::to_yaml(&member.settings)));
+    }
+    definition.set(&["start"], template::per_node(&starts));
+    if documents.iter().any(|document| !document.is_empty()) {
+        definition.set(&["files", "etcd.yml"], template::per_node(&documents));
+    }
+    if uses_tls {
+        certificates::add_to(&mut definition);
+        definition.note(
+            NoteKind::Replaced,
+            "Certificates and keys are generated, and have one authority.",
+        );
+    }
+    if endpoints
+        .iter()
+        .any(|url| url.scheme != endpoints[0].scheme)
+    {
+        return Err(members[0]
+            .error(
+                "listen-client-urls",
+                "only some members serve their clients with TLS",
+            )
+            .help("pass the files of one kind of member"));
+    }
+    if uses_tls && endpoints[0].scheme.as_deref() == Some("https") {
+        definition.set(&["client"], certificates::client("{{schism}} client etcd"));
+        definition.set(&["status"], false);
+        definition.set(&["probe"], "write");
+    }
+    let ports = Vec::from_iter(endpoints.iter().filter_map(|url| url.port.map(i64::from)));
+    match ports.iter().all(|port| *port == ports[0]) {
+        true => definition.set(&["port"], ports[0]),
+        false => definition.set(&["port"], ports),
+    }
+    definition.set(&["extra-ports"], Vec::from_iter(peer_ports));
+    let timeout = members
+        .iter()
+        .map(Member::election_timeout_ms)
+        .fold(1, u64::max);
+    definition.set(
+        &["params", "election-timeout"],
+        format!("{}ms", timeout.min(remedies::ELECTION_TIMEOUT_MS_MAX)),
+    );
+    for table in ["params", "ranges", "affects", "faults", "files"] {
+        definition.remove_inherited(table, &[]);
+    }
+    for warning in remedies::warnings(members, layout) {
+        definition.note(NoteKind::Warning, warning);
+    }
+    Ok(definition.finish(names))
+}
+
+fn version_in(text: &str) -> Option<String> {
+    static VERSION: LazyLock<Regex> =
+        LazyLock::new(|| Regex::new(r": ?v?([0-9]+\.[0-9]+\.[0-9]+)").expect("a valid pattern"));
+    Some(VERSION.captures(text)?[1].to_owned())
+}
+
+/// The version that the user or an image names.
+pub fn named_version(members: &[Member], layout: &Layout) -> Option<String> {
+    layout.version.clone().or_else(|| {
+        members
+            .iter()
+            .find_map(|member| version_in(member.value(IMAGE)?))
+    })
+}
+
+/// The version of the host's etcd, which needs no `schism install`.
+pub fn host_version() -> Option<&'static str> {
+    #[expect(
+        clippy::disallowed_methods,
+        reason = "runs on the controller's host, outside any node"
+    )]
+    static VERSION: LazyLock<Option<String>> = LazyLock::new(|| {
+        let output = std::process::Command::new("etcd")
+            .arg("--version")
+            .output()
+            .ok()?;
+        version_in(&String::from_utf8_lossy(&output.stdout))
+    });
+    VERSION.as_deref()
+}
+
+fn replace_directories(member: &mut Member, definition: &mut Definition) {
+    for (name, path) in [("data-dir", "data/etcd"), ("wal-dir", "data/wal")] {
+        let key = member.key(name);
+        let old = member.value(name).map(Path::new);
+        if let Some(dir) = ["/dev/shm", "/run", "/var/run", "/tmp"]
+            .iter()
+            .find(|dir| old.is_some_and(|old| old.starts_with(dir)))
+        {
+            definition.note(
+                NoteKind::Warning,
+                format!(
+                    "{key} is below {dir}, which a reboot usually empties. The copy keeps its data."
+                ),
+            );
+        }
+        if old.is_some() || name == "data-dir" {
+            member.replace(name, path);
+            definition.note(
+                NoteKind::Replaced,
+                format!("{key} is {path} in the node's directory."),
+            );
+        }
+    }
+}
+
+/// Turns on what the test's clients and the generated certificates need.
+fn admit_clients(member: &mut Member, definition: &mut Definition) {
+    const GATEWAY: &str = "enable-grpc-gateway";
+    let key = member.key(GATEWAY);
+    // The gateway is on by default, except in a YAML file.
+    if !member.is_on(GATEWAY) && (member.get(GATEWAY).is_some() || Syntax::of(&key) == Syntax::Yaml)
+    {
+        member.set(GATEWAY, "true");
+        definition.note(
+            NoteKind::Replaced,
+            format!("{key} is true, because the test's clients use the JSON gateway."),
+        );
+    }
+    if let Some(suites) = member
+        .get("cipher-suites")
+        .filter(|suites| suites.value != "[]")
+        .cloned()
+        && !member
+            .settings
+            .iter()
+            .any(|setting| setting.value.contains(CIPHER_SUITE))
+    {
+        match suites.key.ends_with(']') {
+            true => member.settings.push(Setting::new(
+                format!("cipher-suites[{}]", member.settings.len()),
+                CIPHER_SUITE,
+            )),
+            false => member.set("cipher-suites", &format!("{},{CIPHER_SUITE}", suites.value)),
+        }
+        definition.note(
+            NoteKind::Replaced,
+            format!("The cipher suites include {CIPHER_SUITE}, which the generated key needs."),
+        );
+    }
+}
+
+fn reason_to_leave_out(name: &str, value: &str) -> Option<&'static str> {
+    Some(match name {
+        "log-outputs" | "log-output" | "enable-log-rotation" | "log-rotation-config-json" => {
+            "the test collects the log from standard error"
+        }
+        "host-whitelist" if value != "*" => "the nodes have other names",
+        "auth-token" if value != "simple" => "the copy has no users",
+        _ if name.ends_with("crl-file") => "no generated certificate is revoked",
+        _ if name.contains("distributed-tracing") => "the copy cannot reach the collector",
+        _ => return None,
+    })
+}
+
+/// The settings that are in effect, without the user's files and secrets.
+fn kept_settings(
+    member: &Member,
+    passwords: &mut Passwords,
+    definition: &mut Definition,
+) -> Result<Vec<Setting>, SpecError> {
+    let mut seen = BTreeSet::from([IMAGE]);
+    let mut kept = Vec::new();
+    for setting in member.settings.iter().rev() {
+        let key = written_key(&setting.key);
+        let name = flag_name(key);
+        if !seen.insert(key) || (setting.value.is_empty() && Syntax::of(key) == Syntax::Variable) {
+            continue;
+        }
+        if let Some(reason) = reason_to_leave_out(&name, &setting.value) {
+            definition.note(
+                NoteKind::LeftOut,
+                format!(
+                    "{}, because {reason}.",
+                    key.split('[').next().unwrap_or(key)
+                ),
+            );
+            continue;
+        }
+        let value = match &*name {
+            _ if matches!(&*setting.value, "" | "[]") => setting.value.clone(),
+            "auth-token" | "initial-cluster" => setting.value.clone(),
+            _ if name.ends_with("cert-file") => "tls/cert.pem".to_owned(),
+            _ if name.ends_with("key-file") => "tls/key.pem".to_owned(),
+            _ if name.ends_with("ca-file") => "tls/ca.pem".to_owned(),
+            _ => {
+                let value = match name.ends_with("allowed-hostname") {
+                    true => "localhost".to_owned(),
+                    false => passwords.scrub(key, &setting.value),
+                };
+                if value != setting.value {
+                    definition.note(NoteKind::Replaced, format!("{key} has a generated value."));
+                }
+                value
+            }
+        };
+        let setting = Setting {
+            key: key.to_owned(),
+            value,
+            ..setting.clone()
+        };
+        shell::check_known(&setting)?;
+        kept.push(setting);
+    }
+    kept.reverse();
+    Ok(kept)
+}
+
+/// The listener at which the test's clients find the JSON gateway.
+fn client_endpoint(member: &Member) -> Result<Option<Address>, SpecError> {
+    let urls = [
+        member.urls("listen-client-http-urls")?,
+        member.urls("listen-client-urls")?,
+    ];
+    Ok(urls
+        .into_iter()
+        .flatten()
+        .find(|url| !hosts::is_loopback(&url.host)))
+}
+
+/// The commands that write a member's certificates, if it has any.
+fn certificate_commands(member: &Member) -> String {
+    let is_automatic = member.is_on("auto-tls") || member.is_on("peer-auto-tls");
+    if !is_automatic
+        && !member
+            .settings
+            .iter()
+            .any(|setting| setting.value.starts_with("tls/"))
+    {
+        return String::new();
+    }
+    let allowed = member
+        .value("peer-cert-allowed-cn")
+        .or(member.value("peer-allowed-cn"));
+    let common_name = allowed.and_then(|names| names.split(',').next());
+    certificates::write("tls", common_name.as_slice()) + if is_automatic { AUTO_TLS } else { "" }
+}
+
+fn command(member: &Member) -> String {
+    let words = |syntax| {
+        let settings = member
+            .settings
+            .iter()
+            .filter(|setting| Syntax::of(&setting.key) == syntax);
+        String::from_iter(settings.map(|setting| {
+            format!(
+                " \\\n    {}",
+                template::word(&format!("{}={}", setting.key, setting.value))
+            )
+        }))
+    };
+    let flags = match Syntax::of(&member.key("name")) {
+        Syntax::Yaml => " --config-file etcd.yml".to_owned(),
+        _ => words(Syntax::Flag),
+    };
+    format!(
+        "exec {{{{schism}}}} isolate -- env{} etcd{flags}\n",
+        words(Syntax::Variable)
+    )
+}

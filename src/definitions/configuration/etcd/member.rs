@@ -1,0 +1,182 @@
+//! The settings of one member, by the names of etcd's flags, however its files spell them.
+
+use params::SpecError;
+
+use super::super::hosts::Address;
+use super::super::{Setting, setting};
+use super::written_key;
+
+/// The key that separates the sections of two members.
+const SEPARATOR: &str = "(member)";
+/// The key of the container image.
+pub const IMAGE: &str = "(image)";
+
+/// How a setting reaches the server. A later one takes precedence.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Syntax {
+    Variable,
+    Flag,
+    Yaml,
+}
+
+impl Syntax {
+    pub fn of(key: &str) -> Syntax {
+        match key {
+            _ if key.starts_with('-') => Syntax::Flag,
+            _ if key.starts_with("ETCD_") || key.starts_with("GO") || key == IMAGE => {
+                Syntax::Variable
+            }
+            _ => Syntax::Yaml,
+        }
+    }
+}
+
+/// `peer-key-file` for `ETCD_PEER_KEY_FILE`, `--peer-key-file` and `peer-transport-security.key-file`.
+pub fn flag_name(key: &str) -> String {
+    let key = written_key(key).split('[').next().unwrap_or_default();
+    match key.strip_prefix("ETCD_") {
+        Some(name) => name.to_lowercase().replace('_', "-"),
+        None => key
+            .trim_start_matches('-')
+            .replace("client-transport-security.", "")
+            .replace("peer-transport-security.", "peer-"),
+    }
+}
+
+pub fn sections(settings: &[Setting]) -> impl Iterator<Item = &[Setting]> {
+    settings.split(|setting| setting.key == SEPARATOR)
+}
+
+pub fn join(members: Vec<Member>) -> Vec<Setting> {
+    Vec::from_iter(members.into_iter().map(|member| member.settings))
+        .join(&Setting::new(SEPARATOR, ""))
+}
+
+pub fn parse_url(text: &str, setting: &Setting) -> Result<Address, SpecError> {
+    let url = Address::parse(text).filter(|url| url.scheme.is_some() && url.port.is_some());
+    url.map(|url| Address {
+        credentials: None,
+        ..url
+    })
+    .ok_or_else(|| {
+        setting
+            .error("expected URLs with a scheme, a host and a port")
+            .help("write each like `https://10.0.0.1:2380`, with commas between them")
+    })
+}
+
+#[derive(Clone, Default)]
+pub struct Member {
+    pub settings: Vec<Setting>,
+}
+
+impl Member {
+    /// There is always at least one.
+    pub fn all(settings: &[Setting]) -> Vec<Member> {
+        sections(settings)
+            .map(|section| Member {
+                settings: section.to_vec(),
+            })
+            .collect()
+    }
+
+    fn position(&self, name: &str) -> Option<usize> {
+        self.settings
+            .iter()
+            .rposition(|setting| flag_name(&setting.key) == name)
+    }
+
+    /// The setting that is in effect, unless it is empty.
+    pub fn get(&self, name: &str) -> Option<&Setting> {
+        Some(&self.settings[self.position(name)?]).filter(|setting| !setting.value.is_empty())
+    }
+
+    pub fn value(&self, name: &str) -> Option<&str> {
+        self.get(name).map(|setting| setting.value.as_str())
+    }
+
+    pub fn is_on(&self, name: &str) -> bool {
+        let value = self.value(name).unwrap_or_default().to_lowercase();
+        matches!(&*value, "true" | "t" | "1" | "yes" | "y" | "on")
+    }
+
+    pub fn number(&self, name: &str) -> Option<u64> {
+        self.value(name)?.parse().ok()
+    }
+
+    pub fn election_timeout_ms(&self) -> u64 {
+        self.number("election-timeout").unwrap_or(1000)
+    }
+
+    pub fn heartbeat_interval_ms(&self) -> u64 {
+        self.number("heartbeat-interval").unwrap_or(100)
+    }
+
+    /// The URLs of a setting, except Unix sockets.
+    pub fn urls(&self, name: &str) -> Result<Vec<Address>, SpecError> {
+        let Some(setting) = self.get(name) else {
+            return Ok(Vec::new());
+        };
+        let urls = setting
+            .value
+            .split(',')
+            .filter(|url| !url.trim().starts_with("unix"));
+        urls.map(|url| parse_url(url, setting)).collect()
+    }
+
+    /// The key that the member's files have, or would have, for a flag.
+    pub fn key(&self, name: &str) -> String {
+        if let Some(index) = self.position(name) {
+            return written_key(&self.settings[index].key).to_owned();
+        }
+        match self
+            .settings
+            .iter()
+            .map(|setting| Syntax::of(&setting.key))
+            .max()
+        {
+            Some(Syntax::Yaml) => name.to_owned(),
+            Some(Syntax::Flag) => format!("--{name}"),
+            _ => format!("ETCD_{}", name.to_uppercase().replace('-', "_")),
+        }
+    }
+
+    pub fn set(&mut self, name: &str, value: &str) {
+        match self.position(name) {
+            Some(index) => value.clone_into(&mut self.settings[index].value),
+            None => self.settings.push(Setting::new(self.key(name), value)),
+        }
+    }
+
+    /// Like [`Member::set`], for a string of which no overridden value may remain.
+    pub fn replace(&mut self, name: &str, value: &str) {
+        self.set(name, value);
+        for setting in self
+            .settings
+            .iter_mut()
+            .filter(|setting| flag_name(&setting.key) == name)
+        {
+            value.clone_into(&mut setting.value);
+            setting.quoted = true;
+        }
+    }
+
+    /// The keys of the variables that a flag sets too. etcd refuses those since 3.4.
+    pub fn shadowed_variables(&self) -> Vec<String> {
+        let keys = self.settings.iter().map(|setting| &setting.key);
+        keys.filter(|key| {
+            Syntax::of(key) == Syntax::Variable
+                && Syntax::of(&self.key(&flag_name(key))) == Syntax::Flag
+        })
+        .cloned()
+        .collect()
+    }
+
+    /// An error on the line of a setting, or else in the member's file.
+    pub fn error(&self, name: &str, message: impl Into<String>) -> SpecError {
+        match self.get(name) {
+            Some(setting) => setting.error(message),
+            None => setting::file_error(&self.settings, message),
+        }
+    }
+}

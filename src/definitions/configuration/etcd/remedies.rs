@@ -1,0 +1,218 @@
+//! What to change in a deployment of etcd, and what to warn about. The remedies are computed,
+//! because each names its setting as the user's file spells it.
+
+use super::super::Risk::{
+    LongOutage, LostWrites, NoRecovery, NoService, NoStart, TwoLeaders, Violation,
+};
+use super::super::{Change, Layout, Remedy, Risk};
+use super::copy;
+use super::member::Member;
+
+/// etcd refuses a longer election timeout.
+pub const ELECTION_TIMEOUT_MS_MAX: u64 = 50_000;
+const DEFAULT_QUOTA_BYTES: u64 = 2 << 30;
+
+/// The switches that must be off, each with its risks and the cost of removing it.
+const UNSAFE_SWITCHES: &[(&str, &[Risk], &str)] = &[
+    (
+        "unsafe-no-fsync",
+        &[LostWrites, NoRecovery, NoService, Violation],
+        "Every write waits for the disks of a majority.",
+    ),
+    (
+        "force-new-cluster",
+        &[LostWrites, TwoLeaders, NoRecovery, NoService, Violation],
+        "Nothing: it is meant for a single start, after the majority was lost for good.",
+    ),
+];
+
+fn remedy(risks: &[Risk], about: String, cost: &str, changes: Vec<Change>) -> Remedy {
+    Remedy {
+        risks: risks.to_vec(),
+        about,
+        cost: cost.to_owned(),
+        changes,
+    }
+}
+
+/// etcd's tuning guide asks for an election timeout of at least ten round trips.
+fn shortest_timeout_ms(layout: &Layout) -> u64 {
+    (layout.round_trip.as_micros() / 100).min(ELECTION_TIMEOUT_MS_MAX.into()) as u64
+}
+
+fn lacks_pre_vote(member: &Member, layout: &Layout) -> bool {
+    if member.get("pre-vote").is_some() {
+        return !member.is_on("pre-vote");
+    }
+    let named = copy::named_version(std::slice::from_ref(member), layout);
+    named
+        .as_deref()
+        .or_else(|| copy::host_version())
+        .is_some_and(|version| version.starts_with("3.4."))
+}
+
+pub fn list(members: &[Member], layout: &Layout) -> Vec<Remedy> {
+    let mut remedies = Vec::new();
+    let find = |test: &dyn Fn(&Member) -> bool| members.iter().find(|member| test(member));
+    let removal = |member: &Member, name: &str, risks: &[Risk], cost: &str| {
+        remedy(
+            risks,
+            format!("remove {}", member.key(name)),
+            cost,
+            vec![Change::remove(name)],
+        )
+    };
+    for (name, risks, cost) in UNSAFE_SWITCHES {
+        remedies.extend(
+            find(&|member| member.is_on(name)).map(|member| removal(member, name, risks, cost)),
+        );
+    }
+    let quota = "quota-backend-bytes";
+    if let Some(member) = find(&|member| {
+        member
+            .number(quota)
+            .is_some_and(|bytes| (1..DEFAULT_QUOTA_BYTES).contains(&bytes))
+    }) {
+        remedies.push(removal(
+            member,
+            quota,
+            &[NoStart, NoService, NoRecovery],
+            "The database may grow to 2 GiB.",
+        ));
+    }
+    if let Some(keys) = members
+        .iter()
+        .map(Member::shadowed_variables)
+        .find(|keys| !keys.is_empty())
+    {
+        let about = format!("set {} only as flags", keys.join(", "));
+        remedies.push(remedy(
+            &[NoStart],
+            about,
+            "A flag that uses such a variable needs its value instead.",
+            keys.iter().map(Change::remove).collect(),
+        ));
+    }
+    let token = "initial-cluster-token";
+    if let Some(member) = find(&|member| member.value(token) != members[0].value(token)) {
+        let uses = |value: &Option<&str>| {
+            members
+                .iter()
+                .filter(|other| other.value(token) == *value)
+                .count()
+        };
+        let value = members
+            .iter()
+            .map(|member| member.value(token))
+            .max_by_key(uses)
+            .flatten();
+        let change = Change {
+            key: token.to_owned(),
+            value: value.map(str::to_owned),
+        };
+        let about = format!("give all members the same {}", member.key(token));
+        remedies.push(remedy(
+            &[NoStart, NoService],
+            about,
+            "A member that started with another one must join again, without its data.",
+            vec![change],
+        ));
+    }
+    remedies.extend(timeouts(members, layout));
+    if let Some(member) = find(&|member| lacks_pre_vote(member, layout)) {
+        let about = format!("set {} to true", member.key("pre-vote"));
+        remedies.push(remedy(
+            &[LongOutage, NoService, Violation],
+            about,
+            "An election takes one more round trip.",
+            vec![Change::set("pre-vote", "true")],
+        ));
+    }
+    remedies
+}
+
+fn timeouts(members: &[Member], layout: &Layout) -> Vec<Remedy> {
+    const SLOWER: &str = "A lost leader is replaced later.";
+    const FASTER: &str =
+        "A shorter pause of the leader, its disk or the network causes an election.";
+    let set = |timeout: u64, risks: &[Risk], cost| {
+        let mut about = format!("set {} to {timeout}", members[0].key("election-timeout"));
+        let mut changes = vec![Change::set("election-timeout", timeout.to_string())];
+        if members
+            .iter()
+            .any(|member| !(1..=timeout / 10).contains(&member.heartbeat_interval_ms()))
+        {
+            about += &format!(
+                " and {} to {}",
+                members[0].key("heartbeat-interval"),
+                timeout / 10
+            );
+            changes.push(Change::set(
+                "heartbeat-interval",
+                (timeout / 10).to_string(),
+            ));
+        }
+        remedy(risks, about, cost, changes)
+    };
+    let shortest = shortest_timeout_ms(layout).max(500);
+    let usual = shortest.max(1000);
+    let is_refused = |member: &Member| {
+        let timeout = member.election_timeout_ms();
+        timeout > ELECTION_TIMEOUT_MS_MAX
+            || !(1..=timeout / 5).contains(&member.heartbeat_interval_ms())
+    };
+    let mut remedies = Vec::new();
+    if members
+        .iter()
+        .any(|member| member.election_timeout_ms() < usual)
+    {
+        remedies.push(set(
+            usual,
+            &[NoStart, NoService, NoRecovery, LongOutage, Violation],
+            SLOWER,
+        ));
+    } else if members.iter().any(is_refused) {
+        remedies.push(set(usual, &[NoStart], FASTER));
+    }
+    for timeout in [usual, shortest] {
+        if members
+            .iter()
+            .any(|member| member.election_timeout_ms() > timeout)
+        {
+            remedies.push(set(timeout, &[LongOutage], FASTER));
+        }
+    }
+    remedies.dedup();
+    remedies
+}
+
+pub fn warnings(members: &[Member], layout: &Layout) -> Vec<String> {
+    let mut warnings = Vec::new();
+    let shortest = shortest_timeout_ms(layout);
+    for member in members {
+        let timeout = member.election_timeout_ms();
+        let key = member.key("election-timeout");
+        if timeout < shortest {
+            let place = member
+                .get("election-timeout")
+                .and_then(|setting| setting.place.as_ref());
+            let place = place.map_or("the default".to_owned(), ToString::to_string);
+            warnings.push(format!("{key} is {timeout} ms ({place}), which is under ten round trips, so elections may start needlessly and fail. Raise it to {shortest} or more."));
+        }
+        if timeout != members[0].election_timeout_ms()
+            || member.heartbeat_interval_ms() != members[0].heartbeat_interval_ms()
+        {
+            warnings.push("The members have different election timeouts or heartbeat intervals, which can make the leadership unstable.".to_owned());
+        }
+        if member.value("initial-cluster-token") != members[0].value("initial-cluster-token") {
+            warnings.push(
+                "The members have different cluster tokens, so they do not form one cluster."
+                    .to_owned(),
+            );
+        }
+        if lacks_pre_vote(member, layout) {
+            warnings.push(format!("Pre-vote is off, so a member that returns from a partition deposes a healthy leader. Set {} to true.", member.key("pre-vote")));
+        }
+    }
+    warnings
+}
