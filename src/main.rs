@@ -66,6 +66,7 @@ fn main() -> ExitCode {
     }
     let exit = match cli.command {
         Command::Run(args) => with_runtime_fallible(commands::run::run(*args)),
+        Command::Assess(args) => with_runtime_fallible(commands::assess::assess(*args)),
         Command::Explore(args) => with_runtime_fallible(commands::explore::explore(*args)),
         Command::Sweep(args) => with_runtime_fallible(commands::sweep::sweep(*args)),
         Command::Up(args) => with_runtime_fallible(commands::up::up(&args)),

@@ -1,5 +1,6 @@
 //! Command-line arguments and their help text.
 
+mod assess;
 mod cluster;
 mod exact;
 mod explore;
@@ -12,6 +13,7 @@ use clap::builder::TypedValueParser;
 use clap::{Args, Parser, Subcommand};
 use clap_complete::engine::{ArgValueCandidates, ArgValueCompleter};
 
+pub use self::assess::AssessArgs;
 pub use self::cluster::{BackendArgs, CellArgs, ControlArgs, ExecArgs, UpArgs};
 pub use self::exact::{CaptureArgs, ReplayArgs};
 pub use self::explore::ExploreArgs;
@@ -47,6 +49,8 @@ pub struct Cli {
 pub enum Command {
     /// Run a suite: start clusters, run workloads, inject faults, check the histories.
     Run(Box<RunArgs>),
+    /// Learn what ordinary failures cost your configuration, and what to change.
+    Assess(Box<AssessArgs>),
     /// Search a system for bugs, with random workloads, settings and faults; needs no suite.
     Explore(Box<ExploreArgs>),
     /// Test a lock library with one fault at every request and reply; needs no suite.
@@ -122,7 +126,7 @@ pub enum Command {
     /// Benchmark the harness.
     Bench(BenchArgs),
     /// Create a system definition and suite: a scaffold, a copy of a built-in system, or a
-    /// conversion of a Compose file.
+    /// conversion of a Compose file or of configuration files.
     Init(InitArgs),
     /// Test a system's client, or a client command, against the client protocol.
     ClientTest(ClientTestArgs),
@@ -606,9 +610,13 @@ pub struct InitArgs {
     /// The directory to create; it gives the system its name. With --from, by default my-SYSTEM.
     #[arg(required_unless_present = "from")]
     pub dir: Option<PathBuf>,
-    /// A built-in system to copy, or a Compose file to convert.
-    #[arg(long, value_name = "SYSTEM|FILE", add = ArgValueCompleter::new(completion::init_sources))]
-    pub from: Option<String>,
+    /// A built-in system to copy, a Compose file to convert, or the configuration files of a
+    /// deployment or their directory.
+    #[arg(long, value_name = "SYSTEM|FILE", num_args = 1.., add = ArgValueCompleter::new(completion::init_sources))]
+    pub from: Vec<String>,
+    /// The number of servers, if the configuration files do not say.
+    #[arg(long, value_name = "N", requires = "from", value_parser = clap::value_parser!(u8).range(1..=25))]
+    pub servers: Option<u8>,
     /// The Compose services that become the nodes n1, n2, ...; detected by default.
     #[arg(long, value_name = "NAME", value_delimiter = ',', requires = "from")]
     pub service: Vec<String>,

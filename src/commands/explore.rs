@@ -6,7 +6,7 @@ use random::Seed;
 use report::result::Exit;
 use report::results::{short_id, wall_clock};
 
-pub(in crate::commands) use self::discover::control_cell;
+pub(in crate::commands) use self::discover::{control_cell, probe};
 use super::cli::ExploreArgs;
 use super::prepare::HINT;
 use super::{CommandResult, capture, exact_error, parse_time_limit, usage_error, written_flags};

@@ -1,6 +1,7 @@
-//! `schism init`: creates a system definition and a suite from a scaffold, a built-in system or a
-//! Compose file.
+//! `schism init`: creates a system definition and a suite from a scaffold, a built-in system, a
+//! Compose file or the configuration files of a deployment.
 
+use std::os::unix::fs::FileTypeExt as _;
 use std::path::{Path, PathBuf};
 
 use report::result::Exit;
@@ -11,8 +12,9 @@ use super::usage_error;
 use crate::base::error::error_text;
 use crate::base::output;
 use crate::commands::cli::InitArgs;
-use crate::definitions::compose;
+use crate::definitions::configuration::{Configuration, Layout};
 use crate::definitions::suite::{self, built_in};
+use crate::definitions::{compose, events};
 
 const SUITE: &str = "suite.toml";
 /// The suites of built-in systems that have no built-in suite of the same name.
@@ -37,18 +39,28 @@ pub fn print_env_file_variable(name: &str, files: &[PathBuf]) -> Exit {
 
 fn create_system_dir(args: &InitArgs) -> Result<(), Exit> {
     let language = args.client.as_deref().map(find_language).transpose()?;
-    let dir_for = |system: &str| {
-        args.dir
-            .clone()
-            .unwrap_or_else(|| format!("my-{system}").into())
-    };
-    let Some(source) = &args.from else {
+    let (dir, sources) = dir_and_sources(args);
+    let dir_for = |system: &str| dir.clone().unwrap_or_else(|| format!("my-{system}").into());
+    let Some(source) = sources.first() else {
         return write_scaffold(&dir_for("system"), language.unwrap_or(&LANGUAGES[0]));
     };
-    let (name, version) = systems::software::split_version(source);
-    if let Some(system) =
-        systems::find(name).filter(|_| version.is_none() || !Path::new(source).exists())
+    if let Some(configuration) = read_configuration(sources).map_err(super::spec_error)? {
+        return write_configuration(&dir_for(configuration.product()), &configuration, args);
+    }
+    if sources.len() > 1 || (built_in_system(source).is_none() && is_not_compose(Path::new(source)))
     {
+        return Err(usage_error(format_args!(
+            "{}: expected one Compose file, or the configuration of etcd, ZooKeeper, Patroni, Redis with Sentinel or NATS",
+            sources.join(", ")
+        )));
+    }
+    if args.servers.is_some() {
+        return Err(usage_error(
+            "--servers applies only to configuration files; set `nodes` in the suite instead",
+        ));
+    }
+    let (name, version) = systems::software::split_version(source);
+    if let Some(system) = built_in_system(source) {
         if language.is_some() || !args.service.is_empty() {
             return Err(usage_error(
                 "--client and --service do not apply to a copy of a built-in system",
@@ -58,8 +70,8 @@ fn create_system_dir(args: &InitArgs) -> Result<(), Exit> {
             Some(version) => system.at_version(version).map(|_| format!(".@{version}")),
             None => Ok(".".to_owned()),
         };
-        let files = built_in_files(&system, &copy.map_err(usage_error)?);
-        return validate_and_write_files(&dir_for(name), files, "");
+        let copy = copy.map_err(usage_error)?;
+        return validate_and_write_files(&dir_for(name), built_in_files(&system, &copy), &copy, "");
     }
     if !source.contains(['.', '/']) && !Path::new(source).exists() {
         let known = systems::names();
@@ -73,8 +85,88 @@ fn create_system_dir(args: &InitArgs) -> Result<(), Exit> {
     validate_and_write_files(
         &dir_for(converted.product.unwrap_or("system")),
         converted.files,
+        ".",
         &converted.summary,
     )
+}
+
+/// Separates the directory from the sources, because `--from etcd DIR` takes both as its values.
+fn dir_and_sources(args: &InitArgs) -> (Option<PathBuf>, &[String]) {
+    if let (None, Some((last, others @ [_, ..]))) = (&args.dir, args.from.split_last()) {
+        let last = Path::new(last);
+        let is_new = !last.exists() && last.extension().is_none();
+        if is_new || (!last.is_file() && matches!(read_configuration(others), Ok(None))) {
+            return (Some(last.to_owned()), others);
+        }
+    }
+    (args.dir.clone(), &args.from)
+}
+
+fn built_in_system(source: &str) -> Option<std::sync::Arc<System>> {
+    let (name, version) = systems::software::split_version(source);
+    systems::find(name).filter(|_| version.is_none() || !Path::new(source).exists())
+}
+
+fn read_configuration(sources: &[String]) -> Result<Option<Configuration>, params::SpecError> {
+    if let [source] = sources {
+        // A Compose file may come through a pipe, which can be read only once.
+        let is_stored = std::fs::metadata(source).is_ok_and(|it| !it.file_type().is_fifo());
+        if !is_stored || built_in_system(source).is_some() {
+            return Ok(None);
+        }
+    }
+    Configuration::read(&Vec::from_iter(sources.iter().map(PathBuf::from)))
+}
+
+/// Whether an error about YAML would only mislead.
+fn is_not_compose(path: &Path) -> bool {
+    let is_yaml = path
+        .extension()
+        .is_some_and(|it| it == "yml" || it == "yaml");
+    let lacks_services =
+        || std::fs::read_to_string(path).is_ok_and(|text| !text.contains("services"));
+    path.is_dir() || (path.is_file() && !is_yaml && lacks_services())
+}
+
+fn write_configuration(
+    dir: &Path,
+    configuration: &Configuration,
+    args: &InitArgs,
+) -> Result<(), Exit> {
+    if args.client.is_some() || !args.service.is_empty() {
+        return Err(usage_error(
+            "--client and --service do not apply to configuration files",
+        ));
+    }
+    let layout = Layout {
+        servers: args.servers.map(usize::from),
+        ..Layout::default()
+    };
+    let mut copy = configuration
+        .copy(&layout, &[])
+        .map_err(super::spec_error)?;
+    let members = Vec::from_iter(
+        (1..)
+            .zip(&copy.members)
+            .map(|(number, name)| format!("n{number} = {name}")),
+    );
+    let mut lines = vec![format!("Servers: {}", members.join(", "))];
+    lines.extend(copy.notes.iter().map(ToString::to_string));
+    // A line feed in the user's text would end the comment.
+    let summary = String::from_iter(
+        lines
+            .iter()
+            .map(|line| line.replace(char::is_control, " ") + "\n"),
+    );
+    if let Some((_, definition)) = copy
+        .files
+        .iter_mut()
+        .find(|(name, _)| name == "system.toml")
+    {
+        let comment = String::from_iter(summary.lines().flat_map(|line| ["# ", line, "\n"]));
+        *definition = definition.replacen('\n', &format!("\n\n{comment}"), 1);
+    }
+    validate_and_write_files(dir, copy.files, ".", &summary)
 }
 
 fn report_file_error(path: &Path, error: &std::io::Error) -> Exit {
@@ -126,34 +218,60 @@ fn built_in_files(system: &System, copy: &str) -> Files {
     files
 }
 
-/// Names the suite after the directory, and writes the files if they are valid.
-fn validate_and_write_files(dir: &Path, mut files: Files, summary: &str) -> Result<(), Exit> {
+/// The suite of ordinary failures, if the system has one. It runs where the `fallback` suite does.
+fn events_suite(system: &System, key: &str, fallback: Option<&str>) -> Option<String> {
+    let suite = events::suite_text(system, key)?;
+    let fallback: Option<toml::Table> = fallback.and_then(|text| text.parse().ok());
+    let mut kept = fallback
+        .and_then(|it| it.get("defaults")?.as_table().cloned())
+        .unwrap_or_default();
+    kept.retain(|key, _| matches!(key, "backend" | "image"));
+    Some(suite.replacen("[defaults]\n", &format!("[defaults]\n{kept}"), 1))
+}
+
+/// Writes the files if they are valid. The suite is named after the directory, and selects the system
+/// with `key`. A suite among the files is only used if the system has no suite of ordinary failures.
+fn validate_and_write_files(
+    dir: &Path,
+    mut files: Files,
+    key: &str,
+    summary: &str,
+) -> Result<(), Exit> {
     let absolute = dir.canonicalize().unwrap_or_else(|_| dir.to_owned());
     let name = absolute.file_name().unwrap_or_default().to_string_lossy();
-    if let Some((_, suite)) = files.iter_mut().find(|(file, _)| file == SUITE)
-        && let Some(line) = suite.lines().find(|line| line.starts_with("name = "))
-    {
-        *suite = suite.replacen(line, &format!("name = {}", toml::Value::from(&*name)), 1);
-    }
-    let staging =
-        tempfile::tempdir().map_err(|error| report_file_error(&std::env::temp_dir(), &error))?;
-    let staged = staging.path().join(&*name);
-    init::write_files(&staged, &files).map_err(|(path, why)| report_file_error(&path, &why))?;
-    suite::load(&staged.join(SUITE)).map_err(|error| {
+    let write = |dir: &Path, files: &Files| {
+        init::write_files(dir, files).map_err(|(path, why)| report_file_error(&path, &why))
+    };
+    let invalid = |error: params::SpecError| {
         usage_error(format_args!(
             "cannot create {}: {}",
             dir.display(),
             error.message
         ))
-    })?;
-    for file in
-        init::write_files(dir, &files).map_err(|(path, why)| report_file_error(&path, &why))?
-    {
+    };
+    let fallback = files
+        .iter()
+        .position(|(file, _)| file == SUITE)
+        .map(|index| files.remove(index).1);
+    let staging =
+        tempfile::tempdir().map_err(|error| report_file_error(&std::env::temp_dir(), &error))?;
+    let staged = staging.path().join(&*name);
+    write(&staged, &files)?;
+    let system = System::load(&staged).map_err(invalid)?;
+    let mut next = format!("assess {}", systems::quote(&dir.to_string_lossy()));
+    if let Some(mut suite) = events_suite(&system, key, fallback.as_deref()).or(fallback) {
+        if let Some(line) = suite.lines().find(|line| line.starts_with("name = ")) {
+            suite = suite.replacen(line, &format!("name = {}", toml::Value::from(&*name)), 1);
+        }
+        let suite = vec![(SUITE.to_owned(), suite)];
+        write(&staged, &suite)?;
+        suite::load(&staged.join(SUITE)).map_err(invalid)?;
+        files.extend(suite);
+        next = format!("run {}", systems::quote(&dir.join(SUITE).to_string_lossy()));
+    }
+    for file in write(dir, &files)? {
         output::line(file.display());
     }
-    output::eprintln(format_args!(
-        "{summary}To test it: schism run {}",
-        systems::quote(&dir.join(SUITE).to_string_lossy())
-    ));
+    output::eprintln(format_args!("{summary}To test it: schism {next}"));
     Ok(())
 }

@@ -68,6 +68,7 @@ pub static PAGES: &[Page] = pages! {
         "publish": "10. publish the results",
     }
     "guides" {
+        "assess": "learn what failures cost your configuration, and what to change",
         "fencing": "find and prevent a stale write with etcd",
         "lock-library": "test a lock library",
         "sweep": "try a fault at every request and reply of a lock client",

@@ -2,6 +2,7 @@
 //! exit code.
 
 mod adhoc;
+pub mod assess;
 pub mod bench;
 pub mod capture;
 pub mod check;

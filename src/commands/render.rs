@@ -14,6 +14,7 @@ use super::adhoc::suite_for_cluster;
 use super::{CommandResult, usage_error};
 use crate::base::output;
 use crate::commands::cli::{Cli, RenderArgs, Scheduler};
+use crate::definitions::configuration::Configuration;
 use crate::strategies::kinds::KINDS;
 
 const SLURM: &str = include_str!("render/slurm.sh");
@@ -108,15 +109,27 @@ fn strategy_work(words: &[String], shards: usize) -> Result<Work, Exit> {
         .unwrap_or_default()
         .cloned()
         .collect();
-    let suite = suite_for_cluster(
-        kind.command,
-        system,
-        args.get_one("nodes").copied(),
-        &params,
-    );
-    let suite = suite.map_err(super::spec_error)?;
+    let name = match Configuration::read(&Vec::from_iter(
+        args.get_many::<String>("system")
+            .unwrap_or_default()
+            .map(Into::into),
+    )) {
+        Ok(Some(files)) if command == "assess" => files.product().to_owned(),
+        _ => {
+            let suite = suite_for_cluster(
+                kind.command,
+                system,
+                args.get_one("nodes").copied(),
+                &params,
+            );
+            suite.map_err(super::spec_error)?.cells[0]
+                .system
+                .name()
+                .to_owned()
+        }
+    };
     Ok(Work {
-        name: format!("{command}-{}", suite.cells[0].system.name()),
+        name: format!("{command}-{name}"),
         kind: kind.noun,
         command: kind.command,
         subject: system.clone(),

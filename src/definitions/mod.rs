@@ -3,6 +3,8 @@
 
 pub mod backend;
 pub mod compose;
+pub mod configuration;
+pub mod events;
 pub mod functions;
 pub mod install;
 pub mod machines;

@@ -3,6 +3,7 @@
 //! A strategy implements [`verifier::Verifiable`] and [`publisher::Publishable`] for its record. A report
 //! of suite runs has no such record to copy, so `suite::compose` makes one from the runs.
 
+mod assessment;
 mod census;
 pub mod evidence;
 mod publisher;
@@ -21,6 +22,7 @@ pub use self::publisher::Options;
 use self::verifier::Verifier;
 use crate::base::error::Failure;
 use crate::check::custom::Permission;
+use crate::strategies::assess::record::{ASSESSMENT, Assessment};
 use crate::strategies::explore::record::Search;
 use crate::strategies::explore::store::SEARCH;
 use crate::strategies::sweep::record::Sweep;
@@ -34,8 +36,11 @@ pub async fn publish(dirs: &[PathBuf], options: &Options) -> Result<PathBuf, Fai
         [dir] if has(SEARCH) => {
             publisher::publish(dir, publisher::read::<Search>(dir, options)?, options).await
         }
-        _ if has(SEARCH) => Err(Failure::usage(anyhow!(
-            "a search is published alone: combine its shards with `schism merge`"
+        [dir] if has(ASSESSMENT) => {
+            publisher::publish(dir, publisher::read::<Assessment>(dir, options)?, options).await
+        }
+        _ if has(SEARCH) || has(ASSESSMENT) => Err(Failure::usage(anyhow!(
+            "an assessment or a search is published alone: combine its shards with `schism merge`"
         ))),
         _ if has(SWEEP) || has(census::CENSUS) => census::publish(dirs, options).await,
         _ => suite::compose::publish(dirs, options).await,
@@ -49,6 +54,8 @@ pub async fn verify(dir: &Path, permission: Permission) -> Result<Exit, Failure>
     let has = |file| dir.join(file).is_file();
     if has(SEARCH) {
         verifier.read_and_check::<Search>(dir).await?;
+    } else if has(ASSESSMENT) {
+        verifier.read_and_check::<Assessment>(dir).await?;
     } else if has(census::CENSUS) {
         census::verify(dir, &mut verifier).await?;
     } else if has(SWEEP) {

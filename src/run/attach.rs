@@ -185,7 +185,13 @@ impl Attacher {
     }
 }
 
-/// The system parameters that an attach file states, for a search, which needs `deploy`.
+/// The system parameters that an attach file states. Errors are printed.
+pub fn stated_params(path: &Path, system: &System) -> Result<Params, Exit> {
+    let file = AttachFile::load(path).map_err(print_error)?;
+    file.system_params(system).map_err(print_error)
+}
+
+/// Likewise for a search, which needs `deploy`.
 ///
 /// # Errors
 /// The exit code, after the reasons have been printed.

@@ -16,7 +16,7 @@
 pub mod affects;
 mod causes;
 mod draw;
-mod effects;
+pub mod effects;
 mod findings;
 pub mod first_run;
 mod follow_up;

@@ -7,6 +7,7 @@ use report::result::Exit;
 use report::results::is_night;
 use report::trends::Trends;
 
+use super::assess::record::Assessment;
 use super::explore::record::Search;
 use super::rows::{Summarized, summarize};
 use super::summary;
@@ -14,7 +15,11 @@ use super::sweep::record::Sweep;
 use crate::base::error::{Failure, error_text};
 use crate::runner::store::{self, Head};
 
-pub const KINDS: &[Kind] = &[Kind::new::<Search>(), Kind::new::<Sweep>()];
+pub const KINDS: &[Kind] = &[
+    Kind::new::<Search>(),
+    Kind::new::<Sweep>(),
+    Kind::new::<Assessment>(),
+];
 
 type Merge = fn(&[PathBuf], &Path, Option<&str>) -> Result<Exit, Failure>;
 

@@ -41,7 +41,7 @@ pub struct Row<'a> {
     pub workload: &'a str,
     pub outcome: Outcome,
     pub sentence: String,
-    pub fingerprints: Vec<&'a str>,
+    pub fingerprints: Vec<String>,
     /// The directory of a run that shows the outcome, relative to the record.
     pub run: Option<&'a str>,
 }
@@ -126,14 +126,14 @@ pub fn summarize<R: Summarized>(dir: &Path, record: &R, exit: Exit) -> Night {
     Night::of(name.into_owned(), planned, runs, Vec::new())
 }
 
-fn violated(fingerprint: &str) -> Property {
+fn violated(fingerprint: String) -> Property {
     let mut checked = Checked::valid();
     checked.verdict = Verdict::Invalid;
     Property {
         name: fingerprint.split(':').take(1).collect(),
         asserted: true,
         took_ms: 0,
-        fingerprint: Some(fingerprint.to_owned()),
+        fingerprint: Some(fingerprint),
         known: None,
         checked,
     }

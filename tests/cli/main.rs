@@ -3,6 +3,7 @@
 mod adhoc;
 mod assertions;
 #[cfg(feature = "ssh")]
+mod assess;
 mod attach;
 mod bad_input;
 mod built_in_clients;
@@ -25,6 +26,7 @@ mod imports;
 mod info_commands;
 mod init_from;
 mod install;
+mod isolation;
 mod lifecycle;
 mod logs;
 mod long_runs;

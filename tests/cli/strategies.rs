@@ -1,4 +1,4 @@
-//! What every strategy offers for nightly use. One body checks a suite, a search and a sweep.
+//! What every strategy offers for nightly use. One body checks them all.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -69,6 +69,20 @@ fn a_sweep_has_everything_for_nightly_use() {
         fingerprint: "mutual-exclusion:two-holders",
         // A client that fails without any fault gets none, so the sweep cannot pass.
         known: ("--known known.toml", 3),
+    });
+}
+
+#[test]
+fn an_assessment_has_everything_for_nightly_use() {
+    check(&Strategy {
+        name: "assess-db",
+        passing: "assess ./db --servers 1 --event power-loss,leader-restart",
+        cell: "power-loss",
+        enough_time: "",
+        too_little_time: ("--within 1s", 3),
+        violating: "assess ./db --servers 1 --event power-loss --system-param no-fsync=true --no-remedies",
+        fingerprint: "risk:power-loss:lost-writes",
+        known: ("--known known.toml", 0),
     });
 }
 

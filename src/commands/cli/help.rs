@@ -10,7 +10,7 @@ const GROUPS: &[(&str, &[&str])] = &[
     (
         "Run tests",
         &[
-            "explore", "sweep", "run", "plan", "shrink", "power", "render", "merge",
+            "assess", "explore", "sweep", "run", "plan", "shrink", "power", "render", "merge",
         ],
     ),
     (

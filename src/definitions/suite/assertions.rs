@@ -249,7 +249,9 @@ impl SuiteResolver<'_> {
             let fingerprint = raw.fingerprint.get_ref();
             let name = fingerprint.split(':').next().unwrap_or_default();
             let span = || raw.fingerprint.span();
-            let Some(canonical) = cell.canonical_checker_name(name) else {
+            // An assessment names its risks, which are no properties.
+            let risk = (name == "risk" && cell.suite == "assess").then_some(name);
+            let Some(canonical) = cell.canonical_checker_name(name).or(risk) else {
                 let message = format!("`{fingerprint}` does not begin with a property");
                 let error = self.error_at(span(), message);
                 return Err(error.help("copy the fingerprint from the report of a run"));

@@ -64,7 +64,7 @@ pub use custom_checkers::model_checker;
 pub use dense::{DENSE_WITH_CLIENTS, affects_only_syncs, uses_disk_layer};
 pub use derivations::Derivations;
 pub use error::{print_error, render};
-pub use fault_catalog::{default_params, needs_own_host, needs_pods};
+pub use fault_catalog::{default_params, needs_own_host, needs_pods, unmet_requirement};
 pub use known_file::load_known;
 use origin::Origin;
 pub use origin::Setting;

@@ -27,7 +27,7 @@ fn is_effective(fault: &RecordedFault<'_>) -> bool {
 }
 
 /// Whether a fault affected nothing, for a reason that its plan could change.
-pub(super) fn has_misplaced_fault(history: &History) -> bool {
+pub fn has_misplaced_fault(history: &History) -> bool {
     let mut contacts = history.faults().into_iter().map(|it| contact_of(&it));
     contacts.any(|it| it.count == Some(0) && it.remedy.is_some())
 }

@@ -67,7 +67,11 @@ impl Search {
                 None => Outcome::Inconclusive,
             },
             sentence: Vec::from_iter(summaries.chain([&*count])).join("\n"),
-            fingerprints: findings.iter().map(|it| &*it.anomaly.fingerprint).collect(),
+            fingerprints: findings
+                .iter()
+                .map(|it| &*it.anomaly.fingerprint)
+                .map(str::to_owned)
+                .collect(),
             run: findings.first().and_then(|it| it.evidence.run.as_deref()),
         }
     }

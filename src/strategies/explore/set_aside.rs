@@ -12,7 +12,7 @@ use super::record::Effect;
 use crate::definitions::suite::Cell;
 
 /// What `faults` of `[[documented]]` may name besides faults.
-const LEADER_CHANGE: &str = "leader-change";
+pub const LEADER_CHANGE: &str = "leader-change";
 const SERVER_RESTART: &str = "server-restart";
 const SERVER_CLOCK_JUMP: &str = "server-clock-jump";
 

@@ -452,7 +452,7 @@ impl Search {
 }
 
 /// The table of the cell in the text of a run's `plan.toml`.
-pub(super) fn table_of_plan(plan: &str) -> anyhow::Result<Table> {
+pub fn table_of_plan(plan: &str) -> anyhow::Result<Table> {
     let suite: Table = plan.parse()?;
     let cell = suite.get("cell").and_then(|cells| cells.get(0)?.as_table());
     Ok(cell.context("the plan has no cell")?.clone())

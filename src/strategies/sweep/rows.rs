@@ -78,7 +78,10 @@ impl Sweep {
             workload: workloads::CONVERSATION,
             outcome,
             sentence: sentence.to_owned(),
-            fingerprints: violated.map(|it| it.status.label()).collect(),
+            fingerprints: violated
+                .map(|it| it.status.label())
+                .map(str::to_owned)
+                .collect(),
             run: run.map(|it| &*it.dir),
         })
     }

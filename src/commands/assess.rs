@@ -1,0 +1,193 @@
+//! `schism assess`: from a team's configuration to what it must change.
+
+mod input;
+
+use std::path::Path;
+
+use report::result::Exit;
+use report::results::{short_id, wall_clock};
+
+use super::cli::AssessArgs;
+use super::explore::probe;
+use super::{
+    CommandResult, harness_error, load_known, parse_time_limit, usage_error, written_flags,
+};
+use crate::base::error::{Failure, error_text};
+use crate::base::interrupt;
+use crate::definitions::events::{Event, Topology, events};
+use crate::definitions::suite::Suite;
+use crate::run::preflight;
+use crate::runner::progress::{display_path, say};
+use crate::runner::store::Record;
+use crate::runner::{self, Parallelism, Runner};
+use crate::strategies::assess::page;
+use crate::strategies::assess::record::{Assessment, EventResult};
+use crate::strategies::assess::scheduler::{self, Extras};
+use crate::strategies::assess::subject::{Modification, Subject};
+use crate::strategies::summary;
+
+pub async fn assess(args: AssessArgs) -> CommandResult {
+    let within = args
+        .within
+        .as_ref()
+        .map(|it| parse_time_limit("--within", it))
+        .transpose()?;
+    let interrupt = interrupt::listen();
+    let (subject, input) = input::prepare(&args).await?;
+    let system = &subject.base.system;
+    let new = Assessment {
+        schema: Assessment::SCHEMA,
+        id: short_id(),
+        system: system.name().to_owned(),
+        events: plan_events(&args, &subject, &input.members).await?,
+        members: input.members,
+        options: flags(&args),
+        definition: format!("{} {}", system.folder().digest(), input.installed_version),
+        version: input.installed_version,
+        run_id: args.shards.run_id.clone(),
+        shard: args.shards.shard,
+        started: wall_clock(),
+        targets: subject.targets,
+        known: load_known(args.known.as_deref(), &subject.base)?,
+        notes: input.notes,
+        unfinished: Some("no run has finished".to_owned()),
+        ..Assessment::default()
+    };
+    let (mut assessment, dir, _lock) = args
+        .shards
+        .open(&args.results, &new)
+        .map_err(Failure::print)?;
+    assessment.known = new.known;
+    say(&format!(
+        "assessing {}, results in {}",
+        new.system,
+        display_path(&dir)
+    ));
+    let parallelism = Parallelism::Adaptive.or_fixed(
+        args.jobs.map(usize::from),
+        std::slice::from_ref(&subject.base),
+    );
+    let runner = Runner::new(parallelism, within, &interrupt);
+    let extras = Extras {
+        // schism cannot change the settings of services that it did not start.
+        tries_remedies: !args.no_remedies && args.attach.is_none(),
+        finds_margins: args.margins && args.shards.shard.is_none_or(|it| it.has(0)),
+    };
+    let result = scheduler::run(&subject, &mut assessment, &dir, extras, &runner).await;
+    page::print(&dir, &assessment);
+    let failure = result.err().map(|it| Failure::from(it).print());
+    let exit = Exit::worst(failure.into_iter().chain([assessment.exit()]));
+    Ok(summary::conclude(
+        &dir,
+        &assessment,
+        runner::exit_code(exit, &interrupt),
+    ))
+}
+
+/// The selected events, each with the reason why it cannot be tried, if there is one.
+async fn plan_events(
+    args: &AssessArgs,
+    subject: &Subject,
+    members: &[String],
+) -> Result<Vec<EventResult>, Exit> {
+    let base = &subject.base;
+    // With `--rtt` alone, each server is a zone of its own.
+    let zones = base
+        .cluster
+        .zones
+        .nodes
+        .keys()
+        .filter(|_| args.rtt.is_none() || !args.zones.is_empty());
+    let topology = Topology {
+        members: members.to_vec(),
+        zones: zones.cloned().collect(),
+        upgrade: args
+            .upgrade
+            .as_ref()
+            .map(|it| format!("{}@{it}", base.system.name())),
+    };
+    let mut all = events(&base.system, &topology);
+    if let Some(id) = args
+        .event
+        .iter()
+        .find(|&id| all.iter().all(|it| it.id != *id))
+    {
+        let ids = Vec::from_iter(all.into_iter().map(|it| it.id)).join(", ");
+        return Err(usage_error(format_args!(
+            "--event: there is no `{id}`; choose from {ids}"
+        )));
+    }
+    all.retain(|it| args.event.is_empty() || args.event.contains(&it.id));
+    all.insert(
+        0,
+        Event {
+            id: "start".to_owned(),
+            title: "nothing fails".to_owned(),
+            ..Event::default()
+        },
+    );
+    let mut suite = Suite::default();
+    let mut results = Vec::new();
+    for (index, event) in all.into_iter().enumerate() {
+        let cell = subject.cell(&event, &Modification::default());
+        // The version of an upgrade must be installed.
+        for (_, params) in cell
+            .iter()
+            .flat_map(preflight::system_configurations)
+            .skip(1)
+            .filter(|_| args.upgrade.is_some())
+        {
+            probe(base, &params).await?;
+        }
+        results.push(EventResult {
+            event,
+            obstacle: cell.map(|it| suite.cells.push(it)).err().map(error_text),
+            is_elsewhere: index > 0 && args.shards.shard.is_some_and(|it| !it.has(index - 1)),
+            ..EventResult::default()
+        });
+    }
+    // Actions are probed only once no capability is missing.
+    while let refusals @ [_, ..] = &preflight::unsupported_faults(&suite).await[..] {
+        for refusal in refusals {
+            let result = results
+                .iter_mut()
+                .find(|it| refusal.cell.as_ref() == Some(&it.event.id));
+            let result = result.ok_or_else(|| harness_error(refusal))?;
+            result.obstacle = Some(refusal.message.clone());
+            suite.cells.retain(|it| it.id != result.event.id);
+        }
+    }
+    Ok(results)
+}
+
+/// The arguments that change what is assessed. Shards may have the files in different directories.
+fn flags(args: &AssessArgs) -> Vec<String> {
+    let name = |it| {
+        Path::new(it)
+            .file_name()
+            .unwrap_or_default()
+            .display()
+            .to_string()
+    };
+    let zones = args
+        .zones
+        .iter()
+        .map(u8::to_string)
+        .reduce(|all, next| format!("{all},{next}"));
+    let flags = [
+        args.system.iter().map(name).collect(),
+        written_flags("servers", args.nodes),
+        written_flags("zones", zones),
+        written_flags("rtt", &args.rtt),
+        written_flags("max-outage", &args.max_outage),
+        written_flags("max-loss", args.max_loss),
+        written_flags("event", &args.event),
+        written_flags("server-version", &args.server_version),
+        written_flags("upgrade", &args.upgrade),
+        written_flags("system-param", &args.system_param),
+        written_flags("backend", &args.backend.backend),
+        written_flags("image", &args.backend.image),
+        written_flags("attach", args.attach.iter().map(|it| it.display())),
+    ];
+    flags.concat()
+}

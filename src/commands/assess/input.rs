@@ -1,0 +1,207 @@
+//! Turns the arguments of `schism assess` into the cluster that it tests.
+
+use std::path::{Path, PathBuf};
+
+use params::Params;
+use report::result::Exit;
+use tempfile::TempDir;
+use toml::Table;
+
+use crate::commands::adhoc::{suite_for_cluster, system_key};
+use crate::commands::cli::AssessArgs;
+use crate::commands::explore::probe;
+use crate::commands::prepare::{SuiteSelection, assign_and_check_backends};
+use crate::commands::{harness_error, parse_duration_flag, parse_params, spec_error, usage_error};
+use crate::definitions::configuration::{Configuration, Layout, Note, NoteKind};
+use crate::definitions::events::{measuring_settings, server_names};
+use crate::definitions::{compose, machines, suite};
+use crate::run::attach;
+use crate::strategies::assess::record::Targets;
+use crate::strategies::assess::subject::{Subject, resolve, write_system, zones_table};
+
+/// What the arguments name, as a system.
+#[derive(Default)]
+pub struct Input {
+    /// A built-in name or a directory, with any version.
+    system: String,
+    image: Option<String>,
+    configuration: Option<Configuration>,
+    pub members: Vec<String>,
+    pub notes: Vec<Note>,
+    pub installed_version: String,
+}
+
+fn read_input(args: &AssessArgs, layout: &Layout, scratch: &Path) -> Result<Input, Exit> {
+    let paths = Vec::from_iter(args.system.iter().map(PathBuf::from));
+    let (name, _) = suite::split_version_unless_dir(Path::new(""), &args.system[0]);
+    // A directory such as `etcd` is more likely to hold the user's files than to mean the built-in system.
+    let is_name = !Path::new(name).exists() && !name.contains(['.', '/']);
+    if paths.len() == 1 && (is_name || Path::new(name).join("system.toml").is_file()) {
+        let version = layout.version.iter().map(|it| format!("@{it}"));
+        return Ok(Input {
+            system: args.system[0].clone() + &String::from_iter(version),
+            ..Input::default()
+        });
+    }
+    if let Some(configuration) = Configuration::read(&paths).map_err(spec_error)? {
+        if args.attach.is_some()
+            || args.backend.machines.is_some()
+            || args.backend.image.is_some()
+            || args
+                .backend
+                .backend
+                .as_ref()
+                .is_some_and(|it| it != "local")
+        {
+            return Err(usage_error(
+                "a copy of configuration files is isolated only on the local backend: remove `--backend`, `--image`, `--machines` and `--attach`",
+            ));
+        }
+        let copy = configuration.copy(layout, &[]).map_err(spec_error)?;
+        return Ok(Input {
+            system: write_system(scratch, configuration.product(), &copy.files)
+                .map_err(harness_error)?,
+            configuration: Some(configuration),
+            members: copy.members,
+            notes: copy.notes,
+            ..Input::default()
+        });
+    }
+    if paths.len() > 1
+        || paths[0]
+            .extension()
+            .is_none_or(|it| it != "yml" && it != "yaml")
+    {
+        let names = args.system.join(", ");
+        return Err(usage_error(format_args!(
+            "{names}: expected the configuration of etcd, ZooKeeper, Patroni, Redis with Sentinel or NATS, a Compose file, or a system"
+        )));
+    }
+    let converted = compose::convert(&paths[0], &[], None).map_err(spec_error)?;
+    let product = converted.product.ok_or_else(|| usage_error("schism has no client for these services: write one with `schism init --from`, and assess its directory"))?;
+    let system = write_system(scratch, product, &converted.files).map_err(harness_error)?;
+    let cell = suite::load(&Path::new(&system).join("suite.toml"))
+        .map_err(spec_error)?
+        .cells
+        .remove(0);
+    let notes = converted.summary.lines().map(|it| Note {
+        kind: NoteKind::Assumed,
+        text: it.to_owned(),
+    });
+    Ok(Input {
+        system,
+        image: cell.cluster.image,
+        members: server_names(cell.cluster.nodes),
+        notes: notes.collect(),
+        ..Input::default()
+    })
+}
+
+fn layout_of(args: &AssessArgs, zones: &[usize]) -> Result<Layout, Exit> {
+    let in_zones = Some(zones.iter().sum()).filter(|&it| it > 0);
+    let servers = args.nodes.map(|it| it as usize).or(in_zones);
+    if zones.len() == 1 || in_zones.is_some_and(|it| it > 25 || servers != in_zones) {
+        return Err(usage_error(
+            "--zones: give the number of servers in each zone, such as `2,1`; together they are all servers, and at most 25",
+        ));
+    }
+    let round_trip = parse_duration_flag("--rtt", args.rtt.as_deref())?.unwrap_or_default();
+    if round_trip.as_millis() > 1000 {
+        return Err(usage_error("--rtt: expected at most 1s"));
+    }
+    Ok(Layout {
+        servers,
+        version: args.server_version.clone(),
+        round_trip,
+    })
+}
+
+pub async fn prepare(args: &AssessArgs) -> Result<(Subject, Input), Exit> {
+    let outage_max = parse_duration_flag("--max-outage", args.max_outage.as_deref())?;
+    let zones = Vec::from_iter(args.zones.iter().copied().map(usize::from));
+    let layout = layout_of(args, &zones)?;
+    let scratch = TempDir::new().map_err(harness_error)?;
+    let mut input = read_input(args, &layout, scratch.path())?;
+    let nodes = Some(input.members.len())
+        .filter(|&it| it > 0)
+        .or(layout.servers);
+    if let Some(count) = nodes.filter(|_| layout.servers.is_some() && layout.servers != nodes) {
+        return Err(usage_error(format_args!(
+            "the files have {count} servers: correct `--servers` or `--zones`"
+        )));
+    }
+    let mut suite = suite_for_cluster(
+        "assess",
+        &input.system,
+        nodes.map(|it| it as u32),
+        &args.system_param,
+    )
+    .map_err(spec_error)?;
+    let mut selection = SuiteSelection::from_backend_args(&args.backend);
+    selection.image = selection.image.or(input.image.as_deref());
+    assign_and_check_backends(&mut suite, &selection).await?;
+    let plain = &suite.cells[0];
+    let (functions, version) = probe(plain, &plain.system_params).await?;
+    let count = plain.cluster.nodes;
+    let params = args.attach.as_ref().map_or(Ok(Params::default()), |it| {
+        attach::stated_params(it, &plain.system)
+    })?;
+    let params = params.merged(&parse_params(&args.system_param, "--system-param")?);
+    let mut settings = if plain.is_observed() {
+        Table::new()
+    } else {
+        measuring_settings(&plain.system, &functions)
+    };
+    settings.extend([
+        ("id".to_owned(), "assess".into()),
+        (
+            "system".to_owned(),
+            system_key(&input.system).map_err(usage_error)?.into(),
+        ),
+        (
+            "system-params".to_owned(),
+            Table::try_from(params).map_err(usage_error)?.into(),
+        ),
+        ("nodes".to_owned(), (count as i64).into()),
+    ]);
+    if !zones.is_empty() || !layout.round_trip.is_zero() {
+        let sizes = if zones.is_empty() {
+            &vec![1; count]
+        } else {
+            &zones
+        };
+        settings.insert(
+            "zones".to_owned(),
+            zones_table(sizes, layout.round_trip).into(),
+        );
+    }
+    suite.cells[0] = resolve(&settings).map_err(usage_error)?;
+    assign_and_check_backends(&mut suite, &selection).await?;
+    let attacher = match &args.attach {
+        Some(path) => Some(attach::retarget_suite(&mut suite, path, selection.machines).await?),
+        None => None,
+    };
+    let subject = Subject {
+        base: suite.cells.remove(0),
+        machines: selection
+            .machines
+            .map_or(Ok(Vec::new()), machines::load)
+            .map_err(spec_error)?,
+        configuration: input.configuration.take(),
+        targets: Targets {
+            outage_ms_max: outage_max.map(|it| it.as_millis() as u64),
+            lost_writes_max: args.max_loss,
+        },
+        settings,
+        layout,
+        zones,
+        attacher,
+        scratch,
+    };
+    subject.listed_remedies().map_err(spec_error)?;
+    input
+        .members
+        .extend(server_names(count).drain(input.members.len()..));
+    input.installed_version = version;
+    Ok((subject, input))
+}

@@ -1,0 +1,70 @@
+//! Arguments of `schism assess`.
+
+use std::path::PathBuf;
+
+use clap::Args;
+
+use super::cluster::BackendArgs;
+use crate::runner::shards::ShardArgs;
+
+/// Arguments of `schism assess`.
+#[derive(Debug, Clone, Args)]
+#[command(after_help = "`schism docs assess` describes the events and the report.")]
+pub struct AssessArgs {
+    /// The configuration files of etcd, ZooKeeper, Patroni, Redis with Sentinel or NATS, or their directory;
+    /// or a Compose file, or a system.
+    #[arg(required = true, value_name = "FILE")]
+    pub system: Vec<String>,
+    /// The number of servers, if the files do not say.
+    #[arg(long = "servers", alias = "nodes", value_name = "N", value_parser = clap::value_parser!(u32).range(1..=25))]
+    pub nodes: Option<u32>,
+    /// The number of servers in each zone, in the order of the members, such as `2,1`.
+    #[arg(long, value_name = "N,N", value_delimiter = ',', value_parser = clap::value_parser!(u8).range(1..=25))]
+    pub zones: Vec<u8>,
+    /// The round-trip time between zones, or between servers if there are no zones.
+    #[arg(long, value_name = "DURATION")]
+    pub rtt: Option<String>,
+    /// It is a risk if writes stop for longer than this.
+    #[arg(long, value_name = "DURATION")]
+    pub max_outage: Option<String>,
+    /// It is a risk if an event loses more acknowledged writes than this; about 50 are sent each second.
+    #[arg(long, value_name = "WRITES")]
+    pub max_loss: Option<u64>,
+    /// Also find the longest pause, round trip and disk sync that cause no election.
+    #[arg(long)]
+    pub margins: bool,
+    /// Do not look for changes that remove the risks.
+    #[arg(long)]
+    pub no_remedies: bool,
+    /// Only these events, such as `leader-crash,power-loss`.
+    #[arg(long, value_name = "ID", value_delimiter = ',')]
+    pub event: Vec<String>,
+    /// The version of the servers; by default the one that the files name, or else the installed one.
+    #[arg(long, value_name = "VERSION")]
+    pub server_version: Option<String>,
+    /// Also try a rolling upgrade to this version.
+    #[arg(long, value_name = "VERSION")]
+    pub upgrade: Option<String>,
+    /// Set a parameter of a system; may be repeated.
+    #[arg(long, value_name = "NAME=VALUE")]
+    pub system_param: Vec<String>,
+    /// A file of `[[known]]` risks, which are reported but do not fail the assessment.
+    #[arg(long, value_name = "FILE")]
+    pub known: Option<PathBuf>,
+    /// The time after which no further run starts; `--resume` continues the assessment.
+    #[arg(long, value_name = "DURATION")]
+    pub within: Option<String>,
+    #[command(flatten)]
+    pub shards: ShardArgs,
+    #[command(flatten)]
+    pub backend: BackendArgs,
+    /// Assess the running services that this file describes, with the faults that it allows.
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["backend", "image", "rtt", "upgrade"])]
+    pub attach: Option<PathBuf>,
+    /// How many runs execute at once; by default as many as the host runs without starving them.
+    #[arg(long, short, value_parser = clap::value_parser!(u16).range(1..=1000))]
+    pub jobs: Option<u16>,
+    /// The directory for results.
+    #[arg(long, default_value = "results", value_name = "DIR")]
+    pub results: PathBuf,
+}

@@ -1,0 +1,275 @@
+//! Looks for a change that removes the risks of an event: first the listed remedies, and then the fewest
+//! of the user's settings that must return to their defaults.
+
+use std::collections::BTreeSet;
+
+use report::results::digest_of;
+use serde::Deserialize;
+use toml::{Table, Value};
+
+use super::experiments::Experiments;
+use super::record::{Advice, EventResult, TriedChange};
+use super::risks::Status;
+use super::subject::{Modification, Subject};
+use crate::definitions::configuration::Risk;
+use crate::definitions::events::Each;
+
+/// A risk that has not shown twice in this many runs is too rare to confirm a change.
+const BASELINE_RUNS_MAX: usize = 5;
+
+struct Candidate {
+    about: String,
+    cost: String,
+    change: Modification,
+}
+
+/// An entry of `[[remedies]]` in `system.toml`.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ListedRemedy {
+    risks: Vec<Risk>,
+    about: String,
+    cost: String,
+    params: Table,
+}
+
+impl Subject {
+    /// The remedies of the system's definition.
+    pub fn listed_remedies(&self) -> Result<Vec<ListedRemedy>, params::SpecError> {
+        #[derive(Deserialize)]
+        struct Definition {
+            #[serde(default)]
+            remedies: Vec<ListedRemedy>,
+        }
+        let (path, text) = self.base.system.definition_text();
+        let located =
+            |it: toml::de::Error| params::SpecError::grammar(path, text, it.span(), it.message());
+        toml::from_str(text)
+            .map(|it: Definition| it.remedies)
+            .map_err(|it| self.base.system.locate_error(located(it)))
+    }
+
+    /// The remedies that would change something, each with the risks that it may remove.
+    fn remedies(&self, result: &EventResult) -> Vec<(Vec<Risk>, Candidate)> {
+        let mut all = Vec::from_iter(
+            self.spread_over_zones()
+                .filter(|_| result.event.each == Some(Each::Zone))
+                .map(|it| (vec![Risk::NoService], it)),
+        );
+        for it in self
+            .configuration
+            .iter()
+            .flat_map(|it| it.remedies(&self.layout))
+        {
+            let change = Modification {
+                settings: it.changes,
+                ..Modification::default()
+            };
+            all.push((
+                it.risks,
+                Candidate {
+                    about: it.about,
+                    cost: it.cost,
+                    change,
+                },
+            ));
+        }
+        let own = Table::try_from(&self.base.system_params).unwrap_or_default();
+        for it in self.listed_remedies().into_iter().flatten() {
+            if self.configuration.is_none()
+                && it
+                    .params
+                    .iter()
+                    .any(|(name, value)| own.get(name) != Some(value))
+            {
+                let change = Modification {
+                    params: it.params,
+                    ..Modification::default()
+                };
+                all.push((
+                    it.risks,
+                    Candidate {
+                        about: it.about,
+                        cost: it.cost,
+                        change,
+                    },
+                ));
+            }
+        }
+        all
+    }
+
+    /// The fewest zones of which none has half of the servers.
+    fn spread_over_zones(&self) -> Option<Candidate> {
+        let servers: usize = self.zones.iter().sum();
+        self.zones.iter().find(|&size| 2 * size >= servers)?;
+        let count =
+            (self.zones.len()..=servers).find(|&count| 2 * servers.div_ceil(count) < servers)?;
+        let zones = Vec::from_iter((0..count).map(|at| (servers - at).div_ceil(count)));
+        let sizes = Vec::from_iter(zones.iter().map(usize::to_string)).join(",");
+        Some(Candidate {
+            about: format!("spread the servers over {count} zones, as {sizes}"),
+            cost: "Every write waits for a round trip to another zone.".to_owned(),
+            change: Modification {
+                zones,
+                ..Modification::default()
+            },
+        })
+    }
+
+    /// One modification for each setting that differs from its default.
+    fn resets(&self) -> Vec<Modification> {
+        let settings = self.configuration.iter().flat_map(|it| it.resets());
+        let settings = settings.map(|it| Modification {
+            settings: vec![it],
+            ..Modification::default()
+        });
+        let own = Table::try_from(&self.base.system_params).unwrap_or_default();
+        let defaults = Table::try_from(self.base.system.defaults()).unwrap_or_default();
+        let differs = |it: &(String, Value)| it.0 != "version" && own.get(&it.0) != Some(&it.1);
+        let params = defaults.into_iter().filter(differs).map(|it| Modification {
+            params: Table::from_iter([it]),
+            ..Modification::default()
+        });
+        settings.chain(params).collect()
+    }
+
+    fn advice(&self, candidate: &Candidate) -> Advice {
+        let Modification {
+            settings, params, ..
+        } = &candidate.change;
+        let files = self.configuration.as_ref().filter(|_| !settings.is_empty());
+        Advice {
+            about: candidate.about.clone(),
+            cost: candidate.cost.clone(),
+            places: settings
+                .iter()
+                .filter_map(|it| files?.place_of(it))
+                .collect(),
+            diff: files.map_or_else(|| params.to_string(), |it| it.diff(settings)),
+        }
+    }
+}
+
+fn reset_of(parts: &[Modification]) -> Candidate {
+    let change = Modification {
+        settings: parts.iter().flat_map(|it| it.settings.clone()).collect(),
+        params: parts.iter().flat_map(|it| it.params.clone()).collect(),
+        zones: Vec::new(),
+    };
+    let names = change
+        .settings
+        .iter()
+        .map(|it| &it.key)
+        .chain(change.params.keys());
+    Candidate {
+        about: format!(
+            "use the default of {}",
+            Vec::from_iter(names.cloned()).join(", ")
+        ),
+        cost: "Unknown: find out why this was set.".to_owned(),
+        change,
+    }
+}
+
+/// The search for one event.
+struct Adviser<'r> {
+    experiments: Experiments<'r>,
+    result: &'r mut EventResult,
+    tried: Vec<TriedChange>,
+    /// The risks that no change has removed yet.
+    open: BTreeSet<Risk>,
+}
+
+impl Experiments<'_> {
+    pub async fn advise(self, result: &mut EventResult) -> anyhow::Result<()> {
+        let subject = self.subject;
+        let Status::AtRisk(open) = subject.targets.status(&result.event, &result.runs) else {
+            return Ok(());
+        };
+        let remedies = subject.remedies(result);
+        let mut adviser = Adviser {
+            experiments: self,
+            result,
+            tried: Vec::new(),
+            open,
+        };
+        for (risks, remedy) in remedies {
+            if risks.iter().any(|it| adviser.open.contains(it)) && adviser.helps(&remedy).await? {
+                adviser.confirm(&remedy).await?;
+            }
+        }
+        adviser.reset_fewest(subject.resets()).await?;
+        result.changes = Some(adviser.tried);
+        Ok(())
+    }
+}
+
+impl Adviser<'_> {
+    /// Runs a change up to `times` times, while it removes an open risk, and returns the risks that it does.
+    async fn run(&mut self, candidate: &Candidate, times: usize) -> anyhow::Result<BTreeSet<Risk>> {
+        let subject = self.experiments.subject;
+        let Ok(cell) = subject.cell(&self.result.event, &candidate.change) else {
+            return Ok(BTreeSet::new());
+        };
+        let advice = subject.advice(candidate);
+        let name = format!(
+            "{}-{:.8}",
+            cell.id,
+            digest_of((advice.about.clone() + &advice.diff).as_bytes())
+        );
+        let earlier = self.tried.extract_if(.., |it| it.advice == advice).next();
+        let mut runs = earlier.unwrap_or_default().runs;
+        let removed = |runs: &[_]| &subject.targets.removed_by(self.result, runs) & &self.open;
+        while runs.len() < times && !removed(&runs).is_empty() {
+            runs.push(self.experiments.run(&cell, &name, runs.len()).await?);
+        }
+        let removed = removed(&runs);
+        self.tried.push(TriedChange { advice, runs });
+        Ok(removed)
+    }
+
+    async fn helps(&mut self, candidate: &Candidate) -> anyhow::Result<bool> {
+        Ok(!self.run(candidate, 1).await?.is_empty())
+    }
+
+    /// Repeats the event without and with a change that has helped once.
+    async fn confirm(&mut self, candidate: &Candidate) -> anyhow::Result<()> {
+        let targets = self.experiments.subject.targets;
+        let risks = self.run(candidate, 1).await?;
+        let needed = |result: &EventResult| {
+            risks
+                .iter()
+                .filter_map(|&it| targets.runs_to_confirm(result, it))
+                .max()
+        };
+        while needed(self.result).is_none() && self.result.runs.len() < BASELINE_RUNS_MAX {
+            self.experiments.repeat(self.result).await?;
+        }
+        let removed = self
+            .run(candidate, needed(self.result).unwrap_or(1))
+            .await?;
+        self.open = &self.open - &removed;
+        Ok(())
+    }
+
+    /// Resets all settings, and then leaves out ever smaller groups of them while the risk stays away.
+    async fn reset_fewest(&mut self, mut resets: Vec<Modification>) -> anyhow::Result<()> {
+        if self.open.is_empty() || resets.is_empty() || !self.helps(&reset_of(&resets)).await? {
+            return Ok(());
+        }
+        let mut size = resets.len();
+        while size > 1 {
+            size = size.div_ceil(2);
+            let mut start = 0;
+            while start < resets.len() {
+                let rest = [&resets[..start], &resets[resets.len().min(start + size)..]].concat();
+                match !rest.is_empty() && self.helps(&reset_of(&rest)).await? {
+                    true => resets = rest,
+                    false => start += size,
+                }
+            }
+        }
+        self.confirm(&reset_of(&resets)).await
+    }
+}

@@ -1,0 +1,432 @@
+//! Compares runs with the targets. These are pure functions of the record.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use checkers::impact::{Outage, Resumed};
+use report::result::{Exit, Known, Outcome};
+
+use super::record::{Assessment, EventResult, Targets, TriedChange};
+use super::sample::Sample;
+use crate::definitions::configuration::Risk;
+use crate::definitions::events::{Event, Writes};
+
+/// An event that is near a target or undecided has this many runs, and so has a change that is confirmed.
+pub const RUNS: usize = 3;
+/// An outage is near its target if it is longer than this share of it.
+const NEAR: f64 = 0.6;
+/// A busy host may lengthen an outage by this much.
+const BUSY_SLACK_MS: u64 = 1000;
+/// The properties whose violation the count of lost writes measures.
+const LOSS: [&str; 3] = ["lost-writes", "total-queue", "message-log"];
+
+/// How strongly one run shows a risk.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Sign {
+    /// The measurement cannot tell.
+    Doubtful,
+    /// The host may be the cause, so a second run must agree.
+    Likely,
+    Certain,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Status {
+    Met,
+    AtRisk(BTreeSet<Risk>),
+    Undecided,
+    NotTried,
+}
+
+impl Sample {
+    pub fn outage(&self) -> Option<&Outage> {
+        self.impact.as_ref()?.worst_outage()
+    }
+
+    pub fn documented_loss(&self) -> Option<&String> {
+        let mut losses = self
+            .violations
+            .iter()
+            .filter(|it| LOSS.contains(&&*it.property));
+        losses.find_map(|it| it.documented.as_ref())
+    }
+}
+
+impl Targets {
+    fn signs(self, event: &Event, run: &Sample) -> BTreeMap<Risk, Sign> {
+        let impact = run.impact.clone().unwrap_or_default();
+        let lost = impact.lost_writes.unwrap_or(0);
+        let allowed = self
+            .lost_writes_max
+            .unwrap_or(run.documented_loss().map_or(0, |_| u64::MAX));
+        let mut signs = BTreeMap::from_iter(self.sign_of_outage(event, run));
+        let has_failed_start = run.failed_start.is_some() && event.faults.is_empty();
+        signs.extend(has_failed_start.then_some((Risk::NoStart, Sign::Certain)));
+        signs.extend(
+            run.has_failed_recovery
+                .then_some((Risk::NoRecovery, Sign::Likely)),
+        );
+        signs.extend((lost > allowed).then_some((Risk::LostWrites, Sign::Certain)));
+        signs
+            .extend((impact.two_leaders_ms > Some(0)).then_some((Risk::TwoLeaders, Sign::Certain)));
+        let has_resumed = run.outage().is_some_and(|it| it.resumed != Resumed::Never);
+        for violation in run.violations.iter().filter(|it| it.documented.is_none()) {
+            let risk = match violation.property.as_str() {
+                // The user's targets take the place of the software's bounds.
+                "availability" if has_resumed && !run.has_failed_recovery => continue,
+                name if LOSS.contains(&name) && lost > 0 => continue,
+                "availability" if event.faults.is_empty() => Risk::NoService,
+                "availability" | "server-recovery" => Risk::NoRecovery,
+                "crash" if run.has_failed_recovery => Risk::NoRecovery,
+                "split-brain" => Risk::TwoLeaders,
+                _ => Risk::Violation,
+            };
+            signs.insert(risk, Sign::Certain);
+        }
+        signs
+    }
+
+    fn sign_of_outage(self, event: &Event, run: &Sample) -> Option<(Risk, Sign)> {
+        let outage = run
+            .outage()
+            .filter(|_| run.outcome != Outcome::HarnessFailed)?;
+        let is_busy = run.impact.as_ref()?.busy_host;
+        let sign = if is_busy { Sign::Likely } else { Sign::Certain };
+        let least_ms = outage
+            .ms
+            .saturating_sub(outage.precision_ms + BUSY_SLACK_MS * u64::from(is_busy));
+        match (outage.resumed, event.writes) {
+            (Resumed::Never, _) => Some((Risk::NoRecovery, Sign::Likely)),
+            (Resumed::Uninterrupted, _) | (_, Writes::Stop) => None,
+            (Resumed::AfterRepair, Writes::Resume) => Some((Risk::NoService, sign)),
+            _ if least_ms > self.outage_ms_max? => Some((Risk::LongOutage, sign)),
+            _ => (outage.ms > self.outage_ms_max?).then_some((Risk::LongOutage, Sign::Doubtful)),
+        }
+    }
+
+    /// Whether a run shows the risk, for certain or not.
+    pub fn shows(self, event: &Event, run: &Sample, risk: Risk) -> bool {
+        self.signs(event, run).contains_key(&risk)
+    }
+
+    /// What the runs of an event say together. A later run never clears the sign of an earlier one.
+    pub fn status(self, event: &Event, runs: &[Sample]) -> Status {
+        let signs = Vec::from_iter(runs.iter().flat_map(|run| self.signs(event, run)));
+        let is_proven = |it: &&(Risk, Sign)| match it.1 {
+            Sign::Certain => true,
+            Sign::Likely => signs.iter().filter(|other| other == it).count() > 1,
+            Sign::Doubtful => false,
+        };
+        let risks = BTreeSet::from_iter(signs.iter().filter(is_proven).map(|it| it.0));
+        if !risks.is_empty() {
+            Status::AtRisk(risks)
+        } else if !signs.is_empty() || runs.is_empty() {
+            Status::Undecided
+        } else if runs.iter().all(|it| it.was_untouched) {
+            Status::NotTried
+        } else if 2 * runs.iter().filter(|it| self.is_measured(event, it)).count() > runs.len() {
+            Status::Met
+        } else {
+            Status::Undecided
+        }
+    }
+
+    /// A target that a run could not measure is not met.
+    fn is_measured(self, event: &Event, run: &Sample) -> bool {
+        let lacks_outage = self.outage_ms_max.is_some() && run.outage().is_none();
+        let lacks_loss = self.lost_writes_max.is_some()
+            && run
+                .impact
+                .as_ref()
+                .is_none_or(|it| it.lost_writes.is_none());
+        run.has_verdict() && (event.faults.is_empty() || !lacks_outage && !lacks_loss)
+    }
+
+    pub fn needs_another_run(self, event: &Event, runs: &[Sample]) -> bool {
+        let is_near = |figure: Option<u64>, target: Option<u64>| {
+            figure
+                .zip(target)
+                .is_some_and(|it| it.0 as f64 > NEAR * it.1 as f64)
+        };
+        let is_near = |run: &Sample| {
+            event.writes != Writes::Stop
+                && is_near(run.outage().map(|it| it.ms), self.outage_ms_max)
+                || is_near(
+                    run.impact.as_ref().and_then(|it| it.lost_writes),
+                    self.lost_writes_max,
+                )
+        };
+        runs.len() < RUNS
+            && match self.status(event, runs) {
+                Status::Undecided => true,
+                Status::Met => runs.iter().any(is_near),
+                Status::AtRisk(_) | Status::NotTried => false,
+            }
+    }
+
+    /// The risks of an event that no run with a change shows. There are none if the change brings a
+    /// risk of its own, or a run has no verdict.
+    pub fn removed_by(self, result: &EventResult, changed: &[Sample]) -> BTreeSet<Risk> {
+        let Status::AtRisk(mut risks) = self.status(&result.event, &result.runs) else {
+            return BTreeSet::new();
+        };
+        let left = BTreeSet::from_iter(
+            changed
+                .iter()
+                .flat_map(|it| self.signs(&result.event, it).into_keys()),
+        );
+        let is_sound =
+            left.is_subset(&risks) && changed.iter().all(|it| self.is_measured(&result.event, it));
+        risks.retain(|it| is_sound && !left.contains(it));
+        risks
+    }
+
+    /// How many runs with a change confirm it: so many that the risk would have shown about three times.
+    /// `None` unless it has shown twice without the change.
+    pub fn runs_to_confirm(self, result: &EventResult, risk: Risk) -> Option<usize> {
+        let hits = result
+            .runs
+            .iter()
+            .filter(|it| self.shows(&result.event, it, risk))
+            .count();
+        (hits > 1).then(|| (RUNS * result.runs.len()).div_ceil(hits))
+    }
+
+    /// The risks whose removal by a change is confirmed.
+    pub fn confirmed(self, result: &EventResult, change: &TriedChange) -> BTreeSet<Risk> {
+        let mut risks = self.removed_by(result, &change.runs);
+        risks.retain(|&it| {
+            self.runs_to_confirm(result, it)
+                .is_some_and(|runs| change.runs.len() >= runs)
+        });
+        risks
+    }
+}
+
+/// The name by which `--known` lists a risk: `risk:power-loss:lost-writes`.
+pub fn fingerprint(event: &Event, risk: Risk) -> String {
+    format!(
+        "risk:{}:{}",
+        event.id,
+        serde_json::json!(risk).as_str().unwrap_or_default()
+    )
+}
+
+impl Assessment {
+    pub fn status(&self, result: &EventResult) -> Status {
+        match result.obstacle.is_some() || result.is_elsewhere {
+            true if result.runs.is_empty() => Status::NotTried,
+            _ => self.targets.status(&result.event, &result.runs),
+        }
+    }
+
+    pub fn risks(&self, result: &EventResult) -> BTreeSet<Risk> {
+        match self.status(result) {
+            Status::AtRisk(risks) => risks,
+            _ => BTreeSet::new(),
+        }
+    }
+
+    /// An entry of `--known`, if each risk of the event has one.
+    pub fn known_entry(&self, result: &EventResult) -> Option<&Known> {
+        let entry = |risk| {
+            self.known
+                .iter()
+                .find(|it| it.fingerprint == fingerprint(&result.event, risk))
+        };
+        Option::<Vec<_>>::from_iter(self.risks(result).into_iter().map(entry))?.pop()
+    }
+
+    pub fn has_new_risk(&self, result: &EventResult) -> bool {
+        !self.risks(result).is_empty() && self.known_entry(result).is_none()
+    }
+
+    /// The reason of a failed start that no change has explained. The copy may be at fault, so it is no risk.
+    pub fn unexplained_start(&self) -> Option<&String> {
+        let first = &self.events[0];
+        let mut changes = first.changes.iter().flatten();
+        let is_explained = changes.any(|it| !self.targets.confirmed(first, it).is_empty());
+        first
+            .runs
+            .iter()
+            .find_map(|it| it.failed_start.as_ref())
+            .filter(|_| !is_explained)
+    }
+
+    pub fn exit(&self) -> Exit {
+        let undecided = Vec::from_iter(
+            self.events
+                .iter()
+                .filter(|it| self.status(it) == Status::Undecided),
+        );
+        let has_failed = |it: &&EventResult| {
+            it.runs
+                .last()
+                .is_some_and(|run| run.outcome == Outcome::HarnessFailed)
+        };
+        let has_tried = self.events[1..]
+            .iter()
+            .any(|it| it.is_elsewhere || self.status(it) != Status::NotTried);
+        if self.unexplained_start().is_some() {
+            Exit::Inconclusive
+        } else if self.events.iter().any(|it| self.has_new_risk(it)) {
+            Exit::Violation
+        } else if self.is_merged && self.unfinished.is_some() || undecided.iter().any(has_failed) {
+            Exit::Harness
+        } else if self.unfinished.is_some() || !undecided.is_empty() || !has_tried {
+            Exit::Inconclusive
+        } else {
+            Exit::Passed
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    /// A run in words, such as `after-repair 5000 busy`.
+    fn run(words: &str) -> Sample {
+        let words = Vec::from_iter(words.split(' '));
+        let has = |word| words.contains(&word);
+        let loss = json!({ "property": "lost-writes", "fingerprint": "", "documented": has("documented").then_some("") });
+        let sample = json!({
+            "dir": "runs/a", "sentence": "", "version": "", "had_leader": true, "was_untouched": has("untouched"),
+            "has_failed_recovery": has("stuck"),
+            "outcome": if has("lost") { "violation" } else if has("open") { "inconclusive" } else { "passed" },
+            "violations": Vec::from_iter(has("lost").then_some(loss)),
+            "impact": {
+                "outage": { "resumed": words[0], "ms": words[1].parse::<u64>().unwrap() },
+                "lost_writes": 5 * u64::from(has("lost")), "two_leaders_ms": u64::from(has("two")), "busy_host": has("busy"),
+            },
+        });
+        serde_json::from_value(sample).unwrap()
+    }
+
+    fn result(writes: Writes, runs: &str) -> EventResult {
+        EventResult {
+            event: Event {
+                writes,
+                faults: vec![toml::Table::new()],
+                ..Event::default()
+            },
+            runs: runs.split(", ").map(run).collect(),
+            ..EventResult::default()
+        }
+    }
+
+    #[test]
+    fn runs_are_compared_with_the_targets() {
+        use Writes::{MeetTarget, Resume, Stop};
+        let none = Targets::default();
+        let strict = Targets {
+            outage_ms_max: Some(3000),
+            lost_writes_max: Some(0),
+        };
+        let lenient = Targets {
+            lost_writes_max: Some(5),
+            ..none
+        };
+        let risk = |it| Status::AtRisk([it].into());
+        for (targets, writes, runs, expected) in [
+            (none, Resume, "during-fault 9000", Status::Met),
+            (none, Resume, "after-repair 9000", risk(Risk::NoService)),
+            (
+                none,
+                Resume,
+                "after-repair 9000 busy, during-fault 1, during-fault 1",
+                Status::Undecided,
+            ),
+            (
+                none,
+                Resume,
+                "after-repair 9000 busy, after-repair 9000 busy",
+                risk(Risk::NoService),
+            ),
+            (none, MeetTarget, "after-repair 9000", Status::Met),
+            (
+                strict,
+                MeetTarget,
+                "after-repair 9000",
+                risk(Risk::LongOutage),
+            ),
+            (strict, Stop, "after-repair 9000", Status::Met),
+            (
+                strict,
+                Resume,
+                "during-fault 3200 busy, during-fault 3200 busy",
+                Status::Undecided,
+            ),
+            (
+                none,
+                Stop,
+                "never 9000 stuck open, never 9000 stuck open",
+                risk(Risk::NoRecovery),
+            ),
+            (
+                none,
+                Stop,
+                "during-fault 1 lost, during-fault 1",
+                risk(Risk::LostWrites),
+            ),
+            (lenient, Stop, "during-fault 1 lost", Status::Met),
+            (none, Stop, "during-fault 1 lost documented", Status::Met),
+            (
+                strict,
+                Stop,
+                "during-fault 1 lost documented",
+                risk(Risk::LostWrites),
+            ),
+            (
+                none,
+                Stop,
+                "during-fault 1 lost documented two",
+                risk(Risk::TwoLeaders),
+            ),
+            (
+                none,
+                Stop,
+                "during-fault 1 open, during-fault 1",
+                Status::Undecided,
+            ),
+            (
+                none,
+                Stop,
+                "uninterrupted 1 open untouched",
+                Status::NotTried,
+            ),
+        ] {
+            let it = result(writes, runs);
+            assert_eq!(targets.status(&it.event, &it.runs), expected, "{runs}");
+        }
+        let near = result(Resume, "during-fault 2500");
+        assert!(strict.needs_another_run(&near.event, &near.runs));
+        assert!(!none.needs_another_run(&near.event, &near.runs));
+    }
+
+    #[test]
+    fn a_change_is_confirmed_only_by_repeated_runs_on_both_sides() {
+        let runs = |words: &str| {
+            Vec::from_iter(words.split(' ').map(|it| format!("during-fault 1 {it}"))).join(", ")
+        };
+        for (without, with, expected) in [
+            ("lost lost", "ok ok ok", true),
+            ("lost", "ok ok ok", false),
+            ("lost lost", "ok ok", false),
+            ("lost lost", "ok ok lost", false),
+            ("lost lost", "ok ok open", false),
+            ("lost lost", "ok ok two", false),
+            ("lost ok ok lost", "ok ok ok", false),
+            ("lost ok ok lost", "ok ok ok ok ok ok", true),
+        ] {
+            let change = TriedChange {
+                runs: result(Writes::Stop, &runs(with)).runs,
+                ..TriedChange::default()
+            };
+            let confirmed =
+                Targets::default().confirmed(&result(Writes::Stop, &runs(without)), &change);
+            assert_eq!(!confirmed.is_empty(), expected, "{without}; {with}");
+        }
+    }
+}

@@ -1,0 +1,121 @@
+//! The summary of an assessment, with a row for each event, and the merge of its shards.
+
+use std::path::{Path, PathBuf};
+
+use report::result::{Exit, Outcome};
+use report::results::short_id;
+
+use super::record::{Assessment, EventResult};
+use super::risks::{Status, fingerprint};
+use super::{page, wording};
+use crate::base::error::Failure;
+use crate::runner::shards::Shards;
+use crate::runner::store::{self, copy_tree};
+use crate::strategies::rows::{Row, Summarized};
+
+impl Assessment {
+    fn row<'a>(&self, result: &'a EventResult) -> Option<Row<'a>> {
+        let outcome = match self.status(result) {
+            Status::NotTried => return None,
+            Status::Met => Outcome::Passed,
+            Status::Undecided => Outcome::Inconclusive,
+            _ if self.unexplained_start().is_some() => Outcome::Inconclusive,
+            _ if self.has_new_risk(result) => Outcome::Violation,
+            _ => Outcome::KnownViolation,
+        };
+        let risks = self.risks(result);
+        let texts = wording::COLUMNS
+            .iter()
+            .zip(wording::row(self, result))
+            .chain([(&"risk", wording::describe_risks(&risks))]);
+        let texts = texts
+            .filter(|it| !it.1.is_empty())
+            .map(|(title, text)| format!("{title}: {text}"));
+        let run = wording::evidence(self, result);
+        Some(Row {
+            name: result.event.id.clone(),
+            workload: "",
+            outcome,
+            sentence: Vec::from_iter(texts).join("; "),
+            fingerprints: risks
+                .iter()
+                .map(|&it| fingerprint(&result.event, it))
+                .collect(),
+            run: run.map(|it| it.dir.as_str()),
+        })
+    }
+}
+
+impl Summarized for Assessment {
+    fn verdict(&self) -> (Exit, String) {
+        (self.exit(), wording::totals(self) + ".")
+    }
+
+    fn version(&self) -> &str {
+        &self.version
+    }
+
+    fn rows(&self) -> Vec<Row<'_>> {
+        self.events.iter().filter_map(|it| self.row(it)).collect()
+    }
+
+    fn merge(
+        dirs: &[PathBuf],
+        results: &Path,
+        run_id: Option<&str>,
+    ) -> Result<(PathBuf, Self), Failure> {
+        let Shards::<Assessment> { found, missing } = Shards::read(dirs, run_id)?;
+        let mut merged = Assessment {
+            id: short_id(),
+            spent_ms: found.iter().map(|it| it.1.spent_ms).sum(),
+            unfinished: (!missing.is_empty()).then(|| missing.join("; ")),
+            shard: None,
+            is_merged: true,
+            margins: Vec::new(),
+            ..found[0].1.clone()
+        };
+        for result in &mut merged.events {
+            *result = EventResult {
+                event: result.event.clone(),
+                ..EventResult::default()
+            };
+        }
+        let dir = store::create(results, &merged)?;
+        for (number, (from, mut shard)) in (1..).zip(found) {
+            let of_events = shard.events.iter_mut().flat_map(|it| {
+                it.runs
+                    .iter_mut()
+                    .chain(it.changes.iter_mut().flatten().flat_map(|it| &mut it.runs))
+            });
+            for run in of_events.chain(
+                shard
+                    .margins
+                    .iter_mut()
+                    .flat_map(|it| &mut it.runs)
+                    .map(|it| &mut it.1),
+            ) {
+                let source = from.join(&run.dir);
+                run.dir += &format!("-{number}");
+                copy_tree(&source, &dir.join(&run.dir))?;
+            }
+            merged.known.retain(|it| shard.known.contains(it));
+            merged.margins.extend(shard.margins);
+            for (all, own) in merged
+                .events
+                .iter_mut()
+                .zip(shard.events)
+                .filter(|it| !it.1.is_elsewhere)
+            {
+                all.obstacle = own.obstacle;
+                all.runs.extend(own.runs);
+                if let Some(changes) = own.changes {
+                    all.changes.get_or_insert_default().extend(changes);
+                }
+            }
+        }
+        store::save(&dir, &merged)?;
+        page::write_reports(&dir, &merged);
+        page::print(&dir, &merged);
+        Ok((dir, merged))
+    }
+}

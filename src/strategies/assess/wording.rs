@@ -1,0 +1,284 @@
+//! What the terminal and the pages say about an assessment, as plain text.
+
+use std::collections::BTreeSet;
+
+use checkers::impact::Resumed;
+use report::impact::{NOT_MEASURED, format_time, is_imprecise, loss_text};
+use report::plural;
+use report::published::document::Fact;
+
+use super::record::{Assessment, EventResult, Margin, TriedChange};
+use super::risks::{Status, fingerprint};
+use super::sample::Sample;
+use crate::definitions::configuration::Risk;
+
+pub const COLUMNS: [&str; 4] = ["event", "writes stop", "lost", "change"];
+
+pub fn describe_risks(risks: &BTreeSet<Risk>) -> String {
+    let describe = |risk: &Risk| match risk {
+        Risk::LostWrites => "acknowledged writes are lost",
+        Risk::TwoLeaders => "two leaders accept writes",
+        Risk::NoRecovery => "the cluster does not recover",
+        Risk::NoService => "writes stop until the repair",
+        Risk::LongOutage => "writes stop for longer than the target",
+        Risk::NoStart => "the cluster does not start",
+        Risk::Violation => "the software breaks a guarantee",
+    };
+    Vec::from_iter(risks.iter().map(describe)).join(", and ")
+}
+
+/// The sign of an event, and its CSS class.
+pub fn sign(all: &Assessment, result: &EventResult) -> [&'static str; 2] {
+    let has_stopped = result
+        .runs
+        .iter()
+        .filter_map(Sample::outage)
+        .any(|it| it.resumed >= Resumed::AfterRepair);
+    match all.status(result) {
+        Status::Met if has_stopped => ["✓", "expected"],
+        Status::Met => ["✓", "good"],
+        Status::AtRisk(_) if all.unexplained_start().is_some() => ["?", "warn"],
+        Status::AtRisk(_) if all.has_new_risk(result) => ["✗", "bad"],
+        Status::AtRisk(_) => ["~", "expected"],
+        Status::Undecided => ["?", "warn"],
+        Status::NotTried => ["·", "dull"],
+    }
+}
+
+pub fn outage(runs: &[Sample]) -> String {
+    let outages = || runs.iter().filter_map(Sample::outage);
+    let least = outages()
+        .map(|it| {
+            it.ms
+                .saturating_sub(it.precision_ms * u64::from(is_imprecise(it)))
+        })
+        .min();
+    let [least, most] =
+        [least, outages().map(|it| it.ms).max()].map(|it| format_time(it.unwrap_or(0)));
+    match outages().map(|it| it.resumed).max() {
+        None => NOT_MEASURED.to_owned(),
+        Some(Resumed::Uninterrupted) => "no".to_owned(),
+        Some(Resumed::AfterRepair) => "until repair".to_owned(),
+        Some(Resumed::Never) => "never resume".to_owned(),
+        _ if least == most => most,
+        _ => format!("{} to {most}", least.trim_end_matches(" s")),
+    }
+}
+
+fn loss(runs: &[Sample]) -> String {
+    let worst = runs
+        .iter()
+        .flat_map(|it| &it.impact)
+        .max_by_key(|it| it.lost_writes);
+    match worst.and_then(|it| it.lost_writes) {
+        Some(0) => "0".to_owned(),
+        _ => worst.and_then(loss_text).unwrap_or(NOT_MEASURED.to_owned()),
+    }
+}
+
+/// The confirmed changes, or else the last one that helped in its runs.
+pub fn advised<'a>(all: &Assessment, result: &'a EventResult) -> Vec<&'a TriedChange> {
+    let tried = || result.changes.iter().flatten();
+    let confirmed =
+        Vec::from_iter(tried().filter(|it| !all.targets.confirmed(result, it).is_empty()));
+    let last = tried()
+        .next_back()
+        .filter(|it| confirmed.is_empty() && !all.targets.removed_by(result, &it.runs).is_empty());
+    confirmed.into_iter().chain(last).collect()
+}
+
+fn describe_change(all: &Assessment, result: &EventResult, change: &TriedChange) -> String {
+    let is_confirmed = !all.targets.confirmed(result, change).is_empty();
+    format!(
+        "{} ({}confirmed)",
+        change.advice.about,
+        if is_confirmed { "" } else { "not " }
+    )
+}
+
+/// The texts of the [`COLUMNS`]; the first begins with the sign.
+pub fn row(all: &Assessment, result: &EventResult) -> [String; 4] {
+    let changes = Vec::from_iter(
+        advised(all, result)
+            .iter()
+            .map(|it| describe_change(all, result, it)),
+    );
+    let change = match all.status(result) {
+        Status::AtRisk(_) if !changes.is_empty() => changes.join("; "),
+        Status::AtRisk(_) if result.changes.is_some() => "no setting was found".to_owned(),
+        Status::Met if result.runs.iter().any(|it| it.documented_loss().is_some()) => {
+            "none: the loss is documented".to_owned()
+        }
+        _ => String::new(),
+    };
+    let title = format!("{} {}", sign(all, result)[0], result.event.title);
+    match result.event.faults.is_empty() {
+        true => [title, String::new(), String::new(), change],
+        false => [title, outage(&result.runs), loss(&result.runs), change],
+    }
+}
+
+/// A row of the terminal's table.
+pub fn line(all: &Assessment, row: [String; 4]) -> String {
+    let width = all
+        .events
+        .iter()
+        .map(|it| it.event.title.chars().count())
+        .max()
+        .unwrap_or(0)
+        + 2;
+    let [title, outage, loss, change] = row;
+    format!("{title:width$}  {outage:14}  {loss:12}  {change}")
+        .trim_end()
+        .to_owned()
+}
+
+/// The run that shows the event's risk, or else its last.
+pub fn evidence<'a>(all: &Assessment, result: &'a EventResult) -> Option<&'a Sample> {
+    let risks = all.risks(result);
+    let shown = |run: &&Sample| {
+        risks
+            .iter()
+            .filter(|&&it| all.targets.shows(&result.event, run, it))
+            .count()
+    };
+    result.runs.iter().max_by_key(shown)
+}
+
+fn fact(label: impl ToString, text: impl ToString) -> Fact {
+    (label.to_string(), text.to_string())
+}
+
+pub fn facts_of_risk(all: &Assessment, result: &EventResult) -> Vec<Fact> {
+    let mut facts = Vec::new();
+    for risk in all.risks(result) {
+        let hits = result
+            .runs
+            .iter()
+            .filter(|it| all.targets.shows(&result.event, it, risk))
+            .count();
+        let runs = plural(result.runs.len() as u64, "run");
+        facts.push(fact(
+            "seen",
+            format!("{} in {hits} of {runs}", fingerprint(&result.event, risk)),
+        ));
+    }
+    facts.extend(
+        evidence(all, result)
+            .filter(|it| it.outcome != policy::Outcome::Passed)
+            .map(|it| fact("run", &it.sentence)),
+    );
+    facts.extend(all.known_entry(result).map(|it| fact("known", &it.issue)));
+    let advised = advised(all, result);
+    for change in &advised {
+        let left = &all.risks(result) - &all.targets.removed_by(result, &change.runs);
+        let runs = plural(change.runs.len() as u64, "run");
+        facts.push(fact("change", describe_change(all, result, change)));
+        facts.extend(change.advice.places.iter().map(|it| fact("where", it)));
+        facts.push(fact(
+            "with it",
+            match left.is_empty() {
+                true => format!("no risk in {runs}"),
+                false => format!("in {runs}, only this remains: {}", describe_risks(&left)),
+            },
+        ));
+        facts.push(fact("cost", &change.advice.cost));
+    }
+    if advised.is_empty() {
+        facts.extend(
+            result
+                .changes
+                .iter()
+                .flatten()
+                .map(|it| fact("tried", &it.advice.about)),
+        );
+    }
+    facts
+}
+
+pub fn margins(all: &Assessment) -> Vec<Fact> {
+    let describe = |margin: &Margin| match margin.bounds_ms().map(|it| it.map(format_time)) {
+        [Some(quiet), Some(elected)] => format!("no election at {quiet}, and one at {elected}"),
+        [Some(quiet), None] => format!("no election up to {quiet}"),
+        [None, Some(elected)] => format!("an election already at {elected}"),
+        [None, None] => {
+            let why = margin
+                .obstacle
+                .iter()
+                .chain(margin.runs.last().map(|it| &it.1.sentence));
+            format!("{NOT_MEASURED}: {}", String::from_iter(why.cloned()))
+        }
+    };
+    let mut facts = Vec::from_iter(
+        all.margins
+            .iter()
+            .map(|it| fact(it.delay.title(), describe(it))),
+    );
+    let crash = all
+        .events
+        .iter()
+        .find(|it| it.event.id == "leader-crash" && !facts.is_empty());
+    facts.extend(crash.map(|it| fact("failover after a crash", outage(&it.runs))));
+    facts
+}
+
+/// What qualifies the table: events without a verdict, and violations that are no risk.
+pub fn remarks(all: &Assessment) -> Vec<Fact> {
+    let mut facts = Vec::from_iter(all.unfinished.iter().map(|it| fact("unfinished", it)));
+    for result in all.events.iter().filter(|it| !it.is_elsewhere) {
+        let runs = || result.runs.iter();
+        let documented = runs()
+            .flat_map(|it| &it.violations)
+            .find_map(|it| it.documented.as_deref());
+        let unpassed = runs()
+            .find(|it| it.outcome != policy::Outcome::Passed)
+            .map(|it| it.sentence.as_str());
+        let (label, why) = match all.status(result) {
+            Status::NotTried => ("not tried", result.obstacle.as_deref().or(unpassed)),
+            Status::Undecided if !result.runs.is_empty() => {
+                ("undecided", unpassed.or(Some("its runs could not measure the targets well enough; a busy host may be the cause")))
+            }
+            Status::Met if documented.is_some() => ("documented", documented),
+            Status::Met => ("one run", unpassed),
+            _ => continue,
+        };
+        facts.extend(why.map(|why| fact(label, format!("{}: {why}", result.event.title))));
+    }
+    facts
+}
+
+/// `etcd 3.4.23, 3 servers`.
+pub fn subject(all: &Assessment) -> String {
+    let name = format!("{} {}", all.system, all.version);
+    format!(
+        "{}, {}",
+        name.trim_end(),
+        plural(all.members.len() as u64, "server")
+    )
+}
+
+/// `2 risks in 14 events`.
+pub fn totals(all: &Assessment) -> String {
+    if all.unexplained_start().is_some() {
+        return "the cluster did not start, so nothing was tried".to_owned();
+    }
+    let count = |wanted| {
+        all.events
+            .iter()
+            .filter(|it| !it.is_elsewhere && sign(all, it)[0] == wanted)
+            .count()
+    };
+    let tried = all.events[1..]
+        .iter()
+        .filter(|it| !it.runs.is_empty() && all.status(it) != Status::NotTried);
+    let mut text = format!(
+        "{} in {}",
+        plural(count("✗") as u64, "risk"),
+        plural(tried.count() as u64, "event")
+    );
+    for (sign, what) in [("~", "known"), ("?", "undecided"), ("·", "not tried")] {
+        text.extend((count(sign) > 0).then(|| format!(", {} {what}", count(sign))));
+    }
+    text.extend(all.shard.map(|it| format!("; this is only shard {it}")));
+    text
+}

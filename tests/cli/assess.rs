@@ -1,0 +1,59 @@
+//! `schism assess`, from a file to a confirmed change.
+
+use crate::assertions::{assert_contains, assert_exit_and_output};
+use crate::files::{read, write};
+
+const EXAMPLE: &str = include_str!("../../examples/etcd.env");
+
+#[test]
+fn a_lost_zone_is_a_risk_until_a_third_one_is_used() {
+    let dir = tempfile::tempdir().unwrap();
+    let line = "assess conclave --zones 2,1 --event zone-a,zone-b --jobs 1";
+    let out = assert_exit_and_output(dir.path(), line, 1, "over 3 zones, as 1,1,1 (confirmed)");
+    assert_contains(&out.stdout, &["✗ zone a is lost", "✓ zone b is lost"]);
+    let verify = "verify results/assess-conclave/latest";
+    assert_exit_and_output(dir.path(), verify, 0, "");
+    let record = "results/assess-conclave/latest/assessment.json";
+    let forged = read(dir.path().join(record)).replace("after-repair", "during-fault");
+    write(dir.path(), record, forged);
+    assert_exit_and_output(dir.path(), verify, 1, "differ from the record");
+}
+
+#[test]
+#[ignore = "needs etcd"]
+fn the_example_file_gets_its_line_and_stays_unchanged() {
+    let dir = tempfile::tempdir().unwrap();
+    write(dir.path(), "etcd.env", EXAMPLE);
+    let out = assert_exit_and_output(
+        dir.path(),
+        "assess etcd.env --event power-loss",
+        1,
+        "(confirmed)",
+    );
+    assert_contains(
+        &out.stdout,
+        &["etcd.env, line 10", "-ETCD_UNSAFE_NO_FSYNC=true"],
+    );
+    assert_eq!(read(dir.path().join("etcd.env")), EXAMPLE);
+}
+
+#[test]
+fn bad_arguments_are_refused_before_any_run() {
+    let dir = tempfile::tempdir().unwrap();
+    write(dir.path(), "etcd.env", EXAMPLE);
+    write(dir.path(), "notes.txt", "hello");
+    for (arguments, message) in [
+        ("conclave --zones 3", "--zones"),
+        ("conclave --zones 2,1 --servers 5", "--zones"),
+        ("conclave --max-outage 3", "--max-outage"),
+        ("conclave --event flood", "leader-crash"),
+        (
+            "etcd.env --backend docker",
+            "isolated only on the local backend",
+        ),
+        ("notes.txt", "expected the configuration"),
+    ] {
+        assert_exit_and_output(dir.path(), &format!("assess {arguments}"), 2, message);
+    }
+    assert!(!dir.path().join("results").exists());
+}
