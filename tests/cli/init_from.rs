@@ -1,4 +1,4 @@
-//! `schism init --from`: copies of built-in systems, and conversions of Compose files.
+//! `schism init --from`: copies of built-in systems, and conversions of Compose and configuration files.
 
 use std::path::Path;
 
@@ -350,4 +350,33 @@ services:
         ],
     );
     assert!(!written.contains("Marmalade"));
+}
+
+#[test]
+fn configuration_files_become_a_system_with_notes_and_ordinary_failures() {
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    write(dir, "redis.conf", "appendonly yes\ndir /var/lib/redis\n");
+    write(
+        dir,
+        "sentinel.conf",
+        "sentinel monitor m 192.0.2.1 6379 3\n",
+    );
+    let args = [
+        "init",
+        "--servers",
+        "5",
+        "--from",
+        "redis.conf",
+        "sentinel.conf",
+        "db",
+    ];
+    assert_contains(
+        &assert_exits(0, dir, &args).stderr,
+        &["n5 = ", "Replaced: "],
+    );
+    assert_contains(&read(dir.join("db/system.toml")), &["# Replaced: "]);
+    assert_contains(&read(dir.join("db/suite.toml")), &["server-n5"]);
+    assert_exits(0, dir, &["init", "--from", "etcd", "copy"]);
+    assert_contains(&read(dir.join("copy/suite.toml")), &["leader-crash"]);
 }

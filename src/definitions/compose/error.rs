@@ -6,7 +6,7 @@ pub(super) const FLATTEN: &str =
 
 /// An error on a line of the Compose file; line 0 is the whole file.
 #[derive(Debug)]
-pub(super) struct ComposeError {
+pub struct ComposeError {
     pub line: usize,
     pub message: String,
 }

@@ -17,7 +17,7 @@ mod service;
 mod sidecars;
 mod text;
 mod variables;
-mod yaml;
+pub(super) mod yaml;
 
 use std::path::Path;
 

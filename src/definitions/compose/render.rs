@@ -274,7 +274,7 @@ fn choose_client(
         .get("software")
         .is_some_and(|it| it.get("build").is_some());
     keys.retain(|key, _| {
-        matches!(key, "client" | "status" | "bad-log" | "functions")
+        matches!(key, "client" | "status" | "bad-log" | "functions" | "probe")
             || (key == "software" && is_built)
     });
     // The servers come from the image.

@@ -13,13 +13,16 @@ const DEPTH_MAX: usize = 64;
 const NODES_MAX: usize = 200_000;
 
 #[derive(Debug, Clone)]
-pub(super) struct Node {
-    pub(super) line: usize,
-    pub(super) value: Value,
+pub struct Node {
+    pub line: usize,
+    pub last_line: usize,
+    /// Whether the node is a scalar that is a string, whatever it looks like.
+    pub quoted: bool,
+    pub value: Value,
 }
 
 #[derive(Debug, Clone)]
-pub(super) enum Value {
+pub enum Value {
     Null,
     Text(String),
     List(Vec<Node>),
@@ -77,11 +80,7 @@ pub(super) fn parse(
     source: &str,
     expand: &mut dyn FnMut(&str) -> anyhow::Result<String>,
 ) -> Result<Node, ComposeError> {
-    let mut builder = TreeBuilder {
-        parser: Parser::new_from_str(source),
-        anchors: BTreeMap::new(),
-        nodes: 0,
-    };
+    let mut builder = TreeBuilder::new(source, Dialect::Compose);
     let mut root = builder
         .next_node(0)?
         .ok_or_else(|| ComposeError::new(1, "the file is empty"))?;
@@ -93,6 +92,12 @@ pub(super) fn parse(
     }
     expand_values(&mut root, expand)?;
     Ok(root)
+}
+
+/// Parses every document of a server's configuration file.
+pub fn parse_documents(source: &str) -> Result<Vec<Node>, ComposeError> {
+    let mut builder = TreeBuilder::new(source, Dialect::Verbatim);
+    std::iter::from_fn(|| builder.next_node(0).transpose()).collect()
 }
 
 /// An unquoted scalar as Compose passes it on: `True` is `true`, `0755` is `493`, and `1.10` is `1.1`.
@@ -130,7 +135,15 @@ pub(super) fn expand_values(
     Ok(())
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Dialect {
+    Compose,
+    /// Scalars stay as they are written, and the last of two equal keys counts.
+    Verbatim,
+}
+
 struct TreeBuilder<'a> {
+    dialect: Dialect,
     parser: Parser<'a, StrInput<'a>>,
     /// Each anchored node with its size.
     anchors: BTreeMap<usize, (Node, usize)>,
@@ -138,6 +151,15 @@ struct TreeBuilder<'a> {
 }
 
 impl TreeBuilder<'_> {
+    fn new(source: &str, dialect: Dialect) -> TreeBuilder<'_> {
+        TreeBuilder {
+            dialect,
+            parser: Parser::new_from_str(source),
+            anchors: BTreeMap::new(),
+            nodes: 0,
+        }
+    }
+
     /// The next node, or `None` at the end of a collection or the file.
     fn next_node(&mut self, depth: usize) -> Result<Option<Node>, ComposeError> {
         let Some(next) = self.parser.next() else {
@@ -158,6 +180,13 @@ impl TreeBuilder<'_> {
                 "the file is too large or nested too deeply",
             ));
         }
+        let style = match &event {
+            Event::Scalar(_, _, _, Some(tag)) if tag.suffix == "str" => ScalarStyle::DoubleQuoted,
+            Event::Scalar(_, style, ..) => *style,
+            _ => ScalarStyle::Plain,
+        };
+        // A block scalar ends at the start of the following line.
+        let is_block = matches!(style, ScalarStyle::Literal | ScalarStyle::Folded);
         let (value, anchor, tag) = match event {
             Event::SequenceEnd | Event::MappingEnd | Event::StreamEnd => return Ok(None),
             Event::Nothing | Event::StreamStart | Event::DocumentStart(_) | Event::DocumentEnd => {
@@ -175,7 +204,9 @@ impl TreeBuilder<'_> {
             {
                 (Value::Null, anchor, None)
             }
-            Event::Scalar(text, ScalarStyle::Plain, anchor, None) => {
+            Event::Scalar(text, ScalarStyle::Plain, anchor, None)
+                if self.dialect == Dialect::Compose =>
+            {
                 (Value::Text(normalize_scalar(&text)), anchor, None)
             }
             Event::Scalar(text, _, anchor, tag) => (Value::Text(text.into_owned()), anchor, tag),
@@ -188,6 +219,8 @@ impl TreeBuilder<'_> {
         let is_reset = tag.is_some_and(|tag| tag.suffix == "reset");
         let node = Node {
             line,
+            last_line: (span.end.line() - usize::from(is_block)).max(line),
+            quoted: style != ScalarStyle::Plain,
             value: if is_reset { Value::Null } else { value },
         };
         if anchor > 0 {
@@ -203,6 +236,9 @@ impl TreeBuilder<'_> {
         while let Some(key) = self.next_node(depth)?
             && let Some(value) = self.next_node(depth)?
         {
+            if self.dialect == Dialect::Verbatim {
+                entries.retain(|(name, _)| key.text().ok() != Some(name));
+            }
             match key.text()? {
                 "<<" if value
                     .items()

@@ -1,0 +1,155 @@
+//! Builds the directory of a copy: its `system.toml`, its other files and its notes.
+
+use systems::System;
+use systems::init::{self, Files};
+use toml::{Table, Value};
+
+use super::{Note, NoteKind, SystemCopy};
+
+const DEFINITION: &str = "system.toml";
+
+/// A system that extends a built-in one. Its strings are templates, so the user's text must pass
+/// through [`template`](super::template).
+pub struct Definition {
+    base: &'static str,
+    table: Table,
+    /// The inherited `params` and `ranges` to remove, each with its table.
+    removed: Vec<(String, String)>,
+    files: Files,
+    notes: Vec<Note>,
+}
+
+impl Definition {
+    pub fn extending(base: &'static str, version: Option<&str>) -> Definition {
+        let extends = version.map_or(base.to_owned(), |version| format!("{base}@{version}"));
+        let table = Table::from_iter([("extends".to_owned(), extends.into())]);
+        Definition {
+            base,
+            table,
+            removed: Vec::new(),
+            files: Files::new(),
+            notes: Vec::new(),
+        }
+    }
+
+    /// Sets a key, such as `["files", "zoo.cfg"]`. The value `false` removes an inherited key.
+    pub fn set(&mut self, path: &[&str], value: impl Into<Value>) {
+        let nest = |value, key: &&str| Value::Table(Table::from_iter([((*key).to_owned(), value)]));
+        if let Value::Table(table) = path.iter().rev().fold(value.into(), nest) {
+            merge(&mut self.table, table);
+        }
+    }
+
+    /// Sets all keys of a fixed part of the definition.
+    pub fn merge(&mut self, toml: &'static str) {
+        merge(
+            &mut self.table,
+            toml.parse().expect("a built-in definition is valid"),
+        );
+    }
+
+    /// Appends to a list, such as `packages`.
+    pub fn push(&mut self, key: &str, value: impl Into<Value>) {
+        if let Value::Array(items) = self.table.entry(key).or_insert(Value::Array(Vec::new())) {
+            items.push(value.into());
+        }
+    }
+
+    /// Removes the inherited entries of a table, such as `params` or `faults`, except those in `kept`
+    /// and those that are set.
+    pub fn remove_inherited(&mut self, table: &str, kept: &[&str]) {
+        let base = systems::find(self.base).expect("the base is a built-in system");
+        let base: Table = base
+            .definition_text()
+            .1
+            .parse()
+            .expect("a built-in definition is valid");
+        for name in base
+            .get(table)
+            .and_then(Value::as_table)
+            .into_iter()
+            .flat_map(Table::keys)
+        {
+            let is_set = self
+                .table
+                .get(table)
+                .is_some_and(|own| own.get(name).is_some());
+            if !is_set && !kept.contains(&name.as_str()) {
+                match table {
+                    "params" | "ranges" => self.removed.push((table.to_owned(), name.clone())),
+                    _ => self.set(&[table, name], false),
+                }
+            }
+        }
+    }
+
+    /// Gives services and clients an environment variable: `etcd-user` becomes `ETCD_USER`.
+    pub fn environment(&mut self, name: &str, value: &str) {
+        self.set(
+            &["environment", name],
+            format!("printf %s {}", params::shell::quote(value)),
+        );
+    }
+
+    /// Adds a file beside `system.toml`. It is not a template.
+    pub fn add_file(&mut self, name: &str, text: &str) {
+        self.files.retain(|(other, _)| other != name);
+        self.files.push((name.to_owned(), text.to_owned()));
+    }
+
+    pub fn note(&mut self, kind: NoteKind, text: impl Into<String>) {
+        self.notes.push(Note::new(kind, text));
+    }
+
+    /// Completes the copy, with one server for each of the user's member names.
+    pub fn finish(mut self, members: Vec<String>) -> SystemCopy {
+        self.set(&["nodes"], members.len() as i64);
+        self.files
+            .insert(0, (DEFINITION.to_owned(), self.table.to_string()));
+        // If the definition is invalid, the caller reports that when it loads the copy.
+        let mut files = self.merged_with_base().unwrap_or(self.files);
+        files[0].1.insert_str(
+            0,
+            &format!("# A copy of a deployment of {}.\n\n", self.base),
+        );
+        SystemCopy {
+            files,
+            members,
+            notes: self.notes,
+        }
+    }
+
+    /// An extension cannot remove a parameter or a range, because `false` is a value there. A copy
+    /// that removes one is therefore written with everything that it inherits.
+    fn merged_with_base(&self) -> Option<Files> {
+        self.removed.first()?;
+        let scratch = tempfile::tempdir().ok()?;
+        let dir = scratch.path().join(self.base);
+        init::write_files(&dir, &self.files).ok()?;
+        let system = System::load(&dir).ok()?;
+        let mut merged: Table = system.definition_text().1.parse().ok()?;
+        for (table, name) in &self.removed {
+            if self
+                .table
+                .get(table)
+                .is_none_or(|own| own.get(name).is_none())
+            {
+                merged.get_mut(table)?.as_table_mut()?.remove(name);
+            }
+        }
+        merged.retain(|_, value| !value.as_table().is_some_and(Table::is_empty));
+        let mut files = init::files_of(&system);
+        files.retain(|(name, _)| name != DEFINITION);
+        files.insert(0, (DEFINITION.to_owned(), merged.to_string()));
+        Some(files)
+    }
+}
+
+fn merge(table: &mut Table, other: Table) {
+    for (key, value) in other {
+        match (table.get_mut(&key), value) {
+            (Some(Value::Table(old)), Value::Table(new)) => merge(old, new),
+            (_, value) => drop(table.insert(key, value)),
+        }
+    }
+}

@@ -1,0 +1,228 @@
+//! Turns an operator's configuration files into a system directory that extends a built-in system.
+//!
+//! A [`Product`] parses its files into a flat list of [`Setting`]s. The copy is a pure function of
+//! that list, so that trying a remedy is an edit of the list. Nothing in the files is executed.
+
+mod certificates;
+mod definition;
+mod diff;
+mod hosts;
+mod nested;
+mod passwords;
+mod product;
+mod remedy;
+mod setting;
+mod shell;
+mod sources;
+mod template;
+#[cfg(test)]
+mod tests;
+mod unit;
+
+// The products.
+mod nats;
+mod patroni;
+mod sentinel;
+mod etcd;
+mod zookeeper;
+
+use std::fmt;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use params::SpecError;
+use serde::{Deserialize, Serialize};
+use systems::init::Files;
+
+use product::{Parsed, Product};
+pub use remedy::{Remedy, Risk};
+pub use setting::{Change, Place, Setting};
+use sources::{Source, Sources};
+
+/// If the files belong to several products, the first one is copied. Patroni therefore precedes
+/// etcd, on which it depends.
+static PRODUCTS: &[&dyn Product] = &[&patroni::Patroni, &etcd::Etcd, &zookeeper::ZooKeeper, &sentinel::Sentinel, &nats::Nats];
+
+/// What the user said about the deployment, beyond its files.
+#[derive(Debug, Clone, Default)]
+pub struct Layout {
+    pub servers: Option<usize>,
+    pub version: Option<String>,
+    pub round_trip: Duration,
+}
+
+/// A system directory that runs the user's configuration.
+#[derive(Debug, Clone)]
+pub struct SystemCopy {
+    pub files: Files,
+    /// The user's names of `n1`, `n2` and so on.
+    pub members: Vec<String>,
+    pub notes: Vec<Note>,
+}
+
+/// A difference between the deployment and its copy, or a doubt about the deployment.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Note {
+    pub kind: NoteKind,
+    pub text: String,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum NoteKind {
+    Replaced,
+    LeftOut,
+    Assumed,
+    Warning,
+}
+
+impl Note {
+    pub fn new(kind: NoteKind, text: impl Into<String>) -> Note {
+        Note {
+            kind,
+            text: text.into(),
+        }
+    }
+}
+
+impl fmt::Display for Note {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}: {}", self.kind, self.text)
+    }
+}
+
+impl fmt::Display for NoteKind {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(match self {
+            NoteKind::Replaced => "Replaced",
+            NoteKind::LeftOut => "Left out",
+            NoteKind::Assumed => "Assumed",
+            NoteKind::Warning => "Warning",
+        })
+    }
+}
+
+/// The parsed files of one deployment.
+#[derive(Clone)]
+pub struct Configuration {
+    product: &'static dyn Product,
+    sources: Sources,
+    parsed: Parsed,
+}
+
+/// Prints no setting, because any may be a secret.
+impl fmt::Debug for Configuration {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Configuration({})", self.product())
+    }
+}
+
+impl Configuration {
+    /// Reads files and directories. Returns `None` if no product recognizes them.
+    pub fn read(paths: &[PathBuf]) -> Result<Option<Configuration>, SpecError> {
+        let mut sources = Sources::read(paths)?;
+        let files = sources.files();
+        let recognizes =
+            |product: &&&dyn Product| files.iter().any(|file| product.recognizes(file));
+        let Some(&product) = PRODUCTS.iter().find(recognizes) else {
+            return Ok(None);
+        };
+        sources.drop_templates(|file| product.recognizes(file))?;
+        let mut parsed = product.parse(&mut sources)?;
+        parsed
+            .notes
+            .extend(sources.note_on_unused(&parsed.settings));
+        Ok(Some(Configuration {
+            product,
+            sources,
+            parsed,
+        }))
+    }
+
+    /// Reads files with these names and texts.
+    #[cfg(test)]
+    fn from_texts(files: &[(&str, &str)]) -> Result<Configuration, SpecError> {
+        let dir = tempfile::tempdir().unwrap();
+        for (name, text) in files {
+            let path = dir.path().join(name);
+            std::fs::create_dir_all(path.parent().unwrap()).unwrap();
+            std::fs::write(path, text).unwrap();
+        }
+        Ok(Configuration::read(&[dir.path().to_owned()])?.expect("a product recognizes the files"))
+    }
+
+    /// The name of the built-in system that the copy extends.
+    pub fn product(&self) -> &'static str {
+        self.product.name()
+    }
+
+    /// The copy with these changes. The same arguments give the same bytes.
+    pub fn copy(&self, layout: &Layout, changes: &[Change]) -> Result<SystemCopy, SpecError> {
+        let mut copy = self.product.copy(&self.changed(changes), layout)?;
+        let mut notes = Vec::new();
+        for note in self.parsed.notes.iter().chain(&copy.notes) {
+            if !notes.contains(note) {
+                notes.push(note.clone());
+            }
+        }
+        notes.sort_by_key(|note| note.kind);
+        copy.notes = notes;
+        Ok(copy)
+    }
+
+    /// The remedies that would change something, the likeliest first.
+    pub fn remedies(&self, layout: &Layout) -> Vec<Remedy> {
+        let mut remedies = self.product.remedies(&self.parsed.settings, layout);
+        remedies.retain(|remedy| self.changed(&remedy.changes) != self.parsed.settings);
+        remedies
+    }
+
+    /// One change for each setting that can go back to its default.
+    pub fn resets(&self) -> Vec<Change> {
+        let mut resets = Vec::new();
+        for setting in &self.parsed.settings {
+            let reset = Change::remove(&setting.key);
+            if setting.place.is_some()
+                && self.product.is_resettable(setting)
+                && !passwords::is_secret(&setting.key, &setting.value)
+                && !resets.contains(&reset)
+            {
+                resets.push(reset);
+            }
+        }
+        resets
+    }
+
+    /// Where the setting that a change edits is written, such as "etcd.env, line 13".
+    pub fn place_of(&self, change: &Change) -> Option<String> {
+        let after = self.changed(std::slice::from_ref(change));
+        let edited = self
+            .parsed
+            .settings
+            .iter()
+            .rev()
+            .filter(|old| !after.contains(old));
+        edited
+            .filter_map(|old| old.place.as_ref())
+            .map(Place::to_string)
+            .next()
+    }
+
+    /// A unified diff in the files' own syntax, with secrets masked.
+    pub fn diff(&self, changes: &[Change]) -> String {
+        diff::between(
+            self.product,
+            &self.sources,
+            &self.parsed.settings,
+            &self.changed(changes),
+        )
+    }
+
+    fn changed(&self, changes: &[Change]) -> Vec<Setting> {
+        let mut settings = self.parsed.settings.clone();
+        for change in changes {
+            self.product.apply(&mut settings, change);
+        }
+        settings
+    }
+}

@@ -1,0 +1,80 @@
+//! What each product implements so that its configuration can be copied.
+
+use params::SpecError;
+
+use super::{Change, Layout, Note, Remedy, Setting, Source, Sources, SystemCopy};
+
+/// The content of a deployment's files.
+#[derive(Debug, Clone, Default)]
+pub struct Parsed {
+    pub settings: Vec<Setting>,
+    /// Notes that hold for every copy.
+    pub notes: Vec<Note>,
+}
+
+pub trait Product: Sync {
+    /// The built-in system that a copy extends.
+    fn name(&self) -> &'static str;
+
+    /// Whether this is one of the product's files. It must also be true of an unrendered template
+    /// and of a file with a syntax error, so that they get a precise error. Compose files are never
+    /// offered.
+    fn recognizes(&self, source: &Source) -> bool;
+
+    /// Parses the files, among which may be unrelated ones. Templates have been refused already.
+    fn parse(&self, sources: &mut Sources) -> Result<Parsed, SpecError>;
+
+    /// Builds the copy, usually with [`Definition`](super::definition::Definition).
+    fn copy(&self, settings: &[Setting], layout: &Layout) -> Result<SystemCopy, SpecError>;
+
+    /// The remedies, the likeliest first. The caller drops those that change nothing.
+    fn remedies(&self, settings: &[Setting], layout: &Layout) -> Vec<Remedy>;
+
+    /// Whether the setting has a default, and is no address, path, name or credential.
+    fn is_resettable(&self, setting: &Setting) -> bool;
+
+    /// How `source` would write the setting, without indentation. Only diffs use it.
+    fn line(&self, setting: &Setting, source: &Source) -> String;
+
+    /// The setting's dotted key within `source`, if that is YAML or JSON in which the setting is a
+    /// key. A diff then edits the document, and does not call [`Product::line`].
+    fn nested_key(&self, _setting: &Setting, _source: &Source) -> Option<String> {
+        None
+    }
+
+    /// The setting after which a diff inserts a new one. By default its key is the most similar.
+    fn neighbour<'a>(&self, settings: &'a [Setting], new: &Setting) -> Option<&'a Setting> {
+        let shared = |old: &&Setting| {
+            old.key
+                .bytes()
+                .zip(new.key.bytes())
+                .take_while(|(a, b)| a == b)
+                .count()
+        };
+        settings
+            .iter()
+            .filter(|old| old.place.is_some())
+            .max_by_key(shared)
+    }
+
+    /// What each line of the changed files becomes, with its line feeds, if the product edits its
+    /// own syntax for a diff.
+    fn edited_lines<'a>(
+        &self,
+        _sources: &'a Sources,
+        _before: &[Setting],
+        _after: &[Setting],
+    ) -> Option<Vec<(&'a Source, Vec<String>)>> {
+        None
+    }
+
+    /// The secrets that their keys do not give away. A diff masks them too.
+    fn secrets(&self, _settings: &[Setting]) -> Vec<String> {
+        Vec::new()
+    }
+
+    /// Edits the list. An edited setting keeps its key and place, and a new one has no place.
+    fn apply(&self, settings: &mut Vec<Setting>, change: &Change) {
+        change.apply(settings);
+    }
+}

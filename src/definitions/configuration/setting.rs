@@ -1,0 +1,135 @@
+//! Settings, their places in the user's files, and changes to them.
+
+use std::fmt;
+use std::path::PathBuf;
+
+use params::SpecError;
+use serde::{Deserialize, Serialize};
+
+/// One key with its value. A list of settings keeps the order and the repeats of the files.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Setting {
+    /// Nested keys are dotted; see [`nested`](super::nested).
+    pub key: String,
+    pub value: String,
+    /// `None` if no file has the setting.
+    pub place: Option<Place>,
+    /// Whether the value is a string even if it looks like a number or a boolean.
+    pub quoted: bool,
+}
+
+/// A range of lines, which count from 1.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Place {
+    /// The [`Source::path`](super::Source::path).
+    pub file: PathBuf,
+    pub line: usize,
+    pub last_line: usize,
+}
+
+/// An edit of a list of settings.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Change {
+    pub key: String,
+    /// `None` removes the setting.
+    pub value: Option<String>,
+}
+
+/// The last setting with this key, which is the one that counts in most formats.
+pub fn last<'a>(settings: &'a [Setting], key: &str) -> Option<&'a Setting> {
+    settings.iter().rfind(|setting| setting.key == key)
+}
+
+/// The value of the [`last`] setting with this key.
+pub fn value<'a>(settings: &'a [Setting], key: &str) -> Option<&'a str> {
+    last(settings, key).map(|setting| setting.value.as_str())
+}
+
+/// An error that concerns no single line, such as a missing setting. It names the first file.
+pub fn file_error(settings: &[Setting], message: impl Into<String>) -> SpecError {
+    let place = settings.iter().find_map(|setting| setting.place.as_ref());
+    let path = place.map_or("the configuration".into(), |place| {
+        place.file.to_string_lossy()
+    });
+    SpecError::at(&path, "", 0..0, message)
+}
+
+impl Setting {
+    pub fn new(key: impl Into<String>, value: impl Into<String>) -> Setting {
+        Setting {
+            key: key.into(),
+            value: value.into(),
+            ..Setting::default()
+        }
+    }
+
+    pub fn at(self, place: Place) -> Setting {
+        Setting {
+            place: Some(place),
+            ..self
+        }
+    }
+
+    /// Whether the key is `key`, or is nested in it.
+    pub fn is_under(&self, key: &str) -> bool {
+        self.key
+            .strip_prefix(key)
+            .is_some_and(|rest| rest.is_empty() || rest.starts_with(['.', '[']))
+    }
+
+    /// An error on the setting's line. Its snippet leaves out the value, which may be a secret.
+    pub fn error(&self, message: impl Into<String>) -> SpecError {
+        match &self.place {
+            Some(place) => place.error(&self.key, message),
+            None => file_error(&[], message),
+        }
+    }
+}
+
+impl Place {
+    /// An error whose snippet shows only `start` of the line.
+    pub fn error(&self, start: &str, message: impl Into<String>) -> SpecError {
+        let before = "\n".repeat(self.line.saturating_sub(1));
+        let text = format!("{before}{}", format!("{start} ...").trim_start());
+        SpecError::at(
+            &self.file.to_string_lossy(),
+            &text,
+            before.len()..text.len(),
+            message,
+        )
+    }
+}
+
+impl fmt::Display for Place {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let name = self.file.file_name().unwrap_or_default();
+        write!(f, "{}, line {}", name.display(), self.line)
+    }
+}
+
+impl Change {
+    pub fn set(key: impl Into<String>, value: impl Into<String>) -> Change {
+        Change {
+            key: key.into(),
+            value: Some(value.into()),
+        }
+    }
+
+    pub fn remove(key: impl Into<String>) -> Change {
+        Change {
+            key: key.into(),
+            value: None,
+        }
+    }
+
+    /// Sets the last setting with the key, or appends one. A removal removes every repeat.
+    pub fn apply(&self, settings: &mut Vec<Setting>) {
+        let Some(value) = &self.value else {
+            return settings.retain(|setting| setting.key != self.key);
+        };
+        match settings.iter_mut().rfind(|setting| setting.key == self.key) {
+            Some(setting) => setting.value.clone_from(value),
+            None => settings.push(Setting::new(&self.key, value)),
+        }
+    }
+}

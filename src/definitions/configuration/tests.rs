@@ -1,0 +1,410 @@
+//! Tests of the parts that all products share.
+
+use std::fs;
+use std::path::Path;
+
+use super::hosts::{Address, Hosts};
+use super::passwords::Passwords;
+use super::*;
+
+fn pairs(settings: &[Setting]) -> Vec<String> {
+    let pair = |it: &Setting| format!("{}={}", it.key, shell::replace_unknown(&it.value, "?"));
+    settings.iter().map(pair).collect()
+}
+
+fn write(dir: &Path, name: &str, content: impl AsRef<[u8]>) -> PathBuf {
+    let path = dir.join(name);
+    fs::create_dir_all(path.parent().unwrap()).unwrap();
+    fs::write(&path, content).unwrap();
+    path
+}
+
+#[test]
+fn an_environment_file_is_expanded_and_not_executed() {
+    for (text, expected) in [
+        ("A=1\nexport B=\"$A${A}\"'$A' # no", "B=11$A"),
+        ("A=x#2", "A=x#2"),
+        ("A=1 B=2", "B=2"),
+        ("A = -x -y ", "A=-x -y"),
+        ("A=\"a,\\\nb\"", "A=a,b"),
+        ("N=3\nA=$((2 + N * (1 + $N)))", "A=14"),
+        ("A=$((1 / 0))", "A=?"),
+        ("B=\nA=${B:-x}${B-y}${C:+z}", "A=x"),
+        ("A=\"$A -x\"", "A= -x"),
+        ("A=\"a$(echo \")\")b`id`c$HOME\"", "A=a?b?c?"),
+        ("if test -f x; then\nA=1\nfi", "A=?"),
+        ("if test -f x; then A=1; fi\nA=2\n; A=3", "A=2"),
+    ] {
+        let script = shell::parse(&Source::new("env", text), &[]).unwrap();
+        assert_eq!(pairs(&script.variables).last().unwrap(), expected, "{text}");
+    }
+}
+
+#[test]
+fn a_bad_environment_file_gets_its_line_without_its_value() {
+    let parse = |text: &str| shell::parse(&Source::new("env", text), &[]).unwrap_err();
+    let error = parse("A=1\nPASSWORD=\"hunter2\n");
+    assert_eq!(error.place().0, 2);
+    assert!(!format!("{error:?}").contains("hunter2"));
+    assert!(
+        parse(&format!("A=x\n{}", "A=$A$A\n".repeat(40)))
+            .message
+            .contains("64 KiB")
+    );
+    assert!(
+        parse(&"A=${B:-".repeat(1000))
+            .message
+            .contains("too deeply")
+    );
+}
+
+#[test]
+fn a_unit_takes_its_drop_ins_and_environment_files() {
+    let dir = tempfile::tempdir().unwrap();
+    let unit =
+        "[Service]\nEnvironment=A=1 \"B=-x -y\"\nEnvironmentFile=/etc/default/%p\nExecStart=/old\n";
+    write(dir.path(), "db.service", unit);
+    write(
+        dir.path(),
+        "a.conf",
+        "[Service]\nExecStart=\nExecStart=/db $B \\\n# no\n  --a=${A} %H\n",
+    );
+    write(dir.path(), "db", "A=2\n");
+    let mut sources = Sources::read(&[dir.path().to_owned()]).unwrap();
+    let units = Vec::from_iter(sources.files().into_iter().filter(unit::is_unit));
+    let command = &unit::parse(&units, &mut sources).unwrap().commands[0];
+    assert_eq!(pairs(command), ["=/db", "=-x", "=-y", "=--a=2", "=?"]);
+    assert_eq!(
+        command[3].place.as_ref().unwrap().to_string(),
+        "a.conf, line 5"
+    );
+}
+
+#[test]
+fn an_include_is_found_by_its_longest_suffix_and_only_beside_the_given_files() {
+    let dir = tempfile::tempdir().unwrap();
+    let outside = write(dir.path(), "outside.conf", "");
+    let main = write(dir.path(), "in/main.conf", "");
+    write(dir.path(), "in/a.conf", "short");
+    write(dir.path(), "in/conf.d/a.conf", "long");
+    std::os::unix::fs::symlink(&outside, dir.path().join("in/link")).unwrap();
+    let mut sources = Sources::read(&[main]).unwrap();
+    let main = sources.files().remove(0);
+    for pattern in ["/etc/db/conf.d/a.conf", "/etc/db/conf.d/*.conf"] {
+        assert_eq!(sources.include(&main, 1, pattern).unwrap()[0].text, "long");
+    }
+    for pattern in [
+        outside.to_str().unwrap(),
+        "../outside.conf",
+        "link",
+        "/etc/other.d/*.conf",
+    ] {
+        assert!(sources.include(&main, 1, pattern).is_err(), "{pattern}");
+    }
+    let cycle = (0..20).try_fold(main, |from, _| {
+        sources
+            .include(&from, 1, "main.conf")
+            .map(|mut found| found.remove(0))
+    });
+    assert!(cycle.unwrap_err().message.contains("10 levels"));
+}
+
+#[test]
+fn only_small_regular_text_files_are_read() {
+    let dir = tempfile::tempdir().unwrap();
+    let pipe = dir.path().join("pipe");
+    nix::unistd::mkfifo(&pipe, nix::sys::stat::Mode::S_IRWXU).unwrap();
+    for (path, why) in [
+        (pipe, "regular file"),
+        (write(dir.path(), "large", "#".repeat(2 << 20)), "1 MiB"),
+        (write(dir.path(), "binary", "\0"), "text file"),
+    ] {
+        assert!(Sources::read(&[path]).unwrap_err().message.contains(why));
+    }
+    let note = Sources::read(&[dir.path().to_owned()])
+        .unwrap()
+        .note_on_unused(&[]);
+    assert!(note.unwrap().text.contains("large (the file is larger"));
+}
+
+#[test]
+fn an_unrendered_template_is_refused_at_its_line() {
+    for tag in [
+        "{{ tick }}",
+        "{{- .Values.tick }}",
+        "<%= @tick %>",
+        "{% if a %}1{% endif %}",
+    ] {
+        let text = format!("# {{{{ managed }}}}\ndataDir=/z\nclientPort=2181\ntickTime={tag}\n");
+        let error = Configuration::from_texts(&[("zoo.cfg", &text)]).unwrap_err();
+        assert_eq!(error.place().0, 4);
+        assert!(error.message.contains("unrendered"));
+    }
+}
+
+#[test]
+fn yaml_keeps_its_types_and_dotted_names() {
+    let text = "a:\n  b.c: on\n  d: 'on'\n  e: 0700\n  f:\n  g: [{h: 1}, 'x: y']\n";
+    let settings = nested::parse(&Source::new("a.yml", text)).unwrap();
+    assert_eq!(
+        pairs(&settings),
+        [
+            r"a.b\.c=on",
+            "a.d=on",
+            "a.e=0700",
+            "a.f=",
+            "a.g[0].h=1",
+            "a.g[1]=x: y"
+        ]
+    );
+    let written =
+        "a:\n  b.c: on\n  d: \"on\"\n  e: 0700\n  f:\n  g:\n    -\n      h: 1\n    - \"x: y\"\n";
+    assert_eq!(nested::to_yaml(&settings), written);
+    assert_eq!(
+        nested::to_json(&settings[3..]),
+        r#"{"a": {"f": null, "g": [{"h": 1}, "x: y"]}}"#
+    );
+}
+
+#[test]
+fn hosts_map_one_to_one() {
+    let mut hosts = Hosts::default();
+    let nodes = ["A.test", "[2001:db8::1]", "a.test.", "2001:db8:0::1"].map(|host| hosts.add(host));
+    assert_eq!(nodes, [0, 1, 0, 1]);
+    assert_ne!(hosts.replace("b.test"), hosts.replace("c.test"));
+    assert!(hosts::network_contains("192.0.2.0/25", "192.0.2.127"));
+    assert!(!hosts::network_contains("192.0.2.0/25", "192.0.2.128"));
+    let url = "nats://u:p@[2001:db8::1]:6222/x";
+    let address = Address::parse(url).unwrap();
+    assert_eq!(hosts.node(&address.host), Some(1));
+    assert_eq!(address.to_string(), url);
+}
+
+#[test]
+fn passwords_map_one_to_one() {
+    let mut passwords = Passwords::default();
+    for (key, value, expected) in [
+        ("vendor.apiKey", "a b", "generated-password-1"),
+        ("url", "x://u:a%20b@h/", "x://u:generated-password-1@h/"),
+        (
+            "info",
+            "user=u password='c d'",
+            "user=u password='generated-password-2'",
+        ),
+        ("password_encryption", "md5", "md5"),
+    ] {
+        assert_eq!(passwords.scrub(key, value), expected);
+    }
+}
+
+#[test]
+fn the_users_text_is_never_a_template() {
+    let text = format!("{{{{a}}}} {{% {{# {{b {{{}", template::variable("ip"));
+    let expected = r##"{{ "{" }}{a}} {{ "{" }}% {{ "{" }}# {b {{ "{" }}{{ip}}"##;
+    assert_eq!(template::literal(&text), expected);
+}
+
+#[test]
+fn a_copy_has_no_parameter_that_its_servers_ignore() {
+    let configuration = Configuration::from_texts(DEPLOYMENTS[0]).unwrap();
+    let copy = configuration.copy(&Layout::default(), &[]).unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    systems::init::write_files(&dir.path().join("db"), &copy.files).unwrap();
+    let system = systems::System::load(&dir.path().join("db")).unwrap();
+    assert!(system.defaults().iter().all(|(name, _)| name != "pre-vote"));
+    assert!(!system.ranges().contains_key("election-timeout"));
+}
+
+const DEPLOYMENTS: [&[(&str, &str)]; 5] = [
+    &[(
+        "etcd.env",
+        "ETCD_NAME=a\nETCD_ELECTION_TIMEOUT=2000 ETCD_SNAPSHOT_COUNT=9\n\
+        ETCD_LISTEN_PEER_URLS=http://0.0.0.0:2380\nETCD_INITIAL_ADVERTISE_PEER_URLS=http://a.test:2380\n\
+        ETCD_LISTEN_CLIENT_URLS=http://0.0.0.0:2379\nETCD_ADVERTISE_CLIENT_URLS=http://a.test:2379\n\
+        ETCD_INITIAL_CLUSTER=\"a=http://a.test:2380,\\\nb=http://b.test:2380,c=http://c.test:2380\"\n",
+    )],
+    &[(
+        "zoo.cfg",
+        "tickTime=500\ninitLimit=10\nsyncLimit=4\ndataDir=/z\nclientPort=2181\n\
+        server.1=a.test:2888:3888\nserver.2=b.test:2888:3888\nserver.3=c.test:2888:3888\n",
+    )],
+    &[(
+        "patroni.yml",
+        "scope: s\nname: a\nrestapi:\n  listen: a.test:8008\n  connect_address: a.test:8008\n\
+        etcd3:\n  hosts: a.test:2379,b.test:2379,c.test:2379\nbootstrap:\n  dcs:\n    ttl: 30\n\
+        postgresql:\n  listen: a.test:5432\n  connect_address: a.test:5432\n  data_dir: /p\n  authentication:\n    \
+        superuser: {username: postgres, password: hunter2}\n    replication: {username: r, password: hunter2}\n",
+    )],
+    &[
+        (
+            "redis.conf",
+            "port 6379\nappendonly yes\nrequirepass hunter2\nmasterauth \"hunter2\"\n",
+        ),
+        (
+            "sentinel.conf",
+            "sentinel monitor m 192.0.2.1 6379 2\nsentinel auth-pass m hunter2\n",
+        ),
+    ],
+    &[(
+        "nats.conf",
+        "server_name: a\njetstream {\n  store_dir: /n\n}\ncluster {\n  name: c\n  port: 6222\n  \
+        routes: [\"nats://a.test:6222\", \"nats://b.test:6222\", \"nats://c.test:6222\"]\n}\n",
+    )],
+];
+
+#[test]
+fn the_copy_does_not_depend_on_how_the_files_were_saved() {
+    let variants: [fn(&str) -> Vec<u8>; 7] = [
+        |text| text.into(),
+        |text| text.replace('\n', "\r\n").into(),
+        |text| text.replace('\n', "\r").into(),
+        |text| text.replace('\n', " \t\n").into(),
+        |text| format!("\n\n{}", text.trim_end()).into(),
+        |text| format!("\u{feff}{text}").into(),
+        |text| {
+            format!("\u{feff}{text}")
+                .encode_utf16()
+                .flat_map(u16::to_le_bytes)
+                .collect()
+        },
+    ];
+    for files in DEPLOYMENTS {
+        let copies = variants.map(|save| {
+            let dir = tempfile::tempdir().unwrap();
+            let paths = Vec::from_iter(
+                files
+                    .iter()
+                    .map(|(name, text)| write(dir.path(), name, save(text))),
+            );
+            let configuration = Configuration::read(&paths).unwrap().unwrap();
+            configuration.copy(&Layout::default(), &[]).unwrap()
+        });
+        for (variant, copy) in copies.iter().enumerate() {
+            assert_eq!(
+                copy.files, copies[0].files,
+                "{}, variant {variant}",
+                files[0].0
+            );
+            assert_eq!(copy.members.len(), 3);
+            assert!(!format!("{copy:?}").contains("hunter2"));
+        }
+    }
+}
+
+/// Reads YAML, JSON or a script, with the keys as they are written.
+struct Verbatim;
+
+impl Product for Verbatim {
+    fn name(&self) -> &'static str {
+        "verbatim"
+    }
+
+    fn recognizes(&self, _: &Source) -> bool {
+        true
+    }
+
+    fn parse(&self, sources: &mut Sources) -> Result<Parsed, SpecError> {
+        let source = &sources.files()[0];
+        let mut parsed = Parsed::default();
+        if source.name() == "yaml" {
+            parsed.settings = nested::parse(source)?;
+        } else {
+            let script = shell::parse(source, &[])?;
+            let flags = script.commands.into_iter().flatten().filter_map(|word| {
+                let (key, value) = word.value.split_once('=')?;
+                Some(Setting::new(key, value).at(word.place?))
+            });
+            parsed.settings = flags.chain(script.variables).collect();
+        }
+        Ok(parsed)
+    }
+
+    fn copy(&self, _: &[Setting], _: &Layout) -> Result<SystemCopy, SpecError> {
+        unreachable!("a diff needs no copy")
+    }
+
+    fn remedies(&self, _: &[Setting], _: &Layout) -> Vec<Remedy> {
+        Vec::new()
+    }
+
+    fn is_resettable(&self, _: &Setting) -> bool {
+        true
+    }
+
+    fn line(&self, setting: &Setting, _: &Source) -> String {
+        format!("{}={}", setting.key, setting.value)
+    }
+
+    fn nested_key(&self, setting: &Setting, source: &Source) -> Option<String> {
+        (source.name() == "yaml").then(|| setting.key.clone())
+    }
+}
+
+#[test]
+fn a_diff_edits_only_the_setting_and_masks_secrets() {
+    let set = Change::set;
+    let remove = Change::remove;
+    for (name, text, change, hunks) in [
+        (
+            "sh",
+            "export A=\"1\" # ms\n",
+            set("A", "2"),
+            "@@ -1,1 +1,1 @@\n-export A=\"1\" # ms\n+export A=\"2\" # ms\n",
+        ),
+        (
+            "sh",
+            "A=1\nexport B=2\n",
+            remove("B"),
+            "@@ -2,1 +1,0 @@\n-export B=2\n",
+        ),
+        ("sh", "A=1\n", set("B", "2"), "@@ -1,0 +2,1 @@\n+B=2\n"),
+        (
+            "sh",
+            "A=1 TOKEN=abc\n",
+            remove("A"),
+            "@@ -1,1 +1,1 @@\n-A=1 TOKEN=********\n+TOKEN=********\n",
+        ),
+        (
+            "sh",
+            "db \\\n --a=1\n",
+            remove("--a"),
+            "@@ -1,1 +1,1 @@\n-db \\\n+db\n@@ -2,1 +1,0 @@\n- --a=1\n",
+        ),
+        (
+            "sh",
+            "db \\\n --a=1\n",
+            set("--b", "2"),
+            "@@ -1,0 +2,1 @@\n+ --b=2 \\\n",
+        ),
+        (
+            "yaml",
+            "x:\n  a:\n    b: 1\na:\n  b: 1\n",
+            set("a.c.d", "on"),
+            "@@ -4,0 +5,2 @@\n+  c:\n+    d: on\n",
+        ),
+        (
+            "yaml",
+            "{\"a\": 1}",
+            set("b", "true"),
+            "@@ -1,1 +1,1 @@\n-{\"a\": 1}\n+{\"b\": true, \"a\": 1}\n",
+        ),
+        (
+            "yaml",
+            "{\"a\": 1, \"b\": 1}",
+            remove("b"),
+            "@@ -1,1 +1,1 @@\n-{\"a\": 1, \"b\": 1}\n+{\"a\": 1}\n",
+        ),
+    ] {
+        let dir = tempfile::tempdir().unwrap();
+        let path = write(dir.path(), name, text);
+        let header = format!("--- {0}\n+++ {0}\n", path.display());
+        let mut sources = Sources::read(&[path]).unwrap();
+        let parsed = Verbatim.parse(&mut sources).unwrap();
+        let configuration = Configuration {
+            product: &Verbatim,
+            sources,
+            parsed,
+        };
+        assert_eq!(configuration.diff(&[change]), header + hunks);
+    }
+}
