@@ -104,6 +104,10 @@ impl Definition {
     /// Completes the copy, with one server for each of the user's member names.
     pub fn finish(mut self, members: Vec<String>) -> SystemCopy {
         self.set(&["nodes"], members.len() as i64);
+        // A `client` of its own drops the inherited list, which the generated suite needs.
+        if let Some(functions) = systems::find(self.base).and_then(|base| base.functions()) {
+            self.table.entry("functions").or_insert(functions.into());
+        }
         self.files
             .insert(0, (DEFINITION.to_owned(), self.table.to_string()));
         // If the definition is invalid, the caller reports that when it loads the copy.

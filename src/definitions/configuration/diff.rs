@@ -36,6 +36,21 @@ pub fn between(
             .filter_map(|new| Some((product.neighbour(before, new)?, Edit::Insert(new)))),
     );
     let mut files = BTreeMap::new();
+    if let Some(edited) = product.edited_lines(sources, before, after) {
+        edits.clear();
+        for (source, lines) in edited {
+            files.insert(
+                &source.path,
+                EditedFile {
+                    product,
+                    source,
+                    before,
+                    lines,
+                    remarks: String::new(),
+                },
+            );
+        }
+    }
     for (old, edit) in edits {
         if let Some(place) = &old.place
             && let Some(source) = sources.get(&place.file)

@@ -116,8 +116,7 @@ pub fn node_ip(node: usize) -> String {
 /// The user's hosts. Nodes count from 0, in the order in which their hosts are added.
 #[derive(Debug, Clone, Default)]
 pub struct Hosts {
-    /// The names and addresses of each node.
-    nodes: Vec<Vec<String>>,
+    nodes: Vec<String>,
     outside: Vec<String>,
 }
 
@@ -125,37 +124,14 @@ impl Hosts {
     /// The node of a member's host, which is new unless the host is known.
     pub fn add(&mut self, host: &str) -> usize {
         self.node(host).unwrap_or_else(|| {
-            self.nodes.push(vec![canonical(host)]);
+            self.nodes.push(canonical(host));
             self.nodes.len() - 1
         })
     }
 
-    /// Records another name or address of a node, unless it is known.
-    pub fn alias(&mut self, host: &str, node: usize) {
-        if self.node(host).is_none() {
-            self.nodes[node].push(canonical(host));
-        }
-    }
-
     pub fn node(&self, host: &str) -> Option<usize> {
         let host = canonical(host);
-        self.nodes.iter().position(|names| names.contains(&host))
-    }
-
-    /// The first name of each node.
-    pub fn names(&self) -> Vec<String> {
-        self.nodes.iter().map(|names| names[0].clone()).collect()
-    }
-
-    /// The nodes that are in a network; see [`network_contains`].
-    pub fn nodes_in(&self, network: &str) -> Vec<usize> {
-        (0..self.nodes.len())
-            .filter(|node| {
-                self.nodes[*node]
-                    .iter()
-                    .any(|host| network_contains(network, host))
-            })
-            .collect()
+        self.nodes.iter().position(|other| *other == host)
     }
 
     /// The host in the copy: a [`node_ip`], the IPv4 form of a wildcard or loopback address, or else
