@@ -1,0 +1,176 @@
+//! Assembles the system of a copy, and says how it differs from the deployment.
+
+use std::collections::BTreeMap;
+
+use params::SpecError;
+
+use super::super::definition::Definition;
+use super::super::passwords::Passwords;
+use super::super::{Layout, NoteKind, Setting, SystemCopy, certificates, setting, template};
+use super::dcs::Dcs;
+use super::member_file::Writer;
+use super::members::{self, Member};
+use super::{Dynamic, boolean, is_on, remedies};
+
+pub fn build(settings: &[Setting], layout: &Layout) -> Result<SystemCopy, SpecError> {
+    let dynamic = Dynamic::of(settings)?;
+    let (members, assumption) = members::find(settings, &dynamic, layout)?;
+    let dcs = Dcs::of(&members)?;
+    let mut definition = Definition::extending("patroni", None);
+    if let Some(version) = &layout.version {
+        definition.set(&["software", "version"], version.as_str());
+        definition.set(&["software", "pypi"], vec!["patroni[etcd3]=={{version}}"]);
+    }
+    definition.merge(include_str!("system.toml"));
+    definition.add_file("client.py", include_str!("client.py"));
+    if let Some(note) = assumption {
+        definition.note(note.kind, note.text);
+    }
+    dcs.define(&mut definition, layout);
+    define_members(&mut definition, &members, &dynamic, &dcs)?;
+
+    let recovery_s = dynamic.ttl_s + dynamic.retry_timeout_s + 4 * dynamic.loop_wait_s;
+    definition.set(
+        &["params", "election-timeout"],
+        format!("{}s", dynamic.ttl_s),
+    );
+    definition.set(
+        &["params", "recovery-time"],
+        format!("{}s", recovery_s.max(60)),
+    );
+    for table in ["params", "ranges", "faults"] {
+        definition.remove_inherited(table, &[]);
+    }
+    let standbys = synchronous_standbys(&members, &dynamic);
+    let pause = if is_on(&dynamic.settings, "pause") {
+        " --set pause=true"
+    } else {
+        ""
+    };
+    definition.set(&["setup"], format!("exec {{{{schism}}}} isolate --user postgres -- sh -e setup.sh {standbys} --set loop_wait={}{pause}", dynamic.loop_wait_s));
+    definition.environment("client-user", "schism");
+    definition.environment("needs-synchronous-standby", &(standbys > 0).to_string());
+
+    describe(&mut definition, &members);
+    warn(&mut definition, settings, &members, &dynamic);
+    Ok(definition.finish(members.into_iter().map(|it| it.name).collect()))
+}
+
+fn define_members(
+    definition: &mut Definition,
+    members: &[Member],
+    dynamic: &Dynamic,
+    dcs: &Dcs,
+) -> Result<(), SpecError> {
+    let mut writer = Writer {
+        members,
+        dynamic,
+        dcs,
+        definition,
+        passwords: Passwords::default(),
+        certificates: BTreeMap::new(),
+        omissions: BTreeMap::new(),
+    };
+    let files = (0..members.len())
+        .map(|own| writer.write(own))
+        .collect::<Result<Vec<_>, _>>()?;
+    let Writer {
+        certificates: needed,
+        omissions,
+        ..
+    } = writer;
+    definition.set(&["files", "patroni.yml"], template::per_node(&files));
+    for (reason, keys) in omissions {
+        definition.note(
+            NoteKind::LeftOut,
+            format!("{reason}: {}.", Vec::from_iter(keys).join(", ")),
+        );
+    }
+    if !needed.is_empty() {
+        certificates::add_to(definition);
+        definition.note(NoteKind::Replaced, "Certificates and keys are generated.");
+    }
+    let issue = String::from_iter(
+        needed
+            .iter()
+            .map(|(dir, name)| certificates::write(dir, &[name])),
+    );
+    definition.set(
+        &["services", "patroni"],
+        issue + "exec {{schism}} isolate --user postgres -- sh start.sh\n",
+    );
+    let ports = Vec::from_iter(members.iter().map(|it| i64::from(it.port("postgresql"))));
+    match ports.iter().all(|port| *port == ports[0]) {
+        true => definition.set(&["port"], ports[0]),
+        false => definition.set(&["port"], ports),
+    }
+    Ok(())
+}
+
+/// How many synchronous standbys a healthy cluster has, whichever member leads.
+fn synchronous_standbys(members: &[Member], dynamic: &Dynamic) -> usize {
+    if !dynamic.is_synchronous() {
+        return 0;
+    }
+    let wanted =
+        setting::value(&dynamic.settings, "synchronous_node_count").and_then(|it| it.parse().ok());
+    let is_eligible = |it: &&Member| {
+        !is_on(&it.settings, "tags.nosync")
+            && super::items(&it.settings, "tags.replicatefrom").is_empty()
+    };
+    members
+        .iter()
+        .filter(is_eligible)
+        .count()
+        .saturating_sub(1)
+        .min(wanted.unwrap_or(1))
+}
+
+fn describe(definition: &mut Definition, members: &[Member]) {
+    definition.note(NoteKind::Replaced, "Addresses and passwords are the copy's own, and PostgreSQL is the installed version. Clients use an added role, schism, with a pg_hba rule of its own.");
+    let may_have_watchdog = |it: &Member| {
+        setting::value(&it.settings, "watchdog.mode").and_then(boolean) != Some(false)
+    };
+    if members.iter().any(may_have_watchdog) {
+        definition.note(NoteKind::Replaced, "The watchdog is off, because it would reset this host. A working one resets a primary whose Patroni hangs or steps down too late, so the copy may show two primaries where you would see a reboot.");
+    }
+}
+
+fn warn(definition: &mut Definition, settings: &[Setting], members: &[Member], dynamic: &Dynamic) {
+    let mut warn = |text: String| definition.note(NoteKind::Warning, text);
+    if dynamic.safe_ttl_s() > dynamic.ttl_s {
+        warn(format!(
+            "loop_wait + 2 * retry_timeout is {}, which exceeds ttl ({}), so a primary may outlast its lease. Patroni 3.2 and later shorten the two instead.",
+            dynamic.safe_ttl_s(),
+            dynamic.ttl_s
+        ));
+    }
+    for (_, it) in remedies::without_effect(settings, dynamic) {
+        warn(format!(
+            "{} has no effect, because the dynamic configuration does not have that value.",
+            it.key
+        ));
+    }
+    for (index, member) in members.iter().enumerate() {
+        if members[..index]
+            .iter()
+            .any(|other| other.name == member.name)
+        {
+            warn(format!(
+                "Several members have the name {}, so all of them take its leader lock for their own.",
+                member.name
+            ));
+        }
+        for it in member.settings.iter().filter(|it| {
+            it.key == "namespace"
+                || (it.is_under("postgresql.authentication") && !it.key.contains(".ssl"))
+        }) {
+            if setting::value(&members[0].settings, &it.key) != Some(&it.value) {
+                warn(format!(
+                    "{} and {} differ in {}.",
+                    members[0].name, member.name, it.key
+                ));
+            }
+        }
+    }
+}
