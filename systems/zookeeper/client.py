@@ -1,7 +1,9 @@
+import functools
 import json
 import os
 import re
 import socket
+import ssl
 import sys
 import threading
 import uuid
@@ -12,9 +14,15 @@ from typing import Any
 import schism
 from kazoo.client import KazooClient
 from kazoo.exceptions import EXCEPTIONS, AuthFailedError, BadVersionError, NoAuthError, NodeExistsError, NoNodeError, SessionExpiredError
+from kazoo.handlers.threading import SequentialThreadingHandler
 from recipes import Recipes, catch_up, commit, definite, reply
 
 QUORUM_READS = "--quorum-reads" in sys.argv
+USES_TLS = "--tls" in sys.argv
+VOTERS = os.environ.get("ZOOKEEPER_VOTERS", "").split()  # empty if all servers vote
+SHARES_PROBE_SESSION = bool(os.environ.get("ZOOKEEPER_SHARE_PROBE_SESSION"))
+PROBE_KEYS = {str(2_100_000_000 + index) for index in range(16)}
+PROBE_SESSION_LOCK = threading.Lock()
 HAS_CHROOT = threading.Event()
 EXCEPTIONS.setdefault(-124, AuthFailedError)  # the server requires SASL; kazoo 2.8 does not know this code
 
@@ -35,12 +43,48 @@ def chroot() -> str:
     return prefix and "/" + prefix
 
 
+@functools.cache
+def tls_context() -> ssl.SSLContext:
+    """TLS_CA, TLS_CERT and TLS_KEY hold PEM texts."""
+    tls = ssl.create_default_context(cadata=os.environ["TLS_CA"])
+    # Python loads a key only from a file, and this one never reaches a disk.
+    with open(os.memfd_create("identity"), "w") as identity:
+        print(os.environ["TLS_KEY"], os.environ["TLS_CERT"], sep="\n", file=identity, flush=True)
+        tls.load_cert_chain(f"/proc/self/fd/{identity.fileno()}")
+    return tls
+
+
+def open_socket(host: str, port: int, timeout: float) -> socket.socket:
+    connection = socket.create_connection((host, port), timeout)
+    connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+    return tls_context().wrap_socket(connection, server_hostname=host) if USES_TLS else connection
+
+
+def status_socket(address: str, timeout: float) -> socket.socket:
+    """`status` runs on the server, where a plain port on loopback saves a handshake for each poll."""
+    if port := os.environ.get("ZOOKEEPER_STATUS_PORT"):
+        return socket.create_connection(("127.0.0.1", int(port)), timeout)
+    host, port = address.split(":")
+    return open_socket(host, int(port), timeout)
+
+
+class TlsHandler(SequentialThreadingHandler):
+    def create_connection(self, address: tuple[str, int], timeout: float, **_: Any) -> socket.socket:
+        return open_socket(*address, timeout)
+
+    def select(self, readers: list[Any], *args: Any) -> Any:
+        """One record may hold several replies. The kernel does not know of those that are decrypted already."""
+        pending = [it for it in readers if isinstance(it, ssl.SSLSocket) and it.pending()]
+        return (pending, [], []) if pending else super().select(readers, *args)
+
+
 class Session(KazooClient):
     """kazoo connects again by itself, but sends a request once: what was open then fails with ConnectionLoss."""
 
-    def __init__(self, hosts, ttl=4, gate=nullcontext(), root=None):
+    def __init__(self, hosts, ttl=4, gate=nullcontext(), root=None, retry_s=0.5):
         self._plain_hosts, self.was_refused = hosts, False
-        super().__init__(hosts + (chroot() if root is None else root), ttl, connection_retry={"max_tries": -1, "max_delay": 0.5}, **credentials())
+        options = {"connection_retry": {"max_tries": -1, "max_delay": retry_s}, "handler": TlsHandler() if USES_TLS else None, **credentials()}
+        super().__init__(hosts + (chroot() if root is None else root), ttl, **options)
         connect = self._connection._connect
 
         def note_ttl(*args):
@@ -86,6 +130,12 @@ def plain_session(op: schism.Op, hosts: str) -> Iterator[Session]:
         yield session
     finally:
         session.discard()
+
+
+@functools.cache
+def probe_session(address: str) -> Session:
+    """A session for each of a probe's threads could exhaust `maxClientCnxns`, or swamp a server with TLS handshakes."""
+    return Session(address, retry_s=0.1)
 
 
 class Candidate:
@@ -267,6 +317,9 @@ class Client(Recipes):
             self._locks.pop(op.key)[0].discard()
 
     def _session(self, op: schism.Op) -> Session:
+        if SHARES_PROBE_SESSION and str(op.key) in PROBE_KEYS:
+            with PROBE_SESSION_LOCK:
+                return probe_session(self._nodes[op.node])
         session = self._sessions[op.node] = self._sessions.get(op.node) or Session(self._nodes[op.node])
         return session
 
@@ -339,14 +392,17 @@ class Client(Recipes):
             session.discard()
 
     def status(self, op):
-        with socket.create_connection(self._nodes[op.node].split(":"), op.timeout) as server:
+        with status_socket(self._nodes[op.node], op.timeout) as server:
             server.sendall(b"srvr")
             text = server.makefile().read()
         zxid = re.search("Zxid: 0x(.*)", text)
         if not zxid:  # a server without a quorum replies with one sentence
             raise schism.Fail(f"unavailable: {text.strip()}")
-        epoch = int(zxid[1], 16) >> 32
-        return {"leader": None if "Mode: follower" in text else op.node, "applied_term": epoch}
+        if "Mode: read-only" in text:
+            raise schism.Fail("unavailable: the server has no quorum, and serves only reads")
+        leads = re.search("Mode: (leader|standalone)", text)
+        status = {"leader": op.node if leads else None, "applied_term": int(zxid[1], 16) >> 32}
+        return {**status, "voters": VOTERS} if VOTERS else status
 
 
 schism.serve(Client, renews="background")

@@ -1,0 +1,382 @@
+//! Writes the system definition of an ensemble's copy.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use params::SpecError;
+
+use super::ensemble::{self, Ensemble, Node};
+use super::server::{Listener, Server};
+use super::treatment::{self, Treatment};
+use super::{jaas, jvm, properties, warnings};
+use crate::definitions::configuration::definition::Definition;
+use crate::definitions::configuration::passwords::Passwords;
+use crate::definitions::configuration::{
+    Change, Layout, NoteKind, Setting, SystemCopy, certificates, hosts, setting, shell, template,
+};
+
+/// The name has no version, which would be ahead of the transactions of a new ensemble.
+const DYNAMIC_FILE: &str = "zoo.cfg.dynamic";
+const STATUS_PORT: u16 = 21810;
+const RECOVERY_MS_DEFAULT: u64 = 60_000;
+/// The manifest of Debian's ZooKeeper lacks these parts of Netty.
+const START: &str = r#"mkdir -p data/state
+cmp -s myid data/state/myid || cp myid data/state/myid
+[ -n "$SOFTWARE" ] || export CLASSPATH={{jars | quote}}$(printf :/usr/share/java/netty-%s.jar codec resolver transport-native-unix-common)
+exec {{schism}} isolate -- java -Xmx128m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -XX:-UsePerfData \
+    -Dorg.slf4j.simpleLogger.showDateTime=true -Dorg.slf4j.simpleLogger.dateTimeFormat=HH:mm:ss.SSS \
+    -Dorg.slf4j.simpleLogger.log.org.apache.zookeeper.server.NIOServerCnxn=warn \
+    -Dorg.slf4j.simpleLogger.log.org.apache.zookeeper.server.NettyServerCnxn=warn \
+    -Dzookeeper.admin.enableServer=false"#;
+
+struct Builder {
+    definition: Definition,
+    passwords: Passwords,
+    /// The keys that are left out, by reason.
+    left_out: BTreeMap<&'static str, Vec<String>>,
+    has_certificates: bool,
+}
+
+pub fn build(settings: &[Setting], layout: &Layout) -> Result<SystemCopy, SpecError> {
+    let ensemble = Ensemble::new(settings)?;
+    let mut nodes = ensemble.nodes()?;
+    check_size(&ensemble, layout)?;
+    let mut builder = Builder {
+        definition: Definition::extending("zookeeper", layout.version.as_deref()),
+        passwords: Passwords::default(),
+        left_out: BTreeMap::new(),
+        has_certificates: false,
+    };
+    let names = builder.add_members(&ensemble);
+    builder.add_timeouts(&ensemble);
+    builder.add_clients(&mut nodes)?;
+    for node in &mut nodes {
+        node.settings = builder.adapt(&node.settings)?;
+    }
+    builder.add_files(&nodes);
+    builder.add_start(&nodes[0], settings);
+    builder.add_notes();
+    for text in warnings::list(&ensemble, settings) {
+        builder.definition.note(NoteKind::Warning, text);
+    }
+    Ok(builder.definition.finish(names))
+}
+
+/// `--servers` describes the files, so a server that a remedy adds does not count.
+fn check_size(ensemble: &Ensemble, layout: &Layout) -> Result<(), SpecError> {
+    let settings = &ensemble.views[0].settings;
+    let is_added = |member: &Server| {
+        ensemble.views.iter().all(|view| {
+            setting::last(&view.settings, &member.key()).is_some_and(|it| it.place.is_none())
+        })
+    };
+    let listed = ensemble.members.iter().filter(|it| !is_added(it)).count();
+    match layout.servers {
+        Some(servers) if servers != listed.max(1) => Err(setting::file_error(
+            settings,
+            format!("the number of `server.N` lines is {listed}, but `--servers` is {servers}"),
+        )
+        .help(
+            "leave out `--servers`, or pass the files that list all servers, observers included",
+        )),
+        _ => Ok(()),
+    }
+}
+
+fn is_loopback(listener: &Listener) -> bool {
+    listener.host.as_deref().is_some_and(hosts::is_loopback)
+}
+
+fn in_node(path: &str) -> String {
+    format!("{}/{path}", template::variable("dir"))
+}
+
+impl Builder {
+    /// Returns their names.
+    fn add_members(&mut self, ensemble: &Ensemble) -> Vec<String> {
+        if ensemble.members.is_empty() {
+            return vec!["standalone".to_owned()];
+        }
+        let mut voters = Vec::new();
+        let mut pairs = Vec::new();
+        for (index, member) in (1..).zip(&ensemble.members) {
+            pairs.push(format!("{} ({}) is n{index}", member.key(), member.host()));
+            if ensemble.votes(member) {
+                voters.push(format!("n{index}"));
+            }
+        }
+        if !voters.is_empty() && voters.len() < pairs.len() {
+            self.definition
+                .environment("zookeeper-voters", &voters.join(" "));
+        }
+        self.definition.note(
+            NoteKind::Replaced,
+            format!("Addresses: {}.", pairs.join(", ")),
+        );
+        if ensemble.views.len() < ensemble.members.len() {
+            self.definition.note(NoteKind::Assumed, "The servers whose zoo.cfg was not given have the same settings, apart from their own id, address, client port and role.");
+        }
+        if ensemble.views.iter().any(|view| view.is_owner_assumed) {
+            self.definition.note(
+                NoteKind::Assumed,
+                "The files without a myid belong to the servers in the order of their ids.",
+            );
+        }
+        if ensemble.views.len() > 1 {
+            self.definition.note(
+                NoteKind::Assumed,
+                "All servers have the same options for the JVM, and the same JAAS file.",
+            );
+        }
+        ensemble.members.iter().map(Server::key).collect()
+    }
+
+    fn add_timeouts(&mut self, ensemble: &Ensemble) {
+        let mut election_ms = 0;
+        let mut recovery_ms = 0;
+        for view in &ensemble.views {
+            election_ms = election_ms.max(view.tick_ms * view.sync_limit.max(1));
+            // A server that follows the wrong candidate waits out `initLimit`, and then tries again.
+            recovery_ms = recovery_ms.max(
+                view.tick_ms
+                    .saturating_mul(2 * (view.init_limit + view.sync_limit)),
+            );
+        }
+        self.definition
+            .set(&["params", "election-timeout"], format!("{election_ms}ms"));
+        if recovery_ms > RECOVERY_MS_DEFAULT {
+            self.definition
+                .set(&["params", "recovery-time"], format!("{recovery_ms}ms"));
+        }
+        self.definition
+            .remove_inherited("params", &["jars", "quorum-reads"]);
+        self.definition
+            .remove_inherited("ranges", &["quorum-reads"]);
+        self.definition.remove_inherited("affects", &[]);
+    }
+
+    /// Chooses the port of the clients: the plain one if they can use it, because it costs less.
+    fn add_clients(&mut self, nodes: &mut [Node]) -> Result<(), SpecError> {
+        self.definition
+            .environment("zookeeper-share-probe-session", "yes");
+        let settings = &nodes[0].settings;
+        let schemes = properties::effective(settings, "enforce.auth.schemes")
+            .filter(|_| properties::is_true(settings, "enforce.auth.enabled"))
+            .unwrap_or_default();
+        if schemes.contains("digest") {
+            self.definition
+                .environment("zookeeper-digest-password", "generated");
+        }
+        let has_tls = nodes.iter().all(|node| node.secure.is_some());
+        let uses_tls = has_tls
+            && (schemes.contains("x509")
+                || nodes
+                    .iter()
+                    .any(|node| node.plain.as_ref().is_none_or(is_loopback)));
+        if uses_tls {
+            self.has_certificates = true;
+            self.use_tls_client();
+        } else if has_tls {
+            self.definition.note(
+                NoteKind::Assumed,
+                "Clients use clientPort, and not secureClientPort.",
+            );
+        }
+        // A handshake for each poll of `status` would load the servers more than the workload does.
+        if uses_tls && nodes.iter().all(|node| node.plain.is_none()) {
+            for node in &mut *nodes {
+                Change::set("clientPort", STATUS_PORT.to_string()).apply(&mut node.settings);
+                Change::set("clientPortAddress", "127.0.0.1").apply(&mut node.settings);
+            }
+            self.definition
+                .environment("zookeeper-status-port", &STATUS_PORT.to_string());
+            self.definition.note(NoteKind::Replaced, "Each server also has a plain clientPort on loopback, where schism asks for its role.");
+        } else if let Some(first) = nodes[0].plain.as_ref().filter(|_| uses_tls)
+            && nodes.iter().all(|node| {
+                node.plain.as_ref().is_some_and(|it| {
+                    it.port == first.port && it.host.as_deref().is_none_or(ensemble::is_local)
+                })
+            })
+        {
+            self.definition
+                .environment("zookeeper-status-port", &first.port.to_string());
+        }
+        let mut ports = Vec::new();
+        for node in nodes {
+            let Some(listener) = (if uses_tls { &node.secure } else { &node.plain }) else {
+                return Err(setting::file_error(
+                    &node.settings,
+                    format!("server {} has no port for clients", node.id),
+                )
+                .help(
+                    "set `clientPort`, or end each `server.N` line with its port, as in `;2181`",
+                ));
+            };
+            ports.push(i64::from(listener.port));
+            if is_loopback(listener) {
+                self.open_to_clients(&mut node.settings);
+            }
+        }
+        self.definition.set(&["extra-ports"], false);
+        match ports.iter().all(|port| *port == ports[0]) {
+            true => self.definition.set(&["port"], ports[0]),
+            false => self.definition.set(&["port"], ports),
+        }
+        Ok(())
+    }
+
+    /// A new `client` drops the inherited keys that describe it, although the program is the same.
+    fn use_tls_client(&mut self) {
+        let base = systems::find("zookeeper").expect("a built-in system");
+        let base: toml::Table = base
+            .definition_text()
+            .1
+            .parse()
+            .expect("a built-in definition is valid");
+        for key in ["functions", "probe"] {
+            self.definition.set(&[key], base[key].clone());
+        }
+        let client = format!("{} --tls", base["client"].as_str().unwrap_or_default());
+        for key in ["client", "status"] {
+            self.definition.set(&[key], certificates::client(&client));
+        }
+        self.definition.set(&["diagnose"], false);
+    }
+
+    fn open_to_clients(&mut self, settings: &mut [Setting]) {
+        for setting in settings {
+            if setting.key.ends_with("lientPortAddress") {
+                setting.value = setting.value.replace("127.0.0.1", "0.0.0.0");
+            } else if ensemble::is_membership(&setting.key) {
+                setting.value = setting.value.replace(";127.0.0.1:", ";0.0.0.0:");
+            }
+        }
+        self.definition.note(NoteKind::Replaced, "The client port listens on every address and not only on loopback, because the clients run on other nodes.");
+    }
+
+    /// Replaces paths, certificates and passwords, and leaves out what the copy cannot have.
+    fn adapt(&mut self, settings: &[Setting]) -> Result<Vec<Setting>, SpecError> {
+        let data_dir = setting::value(settings, "dataDir").map(Path::new);
+        let mut adapted = Vec::new();
+        for setting in settings {
+            let key = setting.key.as_str();
+            let value = match (treatment::of(key, &setting.value), key) {
+                (_, "dataLogDir") if data_dir != Some(Path::new(&setting.value)) => {
+                    in_node("data/log")
+                }
+                (_, "dataDir" | "dataLogDir") => in_node("data/state"),
+                (_, "dynamicConfigFile") => in_node(DYNAMIC_FILE),
+                (Treatment::Keep, _) => {
+                    shell::check_known(setting)?;
+                    self.passwords.scrub(key, &setting.value)
+                }
+                (Treatment::Generate, _) => {
+                    let Some(store) = key.strip_suffix(".location") else {
+                        continue;
+                    };
+                    self.has_certificates = true;
+                    adapted.push(Setting::new(format!("{store}.type"), "PEM"));
+                    in_node(if store.ends_with("keyStore") {
+                        "tls/store.pem"
+                    } else {
+                        "tls/ca.pem"
+                    })
+                }
+                (Treatment::LeaveOut(reason), _) => {
+                    let keys = self.left_out.entry(reason).or_default();
+                    let key = shell::replace_unknown(key, "...");
+                    if !keys.contains(&key) {
+                        keys.push(key);
+                    }
+                    continue;
+                }
+            };
+            adapted.push(Setting {
+                value,
+                ..setting.clone()
+            });
+        }
+        // Without a store of its own, ZooKeeper relies on the authorities of the operator's JVM.
+        for prefix in ["ssl", "ssl.quorum"] {
+            let has = |store| {
+                properties::effective(settings, &format!("{prefix}.{store}.location")).is_some()
+            };
+            if has("keyStore") && !has("trustStore") {
+                adapted.push(Setting::new(
+                    format!("{prefix}.trustStore.location"),
+                    in_node("tls/ca.pem"),
+                ));
+                self.definition.note(NoteKind::Assumed, format!("The JVM trusts the certificates, since {prefix}.trustStore.location is not set."));
+            }
+        }
+        Ok(adapted)
+    }
+
+    fn add_files(&mut self, nodes: &[Node]) {
+        let texts = Vec::from_iter(nodes.iter().map(|node| {
+            let pointer =
+                setting::last(&node.settings, "dynamicConfigFile").and_then(|it| it.place.as_ref());
+            let mut main = String::new();
+            let mut dynamic = String::new();
+            for setting in node.settings.iter().filter(|it| !jvm::is_option(&it.key)) {
+                // A setting in the wrong file stays there, because it stops the server.
+                let is_dynamic = pointer.is_some_and(|pointer| match &setting.place {
+                    Some(place) => place.file != pointer.file,
+                    None => ensemble::is_membership(&setting.key),
+                });
+                let text = if is_dynamic { &mut dynamic } else { &mut main };
+                *text += &(properties::line(&setting.key, &setting.value) + "\n");
+            }
+            [main, dynamic, node.id.to_string()]
+        }));
+        for (index, name) in ["zoo.cfg", DYNAMIC_FILE, "myid"].into_iter().enumerate() {
+            let text = template::per_node(&Vec::from_iter(
+                texts.iter().map(|it| template::literal(&it[index])),
+            ));
+            if !text.is_empty() {
+                self.definition.set(&["files", name], text);
+            }
+        }
+    }
+
+    fn add_start(&mut self, node: &Node, settings: &[Setting]) {
+        let mut start = String::new();
+        if self.has_certificates {
+            certificates::add_to(&mut self.definition);
+            start += &certificates::write("tls", &[]);
+        }
+        start += START;
+        let own = node
+            .settings
+            .iter()
+            .filter(|it| jvm::is_option(&it.key))
+            .map(|it| jvm::word(&it.key, &it.value));
+        for option in own.chain(jaas::add_to(
+            &mut self.definition,
+            settings,
+            &mut self.passwords,
+        )) {
+            start += &format!(" \\\n    {}", template::word(&option));
+        }
+        start += " \\\n    org.apache.zookeeper.server.quorum.QuorumPeerMain ./zoo.cfg\n";
+        self.definition.set(&["start"], start);
+    }
+
+    fn add_notes(&mut self) {
+        self.definition.note(NoteKind::Replaced, "Each server starts with empty data directories on one disk, a heap of 128 MB and no AdminServer.");
+        if self.has_certificates {
+            self.definition.note(
+                NoteKind::Replaced,
+                "The key stores and trust stores are generated PEM files.",
+            );
+        }
+        if !self.passwords.is_empty() {
+            self.definition
+                .note(NoteKind::Replaced, "Passwords are generated.");
+        }
+        for (reason, keys) in &self.left_out {
+            self.definition
+                .note(NoteKind::LeftOut, format!("{}: {reason}.", keys.join(", ")));
+        }
+    }
+}

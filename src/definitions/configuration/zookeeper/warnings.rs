@@ -1,0 +1,103 @@
+//! Doubts about an ensemble that a run cannot show, or does not explain.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use super::ensemble::{Ensemble, View, is_local};
+use super::jaas;
+use crate::definitions::configuration::{Setting, hosts, setting};
+
+pub fn list(ensemble: &Ensemble, settings: &[Setting]) -> Vec<String> {
+    let mut warnings = Vec::new();
+    let servers = ensemble.members.len();
+    let voters = ensemble
+        .members
+        .iter()
+        .filter(|it| ensemble.votes(it))
+        .count();
+    if servers < 2 {
+        warnings.push("There is only one server, so nothing takes over when it fails.".to_owned());
+    } else if voters < 3 {
+        warnings.push(format!("The voters are {voters} of {servers} servers. It takes three to survive the loss of any one."));
+    }
+    let mut by_host = BTreeMap::<_, Vec<_>>::new();
+    for member in &ensemble.members {
+        by_host
+            .entry(hosts::canonical(member.host()))
+            .or_default()
+            .push(member.key());
+    }
+    for (host, keys) in by_host.iter().filter(|(_, keys)| keys.len() > 1) {
+        warnings.push(format!("{} share the host {host}, but have a node each in the copy. Put them in one zone to test the loss of that host.", keys.join(" and ")));
+    }
+    for view in &ensemble.views {
+        warnings.extend(about_members(ensemble, view));
+        warnings.extend(view.settings.iter().filter_map(about_setting));
+    }
+    warnings.extend(about_learner(settings));
+    warnings
+}
+
+fn about_members(ensemble: &Ensemble, view: &View) -> Vec<String> {
+    let mut warnings = Vec::new();
+    if view.hierarchy().next().is_some() {
+        warnings.push("Groups and weights are in force, but the check of availability expects service from any majority of the voters.".to_owned());
+    }
+    for member in &ensemble.members {
+        let key = member.key();
+        match view.server(member.id) {
+            None => warnings.push(format!("Not every file lists {key}.")),
+            Some(server) if server.is_observer() != member.is_observer() => {
+                warnings.push(format!("The files disagree on whether {key} votes."))
+            }
+            Some(server) if !is_local(server.host()) && server.host() != member.host() => {
+                warnings.push(format!("{key} is {} in one file and {} in another. The copy takes them for one host, unless another server has that address.", member.host(), server.host()));
+            }
+            Some(server)
+                if hosts::is_loopback(server.host())
+                    && !view.servers.iter().all(|it| is_local(it.host())) =>
+            {
+                warnings.push(format!(
+                    "{key} has a loopback address, which the other servers cannot reach."
+                ));
+            }
+            Some(_) => {}
+        }
+    }
+    warnings
+}
+
+fn about_setting(setting: &Setting) -> Option<String> {
+    let is_temporary = ["/tmp", "/dev/shm", "/run", "/var/run"]
+        .iter()
+        .any(|dir| Path::new(&setting.value).starts_with(dir));
+    let doubt = match setting.key.as_str() {
+        "dataDir" | "dataLogDir" if is_temporary => {
+            "is in a directory that a reboot may empty. The copy keeps its data, so no run shows that loss"
+        }
+        "jute.maxbuffer" => "has no effect in this file. Pass it to the JVM with -D",
+        key if key.starts_with("zookeeper.") => {
+            "has no effect, because ZooKeeper adds the prefix `zookeeper.` itself"
+        }
+        _ => return None,
+    };
+    Some(format!(
+        "{} ({}) {doubt}.",
+        setting.key,
+        setting.place.as_ref()?
+    ))
+}
+
+fn about_learner(settings: &[Setting]) -> Option<String> {
+    let option = |side: &str, default, option: &str| {
+        let section = setting::value(settings, &format!("quorum.auth.{side}.saslLoginContext"))
+            .unwrap_or(default);
+        setting::last(settings, &format!("{}{section} {option}", jaas::PREFIX))
+    };
+    let user = &option("learner", "QuorumLearner", "username")?.value;
+    let password = option("learner", "QuorumLearner", "password")?;
+    let place = password.place.as_ref()?;
+    option("server", "QuorumServer", &format!("user_{user}"))
+        .is_none_or(|expected| expected.value != password.value)
+        .then(|| format!("The password with which servers log in to each other ({place}) does not match user_{user}."))
+}
