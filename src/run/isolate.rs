@@ -29,7 +29,7 @@ const HOME: &str = "/tmp";
 pub fn exec(user: &str, read: &[PathBuf], command: &[OsString]) -> Result<Infallible> {
     let (program, args) = command.split_first().context("name a program after `--`")?;
     let program = Path::new(program);
-    isolate(user, read, program)
+    isolate(user, read, command)
         .with_context(|| format!("refusing to start `{}`", program.display()))?;
     #[expect(clippy::disallowed_methods, reason = "it replaces this process")]
     let error = Command::new(program)
@@ -43,7 +43,7 @@ pub fn exec(user: &str, read: &[PathBuf], command: &[OsString]) -> Result<Infall
     ))
 }
 
-fn isolate(user: &str, read: &[PathBuf], program: &Path) -> Result<()> {
+fn isolate(user: &str, read: &[PathBuf], command: &[OsString]) -> Result<()> {
     let is_allowed = |it: char| it.is_ascii_alphanumeric() || "_-.".contains(it);
     ensure!(
         !user.is_empty() && user.chars().all(is_allowed),
@@ -51,7 +51,7 @@ fn isolate(user: &str, read: &[PathBuf], program: &Path) -> Result<()> {
     );
     let dir = std::env::current_dir().context("cannot read the working directory")?;
     node::require(&dir)?;
-    let visible = Visible::find(program, read)?;
+    let visible = Visible::find(command, read)?;
     enter(user, &visible, &dir).map_err(|error| {
         anyhow!(
             "{}; use the local backend on Linux 5.12 or later, with user namespaces and overlayfs enabled",

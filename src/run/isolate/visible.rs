@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::env;
+use std::ffi::OsString;
 use std::path::{self, Path, PathBuf};
 
 use anyhow::{Result, ensure};
@@ -26,7 +27,7 @@ pub(super) struct Visible {
 }
 
 impl Visible {
-    pub fn find(program: &Path, read: &[PathBuf]) -> Result<Visible> {
+    pub fn find(command: &[OsString], read: &[PathBuf]) -> Result<Visible> {
         let mut visible = Visible::default();
         for prefix in PREFIXES {
             visible.add_below(Path::new(prefix), IN_PREFIX);
@@ -44,7 +45,10 @@ impl Visible {
             visible.add(Path::new(&software));
         }
         // Otherwise another version, from a later directory of the `PATH`, could run unnoticed.
-        if let Some(program) = locate(program) {
+        // An argument may name the server, as in `env A=1 etcd`, but it never exposes a path.
+        let words = command.iter().map(Path::new);
+        let names = words.clone().filter(|it| it.components().count() == 1);
+        for program in words.take(1).chain(names).filter_map(locate) {
             visible.add_program(&program);
         }
         for path in read {
