@@ -4,19 +4,21 @@ import os
 import urllib.parse
 import urllib.request
 import uuid
+from contextlib import suppress
+from pathlib import Path
 
 import schism
-from jetstream import NO_RESPONDERS, NOT_FOUND, STORAGE, WORKLOADS, Connection
+from jetstream import DEPLOYMENT, NO_RESPONDERS, NOT_FOUND, WORKLOADS, ask, placement
 from watches import Watches
 
 BUCKET = {"name": "KV_it", "subjects": ["$KV.it.>"], "max_msgs_per_subject": 1, "discard": "new", "allow_direct": True}
-BUCKET["storage"] = STORAGE
+NODES = {name: f"n{number}" for number, name in enumerate(DEPLOYMENT.get("names", []), 1)}
 HISTORY = int(os.environ.get("HISTORY", "1"))
 
 
 def node_of(server: str) -> str:
     """A server that joined the running cluster has a suffix, as in `n2-1`."""
-    return server.split("-")[0]
+    return NODES.get(server) or server.split("-")[0]
 
 
 def workload_stream() -> str:
@@ -27,14 +29,26 @@ def set_of(op: schism.Op) -> str:
     return "set." + urllib.parse.quote(op.key)
 
 
+def sync_new_store(node_dir: Path) -> None:
+    """Runs once, before the first write. A deployment's streams were created long ago, so a power loss may take
+    their latest messages, but not their definitions."""
+    done = node_dir / "store-synced"
+    if done.exists():
+        return
+    for path in [*(node_dir / "data").rglob("*"), node_dir / "data"]:
+        with suppress(FileNotFoundError):
+            descriptor = os.open(path, os.O_RDONLY)
+            os.fsync(descriptor)
+            os.close(descriptor)
+    done.touch()
+
+
 class Client(Watches):
     def __init__(self, nodes):
         self._nodes, self._ttl_ms, self._owners = nodes, None, {}  # lock -> owner id
 
     def _ask(self, op, subject, body=None, header=""):
-        with Connection(self._nodes[op.node], op) as server:
-            server.publish(subject, json.dumps(body), header)
-            answer = server.receive()
+        answer = ask(self._nodes[op.node], op, subject, json.dumps(body), header)
         if answer.status() == NO_RESPONDERS:
             raise schism.Fail("unavailable: no responders")
         if answer.status() == NOT_FOUND:
@@ -98,7 +112,7 @@ class Client(Watches):
         """The key of a lock ends by the TTL of its bucket, which is made when it is first asked for."""
         if self._ttl_ms is None:
             lives = {"name": "KV_lock", "subjects": ["$KV.lock.>"], "max_age": op.value["ttl_ms"] * 1_000_000}
-            config = {**BUCKET, **lives, "num_replicas": len(self._nodes)}
+            config = {**BUCKET, **lives, **placement(self._nodes)}
             bucket = self._ask(op, "$JS.API.STREAM.CREATE.KV_lock", config)
             if "error" in bucket:  # it may exist, with another TTL
                 bucket = self._ask(op, "$JS.API.STREAM.INFO.KV_lock")
@@ -158,7 +172,7 @@ class Client(Watches):
         if op.value and stream in WORKLOADS:  # whether it is ready
             self._create(op)
         elif op.value:
-            config = {**BUCKET, "num_replicas": len(self._nodes), "max_msgs_per_subject": HISTORY}
+            config = {**BUCKET, **placement(self._nodes), "max_msgs_per_subject": HISTORY}
             created = self._ask(op, "$JS.API.STREAM.CREATE.KV_it", config)
         answer = self._ask(op, f"$JS.API.STREAM.INFO.{stream}")
         if "error" in answer:  # not enough servers have found each other to make it
@@ -171,7 +185,10 @@ class Client(Watches):
             return {"leader": leader}
         current = {leader: True, **{node_of(peer["name"]): peer["current"] for peer in cluster.get("replicas", [])}}
         # A server without a replica is ready only if the bucket needs no more.
-        return {"leader": leader, "ready": current.get(op.node, len(current) >= answer["config"]["num_replicas"])}
+        ready = current.get(op.node, len(current) >= answer["config"]["num_replicas"])
+        if ready and DEPLOYMENT and "NODE_DIR" in os.environ:
+            sync_new_store(Path(os.environ["NODE_DIR"]))
+        return {"leader": leader, "ready": ready}
 
 
 schism.serve(Client)

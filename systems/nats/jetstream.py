@@ -5,10 +5,12 @@ import json
 import os
 import select
 import socket
+import ssl
 import time
 import uuid
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
+from functools import cache
 from typing import Any, NamedTuple
 
 import schism
@@ -16,9 +18,14 @@ import schism
 WORKLOADS = ("queue", "message-log", "watch")
 PADDING = int(os.environ.get("PADDING", "0"))
 STORAGE = os.environ.get("STORAGE", "file")
-HELLO = 'CONNECT {"verbose": false, "headers": true, "no_responders": true}\r\n'
+# Describes servers with a configuration of their own. `names` has the names of n1, n2 and so on, `login` has fields of
+# CONNECT, `stream` has settings of every stream, and `tls` is "first" or "after-info". Their store is in `data`.
+DEPLOYMENT = json.loads(os.environ.get("DEPLOYMENT_JSON") or "{}")
+OPTIONS = {"verbose": False, "headers": True, "no_responders": True, **DEPLOYMENT.get("login", {})}
+HELLO = f"CONNECT {json.dumps(OPTIONS)}\r\n"
 CONSUMER = "queue.workers"
 BATCH = 200
+IDLE_S = 1
 NO_MESSAGE = 10037
 NOT_FOUND = "404"
 REQUESTS_PENDING = "408"  # other requests have claimed all of a consumer's messages
@@ -45,16 +52,43 @@ class Message(NamedTuple):
         return tokens[6 if len(tokens) == 9 else 8]
 
 
+def placement(nodes: dict[str, str]) -> dict[str, Any]:
+    return {"storage": STORAGE, "num_replicas": len(nodes), **DEPLOYMENT.get("stream", {})}
+
+
+@cache
+def tls_context() -> ssl.SSLContext:
+    context = ssl.create_default_context(cadata=os.environ["TLS_CA"])
+    # Python loads a key only from a file, and this one is never on a disk.
+    with os.fdopen(os.memfd_create("key"), "w") as file:
+        print(os.environ["TLS_KEY"], os.environ["TLS_CERT"], sep="\n", file=file, flush=True)
+        context.load_cert_chain(f"/proc/self/fd/{file.fileno()}")
+    return context
+
+
+def connect(host: str, port: int, timeout: float) -> socket.socket:
+    plain = socket.create_connection((host, port), timeout)
+    plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+    if not DEPLOYMENT.get("tls"):
+        return plain
+    with plain:
+        if DEPLOYMENT["tls"] == "after-info":
+            with plain.makefile("rb") as lines:
+                lines.readline()
+        return tls_context().wrap_socket(plain, server_hostname=host)
+
+
 class Connection:
-    """Used for one operation or one watch, so that no late reply is mistaken for that of another."""
+    """Each operation or watch has its own subscription, so that no late reply is mistaken for that of another."""
 
     def __init__(self, address: str, op: schism.Op) -> None:
         host, port = address.split(":")
         try:
-            self._socket = socket.create_connection((host, int(port)), op.timeout)
+            self._socket = connect(host, int(port), op.timeout)
         except OSError as error:
             raise schism.Fail(f"unreachable: {error}") from error
-        self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        self._last_error = ""
+        self._subscription = 1
         self.op, self._buffer, self.inbox = op, b"", f"_INBOX.{uuid.uuid4().hex}"
         self._socket.sendall(f"{HELLO}SUB {self.inbox} 1\r\n".encode())
 
@@ -66,6 +100,15 @@ class Connection:
 
     def close(self) -> None:
         self._socket.close()
+
+    def reuse(self, op: schism.Op) -> bool:
+        """Starts another operation, unless the server has sent something, which may be the connection's end."""
+        if select.select([self._socket], [], [], 0)[0]:
+            return False
+        self.op, self.inbox = op, f"_INBOX.{uuid.uuid4().hex}"
+        self._subscription += 1
+        self._socket.sendall(f"UNSUB {self._subscription - 1}\r\nSUB {self.inbox} {self._subscription}\r\n".encode())
+        return True
 
     def publish(self, subject: str, body: str = "", header: str = "") -> None:
         if PADDING and not subject.startswith("$JS."):
@@ -82,16 +125,27 @@ class Connection:
                 self._buffer = rest
                 if line == b"PING":
                     self._socket.sendall(b"PONG\r\n")
+                elif line.startswith(b"-ERR"):
+                    self._last_error = f": {line.decode()}"
             elif complete and len(rest) >= (size := int(line.split()[-1])):
                 self._buffer = rest[size:]
                 headers, _, body = rest[:size].decode().rpartition("\r\n\r\n")
-                return Message(line.split()[3].decode(), headers, body)
+                if int(line.split()[2]) == self._subscription:
+                    return Message(line.split()[3].decode(), headers, body)
             elif not self.op.wait(lambda seconds: select.select([self._socket], [], [], seconds)[0], -reserve):
                 raise TimeoutError("no reply")
-            elif data := self._socket.recv(65536):
-                self._buffer += data
             else:
-                raise ConnectionError("closed by the server")
+                self._read()
+
+    def _read(self) -> None:
+        """Does not block, because a readable TLS socket may have only a session ticket."""
+        timeout = self._socket.gettimeout()
+        self._socket.settimeout(0)
+        with suppress(ssl.SSLWantReadError):
+            if not (data := self._socket.recv(65536)):
+                raise ConnectionError(f"closed by the server{self._last_error}")
+            self._buffer += data
+        self._socket.settimeout(timeout)
 
     def reply(self, reserve: float = 0.001) -> Any:
         message = self.receive(reserve)
@@ -100,6 +154,30 @@ class Connection:
     def api(self, name: str, body: object = None) -> Any:
         self.publish(f"$JS.API.{name}", "" if body is None else json.dumps(body))
         return self.reply()
+
+
+idle: dict[str, list[tuple[float, Connection]]] = {}
+
+
+def ask(address: str, op: schism.Op, subject: str, body: str, header: str) -> Message:
+    """A TLS handshake costs far more than a request, so a TLS connection that has just answered is used again."""
+    pool = idle.setdefault(address, [])
+    try:
+        while True:
+            since, server = pool.pop(0)
+            if time.monotonic() - since < IDLE_S and server.reuse(op):
+                break
+            server.close()
+    except IndexError:
+        server = Connection(address, op)
+    with ExitStack() as closing:
+        closing.enter_context(server)
+        server.publish(subject, body, header)
+        answer = server.receive()
+        if DEPLOYMENT.get("tls"):
+            closing.pop_all()
+            pool.append((time.monotonic(), server))
+    return answer
 
 
 def checked(reply: Any) -> Any:
@@ -147,7 +225,7 @@ class Streams:
         name = schism.hello["workload"]
         with self._definite(op) as server:
             if "error" in server.api(f"STREAM.INFO.{name}"):
-                stream = {"name": name, "subjects": [f"{name}.*"], "storage": STORAGE, "num_replicas": len(self._nodes)}
+                stream = {"name": name, "subjects": [f"{name}.*"], **placement(self._nodes)}
                 checked(server.api(f"STREAM.CREATE.{name}", stream))
             if name == "queue" and "error" in server.api(f"CONSUMER.INFO.{CONSUMER}"):
                 wait = schism.hello["params"]["redeliver_after_ms"] * 1_000_000

@@ -1,0 +1,362 @@
+//! Builds the system directory: each server's file, and the settings of the client.
+
+use std::sync::LazyLock;
+
+use params::SpecError;
+use regex::Regex;
+use serde_json::json;
+
+use super::members::Members;
+use super::server::{self, Server};
+use super::{access, can_sync, keys, syntax};
+use crate::definitions::configuration::definition::Definition;
+use crate::definitions::configuration::passwords::Passwords;
+use crate::definitions::configuration::{
+    Layout, NoteKind, SystemCopy, certificates, hosts, template,
+};
+
+const LISTENERS: [&str; 6] = [
+    "",
+    "cluster.",
+    "gateway.",
+    "leafnodes.",
+    "websocket.",
+    "mqtt.",
+];
+/// The port at which the built-in client reads a replica's state.
+const MONITOR_PORT: u16 = 8222;
+/// The most replicas that NATS allows a stream.
+const REPLICAS_MAX: usize = 5;
+/// More than the workload and the probe have open at once.
+const CONNECTIONS_NEEDED: u64 = 256;
+const STREAM_BYTES: u64 = 32 << 20;
+
+const UNSYNCED_WRITES: &str = r#"
+[[documented]]
+fingerprint = "lost-writes"
+faults = ["power-loss"]
+about = "JetStream acknowledges a write before it syncs it, and only NATS 2.10 and later have `sync_interval: always`."
+url = "https://docs.nats.io/nats-concepts/jetstream#syncing-data-to-disk"
+"#;
+
+/// Why the copy goes without a setting, if it does.
+pub fn reason_to_leave_out(key: &str) -> Option<&'static str> {
+    static REASONS: LazyLock<Vec<(Regex, &str)>> = LazyLock::new(|| {
+        [
+            ("log_file|syslog|remote_syslog|trace|trace_verbose|pid_file|ports_file_dir|prof_port", "schism watches the process and keeps its log"),
+            ("leafnodes.remotes", "the hub is not part of the copy, which runs JetStream on its own"),
+            ("gateway.gateways", "the other clusters are not part of the copy. In your deployment they also vote on JetStream's metadata"),
+            ("operator|resolver(_tls|_preload|_pinned_accounts)?|default_sentinel|websocket.jwt_cookie", "only your operator can sign a user. The test uses the global account, without the limits in your JWTs"),
+            ("authorization.(auth_callout|proxy_required)|proxy_protocol", "that service is not part of the copy"),
+            ("ocsp|ocsp_cache|<any>tls.(ocsp_peer|pinned_certs|verify_cert_and_check_known_urls)", "the certificates are generated"),
+            ("jetstream.tpm", "the copy has no devices"),
+            ("tls.connection_rate_limit|no_header_support", "the test's client connects for each request, and sends headers"),
+        ].map(|(keys, reason)| (keys::pattern(keys), reason)).into()
+    });
+    REASONS
+        .iter()
+        .find(|(keys, _)| keys.is_match(key))
+        .map(|(_, reason)| *reason)
+}
+
+pub fn build(files: &[Server], layout: &Layout) -> Result<SystemCopy, SpecError> {
+    let members = Members::of(files, layout)?;
+    let mut definition = Definition::extending("nats", layout.version.as_deref());
+    describe_members(&members, &mut definition);
+    let mut servers = Vec::from_iter(
+        members
+            .list
+            .iter()
+            .map(|member| files[member.file.unwrap_or(0)].clone()),
+    );
+    require_jetstream(&mut servers, &mut definition)?;
+    let account = access::account(&files[0])?;
+    let mut passwords = Passwords::default();
+    let mut uses_tls = false;
+    let mut logins = Vec::new();
+    let mut ports = Vec::new();
+    for (node, server) in servers.iter_mut().enumerate() {
+        leave_out(server, &mut definition);
+        access::replace_passwords(server, &mut passwords, &mut definition);
+        uses_tls |= access::replace_certificates(server);
+        logins.push(access::admit_client(
+            server,
+            account.as_deref(),
+            &mut definition,
+        ));
+        set_identity(server, node, &members, &mut definition);
+        move_store(server, &mut definition);
+        ports.push(i64::from(map_addresses(server, node, &members)?));
+    }
+    match ports.iter().all(|port| *port == ports[0]) {
+        true => definition.set(&["port"], ports[0]),
+        false => definition.set(&["port"], ports),
+    }
+    let texts = Vec::from_iter(
+        servers
+            .iter()
+            .map(|server| template::literal(&syntax::write(&server.settings[1..], ""))),
+    );
+    definition.set(&["files", "nats.conf"], template::per_node(&texts));
+
+    let names = Vec::from_iter(members.list.into_iter().map(|member| member.name));
+    let tls = (!servers[0].children("tls").is_empty()).then(|| {
+        if servers[0].is_on("tls.handshake_first") {
+            "first"
+        } else {
+            "after-info"
+        }
+    });
+    let stream = stream(&servers, account.as_deref(), &mut definition);
+    definition.environment(
+        "deployment-json",
+        &json!({ "names": names, "login": logins[0], "tls": tls, "stream": stream }).to_string(),
+    );
+    let client = "/usr/bin/python3 client.py";
+    definition.set(
+        &["client"],
+        tls.map_or(client.to_owned(), |_| certificates::client(client)),
+    );
+    let mut start = "exec {{schism}} isolate -- {{bin | quote}} -c nats.conf".to_owned();
+    if uses_tls {
+        certificates::add_to(&mut definition);
+        definition.note(
+            NoteKind::Replaced,
+            "Certificates and their authority are generated.",
+        );
+        start.insert_str(0, &certificates::write("tls", &[]));
+    }
+    definition.set(&["start"], start);
+    definition.merge("data = 'data'\nprobe = 'write'\nstatus = false\nmembership = false");
+    definition.remove_inherited("params", &["bin", "election-timeout"]);
+    definition.remove_inherited("ranges", &[]);
+    definition.remove_inherited("faults", &[]);
+    if !can_sync(layout) {
+        if let Some(sync) = files
+            .iter()
+            .find_map(|file| file.get("jetstream.sync_interval"))
+        {
+            return Err(sync
+                .error(
+                    "this setting needs NATS 2.10 or later, and the copy would run an older server",
+                )
+                .help("name the version that you run with `--server-version`"));
+        }
+        definition.merge(UNSYNCED_WRITES);
+    }
+    Ok(definition.finish(names))
+}
+
+fn describe_members(members: &Members, definition: &mut Definition) {
+    definition.note(NoteKind::Replaced, format!("Addresses are those of the test's nodes, and monitoring uses plain HTTP on port {MONITOR_PORT}."));
+    if members.list.iter().any(|member| member.file.is_none()) {
+        definition.note(NoteKind::Assumed, format!("There are {} servers, whose files differ only in names and addresses. Otherwise pass `--servers`, or the file of each.", members.list.len()));
+    }
+    if members.has_service {
+        definition.note(
+            NoteKind::Assumed,
+            "The host of the only route resolves to every server.",
+        );
+    }
+    if members.share_host {
+        definition.note(NoteKind::Warning, "All routes lead to one host, whose loss would stop every server. In the copy, each server has a host of its own.");
+    }
+}
+
+fn require_jetstream(servers: &mut [Server], definition: &mut Definition) -> Result<(), SpecError> {
+    if servers.iter().any(Server::has_jetstream) {
+        return Ok(());
+    }
+    for server in servers {
+        if let Some(off) = server.get("jetstream") {
+            return Err(off
+                .error("JetStream is disabled, so there are no stored messages to test")
+                .help("enable it, or pass the file of a server that runs it"));
+        }
+        server.set("jetstream", "{}");
+    }
+    definition.note(NoteKind::Assumed, "The servers start with `-js`, because no file enables JetStream. Without it, NATS stores no message, and these results do not apply.");
+    Ok(())
+}
+
+fn leave_out(server: &mut Server, definition: &mut Definition) {
+    if server.has("operator") {
+        server.remove("system_account");
+    }
+    let mut left_out = Vec::from_iter(server.settings.iter().filter_map(|setting| {
+        let is_tight = setting.key.ends_with("max_connections")
+            && server
+                .number(&setting.key)
+                .is_some_and(|limit| (1..CONNECTIONS_NEEDED).contains(&limit));
+        let reason = reason_to_leave_out(&setting.key)
+            .or(is_tight.then_some("the test's client connects for each request"))?;
+        Some((reason, setting.key.clone()))
+    }));
+    left_out.sort();
+    for group in left_out.chunk_by(|one, other| one.0 == other.0) {
+        let keys = Vec::from_iter(group.iter().map(|(_, key)| key.as_str()));
+        definition.note(
+            NoteKind::LeftOut,
+            format!("`{}`, because {}.", keys.join("`, `"), group[0].0),
+        );
+        for key in keys {
+            server.remove(key);
+        }
+    }
+}
+
+fn set_identity(server: &mut Server, node: usize, members: &Members, definition: &mut Definition) {
+    let member = &members.list[node];
+    if server.has("cluster") && !server.has("server_name") {
+        definition.note(NoteKind::Assumed, "Each server gets its name from `--name`, because a JetStream cluster does not start without `server_name`.");
+    }
+    server.set("server_name", &member.name).quoted = true;
+    let Some(prefix) = server.value("jetstream.unique_tag").map(str::to_lowercase) else {
+        return;
+    };
+    for tag in server
+        .settings
+        .iter_mut()
+        .filter(|tag| tag.is_under("server_tags"))
+    {
+        if tag.value.starts_with(super::load::UNKNOWN)
+            || (member.file.is_none() && tag.value.to_lowercase().starts_with(&prefix))
+        {
+            tag.value = format!("{prefix}-n{}", node + 1);
+            definition.note(
+                NoteKind::Assumed,
+                "The servers differ in the tag that `jetstream.unique_tag` names.",
+            );
+        }
+    }
+}
+
+fn move_store(server: &mut Server, definition: &mut Definition) {
+    let dir = server
+        .value("jetstream.store_dir")
+        .or(server.value("store_dir"))
+        .unwrap_or("/tmp");
+    let is_temporary = ["/tmp", "/run", "/var/run", "/dev/shm"]
+        .iter()
+        .any(|top| std::path::Path::new(dir).starts_with(top));
+    server.remove("store_dir");
+    server.remove("jetstream.store_dir");
+    if !server.has_jetstream() {
+        return;
+    }
+    if is_temporary {
+        definition.note(NoteKind::Warning, "JetStream's store is in a temporary directory, which a reboot may empty. The copy keeps it, so no event shows that loss. Set `jetstream.store_dir` to a persistent directory.");
+    }
+    server.set("jetstream.store_dir", "data");
+    definition.note(
+        NoteKind::Replaced,
+        "`jetstream.store_dir` is the node's directory `data`.",
+    );
+}
+
+/// The server is not root, and the monitoring port is taken.
+fn usable(port: u16) -> u16 {
+    if (1..1024).contains(&port) || port == MONITOR_PORT {
+        port + 20_000
+    } else {
+        port
+    }
+}
+
+/// Returns the port for clients.
+fn map_addresses(server: &mut Server, node: usize, members: &Members) -> Result<u16, SpecError> {
+    let member = &members.list[node];
+    let own_ip = template::variable("ip");
+    for (index, (target, mut route)) in members.routes(node, server)?.into_iter().enumerate() {
+        route.host = hosts::node_ip(target);
+        route.port = route.port.map(usable);
+        server.set(&format!("cluster.routes[{index}]"), &route.to_string());
+    }
+    let client_port = server
+        .listener("")?
+        .1
+        .filter(|port| *port != 0)
+        .unwrap_or(4222);
+    server.set("port", &client_port.to_string());
+    for block in LISTENERS {
+        let is_cluster = block == "cluster.";
+        // Peers on other hosts cannot reach a loopback address, and the copy must show that.
+        let replace = |host: &str| match host {
+            _ if hosts::is_wildcard(host) => "0.0.0.0".to_owned(),
+            _ if is_cluster && !members.share_host && hosts::is_loopback(host) => {
+                "127.0.0.1".to_owned()
+            }
+            _ => own_ip.clone(),
+        };
+        let (host, port) = server.listener(block)?;
+        let own_port = member
+            .address
+            .as_ref()
+            .filter(|_| is_cluster && members.share_host)
+            .and_then(|address| address.port);
+        for name in ["host", "port", "listen"] {
+            server.remove(&format!("{block}{name}"));
+        }
+        if let Some(port) = own_port.or(port) {
+            server.set(
+                &format!("{block}listen"),
+                &format!("{}:{}", replace(&host), usable(port)),
+            );
+        }
+        let key = if block.is_empty() {
+            "client_advertise".to_owned()
+        } else {
+            format!("{block}advertise")
+        };
+        if let Some(mut address) = server.get(&key).map(server::address).transpose()? {
+            let named = members
+                .node(&address)
+                .filter(|other| is_cluster && member.file.is_some() && *other != node);
+            address.host = named.map_or_else(|| replace(&address.host), hosts::node_ip);
+            address.port = own_port.or(address.port).map(usable);
+            server.set(&key, &address.to_string());
+        }
+    }
+    for key in ["http", "https", "https_port", "http_base_path"] {
+        server.remove(key);
+    }
+    server.set("http_port", &MONITOR_PORT.to_string());
+    Ok(usable(client_port))
+}
+
+/// The settings of the test's stream: the safest that the files allow.
+fn stream(
+    servers: &[Server],
+    account: Option<&str>,
+    definition: &mut Definition,
+) -> serde_json::Value {
+    let storing = Vec::from_iter(servers.iter().filter(|server| server.has_jetstream()));
+    let server = storing[0];
+    let limit = |name| format!("{}.jetstream.{name}", account.unwrap_or_default());
+    // Each replica needs a tag of its own, and there are seldom more than three zones.
+    let replicas = storing.len().min(if server.has("jetstream.unique_tag") {
+        3
+    } else {
+        REPLICAS_MAX
+    });
+    let disk = ["jetstream.max_file_store", &limit("max_file")]
+        .iter()
+        .filter_map(|key| server.number(key))
+        .min();
+    let storage = if disk == Some(0) { "memory" } else { "file" };
+    definition.note(NoteKind::Assumed, format!("Your streams were created long enough ago to be on disk, and have {storage} storage and a replica count of {replicas}. Applications choose both, and the default count is 1; `nats stream report` shows yours."));
+    let mut stream = json!({ "num_replicas": replicas, "storage": storage });
+    if server.is_on(&limit("max_bytes_required")) {
+        let limits = [
+            disk.map(|bytes| bytes / replicas as u64),
+            server.number(&limit("disk_max_stream_bytes")),
+        ];
+        stream["max_bytes"] = limits
+            .into_iter()
+            .flatten()
+            .filter(|bytes| *bytes > 0)
+            .fold(STREAM_BYTES, u64::min)
+            .into();
+    }
+    stream
+}
