@@ -1,7 +1,12 @@
+import functools
+import json
 import os
 import re
 import socket
+import ssl
 import sys
+import tempfile
+import typing
 import uuid
 from concurrent import futures
 
@@ -9,7 +14,7 @@ import redis
 import schism
 from redis.backoff import NoBackoff
 from redis.retry import Retry
-from redis.sentinel import Sentinel
+from redis.sentinel import MasterNotFoundError
 
 WAIT = int(sys.argv[1])
 ONCE = Retry(NoBackoff(), 0)  # redis-py 6 and later resend a command after a timeout by default
@@ -17,6 +22,9 @@ ONCE = Retry(NoBackoff(), 0)  # redis-py 6 and later resend a command after a ti
 IF = "return redis.call('get', KEYS[1]) == ARGV[1] and redis.call(ARGV[2], KEYS[1], unpack(ARGV, 3)) or 0"
 NEXT_SENTINEL_AFTER_S = 0.2
 PASSWORDS = {kind: os.environ.get(f"{kind.upper()}_PASSWORD") for kind in ("redis", "sentinel")}
+# For "redis" and "sentinel", the nodes that run one, each with the options of its `Connection`. By default all run both.
+SERVERS = json.loads(os.environ.get("REDIS_SERVERS") or "{}")
+Reply = dict[str, typing.Any]
 
 
 def prefixed(key: str) -> str:
@@ -27,8 +35,50 @@ def starting_with(prefix: str) -> str:
     return re.sub(r"[][*?\\]", r"\\\g<0>", prefix) + "*"
 
 
-def connect(op: schism.Op, kind: str, host: str, port: int) -> redis.Redis:
-    return redis.Redis(host, port, socket_timeout=op.timeout, retry=ONCE, password=PASSWORDS[kind])
+@functools.cache
+def tls_context() -> ssl.SSLContext:
+    context = ssl.create_default_context(cadata=os.environ["TLS_CA"])
+    with tempfile.NamedTemporaryFile("w") as file:
+        print(os.environ["TLS_KEY"], os.environ["TLS_CERT"], sep="\n", file=file, flush=True)
+        context.load_cert_chain(file.name)
+    return context
+
+
+class Connection(redis.Connection):
+    """Knows renamed commands, and shares one TLS context, because redis-py would load one for each connection."""
+
+    def __init__(self, tls: bool = False, commands: typing.Optional[dict[str, str]] = None, **options: typing.Any) -> None:
+        super().__init__(**options)
+        self._uses_tls, self._commands = tls, commands or {}
+
+    def _connect(self) -> socket.socket:
+        plain = super()._connect()
+        return tls_context().wrap_socket(plain, server_hostname=self.host) if self._uses_tls else plain
+
+    def send_command(self, *args: typing.Any, **options: typing.Any) -> None:
+        super().send_command(self._commands.get(args[0], args[0]), *args[1:], **options)
+
+
+class ReusingPool(redis.ConnectionPool):
+    """Lends the process's idle connections to one operation, with that operation's timeout. A TLS handshake and a login for
+    every request would overload the servers."""
+
+    _idle: dict[tuple[str, int], list[Connection]] = {}
+
+    def make_connection(self) -> Connection:
+        options = self.connection_kwargs
+        try:
+            connection = self._idle[options["host"], options["port"]].pop()
+        except LookupError:
+            return super().make_connection()
+        connection.socket_timeout = connection.socket_connect_timeout = options["socket_timeout"]
+        connection._sock.settimeout(connection.socket_timeout)
+        connection._parser.on_connect(connection)  # the parser has its own copy of the timeout
+        return connection
+
+    def release(self, connection: Connection) -> None:
+        if connection._sock:
+            self._idle.setdefault((connection.host, connection.port), []).append(connection)
 
 
 class Client:
@@ -36,27 +86,47 @@ class Client:
 
     def __init__(self, nodes):
         self._hosts, self._ids = {name: addr.split(":")[0] for name, addr in nodes.items()}, {}
-        self._port = int(nodes["n1"].split(":")[1])
+        ports = {"redis": int(nodes["n1"].split(":")[1]), "sentinel": 26379}
+        self._servers = SERVERS or {
+            kind: {node: {"port": port, "password": PASSWORDS[kind]} for node in nodes} for kind, port in ports.items()
+        }
         self._skipped = 0  # how far after `op.node` the sentinel is that answered last
 
-    def _primary_name(self, op: schism.Op, node: str = "") -> str:
+    def _connect(self, op: schism.Op, kind: str, node: typing.Optional[str], **address: object) -> redis.Redis:
+        options = self._servers[kind].get(node) or self._servers[kind]["n1"]
+        options = {**options, "host": self._hosts.get(node), "socket_timeout": op.timeout, "retry": ONCE, **address}
+        # With a new connection, a request to an unreachable server is known to have had no effect.
+        pool = ReusingPool if SERVERS else redis.ConnectionPool
+        return redis.Redis(connection_pool=pool(Connection, **options))
+
+    def _node_at(self, host: str) -> typing.Optional[str]:
+        return next((name for name, other in self._hosts.items() if other == host), None)
+
+    def _sentinel_for(self, node: str) -> str:
+        sentinels = list(self._servers["sentinel"])
+        return node if node in sentinels else sentinels[list(self._hosts).index(node) % len(sentinels)]
+
+    def _primary_seen_by(self, op: schism.Op, node: str) -> Reply:
+        sentinel = self._connect(op, "sentinel", self._sentinel_for(node))
         if not self._name:
-            names = list(connect(op, "sentinel", self._hosts[node or op.node], 26379).sentinel_masters())
+            names = list(sentinel.sentinel_masters())
             if len(names) != 1:
                 raise schism.Fail(f"unavailable: set `primary-name` in `[environment]` to one of {names}")
             self._name = names[0]
-        return self._name
+        return sentinel.sentinel_master(self._name)
 
     def _ask_sentinel(self, op: schism.Op, node: str) -> tuple[str, int]:
-        options = {"socket_timeout": op.timeout, "retry": ONCE, "password": PASSWORDS["sentinel"]}
-        return Sentinel([(self._hosts[node], 26379)], sentinel_kwargs=options).discover_master(self._primary_name(op, node))
+        seen = self._primary_seen_by(op, node)
+        if seen["is_sdown"] or seen["is_odown"]:
+            raise MasterNotFoundError(f"the primary of {self._name} is down")
+        return seen["ip"], seen["port"]
 
     def _find_primary(self, op: schism.Op) -> tuple[str, int]:
         """Asks the next sentinel too if one fails or is silent, because waiting for it could outlast a lease.
         Earlier requests stay open, so that the client still works when all links are slow."""
         if op.is_addressed:
             return self._ask_sentinel(op, op.node)
-        nodes = list(self._hosts)
+        nodes = list(self._servers["sentinel"])
         unasked = list(range(self._skipped, self._skipped + len(nodes)))
         pending = {}
         pool = futures.ThreadPoolExecutor(len(nodes))
@@ -64,7 +134,7 @@ class Client:
             while True:
                 if unasked:
                     skipped = unasked.pop(0)
-                    node = nodes[(nodes.index(op.node) + skipped) % len(nodes)]
+                    node = nodes[(nodes.index(self._sentinel_for(op.node)) + skipped) % len(nodes)]
                     pending[pool.submit(self._ask_sentinel, op, node)] = skipped
                 for call in futures.wait(pending, NEXT_SENTINEL_AFTER_S, futures.FIRST_COMPLETED).done:
                     self._skipped = pending.pop(call)
@@ -78,14 +148,14 @@ class Client:
         op.served_by()  # op.node is only the sentinel
         try:
             host, port = self._find_primary(op)
-            primary = connect(op, "redis", host, port).client()
+            primary = self._connect(op, "redis", self._node_at(host), host=host, port=port).client()
         except redis.RedisError as error:
             raise schism.Fail(f"unreachable: {error}")
         answer = primary.execute_command(*command)
         if answer and WAIT and primary.wait(WAIT, max(int(op.timeout * 500), 1)) < WAIT:
             raise TimeoutError("too few replicas have it")
         if op.f != "final-read":  # each sentinel's final read must count by itself
-            op.served_by(next((name for name, other in self._hosts.items() if other == host), None))
+            op.served_by(self._node_at(host))
         return answer
 
     def _own(self, op, *command):
@@ -111,41 +181,72 @@ class Client:
         return [int(element) for element in self._do(op, "SMEMBERS", prefixed(op.key))]
 
     def delete_prefix(self, op: schism.Op) -> int:
-        address = connect(op, "sentinel", self._hosts[op.node], 26379).sentinel_master(self._primary_name(op))
-        primary = connect(op, "redis", address["ip"], address["port"])
+        address = self._primary_seen_by(op, op.node)
+        primary = self._connect(op, "redis", self._node_at(address["ip"]), host=address["ip"], port=address["port"])
         return sum(primary.delete(key) for key in primary.scan_iter(starting_with(op.value), 1000))
 
     def check_access(self, op: schism.Op) -> None:
-        for kind, port, command in (("sentinel", 26379, ["PING"]), ("redis", self._port, ["EXISTS", prefixed("key")])):
+        for kind, command in (("sentinel", ["PING"]), ("redis", ["EXISTS", prefixed("key")])):
             try:
-                connect(op, kind, self._hosts[op.node], port).execute_command(*command)
+                self._connect(op, kind, op.node).execute_command(*command)
             except (redis.AuthenticationError, redis.ResponseError) as error:
                 raise schism.Fail(f"unauthorized: check `{kind}-password`: {error}")
         try:
-            connect(op, "redis", self._hosts[op.node], self._port).info()
-            connect(op, "sentinel", self._hosts[op.node], 26379).sentinel_master(self._primary_name(op))
+            self._connect(op, "redis", op.node).info()
+            self._primary_seen_by(op, op.node)
         except redis.ResponseError as error:
             raise schism.Fail(f"unauthorized: finding the primary needs INFO, SENTINEL and the right `primary-name`: {error}")
 
-    def replica_state(self, op: schism.Op) -> dict[str, object]:
+    def replica_state(self, op: schism.Op) -> typing.Optional[Reply]:
         """Locks are left out, because each server expires them by its own clock."""
-        server = connect(op, "redis", self._hosts[op.node], self._port)
+        if op.node not in self._servers["redis"]:
+            return None
+        server = self._connect(op, "redis", op.node)
         sets = server.scan_iter(starting_with(prefixed("")), 1000, _type="set")
         return {"state": {f"{int(v)} in {key.decode()}": "present" for key in sets for v in server.smembers(key)}}
 
-    def status(self, op):
+    def _twins(self, op: schism.Op) -> list[str]:
+        """The other sentinels that have this one's id, and whose messages it therefore takes for its own."""
+        try:
+            ids = {
+                node: self._connect(op, "sentinel", node, socket_timeout=op.timeout / 4).execute_command("SENTINEL", "MYID")
+                for node in self._servers["sentinel"]
+            }
+        except redis.RedisError:
+            return []
+        return [node for node in ids if node != op.node and ids[node] == ids[op.node]]
+
+    def _problems(self, op: schism.Op, own: Reply, seen: Reply) -> typing.Iterator[str]:
+        """Why the node is not ready. Sentinels may know too many servers, such as a replaced pod at its old address."""
+        replicas, sentinels = (len(self._servers[kind]) - 1 for kind in ("redis", "sentinel"))
+        if own and own.get("master_link_status") != "up" and own["connected_slaves"] < replicas:
+            is_replica = "master_host" in own
+            yield "its link to the primary is down" if is_replica else f"{own['connected_slaves']} of {replicas} replicas are connected"
+        if not seen:
+            return
+        if seen["num-slaves"] < replicas:
+            cause = "" if seen["runid"] else ", because it cannot reach the primary or is refused by it"
+            yield f"its sentinel knows {seen['num-slaves']} of {replicas} replicas{cause}"
+        if seen["num-other-sentinels"] < sentinels:
+            twins = " and ".join(self._twins(op)) if op.value else ""
+            cause = twins and f", because it has the same `sentinel myid` as {twins}"
+            yield f"its sentinel knows {seen['num-other-sentinels']} of {sentinels} other sentinels{cause}"
+        if "master_host" in own:
+            agree = socket.gethostbyname(own["master_host"]) == socket.gethostbyname(seen["ip"])
+        else:
+            agree = not own or seen["runid"] == own["run_id"]
+        if not agree:
+            yield "its Redis and its sentinel name different primaries"
+
+    def status(self, op: schism.Op) -> Reply:
         """Whom its Redis follows. A node is ready when its sentinel says the same and knows all others."""
-        host, others = self._hosts[op.node], len(self._hosts) - 1
-        own = connect(op, "redis", host, self._port).info()
-        seen = connect(op, "sentinel", host, 26379).sentinel_master(self._primary_name(op))
-        linked = own.get("master_link_status") == "up" or own["connected_slaves"] >= others
-        # A replaced pod has a new address, and sentinels remember its old one.
-        knows_others = min(seen["num-slaves"], seen["num-other-sentinels"]) >= others
-        if "master_host" not in own:
-            return {"leader": op.node, "ready": linked and knows_others and seen["runid"] == own["run_id"]}
-        followed, named = (socket.gethostbyname(name) for name in (own["master_host"], seen["ip"]))
-        leader = next((name for name, other in self._hosts.items() if other == followed), None)
-        return {"leader": leader, "ready": linked and knows_others and followed == named}
+        own = self._connect(op, "redis", op.node).info() if op.node in self._servers["redis"] else {}
+        seen = self._primary_seen_by(op, op.node) if op.node in self._servers["sentinel"] else {}
+        problem = next(self._problems(op, own, seen), None)
+        if problem and op.value:
+            raise schism.Fail(f"unavailable: {problem}")
+        followed = own.get("master_host") if own else seen["ip"]
+        return {"leader": self._node_at(socket.gethostbyname(followed)) if followed else op.node, "ready": not problem}
 
 
 schism.serve(Client, release="checks-owner")

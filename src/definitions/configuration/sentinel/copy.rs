@@ -1,0 +1,139 @@
+//! Assembles the system: its services, their files, the client's settings and the time bounds.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::super::definition::Definition;
+use super::super::{Layout, NoteKind, SystemCopy, certificates, template};
+use super::directive::Program;
+use super::render::{Rendered, Renderer};
+use super::topology::{Server, Topology};
+
+const SERVICES: [(Program, &str); 2] = [(Program::Redis, "redis"), (Program::Sentinel, "sentinel")];
+
+pub fn build(topology: &Topology<'_>, layout: &Layout) -> SystemCopy {
+    let mut definition = Definition::extending("redis-sentinel", layout.version.as_deref());
+    add_services(&mut definition, topology);
+    add_ports(&mut definition, topology);
+    definition.environment("primary-name", topology.group());
+
+    let down_after_ms = topology.down_after_ms();
+    definition.set(
+        &["params", "election-timeout"],
+        format!("{down_after_ms}ms"),
+    );
+    // After a failed attempt, a sentinel waits for twice the failover timeout.
+    let recovery_ms = 30_000 + down_after_ms + 2 * topology.failover_timeout_ms();
+    definition.set(&["params", "recovery-time"], format!("{recovery_ms}ms"));
+
+    definition.remove_inherited("params", &["bin", "wait"]);
+    for table in ["ranges", "faults", "files"] {
+        definition.remove_inherited(table, &[]);
+    }
+    definition.set(&["diagnose"], false);
+
+    for note in &topology.notes {
+        definition.note(note.kind, &note.text);
+    }
+    let sentinels = topology.servers(Program::Sentinel);
+    let borrows_id = |server: &&Server<'_>| {
+        !server.owns_file && server.id.is_none() && !server.file.value("sentinel myid").is_empty()
+    };
+    if let Some(server) = sentinels.iter().find(borrows_id) {
+        definition.note(NoteKind::Assumed, format!("{} is the file of one host, so the other sentinels have another `sentinel myid`. Pass their files to check that.", server.file.name()));
+    }
+    definition.note(
+        NoteKind::Assumed,
+        "Clients ask a sentinel for the primary before each write, and do not use WAIT.",
+    );
+    definition.finish(topology.members())
+}
+
+fn add_services(definition: &mut Definition, topology: &Topology<'_>) {
+    let has_tls = SERVICES
+        .iter()
+        .flat_map(|(program, _)| topology.files(*program))
+        .any(|file| file.has_tls_port() || file.is_on("tls-replication"));
+    if has_tls {
+        certificates::add_to(definition);
+        definition.set(
+            &["client"],
+            certificates::client("/usr/bin/python3 client.py {{wait}}"),
+        );
+        definition.merge("status = false\nprobe = 'add'");
+        let functions =
+            "acquire renew release add final-read replica-state status delete-prefix check-access";
+        definition.set(&["functions"], Vec::from_iter(functions.split(' ')));
+    }
+    let mut renderer = Renderer::new(topology);
+    let mut access: BTreeMap<_, BTreeMap<_, _>> = BTreeMap::new();
+    for (program, service) in SERVICES {
+        let mut scripts = Vec::new();
+        let mut configurations = Vec::new();
+        let mut acls = Vec::new();
+        for (at, node) in topology.nodes.iter().enumerate() {
+            let server = node.server(program);
+            let rendered = server.map_or_else(Rendered::default, |server| {
+                renderer.render(at, server, service)
+            });
+            configurations.push(template::literal(&rendered.configuration));
+            acls.push(template::literal(&rendered.acl));
+            if server.is_some() {
+                let certificates =
+                    has_tls.then(|| certificates::write(&format!("{service}-tls"), &[]));
+                scripts.push(certificates.unwrap_or_default() + &start_script(program, service));
+                access
+                    .entry(service)
+                    .or_default()
+                    .insert(format!("n{}", at + 1), rendered.access);
+            } else {
+                scripts.push(
+                    "exec sleep infinity # This host runs only the other service.\n".to_owned(),
+                );
+            }
+        }
+        definition.set(&["services", service], template::per_node(&scripts));
+        definition.set(
+            &["files", &format!("{service}.conf")],
+            template::per_node(&configurations),
+        );
+        if acls.iter().any(|acl| !acl.is_empty()) {
+            definition.set(
+                &["files", &format!("{service}.acl")],
+                template::per_node(&acls),
+            );
+        }
+    }
+    definition.environment("redis-servers", &serde_json::json!(access).to_string());
+    for ((kind, text), names) in renderer.notes {
+        definition.note(
+            kind,
+            format!("{text}: {}.", Vec::from_iter(names).join(", ")),
+        );
+    }
+}
+
+/// Both programs keep their state in their configuration file, so it belongs below `data`.
+fn start_script(program: Program, service: &str) -> String {
+    // A sentinel that starts before the replicas have connected finds them only after 10 s.
+    let (wait, flag) = match program {
+        Program::Redis => ("", ""),
+        Program::Sentinel => ("sleep 1; ", " --sentinel"),
+    };
+    let file = format!("data/{service}/{service}.conf");
+    format!(
+        "[ -f {file} ] || {{ {wait}mkdir -p data/{service}; cp {service}.conf {file}; }}\n\
+         exec {{{{schism | quote}}}} isolate -- {{{{bin | quote}}}} {file}{flag}\n"
+    )
+}
+
+fn add_ports(definition: &mut Definition, topology: &Topology<'_>) {
+    let port = |server: Server<'_>| i64::from(server.port());
+    let main = topology.nodes.iter().filter_map(|node| {
+        node.server(Program::Redis)
+            .or(node.server(Program::Sentinel))
+    });
+    // A list also fixes the number of servers, as the files do.
+    definition.set(&["port"], Vec::from_iter(main.map(port)));
+    let extra = BTreeSet::from_iter(topology.servers(Program::Sentinel).into_iter().map(port));
+    definition.set(&["extra-ports"], Vec::from_iter(extra));
+}

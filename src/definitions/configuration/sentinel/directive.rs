@@ -1,0 +1,281 @@
+//! Views the flat list of settings as the directives of each server's file.
+
+use std::fmt;
+
+use super::super::{Change, Setting, hosts, passwords};
+use super::words;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Program {
+    Redis,
+    Sentinel,
+}
+
+/// A setting's key: `[FILE:][sentinel.][aclfile.]WORDS`, such as `appendonly`, `2:sentinel.port` or
+/// `sentinel auth-pass GROUP`.
+#[derive(Clone, Copy)]
+pub struct Key<'a> {
+    /// The file's number, if the program has several.
+    pub file: Option<usize>,
+    pub program: Program,
+    pub in_acl_file: bool,
+    /// The start of the line, up to its value.
+    pub words: &'a str,
+}
+
+impl Key<'_> {
+    pub fn parse(key: &str) -> Key<'_> {
+        let numbered = key
+            .split_once(':')
+            .and_then(|(file, rest)| Some((Some(file.parse().ok()?), rest)));
+        let (file, key) = numbered.unwrap_or((None, key));
+        let is_sentinel = key.starts_with("sentinel.") || key.starts_with("sentinel ");
+        let key = key.strip_prefix("sentinel.").unwrap_or(key);
+        Key {
+            file,
+            program: if is_sentinel {
+                Program::Sentinel
+            } else {
+                Program::Redis
+            },
+            in_acl_file: key.starts_with("aclfile."),
+            words: key.strip_prefix("aclfile.").unwrap_or(key),
+        }
+    }
+}
+
+impl fmt::Display for Key<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if let Some(file) = self.file {
+            write!(f, "{file}:")?;
+        }
+        if self.program == Program::Sentinel && !self.words.starts_with("sentinel ") {
+            f.write_str("sentinel.")?;
+        }
+        if self.in_acl_file {
+            f.write_str("aclfile.")?;
+        }
+        f.write_str(self.words)
+    }
+}
+
+pub struct Directive {
+    /// Such as `port` or `sentinel monitor`.
+    pub name: String,
+    pub args: Vec<String>,
+    pub setting: Setting,
+}
+
+impl Directive {
+    pub fn new(setting: &Setting) -> Directive {
+        let line = format!("{} {}", Key::parse(&setting.key).words, setting.value);
+        let mut args = Vec::from_iter(
+            words::split(&line)
+                .into_iter()
+                .flatten()
+                .map(|(word, _)| word),
+        );
+        let length = args
+            .len()
+            .min(1 + usize::from(line.starts_with("sentinel ")));
+        let name = Vec::from_iter(args.drain(..length)).join(" ");
+        Directive {
+            name,
+            args,
+            setting: setting.clone(),
+        }
+    }
+
+    /// An argument, or "" if there are too few.
+    pub fn arg(&self, index: usize) -> &str {
+        self.args.get(index).map_or("", String::as_str)
+    }
+
+    /// The monitored group that the directive concerns. Sentinel's global ones have one argument.
+    pub fn group(&self) -> Option<&str> {
+        (self.name.starts_with("sentinel ") && self.args.len() > 1).then(|| self.arg(0))
+    }
+
+    /// The host and port of another server.
+    pub fn address(&self) -> Option<(String, u16)> {
+        let at = self.address_index()?;
+        Some((
+            hosts::canonical(self.arg(at)),
+            self.arg(at + 1).parse().ok()?,
+        ))
+    }
+
+    pub fn address_index(&self) -> Option<usize> {
+        match &*self.name {
+            "replicaof" if !self.arg(1).eq_ignore_ascii_case("one") => Some(0),
+            "sentinel monitor" | "sentinel known-replica" | "sentinel known-sentinel" => Some(1),
+            _ => None,
+        }
+    }
+
+    /// Whether an argument is a secret. The new name of a command is one, because it guards the
+    /// command.
+    pub fn is_secret(&self, index: usize) -> bool {
+        let arg = self.arg(index);
+        !arg.is_empty()
+            && match &*self.name {
+                "requirepass" | "masterauth" | "sentinel sentinel-pass" => true,
+                "sentinel auth-pass" => index > 0 || self.args.len() == 1,
+                "user" => index > 0 && arg.starts_with(['>', '<', '#', '!']),
+                "rename-command" => index > 0 && !arg.eq_ignore_ascii_case(self.arg(0)),
+                "sentinel rename-command" => {
+                    index > 1 && ![self.arg(1), "REPLICAOF"].contains(&&*arg.to_uppercase())
+                }
+                name => passwords::is_secret(name, arg),
+            }
+    }
+
+    /// The secrets, both as the server reads them and as the file spells them.
+    pub fn secrets(&self) -> Vec<String> {
+        let value = &self.setting.value;
+        let words = words::split(value).unwrap_or_default();
+        let indexed = (0..self.args.len()).rev().zip(words.into_iter().rev());
+        indexed
+            .filter(|(index, _)| self.is_secret(*index))
+            .flat_map(|(_, (word, range))| [value[range].to_owned(), word])
+            .collect()
+    }
+}
+
+/// The configuration of one server, with its includes.
+pub struct File {
+    pub program: Program,
+    pub number: Option<usize>,
+    /// Never empty.
+    pub directives: Vec<Directive>,
+}
+
+impl File {
+    pub fn all(settings: &[Setting]) -> Vec<File> {
+        let mut files: Vec<File> = Vec::new();
+        for setting in settings {
+            let key = Key::parse(&setting.key);
+            let directive = Directive::new(setting);
+            match files
+                .iter_mut()
+                .find(|file| (file.program, file.number) == (key.program, key.file))
+            {
+                Some(file) => file.directives.push(directive),
+                None => files.push(File {
+                    program: key.program,
+                    number: key.file,
+                    directives: vec![directive],
+                }),
+            }
+        }
+        files
+    }
+
+    /// The file's name, from the entry with which parsing begins each file.
+    pub fn name(&self) -> &str {
+        self.directives[0].arg(0)
+    }
+
+    pub fn named(&self, name: &str) -> Vec<&Directive> {
+        self.directives
+            .iter()
+            .filter(|directive| directive.name == name)
+            .collect()
+    }
+
+    /// The directives whose first argument, a group or a command, is `subject`.
+    pub fn about(&self, name: &str, subject: &str) -> Vec<&Directive> {
+        self.named(name)
+            .into_iter()
+            .filter(|directive| directive.arg(0) == subject)
+            .collect()
+    }
+
+    /// The value that counts, or "" if there is none.
+    pub fn value(&self, name: &str) -> &str {
+        self.named(name)
+            .pop()
+            .map_or("", |directive| directive.arg(0))
+    }
+
+    pub fn value_for(&self, name: &str, subject: &str) -> Option<&str> {
+        self.about(name, subject)
+            .pop()
+            .map(|directive| directive.arg(1))
+    }
+
+    pub fn is_on(&self, name: &str) -> bool {
+        self.value(name).eq_ignore_ascii_case("yes")
+    }
+
+    /// A change to this file alone.
+    pub fn change(&self, words: &str, value: Option<&str>) -> Change {
+        let key = Key {
+            file: self.number,
+            program: self.program,
+            in_acl_file: false,
+            words,
+        };
+        Change {
+            key: key.to_string(),
+            value: value.map(str::to_owned),
+        }
+    }
+
+    pub fn has_tls_port(&self) -> bool {
+        !matches!(self.value("tls-port"), "" | "0")
+    }
+
+    /// Whether the other servers connect to the TLS port.
+    pub fn uses_tls(&self) -> bool {
+        self.has_tls_port() && (self.is_on("tls-replication") || self.value("port") == "0")
+    }
+
+    pub fn port_name(&self) -> &'static str {
+        if self.uses_tls() { "tls-port" } else { "port" }
+    }
+
+    pub fn port(&self) -> u16 {
+        self.value(self.port_name())
+            .parse()
+            .unwrap_or(match self.program {
+                Program::Redis => 6379,
+                Program::Sentinel => 26379,
+            })
+    }
+
+    /// The port by which others know the server, which differs behind address translation.
+    pub fn announced_port(&self) -> u16 {
+        let ports =
+            ["replica-announce-port", "sentinel announce-port"].map(|name| self.value(name));
+        ports
+            .iter()
+            .flat_map(|port| port.parse())
+            .find(|port| *port != 0)
+            .unwrap_or(self.port())
+    }
+
+    /// The addresses that tell which host the file is from.
+    pub fn own_hosts(&self) -> Vec<String> {
+        let names = ["replica-announce-ip", "sentinel announce-ip", "bind"];
+        names
+            .iter()
+            .filter_map(|name| self.named(name).pop())
+            .flat_map(|directive| &directive.args)
+            .map(|host| hosts::canonical(host.trim_start_matches('-')))
+            .filter(|host| !hosts::is_wildcard(host) && !hosts::is_loopback(host))
+            .collect()
+    }
+
+    pub fn replica_of(&self) -> Option<(String, u16)> {
+        self.named("replicaof").pop()?.address()
+    }
+
+    /// Whether a sentinel's file cannot be the one of all hosts: it names its host, or Sentinel has
+    /// rewritten it, which always adds the epoch.
+    pub fn is_of_one_host(&self) -> bool {
+        !self.value("sentinel current-epoch").is_empty()
+            || !self.named("sentinel known-sentinel").is_empty()
+            || !self.own_hosts().is_empty()
+    }
+}

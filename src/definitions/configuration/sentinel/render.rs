@@ -1,0 +1,397 @@
+//! Rewrites a server's file for its node: addresses, paths and secrets change, and the rest stays.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::Serialize;
+use sha2::{Digest, Sha256};
+
+use super::super::hosts::{self, Hosts};
+use super::super::passwords::Passwords;
+use super::super::{NoteKind, template};
+use super::directive::{Directive, File, Key, Program};
+use super::topology::{Server, Topology};
+use super::{parse, words};
+
+/// The client's user and password in a deployment with ACLs, whose own users may reach only the keys
+/// of their applications.
+const CLIENT_USER: &str = "schism-client";
+/// If one of these is disabled, it gets a name that only the client knows.
+const CLIENT_COMMANDS: [&str; 5] = ["EVAL", "INFO", "SADD", "SCAN", "SMEMBERS"];
+
+/// Why a directive is not copied.
+fn reason_to_leave_out(name: &str) -> Option<&'static str> {
+    Some(match name {
+        "loadmodule" | "sentinel notification-script" | "sentinel client-reconfig-script" => {
+            "Modules and scripts"
+        }
+        _ if name.contains('.') => "Modules and scripts",
+        "daemonize" | "supervised" | "pidfile" | "logfile" | "oom-score-adj" | "io-threads"
+        | "socket-mark-id" => "Settings for the host's processes and logs",
+        _ if name.starts_with("syslog-")
+            || name.starts_with("unixsocket")
+            || name.ends_with("cpulist") =>
+        {
+            "Settings for the host's processes and logs"
+        }
+        "replica-announce-port" | "sentinel announce-port" => "Translated ports",
+        "tls-dh-params-file" | "tls-ciphers" | "tls-key-file-pass" | "tls-client-key-file-pass" => {
+            "Settings that depend on the original keys"
+        }
+        _ => return None,
+    })
+}
+
+/// Whether a directive is copied, and is no address, path, name, credential or recorded state.
+pub fn is_tunable(directive: &Directive) -> bool {
+    const FIXED: [&str; 17] = [
+        "bind",
+        "-addr",
+        "port",
+        "-ip",
+        "hostnames",
+        "dir",
+        "file",
+        "name",
+        "include",
+        "user",
+        "pass",
+        "auth",
+        "myid",
+        "epoch",
+        "replicaof",
+        "protected-mode",
+        "tls-replication",
+    ];
+    reason_to_leave_out(&directive.name).is_none()
+        && directive.address().is_none()
+        && !FIXED.iter().any(|end| directive.name.ends_with(end))
+}
+
+pub fn sha256(text: &str) -> String {
+    Vec::from_iter(
+        Sha256::digest(text)
+            .iter()
+            .map(|byte| format!("{byte:02x}")),
+    )
+    .concat()
+}
+
+pub fn is_host_name(host: &str) -> bool {
+    host.parse::<std::net::IpAddr>().is_err()
+}
+
+/// How the client reaches a server: an entry of its variable `REDIS_SERVERS`.
+#[derive(Default, Serialize)]
+pub struct Access {
+    port: u16,
+    tls: bool,
+    username: Option<&'static str>,
+    password: Option<String>,
+    commands: BTreeMap<String, String>,
+}
+
+#[derive(Default)]
+pub struct Rendered {
+    pub configuration: String,
+    pub acl: String,
+    pub access: Access,
+}
+
+pub struct Renderer<'a> {
+    topology: &'a Topology<'a>,
+    passwords: Passwords,
+    absent: Hosts,
+    /// The names to which each note applies.
+    pub notes: BTreeMap<(NoteKind, &'static str), BTreeSet<String>>,
+}
+
+impl<'a> Renderer<'a> {
+    pub fn new(topology: &'a Topology<'a>) -> Renderer<'a> {
+        Renderer {
+            topology,
+            passwords: Passwords::default(),
+            absent: Hosts::default(),
+            notes: BTreeMap::new(),
+        }
+    }
+
+    /// The files of a server that works in `data/SERVICE`.
+    pub fn render(&mut self, node: usize, server: Server<'_>, service: &str) -> Rendered {
+        let file = server.file;
+        let mut rendered = Rendered {
+            configuration: format!("dir data/{service}\n"),
+            acl: String::new(),
+            access: self.access(server),
+        };
+        for directive in &file.directives {
+            if self.is_left_out(file, directive) {
+                continue;
+            }
+            if let Some(args) = self.arguments(node, server, service, directive) {
+                let text = match Key::parse(&directive.setting.key).in_acl_file {
+                    true => &mut rendered.acl,
+                    false => &mut rendered.configuration,
+                };
+                let name = directive
+                    .name
+                    .replace("tls-ca-cert-dir", "tls-ca-cert-file");
+                *text += &format!("{name} {}\n", words::join(&args));
+            }
+        }
+        let text = &mut rendered.configuration;
+        if server.port() != file.port() {
+            *text += &format!("{} {}\n", file.port_name(), server.port());
+        }
+        if let Some(id) = server.id {
+            *text += &format!("sentinel myid {}\n", words::quote(id));
+        }
+        if file.program == Program::Redis && node > 0 {
+            *text += &format!(
+                "replicaof {} {}\n",
+                hosts::node_ip(0),
+                self.primary_port(file)
+            );
+        }
+        if file.program == Program::Redis
+            && rendered.access.password.is_none()
+            && file.value("protected-mode").is_empty()
+        {
+            *text += "protected-mode no\n";
+            self.note(NoteKind::Assumed, "Protected mode is off, as in Redis's container image; other builds of Redis 7 refuse remote clients without a password", file.name());
+        }
+        if rendered.access.username.is_some() {
+            let text = if file.value("aclfile").is_empty() {
+                text
+            } else {
+                &mut rendered.acl
+            };
+            *text += &format!("user {CLIENT_USER} on >{CLIENT_USER} ~* +@all\n");
+            self.note(
+                NoteKind::Assumed,
+                "The clients have an additional user with all permissions",
+                CLIENT_USER,
+            );
+        }
+        rendered
+    }
+
+    fn note(&mut self, kind: NoteKind, text: &'static str, name: &str) {
+        self.notes
+            .entry((kind, text))
+            .or_default()
+            .insert(name.to_owned());
+    }
+
+    fn access(&mut self, server: Server<'_>) -> Access {
+        let file = server.file;
+        let has_acl = !file.named("user").is_empty() || !file.value("aclfile").is_empty();
+        let password = match file.value("requirepass") {
+            _ if has_acl => Some(CLIENT_USER.to_owned()),
+            "" => None,
+            password => Some(self.password(password)),
+        };
+        let renames = file
+            .named("rename-command")
+            .into_iter()
+            .map(|line| (line.arg(0).to_owned(), self.argument(line, 1)));
+        Access {
+            port: server.port(),
+            tls: file.uses_tls(),
+            username: has_acl.then_some(CLIENT_USER),
+            password,
+            commands: renames.filter(|(_, name)| !name.is_empty()).collect(),
+        }
+    }
+
+    fn is_left_out(&mut self, file: &File, directive: &Directive) -> bool {
+        let own = self.topology.monitor;
+        let is_other = |monitor: &&Directive| {
+            monitor.arg(0) != own.arg(0) && monitor.address() != own.address()
+        };
+        if let Some(group) = directive.group()
+            && file.about("sentinel monitor", group).iter().any(is_other)
+        {
+            self.note(NoteKind::LeftOut, "Other monitored groups", group);
+            return true;
+        }
+        reason_to_leave_out(&directive.name)
+            .inspect(|reason| self.note(NoteKind::LeftOut, reason, &directive.name))
+            .is_some()
+    }
+
+    /// Returns `None` for a line that [`Renderer::render`] writes itself, or that is not needed.
+    fn arguments(
+        &mut self,
+        node: usize,
+        server: Server<'_>,
+        service: &str,
+        directive: &Directive,
+    ) -> Option<Vec<String>> {
+        const ADDRESSES: &str = "Addresses and host names, by the nodes' addresses";
+        const PATHS: &str = "Paths, by paths in the node's directory";
+        let certificate = |name: &str| {
+            (
+                "Certificates, by generated ones",
+                Some(vec![format!("../../{service}-tls/{name}.pem")]),
+            )
+        };
+        let (note, args) = match &*directive.name {
+            parse::HEADER | "include" | "sentinel myid" => return None,
+            _ if directive.args == [""] => return Some(directive.args.clone()),
+            "dir" => (PATHS, None),
+            "aclfile" => (PATHS, Some(vec![format!("../../{service}.acl")])),
+            "tls-cert-file" | "tls-client-cert-file" => certificate("cert"),
+            "tls-key-file" | "tls-client-key-file" => certificate("key"),
+            "tls-ca-cert-file" | "tls-ca-cert-dir" => certificate("ca"),
+            "replicaof" => (ADDRESSES, None),
+            "bind" | "bind-source-addr" => (ADDRESSES, Some(self.listeners(directive))),
+            "replica-announce-ip" | "sentinel announce-ip" => (
+                ADDRESSES,
+                Some(vec![self.announced(server, directive.arg(0))]),
+            ),
+            _ if directive.address().is_some() => (ADDRESSES, self.peer(node, server, directive)),
+            _ => {
+                return Some(
+                    (0..directive.args.len())
+                        .map(|at| self.argument(directive, at))
+                        .collect(),
+                );
+            }
+        };
+        self.note(NoteKind::Replaced, note, &directive.name);
+        args
+    }
+
+    /// Passwords are told apart by their digests, because an ACL may have only the digest.
+    fn password(&mut self, password: &str) -> String {
+        self.passwords.replace(&sha256(password))
+    }
+
+    fn argument(&mut self, directive: &Directive, index: usize) -> String {
+        let arg = directive.arg(index);
+        if directive.name == "rename-command"
+            && arg.is_empty()
+            && CLIENT_COMMANDS.contains(&directive.arg(0))
+        {
+            self.note(
+                NoteKind::Replaced,
+                "Disabled commands, by names that only the clients know",
+                directive.arg(0),
+            );
+            return format!("schism-{}", directive.arg(0));
+        }
+        if !directive.is_secret(index) {
+            // A key pattern such as `~token:*` only looks like a secret.
+            return if directive.name == "user" {
+                arg.to_owned()
+            } else {
+                self.passwords.scrub("", arg)
+            };
+        }
+        self.note(
+            NoteKind::Replaced,
+            "Passwords and secret command names, by generated ones",
+            &directive.name,
+        );
+        match &*directive.name {
+            "user" => match arg.split_at(1) {
+                (sign @ (">" | "<"), password) => format!("{sign}{}", self.password(password)),
+                (sign, digest) => format!("{sign}{}", sha256(&self.passwords.replace(digest))),
+            },
+            "rename-command" | "sentinel rename-command" => self.password(&arg.to_lowercase()),
+            _ => self.password(arg),
+        }
+    }
+
+    fn own_address(&self, host: &str) -> String {
+        match host.trim_start_matches('-') {
+            host if hosts::is_wildcard(host) => "0.0.0.0".to_owned(),
+            host if hosts::is_loopback(host) && !self.topology.is_on_loopback => {
+                "127.0.0.1".to_owned()
+            }
+            _ => template::variable("ip"),
+        }
+    }
+
+    fn listeners(&self, directive: &Directive) -> Vec<String> {
+        let mut listeners = Vec::new();
+        for address in directive.args.iter().map(|host| self.own_address(host)) {
+            if hosts::is_wildcard(&address) {
+                return vec![address];
+            }
+            if !listeners.contains(&address) {
+                listeners.push(address);
+            }
+        }
+        listeners
+    }
+
+    fn announced(&self, server: Server<'_>, host: &str) -> String {
+        let address = (hosts::canonical(host), server.file.announced_port());
+        let node = self
+            .topology
+            .find(server.file.program, &address)
+            .filter(|_| server.owns_file);
+        node.map_or_else(|| self.own_address(host), hosts::node_ip)
+    }
+
+    /// The port from which a replica replicates. A wrong one stays wrong.
+    fn primary_port(&self, file: &File) -> u16 {
+        let topology = self.topology;
+        let is_wrong = |address: &(String, u16)| {
+            topology.nodes[0].hosts.contains(&address.0)
+                && topology.find(Program::Redis, address).is_none()
+        };
+        file.replica_of()
+            .filter(is_wrong)
+            .map_or(topology.servers(Program::Redis)[0].port(), |(_, port)| port)
+    }
+
+    /// The arguments of `monitor`, `known-replica` or `known-sentinel`.
+    fn peer(
+        &mut self,
+        node: usize,
+        server: Server<'_>,
+        directive: &Directive,
+    ) -> Option<Vec<String>> {
+        let nodes = &self.topology.nodes;
+        let address = directive.address()?;
+        let program = if directive.name == "sentinel known-sentinel" {
+            Program::Sentinel
+        } else {
+            Program::Redis
+        };
+        let mut args = directive.args.clone();
+        let mut peer = self.topology.find(program, &address);
+        if program == Program::Sentinel && peer == Some(node) && !server.owns_file {
+            // In a borrowed file, the lender takes the place of the borrower.
+            let is_lender =
+                |other: Server<'_>| other.owns_file && other.file.number == server.file.number;
+            peer = nodes
+                .iter()
+                .position(|other| other.server(program).is_some_and(is_lender));
+            nodes[peer?]
+                .server(program)?
+                .id?
+                .clone_into(args.get_mut(3)?);
+        }
+        if let Some(peer) = peer {
+            args[2] = nodes[peer].server(program)?.port().to_string();
+        }
+        let host = &address.0;
+        args[1] = match peer.or_else(|| nodes.iter().position(|other| other.hosts.contains(host))) {
+            _ if hosts::is_loopback(host) && !self.topology.is_on_loopback => {
+                "127.0.0.1".to_owned()
+            }
+            // An address would hide that Sentinel refuses names by default.
+            Some(peer)
+                if is_host_name(host) && !server.file.is_on("sentinel resolve-hostnames") =>
+            {
+                format!("n{}", peer + 1)
+            }
+            Some(peer) => hosts::node_ip(peer),
+            None => self.absent.replace(host),
+        };
+        Some(args)
+    }
+}
