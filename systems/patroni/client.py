@@ -1,3 +1,5 @@
+import os
+import threading
 from contextlib import suppress
 
 import psycopg2
@@ -6,28 +8,65 @@ from psycopg2 import errors
 
 # Only a primary writes a log, whose files are named after the timeline. An error before there is a table.
 LOG = "select case when not pg_is_in_recovery() then pg_walfile_name(pg_current_wal_lsn()) end, 'elements'::regclass"
-CAUGHT_UP = "select from pg_stat_wal_receiver where status = 'streaming' and latest_end_lsn <= pg_last_wal_replay_lsn()"
+CAUGHT_UP = "select 1 from pg_stat_wal_receiver where status = 'streaming' and latest_end_lsn <= pg_last_wal_replay_lsn()"
 NO_KEY = "default"
+SYNCHRONOUS = "select 1 from pg_stat_replication where sync_state in ('sync', 'quorum')"
+USER = os.environ.get("CLIENT_USER", "postgres")
+NEEDS_SYNCHRONOUS_STANDBY = os.environ.get("NEEDS_SYNCHRONOUS_STANDBY") == "true"
+CONNECTIONS_MAX = 4
+# These end a connection to a host that is gone, but not to a server that is only slow.
+TCP_OPTIONS = {"tcp_user_timeout": 5000, "keepalives_idle": 1, "keepalives_interval": 1}
+
+
+class Pool:
+    """This process's connections to one server. A commit that waits for a standby occupies its backend even if the
+    client hangs up, so a new connection after each timeout would exhaust `max_connections`."""
+
+    def __init__(self, address: str) -> None:
+        self._url = f"postgresql://{USER}@{address}/postgres"
+        self._slots = threading.Semaphore(CONNECTIONS_MAX)
+        self._idle: list[psycopg2.extensions.connection] = []
+
+    def _take(self) -> psycopg2.extensions.connection:
+        with suppress(IndexError):
+            return self._idle.pop()
+        try:
+            connection = psycopg2.connect(self._url, **TCP_OPTIONS)
+        except psycopg2.OperationalError as error:
+            raise schism.Fail(f"unreachable: {error}")
+        connection.autocommit = True
+        return connection
+
+    def ask(self, op: schism.Op, statement: str, values: tuple[object, ...]) -> list[tuple]:
+        if not op.wait(lambda seconds: self._slots.acquire(timeout=seconds)):
+            raise schism.Fail("client-blocked: the server has not answered earlier requests")
+        connection = None
+        try:
+            connection = self._take()
+            cursor = connection.cursor()
+            cursor.execute(statement, values)
+            return [] if cursor.description is None else cursor.fetchall()
+        finally:
+            if connection is None or connection.closed:
+                self._idle.clear()  # they are probably broken too
+            else:
+                self._idle.append(connection)
+            self._slots.release()
+
+
+pools: dict[str, Pool] = {}
 
 
 class Client:
     def __init__(self, nodes):
-        self._nodes, self._open = nodes, {}
+        for name, address in nodes.items():
+            pools.setdefault(name, Pool(address))
 
     def _ask(self, op, statement, *values):
         """libpq sends a statement once. No `statement_timeout`: it makes a server acknowledge what no standby has."""
-        connection = self._open.get(op.node)
-        if connection is None or connection.closed:
-            try:
-                connection = self._open[op.node] = psycopg2.connect("postgresql://postgres@" + self._nodes[op.node])
-            except psycopg2.OperationalError as error:
-                raise schism.Fail(f"unreachable: {error}")
-            connection.autocommit = True
-        cursor = connection.cursor()
-        cursor.execute(statement, values)
-        return cursor
+        return pools[op.node].ask(op, statement, values)
 
-    def _ask_keyed(self, op: schism.Op, statement: str, *values: object) -> psycopg2.extensions.cursor:
+    def _ask_keyed(self, op: schism.Op, statement: str, *values: object) -> list[tuple]:
         """The client creates the table of the sets that have a key, because a user's patroni.yml creates only `elements`."""
         with suppress(errors.UndefinedTable):
             return self._ask(op, statement, *values)
@@ -55,8 +94,9 @@ class Client:
     def status(self, op):
         [[log, _]] = self._ask(op, LOG)
         if log:
-            return {"leader": op.node, "term": int(log[:8], 16), "ready": True}
-        return {"leader": None, "ready": self._ask(op, CAUGHT_UP).rowcount == 1}
+            lacks_standby = NEEDS_SYNCHRONOUS_STANDBY and op.value is True and not self._ask(op, SYNCHRONOUS)
+            return {"leader": op.node, "term": int(log[:8], 16), "ready": not lacks_standby}
+        return {"leader": None, "ready": bool(self._ask(op, CAUGHT_UP))}
 
 
 schism.serve(Client)

@@ -22,7 +22,6 @@ pub fn build(settings: &[Setting], layout: &Layout) -> Result<SystemCopy, SpecEr
         definition.set(&["software", "pypi"], vec!["patroni[etcd3]=={{version}}"]);
     }
     definition.merge(include_str!("system.toml"));
-    definition.add_file("client.py", include_str!("client.py"));
     if let Some(note) = assumption {
         definition.note(note.kind, note.text);
     }
