@@ -27,7 +27,6 @@ data:
       connect_retries: 120
     }
 
-    leafnodes { listen: "0.0.0.0:7422", no_advertise: true }
     gateway {
       name: north
       port: 7522

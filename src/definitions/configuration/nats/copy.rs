@@ -181,7 +181,9 @@ fn require_jetstream(servers: &mut [Server], definition: &mut Definition) -> Res
 
 fn leave_out(server: &mut Server, definition: &mut Definition) {
     if server.has("operator") {
-        server.remove("system_account");
+        // The operator defined the system account, which leaf nodes and gateways need.
+        server.set("accounts.SYS", "{}");
+        server.set("system_account", "SYS");
     }
     let mut left_out = Vec::from_iter(server.settings.iter().filter_map(|setting| {
         let is_tight = setting.key.ends_with("max_connections")

@@ -249,6 +249,15 @@ fn the_main_file_is_the_one_that_includes_the_others() {
 }
 
 #[test]
+fn a_system_account_outlasts_its_operator() {
+    let configuration =
+        written("operator: hidden\nsystem_account: AB\nresolver_preload { AB: hidden }");
+    let file = file(&copy(&configuration, &[]), 0);
+    assert_has(&file, &["accounts: { SYS: {} }", "system_account: \"SYS\""]);
+    assert!(!file.contains("hidden"));
+}
+
+#[test]
 fn bad_files_get_a_reason_without_their_secrets() {
     let doubling =
         Vec::from_iter((0..30).map(|level| format!("v{}: [$v{level}, $v{level}]", level + 1)))
