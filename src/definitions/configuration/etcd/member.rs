@@ -180,3 +180,12 @@ impl Member {
         }
     }
 }
+
+/// Ends the key of an added setting with the number of its section, so that a diff finds the file.
+pub const SECTION_MARK: char = '@';
+
+/// The key as its file spells it.
+pub fn written_key(key: &str) -> &str {
+    key.split(SECTION_MARK).next().unwrap_or(key)
+}
+
