@@ -28,7 +28,7 @@ pub fn build(settings: &[Setting], layout: &Layout) -> Result<SystemCopy, SpecEr
     dcs.define(&mut definition, layout);
     define_members(&mut definition, &members, &dynamic, &dcs)?;
 
-    let recovery_s = dynamic.ttl_s + dynamic.retry_timeout_s + 4 * dynamic.loop_wait_s;
+    let recovery_s = dynamic.ttl_s + 3 * dynamic.loop_wait_s;
     definition.set(
         &["params", "election-timeout"],
         format!("{}s", dynamic.ttl_s),

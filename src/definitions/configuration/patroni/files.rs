@@ -7,6 +7,7 @@ use regex::Regex;
 
 use super::super::product::Parsed;
 use super::super::{Note, NoteKind, Setting, Source, Sources, nested, passwords, setting};
+use super::keys::of_first;
 use super::{AUTO_FILE, BASE_FILE, HBA_FILE, INITIAL, STORED, dcs, names, nest, section};
 
 /// Keys that have an effect only at the top of the dynamic configuration.
@@ -72,17 +73,6 @@ fn is_fragment(source: &Source) -> bool {
         && top_keys(source)
             .iter()
             .all(|key| known.contains(&key.as_str()))
-}
-
-/// The settings of the first file among them, and those that a change added.
-pub fn of_first(mut settings: Vec<Setting>) -> Vec<Setting> {
-    let first = settings.iter().find_map(|it| Some(it.place.clone()?.file));
-    settings.retain(|it| {
-        it.place
-            .as_ref()
-            .is_none_or(|place| Some(&place.file) == first.as_ref())
-    });
-    settings
 }
 
 /// The first of `settings` that `others` do not have with the same value.
