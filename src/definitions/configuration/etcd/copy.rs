@@ -100,8 +100,6 @@ pub fn build(members: &[Member], layout: &Layout) -> Result<SystemCopy, SpecErro
     }
     if uses_tls && endpoints[0].scheme.as_deref() == Some("https") {
         definition.set(&["client"], certificates::client("{{schism}} client etcd"));
-        let functions = systems::find("etcd").and_then(|base| base.functions());
-        definition.set(&["functions"], functions.unwrap_or_default());
         definition.set(&["status"], false);
         definition.set(&["probe"], "write");
     }
