@@ -327,7 +327,7 @@ pub fn system() -> Value {
         ("files secrets environment milestones", entries(string())),
         ("scenarios affects", entries(of("object"))),
         (
-            "documented",
+            "documented remedies",
             json!({"type": "array", "items": of("object")}),
         ),
         ("params ranges zones", of("object")),

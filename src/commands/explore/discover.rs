@@ -244,7 +244,10 @@ fn parse_control(given: &[String], system: &systems::System) -> Result<Params, E
 }
 
 /// Checks that the system is installed, and returns its client's functions and its version.
-pub(in crate::commands) async fn probe(cell: &Cell, params: &Params) -> Result<(Vec<String>, String), Exit> {
+pub(in crate::commands) async fn probe(
+    cell: &Cell,
+    params: &Params,
+) -> Result<(Vec<String>, String), Exit> {
     let system = &cell.system;
     let exe = run::own_executable().map_err(harness_error)?;
     let within = Duration::from_nanos(cell.times.start_within);

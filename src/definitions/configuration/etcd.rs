@@ -17,12 +17,9 @@ use params::SpecError;
 
 use super::product::{Parsed, Product};
 use super::{Change, Layout, Remedy, Setting, Source, Sources, SystemCopy};
-use member::{Member, Syntax, flag_name};
+use member::{Member, SECTION_MARK, Syntax, flag_name, written_key};
 
 pub struct Etcd;
-
-/// Ends the key of an added setting with the number of its section, so that a diff finds the file.
-const SECTION_MARK: char = '@';
 
 impl Product for Etcd {
     fn name(&self) -> &'static str {
@@ -108,8 +105,4 @@ impl Product for Etcd {
         }
         *settings = member::join(members);
     }
-}
-
-fn written_key(key: &str) -> &str {
-    key.split(SECTION_MARK).next().unwrap_or(key)
 }

@@ -14,93 +14,39 @@ mod remedy;
 mod setting;
 mod shell;
 mod sources;
+mod system_copy;
 mod template;
 #[cfg(test)]
 mod tests;
 mod unit;
 
 // The products.
+mod etcd;
 mod nats;
 mod patroni;
 mod sentinel;
-mod etcd;
 mod zookeeper;
 
 use std::fmt;
 use std::path::PathBuf;
-use std::time::Duration;
 
 use params::SpecError;
-use serde::{Deserialize, Serialize};
-use systems::init::Files;
 
 use product::{Parsed, Product};
 pub use remedy::{Remedy, Risk};
 pub use setting::{Change, Place, Setting};
 use sources::{Source, Sources};
+pub use system_copy::{Layout, Note, NoteKind, SystemCopy};
 
 /// If the files belong to several products, the first one is copied. Patroni therefore precedes
 /// etcd, on which it depends.
-static PRODUCTS: &[&dyn Product] = &[&patroni::Patroni, &etcd::Etcd, &zookeeper::ZooKeeper, &sentinel::Sentinel, &nats::Nats];
-
-/// What the user said about the deployment, beyond its files.
-#[derive(Debug, Clone, Default)]
-pub struct Layout {
-    pub servers: Option<usize>,
-    pub version: Option<String>,
-    pub round_trip: Duration,
-}
-
-/// A system directory that runs the user's configuration.
-#[derive(Debug, Clone)]
-pub struct SystemCopy {
-    pub files: Files,
-    /// The user's names of `n1`, `n2` and so on.
-    pub members: Vec<String>,
-    pub notes: Vec<Note>,
-}
-
-/// A difference between the deployment and its copy, or a doubt about the deployment.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Note {
-    pub kind: NoteKind,
-    pub text: String,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum NoteKind {
-    Replaced,
-    LeftOut,
-    Assumed,
-    Warning,
-}
-
-impl Note {
-    pub fn new(kind: NoteKind, text: impl Into<String>) -> Note {
-        Note {
-            kind,
-            text: text.into(),
-        }
-    }
-}
-
-impl fmt::Display for Note {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: {}", self.kind, self.text)
-    }
-}
-
-impl fmt::Display for NoteKind {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(match self {
-            NoteKind::Replaced => "Replaced",
-            NoteKind::LeftOut => "Left out",
-            NoteKind::Assumed => "Assumed",
-            NoteKind::Warning => "Warning",
-        })
-    }
-}
+static PRODUCTS: &[&dyn Product] = &[
+    &patroni::Patroni,
+    &etcd::Etcd,
+    &zookeeper::ZooKeeper,
+    &sentinel::Sentinel,
+    &nats::Nats,
+];
 
 /// The parsed files of one deployment.
 #[derive(Clone)]

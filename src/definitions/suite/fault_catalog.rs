@@ -279,10 +279,7 @@ pub fn needs_pods(fault: &dyn Fault) -> bool {
 }
 
 /// The error and remedy if a system's definition lacks a requirement of a fault.
-pub fn unmet_requirement(
-    fault: &dyn Fault,
-    system: &System,
-) -> Option<(String, &'static str)> {
+pub fn unmet_requirement(fault: &dyn Fault, system: &System) -> Option<(String, &'static str)> {
     let (what, remedy) = fault
         .requirements()
         .iter()

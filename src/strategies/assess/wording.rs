@@ -12,6 +12,7 @@ use super::risks::{Status, fingerprint};
 use super::sample::Sample;
 use crate::definitions::configuration::Risk;
 
+const BRIEF_MS: u64 = 2000;
 pub const COLUMNS: [&str; 4] = ["event", "writes stop", "lost", "change"];
 
 pub fn describe_risks(risks: &BTreeSet<Risk>) -> String {
@@ -27,15 +28,22 @@ pub fn describe_risks(risks: &BTreeSet<Risk>) -> String {
     Vec::from_iter(risks.iter().map(describe)).join(", and ")
 }
 
+/// Whether writes stopped until a repair that took a while. After a brief fault, the time says more.
+fn awaited_repair(run: &Sample) -> bool {
+    let length_ms = run
+        .impact
+        .as_ref()
+        .and_then(|it| it.end_ms?.checked_sub(it.begin_ms));
+    length_ms > Some(BRIEF_MS)
+        && run
+            .outage()
+            .is_some_and(|it| it.resumed == Resumed::AfterRepair)
+}
+
 /// The sign of an event, and its CSS class.
 pub fn sign(all: &Assessment, result: &EventResult) -> [&'static str; 2] {
-    let has_stopped = result
-        .runs
-        .iter()
-        .filter_map(Sample::outage)
-        .any(|it| it.resumed >= Resumed::AfterRepair);
     match all.status(result) {
-        Status::Met if has_stopped => ["✓", "expected"],
+        Status::Met if result.runs.iter().any(awaited_repair) => ["✓", "expected"],
         Status::Met => ["✓", "good"],
         Status::AtRisk(_) if all.unexplained_start().is_some() => ["?", "warn"],
         Status::AtRisk(_) if all.has_new_risk(result) => ["✗", "bad"],
@@ -58,7 +66,7 @@ pub fn outage(runs: &[Sample]) -> String {
     match outages().map(|it| it.resumed).max() {
         None => NOT_MEASURED.to_owned(),
         Some(Resumed::Uninterrupted) => "no".to_owned(),
-        Some(Resumed::AfterRepair) => "until repair".to_owned(),
+        Some(Resumed::AfterRepair) if runs.iter().any(awaited_repair) => "until repair".to_owned(),
         Some(Resumed::Never) => "never resume".to_owned(),
         _ if least == most => most,
         _ => format!("{} to {most}", least.trim_end_matches(" s")),

@@ -83,6 +83,8 @@ pub(super) struct RawDefinition {
     _zones: de::IgnoredAny,
     #[serde(default, rename = "affects")]
     _affects: de::IgnoredAny,
+    #[serde(default, rename = "remedies")]
+    _remedies: de::IgnoredAny,
 }
 
 /// The values of the key `probe`.

@@ -4,7 +4,6 @@ use params::SpecError;
 
 use super::super::hosts::Address;
 use super::super::{Setting, setting};
-use super::written_key;
 
 /// The key that separates the sections of two members.
 const SEPARATOR: &str = "(member)";
@@ -188,4 +187,3 @@ pub const SECTION_MARK: char = '@';
 pub fn written_key(key: &str) -> &str {
     key.split(SECTION_MARK).next().unwrap_or(key)
 }
-

@@ -59,4 +59,3 @@ pub fn can_sync(layout: &Layout) -> bool {
                 .ge([2, 10])
         })
 }
-

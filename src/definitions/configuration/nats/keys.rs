@@ -143,5 +143,3 @@ pub const ON_SERVER: &str = " in file ";
 pub fn on_server(key: &str, file: usize) -> String {
     format!("{key}{ON_SERVER}{}", file + 1)
 }
-
-

@@ -1,0 +1,66 @@
+//! The copy of a deployment, the layout that it is made for, and its notes.
+
+use std::fmt;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use systems::init::Files;
+
+/// What the user said about the deployment, beyond its files.
+#[derive(Debug, Clone, Default)]
+pub struct Layout {
+    pub servers: Option<usize>,
+    pub version: Option<String>,
+    pub round_trip: Duration,
+}
+
+/// A system directory that runs the user's configuration.
+#[derive(Debug, Clone)]
+pub struct SystemCopy {
+    pub files: Files,
+    /// The user's names of `n1`, `n2` and so on.
+    pub members: Vec<String>,
+    pub notes: Vec<Note>,
+}
+
+/// A difference between the deployment and its copy, or a doubt about the deployment.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Note {
+    pub kind: NoteKind,
+    pub text: String,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum NoteKind {
+    Replaced,
+    LeftOut,
+    Assumed,
+    Warning,
+}
+
+impl Note {
+    pub fn new(kind: NoteKind, text: impl Into<String>) -> Note {
+        Note {
+            kind,
+            text: text.into(),
+        }
+    }
+}
+
+impl fmt::Display for Note {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}: {}", self.kind, self.text)
+    }
+}
+
+impl fmt::Display for NoteKind {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(match self {
+            NoteKind::Replaced => "Replaced",
+            NoteKind::LeftOut => "Left out",
+            NoteKind::Assumed => "Assumed",
+            NoteKind::Warning => "Warning",
+        })
+    }
+}
