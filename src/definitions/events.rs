@@ -1,5 +1,7 @@
 //! The ordinary failures of `nemeses/events.toml`, fitted to a cluster.
 
+use std::time::Duration;
+
 use serde::{Deserialize, Serialize};
 use systems::System;
 use toml::{Table, Value};
@@ -119,6 +121,13 @@ pub fn measuring_settings(system: &System, functions: &[String]) -> Table {
             .any(|name| name == it.name())
     });
     let mut table = Table::new();
+    // A cluster with long timeouts also starts slowly, as Patroni does while it clones its standbys.
+    let election_timeout = system.timing(system.defaults()).election_timeout;
+    let start_s =
+        (6 * Duration::from_nanos(election_timeout.unwrap_or_default()).as_secs()).min(3600);
+    if start_s > 60 {
+        table.insert("start-within".to_owned(), format!("{start_s}s").into());
+    }
     if let Some(workload) = usable.find(|it| missing_required_functions(functions, *it).is_empty())
     {
         table.insert("workload".to_owned(), workload.name().into());

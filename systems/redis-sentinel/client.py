@@ -6,6 +6,7 @@ import socket
 import ssl
 import sys
 import tempfile
+import threading
 import typing
 import uuid
 from concurrent import futures
@@ -47,13 +48,25 @@ def tls_context() -> ssl.SSLContext:
 class Connection(redis.Connection):
     """Knows renamed commands, and shares one TLS context, because redis-py would load one for each connection."""
 
+    _handshakes: dict[tuple[str, int], threading.Lock] = {}
+
     def __init__(self, tls: bool = False, commands: typing.Optional[dict[str, str]] = None, **options: typing.Any) -> None:
         super().__init__(**options)
         self._uses_tls, self._commands = tls, commands or {}
 
     def _connect(self) -> socket.socket:
         plain = super()._connect()
-        return tls_context().wrap_socket(plain, server_hostname=self.host) if self._uses_tls else plain
+        if not self._uses_tls:
+            return plain
+        # Redis has one thread. If all workers shook hands at once, each would time out and start again.
+        turn = self._handshakes.setdefault((self.host, self.port), threading.Lock())
+        with plain:
+            if not turn.acquire(timeout=self.socket_timeout):
+                raise socket.timeout
+            try:
+                return tls_context().wrap_socket(plain, server_hostname=self.host)
+            finally:
+                turn.release()
 
     def send_command(self, *args: typing.Any, **options: typing.Any) -> None:
         super().send_command(self._commands.get(args[0], args[0]), *args[1:], **options)
@@ -151,9 +164,10 @@ class Client:
             primary = self._connect(op, "redis", self._node_at(host), host=host, port=port).client()
         except redis.RedisError as error:
             raise schism.Fail(f"unreachable: {error}")
-        answer = primary.execute_command(*command)
-        if answer and WAIT and primary.wait(WAIT, max(int(op.timeout * 500), 1)) < WAIT:
-            raise TimeoutError("too few replicas have it")
+        with primary:
+            answer = primary.execute_command(*command)
+            if answer and WAIT and primary.wait(WAIT, max(int(op.timeout * 500), 1)) < WAIT:
+                raise TimeoutError("too few replicas have it")
         if op.f != "final-read":  # each sentinel's final read must count by itself
             op.served_by(self._node_at(host))
         return answer

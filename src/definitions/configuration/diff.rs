@@ -112,8 +112,10 @@ fn names_of(key: &str) -> Vec<String> {
     nested::steps(key).into_iter().filter_map(name).collect()
 }
 
+type Spans = (Range<usize>, Range<usize>);
+
 /// The ranges of a setting and of its value, if the text spells them out exactly once.
-fn locate(text: &str, setting: &Setting) -> Option<(Range<usize>, Range<usize>)> {
+fn locate(text: &str, setting: &Setting) -> Option<Spans> {
     let name = names_of(&setting.key).pop()?;
     let name = Vec::from_iter(name.split(['-', '_']).map(regex::escape)).join("[-_]");
     let name = format!(r"(?i:-*(?:[\w.-]*[_.]|-D)?{name})");
@@ -178,11 +180,7 @@ impl EditedFile<'_> {
     }
 
     /// The line that spells out a setting, and the ranges of [`locate`].
-    fn find(
-        &self,
-        setting: &Setting,
-        range: &Range<usize>,
-    ) -> Option<(usize, (Range<usize>, Range<usize>))> {
+    fn find(&self, setting: &Setting, range: &Range<usize>) -> Option<(usize, Spans)> {
         range
             .clone()
             .find_map(|index| Some((index, locate(&self.lines[index], setting)?)))
