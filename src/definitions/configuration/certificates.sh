@@ -1,3 +1,4 @@
+# shellcheck shell=sh
 # Issues a certificate from the run's key, $TLS_KEY. Every call makes an authority with the same
 # name and key, so all certificates of a run trust each other.
 #

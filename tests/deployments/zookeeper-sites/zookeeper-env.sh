@@ -2,7 +2,7 @@
 # The second mistake is forceSync.
 TUNING="-Dzookeeper.snapCount=50000 \
     -Dzookeeper.forceSync=no -Dreadonlymode.enabled=true"
-export SERVER_JVMFLAGS="-Xmx4g $TUNING -Djava.rmi.server.hostname=$(hostname -f)"
+SERVER_JVMFLAGS="-Xmx4g $TUNING -Djava.rmi.server.hostname=$(hostname -f)"
 export SERVER_JVMFLAGS="$SERVER_JVMFLAGS -Dzookeeper.DigestAuthenticationProvider.superDigest=super:invented="
 if [ -e /srv/search/debug ]; then
     SERVER_JVMFLAGS="$SERVER_JVMFLAGS -verbose:gc"
