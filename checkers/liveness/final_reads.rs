@@ -114,7 +114,14 @@ pub fn missing_data(history: &History) -> Option<Suspicion> {
     let (symptom, bound_ns) = match experiment.bounds.spread_ns {
         _ if is_behind || has_short_log => (Symptom::Behind, experiment.bounds.stuck_ns),
         Some(ns) if differs && !by_key.any(|all| has_hole(history, all)) => (Symptom::Behind, ns),
-        _ => (Symptom::MissingData, experiment.bounds.settle_ns),
+        _ => {
+            let is_skipped = !differs && reads.iter().any(|it| has_inner_hole(history, it));
+            let own_ns = experiment.bounds.skipped_ns.filter(|_| is_skipped);
+            (
+                Symptom::MissingData,
+                own_ns.unwrap_or(experiment.bounds.settle_ns),
+            )
+        }
     };
     let until_ns = final_ops(history).last()?.start();
     let unchanged = words::span(until_ns.saturating_sub(changed_ns));
@@ -164,6 +171,17 @@ fn digest_of(value: ValueRef<'_>) -> u64 {
         Some(items) => items.map(hash).fold(0, u64::wrapping_add),
         None => hash(value),
     }
+}
+
+/// Whether a read has a hole, and also the first element of its set. A server that has yet to load its
+/// data would lack that one.
+fn has_inner_hole(history: &History, read: &Op<'_>) -> bool {
+    let mut adds = history.ops_of(&["add"]);
+    let first = adds.find(|add| add.is_ok() && add.key_id() == read.key_id());
+    let first = first.map(|add| Ident::of(add.input()));
+    let items = read.output().and_then(|it| it.as_list());
+    items.is_some_and(|mut all| all.any(|it| Some(Ident::of(it)) == first))
+        && has_hole(history, std::slice::from_ref(read))
 }
 
 /// Whether these reads of one set all lack an element, although one of them has an element that was

@@ -12,6 +12,9 @@ use super::services::STATUS;
 const CATALOGUE: &str = include_str!("../../nemeses/events.toml");
 /// Those that can count lost writes come first.
 const WORKLOADS: [&str; 5] = ["set", "queue", "message-log", "register", "lock"];
+/// A cluster whose election may take this long gets fewer requests, so that more of its runs fit on a host.
+pub const SLOW_ELECTION_NS: u64 = 8 * params::SECOND;
+const SLOW_RATE: i64 = 20;
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
@@ -132,6 +135,10 @@ pub fn measuring_settings(system: &System, functions: &[String]) -> Table {
     {
         table.insert("workload".to_owned(), workload.name().into());
         table.insert("probe".to_owned(), system.probe_function().is_some().into());
+        if workload.name() == WORKLOADS[0] && election_timeout >= Some(SLOW_ELECTION_NS) {
+            let rate = Table::from_iter([("rate".to_owned(), SLOW_RATE.into())]);
+            table.insert("workload-params".to_owned(), rate.into());
+        }
     }
     table
 }
@@ -150,8 +157,8 @@ pub fn suite_text(system: &System, key: &str) -> Option<String> {
     let mut defaults = measuring_settings(system, &functions);
     defaults.insert("system".to_owned(), key.into());
     let name = Value::from(system.name());
-    let mut text =
-        format!("name = {name}\nabout = \"ordinary failures\"\njobs = 2\n\n[defaults]\n{defaults}");
+    let defaults = Table::from_iter([("defaults".to_owned(), defaults.into())]);
+    let mut text = format!("name = {name}\nabout = \"ordinary failures\"\njobs = 2\n\n{defaults}");
     let is_supported = |fault: &Table| {
         let fault = fault["fault"].as_str().and_then(nemeses::find);
         fault.is_some_and(|it| super::suite::unmet_requirement(it, system).is_none())

@@ -25,6 +25,7 @@ use super::context::RunContext;
 use super::deploy;
 use super::observe::FURTHER_OBSERVER;
 use super::system::RunningSystem;
+use crate::definitions::events::SLOW_ELECTION_NS;
 use crate::definitions::services::STATUS;
 use crate::definitions::suite::CellWorkload;
 
@@ -32,6 +33,8 @@ use crate::definitions::suite::CellWorkload;
 const PENDING_MAX: usize = 32;
 /// Short enough that a client which honours it never reaches [`PENDING_MAX`].
 const TIMEOUT: Duration = Duration::from_secs(1);
+/// A failover of several seconds needs less precision, and its long run should cost little CPU time.
+const SLOW_INTERVAL_NS: u64 = 125 * params::MS;
 /// The first key lies beyond those of all workloads, and the keys fit in 32 bits.
 const FIRST_KEY: u64 = 2_100_000_000;
 /// Several keys reach several shards.
@@ -43,6 +46,7 @@ pub(super) struct ProbeClient {
     connection: ClientSession,
     server: String,
     function: &'static str,
+    interval_ns: u64,
     /// The id of each thread's pending write, and when it was sent.
     threads: [Option<(u64, u64)>; PENDING_MAX],
     /// The id and value of the last write, which differ between the clients.
@@ -63,6 +67,10 @@ pub(super) async fn connect(
     let params = Params::resolve(workload.params(), []).expect("the defaults are valid");
     let hello = deploy::hello_of(&run.cell, &system.hello, &CellWorkload { workload, params });
     let timeout = Duration::from_nanos(run.cell.times.op_timeout);
+    let interval_ns = match run.cell.system_timing().election_timeout >= Some(SLOW_ELECTION_NS) {
+        true => SLOW_INTERVAL_NS,
+        false => PROBE_INTERVAL_NS,
+    };
     let pairs = run
         .layout
         .servers
@@ -84,6 +92,7 @@ pub(super) async fn connect(
             connection,
             server: server.clone(),
             function,
+            interval_ns,
             threads: [None; PENDING_MAX],
             number: (index + 1) * 10_000_005,
         })
@@ -134,7 +143,7 @@ impl Probes {
         let (stop, stopped) = watch::channel(());
         let count = clients.len() as u64;
         let tasks = (0..).zip(clients).map(|(index, client)| {
-            let first_ns = clock.now() + PROBE_INTERVAL_NS * index / count;
+            let first_ns = clock.now() + client.interval_ns * index / count;
             tokio::spawn(client.write_until(stopped.clone(), clock, first_ns, sink.clone()))
         });
         Probes {
@@ -162,7 +171,7 @@ impl ProbeClient {
         first_ns: u64,
         sink: mpsc::UnboundedSender<Event>,
     ) -> Result<(), String> {
-        let period = Duration::from_nanos(PROBE_INTERVAL_NS);
+        let period = Duration::from_nanos(self.interval_ns);
         let mut ticks = tokio::time::interval_at(clock.instant(first_ns).into(), period);
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Skip);
         let mut deadline = None;

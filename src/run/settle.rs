@@ -295,6 +295,29 @@ mod tests {
     }
 
     #[test]
+    fn a_write_between_two_that_all_servers_have_is_lost_before_settle_ends() {
+        let is_lost = |first: &str, second: &str| {
+            let text = format!(
+                r#"0-1 A add - 1 -> 1
+                2-3 A add - 2 -> 2
+                4-5 A add - 3 -> 3
+                6 observer recovery-bounds - {{"settle_ns":90000000,"stuck_ns":90000000,"start_ns":9,"skipped_ns":9}}
+                6 observer asked - {{"until_ns":6000000}}
+                7-8 A final-read - null -> {first} @n1
+                7-8 B final-read - null -> {second} @n2
+                20-20 B final-read - null -> {second} @n2"#
+            );
+            let history = testing::script::history("set", &text);
+            let found = suspect_final_reads(&history, &["lost-writes"]);
+            found[0].violation.is_some()
+        };
+        assert!(is_lost("[1,3]", "[1,3]"));
+        assert!(!is_lost("[1,2,3]", "[1,3]"));
+        assert!(!is_lost("[3]", "[3]"));
+        assert!(!is_lost("[1]", "[1]"));
+    }
+
+    #[test]
     fn lagging_node_is_suspected_until_it_has_caught_up() {
         let mut text = String::from(
             r#"0-1 A add - 1 -> 1

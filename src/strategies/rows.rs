@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
+use checkers::impact::Impact;
 use checkers::{Checked, Verdict};
 use chrono::DateTime;
 use report::night::{Night, Run, SuitePlan};
@@ -44,6 +45,8 @@ pub struct Row<'a> {
     pub fingerprints: Vec<String>,
     /// The directory of a run that shows the outcome, relative to the record.
     pub run: Option<&'a str>,
+    /// What its fault cost in each run, if that fault is the same every night.
+    pub impact: Vec<Impact>,
 }
 
 /// The summary of the record in `dir`, which ended with `exit`. Its first row is the verdict.
@@ -62,6 +65,7 @@ pub fn summarize<R: Summarized>(dir: &Path, record: &R, exit: Exit) -> Night {
         sentence: record.verdict().1,
         fingerprints: Vec::new(),
         run: None,
+        impact: Vec::new(),
     };
     let suite = format!("{}-{}", R::COMMAND, head.subject);
     // `trends` and `compare` name what changed between two plans.
@@ -110,7 +114,15 @@ pub fn summarize<R: Summarized>(dir: &Path, record: &R, exit: Exit) -> Night {
             notes: Vec::new(),
         },
     };
-    let mut runs = Vec::from_iter([verdict].into_iter().chain(record.rows()).map(as_run));
+    let with_impact = |mut row: Row<'_>| {
+        let impact = std::mem::take(&mut row.impact);
+        let mut run = as_run(row);
+        if !impact.is_empty() {
+            run.result.set_impact(&impact);
+        }
+        run
+    };
+    let mut runs = Vec::from_iter([verdict].into_iter().chain(record.rows()).map(with_impact));
     // The time spent does not tell the end: it adds up shards, and leaves out the pause before a resumption.
     let saved = dir
         .join(R::FILES[0])

@@ -11,6 +11,7 @@ use verdict::words::ms;
 
 use super::{Cause, FaultSet, Impact};
 use crate::cluster::Cluster;
+use crate::params::SECOND;
 use crate::probes::Probe;
 use crate::removals::{Removal, leader_before, removals, succession};
 use crate::timeline::Timeline;
@@ -57,7 +58,7 @@ impl<'a, 'h> Leadership<'a, 'h> {
             removals: removals
                 .filter(|it| has_leader && it.leader.is_some())
                 .collect(),
-            elections: has_leader.then(|| elections(cluster, timelines)),
+            elections: has_leader.then(|| elections(cluster, timelines, &rivalry.claimed)),
             rivalry: (has_leader && !writes.requests.is_empty()).then_some(rivalry),
         }
     }
@@ -133,8 +134,9 @@ impl<'a, 'h> Leadership<'a, 'h> {
     }
 }
 
-/// Terms also show that a leader was elected again. Without them, only a change of leader shows.
-fn elections(cluster: &Cluster<'_>, timelines: &[Timeline<'_>]) -> Vec<u64> {
+/// Terms also show that a leader was elected again. Without them, only a change of leader shows. The
+/// timeline alternates between rival leaders, so each period of `rivalry` counts at most once.
+fn elections(cluster: &Cluster<'_>, timelines: &[Timeline<'_>], rivalry: &Spans) -> Vec<u64> {
     if cluster.views.iter().any(|it| it.known_term().is_some()) {
         let groups = Leaders::per_group(cluster.history);
         let later = groups.iter().flat_map(|it| it.leaderships.iter().skip(1));
@@ -144,7 +146,12 @@ fn elections(cluster: &Cluster<'_>, timelines: &[Timeline<'_>]) -> Vec<u64> {
         let mut led = Vec::from_iter(&timeline.intervals);
         led.retain(|it| matches!(it.leader, Leader::Node(_)));
         led.dedup_by_key(|it| it.leader);
-        led.into_iter().skip(1).map(|it| it.from)
+        let mut changes = Vec::from_iter(led.into_iter().skip(1).map(|it| it.from));
+        changes.dedup_by(|next, first| {
+            let mut periods = rivalry.iter();
+            periods.any(|it| it.0 <= *first + SECOND && *next <= it.1 + SECOND)
+        });
+        changes
     });
     changes.collect()
 }

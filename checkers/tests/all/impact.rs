@@ -30,6 +30,7 @@ struct Run {
     /// Whether a write without a leader waits for its timeout.
     hangs: bool,
     probes: bool,
+    has_terms: bool,
     awaited: bool,
     /// The writes that n1 acknowledges from this time on are lost.
     replicated: u64,
@@ -42,6 +43,7 @@ const FAILOVER: Run = Run {
     election: Some(3100),
     hangs: false,
     probes: false,
+    has_terms: true,
     awaited: true,
     replicated: u64::MAX,
     end: 15_000,
@@ -113,7 +115,7 @@ impl Run {
         for at in (0..self.end).step_by(50) {
             let leader = self.leader(server, at);
             let term = if leader == Some("n2") { 2 } else { 1 };
-            let status = json!({"leader": leader, "term": term});
+            let status = json!({"leader": leader, "term": self.has_terms.then_some(term)});
             lines.push(format!("{at} observer leader - {status} @n{server}"));
             if self.probes && leader.is_some() {
                 lines.push(format!(
@@ -279,6 +281,16 @@ fn a_starved_host_marks_the_figures_and_shortens_none() {
     let idle = FAILOVER.impact();
     assert_eq!((busy.busy_host, idle.busy_host), (true, false));
     assert_eq!(busy.outage, idle.outage);
+}
+
+#[test]
+fn a_failover_without_terms_is_one_election_although_both_leaders_claim() {
+    let run = Run {
+        kills: false,
+        has_terms: false,
+        ..FAILOVER
+    };
+    assert_eq!(measure(&run.simulate("").0)[0].elections, Some(1));
 }
 
 #[test]

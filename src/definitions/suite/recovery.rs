@@ -39,6 +39,9 @@ impl Cell {
         // An abandoned lease must expire, or an unacknowledged message be delivered again.
         let timer_ns = lease_ns.max(self.workload_declaration().op_timeout_min_ns);
         bounds.settle_ns = self.times.settle.max(declared_ns.unwrap_or(0));
+        // Long election timeouts make the default long, but they delay no write that the servers have passed over.
+        bounds.skipped_ns =
+            Some(STUCK_NS).filter(|&ns| self.schedule.derives_settle && ns < bounds.settle_ns);
         let stuck_ns = self.times.settle.max(declared_ns.unwrap_or(STUCK_NS));
         bounds.stuck_ns = stuck_ns.max(self.retransmission_ns()) + timer_ns;
         bounds.spread_ns = Some(bounds.stuck_ns);

@@ -42,6 +42,11 @@ impl Assessment {
                 .map(|&it| fingerprint(&result.event, it))
                 .collect(),
             run: run.map(|it| it.dir.as_str()),
+            impact: result
+                .runs
+                .iter()
+                .filter_map(|it| it.impact.clone())
+                .collect(),
         })
     }
 }

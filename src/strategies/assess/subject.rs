@@ -18,7 +18,7 @@ use crate::definitions::machines;
 use crate::definitions::suite::{self, Cell};
 use crate::run::attach::Attacher;
 
-/// The workload outlasts the last fault by this, and by a quarter of an election. A run goes on by itself
+/// The workload outlasts the last fault by this, or up to twice this if elections are slow. A run goes on by itself
 /// while the cluster has not recovered.
 const TAIL_NS: u64 = 5 * SECOND;
 
@@ -111,12 +111,10 @@ impl Subject {
             && faults.clone().all(|it| it.overhead_ns() <= SECOND)
         {
             let election_ns = cell.timing().election_timeout_ns.unwrap_or(0);
-            let end_ns = faults
-                .map(|it| it.at_ns + it.for_ns.unwrap_or(0) + election_ns / 4)
-                .max();
+            let end_ns = faults.map(|it| it.at_ns + it.for_ns.unwrap_or(0)).max();
             table.insert(
                 "time-limit".to_owned(),
-                exact_ns(end_ns.unwrap_or(0) + TAIL_NS).into(),
+                exact_ns(end_ns.unwrap_or(0) + TAIL_NS + TAIL_NS.min(election_ns / 4)).into(),
             );
             cell = resolve(&table)?;
         }

@@ -58,6 +58,7 @@ impl Search {
         );
         let summaries = findings.iter().map(|it| it.evidence.summary.as_str());
         Row {
+            impact: Vec::new(),
             name: format!("workload/{workload}"),
             workload,
             outcome: match findings.first() {

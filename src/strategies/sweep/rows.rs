@@ -74,6 +74,7 @@ impl Sweep {
             .own_runs()
             .filter(|it| matches!(it.status, Status::Violated(_)));
         Some(Row {
+            impact: Vec::new(),
             name: name.trim_start_matches('/').to_owned(),
             workload: workloads::CONVERSATION,
             outcome,

@@ -46,7 +46,7 @@ pub fn build(settings: &[Setting], layout: &Layout) -> Result<SystemCopy, SpecEr
     } else {
         ""
     };
-    definition.set(&["setup"], format!("exec {{{{schism}}}} isolate --user postgres -- sh -e setup.sh {standbys} --set loop_wait={}{pause}", dynamic.loop_wait_s));
+    definition.set(&["setup"], format!("exec {{{{schism}}}} isolate --user postgres -- sh -e setup.sh patronictl {standbys} --set loop_wait={}{pause}", dynamic.loop_wait_s));
     definition.environment("client-user", "schism");
     definition.environment("needs-synchronous-standby", &(standbys > 0).to_string());
 
@@ -96,7 +96,7 @@ fn define_members(
     );
     definition.set(
         &["services", "patroni"],
-        issue + "exec {{schism}} isolate --user postgres -- sh start.sh\n",
+        issue + "exec {{schism}} isolate --user postgres -- sh start.sh patroni etcd postgres\n",
     );
     let ports = Vec::from_iter(members.iter().map(|it| i64::from(it.port("postgresql"))));
     match ports.iter().all(|port| *port == ports[0]) {
