@@ -22,8 +22,8 @@ jobs:
         arguments: >-
           ${{ fromJSON(github.event_name != 'schedule' && '["all"]' || '[
             "nightly first mutants etcd systems watch transactions messaging recipes job examples phases zones tls search",
-            "nightly cells backends commands guides properties oldest-rust",
-            "nightly matrix transformed failover",
+            "nightly cells backends clients commands guides properties oldest-rust benchmarks",
+            "nightly matrix transformed failover killed assessments",
             "nightly truth sweeps sdks noise exact",
             "nightly power-loss kafka track-record kubernetes-lease kubernetes soak fuzz"
           ]') }}

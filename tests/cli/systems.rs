@@ -282,25 +282,25 @@ fn the_package_for_python_conforms() {
 }
 
 #[test]
-#[ignore = "needs go: ./test all"]
+#[ignore = "needs go: ./test nightly clients"]
 fn the_package_for_go_conforms() {
     run_python_tests("test_conformance.Go");
 }
 
 #[test]
-#[ignore = "needs Maven: ./test all"]
+#[ignore = "needs Maven: ./test nightly clients"]
 fn the_package_for_java_conforms() {
     run_python_tests("test_conformance.Java");
 }
 
 #[test]
-#[ignore = "needs npm: ./test all"]
+#[ignore = "needs npm: ./test nightly clients"]
 fn the_package_for_node_conforms() {
     run_python_tests("test_conformance.Node");
 }
 
 #[test]
-#[ignore = "needs crates.io: ./test all"]
+#[ignore = "needs crates.io: ./test nightly clients"]
 fn the_package_for_rust_conforms() {
     run_python_tests("test_conformance.Rust");
 }
