@@ -83,7 +83,9 @@ pub fn events(system: &System, topology: &Topology) -> Vec<Event> {
         for (name, label) in names.iter().zip(labels) {
             let mut event = event.clone();
             event.id = event.id.replace("{}", name);
-            event.title = event.title.replace("{}", label);
+            event.title = event
+                .title
+                .replace("{}", label.strip_prefix("server.").unwrap_or(label));
             event.faults.iter_mut().for_each(|it| fill_in(it, name));
             all.push(event);
         }

@@ -17,7 +17,7 @@ use crate::definitions::events::{measuring_settings, server_names};
 use crate::definitions::{compose, machines, suite};
 use crate::run::attach;
 use crate::strategies::assess::record::Targets;
-use crate::strategies::assess::subject::{Subject, resolve, write_system, zones_table};
+use crate::strategies::assess::subject::{Subject, fit_zones, resolve, write_system, zones_table};
 
 /// What the arguments name, as a system.
 #[derive(Default)]
@@ -165,14 +165,9 @@ pub async fn prepare(args: &AssessArgs) -> Result<(Subject, Input), Exit> {
         ("nodes".to_owned(), (count as i64).into()),
     ]);
     if !zones.is_empty() || !layout.round_trip.is_zero() {
-        let sizes = if zones.is_empty() {
-            &vec![1; count]
-        } else {
-            &zones
-        };
         settings.insert(
             "zones".to_owned(),
-            zones_table(sizes, layout.round_trip).into(),
+            zones_table(&fit_zones(&zones, count), layout.round_trip).into(),
         );
     }
     suite.cells[0] = resolve(&settings).map_err(usage_error)?;

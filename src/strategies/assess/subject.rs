@@ -77,6 +77,17 @@ pub fn zones_table(sizes: &[usize], round_trip: Duration) -> Table {
         .collect()
 }
 
+/// The sizes of the zones of this many servers. Each server beyond `sizes` gets a zone of its own.
+pub fn fit_zones(sizes: &[usize], mut servers: usize) -> Vec<usize> {
+    let sizes = sizes.iter().copied().chain(std::iter::repeat(1));
+    let fitted = sizes.map(|size| {
+        let taken = size.min(servers);
+        servers -= taken;
+        taken
+    });
+    fitted.take_while(|&it| it > 0).collect()
+}
+
 pub fn resolve(table: &Table) -> anyhow::Result<Cell> {
     let suite = suite::parse("assess", &suite::suite_of_one_cell("assess", table.clone()));
     Ok(suite
@@ -135,6 +146,13 @@ impl Subject {
             table["system"] =
                 write_system(self.scratch.path(), configuration.product(), &copy.files)?.into();
             table["nodes"] = (copy.members.len() as i64).into();
+            if let Some(zones) = table.get_mut("zones") {
+                *zones = zones_table(
+                    &fit_zones(&self.zones, copy.members.len()),
+                    self.layout.round_trip,
+                )
+                .into();
+            }
         }
         if !change.zones.is_empty() {
             table["zones"] = zones_table(&change.zones, self.layout.round_trip).into();
@@ -160,5 +178,17 @@ impl Subject {
             )?);
         }
         Ok(cell)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn zones_follow_a_remedy_that_adds_or_removes_a_server() {
+        assert_eq!(fit_zones(&[2, 2], 5), [2, 2, 1]);
+        assert_eq!(fit_zones(&[2, 2], 3), [2, 1]);
+        assert_eq!(fit_zones(&[], 3), [1, 1, 1]);
     }
 }

@@ -19,7 +19,7 @@ pub fn describe_risks(risks: &BTreeSet<Risk>) -> String {
     let describe = |risk: &Risk| match risk {
         Risk::LostWrites => "acknowledged writes are lost",
         Risk::TwoLeaders => "two leaders accept writes",
-        Risk::NoRecovery => "the cluster does not recover",
+        Risk::NoRecovery => "the cluster does not fully recover in time",
         Risk::NoService => "writes stop until the repair",
         Risk::LongOutage => "writes stop for longer than the target",
         Risk::NoStart => "the cluster does not start",
@@ -200,6 +200,12 @@ pub fn facts_of_risk(all: &Assessment, result: &EventResult) -> Vec<Fact> {
                 .flatten()
                 .map(|it| fact("tried", &it.advice.about)),
         );
+        if result.changes.is_some() && all.risks(result).contains(&Risk::Violation) {
+            facts.push(fact(
+                "next",
+                "this may be a bug of the server: try a newer one with `--server-version`",
+            ));
+        }
     }
     facts
 }
@@ -251,6 +257,17 @@ pub fn remarks(all: &Assessment) -> Vec<Fact> {
             _ => continue,
         };
         facts.extend(why.map(|why| fact(label, format!("{}: {why}", result.event.title))));
+    }
+    let impacts = Vec::from_iter(
+        all.events
+            .iter()
+            .flat_map(|it| &it.runs)
+            .flat_map(|it| &it.impact),
+    );
+    let busy = impacts.iter().filter(|it| it.busy_host).count();
+    if busy > 0 {
+        let runs = plural(impacts.len() as u64, "run");
+        facts.push(fact("busy host", format!("{busy} of {runs} had to wait for this host, which may lengthen outages; `--jobs 1` loads it least")));
     }
     facts
 }
