@@ -9,6 +9,7 @@ from psycopg2 import errors
 # Only a primary writes a log, whose files are named after the timeline. An error before there is a table.
 LOG = "select case when not pg_is_in_recovery() then pg_walfile_name(pg_current_wal_lsn()) end, 'elements'::regclass"
 CAUGHT_UP = "select 1 from pg_stat_wal_receiver where status = 'streaming' and latest_end_lsn <= pg_last_wal_replay_lsn()"
+NOT_SERVING = ("the database system is ", "Connection refused")
 NO_KEY = "default"
 SYNCHRONOUS = "select 1 from pg_stat_replication where sync_state in ('sync', 'quorum')"
 USER = os.environ.get("CLIENT_USER", "postgres")
@@ -92,7 +93,13 @@ class Client:
         return [v for v, in self._ask_keyed(op, "select v from keyed_elements where k = %s", op.key)]
 
     def status(self, op):
-        [[log, _]] = self._ask(op, LOG)
+        try:
+            [[log, _]] = self._ask(op, LOG)
+        except schism.Fail as error:
+            # Patroni restarts a former primary to rewind it. A check of readiness keeps the reason.
+            if op.f != "status" or op.value or not any(it in str(error) for it in NOT_SERVING):
+                raise
+            return {"leader": None, "ready": False}
         if log:
             lacks_standby = NEEDS_SYNCHRONOUS_STANDBY and op.value is True and not self._ask(op, SYNCHRONOUS)
             return {"leader": op.node, "term": int(log[:8], 16), "ready": not lacks_standby}

@@ -17,10 +17,24 @@ use crate::definitions::events::Each;
 /// A risk that has not shown twice in this many runs is too rare to confirm a change.
 const BASELINE_RUNS_MAX: usize = 5;
 
+#[derive(Clone)]
 struct Candidate {
     about: String,
     cost: String,
     change: Modification,
+}
+
+impl Candidate {
+    fn and(mut self, next: Candidate) -> Candidate {
+        self.about += &format!(", and {}", next.about);
+        self.cost += &format!(" {}", next.cost);
+        self.change
+            .settings
+            .retain(|own| next.change.settings.iter().all(|it| it.key != own.key));
+        self.change.settings.extend(next.change.settings);
+        self.change.params.extend(next.change.params);
+        self
+    }
 }
 
 /// An entry of `[[remedies]]` in `system.toml`.
@@ -194,9 +208,16 @@ impl Experiments<'_> {
             tried: Vec::new(),
             open,
         };
-        for (risks, remedy) in remedies {
+        // A remedy may work only once another mistake is corrected, so it is tried with those that helped.
+        let mut adopted: Option<Candidate> = None;
+        for (risks, mut remedy) in remedies {
+            if let Some(earlier) = adopted.clone() {
+                remedy = earlier.and(remedy);
+            }
             if risks.iter().any(|it| adviser.open.contains(it)) && adviser.helps(&remedy).await? {
+                let before = adviser.open.len();
                 adviser.confirm(&remedy).await?;
+                adopted = (adviser.open.len() < before).then_some(remedy).or(adopted);
             }
         }
         adviser.reset_fewest(subject.resets()).await?;
@@ -221,7 +242,9 @@ impl Adviser<'_> {
         let earlier = self.tried.extract_if(.., |it| it.advice == advice).next();
         let mut runs = earlier.unwrap_or_default().runs;
         let removed = |runs: &[_]| &subject.targets.removed_by(self.result, runs) & &self.open;
-        while runs.len() < times && !removed(&runs).is_empty() {
+        while subject.targets.count_measured(&self.result.event, &runs) < times
+            && !removed(&runs).is_empty()
+        {
             runs.push(self.experiments.run(&cell, &name, runs.len()).await?);
         }
         let removed = removed(&runs);

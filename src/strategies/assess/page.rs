@@ -40,12 +40,13 @@ fn at_risk(all: &Assessment) -> impl Iterator<Item = (&EventResult, String)> {
         .map(|(it, risks)| (it, format!("If {}, {risks}", it.event.title)))
 }
 
-/// The servers' reason for a failed start, and the diffs of the changes.
+/// The servers' logs after a failed start that no change explains, and the diffs of the changes.
 fn listings<'a>(all: &Assessment, result: &'a EventResult) -> impl Iterator<Item = &'a String> {
     let reason = wording::evidence(all, result).and_then(|it| it.failed_start.as_ref());
     let diffs = wording::advised(all, result)
         .into_iter()
         .map(|it| &it.advice.diff);
+    let reason = reason.filter(|_| all.unexplained_start().is_some());
     reason.into_iter().chain(diffs).filter(|it| !it.is_empty())
 }
 

@@ -123,11 +123,15 @@ impl Targets {
             Status::Undecided
         } else if runs.iter().all(|it| it.was_untouched) {
             Status::NotTried
-        } else if 2 * runs.iter().filter(|it| self.is_measured(event, it)).count() > runs.len() {
+        } else if 2 * self.count_measured(event, runs) > runs.len() {
             Status::Met
         } else {
             Status::Undecided
         }
+    }
+
+    pub fn count_measured(self, event: &Event, runs: &[Sample]) -> usize {
+        runs.iter().filter(|it| self.is_measured(event, it)).count()
     }
 
     /// A target that a run could not measure is not met.
@@ -164,7 +168,7 @@ impl Targets {
     }
 
     /// The risks of an event that no run with a change shows. There are none if the change brings a
-    /// risk of its own, or a run has no verdict.
+    /// risk of its own, or more than one run has no verdict. Such a run counts neither for nor against it.
     pub fn removed_by(self, result: &EventResult, changed: &[Sample]) -> BTreeSet<Risk> {
         let Status::AtRisk(mut risks) = self.status(&result.event, &result.runs) else {
             return BTreeSet::new();
@@ -174,8 +178,8 @@ impl Targets {
                 .iter()
                 .flat_map(|it| self.signs(&result.event, it).into_keys()),
         );
-        let is_sound =
-            left.is_subset(&risks) && changed.iter().all(|it| self.is_measured(&result.event, it));
+        let is_sound = left.is_subset(&risks)
+            && self.count_measured(&result.event, changed) + 1 >= changed.len();
         risks.retain(|it| is_sound && !left.contains(it));
         risks
     }
@@ -196,7 +200,7 @@ impl Targets {
         let mut risks = self.removed_by(result, &change.runs);
         risks.retain(|&it| {
             self.runs_to_confirm(result, it)
-                .is_some_and(|runs| change.runs.len() >= runs)
+                .is_some_and(|runs| self.count_measured(&result.event, &change.runs) >= runs)
         });
         risks
     }
@@ -416,6 +420,8 @@ mod tests {
             ("lost lost", "ok ok", false),
             ("lost lost", "ok ok lost", false),
             ("lost lost", "ok ok open", false),
+            ("lost lost", "ok open ok ok", true),
+            ("lost lost", "ok open ok open ok", false),
             ("lost lost", "ok ok two", false),
             ("lost ok ok lost", "ok ok ok", false),
             ("lost ok ok lost", "ok ok ok ok ok ok", true),

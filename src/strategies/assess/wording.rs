@@ -84,11 +84,15 @@ fn loss(runs: &[Sample]) -> String {
     }
 }
 
-/// The confirmed changes, or else the last one that helped in its runs.
+/// The confirmed changes that no other surpasses, or else the last one that helped in its runs.
 pub fn advised<'a>(all: &Assessment, result: &'a EventResult) -> Vec<&'a TriedChange> {
     let tried = || result.changes.iter().flatten();
-    let confirmed =
-        Vec::from_iter(tried().filter(|it| !all.targets.confirmed(result, it).is_empty()));
+    let is_best = |change: &&TriedChange| {
+        let own = all.targets.confirmed(result, change);
+        let mut others = tried().map(|it| all.targets.confirmed(result, it));
+        !own.is_empty() && !others.any(|it| it != own && it.is_superset(&own))
+    };
+    let confirmed = Vec::from_iter(tried().filter(is_best));
     let last = tried()
         .next_back()
         .filter(|it| confirmed.is_empty() && !all.targets.removed_by(result, &it.runs).is_empty());
@@ -174,13 +178,17 @@ pub fn facts_of_risk(all: &Assessment, result: &EventResult) -> Vec<Fact> {
     facts.extend(
         evidence(all, result)
             .filter(|it| it.outcome != policy::Outcome::Passed)
-            .map(|it| fact("run", &it.sentence)),
+            .map(|it| it.failed_start.as_ref().unwrap_or(&it.sentence))
+            .map(|it| fact("run", it.lines().next().unwrap_or_default())),
     );
     facts.extend(all.known_entry(result).map(|it| fact("known", &it.issue)));
     let advised = advised(all, result);
     for change in &advised {
         let left = &all.risks(result) - &all.targets.removed_by(result, &change.runs);
-        let runs = plural(change.runs.len() as u64, "run");
+        let runs = plural(
+            all.targets.count_measured(&result.event, &change.runs) as u64,
+            "run",
+        );
         facts.push(fact("change", describe_change(all, result, change)));
         facts.extend(change.advice.places.iter().map(|it| fact("where", it)));
         facts.push(fact(
@@ -286,6 +294,8 @@ pub fn subject(all: &Assessment) -> String {
 pub fn totals(all: &Assessment) -> String {
     if all.unexplained_start().is_some() {
         return "the cluster did not start, so nothing was tried".to_owned();
+    } else if all.risks(&all.events[0]).contains(&Risk::NoStart) {
+        return "the cluster does not start; make the change, and assess it again".to_owned();
     }
     let count = |wanted| {
         all.events
