@@ -35,6 +35,9 @@ const PENDING_MAX: usize = 32;
 const TIMEOUT: Duration = Duration::from_secs(1);
 /// A failover of several seconds needs less precision, and its long run should cost little CPU time.
 const SLOW_INTERVAL_NS: u64 = 125 * params::MS;
+/// The least time between two attempts to connect to a slow server. At the full rate, abandoned TLS
+/// handshakes would keep a busy host overloaded.
+const CONNECT_GAP_NS: u64 = 115 * params::MS;
 /// The first key lies beyond those of all workloads, and the keys fit in 32 bits.
 const FIRST_KEY: u64 = 2_100_000_000;
 /// Several keys reach several shards.
@@ -47,6 +50,9 @@ pub(super) struct ProbeClient {
     server: String,
     function: &'static str,
     interval_ns: u64,
+    /// Whether the last write timed out before it was sent, as while connecting.
+    is_connecting: bool,
+    sent_ns: u64,
     /// The id of each thread's pending write, and when it was sent.
     threads: [Option<(u64, u64)>; PENDING_MAX],
     /// The id and value of the last write, which differ between the clients.
@@ -93,6 +99,8 @@ pub(super) async fn connect(
             server: server.clone(),
             function,
             interval_ns,
+            is_connecting: false,
+            sent_ns: 0,
             threads: [None; PENDING_MAX],
             number: (index + 1) * 10_000_005,
         })
@@ -201,6 +209,13 @@ impl ProbeClient {
 
     /// Sends a write on the first free thread, so that a healthy server needs only one connection.
     async fn send(&mut self, now_ns: u64) {
+        if self.is_connecting
+            && self.interval_ns < CONNECT_GAP_NS
+            && now_ns < self.sent_ns + CONNECT_GAP_NS
+        {
+            return;
+        }
+        self.sent_ns = now_ns;
         let usable = self.connection.hello.max_in_flight as usize;
         let Some(thread) = self.threads.iter().take(usable).position(Option::is_none) else {
             return;
@@ -244,6 +259,8 @@ impl ProbeClient {
                     Err(Failure::Definite(error) | Failure::Indefinite(error)) => Some(error),
                 },
             };
+            self.is_connecting = matches!(result, Err(Failure::Definite(_)))
+                && Duration::from_nanos(probe.end - probe.start) > TIMEOUT / 2;
             Some(probe.to_event())
         });
         events.collect()

@@ -42,6 +42,19 @@ impl Sample {
         self.impact.as_ref()?.worst_outage()
     }
 
+    /// If a busy host kept the run from a verdict, a second such run proves no more than the first.
+    fn sign_of_no_recovery(&self) -> (Risk, Sign) {
+        let may_be_host = !self.has_verdict() && self.impact.as_ref().is_none_or(|it| it.busy_host);
+        (
+            Risk::NoRecovery,
+            if may_be_host {
+                Sign::Doubtful
+            } else {
+                Sign::Likely
+            },
+        )
+    }
+
     pub fn documented_loss(&self) -> Option<&String> {
         let mut losses = self
             .violations
@@ -61,10 +74,7 @@ impl Targets {
         let mut signs = BTreeMap::from_iter(self.sign_of_outage(event, run));
         let has_failed_start = run.failed_start.is_some() && event.faults.is_empty();
         signs.extend(has_failed_start.then_some((Risk::NoStart, Sign::Certain)));
-        signs.extend(
-            run.has_failed_recovery
-                .then_some((Risk::NoRecovery, Sign::Likely)),
-        );
+        signs.extend(run.has_failed_recovery.then(|| run.sign_of_no_recovery()));
         signs.extend((lost > allowed).then_some((Risk::LostWrites, Sign::Certain)));
         signs
             .extend((impact.two_leaders_ms > Some(0)).then_some((Risk::TwoLeaders, Sign::Certain)));
@@ -95,7 +105,7 @@ impl Targets {
             .ms
             .saturating_sub(outage.precision_ms + BUSY_SLACK_MS * u64::from(is_busy));
         match (outage.resumed, event.writes) {
-            (Resumed::Never, _) => Some((Risk::NoRecovery, Sign::Likely)),
+            (Resumed::Never, _) => Some(run.sign_of_no_recovery()),
             (Resumed::Uninterrupted, _) | (_, Writes::Stop) => None,
             (Resumed::AfterRepair, Writes::Resume) => Some((Risk::NoService, sign)),
             _ if least_ms > self.outage_ms_max? => Some((Risk::LongOutage, sign)),
@@ -373,6 +383,12 @@ mod tests {
                 Stop,
                 "during-fault 1 lost, during-fault 1",
                 risk(Risk::LostWrites),
+            ),
+            (
+                none,
+                Stop,
+                "never 9000 stuck open busy, never 9000 stuck open busy",
+                Status::Undecided,
             ),
             (lenient, Stop, "during-fault 1 lost", Status::Met),
             (none, Stop, "during-fault 1 lost documented", Status::Met),
