@@ -325,3 +325,16 @@ fn a_workload_without_clients_gets_its_faults() {
     let etcd = AttachedEtcd::new();
     assert_controller_exit(etcd.spawn_controller(ATTACH, cell, &[]), 0, "1/1 fault");
 }
+
+#[test]
+#[ignore = "needs root, sshd and etcd: ./test nightly backends"]
+fn an_assessment_tries_only_the_allowed_events_and_restores_the_cluster() {
+    let etcd = AttachedEtcd::new();
+    write(&etcd.dir, "attach.toml", ATTACH);
+    let args = split_args("assess etcd --attach attach.toml --event leader-pause,power-loss");
+    let mut command = etcd.lab.command_on_hosts(6, etcd.dir.path(), &args, &[]);
+    let out = ProcessOutput::from_output(&command.output().unwrap());
+    assert_output(&out, 0, "✓ the leader freezes");
+    assert_output(&out, 0, "not tried: all lose power");
+    etcd.assert_cluster_restored();
+}

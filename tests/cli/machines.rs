@@ -131,7 +131,7 @@ impl SshHosts {
     }
 
     /// Prepares a schism command that takes `--machines`.
-    fn command_on_hosts(
+    pub fn command_on_hosts(
         &self,
         hosts: u32,
         dir: &Path,

@@ -43,16 +43,11 @@ impl Sample {
     }
 
     /// If a busy host kept the run from a verdict, a second such run proves no more than the first.
-    fn sign_of_no_recovery(&self) -> (Risk, Sign) {
-        let may_be_host = !self.has_verdict() && self.impact.as_ref().is_none_or(|it| it.busy_host);
-        (
-            Risk::NoRecovery,
-            if may_be_host {
-                Sign::Doubtful
-            } else {
-                Sign::Likely
-            },
-        )
+    fn sign_of_stall(&self) -> Sign {
+        match !self.has_verdict() && self.impact.as_ref().is_none_or(|it| it.busy_host) {
+            true => Sign::Doubtful,
+            false => Sign::Likely,
+        }
     }
 
     pub fn documented_loss(&self) -> Option<&String> {
@@ -74,7 +69,10 @@ impl Targets {
         let mut signs = BTreeMap::from_iter(self.sign_of_outage(event, run));
         let has_failed_start = run.failed_start.is_some() && event.faults.is_empty();
         signs.extend(has_failed_start.then_some((Risk::NoStart, Sign::Certain)));
-        signs.extend(run.has_failed_recovery.then(|| run.sign_of_no_recovery()));
+        signs.extend(
+            run.has_failed_recovery
+                .then(|| (Risk::NoRecovery, run.sign_of_stall())),
+        );
         signs.extend((lost > allowed).then_some((Risk::LostWrites, Sign::Certain)));
         signs
             .extend((impact.two_leaders_ms > Some(0)).then_some((Risk::TwoLeaders, Sign::Certain)));
@@ -100,12 +98,20 @@ impl Targets {
             .outage()
             .filter(|_| run.outcome != Outcome::HarnessFailed)?;
         let is_busy = run.impact.as_ref()?.busy_host;
-        let sign = if is_busy { Sign::Likely } else { Sign::Certain };
+        let sign = if is_busy {
+            run.sign_of_stall()
+        } else {
+            Sign::Certain
+        };
         let least_ms = outage
             .ms
             .saturating_sub(outage.precision_ms + BUSY_SLACK_MS * u64::from(is_busy));
         match (outage.resumed, event.writes) {
-            (Resumed::Never, _) => Some(run.sign_of_no_recovery()),
+            // A pass shows a recovery, so the host may merely have delayed the last writes.
+            (Resumed::Never, _) if is_busy && run.outcome == Outcome::Passed => {
+                Some((Risk::NoRecovery, Sign::Doubtful))
+            }
+            (Resumed::Never, _) => Some((Risk::NoRecovery, run.sign_of_stall())),
             (Resumed::Uninterrupted, _) | (_, Writes::Stop) => None,
             (Resumed::AfterRepair, Writes::Resume) => Some((Risk::NoService, sign)),
             _ if least_ms > self.outage_ms_max? => Some((Risk::LongOutage, sign)),
@@ -388,6 +394,18 @@ mod tests {
                 none,
                 Stop,
                 "never 9000 stuck open busy, never 9000 stuck open busy",
+                Status::Undecided,
+            ),
+            (
+                none,
+                Resume,
+                "after-repair 9000 open busy, after-repair 9000 open busy",
+                Status::Undecided,
+            ),
+            (
+                none,
+                Stop,
+                "never 1200 busy, never 1200 busy",
                 Status::Undecided,
             ),
             (lenient, Stop, "during-fault 1 lost", Status::Met),

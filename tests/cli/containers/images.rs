@@ -233,4 +233,10 @@ fn a_compose_file_runs_confined_with_an_image_for_each_role() {
     );
     let log = read(suite_run_dir(dir, "t").join("a/nodes/n1/server.log"));
     assert!(log.contains("Seccomp:\t2") && log.contains("PONG"), "{log}");
+    let out = assert_exits(
+        0,
+        dir,
+        &split_args("assess compose.yml --event leader-restart"),
+    );
+    assert_contains(&out.stdout, &["✓ the leader restarts at once"]);
 }
