@@ -360,7 +360,7 @@ fn render_suite(
         .chain(checkers.into_iter().flatten().take(1))
         .collect();
     let mut suite = format!(
-        r#"name = ""
+        r#"name = "compose"
 jobs = 1
 
 [defaults]

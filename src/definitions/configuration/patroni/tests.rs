@@ -103,7 +103,7 @@ fn a_pod_keeps_its_name_timeouts_and_unfamiliar_settings() {
         system(&copy)["setup"]
             .as_str()
             .unwrap()
-            .ends_with("setup.sh 1 --set loop_wait=5")
+            .ends_with("setup.sh patronictl 1 --set loop_wait=5")
     );
     assert!(yaml(&copy).contains("bg_mon.listen_address"));
     assert!(
