@@ -1,16 +1,18 @@
 //! Generates `docs/reference/checkers.md` and the reference pages in `docs/reference/checkers/` from the registry.
 
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use crate::linearizable::models::MODELS;
 use crate::registry::list::CHECKERS;
 use crate::registry::spelling::{duration_stem, setting_name};
-use crate::{Checker, Example, Metric, Unit};
+use crate::{Checker, Example, Param, Unit};
 
-/// The overview and every reference page as one document.
+/// The overview and every reference page as one document. Each section has its complete tables,
+/// because `schism list` prints it alone.
 pub fn markdown() -> String {
     let mut page = render_overview(|name| format!("#{name}"));
-    page.extend(sections().map(|(_, text)| text));
+    page.extend(sections(false).map(|(_, text)| text));
     page
 }
 
@@ -21,15 +23,15 @@ pub fn overview() -> String {
 
 /// The name and text of each reference page.
 pub fn reference() -> impl Iterator<Item = (&'static str, String)> {
-    sections().map(|(name, text)| (name, text.replace("\n##", "\n#").trim_start().to_owned()))
+    sections(true).map(|(name, text)| (name, text.replace("\n##", "\n#").trim_start().to_owned()))
 }
 
 const LEVELS: &str = "isolation-levels";
 
-fn sections() -> impl Iterator<Item = (&'static str, String)> {
-    let checkers = CHECKERS.iter().map(|checker| {
+fn sections(link_shared: bool) -> impl Iterator<Item = (&'static str, String)> {
+    let checkers = CHECKERS.iter().map(move |checker| {
         let mut text = String::new();
-        write_section(&mut text, *checker);
+        write_section(&mut text, *checker, link_shared);
         (checker.name(), text)
     });
     let mut levels = String::new();
@@ -41,60 +43,50 @@ const INTRODUCTION: &str = "\
 # Checkers
 
 Each checker tests a history for one property. Its verdict is `valid`, `invalid` with a
-counterexample, or `unknown` with a reason. For example, the verdict is `unknown` if the checker
-ran out of time or memory, or if the history never exercised the property.
+counterexample, or `unknown` with a reason, such as an exceeded time or memory limit. Unless its
+page says otherwise, a check takes at most O(n log n) time for a history of size n, given the number
+of nodes and faults.
 
-Each checker has a reference page, which `schism docs checkers/NAME` also prints. These pages are
-generated; do not edit them.
+`schism docs checkers/NAME` prints a checker's page. These pages are generated.
 
 | checker | property |
 |---|---|
 ";
 
 const CONVENTIONS: &str = "\
-## Setting parameters
-
-Each checker's page lists its parameters. Set one in a suite with
-`checker-params = { availability-bound = \"6s\" }`, or for a stored history with
-`schism check --param availability-bound=6s`.
-
-Histories and stored results spell the names of parameters with underscores, and give durations in
-milliseconds, as in `availability_bound_ms = 6000`. Suites accept this spelling too.
-
-The checkers read their parameters from the **header**, the first line of a history. Two of them
-describe the clients: `threads` says which processes belong to the same client thread, and
-`clients` says on which node each thread ran. schism rejects a header with a key that looks like a
-misspelled parameter, so that a typo cannot silently leave a default in force.
-
 ## Terms
 
-The reference pages use these terms, besides those of the [glossary](glossary.md):
-
-| term | meaning |
-|---|---|
-| acknowledged | an operation whose outcome is `ok` |
-| failed | an operation whose outcome is `fail`: it did not take effect |
-| indeterminate, unanswered | an operation whose outcome is `info`: it is unknown whether it took effect |
-| in a run | in a history that schism recorded itself, as opposed to one [imported from another tool](histories.md) |
-| host stall | a period in which the test machine did not let the nodes or the harness run |
-| n | the size of the history, in statements of cost such as O(n) |
+Besides the terms of the [glossary](glossary.md), these pages call an operation **acknowledged** if
+its outcome is `ok`, and **indeterminate** or **unanswered** if it is `info`. Rules for **a run** do
+not apply to [imported histories](histories.md). In a **host stall**, the test machine does not let
+the nodes or the harness run.
 
 ## Sessions and written values
 
-A **session** is the sequence of operations of one client, which `causal`, `sequential` and the
-session guarantees such as `read-your-writes` require to take effect in a consistent order. By
-default, each process of the history is one session. The parameter `sessions` can instead make
-each client thread a session.
+A **session** is one client's sequence of operations. `causal`, `sequential` and the session
+guarantees identify a write by its value. Reading a value that nobody wrote is a violation. Reading
+one that was written twice to a key makes the verdict `unknown`, unless there is another violation.
 
-The checkers of sessions tell which write a read saw by the value that the read returned. If the
-same value was written twice to a key, a read of that value could have seen either write. The
-checkers skip such a read, and their verdict is then `unknown` unless they find a violation
-elsewhere.
+A **session guarantee** orders the writes of each key, and holds if that order has no cycle. If the
+reads alone form a cycle, `monotonic-reads` is violated, and `monotonic-writes` and
+`writes-follow-reads` are `unknown` for that key.
+
+Sources: Terry et al., Session Guarantees for Weakly Consistent Replicated Data (1994); Viotti and
+Vukolic, Consistency in Non-Transactional Distributed Storage Systems (2016).
+
+## The deadline of a lease
+
+For `lease-early` and `mutual-exclusion`, a lease lasts for its TTL minus `drift`. It counts from the
+invocation of the last acknowledged `renew` or `acquire`, when the service may have started its
+timer. If an `acquire` waited longer than TTL plus `drift`, its lease counts from the end of the
+holds that certainly preceded it.
+
+If drift, clock error and response times use up every TTL, the verdict is `unknown`. Lower `drift`,
+or raise `ttl`.
 
 ## Reading the examples
 
-Each checker's page has a small history in a short notation, with one operation or event on each
-line. For example, `0-1 A write x 1 -> 1 @n1` has these parts:
+An example history has one operation or event per line, such as `0-1 A write x 1 -> 1 @n1`:
 
 | part | meaning |
 |---|---|
@@ -103,12 +95,105 @@ line. For example, `0-1 A write x 1 -> 1 @n1` has these parts:
 | `write` | the function |
 | `x` | the key, or `-` for none |
 | `1` | the argument |
-| `-> 1` | the result; or `-> fail ERROR` if the operation did not take effect, or `-> info ERROR` if its outcome is unknown |
+| `-> 1` | the result, or `-> fail ERROR`, or `-> info ERROR` |
 | `@n1` | the node, if any |
 
-In an example history, a line `param NAME VALUE` sets a parameter of the checker, and a line such
-as `nodes n1 n2` lists the servers.
+`param NAME VALUE` sets a parameter, and `nodes n1 n2` lists the servers.
+
+## Setting parameters
+
+Set a parameter in a suite with `checker-params = { availability-bound = \"6s\" }`, or for a stored
+history with `schism check --param availability-bound=6s`.
+
+History headers and stored results use underscores and milliseconds, as in
+`availability_bound_ms = 6000`, which suites accept too. schism rejects a header key that looks like
+a misspelled parameter.
 ";
+
+/// A table of the reference pages, whose recurring rows stand once in the overview.
+struct Table {
+    title: &'static str,
+    head: &'static str,
+    /// The text above the shared rows in the overview.
+    introduction: &'static str,
+    /// The number of checkers that must have the same row for it to be shared.
+    min_checkers: usize,
+    rows: fn(&dyn Checker) -> Vec<Row>,
+}
+
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Row {
+    name: String,
+    other_columns: String,
+}
+
+const TABLES: &[Table] = &[
+    Table {
+        title: "Parameters",
+        head: "| parameter | type | default | meaning |\n|---|---|---|---|",
+        introduction: "These definitions apply where a checker's page links here.",
+        min_checkers: 2,
+        rows: param_rows,
+    },
+    Table {
+        title: "Counts",
+        head: "| count | meaning |\n|---|---|",
+        introduction: "Each page states the counts that a pass requires. A history with less could \
+                       not have shown a violation,\nso its verdict is `unknown`. These definitions \
+                       apply where a page links here.",
+        // Smaller groups of checkers give one name, such as `reads`, different meanings.
+        min_checkers: 4,
+        rows: count_rows,
+    },
+];
+
+impl Table {
+    fn shared_rows(&self) -> Vec<Row> {
+        let mut uses = BTreeMap::<Row, usize>::new();
+        for row in CHECKERS.iter().flat_map(|checker| (self.rows)(*checker)) {
+            *uses.entry(row).or_default() += 1;
+        }
+        uses.retain(|_, count| *count >= self.min_checkers);
+        uses.into_keys().collect()
+    }
+
+    fn write_rows(&self, page: &mut String, rows: &[Row]) {
+        if !rows.is_empty() {
+            let _ = writeln!(page, "\n{}", self.head);
+        }
+        for row in rows {
+            let _ = writeln!(page, "| {} | {} |", row.name, row.other_columns);
+        }
+    }
+
+    fn write_shared(&self, page: &mut String) {
+        let title = self.title.to_lowercase();
+        let _ = writeln!(page, "\n## Shared {title}\n\n{}", self.introduction);
+        self.write_rows(page, &self.shared_rows());
+    }
+
+    fn write_for_checker(&self, page: &mut String, checker: &dyn Checker, link_shared: bool) {
+        let rows = (self.rows)(checker);
+        if rows.is_empty() {
+            return;
+        }
+        let shared = self.shared_rows();
+        let (linked, own): (Vec<Row>, Vec<Row>) = rows
+            .into_iter()
+            .partition(|row| link_shared && shared.contains(row));
+        let _ = writeln!(page, "\n### {}", self.title);
+        self.write_rows(page, &own);
+        if !linked.is_empty() {
+            let title = self.title.to_lowercase();
+            let names: Vec<String> = linked.into_iter().map(|row| row.name).collect();
+            let _ = writeln!(
+                page,
+                "\n[Shared {title}](../checkers.md#shared-{title}): {}.",
+                names.join(", ")
+            );
+        }
+    }
+}
 
 /// The heading of the last part of a checker's `method`, which explains its example.
 const EXAMPLE_HEADING: &str = "\n\n### Example\n\n";
@@ -129,70 +214,47 @@ fn render_overview(link: fn(&str) -> String) -> String {
         "\n`append` and `wr` check these [isolation levels]({}).\n\n{CONVENTIONS}",
         link(LEVELS)
     );
+    for table in TABLES {
+        table.write_shared(&mut page);
+    }
     page
 }
 
-/// A promise as the start of a paragraph, or as a list if it has many clauses.
+/// A promise as a paragraph, or as a list if it has many clauses.
 fn render_promise(promise: &str) -> String {
     if promise.matches("; ").count() < 3 {
-        return format!("{promise}\n");
+        return promise.to_owned();
     }
-    format!("- {}\n\n", promise.replace("; ", ";\n- "))
+    format!("- {}", promise.replace("; ", ";\n- "))
 }
 
-fn write_section(page: &mut String, checker: &dyn Checker) {
-    let respell = |text: &str| {
-        checker
-            .params()
-            .iter()
-            .fold(text.to_owned(), |text, param| {
-                text.replace(
-                    &format!("`{}`", param.name),
-                    &format!("`{}`", setting_name(param)),
-                )
-            })
-    };
-    let method = respell(checker.method());
+/// Spells the checker's parameters in `text` as a suite does.
+fn respell(checker: &dyn Checker, text: &str) -> String {
+    checker
+        .params()
+        .iter()
+        .fold(text.to_owned(), |text, param| {
+            text.replace(
+                &format!("`{}`", param.name),
+                &format!("`{}`", setting_name(param)),
+            )
+        })
+}
+
+fn write_section(page: &mut String, checker: &dyn Checker, link_shared: bool) {
+    let method = respell(checker, checker.method());
     let (method, why_broken) = method
         .split_once(EXAMPLE_HEADING)
         .unwrap_or((method.as_str(), ""));
-    let (opening, details) = method.split_once("\n\n").unwrap_or((method, ""));
-    let promise = render_promise(&respell(checker.promise()));
-    let _ = writeln!(page, "\n## {}\n\n{promise}{opening}", checker.name());
+    let promise = render_promise(&respell(checker, checker.promise()));
+    let _ = writeln!(page, "\n## {}\n\n{promise}", checker.name());
     if !checker.aliases().is_empty() {
-        let _ = writeln!(
-            page,
-            "\nThis checker is also known as `{}`.",
-            checker.aliases().join("` or `")
-        );
+        let _ = writeln!(page, "\nAlias: `{}`.", checker.aliases().join("` or `"));
     }
-    if !details.is_empty() {
-        let _ = writeln!(page, "\n{details}");
+    let _ = writeln!(page, "\n{method}");
+    for table in TABLES {
+        table.write_for_checker(page, checker, link_shared);
     }
-    let params = checker.params();
-    if !params.is_empty() {
-        let _ = writeln!(
-            page,
-            "\n### Parameters\n\n| parameter | type | default | meaning |\n|---|---|---|---|"
-        );
-    }
-    for param in params {
-        let _ = writeln!(
-            page,
-            "| `{}` | {} | {} | {} |",
-            setting_name(param),
-            duration_stem(param).map_or_else(
-                || escape_cell(&param.takes.describe()),
-                |_| "a duration".to_owned()
-            ),
-            match duration_stem(param).and(param.default.parse::<u64>().ok()) {
-                Some(ms) => params::exact_ns(ms * 1_000_000),
-                None => escape_cell(&respell(param.default)),
-            },
-            escape_cell(&respell(param.about))
-        );
-    }
-    write_counts(page, checker.counts());
     write_evidence(page, checker);
     write_example(page, &checker.example(), why_broken);
     if checker.name() == "linearizable" {
@@ -201,11 +263,7 @@ fn write_section(page: &mut String, checker: &dyn Checker) {
 }
 
 fn write_models(page: &mut String) {
-    page.push_str(
-        "\n### Models\n\nA model says which functions an object has, and which results they may \
-         return. Choose one with the parameter `model`.\nBy default, the checker uses the model \
-         that is named like the workload, and otherwise `register`.\n",
-    );
+    page.push_str("\n### Models\n");
     for model in MODELS {
         let _ = writeln!(
             page,
@@ -215,9 +273,33 @@ fn write_models(page: &mut String) {
     }
 }
 
-fn write_counts(page: &mut String, metrics: &[Metric]) {
-    let _ = writeln!(page, "\n### Counts\n\n| count | meaning |\n|---|---|");
-    for metric in metrics {
+fn describe_type(param: &Param) -> String {
+    match param.name {
+        // The levels and the models are listed with their descriptions.
+        "level" => "an isolation level".to_owned(),
+        "model" => "a model below".to_owned(),
+        _ if duration_stem(param).is_some() => "a duration".to_owned(),
+        _ => escape_cell(&param.takes.describe()),
+    }
+}
+
+fn param_rows(checker: &dyn Checker) -> Vec<Row> {
+    let rows = checker.params().iter().map(|param| {
+        let default = match duration_stem(param).and(param.default.parse::<u64>().ok()) {
+            Some(ms) => params::exact_ns(ms * 1_000_000),
+            None => escape_cell(&respell(checker, param.default)),
+        };
+        let about = escape_cell(&respell(checker, param.about));
+        Row {
+            name: format!("`{}`", setting_name(param)),
+            other_columns: format!("{} | {default} | {about}", describe_type(param)),
+        }
+    });
+    rows.collect()
+}
+
+fn count_rows(checker: &dyn Checker) -> Vec<Row> {
+    let rows = checker.counts().iter().map(|metric| {
         let unit = match metric.unit {
             Unit::Number => "",
             Unit::Ms => " (ms)",
@@ -225,32 +307,25 @@ fn write_counts(page: &mut String, metrics: &[Metric]) {
         };
         let each = metric
             .each
-            .map_or_else(String::new, |each| format!(" of each {each}"));
-        let _ = writeln!(
-            page,
-            "| `{}`{each}{unit} | {} |",
-            metric.name,
-            escape_cell(metric.about)
-        );
-    }
+            .map_or_else(String::new, |each| format!(" per {each}"));
+        Row {
+            name: format!("`{}`{each}{unit}", metric.name),
+            other_columns: escape_cell(metric.about),
+        }
+    });
+    rows.collect()
 }
 
 /// Appends the minimum counts that a pass requires.
 fn write_evidence(page: &mut String, checker: &dyn Checker) {
-    let describe = |name: &&str| {
-        let mut metrics = checker.counts().iter();
-        let metric = metrics.find(|metric| metric.each.is_none() && metric.name == *name);
-        format!("`{name}` ({})", metric.map_or("", |metric| metric.about))
-    };
-    let required = checker.evidence().iter().map(|required| {
-        let counts = Vec::from_iter(required.counts.iter().map(describe));
-        format!("{} is at least {}", counts.join(" plus "), required.least)
-    });
+    let required = checker
+        .evidence()
+        .iter()
+        .map(|required| format!("`{}` ≥ {}", required.counts.join("` + `"), required.least));
     let _ = writeln!(
         page,
-        "\nA history with too little activity could not have shown a violation, so its verdict is \
-         `unknown`. A pass requires that\n{}.",
-        Vec::from_iter(required).join(", and that\n")
+        "\nA pass requires {}.",
+        Vec::from_iter(required).join(" and ")
     );
 }
 
@@ -258,11 +333,11 @@ fn write_example(page: &mut String, example: &Example, why_broken: &str) {
     let (from, to) = example.change;
     let change = match to {
         "" => format!("`{from}` is removed"),
-        _ => format!("`{from}` is replaced by `{to}`"),
+        _ => format!("`{from}` becomes `{to}`"),
     };
     let text = format!(
-        "The history below, in [short notation](../checkers.md#reading-the-examples), passes.\n\
-         It no longer passes if {change}.\n{why_broken}"
+        "This [history](../checkers.md#reading-the-examples) passes, but not if {change}.\n\
+         {why_broken}"
     );
     let _ = writeln!(page, "\n### Example\n\n{}\n\n```text", text.trim_end());
     for line in example.history.lines() {
@@ -278,6 +353,15 @@ fn escape_cell(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_shared_name_has_one_definition() {
+        for table in TABLES {
+            for pair in table.shared_rows().windows(2) {
+                assert_ne!(pair[0].name, pair[1].name);
+            }
+        }
+    }
 
     #[test]
     fn every_checker_has_a_section_and_a_count() {
