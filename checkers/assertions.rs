@@ -24,24 +24,14 @@ pub(crate) static ASSERTIONS: Property = Property {
     aliases: &[],
     promise: "No assertion inside the tested program fails.",
     method: "\
-These are assertions that you [add to your program](../assertions.md) with an Antithesis SDK. A
-run records them as `assertion` events if the system sets `assertions = true`.
+A run records `assertion` events from an Antithesis SDK if the system sets `assertions = true`. It
+is a violation if an `Always` or `AlwaysOrUnreachable` [assertion](../assertions.md) is false, or
+an `Unreachable` is reached. Each assertion has its own fingerprint. Assertions assume a working
+disk, so a failure on a node with injected disk errors or damaged data is only a [blind
+spot](../verdicts.md#blind-spots).
 
-It is a violation if the condition of an `Always` or `AlwaysOrUnreachable` assertion is false, or
-if the program reaches an `Unreachable`. The violation's fingerprint, its stable identifier,
-contains the assertion's message, so each assertion is reported separately.
-
-Programmers write assertions on the assumption that the disk works. An assertion that fails on a
-node with injected disk errors or damaged data is therefore no violation. It is listed with the
-verdict as a [blind spot](../verdicts.md#blind-spots).
-
-The verdict is `unknown` in these cases:
-
-- No program emitted an assertion, for example because the build compiled them away.
-- The programs declared an `Always` assertion, but evaluated no assertion at all.
-- A program wrote assertion output that schism cannot read.
-
-The check takes O(n) time.
+The verdict is `unknown` if assertion output is missing or unreadable, or if the programs declared
+an `Always` assertion but evaluated no assertion.
 
 ### Example
 

@@ -18,42 +18,21 @@ pub(crate) static AVAILABILITY: Property = Property {
     promise: "While a majority of servers is connected and clients send it writes, no period without a \
      completed write is longer than the bound, and whatever worked before the faults works after them.",
     method: "\
-The bound is the parameter `availability-bound`, such as \"writes resume within 3 s after the
-leader is killed\".
+The checker measures each [gap between served requests](../verdicts.md#availability), subtracts
+excused time such as a lost quorum, and compares the rest with its
+[bound](../verdicts.md#units-and-bounds). A function, server, key or client that stays stuck after
+healing has a longer [bound on recovery](../verdicts.md#recovery).
 
-The checker measures each gap between two requests that the system served. It subtracts the time
-that has an excuse, such as a lost quorum, and compares the rest with the bound. The page on
-verdicts has the rules: [how a gap is counted](../verdicts.md#availability), and [which requests
-have which bound](../verdicts.md#units-and-bounds).
+The default bound is the workload's lease plus one [election
+timeout](../time.md#an-election-is-twice-election-timeout), or two election timeouts without a
+lease. For example, a system that declares `election-timeout = \"500ms\"` has an election timeout of
+1 s, and so a default bound of 2 s without a lease.
 
-Even without an `availability-bound`, the checker reports a function, server, key or client that
-stays stuck after the faults are healed. These have the longer [bounds on
-recovery](../verdicts.md#recovery).
+`leaderless-bound` limits the time in which no server leads a quorum, and needs no writes. That
+time begins when the leader steps down, or a fault stops it or cuts it off, even if followers
+still name it. If a server whose `status` failed may have led, a longer gap is inconclusive.
 
-### The election timeout
-
-The checker's parameter `election-timeout` is the longest time that a server may wait before it
-starts an election. A run sets it to [twice the `election-timeout` that the system
-declares](../time.md#an-election-is-twice-election-timeout), because Raft servers wait for a
-random time of up to twice their setting. \"Election timeout\" in the rules on availability always
-means this doubled value.
-
-Unless you set `availability-bound`, a run derives a default bound and records it as the parameter
-`bound`. It is the workload's lease plus one election timeout, or two election timeouts if there
-is no lease. For example, a system that declares `election-timeout = \"500ms\"` has an election
-timeout of 1 s, and so a default bound of 2 s without a lease.
-
-### Time without a leader
-
-The checker also measures the **leaderless gap**: the longest period in which no server led a
-quorum. It begins when the leader steps down, or when a fault stops it or cuts it off, even if its
-followers still name it. The gap is only reported, unless you limit it with `leaderless-bound`,
-which needs no writes. If a server whose `status` failed may have led, a longer gap is inconclusive.
-
-### Cost and sources
-
-The check takes O(n log n) time. The property comes from Cloudflare, A Byzantine failure in the
-real world (2020).
+Source: Cloudflare, A Byzantine failure in the real world (2020).
 
 ### Example
 

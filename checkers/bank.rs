@@ -30,20 +30,14 @@ pub(crate) static BANK: Property = Property {
      balance is missing, or negative unless allowed. At the end of a run, the balances reflect every \
      acknowledged transfer exactly once.",
     method: "\
-The test moves money between accounts. Under snapshot isolation or a stronger level, a read sees
-either all of a transfer or none of it, so the total never changes.
+A `read` returns a map from accounts to balances, or a list for accounts 0, 1 and so on. Snapshot
+isolation keeps their total constant.
 
-The checker sums the balances of every `read`, and compares the sum with `total-amount`. A read
-may return a map from accounts to balances, or a list of the balances of accounts 0, 1 and so on.
-This takes O(n) time.
+A lost or repeated transfer preserves the total, so a run also checks each server's last read
+after healing. It must equal the opening balances, plus all acknowledged transfers, plus a subset
+of the indeterminate ones. The search for that subset reports no violation if it gives up.
 
-A transfer that is lost or applied twice leaves the total unchanged, so a run of schism also
-checks the individual balances at the end. The last read through each server after healing must
-equal the opening balances, plus all acknowledged transfers, plus some subset of the transfers
-whose outcome is unknown. The search for that subset is bounded, and reports no violation if it
-gives up.
-
-The checker follows Jepsen's bank test.
+Source: Jepsen's bank test.
 
 ### Example
 

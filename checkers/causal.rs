@@ -27,40 +27,20 @@ pub(crate) static CAUSAL: Property = Property {
      and the writes it observed, transitively), and sessions agree on the order of concurrent \
      writes.",
     method: "\
-A [session](../checkers.md#sessions-and-written-values) is one client's sequence of operations.
-For example, a client that sees an answer must also see the question that the answer's author had
-read.
-
-### Violations
-
-The checker examines all keys together, and ignores real time. It treats a compare-and-set (`cas`)
-as a read and a write. It looks for the **bad patterns** of Bouajjani et al., On Verifying Causal
-Consistency (2017):
+The checker examines all keys together, ignores real time, and treats a `cas` as a read and a
+write. It looks for the bad patterns of Bouajjani et al., On Verifying Causal Consistency (2017):
 
 - A read returns a value that nobody wrote.
-- The causal order has a cycle, so that an operation depends on itself.
-- A read returns the initial value of a key, although a write of that key is in the read's causal
-  past.
-- A read returns a written value, although another write in the read's causal past has overwritten
-  that value.
-- Sessions disagree on the order of writes: the order that their reads imply forms a cycle with
-  the causal order. This is a violation only if the parameter `causal` is `ccv` (causal
-  convergence), which is the default.
+- The causal order has a cycle.
+- A read returns a value, initial or written, that a write in its causal past has overwritten.
+- The order of writes that reads imply forms a cycle with the causal order. This is a violation
+  only if `causal` is `ccv`.
 
-The check is exact if each value that is read was written only once. A read of a value that was
-[written twice](../checkers.md#sessions-and-written-values) is skipped, and makes the verdict
-`unknown` unless another violation is found.
+With distinct values, the check is exact, and takes O(n s) time for s
+[sessions](../checkers.md#sessions-and-written-values).
 
-### Jepsen's causal register
-
-Jepsen's causal register test is the special case of one process for each key. To check such a
-history, set `initial` to 0 and `nil-reads` to `unknown`. The checker treats that test's function
-`read-init` as a read.
-
-### Cost
-
-The checker keeps one vector clock for each session, so n operations in s sessions cost O(n s). If
-that exceeds the checker's memory limit, the verdict is `unknown`.
+For Jepsen's causal register test, set `initial` to 0 and `nil-reads` to `unknown`; its
+`read-init` counts as a read.
 
 ### Example
 

@@ -20,19 +20,11 @@ pub(crate) static CAUSAL_REVERSE: Property = Property {
     promise: "A read of all values that observes a write also observes every write acknowledged before \
      that write was invoked.",
     method: "\
-For example, if write 1 is acknowledged before write 2 begins, a read that returns 2 must also
-return 1. Seeing only the later write violates strict serializability.
+Strict serializability implies this property. Each key is checked separately: `write`, `insert`
+and `add` write a value, and `read` returns a list. If a value is written repeatedly, only its
+first invocation and acknowledgement count, which may hide a violation.
 
-The checker examines each key separately. For each `read` that returns a list, it finds the most
-recently invoked write whose value is in the list. Every value whose `write`, `insert` or `add`
-was acknowledged before that invocation must be in the list too.
-
-Each value should be written only once. If a value is written several times, the checker uses its
-first invocation and its first acknowledgement, which may miss a violation but cannot invent one.
-Values that were read but never written are only counted, as `unwritten`.
-
-The time is linear in the total size of the reads, and O(n log n) in the number of writes. The
-checker follows Jepsen's causal-reverse test and its comments test for CockroachDB.
+Sources: Jepsen's causal-reverse test and its comments test for CockroachDB.
 
 ### Example
 

@@ -24,19 +24,11 @@ pub(crate) static COMMAND: Property = Property {
     aliases: &[],
     promise: "The cell's command, which succeeded without faults, succeeds every time.",
     method: "\
-A cell can [run a command of yours](../own-tests.md#run-a-command-under-faults), such
-as an integration test suite, again and again while schism injects faults.
-
-The history records each execution of the command as an `execute` operation. An execution that
-failed is a violation, which names the exit status. If the command writes a JUnit file, each
-failed test in that file is reported as a separate violation instead.
-
-If an execution of the command did not finish, the verdict is `unknown`.
-
-If no execution both began and ended during a fault, some of the command's tests never met that
-fault. The verdict then lists the fault as a [blind spot](../verdicts.md#blind-spots).
-
-The check takes O(n) time for each fault.
+The history records each execution as an `execute` operation. Each failed execution of [your
+command](../own-tests.md#run-a-command-under-faults) is a violation, or each failed test if the
+command writes a JUnit file. An unfinished execution makes the verdict `unknown`. A fault that
+spans no whole execution is a [blind spot](../verdicts.md#blind-spots), because some tests never
+met it.
 
 ### Example
 

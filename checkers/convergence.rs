@@ -26,21 +26,11 @@ pub(crate) static CONVERGENCE: Property = Property {
     aliases: &[],
     promise: "The final reads of all nodes agree.",
     method: "\
-A **final read** is a read from one particular node after the faults are healed. For example, it
-is a violation if n1 ends with the set `[1,2]` and n2 with `[2]`.
+For each key, the checker compares the last `final-read` of every node. The verdict is `unknown`
+if a host stall may explain a difference, or if a node has no final read. A node needs none if a
+kill keeps it down, it exited over damaged data, or it left the cluster.
 
-For each key, the checker compares the last `final-read` of every node. Two lists are equal if
-they have the same elements equally often, in any order. Set `ordered` if the order must be the
-same too.
-
-The verdict is `unknown` if one of the nodes that the history's header lists has no final read. A
-node needs no final read if a kill fault still keeps it down, if it exited because its data was
-damaged, or if it is no longer a member of the cluster.
-
-If the nodes differ, but a stall of the test machine may have kept one of them from catching up,
-the verdict is `unknown` instead of `invalid`.
-
-The check takes O(n log n) time. The property comes from Redis issue 13658.
+Source: Redis issue 13658.
 
 ### Example
 

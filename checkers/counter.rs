@@ -42,21 +42,11 @@ pub(crate) static COUNTER: Property = Property {
     aliases: &[],
     promise: "Every counter read is consistent with the preceding and concurrent additions.",
     method: "\
-For example, after an acknowledged `add` of 2 and an `add` of 3 that timed out, a read may return
-2 or 5, and nothing else.
+A read must equal the sum of all additions acknowledged before it began, plus a subset of the
+others invoked before it completed. Additions may be negative, and two reads need not agree on the
+subset. This is the subset-sum problem, so large amounts can exhaust the checker's limits.
 
-A read must include every addition that was acknowledged before the read was invoked. It may also
-include any other addition that was invoked before the read completed. Additions may be negative.
-A failed addition must not be included, unless the parameter `fails` is `uncertain`.
-
-The checker first tests whether the value of a read lies between the smallest and the largest
-possible sum. It then searches for a subset of the optional additions that gives exactly that
-value. Each read is checked by itself, so two reads need not agree on which optional additions
-took effect.
-
-For small amounts, the check takes O(n) time. In general the search is the subset-sum problem, and
-the verdict is `unknown` if it exceeds the checker's time or memory limit. The checker follows
-Jepsen's `counter` checker and Jepsen issue 303.
+Sources: Jepsen's `counter` checker and Jepsen issue 303.
 
 ### Example
 

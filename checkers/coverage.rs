@@ -35,24 +35,12 @@ pub(crate) static COVERAGE: Property = Property {
     promise: "Enough operations succeeded, in total and during faults, and all required events \
      occurred.",
     method: "\
-The checker guards against a test that finds nothing because it exercised too little. Its verdict
-is `valid` or `unknown`, never `invalid`.
+The checker guards against a test that finds nothing because it exercised too little. The verdict
+is never `invalid`. It is `unknown` if a count is below its minimum, a function never succeeded in
+20 or more attempts, or every read returned null although writes succeeded. An operation counts as
+during a fault if it completed then.
 
-The checker counts these things, and the verdict is `unknown` if a count is below the minimum that
-its parameter sets:
-
-- Successful operations, in total and for each function. An operation counts as during a fault if
-  a fault was active when it completed.
-- Distinct values that reads returned.
-- Faults that took effect, that is, all whose event does not have `\"verified\": false`.
-- Changes of the leader.
-
-Whatever the parameters, the verdict is also `unknown` if a function was tried at least 20 times
-and never succeeded, or if every read returned null although writes succeeded. Both suggest a
-broken client or setup.
-
-The check takes O(n log n) time. Tests that exercised too little are described in etcd issue 16759
-and RedisRaft issue 292, and by the error `Set was never read` in RabbitMQ's Jepsen test.
+Sources: etcd issue 16759, RedisRaft issue 292 and RabbitMQ's Jepsen test.
 
 ### Example
 

@@ -26,73 +26,38 @@ pub(crate) static CRASH: Property = Property {
     promise: "No service exits unless a fault kills it. If `asserts` names `crash`, the same holds for \
      client processes.",
     method: "\
-`asserts` is the list of properties that a cell requires. For example, it is a violation if a
-server panics during a network partition.
+Every unexplained `exit` event is a crash. A pass covers only services with a `start` event. In a
+cell without `asserts`, a client's exit is a harness failure, because clients are usually test
+code.
 
-A run records an `exit` event, such as `{\"service\": \"db\", \"how\": \"signal 9\"}`, whenever a service
-ends. The checker looks for an explanation of each exit, and reports an exit without one as a
-crash. A pass covers only the services that schism monitored, which have a `start` event in the
-history.
+The verdict quotes the process's panic, failed assertion, exception or fatal log line, which also
+ends the fingerprint, so that a known crash hides no other. Failing that, it quotes the last error
+or line. If the service stays down, the node's other logs are searched too.
 
-### Exits that a fault explains
+Sources: Jepsen's crash checkers and etcd's robustness tests.
 
-A fault that kills processes explains the exit of a service if all of these conditions hold:
+### Explained exits
 
-- The service runs on one of the fault's target nodes, and is one of the fault's `services`. By
-  default, a fault affects all services of a node.
-- The service ended in a way that the fault's `exits` list. The default is `signal 9`.
-- The exit was recorded during the fault, or at most 1 s after its end.
+A fault explains one exit of each of its `services` (by default all) on its target nodes, until 1
+s after its end. The exit must match the fault's `exits`. For a kill, the default is `signal 9`. A
+fault that only degrades a process, such as a disk fault, explains only the exits that it lists.
 
-A fault explains only one exit of each service. If a killed service is restarted and then exits
-again, the second exit is a crash.
+The entry `any` allows every orderly exit. For a degrading fault, it lapses once the fault is
+healed and the next fault on that service has begun.
 
-A fault that only degrades a process, such as a disk fault, explains an exit under the same
-conditions as a kill, but only if the fault lists the `exits` that it allows.
+Only an injected disk error allows a crash signal: SIGABRT, SIGBUS, SIGILL, SIGFPE, SIGTRAP or
+SIGSYS, or an exit status of 128 plus its number. Not even a disk error excuses the crash signal
+SIGSEGV or a runtime's report of a nil dereference, because neither is deliberate.
 
-The entry `any` in a fault's `exits` allows every orderly exit. If the fault only degrades a
-process, `any` stops applying once the fault has been healed and the next fault on that service
-has begun, so that it cannot hide a crash which the next fault causes.
+A service may also exit while its node's data is damaged, after removal from the cluster, or as
+its key `restart` allows. An excused exit that no kill caused is a [blind
+spot](../verdicts.md#blind-spots).
 
-A fault that allows `any` exit still does not allow a crash signal. Only an injected disk error
-allows that. The crash signals are SIGSEGV, SIGABRT, SIGBUS, SIGILL, SIGFPE, SIGTRAP and SIGSYS,
-also when they appear as an exit status of 128 plus the signal's number.
+The verdict is `unknown` if:
 
-Not even a disk error excuses a segmentation fault or a nil dereference, because that is no
-deliberate refusal to go on. It shows as SIGSEGV, or as the runtime's report in the last output of
-the process, such as Go's `nil pointer dereference` or a fatal `NullPointerException`.
-
-### The reason for a crash
-
-The verdict quotes the last output of the process: a panic, a failed assertion, an exception with
-its root cause, or a fatal log line. That text is also the last part of the fingerprint, so that a
-known crash hides no other. Without such a text, the verdict quotes the last error or the last
-line. If the service stays down, the node's other log files are searched too.
-
-### Other exits that are not crashes
-
-- While a fault has left a node's data damaged, every exit on that node is allowed, because a
-  server may refuse to run on corrupt data.
-- A server that was removed from the cluster may stop. The history records that as a `stop` event.
-- A service may end in the ways that the key `restart` of its definition lists.
-
-An exit that was excused, although no fault killed the process, is listed with the verdict as a
-[blind spot](../verdicts.md#blind-spots), so that you can still look into it.
-
-If a cell has no `asserts`, the exit of a client program is reported as a failure of the harness.
-It is no violation, because the client is usually test code.
-
-### When the verdict is unknown
-
-- A service exits while the host's disk is full, or by `signal 9` when the host has run out of
-  memory. The test machine may be to blame.
-- A server gets a crash signal after a fault that wiped or rolled back its data has ended, and
-  after the server accepted that data. The server may have repaired its data since, so the damage
-  may or may not be the cause.
-
-### Cost and sources
-
-The check takes O(n) time. It follows the crash checkers of Jepsen's tests, and etcd's robustness
-tests, which fail on a panic.
+- A service exits while the host's disk is full, or by `signal 9` when the host is out of memory.
+- A server gets a crash signal after it accepted wiped or rolled-back data and that fault ended.
+  It may have repaired the data since.
 
 ### Example
 

@@ -23,22 +23,12 @@ pub(crate) static ELECTION_CHURN: Property = Property {
     aliases: &[],
     promise: "New terms and leader changes per minute stay within their limits.",
     method: "\
-The checker finds a cluster that keeps holding elections. It only reports the rates unless you set
-a limit with `max-terms` or `max-leader-changes`.
+The limits apply to every 60 s window, excluding elections that a [host
+stall](../formats.md#host-events) may have caused. A jump from term 5 to 8 counts as three terms,
+because a term may begin and end between two polls. The leader changes when another node leads in
+a newer term, or a majority of the polled nodes name another leader.
 
-To count new terms, the checker tracks the highest term that any node reports. A jump from term 5
-to term 8 counts as three terms, because a term may begin and end between two polls. The first
-term that is observed counts as one.
-
-A leader change is counted when a different node leads in a newer term, or when a majority of the
-polled nodes name a different leader. A deposed leader that still names itself is not counted as a
-change.
-
-The checker compares each limit with the highest count in any window of 60 s. It leaves out
-elections that a stall of the test machine may have caused, which the history records as a [`host`
-event](../formats.md#host-events).
-
-The check takes O(n) time. The property comes from etcd issue 9241 and Consul issue 4084.
+Sources: etcd issue 9241 and Consul issue 4084.
 
 ### Example
 

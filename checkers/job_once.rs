@@ -19,15 +19,10 @@ pub(crate) static JOB_ONCE: Property = Property {
     aliases: &[],
     promise: "No job runs twice for the same firing time.",
     method: "\
-A **firing** is one scheduled occurrence of a job, such as the one at 12:00. It is a violation if
-two nodes both run that occurrence.
+A **firing** is one scheduled occurrence of a job. An indeterminate `run` may not have happened,
+so it is never a violation.
 
-The checker groups the successful `run` operations by job and firing time, and reports a group
-with more than one. A `run` whose outcome is unknown may not have happened, so it is counted but
-is never a violation. To find firings that did not run at all, use
-[`job-skipped`](job-skipped.md).
-
-The check takes O(n) time. The property comes from ShedLock issue 231 and Quartz issue 548.
+Sources: ShedLock issue 231 and Quartz issue 548.
 
 ### Example
 

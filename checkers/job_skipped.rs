@@ -20,18 +20,9 @@ pub(crate) static JOB_SKIPPED: Property = Property {
     aliases: &[],
     promise: "A job runs for every firing between its first and its last successful run.",
     method: "\
-A **firing** is one scheduled occurrence of a job. For example, it is a violation if firings 6 and
-8 ran, but firing 7 did not.
-
-The history must number the firings of each job with consecutive integers. A firing was skipped if
-both an earlier and a later firing succeeded, and every `run` of the firing itself failed or there
-was none. A `run` that comes late, or whose outcome is unknown, is enough to count the firing as
-not skipped.
-
-The checker sees a skipped firing only if a later one succeeds, so it misses a job that stops for good.
-[`lease-stuck`](lease-stuck.md) checks whether the job's lock is stuck in that case.
-
-The checker sorts the firings, which takes O(n log n) time.
+The history must number each job's [firings](job-once.md) consecutively. A late or indeterminate
+`run` suffices for its firing. The checker misses a job that stops for good;
+[`lease-stuck`](lease-stuck.md) checks that job's lock.
 
 ### Example
 

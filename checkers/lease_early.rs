@@ -29,74 +29,30 @@ pub(crate) static LEASE_EARLY: Property = Property {
     promise: "Until a lease's TTL has elapsed or its holder releases it, the service neither grants \
      the lock to another client nor refuses a renewal as not held.",
     method: "\
-For example, it is a violation if A renews a lease of 10 s, and B is granted the lock 3 s later.
+It is a violation if, before the [deadline of a lease](../checkers.md#the-deadline-of-a-lease),
+its renewal fails with `not-held` or another client thread is granted the lock. A grant requested
+before the lease began may have come first, so it counts only if its own lease would have lasted
+until the holder's grant.
 
-### The deadline of a lease
+A request for a shorter TTL makes the deadline earlier, even if it timed out, because it may have
+taken effect. The deadline lapses once the holder invokes `release` or is killed, or the host is
+suspended. A client's own `lost` event is no violation, because the client may only be cautious.
+Its later renewals are ignored, but no other client may be granted the lock before the deadline.
 
-The **deadline** of a lease is the time until which the service must honor it: the TTL, minus the
-clock drift that `drift` allows, after the holder invoked its last acknowledged `renew` or
-`acquire`. The time counts from the invocation, because the service may have started its timer
-then.
-
-If an `acquire` waited for longer than the TTL plus drift, its lease cannot have begun at the
-invocation. The checker then counts the lease from the end of the other clients' holds that
-certainly came before it.
-
-If the holder later asks for a shorter TTL, the deadline becomes earlier accordingly. That applies
-even if the request timed out, because it may have taken effect.
-
-### Violations
-
-A lease expired early if one of these events occurs before its deadline. When the checker compares
-the times of two processes, it allows for `clock-error`.
-
-- The service refuses a renewal by the holder with `not-held`.
-- Another client thread is granted the lock, and it sent its request after the holder's lease had
-  begun.
-- Another client thread is granted the lock on an earlier request. That grant may have come first
-  and been reported late, so it is a violation only if its own lease would still have been active
-  when the holder was granted the lock.
-
-The service no longer has to honor a lease once its holder invokes a `release` or is killed. The
-same applies once the host is suspended, because the service's clock may have kept running.
-
-A client may report by itself that it has lost its lock, with a `lost` event. That is no
-violation, because the client may only be cautious. The checker ignores the renewals that the
-client invokes afterwards, but the service must still not grant the lock to another client before
-the deadline.
-
-The verdict is `unknown` if drift, clock error and response times use up the TTL of every lease,
-because no early expiry could have been seen. Lower `drift`, or raise `ttl`.
+Sources: etcd issues 15247, 12528, 6700 and 2660, and Kubernetes issue 47671.
 
 ### Leases during a loss of quorum
 
-Set `survives-outages` if the service promises that a holder keeps its lease while the cluster has
-no quorum, when nobody can renew. A lease whose deadline falls within such an outage must then
-last longer by the length of the outage. For example, a lease with 2 s left when the quorum is
-lost must last until 2 s after the quorum returns.
+With `survives-outages`, a deadline within an outage is extended by the outage's length. For
+example, a lease with 2 s left when the quorum is lost must last until 2 s after the quorum
+returns. The holder must not be paused, or go a whole TTL without a `renew` in flight; background
+renewals do not count.
 
-`survives-outages` protects only a holder that keeps trying to renew: the holder is not paused,
-and never goes a whole TTL without a `renew` in flight. Renewals that a client library sends in
-the background are not in the history, so they do not count.
+An outage is a period of at least 1 s in which verified kills, pauses or partitions leave no
+server connected to a majority, no lease is granted or renewed, and no majority names one leader.
 
-The checker recognizes a loss of quorum only if it is certain. All of these conditions must hold
-for at least 1 s:
-
-- Verified kills, pauses or partitions leave no server connected to a majority.
-- No lease is granted or renewed.
-- No majority of the servers names the same leader.
-
-With `survives-outages`, the verdict is `unknown` in two more cases:
-
-- No outage tested the guarantee. A pass needs a lease that was still renewed after an outage longer
-  than its normal lifetime, which is its TTL times the system's `lease-expiry-factor`.
-- A lease was lost, but the loss was seen only after its extended deadline, so the lease may have
-  expired legitimately after the quorum returned.
-
-### Cost and sources
-
-The checker scans the history once, with an ordered set of deadlines for each lock, in O(n log n)
-time. The property comes from etcd issues 15247, 12528, 6700 and 2660, and Kubernetes issue 47671.
+The verdict is `unknown` if no lease was renewed after an outage longer than its TTL times
+`lease-expiry-factor`, or if a loss was seen only after the extended deadline.
 
 ### Example
 

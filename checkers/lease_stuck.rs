@@ -54,44 +54,26 @@ pub(crate) static LEASE_STUCK: Property = Property {
     promise: "A lock becomes available within TTL plus slack after its holder releases it, dies or \
      stops renewing.",
     method: "\
-The **slack** is the extra time that the service gets to notice an expired lease. For example,
-with a TTL of 5 s and a slack of 5 s, it is a violation if the lock is still refused 11 s after
-its holder's last renewal.
+A lock is **due** to be free at the TTL times `lease-expiry-factor`, plus `lock-delay`, after its
+latest grant or renewal. It is a violation if an `acquire` invoked more than `slack` plus
+`clock-error` later is refused because the lock is held.
 
-### When a lock must be free
+A request that timed out may have waited at a server, so its lease counts from the end of the
+concurrent faults. Many services restart their timers after a disruption, so leases also start
+again when:
 
-A lock is **due** to be free when its lease has run out: the granted TTL times
-`lease-expiry-factor`, plus `lock-delay`, after the latest grant or renewal of that lock.
+- A new leader or term is observed.
+- The service first answers a lock request after a majority was unavailable.
+- A host stall, or a fault that degrades the leader, ends.
 
-A grant or renewal that timed out also starts a lease, because it may have taken effect. Such a
-request may have waited at a paused or partitioned server, so the checker counts its lease from
-the end of the faults during which it timed out.
-
-Many services restart their lease timers after a disruption. The checker therefore also starts to
-count a lease again at each of these moments:
-
-- A new leader or a new term is observed.
-- The service answers its first lock request after a majority of the servers was unavailable.
-- A fault that degrades the leader, such as a disk fault, ends.
-- A host stall ends, that is, a period in which the test machine did not let the nodes run.
-
-### Violations
-
-It is a violation if the service refuses an `acquire` because the lock is held, although the
-`acquire` was invoked more than `slack` plus `clock-error` after the lock was due to be free.
-
-After healing, a run keeps requesting any lock that is refused although no client holds it. It is
-a violation if the lock stays refused for the whole [bound on recovery](../verdicts.md#recovery).
-This check needs no expiry times, so it also applies to clients that renew in the background.
+After healing, a lock that nobody holds must not stay refused for the whole [bound on
+recovery](../verdicts.md#recovery), even with background renewals.
 
 The verdict is `unknown` if a lock looks stuck, but the history ends before the default slack has
 passed. A lock looks stuck if it is refused more than 2 s, and more than a quarter of its TTL,
-after it was due to be free, and is never granted again. Lengthen the run, or set `slack`.
+after it was due, and is never granted again. Lengthen the run, or set `slack`.
 
-### Cost and sources
-
-The checker scans the history once, in O(n) time. The property comes from etcd issues 12291, 13019
-and 12381.
+Sources: etcd issues 12291, 13019 and 12381.
 
 ### Example
 

@@ -49,40 +49,26 @@ impl Checker for LogPattern {
 
     fn method(&self) -> &'static str {
         "\
-For example, you can forbid lines that match `data corruption`, or require that every server logs
-`ready`.
-
-### What is searched
-
-A run searches each log file for the patterns, and records the result in the history as one `log`
-event per file. The checker reads only these events, not the files. An event has these fields:
+The checker reads only the `log` event that a run records for each file:
 
 | field | meaning |
 |---|---|
-| `file`, `lines` | the name of the log file, and its number of lines |
-| `looked_for` | the patterns that were searched for |
-| `found` | for each `pattern` that matched: the `count` of matches, the `line` number and `text` of the first, and in `others` the later matches that differ in more than numbers and times |
-| `explained_by_faults` | the number of matches of the system's fatal patterns that a fault explains |
+| `file`, `lines` | the file's name and length |
+| `looked_for` | the patterns searched for |
+| `found` | for each matching `pattern`: the `count`, the first `line` and its `text`, and `others` that differ in more than numbers and times |
+| `explained_by_faults` | the number of fatal matches that a fault explains |
 
-Required patterns (`log-must`) apply only to the servers that the cluster started with. An empty
-log matches no pattern, so it cannot satisfy a required one.
+The verdict is `unknown` if a server has no log, or a log was not searched for a pattern, such as
+one added after the run.
 
-The log of the protected resource, the store that lock holders write to (node `vault`), is checked
-only for forbidden patterns, and only for those that the run searched it for.
+Required patterns apply only to the initial servers, and never match an empty log. The protected
+resource is checked only for the forbidden patterns that the run searched it for.
 
-### Excused and missing logs
+A system's fatal patterns (`bad-log`) are always forbidden, but a match that a fault explains is
+only a [blind spot](../verdicts.md#blind-spots). Only damaged data and disk errors explain a
+panic.
 
-A system declares fatal patterns (`bad-log`), which are always forbidden. If a fault explains a
-match of such a pattern, the match is no violation, and is listed with the verdict as a [blind
-spot](../verdicts.md#blind-spots). The only faults that can explain a panic are damaged data and
-disk errors.
-
-The verdict is `unknown` if a server has no log, or if a log was not searched for every pattern.
-That happens if you add a pattern when you check a stored history.
-
-### Cost and sources
-
-The check takes O(n) time. It follows Jepsen's `log-file-pattern` checker.
+Source: Jepsen's `log-file-pattern` checker.
 
 ### Example
 

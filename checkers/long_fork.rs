@@ -31,18 +31,12 @@ pub(crate) static LONG_FORK: Property = Property {
     promise: "Of two reads of the same keys, one observes every write the other does: no two readers \
      see independent writes in opposite orders.",
     method: "\
-For example, it is a violation if one read sees the write of x but not of y, while another sees
-the write of y but not of x. That anomaly is called a long fork, and snapshot isolation forbids
-it.
+Snapshot isolation implies this property. The history must write each key only once. The checker
+sorts the reads of the same keys by the number of writes seen, and compares each read with the one
+before. Reading a value that nobody wrote is also a violation.
 
-The history must write each key only once, so that a read either sees a key's write or does not.
-The checker groups the reads that cover the same keys, and sorts each group by the number of
-writes seen. Each read must then see every write that the read before it saw. A read of a value
-that nobody wrote is also a violation.
-
-The check takes O(n) time, plus O(m log m) to sort the m distinct sets of writes that reads saw.
-It follows Jepsen's long fork test, and Sovran et al., Transactional storage for geo-replicated
-systems (2011).
+Sources: Jepsen's long fork test; Sovran et al., Transactional storage for geo-replicated systems
+(2011).
 
 ### Example
 

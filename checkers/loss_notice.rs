@@ -30,51 +30,24 @@ pub(crate) static LOSS_NOTICE: Property = Property {
     promise: "A holder stops claiming and using a lock within a bound after it expires or is granted to \
      another client.",
     method: "\
-The bound is the parameter `loss-bound`. For example, with a bound of 1 s, it is a violation if A
-still writes under the lock 3 s after B was granted it.
+A holder loses its lock when an `acquire` that another client invoked after the holder's grant
+succeeds, or once the TTL plus `drift` has passed since its last renewal that may have taken
+effect. Pauses of the client, host stalls and waits for responses do not count toward the bound. A
+client still uses the lock:
 
-### When a lock is lost
+- when it invokes an operation under the lock that does not fail, or that the protected resource
+  refuses as stale;
+- when it invokes a renewal that fails with `not-held`;
+- until its `lost` event, if it reports one.
 
-A holder has lost its lock at the earlier of these moments:
+In schism's lock workloads, whose header has `holder`, the harness chooses the operations. Only
+those that reached the resource count, and a late unanswered one makes the verdict `unknown`. A
+`fenced` holder relies on the resource, and is not checked.
 
-- Another client is granted the lock, on an `acquire` that it invoked after the holder's grant.
-- The holder's lease has certainly expired: the TTL plus the clock drift that `drift` allows has
-  passed since the last renewal that may have taken effect.
-
-### When a holder still uses a lock
-
-Each of these events shows that a client still believed that it held the lock:
-
-- The client invokes an operation under the lock, such as a `put`, and the operation either does
-  not fail or is refused by the protected resource for its stale token.
-- The client invokes a renewal, which the service refuses as `not-held`.
-- The client reports the loss by itself, with a `lost` event. It counts as using the lock until
-  then.
-
-An operation that the client itself refuses, because it checked its lease first, is no use of the
-lock. Neither is the time that the client spends waiting for a response.
-
-It is a violation if a client still uses a lock more than `loss-bound` after losing it, even if
-the client later releases or reacquires the lock. Time in which the client was paused, or the host
-stalled, does not count, because the client could notice nothing then.
-
-### In schism's own workloads
-
-In schism's own lock workloads, the harness decides which operations to invoke, so an invocation
-does not show what the holder believes. Only operations that reached the protected resource count
-as uses of the lock. If a late operation got no response, the verdict is `unknown`. The checker
-recognizes such a history by the parameter `holder` in its header.
-
-With `holder = \"fenced\"`, this property is not checked. A fenced holder relies on the resource to
-reject its stale token, and does not promise to notice a loss in any given time.
-
-If a lock library renews its leases by itself and signals a loss, the parameter `evidence` is
-`claims`. The lock checkers then apply the [rules for lock libraries](../sweep.md#what-is-checked)
+If `evidence` is `claims`, the [rules for lock libraries](../sweep.md#what-is-checked) apply
 instead.
 
-### Cost and sources
-
-The check takes O(n) time. The property comes from Consul issues 18271 and 1843.
+Sources: Consul issues 18271 and 1843.
 
 ### Example
 

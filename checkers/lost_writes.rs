@@ -34,34 +34,21 @@ pub(crate) static LOST_WRITES: Property = Property {
     promise: "Each node's last final read contains every write acknowledged before it began, and no \
      unwritten value.",
     method: "\
-A **final read** is a read from one particular node after the faults are healed. The checker uses
-only the last `final-read` of each node, because the node may have been catching up until then.
+Only the last `final-read` of each node counts, because the node may have been catching up until
+then.
 
-### Sets
+A final read of a set need not contain an element that a client may have removed. It must not
+contain one whose `add` failed, unless `fails` is `uncertain` or the history is imported, since
+other tools use `fail` less strictly.
 
-A final read of a set must contain every element whose `add` was acknowledged before the read was
-invoked, unless the element may have been removed since. The read must contain no element that no
-client tried to add, and none whose `add` was reported as `fail`: the client was told that it had no
-effect. Other tools use `fail` less strictly, so in an imported history such an element is only counted, as
-`failed_but_present`. The same holds if `fails` is `uncertain`.
+In a history without `final-read`, the last `read` of each set counts. A server that leaves the
+cluster is read beforehand, repeatedly if it lags, and must finally return every element
+acknowledged before the first such read.
 
-If a history has no `final-read` at all, as is usual for Jepsen's histories, the checker uses the
-last `read` of each set instead.
+A register must not return a value if another successful write lies entirely between that value's
+write and the final read.
 
-A server that is about to be removed from the cluster is read before it leaves, repeatedly if it
-lags. Its last answer must contain every element that was acknowledged before the first of these
-reads.
-
-### Registers
-
-A final read of a register must not return a value that was definitely overwritten. A value was
-definitely overwritten if another successful write began after the value's own write had
-completed, and completed before the read was invoked.
-
-### Cost and sources
-
-The check takes O(n) time per node for sets, and O(n log n) for registers. It follows Jepsen's set
-test; see also SlateDB issue 352 and HashiCorp Vault issue 23013.
+Sources: Jepsen's set test, SlateDB issue 352 and HashiCorp Vault issue 23013.
 
 ### Example
 

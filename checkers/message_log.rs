@@ -36,50 +36,26 @@ pub(crate) static MESSAGE_LOG: Property = Property {
      messages are delivered; transactions do not receive each other's messages in a cycle; a \
      group that commits its offsets consumes each message once.",
     method: "\
-The checker tests Kafka-style systems, in which clients `send` messages to named logs and `poll`
-them. It reconstructs which message is at each offset from all responses, and tracks each client's
-position in the logs that it polls. The offsets of a log need not be consecutive.
+Clients `send` messages to named logs and `poll` them. Offsets need not be consecutive.
 
-### Lost and unexpected messages
+An acknowledged message is lost if nobody received it, but a later one in its log was received.
+The verdict is `unknown` instead if an indeterminate poll may have received it and no consumer
+demonstrably skipped it. Receiving a message whose every `send` failed is a violation. A received
+message without any `send` may predate the history, and makes the verdict `unknown`.
 
-An acknowledged message is lost if no consumer ever received it, although a later message of the
-same log was received. If a poll with an unknown outcome may have received the message, the
-verdict is `unknown` instead, unless some consumer demonstrably skipped over the message.
+After `assign`, each poll must continue where the previous one ended. After `subscribe`, consumers
+may be rebalanced, so order is tested only within a poll. If `offsets` is `committed`, the
+subscribers form one group, which must consume every message, possibly in an indeterminate poll.
+In a run, the verdict is `unknown` unless the group reaches the end of each log.
 
-It is a violation if a consumer receives a message although every `send` of that message failed.
-If the history has no `send` of the message at all, the verdict is `unknown`, because the message
-may be older than the history.
+After healing, every server that answers polls must return each whole log, up to an end marker
+that the run appends. A server that leaves the cluster must first return everything acknowledged
+by then.
 
-### Consumers
+Write-read cycles between transactions (Adya's G1c) are violations. Write-write cycles are
+allowed, because Kafka interleaves the sends of concurrent transactions.
 
-A consumer that chose its logs with `assign` must continue each poll where its previous poll
-ended. A consumer that used `subscribe` may be rebalanced between two polls, so the checker tests
-its order only within each poll.
-
-With the parameter `offsets` set to `committed`, the subscribed consumers form one consumer group,
-which must consume every message. The group may lack a message only if one of its polls with an
-unknown outcome could have consumed it. In a run of schism, the group must also reach the end of
-each log, or the verdict is `unknown`.
-
-### Replicas
-
-After healing, a run appends an end marker to each log, and reads the logs through each server
-that answers polls. Every such server must return each log completely, from the first message to
-the end marker.
-
-A server that is about to be removed from the cluster is read before it leaves. It must return
-each log up to the latest message that had been acknowledged by then.
-
-### Transactions
-
-It is a violation if transactions receive each other's messages in a cycle, because one of them
-must then have read an uncommitted message. This is Adya's anomaly G1c, made of write-read
-dependencies. Cycles of write-write dependencies are allowed, because Kafka interleaves the sends
-of concurrent transactions.
-
-### Cost and sources
-
-The check takes O(n log n) time. It follows Jepsen's Kafka and Redpanda tests.
+Sources: Jepsen's Kafka and Redpanda tests.
 
 ### Example
 

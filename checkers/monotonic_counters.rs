@@ -44,16 +44,10 @@ pub(crate) static MONOTONIC_COUNTERS: Property = Property {
     promise: "Operations have a total order in which no counter decreases, consistent with real time \
      unless `counter_order` is `any`.",
     method: "\
-For example, it is a violation if one read sees x = 3 and y = 7, while another sees x = 4 and y =
-6: whichever came first, one counter went down.
+Each `read` or `inc` returns a map from counters to values. The checker orders operations by each
+counter's value, and reports a cycle.
 
-Each `read` or `inc` returns a map from counters to the values that it observed. Counters only
-grow, so an operation that saw a smaller value of a counter must precede one that saw a larger
-value. The checker combines these constraints from all counters with real-time order, and reports
-a cycle as a violation. Set `counter-order` to `any` to leave out real-time order, which allows
-stale reads.
-
-The check takes O(n log n) time. It follows Jepsen's monotonic test for TiDB; see also TiDB issue 48802.
+Sources: Jepsen's monotonic test for TiDB, and TiDB issue 48802.
 
 ### Example
 

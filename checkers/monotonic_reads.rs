@@ -12,22 +12,9 @@ pub(crate) static MONOTONIC_READS: Property = Property {
     promise: "Once a session has read a value of a key, it never reads an earlier one in that key's \
      write order.",
     method: "\
-A [session](../checkers.md#sessions-and-written-values) is one client's sequence of operations.
-For example, if x was set to 1 and then to 2, a session that has read 2 must not read 1
-afterwards.
-
-The checker builds a graph of the writes of each key. If a session reads the value of one write
-and then the value of another, the first write must precede the second. The checker adds the order
-of writes that the parameter `write-order` assumes. The guarantee holds if and only if this graph
-has no cycle.
-
-A read of a value that nobody wrote is a violation. A read of a value that was [written
-twice](../checkers.md#sessions-and-written-values) is skipped, and makes the verdict `unknown`
-unless another violation is found.
-
-The check takes O(n) time, or O(n log n) if `write-order` is `realtime`. The guarantee is defined
-in Terry et al., Session Guarantees for Weakly Consistent Replicated Data (1994), and in Viotti
-and Vukolic, Consistency in Non-Transactional Distributed Storage Systems (2016).
+The checker of this [session guarantee](../checkers.md#sessions-and-written-values) builds a graph
+of the writes of each key. If a session reads one write and then another, the first precedes the
+second. The parameter `write-order` adds further edges.
 
 ### Example
 

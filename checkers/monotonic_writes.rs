@@ -13,25 +13,9 @@ pub(crate) static MONOTONIC_WRITES: Property = Property {
     promise: "A session's writes to a key take effect in session order: no session reads a later one \
      and then an earlier one.",
     method: "\
-A [session](../checkers.md#sessions-and-written-values) is one client's sequence of operations.
-For example, if A writes 1 and then 2, no session may read 2 and afterwards 1.
-
-The checker builds a graph of the writes of each key, from two rules. An acknowledged write
-precedes the later writes of its own session. And if a session reads the value of one write and
-then the value of another, the first write precedes the second. The guarantee holds if and only if
-this graph has no cycle.
-
-If the reads of a key contradict each other by themselves, as when a session reads 1, then 2, then
-1 again, the history violates [`monotonic-reads`](monotonic-reads.md). No order of that key's
-writes exists then, so this checker's verdict for the key is `unknown`.
-
-A read of a value that nobody wrote is a violation. A read of a value that was [written
-twice](../checkers.md#sessions-and-written-values) is skipped, and makes the verdict `unknown`
-unless another violation is found.
-
-The check takes O(n) time. The guarantee is defined in Terry et al., Session Guarantees for Weakly
-Consistent Replicated Data (1994), and in Viotti and Vukolic, Consistency in Non-Transactional
-Distributed Storage Systems (2016).
+The checker of this [session guarantee](../checkers.md#sessions-and-written-values) builds a graph
+of the writes of each key. An acknowledged write precedes the later writes of its session. If a
+session reads one write and then another, the first precedes the second.
 
 ### Example
 

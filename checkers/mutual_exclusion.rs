@@ -33,61 +33,25 @@ pub(crate) static MUTUAL_EXCLUSION: Property = Property {
     promise: "No two processes definitely hold a lock at once, and none acts under a lock that another \
      definitely holds.",
     method: "\
-A process holds a lock **definitely** while it has not released the lock and its lease cannot have
-expired yet. For example, it is a violation if B is granted a lock 1 s after A requested and got
-it with a lease of 10 s.
+A **definite hold** begins when an `acquire` succeeds. It ends when the holder invokes `release`,
+learns that it lost the lock, or reaches the [deadline of its
+lease](../checkers.md#the-deadline-of-a-lease). These are violations:
 
-### When a lock is definitely held
+- Two processes' definite holds overlap by more than `clock-error`.
+- An `act` without a fencing token lies entirely within another process's definite hold.
+- A former owner successfully renews the lock after another client has held it.
+- Such an owner successfully releases the lock. This applies only if `release` is `checks-owner`,
+  because many locks acknowledge every release.
 
-A **definite hold** is the period in which a process certainly has the lock. It begins when the
-`acquire` completes, and ends at the earliest of these moments:
+If an [observed application](../applications.md) reports no TTL, its lease may expire at any time.
+A former holder then violates the property only by claiming the lock after its successor's grant,
+for longer than the faults explain. With `mutual-exclusion` in `asserts`, each hold lasts until
+the application reports its end. The verdict is `unknown` if another node used the lock while the
+end of a hold was uncertain.
 
-- The holder invokes a `release`, even one whose outcome stays unknown.
-- The holder learns that it has lost the lock.
-- The lease may have expired: its TTL, minus the clock drift that `drift` allows, has passed since
-  the holder invoked its last acknowledged `renew` or `acquire`. The time counts from the
-  invocation, because the service may have started its timer then.
+Each process that waited for a lock adds O(n) time.
 
-An `acquire` whose outcome is unknown begins no definite hold, because the lock may never have
-been granted.
-
-A blocking `acquire` may wait for longer than the TTL plus drift, so that a lease counted from its
-invocation would be over before the grant. The checker then counts the lease from the end of the
-other processes' definite holds that must have come first. For example, if B waits 30 s until A
-releases, B's lease of 10 s counts from A's release.
-
-### Violations
-
-- Two processes have definite holds of the same lock that overlap by more than `clock-error`.
-- A process performs an `act`, an action under the lock that carries no fencing token, entirely
-  within another process's definite hold of that lock.
-- A former owner successfully renews the lock after another client has held it in between.
-- A former owner successfully releases the lock after another client has held it in between. This
-  applies only if the parameter `release` is `checks-owner`, because many locks acknowledge every
-  release.
-
-### Observed applications
-
-An [observed application](../applications.md) reports its own grants and releases. If it reports
-no TTL, a silent holder's lease may have expired at any time. It is then a violation only if a
-former holder still claims the lock after its successor's grant, for longer than the faults can
-explain. Name `mutual-exclusion` in the cell's `asserts` to treat each hold as lasting until the
-application reports its end.
-
-The verdict is `unknown` if schism cannot tell exactly when an observed application's hold ended,
-and another node used the lock within that uncertain period.
-
-### Leases that are too short
-
-The verdict is `unknown` if no lease was definitely held at any time, because drift, clock error
-and response times used up each TTL. No overlap could have been found then. Lower `drift`, or
-raise `ttl`.
-
-### Cost and sources
-
-The checker sorts the holds and scans them once. That takes O(n log n) time, plus O(n) for each
-process that waited for a lock. Definite holds correspond to the **cores** of Knossos' owner-aware
-mutex model. Leases are from Gray and Cheriton, Leases (1989).
+Sources: Knossos' owner-aware mutex model; Gray and Cheriton, Leases (1989).
 
 ### Example
 

@@ -28,19 +28,11 @@ pub(crate) static QUEUE: Property = Property {
     promise: "No element is delivered before its enqueue is invoked or, unless delivery is \
      `at-least-once`, more often than it was enqueued.",
     method: "\
-The parameter `delivery` states what the queue promises. This checker ignores the order of
-elements, and [`total-queue`](total-queue.md) checks that none is lost.
+`dequeue` and `drain` deliver elements, and null means an empty queue. An indeterminate `enqueue`
+permits a delivery. The checker ignores order, and [`total-queue`](total-queue.md) checks for
+loss.
 
-The checker scans the history once. Whenever a `dequeue` or `drain` returns an element, the
-`enqueue` invocations of that element so far must outnumber its earlier deliveries. If `delivery`
-is `at-least-once`, a single earlier `enqueue` permits any number of deliveries. A `dequeue` that
-returns null found the queue empty.
-
-An `enqueue` whose outcome is unknown permits a delivery, because it may have taken effect. A
-failed `enqueue` permits none, unless the parameter `fails` is `uncertain`.
-
-The check takes O(n) time. It follows Jepsen's `queue` checker with the model of an unordered
-queue.
+Source: Jepsen's `queue` checker.
 
 ### Example
 

@@ -11,24 +11,10 @@ pub(crate) static READ_YOUR_WRITES: Property = Property {
     aliases: &[],
     promise: "After writing a key, a session reads that value or a later one in the key's write order.",
     method: "\
-A [session](../checkers.md#sessions-and-written-values) is one client's sequence of operations.
-For example, a session that has written 1 and then 2 must not read 1 afterwards.
-
-The checker builds a graph of the writes of each key. If a session's write is acknowledged and the
-session then reads the value of a different write, its own write must precede that other write.
-The checker adds the order of writes that the parameter `write-order` assumes. The guarantee holds
-if and only if this graph has no cycle.
-
-A read of a value that nobody wrote is a violation. A read of a value that was [written
-twice](../checkers.md#sessions-and-written-values) is skipped, and makes the verdict `unknown`
-unless another violation is found.
-
-By default the check takes O(n) time. If `write-order` is `realtime`, it takes O(n log n). If
-`write-order` is `any`, it is quadratic in the number of one session's operations on one key.
-
-The guarantee is defined in Terry et al., Session Guarantees for Weakly Consistent Replicated Data
-(1994), and in Viotti and Vukolic, Consistency in Non-Transactional Distributed Storage Systems
-(2016).
+The checker of this [session guarantee](../checkers.md#sessions-and-written-values) builds a graph
+of the writes of each key. An acknowledged write precedes any other write that its session reads
+later. The parameter `write-order` adds further edges. If it is `any`, the time is quadratic in
+one session's operations on one key.
 
 ### Example
 

@@ -27,37 +27,21 @@ pub(crate) static REPLICAS: Property = Property {
     aliases: &[],
     promise: "After recovery, all replicas store the same data.",
     method: "\
-For example, it is a violation if two servers have applied the same log entries but store
-different values for a key.
+Every run with several servers compares their last answers to
+[`replica-state`](../client-protocol.md#replica-state) within each shard (`group`), if the client
+implements it. These are violations:
 
-After recovery, a run asks each server for its own copy of the data, with the client function
-[`replica-state`](../client-protocol.md#replica-state). The checker compares the last answers of
-the servers in each shard (`group`). A run with several servers uses this checker with every
-workload, provided that the client implements `replica-state`.
+- Two replicas differ at the same log position.
+- Two replicas without log positions differ, and neither changes for the whole [bound on
+  recovery](../verdicts.md#recovery).
+- A replica lacks data that another has, and does not advance for that long. Restarting its
+  catch-up from the beginning is no advance.
+- A replica stays behind while repeating a [milestone](../explore.md#milestones), such as
+  installing a snapshot.
 
-### Violations
-
-- Two replicas have different states at the same position in the replicated log.
-- In a system that reports no log positions, two replicas have different states, and neither state
-  changes for the whole [bound on recovery](../verdicts.md#recovery).
-- A replica lacks data that another replica has, and does not advance for the whole bound on
-  recovery. A replica that keeps restarting its catch-up from the beginning is not advancing.
-- A replica stays behind the others while it keeps repeating a step that the system declares as a
-  [milestone](../explore.md#milestones). For example, its log shows that it installs a snapshot
-  again and again.
-
-### Replicas that cannot be compared
-
-The verdict is `unknown` if a server could not be read, or was still catching up when the run
-ended. A server that the test left down, or whose data a fault damaged, is left out of the
-comparison instead.
-
-If the data never stopped changing, the replicas have no common state to compare, and the property
-is reported as not checked.
-
-### Cost
-
-The comparison takes O(n log n) time for each pair of servers.
+Servers that the test left down or damaged are ignored. The verdict is `unknown` if another server
+was unreadable or still catching up. If the data never stopped changing, the property is not
+checked.
 
 ### Example
 

@@ -47,50 +47,21 @@ pub(crate) static SEQUENTIAL: Property = Property {
      returns the latest write to its key. Real time is ignored. If `scope` is `key`, each key \
      has its own order.",
     method: "\
-A [session](../checkers.md#sessions-and-written-values) is one client's sequence of operations.
-Unlike linearizability, this property allows a client to read stale values, as long as one order
-explains what all clients saw.
+Unlike linearizability, this property allows stale reads, as long as one order explains what all
+clients saw. The checker has three steps:
 
-### Steps of the check
+1. For register workloads without a `model`, it tests linearizability for up to 4 million steps. A
+   linearizable history passes, even with [repeated
+   values](../checkers.md#sessions-and-written-values).
+2. It tests [causal convergence](causal.md), which sequential consistency implies.
+3. It searches depth-first for an order, remembering dead ends by a 128-bit hash. One key without
+   `cas` needs no backtracking, but with several keys the problem is NP-complete (Gibbons and
+   Korach 1997).
 
-The checker tries two cheap tests before it searches for an order:
+An indeterminate `cas` counts as an unconditional write that may have taken effect.
 
-- It first tests whether the history is linearizable, because a linearizable history is also
-  sequentially consistent. This shortcut applies to register workloads without a `model`
-  parameter, and is abandoned after 4 million steps. It takes nearly linear time if all written
-  values are distinct.
-- It then tests for causal convergence, as [`causal`](causal.md) does, because a history that
-  violates that weaker property cannot be sequentially consistent. This takes O(n s) time for n
-  operations in s sessions.
-
-A read of a value that nobody wrote is a violation. Unless the history was shown to be
-linearizable, a read of a value that was [written
-twice](../checkers.md#sessions-and-written-values) is skipped, and makes the verdict `unknown` if
-no other violation is found.
-
-A successful compare-and-set (`cas`) reads and writes in one atomic step. A `cas` whose outcome is
-unknown is treated as an unconditional write that may or may not have taken effect.
-
-### The search for an order
-
-The search builds the total order by repeatedly appending the next operation of some session.
-Three rules avoid most backtracking:
-
-- A read that returns the current value of its key is appended at once, because it changes
-  nothing.
-- A write is not appended until all reads of the value that it would overwrite are in the order.
-- A write is appended at once if all reads of its value can directly follow it, because it then
-  blocks no other operation.
-
-Where several writes could come next, the search tries them depth-first. It remembers each state
-that led to no order by a 128-bit hash, so that it never explores that state again.
-
-A history of a single key without `cas` needs no backtracking. With several keys, deciding
-sequential consistency is NP-complete (Gibbons and Korach, Testing Shared Memories, 1997). The
-verdict is `unknown` if the search exceeds the checker's time or memory limit.
-
-Sequential consistency is defined in Lamport, How to Make a Multiprocessor Computer That Correctly
-Executes Multiprocess Programs (1979).
+Source: Lamport, How to Make a Multiprocessor Computer That Correctly Executes Multiprocess
+Programs (1979).
 
 ### Example
 

@@ -14,32 +14,14 @@ pub(crate) static SERVER_RECOVERY: Property = Property {
     promise: "After the faults are healed, every server becomes ready and stays up, and a leader is \
      elected.",
     method: "\
-For example, it is a violation if a killed server cannot start again from its own data directory.
+It is a violation if, for the whole [bound on recovery](../verdicts.md#recovery), a server is
+unready, a service is in a crash loop, there is no leader, or an [observed
+application](../applications.md) no longer works. A system's `recovery-time` replaces the default
+bound. Host stalls do not count, and the time starts again whenever `replica-state` shows an
+unready server catching up.
 
-After healing, a run repeatedly checks whether the servers are ready, and records each round in
-the history. The checker reports a violation if one of these symptoms lasts for the whole time
-limit:
-
-- A server fails every readiness check.
-- A service is in a [crash loop](../verdicts.md#recovery): it keeps exiting and being restarted.
-- The cluster has no leader.
-- An [observed application](../applications.md), which worked before the faults, does no work any
-  more.
-
-The time limit for recovery is one minute, or three times as long as the system's first start took
-if that is longer. A system that declares a `recovery-time` gets that time instead. Time in which
-an overloaded host did not let the nodes run does not count. The limit starts again whenever
-`replica-state` shows that an unready server is catching up.
-
-Recovery is not checked where it cannot be expected:
-
-- The test's own faults leave no majority of the servers, for example after kills with
-  `restart = false`.
-- A service has crashed. [`crash`](crash.md) reports that, and the crash may keep the other
-  servers from recovering.
-- A fault has damaged a server's data. That server need not recover.
-
-The check takes O(n) time.
+Recovery is not checked if the faults leave no majority, or if a service [crashed](crash.md). A
+server with damaged data need not recover.
 
 ### Example
 

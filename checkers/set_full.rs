@@ -44,40 +44,17 @@ pub(crate) static SET_FULL: Property = Property {
      `stale_reads` is `violation`), and every node's final read has all acknowledged elements. \
      No read has a duplicate or an element that no client tried to add.",
     method: "\
-The checker follows each element of a set through all reads, whereas
-[`lost-writes`](lost-writes.md) looks only at the final ones.
+An element is **known** once it is acknowledged or read. Suppose that a later read omits a known
+element. The element is **stale** if another read, concurrent with that one or later, contains it.
+Otherwise it is **lost**.
 
-### What happens to an element
+If the history names no nodes, the last `final-read` of each process counts. For histories that
+remove elements, use [`lost-writes`](lost-writes.md).
 
-An element is **known** to be in the set once its `add` is acknowledged or a read returns it. The
-checker classifies each known element by the reads that are invoked after that:
+The counts order elements by acknowledgement; all elements missing from an empty read are
+`lost_postfix`.
 
-| class | meaning | violation |
-|---|---|---|
-| lost | a read omits the element, and every read that contains it had completed before that read began | yes |
-| stale | a read omits the element, but a concurrent or later read contains it | if `stale-reads` is `violation` |
-| stable | some read contains the element, and it is not lost; this includes the stale elements | no |
-| never read | no read that was invoked after the element became known has completed | no |
-
-The checker does not apply to a history that removes elements. Use `lost-writes` for such a
-history.
-
-### Final reads
-
-The last `final-read` of each node must contain every element that was acknowledged before that
-read began. If the history names no nodes, the checker takes the last `final-read` of each process
-instead.
-
-To help with diagnosis, the checker sorts the elements by the time of their acknowledgement, and
-counts where those that a final read lacks are located. A missing **prefix** is older than all
-elements present, a missing **postfix** is newer, and the **middle** lies between elements that
-are present. If a read has none of the elements, they all count as postfix.
-
-### Cost and sources
-
-The time is linear in the total size of the reads, plus O(n log n) for each node. The checker
-follows Jepsen's `set-full` checker. The terms prefix, middle and postfix are from Jepsen's NATS
-JetStream test.
+Sources: Jepsen's `set-full` checker and NATS JetStream test.
 
 ### Example
 

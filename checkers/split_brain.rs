@@ -45,84 +45,46 @@ pub(crate) static SPLIT_BRAIN: Property = Property {
     promise: "Each term has at most one leader (node or process); no node is elected in an old term \
      after a restart.",
     method: "\
-For example, it is a violation if both n1 and n2 report that they are the leader of term 5.
+A node **claims to lead** when its `status` names itself. Two nodes of a consensus group must not
+claim the same term. In the `leader` workload, two clients must not be granted the same term of a
+key, or the same token if there are no terms.
 
-### Two leaders in one term
+A follower may know a new term but still name the old leader. Its report is therefore proof only
+for a leader that schism does not poll, and only for the first term that names that leader.
 
-During a run, schism polls each server's `status`, and records each reply as a `leader` event. A
-node **claims to lead** when it names itself as the leader. The checker groups these claims by
-term, separately for each consensus group. Claims of two nodes in the same term are a violation.
+A restarted node must not lead in a term older than one that already had a leader, because its
+voters must then have forgotten the newer term. Resuming its own old term is a violation only if a
+majority of voters follow it. After data damage, terms may be reused, but not by two leaders at
+once.
 
-In the `leader` workload, clients compete for leadership. There the checker also groups the grants
-of leadership by key and term, or by token if a grant has no term. Two clients that were granted
-the same term or token are a violation.
-
-A follower's report is weaker evidence than a node's own claim, because a follower may already
-know a new term while it still names the old leader. The checker therefore accepts a follower's
-report as proof only if schism does not poll the named leader itself, and only for the first term
-in which that leader is named.
-
-### Leaders in an old term
-
-It is a violation if a node restarts and then leads in a term older than one that already had a
-leader, because its voters must have forgotten the newer term. For example, n2 leads in term 7,
-and then n1 restarts and leads in term 5.
-
-A restarted node may also merely resume an old term in which it was already the leader, without
-any election. That is a violation only if a majority of the voters follow the node in the old
-term.
-
-After a fault has damaged a node's data, the cluster may have lost its record of the latest terms.
-It may then use earlier term numbers again, but two nodes must still not lead in one term at the
-same time.
+Source: Election Safety in Ongaro and Ousterhout, In Search of an Understandable Consensus
+Algorithm (2014).
 
 ### Two leaders at the same time
 
-Two claims to lead **overlap** if both nodes name themselves as the leader during the same period.
-The checker counts only the time that is certain: from the moment when both nodes had replied with
-their claim, until schism sent the last poll that confirmed the claim that ended first.
+Two claims **overlap** from when both nodes had replied until schism sent the last poll that
+confirmed the claim that ended first. An overlap longer than `overlapping-leaders-bound`, which
+the system parameter `exclusive-leader` also sets, is a violation. Without that bound, leaders of
+different terms may overlap. If the system reports no terms:
 
-If you set `overlapping-leaders-bound`, two nodes that both claim to lead for longer than that
-bound are a violation, whatever their terms. The system parameter `exclusive-leader` sets it too.
+- An overlap without faults is a violation after 30 s, or four times `election-timeout` if that is
+  longer. A run waits this long.
+- An overlap of up to `election-timeout` during or just after a fault is an ordinary failover.
+- Any other overlap leaves the property not checked. The run is inconclusive if it asserts
+  `split-brain`, its workload is `status`, or the overlap lasts for most of a fault, until its
+  end.
 
-Without `overlapping-leaders-bound`, two nodes may claim to lead at once if their terms differ,
-because the terms show which node is deposed. If the system reports no terms, the result depends
-on the length of the overlap:
-
-- Two nodes that both claim to lead for 30 s while no fault is active are a violation. If four
-  times the checker's `election-timeout` is longer than 30 s, that is the limit. A run waits this
-  long for one of the nodes to step down.
-- An overlap of two leaders during or just after a fault is an ordinary failover, and is allowed,
-  if it lasts no longer than the checker's `election-timeout`. In a run, that is [twice the
-  system's setting](../time.md#an-election-is-twice-election-timeout).
-- Any other overlap of two leaders without terms is neither proven harmful nor harmless. schism
-  reports `split-brain` as not checked, or the run as inconclusive if the cell names `split-brain`
-  in `asserts`. The workload `status` has no operations that could show harm, so there the run is
-  always inconclusive, as it is if two leaders last for most of a fault, until its end.
-
-The checker also measures for how long two client processes believed that they held the same lock.
-That is not a violation, because no lease can prevent it for a paused client.
-[`stale-writes`](stale-writes.md) checks whether it did harm.
+Two clients that believe they hold one lock are no violation, because no lease prevents that for a
+paused client. [`stale-writes`](stale-writes.md) checks for harm.
 
 ### When the verdict is unknown
 
-The verdict is `unknown` if the checker finds no violation, but a second leader could have gone
-unnoticed:
-
-- Two nodes without terms both still claim to lead when the history ends, so it is too early to
-  tell whether one of them would step down.
-- Two followers name different leaders for the same term. A report does not count here if its
-  leader is also named in another term, because the follower may just be out of date.
-- Nodes name a leader, but no report proves who led, and no node ever names itself. Check that the
-  client's `status` returns the leader's node name.
-- A node's status is unreadable for 2 s in a row, or for half of the run, and no fault or host
-  stall explains that. Nodes with damaged data, and nodes that are not members of the cluster,
-  need not answer.
-
-### Cost and sources
-
-The check takes O(n log n) time. The property is Election Safety in Ongaro and Ousterhout, In
-Search of an Understandable Consensus Algorithm (2014).
+- Two nodes without terms still claim to lead when the history ends.
+- Two followers name different leaders for a term, neither of which is named in another term.
+- Nodes name a leader, but no report proves who led. Check that `status` returns the leader's node
+  name.
+- The status of an undamaged member is unreadable for 2 s in a row or half of the run, and no
+  fault or host stall explains that.
 
 ### Example
 

@@ -40,72 +40,43 @@ pub(crate) static STALE_WRITES: Property = Property {
      grants of a lock have increasing tokens; only the same client may be granted a token \
      again.",
     method: "\
-The **protected resource** is the store that clients write to while they hold the lock. For
-example, it is a violation if the resource accepts a write with token 34, and then a write with
-token 33 from a holder that was paused.
+A **guarded operation** is a `put`, `delete`, `act` or `fence` with a fencing token. It was
+accepted if it succeeded or a `get` returned its value. It is **stale** if the resource had
+already accepted a larger token for that key, which any of these observations proves:
 
-### Writes to the resource
+- The larger token was known to be accepted before the write was invoked.
+- The write has the higher `seq`, the resource's sequence number per key or over all keys.
+- The writes were concurrent, and a `get` returned this one's value after the other had completed.
 
-A **guarded operation** is a `put`, `delete`, `act` or `fence` that carries a fencing token. The
-checker knows that the resource accepted such an operation if the operation succeeded, or if a
-`get` returned the value that it wrote.
+If an [observed application](../applications.md) reports its grants, an accepted write from a node
+that was never granted the lock is also a violation.
 
-An accepted write is **stale**, which is a violation, if the resource had already accepted a
-larger token for the same key. Any of these observations proves that order:
-
-- The larger token was known to be accepted before the write with the smaller token was invoked.
-- The write with the smaller token has the higher `seq`. The resource returns `seq` with each
-  accepted write, as that write's number in the resource's own order, either per key or over all
-  keys.
-- The two writes were concurrent, and after the write with the larger token had completed, a `get`
-  returned the value of the write with the smaller token.
-
-When schism [observes an application](../applications.md) that reports its lock grants, it is also
-a violation if the resource accepts a write from a node that was never granted the lock.
+Source: Kleppmann, How to do distributed locking (2016).
 
 ### Writes without a reply
 
-A write that timed out may still have been accepted, and the resource's sequence numbers (`seq`)
-can reveal that. Suppose that acknowledged writes have the numbers 7 and 9, and that the only
-write that can have taken number 8 timed out and had an outdated token. That write was then
-accepted, and is stale.
+Sequence numbers can show that an unanswered write was accepted. If acknowledged writes have the
+numbers 7 and 9, and the only write that can have taken number 8 had an outdated token, that write
+is stale. This holds only if there are enough unanswered writes to fill every gap. Otherwise the
+resource evidently skips numbers, as revisions and timestamps do.
 
-A gap in the resource's sequence numbers proves a stale write only if there are enough unanswered
-writes to fill every gap in the history. Otherwise the resource evidently skips numbers, as
-revisions and timestamps do.
-
-Sequence numbers can also clear a write that timed out: if other writes have taken every number
-that it could have had, it was not accepted. If a `get` returned no value and a `seq` of 0, the
-checker also knows that the numbers start at 1, so that no write can have a lower one.
-
-A write without a reply may have been accepted after a write with a larger token, which would make
-it stale. If the times of the operations, the reads and the resource's sequence numbers (`seq`) all
-leave that possible, the verdict is `unknown`.
+An unanswered write was not accepted if other writes took every number that it could have had. An
+empty `get` with `seq` 0 shows that numbers start at 1. If an unanswered write may still have been
+stale, the verdict is `unknown`.
 
 ### Tokens of grants
 
-The lock service must issue increasing tokens. If one grant of a lock completed before a second was
-requested, and the second has the smaller token, that is a violation. It is also a violation if
-two different clients are granted the same token.
+A grant that was requested after another completed must not have a smaller token, and two clients
+must not get the same token.
 
-Some locks return an owner id, such as a random value, in place of a fencing token, and ids need
-not increase. The parameter `fencing` says which kind the tokens are, and a run that asserts
-`stale-writes` sets it to `true`. If it is not set, the checker takes the tokens of a lock for ids
-in these cases:
+Some locks instead return owner ids, which need not increase. A run that asserts `stale-writes`
+sets `fencing` to `true`. If `fencing` is unset, tokens out of order only make the verdict
+`unknown` if they look like ids in one of these ways:
 
 - Each owner always gets the same token, which no other owner gets.
-- The lock was granted at least 16 times, and at least a quarter of the grants have a smaller
-  token than the grant before.
-- The lock was granted fewer than 16 times, and its tokens are more than 1000 apart on average, as
-  random numbers are.
-
-If tokens that look like owner ids are out of order, the verdict is `unknown` instead of
-`invalid`. Set `fencing` to `true` if they are meant to be fencing tokens.
-
-### Cost and sources
-
-The checker sorts the operations and tracks the largest token so far, which takes O(n log n) time.
-The property comes from Kleppmann, How to do distributed locking (2016).
+- At least a quarter of 16 or more grants have a smaller token than the grant before.
+- There are fewer than 16 grants, and their tokens are more than 1000 apart on average, as random
+  numbers are.
 
 ### Example
 

@@ -20,14 +20,10 @@ pub(crate) static STATS: Property = Property {
     aliases: &[],
     promise: "Every invoked function has enough successful operations.",
     method: "\
-A **function** is a kind of operation, such as `read` or `write`. The checker guards against a
-test that finds nothing because, for example, every read failed.
+The checker guards against a test that finds nothing because, for example, every read failed. Too
+few successes make the verdict `unknown`.
 
-The checker counts the outcomes of each function's operations. If a function has fewer successes
-than `min-ok-per-function` or `min-ok-percent` requires, the verdict is `unknown`, so the run
-cannot pass.
-
-The check takes O(n) time. It follows Jepsen's `stats` checker; see also scalar-jepsen issue 222.
+Sources: Jepsen's `stats` checker and scalar-jepsen issue 222.
 
 ### Example
 

@@ -32,24 +32,14 @@ pub(crate) static TOTAL_QUEUE: Property = Property {
      `at-most-once`; none is delivered more often than it was enqueued, unless delivery is \
      `at-least-once`; and nothing is delivered that nobody enqueued.",
     method: "\
-The parameter `delivery` states what the queue promises.
+An undelivered element is lost only if the queue was found empty after its enqueue: by a `drain`,
+or a `dequeue` that returns null or fails with `empty` or `exhausted`. An indeterminate
+(**crashed**) `dequeue` may have taken one element, and such a `drain` any number. Up to that many
+missing elements make the verdict `unknown` instead of `invalid`. For example, if three elements
+are missing and two dequeues timed out, at least one element is lost.
 
-For each value, the checker compares three totals over the whole history: the enqueues that were
-acknowledged, the enqueues that may have taken effect, and the deliveries. [`queue`](queue.md)
-checks that no delivery comes before its enqueue.
-
-An element that was never delivered may simply still be in the queue. It therefore counts as lost
-only if the queue was found empty after its enqueue. The queue is found empty by a `drain`, and by
-a `dequeue` that returns null or fails with `empty` or `exhausted`.
-
-A `dequeue` whose outcome is unknown (a **crashed** one) may have taken any one element, and such
-a `drain` may have taken any number. Up to that many missing elements are counted as `unaccounted`
-instead of lost, and make the verdict `unknown` instead of `invalid`. For example, if three
-elements are missing and two dequeues timed out, at least one element is lost.
-
-The check takes O(n) time. It follows Jepsen's `total-queue` checker, except that Jepsen's always
-allows duplicates and cannot handle a crashed `drain` (yugabyte/jepsen issue 135, Jepsen issue
-282).
+Source: Jepsen's `total-queue` checker, which always allows duplicates and cannot handle a crashed
+`drain` (yugabyte/jepsen issue 135, Jepsen issue 282).
 
 ### Example
 

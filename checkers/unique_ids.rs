@@ -18,11 +18,9 @@ pub(crate) static UNIQUE_IDS: Property = Property {
     aliases: &[],
     promise: "Every `generate` returns a unique id.",
     method: "\
-`generate` is the operation that asks the system for a new id.
+In a run, each key is a separate generator, so two keys may return the same id.
 
-The checker looks up each returned id in a table of the earlier ones, in O(n) time. In a run of
-schism, each key is a separate id generator, so two different keys may return the same id. The
-property comes from Cilium issue 42920.
+Source: Cilium issue 42920.
 
 ### Example
 

@@ -31,22 +31,11 @@ pub(crate) static WAKE_UPS: Property = Property {
     aliases: &[],
     promise: "A failover wakes no more waiting candidates than the limit.",
     method: "\
-This checks for the herd effect in a leader election, where all candidates wake up when the leader
-leaves although only one can take over. The limit is `max-wake-ups`.
-
-Each candidate has a token, and calls `wait` to block until another candidate leaves the election.
-A **wake-up** is a successful `wait` that returns the token of the candidate that left. The
-checker groups the wake-ups by election and by that token, so it does not matter how far apart in
-time they occur.
-
-A candidate's departure counts as a failover if that candidate was the leader, that is, if an
-`acquire` returned its token. The limit on wake-ups nevertheless applies to every departure,
-because a candidate can die before it learns that it leads.
-
-The verdict is `unknown` if no more candidates waited than `max-wake-ups` allows, because the
-limit could not have been exceeded.
-
-The check takes O(n log n) time.
+This checks for the herd effect, in which all candidates wake up although only one can take over.
+A **wake-up** is a successful `wait`, which returns the token of the candidate that left. Wake-ups
+are grouped by election and token, regardless of time. The limit applies to every departure,
+because a candidate can die before it learns that it leads. The verdict is `unknown` if too few
+candidates waited to exceed it.
 
 ### Example
 

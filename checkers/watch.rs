@@ -36,68 +36,40 @@ pub(crate) static WATCH: Property = Property {
      interruptions; each revision arrives atomically, progress notifications are accurate, and \
      each event matches the watch and has the correct previous value.",
     method: "\
-A **watcher** is a client that subscribes to changes, as with etcd's watch API, and a **revision**
-is the store's sequence number of a change.
-
-### Operations
-
-All events that one watcher receives for one key form one **stream**, even if the watch is
-interrupted and opened again. The checker builds the streams from these entries of the history:
+One watcher's events for one key form a **stream**, even across interruptions:
 
 | function | meaning |
 |---|---|
-| `event` | the watcher received one change, or a list of changes under `events` |
-| `progress` | the server says that it has delivered every change up to this revision |
-| `watch` | opens a watch; with a `from` revision, it resumes the stream there |
-| `poll` | returns a list of messages, each with `events` or a `progress` revision |
+| `event` | one change, or a list under `events` |
+| `progress` | every change up to this revision was delivered |
+| `watch` | opens a watch, or resumes it at revision `from` |
+| `poll` | returns a list of messages, each with `events` or `progress` |
 
-### Guarantees
-
-The checker tests each stream for nine guarantees from etcd's documentation. A note in the result
-lists the guarantees that the history did not exercise.
+Each stream has nine guarantees. A note lists those that the history did not exercise.
 
 | guarantee | meaning |
 |---|---|
-| ordered | events arrive in the order of their revisions |
+| ordered | events arrive in revision order |
 | unique | no event arrives twice |
-| reliable | the stream skips no committed revision |
-| atomic | the events of one revision arrive together, in one list |
-| resumable | a watch with `from` continues with the first committed revision at or after `from`, even if the stream has already delivered that revision |
-| bookmarkable | a progress notification comes only after all events up to its revision |
-| filtered | every event matches what the watch asked for |
-| prev-kv | an event's previous value is the value that the same stream last delivered for that key |
-| is-create | an event is marked as a creation if and only if it creates the key |
+| reliable | no committed revision is skipped |
+| atomic | a revision's events arrive in one list |
+| resumable | a watch continues at the first committed revision at or after `from`, even if already delivered |
+| bookmarkable | a progress notification follows all events up to its revision |
+| filtered | every event matches the watch |
+| prev-kv | an event's previous value is the stream's last for that key |
+| is-create | exactly the events that create a key are marked so |
 
-To find a skipped revision, the checker must know which revisions were committed. The stream of a
-key must deliver each `revision` that a write of that key returned. You can also list all
-revisions in `committed-revisions`, which applies to streams that watch all keys, or the only key.
+`committed-revisions` applies to streams that watch all keys, or the only key. An imported history
+may stop anywhere, so its streams may end early. A run checks more:
 
-### Further checks in a run
+- Each event has the key, value and revision of a write (the guarantee **written**).
+- Writes have distinct revisions, which increase in real-time order.
+- A read at an old revision returns the value of that time.
+- Each open watch delivers a final write after healing. A watch that owes an event and never
+  delivers again is a violation after `silence-bound`. Before that, or if `extra-watches` may have
+  delayed it, the verdict is `unknown`.
 
-When schism itself has run the `watch` workload, it knows every write, and checks more:
-
-- Each event must have the key, value and revision of a write. Reports call this guarantee
-  **written**.
-- No two writes may have the same revision, and a write that begins after another has completed
-  must get a higher revision.
-- A read at an old revision must return the value that the key had at that revision.
-- An open watch must not fall silent for good. It is a violation if the watch owes an event for
-  longer than `silence-bound`, not counting time during faults, and never delivers again.
-
-With the workload parameter `extra-watches`, unrecorded watches share the connection of each
-watch. A silent watch may then only be waiting behind their events, so its silence makes the
-verdict `unknown` instead of `invalid`.
-
-After healing, a run makes one final write, and waits for each open watch to deliver it. If a
-watch never does, but has not exceeded `silence-bound`, the verdict is `unknown`.
-
-A history from another tool may stop at any point. Revisions that are missing from the end of a
-stream are therefore only counted there, as `missing_at_end`.
-
-### Cost and sources
-
-The check takes O(n log n) time. The guarantees are from etcd's API guarantees and API reference
-(v3.6); see also etcd issues 18089, 19179 and 17529.
+Sources: etcd's API guarantees and reference (v3.6), and its issues 18089, 19179 and 17529.
 
 ### Example
 

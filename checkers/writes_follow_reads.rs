@@ -13,25 +13,10 @@ pub(crate) static WRITES_FOLLOW_READS: Property = Property {
     promise: "A write is ordered after any value of that key its session read earlier: no session reads \
      the write and then that earlier value.",
     method: "\
-A [session](../checkers.md#sessions-and-written-values) is one client's sequence of operations.
-For example, if B reads 1 and then writes 2, no session may read 2 and afterwards 1.
-
-The checker builds a graph of the writes of each key, from two rules. A write follows every write
-whose value its session had read before. And if a session reads the value of one write and then
-the value of another, the first write precedes the second. The guarantee holds if and only if this
-graph has no cycle. To check dependencies between different keys, use [`causal`](causal.md).
-
-If the reads of a key contradict each other by themselves, as when a session reads 1, then 2, then
-1 again, the history violates [`monotonic-reads`](monotonic-reads.md). No order of that key's
-writes exists then, so this checker's verdict for the key is `unknown`.
-
-A read of a value that nobody wrote is a violation. A read of a value that was [written
-twice](../checkers.md#sessions-and-written-values) is skipped, and makes the verdict `unknown`
-unless another violation is found.
-
-The check takes O(n) time. The guarantee is defined in Terry et al., Session Guarantees for Weakly
-Consistent Replicated Data (1994), and in Viotti and Vukolic, Consistency in Non-Transactional
-Distributed Storage Systems (2016).
+The checker of this [session guarantee](../checkers.md#sessions-and-written-values) builds a graph
+of the writes of each key. A write follows every write that its session had read. If a session
+reads one write and then another, the first precedes the second. For dependencies between keys,
+use [`causal`](causal.md).
 
 ### Example
 

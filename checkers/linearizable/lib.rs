@@ -107,37 +107,14 @@ impl Checker for Linearizable {
 
     fn method(&self) -> &'static str {
         "\
-For example, once a write of 2 has completed, a read that begins later must not return the value
-that the write replaced.
+The checker tests each key against a **model**, the specification of an object. An indeterminate
+operation may take effect at any time after its invocation, or never.
 
-The checker examines each key separately, against the **model** that the parameter `model`
-selects: the specification of a register, lock, queue or other object. A failed operation has no
-effect. An **indeterminate** operation, whose outcome is unknown (`info`), may take effect at any
-time after its invocation, or never.
-
-For each key, the checker uses the cheapest algorithm that can decide it. Most models have a fast
-algorithm for common histories, which is described with the model below, and all other histories
-need the general search. Both are exact. The verdict is `unknown` if the check exceeds its time or
-memory limit.
-
-### The general search
-
-The general search is just-in-time linearization (Wing and Gong 1993, Lowe 2017). It scans the
-history, and keeps the set of all possible **configurations**: a state of the object, together
-with which pending operations have already taken effect. When an operation completes, each
-configuration is extended until that operation has taken effect. If no configuration can be, the
-history is not linearizable.
-
-The search is exponential only in the number of distinct operations that are concurrent. Three
-rules keep the number of configurations small:
-
-- Indeterminate operations with the same effect are interchangeable. For ten writes of 3 that
-  timed out, the search records only how many have taken effect, not which.
-- A pending write may have taken effect just before another write, and been overwritten unseen.
-  The search marks such a write as done without branching, but still lets it supply its value to a
-  read until it completes.
-- If two configurations have the same state of the object, and one allows every continuation that
-  the other allows, the search drops the other.
+Most models have a fast algorithm for common histories. Other histories need the general search,
+just-in-time linearization (Wing and Gong 1993, Lowe 2017), which is exponential in the number of
+distinct concurrent operations. Both are exact. The search scans the history and tracks every
+possible state of the object, together with the pending operations that have taken effect. The
+history is not linearizable if no state remains.
 
 ### Example
 

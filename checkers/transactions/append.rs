@@ -48,50 +48,20 @@ impl Checker for Append {
 
     fn method(&self) -> &'static str {
         "\
-Each transaction appends elements to lists and reads whole lists. The parameter `level` selects
-the [isolation level](isolation-levels.md).
+Each transaction appends distinct elements to lists and reads whole lists. The longest read of a
+list shows the order of its appends, and every other read must be a prefix of it. An indeterminate
+transaction counts as committed only if a read returned one of its appends.
 
-### Dependencies and cycles
+Like Elle (Kingsbury and Alvaro, VLDB 2020), the checker derives write-write (ww), write-read (wr)
+and read-write (rw) dependencies, and adds session and real-time order. That takes linear time. It
+then searches for the shortest cycle of each kind (Adya 1999; Cerone and Gotsman 2018). Monotonic
+atomic view, read atomic and causal consistency are checked as in [`wr`](wr.md). For monotonic
+view, monotonic snapshot read and prefix consistency, the graph has separate points for a
+transaction's reads and its commit.
 
-The elements that are appended to a list must be distinct. The longest read of the list then shows
-the order of its appends, and every other read of the list must be a prefix of the longest one.
-
-From the order of appends, the checker derives the write-write (ww), write-read (wr) and
-read-write (rw) dependencies between transactions, as Elle does (Kingsbury and Alvaro, VLDB 2020).
-It adds edges for the order within each client session, and for real-time order.
-
-Most anomalies are cycles in the dependency graph. The checker repeatedly removes transactions
-without a predecessor, which cannot be part of a cycle. It then searches each strongly connected
-component for the shortest cycle of each kind. The kinds are those of Adya (1999) and, for
-snapshot isolation, of Cerone and Gotsman (2018).
-
-A transaction whose outcome is unknown counts as committed if some read returned one of its
-appends. Otherwise the checker draws no conclusion from that transaction.
-
-### Levels that need more than cycles
-
-The check is exact at every isolation level. For some levels, that takes more than a search for
-cycles among whole transactions:
-
-- Monotonic atomic view, read atomic and causal consistency are checked against their axioms,
-  which say which writes a transaction must see. [`wr`](wr.md) uses the same method.
-- For monotonic view, monotonic snapshot read and prefix consistency, the checker splits each
-  transaction into the points at which it reads and the point at which it commits, and searches
-  for cycles among these points.
-
-The order of appends that no read returned is unknown, and can decide whether the graph has a
-forbidden cycle. In that case the checker tries possible orders until one satisfies the level. The
-first order nearly always does. After 4,096 orders the checker gives up, and the verdict is
+The check is exact at every [isolation level](isolation-levels.md), and lists allowed anomalies in
+a note. If the order of unread appends matters, it tries up to 4,096 orders before the verdict is
 `unknown`.
-
-### Results and cost
-
-The count of an anomaly is the number of reads, versions or strongly connected components that
-show it. Anomalies that the selected level allows are listed in a note, and do not affect the
-verdict.
-
-Apart from the search for cycles within components, the time is linear in the number of reads and
-appends and in the elements that the reads return.
 
 ### Example
 

@@ -55,70 +55,36 @@ impl Checker for Wr {
 
     fn method(&self) -> &'static str {
         "\
-Each transaction reads and writes single values under several keys. The parameter `level` selects
-the [isolation level](isolation-levels.md).
-
-Each value must be written to a key only once, so that a read identifies the write that it saw. If
-a transaction reads a value that two transactions wrote, the verdict is `unknown`, unless another
-violation is found.
+Each value must be written to a key only once; reading a repeated value makes the verdict
+`unknown`, unless there is another violation. The method depends on the [isolation
+level](isolation-levels.md).
 
 ### Weak levels
 
-Read uncommitted and read committed (Adya's PL-1 and PL-2) are decided by looking for cycles in
-the graph of dependencies between transactions. The checker computes its strongly connected
-components, in O(n) time.
+Read uncommitted and read committed are decided by dependency cycles. Three levels are decided
+exactly by their axioms (Biswas and Enea, OOPSLA 2019), following AWDIT (PLDI 2025).
+`monotonic-atomic-view` and `read-atomic` take O(n sqrt n) time. `causal-cerone` takes O(n k) for
+k sessions, or quadratic time if the history satisfies it only without session order.
 
-Three more levels are decided exactly by their axioms, which say which writes a transaction must
-see (Biswas and Enea, OOPSLA 2019). The algorithms follow the tool AWDIT (PLDI 2025):
-
-| level | time for n operations in k sessions |
-|---|---|
-| `monotonic-atomic-view` | O(n sqrt n) |
-| `read-atomic` | O(n sqrt n) |
-| `causal-cerone` | O(n k); quadratic if session order does not apply and the history would violate the level with it |
-
-To compare results with the checkers of Biswas and Enea, Plume or AWDIT, set `session-order` to
-`always`, because those tools always require that a session's transactions take effect in order.
-What they call read committed is `monotonic-atomic-view` here.
+To compare results with Biswas and Enea, Plume or AWDIT, set `session-order` to `always`. Their
+read committed is `monotonic-atomic-view` here.
 
 ### Stronger levels
 
-For the levels above read committed, other than monotonic atomic view, read atomic and causal, the
-checker needs the order in which each key's values were written. A register does not show that
-order, so the checker infers a part of it, as Elle does (VLDB 2020):
+Like Elle (VLDB 2020), the checker infers part of each key's write order: the initial value comes
+first, and a value that a transaction read precedes the one it then wrote. It then looks for
+cycles, as [`append`](append.md) does. `wfr-keys`, `sequential-keys` and `linearizable-keys` add
+assumptions, and enable this search at weak levels too.
 
-- The initial value of a key precedes every written value.
-- If a transaction reads a key and then writes it, the value that it read precedes the value that
-  it wrote.
-- If you set `sequential-keys`, each session sees the values of a key in the order of their
-  writes. If you set `linearizable-keys`, all transactions see them in real-time order.
+A partial order can hide cycles, so `valid` also requires an order of all transactions that
+explains every read, and that a separate routine verifies. For `repeatable-read`,
+`update-serializable` and the serializable levels, the order must be serial. At other levels, each
+transaction reads at one point and commits at a later one. The search usually takes O(n k) time
+for k concurrent transactions.
 
-From the inferred order of writes, the checker builds a dependency graph and searches it for
-cycles, as [`append`](append.md) does. If you set `wfr-keys`, `sequential-keys` or
-`linearizable-keys`, it does this at the weak levels too.
-
-A forbidden cycle proves a violation, but the absence of one proves nothing, because the order of
-writes is only partly known. The checker therefore goes on to search for an order of all
-transactions that explains every read. The search is bounded, and usually takes O(n k) time for n
-transactions of which k are concurrent.
-
-For `repeatable-read`, `update-serializable` and the serializable levels, the checker searches for
-a serial order of the transactions. For the other levels, such as `snapshot-isolation`, it
-searches for an order in which each transaction reads at one point and commits at a later point.
-
-The search for an order of the transactions has three possible outcomes:
-
-- The search finds an order that explains every read, and a separate routine verifies that order.
-  Only then is the verdict `valid`.
-- The search proves that no order explains every read. That is a violation of `prefix`,
-  `repeatable-read`, `snapshot-isolation` and all stronger levels. Other levels, such as
-  `cursor-stability` and `update-serializable`, may hold even without such an order, so their
-  verdict is `unknown`.
-- The search reaches its limit and gives up, and the verdict is `unknown`.
-
-If the search finds no order and the selected level implies causal consistency, the checker also
-tests causal consistency. A violation that this or any other test finds makes the verdict
-`invalid`, even if the search gave up.
+If no order exists, `prefix`, `repeatable-read`, `snapshot-isolation` and all stronger levels are
+violated. At other levels, or if the search gives up, the verdict is `unknown`, unless the level
+implies causal consistency and that is violated.
 
 ### Example
 

@@ -17,10 +17,8 @@ impl Model for AppendLog {
     const ABOUT: &'static str = "\
 A list. `append` adds a value at its end, and `read` returns the whole list.";
     const METHOD: &'static str = "\
-If all appended values are distinct, the longest read shows the order of the appends. Every other
-read must be a prefix of the longest one, and the order must agree with real time. That test is
-exact, and linear in the total size of the reads. If values repeat, the checker uses the general
-search.";
+If values are distinct, the fast algorithm tests that every read is a prefix of the longest one,
+in an order that agrees with real time.";
     const PARAMS: &'static [Param] = &[params::STARTS_EMPTY];
 
     type State = Arc<[u32]>;

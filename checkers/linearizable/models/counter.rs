@@ -23,13 +23,7 @@ impl Model for Counter {
 A number that starts at 0, or at the value of the parameter `initial`. `add` adds an integer, or 1
 if it has no argument. `read` returns the number.";
     const METHOD: &'static str = "\
-If all additions have the same amount, the check is exact in O(n log n) time. The checker lets
-each `add` take effect at its completion, or earlier if a read needs it to reach the value that it
-returned. In that case it picks the pending `add` that completes first.
-
-If the amounts differ, the checker first tests that each read lies between the smallest and the
-largest sum that was possible at the time. That can only prove a violation, so a history that
-passes this test goes on to the general search.";
+The fast algorithm applies if all additions have the same amount.";
     const PARAMS: &'static [Param] = &[params::INITIAL];
 
     /// The counter's value, wide enough that no sum overflows.

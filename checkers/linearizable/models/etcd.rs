@@ -35,13 +35,8 @@ Every result must have the store's `revision`.
 A `get` that asks for an explicit revision may legitimately return old data, so this model does
 not check it.";
     const METHOD: &'static str = "\
-Every response reports the store's revision, which gives the order of the operations. The checker
-compares each response with the state that the store had at that revision. For n operations on k
-keys, this takes O(n k) time.
-
-If no acknowledged operation created some revision, the checker attributes that revision to an
-operation whose outcome is unknown, or to the expiry of a lease. It needs the general search only
-if there are too many ways to do that.";
+The fast algorithm replays the revisions, in O(n k) time for k keys. It attributes unexplained
+revisions to indeterminate operations or lease expiry, unless there are too many possibilities.";
 
     type State = Store;
     type Op = EtcdOp;

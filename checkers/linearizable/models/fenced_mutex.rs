@@ -20,10 +20,9 @@ A lock like `owner-aware-mutex`, in which every grant also carries a larger fenc
 grant before. `acquire` returns the token as an integer, as `{\"token\": ...}`, or in Hazelcast's
 form `{\"fence\": ...}`, where 0 means that the token is unknown.";
     const METHOD: &'static str = "\
-As for `owner-aware-mutex`, the checker tests that no two owners certainly held the lock at the
-same time. The tokens must also increase from each hold to the next, and leave a number free for
-each grant whose response was lost. For example, no such grant fits between the tokens 4 and 5.
-The checker assigns the free numbers by scheduling unit jobs on a single machine (Lawler 1973).";
+The tokens must leave a number free for each grant whose response was lost. For example, no such
+grant fits between the tokens 4 and 5. The checker assigns the free numbers by unit-job scheduling
+(Lawler 1973).";
 
     const PARAMS: &'static [Param] = &[params::STARTS_EMPTY];
 

@@ -17,17 +17,10 @@ A first-in, first-out queue. `enqueue` adds a value, and `dequeue` returns the o
 null if the queue is empty. A `dequeue` whose outcome is unknown may have removed the oldest
 value.";
     const METHOD: &'static str = "\
-If all enqueued values are distinct, the history is linearizable unless it contains one of four
-patterns (Henzinger, Sezgin and Vafeiadis 2013). The test for them is exact, and takes O(n log n)
-time:
-
-- A `dequeue` returns a value that had not been enqueued.
-- A value is dequeued twice.
-- Two values are dequeued in the opposite order to that of their enqueues.
-- A `dequeue` finds the queue empty, although it certainly held a value.
-
-The general search is needed if a value is enqueued twice, or if dequeues with unknown outcomes
-could have emptied the queue in several ways.";
+The fast algorithm (Henzinger, Sezgin and Vafeiadis 2013) applies to distinct values, unless
+indeterminate dequeues could have emptied the queue in several ways. It looks for values that are
+dequeued without an enqueue, twice or out of order, and for an empty result from a queue that
+certainly held a value.";
     const PARAMS: &'static [Param] = &[params::STARTS_EMPTY];
 
     type State = Vec<u32>;

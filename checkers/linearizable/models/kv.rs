@@ -34,18 +34,9 @@ A key-value map that is initially empty. Each key is checked separately.
 | `cas` | takes `[old, new]`, and sets the value to `new` if it is `old`; an `old` of null means absent |
 | `delete` | removes the key, and succeeds whether or not the key exists |";
     const METHOD: &'static str = "\
-A key without `append` and `delete` whose written values are distinct is checked with the fast
-algorithm of the `register` model.
-
-A key without `cas` and `delete` has a fast algorithm too, if no written string is a prefix of
-another. The result of each `get` can then be split into one `put` and the appends that followed
-it, in order. The checker tests whether these blocks of a `put` and its appends can be arranged in
-one sequence (Gibbons and Korach 1997). That is exact, and takes O(n log n) time plus the size of
-the reads.
-
-If the same string is appended several times, the checker matches its occurrences to the appends
-in order. If that yields no linearization, or if no fast algorithm applies to a key, it uses the
-general search.";
+A key without `delete` has a fast algorithm if it has distinct values and no `append`. It also has
+one if it has no `cas`, and no written string is a prefix of another. Strings that are appended
+repeatedly may still need the general search.";
     const PARAMS: &'static [Param] = &[params::STARTS_EMPTY];
 
     type State = Option<StoredValue>;

@@ -30,8 +30,7 @@ use the checker [`mutual-exclusion`](mutual-exclusion.md) instead.
 The owner of a lease is the client thread that invokes the operation. If every operation has an
 `owner` in its argument, that names the owner instead.";
     const METHOD: &'static str = "\
-This model always uses the general search, and treats the lock as a register that holds the
-current owner.";
+This model has no fast algorithm.";
     const PARAMS: &'static [Param] = &[THREADS];
 
     type State = Val;

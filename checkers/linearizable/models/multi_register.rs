@@ -21,9 +21,7 @@ Several registers, each of which starts with the value of the parameter `initial
 `[\"write\", k, v]` or `[\"read\", k, v]`, where the value of a read is filled in by the result. `w`
 and `r` are accepted as short forms.";
     const METHOD: &'static str = "\
-This model always uses the general search, which tries different orders only for concurrent
-transactions that share a register. Registers that never occur in a transaction together with
-others are checked separately.";
+This model has no fast algorithm.";
     const PARAMS: &'static [Param] = &[params::INITIAL, params::STARTS_EMPTY, params::NIL_READS];
 
     /// The registers whose value differs from the initial one, sorted by key.

@@ -17,10 +17,7 @@ impl Model for Mutex {
 An exclusive lock that any client may release, with the functions `acquire` and `release`. Their
 arguments and results are ignored, except that an `acquire` that returns `false` was refused.";
     const METHOD: &'static str = "\
-The checker lets each operation take effect as late as possible, at its completion. If an
-`acquire` then finds the lock taken, a pending `release` must take effect just before it, and
-likewise a pending `acquire` before a `release` of a free lock. The checker picks the pending
-operation that completes first. This is exact, and takes O(n log n) time.";
+The fast algorithm always applies. It lets each operation take effect as late as possible.";
     const PARAMS: &'static [Param] = &[params::STARTS_EMPTY];
 
     type State = bool;

@@ -21,14 +21,8 @@ An exclusive lock that is not reentrant, and that only its holder may release. T
 client thread that invokes the operation. If every operation has an argument `{\"owner\": ...}` or
 `{\"client\": ...}`, that names the owner instead.";
     const METHOD: &'static str = "\
-The **core** of a hold is the period in which the owner certainly had the lock: from the
-completion of its `acquire` to the invocation of its `release`. The history is linearizable if and
-only if no two cores overlap. This test is exact, and takes O(n log n) time.
-
-An operation whose outcome is unknown counts only if its owner's later operations show that it
-took effect. For example, an owner that acquires the lock again must have released it. The general
-search is needed only if two holds overlap, and one of them may have been interrupted by a
-`release` and an `acquire` whose outcomes are both unknown.";
+The fast algorithm tests that no two holds certainly overlap. It applies unless an indeterminate
+`release` and `acquire` may have interrupted an overlapping hold.";
     const PARAMS: &'static [Param] = &[params::STARTS_EMPTY];
 
     type State = Option<u32>;

@@ -20,9 +20,7 @@ impl Model for ReentrantMutex {
 An exclusive lock that its holder may acquire again, and must then release as many times as it
 acquired it. The functions and the owners are the same as in the model `owner-aware-mutex`.";
     const METHOD: &'static str = "\
-As for `owner-aware-mutex`, the checker tests that no two owners certainly held the lock at the
-same time. Here an owner certainly holds the lock from the completion of its first `acquire` to
-the invocation of its last matching `release`.";
+The fast algorithm is that of `owner-aware-mutex`.";
     const PARAMS: &'static [Param] = &[
         params::STARTS_EMPTY,
         Param {

@@ -26,13 +26,10 @@ A compare-and-set register, also called `cas-register`. `read` returns the value
 it. `cas` takes `[old, new]`, and sets the value to `new` if it is `old`. A read whose outcome is
 unknown is ignored.";
     const METHOD: &'static str = "\
-If every `write` and `cas` stores a distinct value, the check is exact in O(n log n) time. The
-write and the reads of a value give a **zone**, a period in which the register must have held that
-value, and the checker tests that the zones do not conflict (Gibbons and Korach, Testing Shared
-Memories, 1997). Values that follow each other through `cas` share one zone.
-
-The general search is needed if values repeat. It is also needed if a failed `cas` reports a
-mismatch, although the register may have held the expected value during the whole operation.";
+If written values are distinct, the fast algorithm tests that the periods in which the register
+must have held each value do not conflict (Gibbons and Korach, Testing Shared Memories, 1997). It
+does not apply if a `cas` reports a mismatch although the register may have held the expected
+value throughout.";
     const PARAMS: &'static [Param] = &[
         params::INITIAL,
         params::STARTS_EMPTY,

@@ -19,8 +19,7 @@ A fixed number of permits, which the parameter `permits` sets, and which any cli
 The argument of `acquire` and `release` is a number of permits. If it is null or an id, the
 operation uses one permit. Clients cannot release more permits than have been acquired.";
     const METHOD: &'static str = "\
-If every operation uses exactly one permit, the checker uses the algorithm of the `mutex` model,
-which is exact and takes O(n log n) time. Otherwise it uses the general search.";
+The fast algorithm applies if every operation uses one permit.";
     const PARAMS: &'static [Param] = &[
         params::STARTS_EMPTY,
         Param {

@@ -19,10 +19,8 @@ impl Model for Set {
 A set of values. `add` and `remove` take a value, and succeed whether or not it is present.
 `contains` takes a value, and returns true or false. `read` returns all values in the set.";
     const METHOD: &'static str = "\
-If the history has no `read`, each value is checked separately. If it has no `remove`, the set
-only grows, so of any two reads one must contain the other, and the resulting order of operations
-must agree with real time. That test is exact, and takes O(n log n) time in the total size of the
-reads. Other histories need the general search.";
+Without `read`, each value is checked separately. Without `remove`, the fast algorithm tests that
+the reads only grow, in an order that agrees with real time.";
 
     const PARAMS: &'static [Param] = &[params::STARTS_EMPTY];
 

@@ -26,13 +26,7 @@ A queue that delivers each value once for every time it was enqueued, in any ord
 are `enqueue` and `dequeue`, as in the model `fifo-queue`. A `dequeue` whose outcome is unknown
 may have removed any value.";
     const METHOD: &'static str = "\
-This model has two fast algorithms, which are exact and take O(n log n) time. Histories that fit
-neither need the general search.
-
-- If no `dequeue` finds the queue empty, each value is checked separately, like a semaphore: an
-  `enqueue` adds a permit, and a `dequeue` takes one.
-- If all enqueued values are distinct, the checker looks for the forbidden patterns of the
-  `fifo-queue` model, except for the one about order.";
+The fast algorithms apply if values are distinct, or no `dequeue` finds the queue empty.";
 
     const PARAMS: &'static [Param] = &[params::STARTS_EMPTY];
 

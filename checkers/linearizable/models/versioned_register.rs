@@ -31,10 +31,8 @@ A register in which every write gets a larger revision than all earlier writes, 
 The model also accepts the format of Jepsen's etcd test, in which every argument and result is a
 pair `[revision, value]`, and the revision is null until it is known.";
     const METHOD: &'static str = "\
-The revisions give the order of the operations, so the check is exact in O(n) time. If a value was
-observed that no acknowledged operation can have written, the checker attributes it to an
-operation whose outcome is unknown, and uses each such operation at most once. It needs the
-general search only if there are too many ways to do that.";
+The fast algorithm orders operations by revision, unless indeterminate operations allow too many
+orders.";
 
     const PARAMS: &'static [Param] = &[params::NIL_READS];
 
