@@ -1,5 +1,6 @@
 //! Generates `docs/reference/faults.md` from the fault registry.
 
+use std::collections::BTreeMap;
 use std::fmt::Write;
 
 use params::{Param, Params};
@@ -32,6 +33,7 @@ pub fn markdown() -> String {
     }
     page.push_str(WAITING);
     page.push_str(CONTACT);
+    push_contact_table(&mut page);
     page.push_str(TRIGGERS);
     page.push_str("## Parameters of every fault\n\n");
     push_param_table(&mut page, COMMON);
@@ -46,19 +48,34 @@ pub fn markdown() -> String {
         };
         let (name, about, evidence) = (fault.name(), fault.about(), fault.evidence());
         let (default, events) = (fault.default_target(), format_effect_fields(*fault));
-        let defaults = Params::resolve(&declared(*fault), []).unwrap_or_default();
-        let contact = fault.contact(&defaults).describe();
         let _ = write!(
             page,
-            "\n## {name}\n\n`{name}` {about}.\n\n| property | value |\n|---|---|\n\
-             | [target](faults.md#targets) | {takes}; by default `{default}` |\n\
-             | [fields of its events](faults.md#events-in-the-history) | `{events}` |\n\
-             | [counted as affected](faults.md#a-fault-must-touch-the-system) | {contact} |\n\n\
+            "\n## {name}\n\n`{name}` {about}.\n\n\
+             - [Target](faults.md#targets): {takes}; by default `{default}`\n\
+             - [Event fields](faults.md#events-in-the-history): `{events}`\n\n\
              {evidence}\n\n"
         );
         push_fault_params(&mut page, *fault);
     }
     page
+}
+
+/// Appends what the faults count as affected, with one row for all that count the same.
+fn push_contact_table(page: &mut String) {
+    let mut groups: BTreeMap<String, Vec<String>> = BTreeMap::new();
+    for fault in FAULTS {
+        let defaults = Params::resolve(&declared(*fault), []).unwrap_or_default();
+        let counted = fault.contact(&defaults).describe();
+        groups
+            .entry(counted)
+            .or_default()
+            .push(as_inline_code(fault.name()));
+    }
+    page.push_str("| faults | what is counted |\n|---|---|\n");
+    for (counted, names) in groups.iter().rev() {
+        push_row(page, &[&names.join(", "), counted]);
+    }
+    page.push('\n');
 }
 
 /// Appends a fault's own parameters, and a reference to the link parameters if it takes them.
@@ -93,8 +110,8 @@ const INTRODUCTION: &str = r#"<!-- Generated from the registry in `nemeses/fault
 
 # Faults
 
-A test lists its faults in a [suite file](suites.md#a-fault), each with a start time, a target and a
-duration. This list is the test's *plan*:
+A cell's *plan* is its list of [faults](suites.md#a-fault), built-in or
+[user-defined](systems.md#user-defined-faults):
 
 ```toml
 [[cell.faults]]
@@ -105,19 +122,14 @@ for = "6s"                 # or "end": until the workload stops. By default it o
 params = { clients = "with-minority" }
 ```
 
-schism does not assume that a fault worked. It injects the fault and *verifies* it, for example by
-sending probe packets across a partition. When the fault's time is over, schism checks it again,
-heals it, and verifies that it is gone. These steps are performed by the *agent*, a schism process
-on each node.
-
-If schism cannot confirm that a fault took effect, it records the fault as *unverified*, and the run
-is [inconclusive](inconclusive.md) unless the fault is [optional](#optional-faults). The evidence of
-each step, or the reason why it failed, is in the run's *ledger*, the file `faults.jsonl`.
+schism *verifies* each fault after injection and before healing, for example by sending *probe*
+packets across a partition, and finally verifies that it is gone. An *unverified* fault makes the
+run [inconclusive](inconclusive.md), unless it is [optional](#optional-faults). The run's *ledger*,
+`faults.jsonl`, has the evidence of each step.
 
 ## Events in the history
 
-Each fault adds a `begin` and an `end` event to the history. The following fields of these events
-tell the checkers what the fault did:
+A fault's `begin` and `end` events tell the checkers what it did:
 
 | field | value |
 |---|---|
@@ -129,90 +141,66 @@ tell the checkers what the fault did:
 "#;
 
 const LINKS: &str = r#"
-A network fault affects links. If its target is a set of nodes, such as `leader`, the fault affects
-the links from those nodes to all other servers and back. That includes their links to the nodes of
-the system's other [roles](systems.md#roles), such as its database.
+A network fault on nodes affects their links to and from all other servers and the nodes of other
+[roles](systems.md#roles). It can also target links, separated by commas: `n1>n2` is one direction,
+and `n1-n2` is both. Each end can be any node target, as in `clients>leader`.
 
-You can also name links directly. `n1>n2` is the link from n1 to n2, and `n1-n2` is both directions.
-Each end can be any node target, as in `leader-n1`, `clients>leader` or `all-all`. Separate several
-links with commas.
-
-To make a partition intermittent, write `flapping` before its target, as in `flapping n1-n3`. The
-target `flapping` alone is short for `flapping partial`, which repeatedly cuts the link between the
-leader and one other server.
-
-The target of a network fault can also be one of these partition shapes:
+`flapping` before a target makes a partition intermittent; alone, it means `flapping partial`. These
+shapes are network targets too:
 
 | shape | |
 |---|---|
 "#;
 
 const WAITING: &str = r#"
-A target is resolved to nodes at the moment of injection, so `leader` is whichever server leads
-then. Random targets, such as `one`, are drawn from the run's seed. If no node matches, for example
-during an election, the fault waits for up to its parameter `wait` (2 s by default), and is then
-recorded as unverified.
+Targets are resolved at injection, and random ones are drawn from the run's seed. If no node matches
+within `wait`, the fault is unverified.
 
-A run's `plan.toml` records the nodes or links that each fault affected, in the key `hit`. A replay
-of that file ignores `hit` and resolves the target again, so `leader` may be a different server. To
-affect the same nodes or links again, copy the value of `hit` to `target`.
+A run's `plan.toml` records the affected nodes or links in `hit`. A replay resolves the target
+again, unless you copy `hit` to `target`.
 
 ### Overlapping faults
 
-A process normally has one fault at a time. A second fault on the same process waits until the first
-is healed, and its target is called *occupied* meanwhile. The exceptions are:
+A fault *occupies* its process, so a second fault waits until the first is healed. The exceptions
+are:
 
-- A process can be paused or killed while `disk-slow` delays its disk.
-- A [triggered kill](#a-kill-inside-another-fault) does not wait for a pause or a clock fault on its
-  target.
-- A triggered fault that neither stops nor restarts its target, such as `reset` or etcd's `defrag`,
-  does not wait for `disk-slow`, `disk-error`, `disk-full` or a clock fault.
-- The faults `park`, `dns` and `connection-limit` can overlap other faults on the same process.
-- A [user-defined fault](systems.md#user-defined-faults) with `effect = "none"`, such as a
-  compaction, stops occupying its target as soon as it is verified. If it is
-  [periodic](#periodic-faults), other kinds of fault do not wait for it at all.
+- A pause or kill does not wait for `disk-slow`.
+- A triggered `kill` or `power-loss` ends a pause or clock fault early, on all its targets. The
+  shortened fault counts as complete.
+- A triggered fault that neither stops nor restarts its target, such as `reset`, does not wait for
+  `disk-slow`, `disk-error`, `disk-full` or a clock fault.
+- `park`, `dns` and `connection-limit` can overlap other faults.
+- A user-defined fault with `effect = "none"` occupies its target only until it is verified. If it
+  is periodic, other kinds of fault never wait for it.
 
-The suite key `max-harmed` limits how many servers may be affected by faults at once, and a fault
-that would exceed the limit waits. The count is the fewest servers that must be left out for the
-rest to be up and fully connected. For example, isolating one of five servers counts as 1, and
-splitting them into groups of two and three counts as 2.
+A fault also waits if it would exceed `max-harmed`, which counts the fewest servers that must be
+left out for the rest to be up and fully connected. Splitting five servers into two and three counts
+as 2.
 
 "#;
 
 const CONTACT: &str = "\
 ## A fault must touch the system
 
-A fault can be in place and still miss the system under test: a partition of a port that the system
-does not use drops only schism's own probes. Where possible, schism therefore counts the system's
-packets, disk calls or clock reads that the fault affected. The count is in the field `touched` of
-the fault's `end` event, and a count of zero makes the run [inconclusive](inconclusive.md).
+A verified fault can miss the system, as a partition of an unused port does. schism therefore counts
+what each fault affected, in the field `touched` of its `end` event. A count of zero makes the run
+inconclusive, as does a clock fault that missed a service's short-lived programs. A count of zero is
+only a [blind spot](verdicts.md#blind-spots) if:
 
-A clock fault can also miss part of a service. If the service starts short-lived programs that exit
-before schism can patch their clocks, those programs saw the true time, and the run is inconclusive
-too.
+- The fault is optional or from a random plan, and another fault took effect.
+- Another fault of the same kind, on the same ports, affected the system.
+- Its links were idle because of who was elected, as between two Raft followers.
+- It picks packets at random, and by chance picked none of the few that were sent.
+- It skews the wall clock, but its targets read only monotonic clocks.
+- It is a network fault on SSH hosts, where schism cannot count packets.
 
-In the following cases, a fault that touched nothing does not prevent a pass. The verdict lists it
-as a [blind spot](verdicts.md#blind-spots) instead:
-
-- The fault is [optional](#optional-faults) or was drawn by a [random plan](#random-plans), and
-  another fault of the run took effect.
-- A fault of the same kind, on the same ports, did affect the system at another time in the run.
-- The fault's links were idle because of who was elected. For example, two Raft followers talk only
-  to the leader, so a partition between them drops no packet.
-- The fault picks packets at random, as `lossy` does, and by chance it picked none of the few that
-  the system sent.
-- The fault skews the wall clock, but its targets read only monotonic clocks.
-- The fault is a network fault on SSH hosts, where schism cannot count packets.
-
-A fault that was verified still counts as having taken effect if a later fault hides its effect, as
-when a partition cuts a link that is already slow.
+A verified fault still counts if a later fault hides its effect, as when a slow link is cut.
 
 ";
 
 const TRIGGERS: &str = r#"## Triggers
 
-A fault with the key `on` starts when an event occurs, instead of at a fixed time. This event is the
-fault's *trigger*:
+A fault with the key `on` starts at an event, its *trigger*:
 
 ```toml
 faults = [
@@ -226,28 +214,24 @@ faults = [
 |---|---|
 | `"leader-change"` | most servers name a different leader than before; they are polled every 100 ms |
 | `"grant"` | a client acquires a lock |
-| `{ log = "REGEX" }` | a matching line is appended to a server's log during the workload; logs are polled every 5 ms |
-| `{ milestone = "NAME" }` | a server logs the line that marks one of the system's [milestones](explore.md#milestones), such as taking a snapshot |
+| `{ log = "REGEX" }` | a server logs a matching line during the workload; logs are polled every 5 ms |
+| `{ milestone = "NAME" }` | a server logs that [milestone](explore.md#milestones) |
 | `{ start = "NAME" }`, `{ end = "NAME" }` | the fault with this `name` was verified, or healed |
-| `{ op = "write", type = "ok", nth = 1 }` | the history records the `nth` event of this function and `type`: `invoke`, `ok` (the default), `fail` or `info`. The target `trigger` is then the server that the operation addressed; with that target, only operations whose server is known count |
+| `{ op = "write", type = "ok", nth = 1 }` | the history records the `nth` event of this function and `type`: `invoke`, `ok` (the default), `fail` or `info`. The target `trigger` is the operation's server, and skips operations whose server is unknown |
 | `{ step = "acquire", message = "reply", nth = 1 }` | a client's `nth` `request` or `reply` of that function is on its way; see [faults at a message](sweep.md#faults-at-a-message) |
 | `{ function = "raft.(*Raft).dispatchLogs", nth = 1 }` | a goroutine makes the `nth` call of that function in a Go program; see [code points](code-points.md) |
 | `{ file = "*.wal", call = "sync", nth = 1 }` | a server is about to make its `nth` `write`, `sync`, `rename` or `unlink` on matching files of its data directory |
 
-A trigger ignores events that occur before the fault's `at`, which is 0 s by default. Faults are
-numbered in the order of `at`, so a triggered fault can have a lower number than a timed fault that
-starts before it. The event that fired the trigger is recorded in the field `trigger` of the fault's
-history events.
+A trigger ignores events before the fault's `at` (0 s by default), which also orders the faults'
+numbers. The history records the event in the fault's field `trigger`.
 
-With `repeat = 3`, a triggered fault is injected three times, each time at a new event. If the next
-event comes before the previous injection has ended, the injections overlap, or the event is skipped
-if the target stays occupied. If the trigger fires fewer than `repeat` times (once by default), the
-run is inconclusive.
+The fault is injected at `repeat` events (one by default); with fewer, the run is inconclusive.
+Injections may overlap, but an event is skipped if the target stays occupied.
 
 ### Missed windows
 
-A fault that has to wait is still injected, but it may no longer test what the plan asks for. Unless
-the fault is optional, a run without a violation is inconclusive in these cases:
+A fault that had to wait may no longer test what the plan asks for. Unless it is optional, these
+waits make a run inconclusive:
 
 | trigger | the fault |
 |---|---|
@@ -255,23 +239,17 @@ the fault is optional, a run without a violation is inconclusive in these cases:
 | `end`, or a step of `phases` | waited for another fault for more than 500 ms |
 | any other | waited that long for another fault, or for longer than `wait` for its target |
 
-Other waits for a fault are listed as blind spots. A fault without a trigger is aimed at no event,
-so it is listed only after 500 ms. To run one fault after another, use `on = { end = "NAME" }`.
+Other waits for a fault are blind spots, although a fault without a trigger may wait 500 ms. To run
+faults in sequence, use the trigger `end`.
 
 ### File triggers
 
-A file trigger starts a fault just before a server's file system call, for example to kill the
-server between a write and its sync. `file` is a glob pattern for file names or for paths relative
-to the data directory, such as `*.wal`. A rename matches if either its old or its new path does.
-Like the [disk faults](#disk-faults), file triggers need `/dev/fuse`.
+File triggers need `/dev/fuse`. `file` is a glob pattern for names or paths relative to the data
+directory; a rename matches by either path. Each server counts its own calls. `call = "sync"`
+excludes directory syncs, the system calls `sync` and `syncfs`, and the writeback of memory-mapped
+pages.
 
-Each server counts its own matching calls, and the first server to reach `nth` fires the trigger.
-`call = "sync"` counts syncs of a single file. It does not count syncs of a directory, the system
-calls `sync` and `syncfs`, or the kernel's writeback of memory-mapped pages.
-
-schism blocks the triggering call until the fault is installed, for at most 2 s, while the server's
-other threads keep running. What then happens to the blocked call depends on the fault, and is
-recorded in `faults.jsonl`:
+schism blocks the calling thread until the fault is installed, for at most 2 s:
 
 | fault on that server | the blocked call |
 |---|---|
@@ -279,149 +257,91 @@ recorded in `faults.jsonl`:
 | `freeze` or a clock fault | completes as the process stops, because Linux cannot stop a thread that waits for FUSE |
 | `disk-slow`, `disk-error`, `disk-full` | is subject to the fault, if it is a write or a sync |
 
-If the blocked call proceeds before the fault is installed, for example because the 2 s ran out, the
-fault is recorded as unverified. The fault cannot wait for its target either: it is also unverified
-if, at that moment, no node matches the target or another fault occupies it.
+The fault is unverified if the call proceeds too early, or if the target is missing or occupied at
+that moment. These faults start after the call, without blocking it:
 
-In these cases the triggering call is not blocked, so the fault starts after the call:
-
-- The fault has a `delay`, which postpones its injection.
-- The fault needs time or a working server to be installed. This applies to `restart`,
-  `rolling-restart`, `rollback`, `suspend`, membership changes and user-defined faults.
-- The fault is `disk-slow`, `disk-error` or `disk-full`, and the call is a rename or an unlink. The
-  kernel locks the directory during these calls, and schism must read that directory to install the
-  fault.
-
-### A kill inside another fault
-
-A `kill` or `power-loss` that has a trigger (`on`) does not wait for a pause, a clock fault or a
-slow disk on its target to end. It kills the process at once. In this example, a server loses power
-one second into a disk stall:
-
-```toml
-faults = [
-    { fault = "disk-slow", params = { delay = "1h" }, for = "5s", name = "stall" },
-    { fault = "power-loss", target = "trigger", on = { start = "stall" }, delay = "1s" },
-]
-```
-
-What happens to the surrounding fault depends on its kind. `disk-slow` continues after the kill. A
-pause or a clock fault cannot outlive its process, so schism ends it early: it checks the fault once
-more just before the kill, and heals it on all its targets just after. The shortened fault still
-counts as complete.
+- a fault with a `delay`;
+- `restart`, `rolling-restart`, `rollback`, `suspend`, membership changes and user-defined faults,
+  which need time or a working server;
+- `disk-slow`, `disk-error` and `disk-full` at a rename or unlink, which locks the directory.
 
 ## Times that scale
 
-A fault's `at`, `delay`, `for` and `every` can be written as multiples of the system's own timeouts,
-so that one plan fits both fast and slow systems. Examples are `for = "2 leases"` and
-`at = "1s + 1.5 elections"`. In a cell, the values in a fault's `params` do not scale, so the
-latency of `slow`, which is also named `delay`, must be a plain duration.
+So that one plan fits fast and slow systems, `at`, `delay`, `for` and `every` accept multiples of
+the system's timeouts, as in `"1s + 1.5 elections"`. In a cell, values in `params` do not scale.
 
 | unit | length |
 |---|---|
 | `election` | the longest election timeout, which is twice `election-timeout`; 1 s if the system declares none |
 | `lease` | the longest time until an abandoned lock is free. It follows the lease that was granted, if that is longer than `ttl` |
-| `timeout` | the longer of `election` and `lease`; 5 s if the test has neither an election timeout nor a lease |
+| `timeout` | the longer of `election` and `lease`; 5 s if the cell has neither |
 
 ## Periodic faults
 
-`every` repeats a fault at a fixed period. The first occurrence is at the time `at`, and the fault
-repeats until the run's time limit, or `repeat` times if that key is set. A random target, such as
-`one`, is drawn again for each occurrence.
+`every` repeats a fault from `at` until the time limit, or `repeat` times. A random target is drawn
+again each time.
 
 ```toml
 faults = [{ fault = "compact", every = "500ms", for = "1ms" }]
 ```
 
-An occurrence of a periodic fault is skipped in these cases:
+An occurrence is skipped if the previous one is still active, its target is missing or occupied, or
+it would outlast the time limit. A pass requires at least one injected occurrence, or `repeat` of
+them, and all must be verified.
 
-- The previous occurrence is still active.
-- No node matches the target, or another fault occupies it.
-- The occurrence would not end before the run's time limit.
+A periodic fault whose targets keep serving, such as one with `effect = "none"`, is *background
+maintenance*. Other faults may make it fail, so one verified occurrence is enough, and failures are
+a blind spot. It is abandoned 2 s after the workload stops.
 
-A run can pass only if every occurrence that was injected was also verified. At least one occurrence
-must be injected, or `repeat` of them if that key is set.
-
-A periodic fault whose targets keep serving requests counts as *background maintenance*. An example
-is a compaction that is [defined](systems.md#user-defined-faults) with `effect = "none"`.
-Maintenance runs at the same time as other faults, which may make it fail, so one verified
-occurrence is enough for a pass. The verdict lists failed occurrences as a
-[blind spot](verdicts.md#blind-spots). An occurrence that is still running 2 s after the workload
-stops is abandoned.
-
-The report shows a periodic fault as one row with one fault number, while the history has a `begin`
-and an `end` event for each occurrence. Once an occurrence has been verified, `faults.jsonl` records
-only the verifications and failures of later occurrences, and omits their other steps.
+All occurrences share one fault number. After the first verified one, `faults.jsonl` records only
+verifications and failures.
 
 ## Ending on a condition
 
-With the key `until`, a fault lasts until a condition holds. For example, a follower can stay
-partitioned until it has missed 5,000 writes.
+With the key `until`, a fault lasts until a condition holds:
 
 | `until` | the fault ends when |
 |---|---|
-| `{ log = "REGEX" }`, `{ milestone = "NAME" }` | a matching line is appended to any server's log |
+| `{ log = "REGEX" }`, `{ milestone = "NAME" }` | any server logs a matching line |
 | `{ writes = 5000 }` | this many client writes were acknowledged since it began |
 | `{ command = "test -e snapshot" }` | the shell command has succeeded in the directory of every target node, or of the first server for a link fault. It is retried after 200 ms, and each run may take 10 s |
 
-For a fault with `until`, `for` is the longest time to wait for the condition. It defaults to ten
-times the [usual duration of a fault](suites.md#derived-defaults), and at least a minute. If you set
-no `time-limit`, the run is extended while the fault waits. If `for` or the time limit is reached
-before the condition holds, the run is inconclusive.
+If `for` or the time limit is reached first, the run is inconclusive. Here `for` defaults to ten
+times the [usual duration](suites.md#derived-defaults), and at least a minute. Without a
+`time-limit`, the run is extended while the fault waits.
 
 ## Optional faults
 
-A fault that did not take effect normally makes the run inconclusive. With `optional = true`, the
-run can still pass, and the verdict lists the fault as a [blind spot](verdicts.md#blind-spots). At
-least one fault of the run must take effect, however. An optional fault is excused in these cases:
+A fault with `optional = true` is only a blind spot if its trigger never fires, its target is
+missing or occupied, it is unverified, or its `until` is never met. At least one fault of the run
+must still take effect.
 
-- Its trigger did not fire.
-- No node matched its target, or another fault occupied the target.
-- It was injected, but could not be verified.
-- Its `until` condition was never met.
-
-A run does not wait for the trigger of an optional fault. If you set no `time-limit`, the run is
-extended to fit the fault only once its trigger has fired. If you set `time-limit`, and the trigger
-fires too late for the fault to fit, the fault is not injected.
+A run does not wait for an optional fault's trigger. If it fires too late for the fault to fit, the
+run is extended; with a `time-limit`, the fault is skipped instead.
 
 ## Random plans
 
-With the suite key [`random-faults`](suites.md#random-faults), schism draws faults from the run's
-seed. For example, `random-faults = { faults = ["kill", "partition", "disk-slow"], rate = 12 }`
-injects about 12 faults a minute, with random targets, times and parameters. Each listed fault is
-drawn once before any is drawn again.
+[`random-faults`](suites.md#random-faults) draws faults, targets, times and parameters from the
+run's seed. Each listed fault is drawn once before any repeats. All damage to data goes to one
+server, so that a copy survives.
 
-In a random plan, all faults that damage data go to the same server, because damage on several
-servers could destroy every copy.
+`random-faults = { faults = "all" }`, or a list with `version = 4`, draws a *dense* plan:
 
-`random-faults = { faults = "all" }` draws a *dense* plan, in which some fault is active most of the
-time. To get a dense plan from your own list of faults, add `version = 4`. A dense plan has these
-properties:
+- Each fault lasts between 50 ms and ten [timeouts](#times-that-scale), and the next follows within
+  one timeout. For a single server without leases, a timeout is at most 1 s.
+- Unless `max-harmed` is set, about half of the faults are paired with a second, which starts during
+  the first, at the next leader change, or during recovery.
+- Some faults are triggered by client operations and, if a listed fault needs `/dev/fuse`, by file
+  system calls.
+- User-defined faults with `effect = "none"` repeat in the background.
+- Every fault is optional, because an earlier one may have removed its target.
+- Without a `time-limit`, the run draws every listed fault and ends one second after the last, or
+  later if a workload has not reached [`min-ok`](suites.md#coverage).
 
-- Each fault lasts between 50 ms and ten [timeouts](#times-that-scale), and the next fault follows
-  within one timeout. A timeout is the longer of the lease and the longest election timeout. For a
-  single server without leases it is at most 1 s, because there is no failover to wait for.
-- About half of the faults are paired with a second fault, which starts during the first, at the
-  next leader change, or while the cluster recovers from the first. There are no such pairs if the
-  test sets `max-harmed`.
-- Some faults are [triggered](#triggers) by a client operation. If one of the listed faults needs
-  `/dev/fuse` anyway, some are also triggered by a server's file system call.
-- [User-defined faults](systems.md#user-defined-faults) with `effect = "none"`, such as a
-  compaction, repeat in the background throughout the plan.
-- Every fault is [optional](#optional-faults), because an earlier fault may have removed its target.
-- If you set no `time-limit`, the run is long enough for each listed fault to be drawn, and ends one
-  second after the last fault. It is extended if a workload has not yet completed
-  [`min-ok`](suites.md#coverage) successful operations.
+`version = 5`, which `schism explore` uses, adds the targets `hub` and `all-all`. It also aims
+pauses, kills and clock faults at lock holders and waiters or, with a single server, at any client.
 
-`version = 5` draws dense plans with more targets, and is the version that `schism explore` uses. It
-adds the network targets `hub` and `all-all`. It also aims pauses, kills and clock faults at clients
-that hold or wait for a lock. If the system has a single server, any client can be a target.
-
-To repeat a run that used `faults = "all"`, run its `plan.toml` instead of reusing its seed. The
-meaning of `"all"` grows when schism or the system gains a fault, and the same seed then draws a
-different plan.
-
-A system can [define further faults](systems.md#user-defined-faults) as shell commands.
+`"all"` grows with each new fault, so repeat such a run from its `plan.toml`, not its seed.
 
 "#;
 
@@ -430,37 +350,36 @@ A system can [define further faults](systems.md#user-defined-faults) as shell co
 const SHARED: &str = "
 ## Membership changes
 
-`add-member`, `remove-member` and `replace-member` change the cluster's membership by running the
-system's [membership hooks](systems.md#membership), which are commands in its `system.toml`. To
-verify a change, schism runs the `list` hook, which must report the expected members after
-injection, before healing and after healing. The field `members` of the fault's history events has
-the new membership.
+Membership faults run the system's [membership hooks](systems.md#membership). The `list` hook must
+report the expected members, which the history records in the field `members`. A node always joins
+with an empty data directory. Before a member is removed, schism reads its data for the checkers.
 
-A node always joins the cluster with an empty data directory. Before a member is removed, schism
-reads the workload's data from it, so that the checkers still see what that member had stored.
+## Process clocks
+
+`clock` and `clock-drift` briefly stop each target process and patch its vDSO, the code through
+which it reads the time. They need x86_64 and permission to use ptrace. They do not affect the
+host's clock, monotonic clocks, kernel timers, file timestamps, or system calls that bypass the
+vDSO.
+
+A forked child inherits the skew. A newly executed program sees the true time until it is patched,
+within tens of milliseconds.
 
 ## Disk faults
 
-`power-loss`, `disk-slow`, `disk-error` and `disk-full` intercept a server's file system calls by
-mounting a FUSE file system on its data directory. They need `/dev/fuse`, and the `local`, `docker`
-or `ssh` backend. The mounted directory supports neither extended attributes nor `O_TMPFILE`.
+Disk faults mount a FUSE file system, without extended attributes or `O_TMPFILE`, on the data
+directory. They need `/dev/fuse`, and the `local`, `docker` or `ssh` backend. schism verifies their
+effect on its own *probe file* there, and checks that the services have written to the directory.
 
-schism verifies a disk fault on a *probe file*, a file of its own in the data directory. It also
-checks that the services have written to that directory, because a fault on an unused directory
-would test nothing.
-
-`disk-slow`, `disk-error` and `disk-full` also count how many of the services' own calls they
-affected. A count of zero does not fail verification, but it means that the fault
-[did not touch the system](faults.md#a-fault-must-touch-the-system).
+A service may exit under `disk-slow`, `disk-error` or `disk-full`, and is restarted after healing.
+Under the last two it may also panic, and a server that is not ready 6 s after healing is restarted,
+which is a blind spot. A segmentation fault or nil dereference is never deliberate, and remains a
+violation.
 
 ## Damaged data
 
-`corrupt`, `wipe` and `rollback` kill a server's services, damage its data directory, and restart
-the services on the damaged data. They do not follow symbolic links in the data directory.
-
-A server may refuse to run on damaged data. If one of its services has exited by the time the fault
-ends, schism restores the undamaged data and restarts the service. If the services are still
-running, the damage stays, and it is up to the system to repair it.
+A server may refuse to run on damaged data. If a service has exited when the fault ends, schism
+restores the data and restarts it. Otherwise the damage stays for the system to repair. Symbolic
+links in the data directory are not followed.
 ";
 
 fn push_param_table(page: &mut String, params: &[Param]) {

@@ -13,8 +13,7 @@ use crate::fault::Injection;
 use crate::strike::Strike;
 
 pub(crate) const EVIDENCE: &str = "\
-    [Membership changes](#membership-changes) describes what this fault needs from the system, \
-    and how it is verified.";
+    See [Membership changes](#membership-changes).";
 
 /// The usual duration of one membership change and its reversal.
 pub(crate) const CHANGE_OVERHEAD: Duration = Duration::from_secs(8);

@@ -12,8 +12,7 @@ const DETAILS: &str = r#"| function | value of the invocation | value when ok |
 |---|---|---|
 | `txn` | steps `["append", key, v]` and `["r", key, null]` | the same, with each read's list, or null for an absent key |
 
-The [guide to transactions](transactions.md) explains how to choose the isolation level that is
-checked.
+See [transactions](transactions.md).
 "#;
 
 pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {

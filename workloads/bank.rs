@@ -38,8 +38,7 @@ const DETAILS: &str = r#"| function | value of the invocation | value when ok |
 | `transfer` | `{"from": "a0", "to": "a1", "amount": 3}` | the same |
 | `read` | null | `{"a0": 17, "a1": 23, ...}` |
 
-After the faults are healed, all balances are read through every server. See the
-[guide to transactions](transactions.md).
+After healing, all balances are read through every server. See [transactions](transactions.md).
 "#;
 
 pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {

@@ -6,9 +6,8 @@ use crate::observed;
 use crate::spec::WorkloadSpec;
 use crate::workload::{COMMAND, Placement};
 
-const DETAILS: &str = r#"A test that sets the suite key `command`, such as `command = "pytest tests/"`, uses this workload.
-Your command generates the load, so the system's client program needs to implement only the function
-`status`. See [your own tests](own-tests.md).
+const DETAILS: &str = r#"The suite key `command` selects this workload. Its client needs only the function `status`. See
+[your own tests](own-tests.md).
 "#;
 
 pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {

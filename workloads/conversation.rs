@@ -77,13 +77,9 @@ const PARAMS: &[Param] = &[
 ];
 
 const DETAILS: &str = "\
-[`schism sweep`](sweep.md) runs this workload many times, once for each combination of a fault and a
-message (a request or reply of the lock client). Each run follows a short script, and ends when the
-script does. Nothing is written to a protected resource: only the lock itself is checked.
-
-The client under test runs on the node `c1`. Its *rivals*, the clients that compete with it for the
-lock, run on `c2`. Before the script begins, each client acquires and releases a private lock, so
-that its connections are already open. The parameter `script` selects what `c1` then does:
+[`schism sweep`](sweep.md) runs this workload, which follows a script and uses no protected
+resource. The client under test runs on `c1`, and its *rivals* for the lock on `c2`. Each first
+acquires and releases a private lock, to open its connections.
 
 | script | what c1 does |
 |---|---|
@@ -94,19 +90,15 @@ that its connections are already open. The parameter `script` selects what `c1` 
 | `contended` | is refused without waiting, while a second rival keeps trying for two leases |
 | `takes-over` | asks for the lock when the lease of a killed holder has run out |
 
-In `takes-over`, the holder dies of a fault that the cell must have, and that a sweep adds:
-`{ on = { op = \"acquire\", nth = 4 }, fault = \"kill\", target = \"c2\", for = \"100ms\" }`. The rest of
-this section is about the faults that follow it.
+`takes-over` needs this preparatory fault, which a sweep adds:
+`{ on = { op = \"acquire\", nth = 4 }, fault = \"kill\", target = \"c2\", for = \"100ms\" }`.
 
-As soon as a fault begins, the rivals try to get the lock. If one of its calls fails, `c1` stays
-alive but does not retry, so that a lock that it left behind by mistake is noticed. `c1` repeats
-only a `release` with an unknown outcome and, with `persistent = true`, its `acquire`.
-
-After the fault is healed, the lock must still be usable. First a rival must be able to acquire it.
-Then `c1` must be able to acquire it again, and keep it for longer than one lease.
+When any other fault begins, the rivals try to get the lock. So that an orphaned lock is noticed,
+`c1` retries only a `release` with an unknown outcome and, if `persistent`, its `acquire`. After
+healing, a rival must be able to acquire the lock, and then `c1` must hold it for more than a lease.
 
 A run is inconclusive if a call ends with an error before any fault, or if `c1` has no fault and
-waits in vain, because the script then did not test what it describes.
+waits in vain.
 ";
 
 pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {

@@ -36,8 +36,7 @@ const DETAILS: &str = "\
 | `add` | n, from 1 to 9 | n |
 | `read` | null | the sum of all increments |
 
-After the faults are healed, the counter is read through any server, with up to twenty attempts. It
-is then read through each server in turn.
+After healing, the counter is read through any server (twenty attempts), and then through each.
 ";
 
 pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {

@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use params::{Param, Params};
+use params::{Param, ParamKind, Params};
 
 use crate::WORKLOADS;
 use crate::workload::Workload;
@@ -11,28 +11,61 @@ const INTRODUCTION: &str = r#"<!-- Generated from the registry in `workloads/lib
 
 # Workloads
 
-A workload chooses the operations that clients send during a test. Select one with the suite key
-`workload`, and set its parameters with `workload-params`.
+A workload chooses the operations that clients send. Select one with the suite key `workload`, and
+set its parameters with `workload-params`.
 
-Each section below names the [checkers](checkers.md) that judge its workload. In addition, every run
-is checked for server crashes (`crash`) and for forbidden lines in the servers' logs
-(`log-pattern`). Every workload that has clients is also checked for `availability`.
+Each section names the [functions](client-protocol.md#functions) and [checkers](checkers.md) that
+its workload uses by default. Every run is also checked by `crash`, `log-pattern` and, if it has
+clients, `availability`.
 
-Operations are sent by client *threads*, each of which has one operation in progress at a time. The
-number of threads is the parameter `clients` (client nodes) times `processes` (threads on each
-node). The parameter `route` decides which server a thread talks to:
+## Shared parameters
 
-- With `route = "fixed"`, each thread always uses the same server: with n servers, thread i uses
-  server i mod n. Both sides of a partition then get requests, and the availability of each server
-  can be measured. A follower that does not forward requests to the leader rejects those of its
-  threads.
-- With `route = "any"`, the client program chooses the server, and may follow the leader. A lock
-  holder can then keep renewing its lease when one server fails.
+Each client *thread* has one operation in progress at a time. With `route = "fixed"` and n servers,
+thread i uses server i mod n, so both sides of a partition get requests; a follower that does not
+forward them rejects them. With `route = "any"`, the client may follow the leader, so a holder can
+keep renewing when one server fails.
 "#;
+
+/// The parameters that the page describes once, by the workload whose declaration it shows.
+const SHARED: &[(&str, &[&str])] = &[
+    ("register", &["clients", "processes", "route", "rate"]),
+    (
+        "lock",
+        &["ttl", "handovers", "backoff", "drift", "notice-bound"],
+    ),
+    ("append", &["isolation"]),
+];
+
+fn shared_params() -> Vec<Param> {
+    let mut shared: Vec<Param> = Vec::new();
+    for &(workload, names) in SHARED {
+        let workload = crate::find(workload).expect("the workload is built in");
+        let params = workload.params().iter();
+        shared.extend(params.filter(|param| names.contains(&param.name)));
+    }
+    shared
+}
+
+/// Whether two parameters differ at most in their defaults.
+fn is_same_param(a: &Param, b: &Param) -> bool {
+    let same_values = match (a.kind, b.kind) {
+        // The order of the choices only sets the default.
+        (ParamKind::Choice(left), ParamKind::Choice(right)) => {
+            left.len() == right.len() && left.iter().all(|word| right.contains(word))
+        }
+        _ => a.expects() == b.expects(),
+    };
+    a.name == b.name && a.about == b.about && same_values
+}
 
 /// The list of workloads as a Markdown page.
 pub fn markdown() -> String {
     let mut page = String::from(INTRODUCTION);
+    page.push_str("\n| parameter | type | description |\n|---|---|---|\n");
+    for param in shared_params() {
+        let Param { name, about, .. } = param;
+        let _ = writeln!(page, "| `{name}` | {} | {about} |", param.expects());
+    }
     for (index, workload) in WORKLOADS.iter().enumerate() {
         push_workload_section(&mut page, *workload, &WORKLOADS[..index]);
     }
@@ -59,9 +92,7 @@ fn push_workload_section(page: &mut String, workload: &dyn Workload, earlier: &[
         workload.about()
     ));
     line(format!(
-        "| with default parameters | |\n|---|---|\n\
-         | [functions](client-protocol.md#functions) that it calls | {} |\n\
-         | [checkers](checkers.md) | {} |\n",
+        "- Functions: {}\n- Checkers: {}\n",
         if functions.is_empty() {
             "none".to_owned()
         } else {
@@ -84,14 +115,28 @@ fn push_workload_section(page: &mut String, workload: &dyn Workload, earlier: &[
 }
 
 fn format_details_and_params(workload: &dyn Workload) -> String {
-    if workload.params().is_empty() {
-        return workload.details().trim_end().to_owned();
+    let all_shared = shared_params();
+    let (shared, own): (Vec<Param>, Vec<Param>) = workload
+        .params()
+        .iter()
+        .partition(|param| all_shared.iter().any(|other| is_same_param(param, other)));
+    let mut text = workload.details().trim_end().to_owned();
+    if !shared.is_empty() {
+        let defaults: Vec<String> = shared
+            .iter()
+            .map(|param| format!("`{} = {}`", param.name, param.default()))
+            .collect();
+        // `schism list workloads NAME` also prints the section that this link names.
+        let _ = write!(
+            text,
+            "\n\n[Shared parameters](#shared-parameters) default to {}.",
+            defaults.join(", ")
+        );
     }
-    let mut text = format!(
-        "{}\n| parameter | default | type | description |\n|---|---|---|---|",
-        workload.details()
-    );
-    for param in workload.params() {
+    if !own.is_empty() {
+        text.push_str("\n\n| parameter | default | type | description |\n|---|---|---|---|");
+    }
+    for param in &own {
         let Param { name, about, .. } = param;
         let (default, kind) = (param.default(), param.expects());
         let _ = write!(text, "\n| `{name}` | `{default}` | {kind} | {about} |");

@@ -48,22 +48,15 @@ fn holder_params(params: &Params) -> Params {
     settings::with_holder_defaults(params, &json!({"holder": "fenced", "get-ratio": 0.0}))
 }
 
-const DETAILS: &str = r#"The candidates form a queue for the election `H0`, and the first in the queue is the leader. The
-leader writes with a fencing token, like a `fenced` holder in the
-[`lock` workload](workloads.md#lock). It then resigns, and joins the queue again.
-
-The other candidates do not poll. When a candidate's `acquire` is refused, the client sets a watch
-on the leader or on the preceding candidate, and the candidate calls `wait` until that watch fires.
-The [client protocol](client-protocol.md#election-queues) specifies `acquire` and `wait` for such a
-queue.
+const DETAILS: &str = r#"The first candidate in the [queue](client-protocol.md#election-queues) `H0` writes like a `fenced`
+holder, resigns and rejoins. The others call `wait` until their watch fires.
 
 | function | value of the invocation | result |
 |---|---|---|
 | `acquire` | `{"ttl_ms","watch"}` | `{"token"}` for the first in the queue; fails with the error `held` for the others |
 | `wait` | `{"wait_ms"}` | `{"token"}` of the candidate that left; null if the watch did not fire |
 
-By default, the checker `wake-ups` reports a violation if a failover wakes more than one candidate.
-To allow more, set `max-wake-ups` in `checker-params`.
+A failover may wake one candidate, unless you raise `max-wake-ups` in `checker-params`.
 "#;
 
 pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {

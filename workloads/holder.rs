@@ -43,15 +43,10 @@ pub const LATE_GRANT: &str = "late-grant";
 pub const HANDOVER_DELAY_NS: u64 = 1_000_000_000;
 
 /// The operations and rules of a holder, for the reference page.
-pub(crate) const DETAILS: &str = r#"Each client thread competes for one lock: thread i uses lock number i mod `keys`. The lock guards a
-key of the same name in the [protected resource](systems.md#what-a-lock-protects), a store outside
-the system under test. A thread repeats this cycle:
-
-- It calls `acquire` until it gets the lock, and waits for about `backoff` between attempts.
-- While it holds the lock, it writes to the protected resource with `put`, and occasionally reads
-  with `get` instead. It calls `renew` at the interval `renew-every`.
-- After about `writes-per-hold` writes, it calls `release`, and pauses so that another thread can
-  get the lock. One hold in five is much shorter.
+pub(crate) const DETAILS: &str = r#"Thread i competes for lock i mod `keys`, which guards a key of the same name in the
+[protected resource](systems.md#what-a-lock-protects). A holder releases after about
+`writes-per-hold` writes, and pauses so that another thread can get the lock. One hold in five is
+much shorter.
 
 | function | value of the invocation | value when ok |
 |---|---|---|
@@ -61,66 +56,38 @@ the system under test. A thread repeats this cycle:
 | `get` | null | `{"v","token"}`, the latest write |
 | `release` | `{"token"}` | |
 
-**The parameter `holder` selects the safeguard against stale writes.** A stale write is a former
-holder's write that the resource accepts after a write of its successor. Every write carries the
-holder's fencing token, but only the `fenced` mode checks it.
+**The parameter `holder` selects the safeguard against a stale write**, which is a former holder's
+write that the resource accepts after a write of its successor:
 
 | `holder` | safeguard |
 |---|---|
 | `naive` | none: the holder trusts that it still has the lock |
-| `deadline` | before each write, the holder checks on a monotonic clock that its lease has not expired |
-| `fenced` | the resource rejects a write whose token is older than one that it has already seen |
-| `advisory` | none, and the checker `stale-writes` is not run; use it for a lock that has no fencing tokens |
+| `deadline` | before each write, the holder checks its lease on a monotonic clock |
+| `fenced` | the resource rejects a token that is older than one that it has seen |
+| `advisory` | none, and `stale-writes` is not run; for a lock without fencing tokens |
 
-**A hold is identified by its key and fencing token, not by a process number.** As in Jepsen, a
-thread gets a new process number after an operation with an unknown outcome (`info`). If that
-operation was a `renew` or `put`, the client still has its lease, so the thread continues with the
-same token. A checker that grouped operations by process would wrongly see two holders. For this
-reason, `renew`, `put` and `release` carry the token in their invocation.
+**A hold is identified by its key and fencing token**, because a thread gets a new process number
+after an unknown outcome (`info`), but keeps its lease. A hold ends only when:
 
-**A thread stops acting as the holder** after any of the following. Other failures, such as a
-refused connection, do not end its hold.
+- The thread calls `release`, whatever the outcome, or its client is killed.
+- A `renew` or `put` fails with `not-held`, `stale-token` or `deadline-passed`.
+- The client sends a [`lost` event](client-protocol.md#unsolicited-events) for the lock, with this
+  hold's token or none.
 
-- It has called `release`, whatever the outcome.
-- A `renew` or `put` fails with the error `not-held`, `stale-token` or `deadline-passed`.
-- The client program sends an unsolicited [`lost` event](client-protocol.md#unsolicited-events) for
-  the lock. If the event names a token, it must be the token of this hold.
+**A holder that has lost its lock still calls `release`**, which must not free its successor's lock.
 
-**A holder that learns that it has lost its lock still calls `release`** with its old token, as
-applications do in a `finally` block. This tests that a late release does not free the lock of the
-next holder.
+**A holder skips a renewal that it missed** during a long operation, as many real clients do, so it
+can write before a failed renewal warns it. After a write that outlasted the lease, holders rotate
+through four behaviours, which expose different bugs: keep writing and renew before releasing;
+release at once; renew at once; release at once.
 
-**A holder that resumes after its lease has expired** can trigger different bugs, depending on what
-it does next. Whenever a write took longer than the lease, for example because the holder was
-paused, the workload therefore picks the next of these behaviours, in rotation:
-
-| such write of the run | what its holder does next |
-|---|---|
-| first | keeps writing, and renews before it releases |
-| second | releases at once |
-| third | renews at once |
-| fourth | releases at once |
-
-**A holder does not catch up on a missed renewal.** If an operation takes longer than `renew-every`,
-the `renew` that became due meanwhile is skipped, and the next is due one period later. Many real
-clients behave like this, because their timers drop missed ticks. A holder whose lease expired during
-a pause therefore resumes by writing, before a failed renewal can warn it. That stale write is the
-bug that this workload looks for.
-
-**A holder that a fault is about to target** keeps its lock for two lease durations, regardless of
-`writes-per-hold`, so that it still holds the lock when the fault begins. The fault `freeze` pauses
-schism's built-in holder at the worst moment:
+**A holder that a fault is about to target** keeps its lock for two leases. `freeze` pauses the
+built-in holder
 [between its lease check and its write](client-protocol.md#pausing-a-holder-at-its-write).
 
-**A client that is killed** forgets its locks. After a restart, its threads begin with `acquire`.
-
-**An `acquire` with an unknown outcome** may have been granted. The thread has no token, so it
-writes nothing and calls `acquire` again. If a lease was granted, it is expected to expire unused.
-If the client reports the grant late, the thread releases that lock.
-
-**After a `put` with an unknown outcome**, the next holder of the lock begins with a `get`. This
-read shows whether the resource accepted the write, before the new holder overwrites it. With
-`get-ratio = 0`, the read is omitted.
+**After an unknown outcome** of `acquire`, the thread tries again, and releases a grant that is
+reported late. After that of a `put`, the next holder first reads whether the write was accepted,
+unless `get-ratio = 0`.
 "#;
 
 pub(crate) const FUNCTIONS: &[(&str, Meaning)] = &[

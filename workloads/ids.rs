@@ -31,8 +31,8 @@ const DETAILS: &str = "\
 |---|---|---|
 | `generate` | null | the id |
 
-After the faults are healed, the workload requests five more ids through any server, and then five
-through each server. This reveals duplicates that a failover at the very end of the run would cause.
+To cover a late failover, five more ids are requested after healing through any server, and five
+through each.
 ";
 
 pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {

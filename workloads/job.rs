@@ -49,26 +49,18 @@ fn job_run_key(firing: u64) -> Value {
     format!("{KEY_PREFIX}0/{firing}").into()
 }
 
-const DETAILS: &str = r#"Each client acts as a job scheduler, which acquires and renews the lock `J0` as in the
-[`lock` workload](workloads.md#lock). A client program that supports `lock` needs no further
-functions, and the lock needs no fencing tokens.
-
-A *firing* is one scheduled run of the job. Firings are numbered from 0, and the first is due when
-the lock is first granted. When a firing is due, the holder calls `get` to see whether the
-[protected resource](systems.md#what-a-lock-protects) has a record of it. If not, the holder calls
-`run`, which records it.
+const DETAILS: &str = r#"Clients hold the lock `J0` as in [`lock`](workloads.md#lock), and need no further functions or
+fencing tokens. Firing 0 is due at the first grant. The holder looks up each due firing in the
+protected resource with `get`, and records a missing one with `run`.
 
 | function | key | value of the invocation | result |
 |---|---|---|---|
 | `get` | `J0/7` | null | `{"v"}`, which is null unless firing 7 was recorded |
 | `run` | `J0` | 7 | ok once recorded; fails with the error `duplicate` if the unique constraint rejects it |
 
-A `freeze` fault with the target `holder` pauses the holder between its `get` and its `run`. The
-next holder then runs the same firing, and the paused holder runs it again when it resumes. With
-`unique = true`, the resource rejects the second run. With `unique = false`, the job runs twice.
-
-With `catch-up = false`, a new holder runs only the latest firing that is due. If a holder dies, the
-earlier firings that fall due while its lease runs out are therefore skipped.
+`freeze` pauses the `holder` between `get` and `run`, so with `unique = false` both it and its
+successor run that firing. With `catch-up = false`, firings are skipped while a dead holder's lease
+runs out.
 "#;
 
 pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {

@@ -67,9 +67,8 @@ const DETAILS: &str = r#"| function | value of the invocation | value when ok |
 | `subscribe` | `[log, ...]` | null. The thread joins the consumer group, and then polls with `[["poll"]]` |
 | `log-txn` | a list of sends and a poll | their results |
 
-After the faults are healed, schism appends an end marker, the value 0, to each log. It then reads
-every log from its start to that marker: first through any server, and then through each server. See
-the [guide to messaging](messaging.md).
+After healing, each log gets the end marker 0, and is read in full through any server and then
+through each. See [messaging](messaging.md).
 "#;
 
 pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {

@@ -8,12 +8,9 @@ use crate::spec::WorkloadSpec;
 use crate::workload::{OBSERVED, Placement};
 
 const DETAILS: &str = "\
-`observed` has no clients and sends no requests. It builds the history from the operations that the
-application itself reports, as described in the `[events]` table of its `system.toml`. Every system
-with that table uses this workload. See [testing an application](applications.md).
-
-Which of the checkers `stale-writes`, `mutual-exclusion` and `job-once` decide the verdict by
-default depends on the kinds of operation that the application reports.
+Every system with an `[events]` table uses this workload, which has no clients. The operations that
+the [application](applications.md) reports form the history, and determine which checkers apply by
+default.
 ";
 
 pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {

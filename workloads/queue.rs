@@ -38,8 +38,8 @@ const DETAILS: &str = r#"| function | value of the invocation | value when ok |
 | `dequeue` | null | v |
 | `drain`, after healing | null | [v, ...], all remaining messages |
 
-By default, a message may be delivered more than once. To report duplicate deliveries as violations,
-set `delivery = "exactly-once"` in `checker-params`. See the [guide to messaging](messaging.md).
+Duplicates are violations only with `delivery = "exactly-once"` in `checker-params`. See
+[messaging](messaging.md).
 "#;
 
 pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {

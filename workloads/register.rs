@@ -72,30 +72,18 @@ const DETAILS: &str = r#"| function | value of the invocation | value when ok |
 | `write` | v | v |
 | `cas` | [old, new] | [old, new]; `fail` with the code `mismatch` if the value was not old |
 
-So that many compare-and-set operations succeed, each `cas` expects the value that was last seen on
-its key. If no value has been seen on that key yet, the workload sends a `write` instead.
+Each `cas` expects the value last seen on its key, and becomes a `write` if there is none. A `write`
+just after a failover would hide lost writes, so when a key's last server fails a request, the key
+gets `cas` instead until a request succeeds. With `cas-ratio = 0`, set the cell's `bursts` instead.
 
-A `write` just after a failover would hide that earlier writes were lost. When the server that last
-served a key fails a request for it, the key therefore gets `cas` instead of `write`, until one of
-its requests succeeds. With `cas-ratio = 0`, set the test's `bursts` instead.
+Writes to an isolated leader block, so a server's last free thread sends only reads while its others
+wait for writes. After healing, every key is read through any server (ten attempts), and then
+through each (two attempts).
 
-By default, only `read` is checked for linearizability, because `read-serializable` is allowed to
-return stale values. Set `check-reads = "all"` to check both. The history's header records this
-choice in its parameter `reads`, which lists the functions that the checkers treat as reads.
-
-Writes to an isolated leader block. If they tied up all the threads that use that server, it would
-never be read, and its stale reads would go unnoticed. While all other threads of a server are
-waiting for writes, the remaining thread therefore sends only reads.
-
-After the faults are healed, every key is read through any server, with up to ten attempts. Every
-key is then read through each server in turn. These reads get only two attempts, because a follower
-that does not forward requests always rejects them.
-
-To check a weaker consistency model, add its checker to the test's `asserts`: `read-your-writes`,
-`monotonic-reads`, `monotonic-writes`, `writes-follow-reads`, `causal` or `sequential`. These
-checkers identify a write by its value, so do not use them with `values = "small"`. They check
-serializable reads too, regardless of `check-reads`. `schism list suites consistency` prints
-examples.
+To check a weaker model, add `read-your-writes`, `monotonic-reads`, `monotonic-writes`,
+`writes-follow-reads`, `causal` or `sequential` to `asserts`, as in
+`schism list suites consistency`. These checkers need unique values. They include serializable reads
+regardless of `check-reads`, which the history's header records as `reads`.
 "#;
 
 pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {

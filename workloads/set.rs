@@ -43,11 +43,8 @@ const DETAILS: &str = "\
 | `final-read`, sent to one server | null | [v, ...], everything that this server stores |
 | `read` | null | the whole set, read during the run if `read-rate` is set; the client receives it as `final-read` |
 
-After the faults are healed, the whole set is read from every server, with up to twenty attempts on
-each.
-
-If `read-rate` is above 0, the set is also read during the run. The checker `set-full` then verifies
-that no element is lost after a read has returned it.
+Each final read gets twenty attempts. With `read-rate`, the checker `set-full` verifies that no
+element is lost after a read returned it.
 ";
 
 pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {

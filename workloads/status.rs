@@ -6,9 +6,8 @@ use crate::spec::WorkloadSpec;
 use crate::workload::STATUS;
 
 const DETAILS: &str = "\
-`status` is the workload of a test that names no other. It sends no operations, and only asks each
-server who the leader is, so the client program needs to implement only the function `status`. To
-pass, a run must see a leader before the first fault, and again at the end.
+This is the default workload. Its client needs only the function `status`. To pass, a run must see a
+leader before the first fault and at the end.
 ";
 
 pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {

@@ -73,27 +73,19 @@ fn tablet_ttl_ms(params: &Params) -> u64 {
     }
 }
 
-const DETAILS: &str = r#"The master and the tablet servers are all client threads, which use the system under test as their
-lock service. The client program needs only the functions of the
-[`lock` workload](workloads.md#lock), but must be able to hold several locks in one thread.
+const DETAILS: &str = r#"The master and the tablet servers are client threads. They need the functions of
+[`lock`](workloads.md#lock), and must be able to hold several locks each.
 
-**The master** is the thread that holds the lock `M0`, and the fault target `holder` selects it. The
-master assigns tablets by writing `{"v","token","tablets","server"}` to the
-[protected resource](systems.md#what-a-lock-protects) with `put`. An assignment takes effect only if
-the resource accepts the write. The checker `stale-writes` verifies that the assignments of a
-deposed master are refused.
+**The master**, which is the fault target `holder`, holds the lock `M0`. Every 50 ms, it assigns up
+to 100 tablets that are new or whose server has been unresponsive for `tablet-ttl`, or else moves a
+random tablet. An assignment is a `put` of `{"v","token","tablets","server"}` that the protected
+resource accepts.
 
-Every 50 ms, the master assigns up to 100 tablets that need a server: new tablets, and tablets whose
-server has been unresponsive for `tablet-ttl`. If no tablet needs a server, the master moves a
-random tablet, so that ownership keeps changing.
+**A tablet server** holds one lock per tablet: `T0`, `T1` and so on. It releases a moved tablet once
+the new server has been refused, or its own renewal is due.
 
-**A tablet server** acquires and renews one lock for each of its tablets: `T0`, `T1` and so on. When
-the master moves a tablet, the old server keeps the lock until the new server's `acquire` has been
-refused, or until its own next renewal is due, and then releases it. The checker `mutual-exclusion`
-verifies that no tablet ever has two owners.
-
-A run is inconclusive unless every tablet's lock was acquired at least once. With thousands of
-tablets, raise `time-limit` to leave time for that.
+A run is inconclusive unless every tablet was acquired, so raise `time-limit` for thousands of
+tablets.
 "#;
 
 pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {

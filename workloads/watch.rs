@@ -120,24 +120,16 @@ A successful `poll` returns a list of these messages:
 | {"progress": r} | every change up to revision r has been delivered |
 | {"oldest": r} | the watch ended because the revisions before r were compacted |
 
-Some client threads are watchers, and the others write. There is one watcher for each server, and at
-least three, but watchers never take more than half of the threads. The parameter `route` applies
-only to the writers.
+There is one watcher per server and at least three, up to half of the threads. The other threads
+write, and only they follow `route`. If a poll fails with any error except `empty`, the watcher
+resumes on the next server.
 
-A watcher opens a watch on one server and polls it. If a poll fails with any error except `empty`,
-the watcher resumes its watch on the next server. It also moves on at the interval
-`reconnect-every`, but first waits until its current watch has delivered the latest acknowledged
-write.
+After healing, the workload writes the end marker 0, and polls every open watch and a new one on
+each server until they deliver it. A watch without progress for 10 s is abandoned, and left to the
+[checker](checkers/watch.md).
 
-After the faults are healed, the workload writes an end marker, the value 0. It then polls every
-open watch, and a new watch on each server, until each has delivered the marker. A watch that makes
-no progress for 10 s is abandoned, and the [`watch` checker](checkers/watch.md) decides what that
-means for the verdict.
-
-Not every system supports every function of this workload. conclave, the Raft service that comes
-with schism, supports only `write`, `watch`, `poll` and `padded-values`. On an etcd cluster that is
-[already running](attach.md), the client refuses `compact`, because a compaction would affect all of
-the cluster's keys.
+conclave supports only `write`, `watch`, `poll` and `padded-values`. On an [attached](attach.md)
+etcd cluster, the client refuses `compact`, which would affect all keys.
 "#;
 
 pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {

@@ -12,9 +12,8 @@ const DETAILS: &str = r#"| function | value of the invocation | value when ok |
 |---|---|---|
 | `txn` | steps `["w", key, v]` and `["r", key, null]` | the same, with each read's value, or null for an absent key |
 
-If `writes-per-key = 1` and there are several keys, the checker `long-fork` also runs. It detects
-two readers that see two independent writes in opposite orders. The
-[guide to transactions](transactions.md) explains how to choose the isolation level that is checked.
+With `writes-per-key = 1` and several keys, the checker `long-fork` also runs. See
+[transactions](transactions.md).
 "#;
 
 pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {

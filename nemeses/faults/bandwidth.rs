@@ -18,13 +18,8 @@ const KBPS: Param = Param {
 };
 
 const EVIDENCE: &str = "\
-To verify the limit, schism sends a burst of probes over every affected link, which must arrive at
-no more than 1.5 times the limit. Probes have a queue of their own, so they do not wait behind the
-system's packets. The fault is healed when a burst arrives faster than that. This fault is not
-available on SSH hosts.
-
-When schism decides whether a majority of servers is connected, and so whether the system should be
-available, it does not count a link with limited bandwidth as working.";
+Probes must arrive at no more than 1.5 times the limit. A limited link does not count toward a
+connected majority. The fault is unavailable on SSH hosts.";
 
 pub(super) static FAULT: FaultSpec = FaultSpec {
     name: "bandwidth",

@@ -20,19 +20,8 @@ use crate::spec::{FaultSpec, Mechanism};
 use crate::strike::Strike;
 
 const EVIDENCE: &str = "\
-`clock` never sets the host's clock. Instead, it patches the vDSO of each target process, the
-kernel-provided code through which programs read the time, so that the offset is added to wall-clock
-time. Patching briefly stops the process's threads. It needs x86_64, and permission to use ptrace.
-
-To verify the skew, schism makes each process read its clocks, and compares the results with the
-host's clocks. The wall clock must be off by the requested offset, and the monotonic clock must be
-unchanged. This check is repeated before healing. The fault is healed when the vDSO of every process
-matches the kernel's again, byte for byte.
-
-The skew does not affect monotonic clocks, kernel timers, file timestamps, or system calls that
-bypass the vDSO. A forked child inherits the offset. A program that is executed during the fault,
-such as a restarted service, sees the true time until it is patched, within tens of milliseconds.
-The fault's evidence counts these programs.";
+Each process must read a wall clock that is off by `offset`, and an unchanged monotonic clock. See
+[Process clocks](#process-clocks).";
 
 pub(super) static FAULT: FaultSpec = FaultSpec {
     name: "clock",

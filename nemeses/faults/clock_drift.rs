@@ -19,19 +19,8 @@ const PERCENT: Param = Param {
 };
 
 const EVIDENCE: &str = "\
-Like `clock`, this fault patches the vDSO of each target process, the kernel-provided code through
-which programs read the time. The process's wall clock diverges gradually from the true time, and
-never goes backwards during the fault. Healing steps it to the true time, so a clock that ran fast
-jumps back. `clock-drift` needs x86_64, and permission to use ptrace.
-
-To verify the drift, schism reads the clock twice in each process and computes its rate, both after
-injection and before healing. Within the error of the measurement, the rate must match the requested
-rate and differ from the true rate. The fault is healed when no process is patched any more.
-
-The drift does not affect monotonic clocks, kernel timers, file timestamps, or system calls that
-bypass the vDSO; use `machine-clock` to make those drift. A forked child shares its parent's
-drifting clock. A program that is executed during the fault starts from the true time, and begins to
-drift within tens of milliseconds.";
+schism measures the clock's rate in each process. Healing steps the clock to the true time, so a
+fast clock jumps back. See [Process clocks](#process-clocks).";
 
 pub(super) static FAULT: FaultSpec = FaultSpec {
     name: "clock-drift",

@@ -22,11 +22,8 @@ const ACTION: Param = Param {
 };
 
 const EVIDENCE: &str = "\
-schism's [emulated network](backends.md#the-emulated-network) blocks new TCP connections from other
-nodes to the target, and reports how many attempts it blocked. The target can still connect to other
-nodes and to itself. Other faults can be injected on the target meanwhile.
-
-`connection-limit` is not available on SSH hosts or Kubernetes, and random plans do not draw it.";
+The target can still connect to other nodes and itself. The fault is unavailable on SSH hosts, on
+Kubernetes and in random plans.";
 
 pub(super) static FAULT: FaultSpec = FaultSpec {
     name: "connection-limit",

@@ -10,11 +10,8 @@ use crate::param_kinds::int_param_kind;
 use crate::spec::{FaultSpec, Mechanism};
 
 const EVIDENCE: &str = "\
-To verify the corruption, schism compares the files with copies that it took before the fault. At
-least one file that contains data must match the pattern `files`, and every such file must have
-changed. Preallocated zeros, such as the unused end of a log segment, do not count as data.
-
-[Damaged data](#damaged-data) describes how this fault is healed.";
+At least one file with data must match `files`, and every such file must change. Preallocated zeros
+do not count as data. See [Damaged data](#damaged-data).";
 
 pub(super) static FAULT: FaultSpec = FaultSpec {
     name: "corrupt",

@@ -13,16 +13,12 @@ use crate::spec::{FaultSpec, Mechanism};
 use crate::strike::Strike;
 
 const EVIDENCE: &str = "\
-To verify a partition, schism sends probe datagrams across every cut link. None may arrive, and the
-network must report that it dropped them. Probes on a healthy link must arrive, which shows that
-probing itself works. The fault is healed when probes pass again on every link that no other fault
-affects. A flapping partition is verified in this way each time its links go down or come back.
+schism's probes must be dropped on every cut link, and arrive on a healthy one. A flapping partition
+is verified at each change.
 
-With the parameter `port`, `cut` blocks only some ports, so schism cannot tell which nodes can still
-work together. The fault's history events then report the links as `impaired`, and do not claim that
-a majority is connected. The run is also excused from two
-[conditions for a pass](verdicts.md#what-a-pass-requires): that another client took over an isolated
-holder's lock, and that a read was sent to an isolated server.";
+With `port`, schism cannot tell which nodes can still cooperate, so the history reports the links as
+`impaired` and claims no connected majority. A [pass](verdicts.md#what-a-pass-requires) then
+requires neither a takeover of an isolated holder's lock nor a read from an isolated server.";
 
 pub(super) static FAULT: FaultSpec = FaultSpec {
     name: "cut",

@@ -6,13 +6,8 @@ use crate::pods;
 use crate::spec::{FaultSpec, Mechanism};
 
 const EVIDENCE: &str = "\
-The pod is deleted with the grace period from its own specification, and schism verifies that its
-processes exit. The exit statuses 0, 1, 2, 137 and 143 are expected, and are not reported as
-crashes. Data outside persistent volumes is lost. This fault needs a cluster on
-[Kubernetes](kubernetes.md).
-
-Kubernetes decides when the replacement pod starts. The fault therefore lasts until the replacement
-runs, whatever `for` says, and its evidence states the actual downtime.";
+The pod gets its own grace period, and its processes must exit. Data outside persistent volumes is
+lost. The fault lasts until [Kubernetes](kubernetes.md) runs the replacement, whatever `for` says.";
 
 pub(super) static FAULT: FaultSpec = FaultSpec {
     name: "delete-pod",

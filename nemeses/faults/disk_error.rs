@@ -9,18 +9,8 @@ use crate::disk;
 use crate::spec::{FaultSpec, Mechanism};
 
 const EVIDENCE: &str = "\
-To verify the fault, schism checks that I/O on its probe file in the data directory fails with EIO.
-
-A call that fails has no effect. After a failed sync, for example, the written data is still
-readable and still unsynced, so a later sync can make it durable. Set `discard` to make a failed
-sync give up on that data instead, as Linux does.
-
-A service may exit or panic because of these errors, and is then restarted after healing. A server
-that keeps running but is not ready 6 s after healing is restarted too, as an operator would do. The
-verdict lists such a restart as a [blind spot](verdicts.md#blind-spots). A segmentation fault or a
-nil dereference is still a violation, because it is no deliberate refusal.
-
-[Disk faults](#disk-faults) describes the requirements and the probe file.";
+A failed call has no effect: without `discard`, a later sync can still make the data durable. See
+[Disk faults](#disk-faults).";
 
 pub(super) static FAULT: FaultSpec = FaultSpec {
     name: "disk-error",

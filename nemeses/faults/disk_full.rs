@@ -9,17 +9,9 @@ use crate::disk;
 use crate::spec::{FaultSpec, Mechanism};
 
 const EVIDENCE: &str = "\
-During the fault, the data directory reports no free space. Creating a file fails, and so does a
-write beyond a file's length and allocated space. Removing files frees no space. The host's disk is
-not really filled. To verify the fault, schism checks that a write to its probe file fails with
-ENOSPC.
-
-A service may exit or panic because of these errors, and is then restarted after healing. A server
-that keeps running but is not ready 6 s after healing is restarted too, as an operator would do. The
-verdict lists such a restart as a [blind spot](verdicts.md#blind-spots). A segmentation fault or a
-nil dereference is still a violation, because it is no deliberate refusal.
-
-[Disk faults](#disk-faults) describes the requirements and the probe file.";
+The directory reports no free space, even after files are removed, but the host's disk is not
+filled. Creating a file fails, as does writing beyond its length and allocated space. See
+[Disk faults](#disk-faults).";
 
 pub(super) static FAULT: FaultSpec = FaultSpec {
     name: "disk-full",

@@ -12,17 +12,8 @@ use crate::param_kinds::duration_param_kind;
 use crate::spec::{FaultSpec, Mechanism};
 
 const EVIDENCE: &str = "\
-To verify the fault, schism checks that I/O on its probe file in the data directory is delayed. The
-probe's own delay is capped at 100 ms a call, so that a long stall can be verified too. Directory
-operations and the writeback of memory-mapped pages are never delayed.
-
-Another fault can cut the delay of a call short. If the process is killed, the waiting call is never
-performed. If the process is paused, or a clock fault patches it, the call completes early.
-
-A service may exit while its disk is slow, and is then restarted after healing. A panic or a crash
-signal is still a violation.
-
-[Disk faults](#disk-faults) describes the requirements and the probe file.";
+Directory operations and the writeback of memory-mapped pages are never delayed. A kill discards a
+waiting call, and a pause or clock fault completes it early. See [Disk faults](#disk-faults).";
 
 pub(super) static FAULT: FaultSpec = FaultSpec {
     name: "disk-slow",

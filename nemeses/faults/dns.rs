@@ -16,12 +16,9 @@ const ANSWER: Param = Param {
 };
 
 const EVIDENCE: &str = "\
-To verify the fault, schism looks up a node's host name on each target. A service may exit because
-its lookups fail, and is then restarted after healing. A panic or a crash signal is still a
-violation. Other faults can be injected on the same nodes meanwhile.
-
-`dns` needs the local backend, and a system whose nodes are [configured with host names](names.md)
-instead of IP addresses. Random plans do not draw it.";
+schism verifies it with a lookup on each target. A service may exit, but not panic or crash, and is
+restarted after healing. The fault needs the local backend and [host names](names.md). Random plans
+do not draw it.";
 
 pub(super) static FAULT: FaultSpec = FaultSpec {
     name: "dns",

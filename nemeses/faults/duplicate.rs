@@ -19,9 +19,7 @@ const PROBABILITY: Param = Param {
 const VERIFIABLE: RangeInclusive<f64> = 0.05..=1.0;
 
 const EVIDENCE: &str = "\
-To verify the duplication, schism sends numbered probes over every affected link, and at least one
-must arrive twice on each link. The fault is healed when every probe of a burst arrives exactly
-once. This fault is not available on SSH hosts.";
+A probe must arrive twice on each link. The fault is unavailable on SSH hosts.";
 
 pub(super) static FAULT: FaultSpec = FaultSpec {
     name: "duplicate",

@@ -6,9 +6,8 @@ use crate::pods;
 use crate::spec::{FaultSpec, Mechanism};
 
 const EVIDENCE: &str = "\
-`evict` works like `delete-pod`, but removes the pod through the Eviction API, as `kubectl drain`
-does. If a PodDisruptionBudget forbids the eviction, the fault is recorded as unverified, and its
-evidence quotes the refusal.";
+It works like `delete-pod`, but through the Eviction API. If a PodDisruptionBudget forbids the
+eviction, the fault is unverified.";
 
 pub(super) static FAULT: FaultSpec = FaultSpec {
     name: "evict",

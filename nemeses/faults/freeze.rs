@@ -20,9 +20,8 @@ use crate::spec::{FaultSpec, Mechanism};
 use crate::strike::Strike;
 
 const EVIDENCE: &str = "\
-schism sends SIGSTOP to every process of the service or client, including child processes, and waits
-until `/proc` shows that every thread has stopped. It checks the states again after injection and
-before it resumes the processes. The fault is healed when no process is stopped.";
+schism sends SIGSTOP, also to child processes, and verifies in `/proc` that every thread has
+stopped.";
 
 pub(super) static FAULT: FaultSpec = FaultSpec {
     name: "freeze",

@@ -19,13 +19,9 @@ const RESTART: Param = Param {
 };
 
 const EVIDENCE: &str = "\
-schism records the target's processes with their start times, kills them, and verifies that they are
-gone. Before it restarts the service, it checks that nothing else has respawned them. The fault is
-healed when the service runs again and all its processes are new.
-
-On [Kubernetes](kubernetes.md#faults), the kubelet restarts the killed container. The fault
-therefore lasts until that restart, whatever `for` says, and its evidence states the actual
-downtime.";
+schism verifies that the processes are gone, and that nothing else respawns them. On
+[Kubernetes](kubernetes.md#faults), the fault lasts until the kubelet restarts the container,
+whatever `for` says.";
 
 pub(super) static FAULT: FaultSpec = FaultSpec {
     name: "kill",

@@ -25,17 +25,12 @@ const EVERY: Param = Param {
 };
 
 const EVIDENCE: &str = "\
-A lost reply means that a request took effect although its sender got an error, so a retry may apply
-it twice. Target `clients` to test the retries of clients. Target servers to test how they forward
-requests and replicate.
+After a lost reply, a retry may apply a request twice. Target servers to test forwarding and
+replication.
 
-The fault works in rounds of 100 ms. During a round, a socket filter drops all data that arrives on
-the TCP connections that the targets have opened to other nodes. schism then resets each connection
-that lost data, and verifies that it has lost its peer. A connection that is opened for a single
-request is rarely caught by a round.
-
-The fault is healed when schism stops resetting connections. `lose-reply` needs Linux 5.6 or later,
-and permission to use ptrace.";
+For 100 ms at a time, schism drops incoming data on the TCP connections that the targets opened to
+other nodes, so it rarely catches a connection that serves a single request. Requirements and the
+check of each socket are those of `reset`.";
 
 pub(super) static FAULT: FaultSpec = FaultSpec {
     name: "lose-reply",

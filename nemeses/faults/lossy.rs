@@ -17,9 +17,8 @@ const LOSS: Param = Param {
 const LOSS_MIN: f64 = 0.01;
 
 const EVIDENCE: &str = "\
-To verify the loss, schism sends enough probes over each affected link that some should be dropped,
-and checks that the network reports drops on every link. With `loss = 1`, no probe may arrive, as
-for `cut`. The fault is healed when probes pass on the restored links.";
+schism sends probes, and the network must report drops on every link. With `loss = 1`, no probe may
+arrive.";
 
 pub(super) static FAULT: FaultSpec = FaultSpec {
     name: "lossy",

@@ -37,17 +37,12 @@ const DRIFT: Param = Param {
 };
 
 const EVIDENCE: &str = "\
-schism records the true time, and then sets the host's clock with `adjtimex`. The skew affects every
-program on the host, as well as wall-clock kernel timers and file timestamps. If the node loses
-contact with the `schism` command for ten seconds, it restores its clock by itself.
+schism sets the clock with `adjtimex`, which also affects wall-clock kernel timers and file
+timestamps, and verifies it against `CLOCK_MONOTONIC_RAW`. Stop NTP first, because a correction
+fails verification. A node that loses contact with schism for ten seconds restores its clock.
 
-To verify the skew, schism compares the clock with `CLOCK_MONOTONIC_RAW`, which cannot be adjusted.
-It does so after injection, before healing and after healing. Stop NTP before the run: if NTP
-corrects the clock, verification fails.
-
-`machine-clock` needs a separate host for each node: use `--backend vm`, or `--machines` with no two
-nodes on one host. It is not available for local nodes and containers, because they share the clock
-of the machine that runs schism, which is never set.";
+Each node needs its own host, with `--backend vm` or `--machines`. The clock of the machine that
+runs schism is never set.";
 
 pub(super) static FAULT: FaultSpec = FaultSpec {
     name: "machine-clock",

@@ -19,12 +19,9 @@ const ACTION: Param = Param {
 };
 
 const EVIDENCE: &str = "\
-When the [step trigger](sweep.md#faults-at-a-message) fires, schism's
-[emulated network](backends.md#the-emulated-network) holds the selected message back. The fault is
-verified if the message is still undelivered when the fault ends.
-
-`message` works with any protocol over TCP, including TLS. It is not available on SSH hosts or
-Kubernetes, and random plans do not draw it.";
+The [selected message](sweep.md#faults-at-a-message) must still be undelivered when the fault ends.
+Any protocol over TCP works, including TLS. The fault is unavailable on SSH hosts, on Kubernetes and
+in random plans.";
 
 pub(super) static FAULT: FaultSpec = FaultSpec {
     name: "message",

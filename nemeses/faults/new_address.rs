@@ -22,12 +22,8 @@ const TAKEOVER: Param = Param {
 };
 
 const EVIDENCE: &str = "\
-schism verifies the kill and the restart as it does for `kill`. Every node also checks whether it
-has the old address, the new address or neither. Healing does not move the server back: it keeps its
-new address.
-
-`new-address` needs the local backend, and a system whose nodes are
-[configured with host names](names.md) instead of IP addresses. Random plans do not draw it.";
+schism verifies the kill and every node's addresses. The server keeps its new address after healing.
+The fault needs the local backend and [host names](names.md). Random plans do not draw it.";
 
 pub(super) static FAULT: FaultSpec = FaultSpec {
     name: "new-address",

@@ -8,13 +8,9 @@ use crate::effect::Effect;
 use crate::spec::{FaultSpec, Mechanism};
 
 const EVIDENCE: &str = "\
-The parked goroutine waits at the start of the function, and keeps yielding to the Go scheduler so
-that other goroutines run. schism verifies that it is still waiting there when the fault begins and
-when it ends. The goroutine may hold a mutex, so its node is allowed to be unavailable during the
-fault.
-
-Other faults can be injected into the same process while a goroutine is parked. Random plans do not
-draw `park`. See [code points](code-points.md) for how to choose a function.";
+schism verifies that the goroutine stays at the function. Other goroutines run, but the parked one
+may hold a mutex, so its node is allowed to be unavailable. Random plans do not draw `park`. See
+[code points](code-points.md).";
 
 pub(super) static FAULT: FaultSpec = FaultSpec {
     name: "park",

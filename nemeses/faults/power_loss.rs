@@ -9,25 +9,18 @@ use crate::disk;
 use crate::spec::{FaultSpec, Mechanism};
 
 const EVIDENCE: &str = "\
-To verify a power loss, schism checks that the processes are gone, and that its probe file in the
-data directory has kept a synced write and lost an unsynced one. The report names the system's files
-that lost writes.
+schism verifies that its probe file keeps a synced write and loses an unsynced one. The report names
+the system's files that lost writes. A write survives if:
 
-A write survives the power loss in any of these cases:
+- It was made before the server first became ready.
+- It is at least 30 s old, so Linux would have written it back. Memory-mapped pages are written back
+  every 30 s.
+- It was synced with `fsync`, `fdatasync`, `msync`, `sync` or `syncfs`.
+- It used `O_SYNC` or `O_DSYNC`, which sync its own pages or, with `O_DIRECT`, the whole file.
 
-- The write was made before the server first became ready.
-- The write is at least 30 s old, so Linux would have written it back. Changes to memory-mapped
-  pages are written back every 30 s.
-- The file was synced afterwards with `fsync`, `fdatasync` or `msync`, or all files were synced with
-  `sync` or `syncfs`.
-- The write was made with `O_SYNC` or `O_DSYNC`. Such a write syncs its own pages, or the whole file
-  if `O_DIRECT` is also set.
-
-Creating, renaming, removing or shortening a file is durable at once, without a sync. There is one
-exception, as on ext4: if a file that was never synced is renamed over another file, the power loss
-brings back the old content. Syncing the new file or a directory prevents that.
-
-[Disk faults](#disk-faults) describes the requirements and the probe file.";
+Creating, renaming, removing or shortening a file is durable at once. As on ext4, however, if a
+never-synced file is renamed over another, the power loss brings back the old content, unless the
+new file or a directory was synced since. See [Disk faults](#disk-faults).";
 
 pub(super) static FAULT: FaultSpec = FaultSpec {
     name: "power-loss",

@@ -27,9 +27,7 @@ const DELAY: Param = Param {
 };
 
 const EVIDENCE: &str = "\
-To verify the reordering, schism sends numbered probes over every affected link, and they must
-arrive out of order. The fault is healed when a burst of probes arrives in order. This fault is not
-available on SSH hosts.";
+Probes must arrive out of order on each link. The fault is unavailable on SSH hosts.";
 
 pub(super) static FAULT: FaultSpec = FaultSpec {
     name: "reorder",

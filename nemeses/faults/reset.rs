@@ -27,12 +27,9 @@ const EVERY: Param = Param {
 const EVERY_MIN: Duration = Duration::from_millis(10);
 
 const EVIDENCE: &str = "\
-schism disconnects every connected TCP socket of the targeted services, including connections within
-the node, and verifies that each socket has lost its peer. Listening sockets stay open. Verification
-fails if a target node has no connection to reset within 3 s.
-
-The fault is healed when schism stops resetting connections; the system has to reconnect by itself.
-`reset` needs Linux 5.6 or later, and permission to use ptrace.";
+Every connected socket must lose its peer, even within the node; listening sockets stay open.
+Verification fails if a target has no connection within 3 s. The fault needs Linux 5.6 or later, and
+permission to use ptrace.";
 
 pub(super) static FAULT: FaultSpec = FaultSpec {
     name: "reset",

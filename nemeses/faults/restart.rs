@@ -28,10 +28,8 @@ pub(super) const EXITS: &[&str] = &[
     "signal 9",
 ];
 
-const EVIDENCE: &str = r#"schism records the service's processes with their start times, sends SIGTERM, and verifies that they
-exit within `grace`. Before it restarts the service, it checks that nothing else has respawned them.
-The fault is healed when the service runs again and all its processes are new. For an immediate
-restart, set `for = "1ms"`."#;
+const EVIDENCE: &str =
+    r#"It is verified like `kill`. For an immediate restart, set `for = "1ms"`."#;
 
 pub(super) static FAULT: FaultSpec = FaultSpec {
     name: "restart",

@@ -10,12 +10,8 @@ use crate::param_kinds::duration_param_kind;
 use crate::spec::{FaultSpec, Mechanism};
 
 const EVIDENCE: &str = "\
-When the fault is due, schism copies the data directory, and pauses the services meanwhile so that
-the copy is consistent. After the time `age`, it kills the services and puts the copy back. Before
-it restarts them, it verifies that the directory equals the copy and differs from the data that was
-replaced.
-
-[Damaged data](#damaged-data) describes how this fault is healed.";
+The services are paused while schism takes the copy, which must differ from the data that it later
+replaces. See [Damaged data](#damaged-data).";
 
 pub(super) static FAULT: FaultSpec = FaultSpec {
     name: "rollback",

@@ -35,14 +35,10 @@ const TO: Param = Param {
     about: "`SYSTEM@VERSION`: the [installed version](install.md) to restart the servers with",
 };
 
-const EVIDENCE: &str = r#"For each server in turn, schism stops it with SIGTERM, regenerates its start script and the files
-that the new parameters change, and starts it again. Before the next server is stopped, this one
-must run with only new processes and become ready within `start-within`. The fault's evidence lists
-the version of each restarted server. `for` is how long the fault continues after the last restart.
-
-Healing does not restore the old parameters, because upgrades are often irreversible. To change them
-back, add a second rolling restart. A node that is not a cluster member at the time is not
-restarted, and gets the new parameters when it joins.
+const EVIDENCE: &str = r#"Each server is stopped with SIGTERM, gets regenerated files, and must be ready again within
+`start-within`. A node outside the cluster gets the new parameters when it joins. `for` counts from
+the last restart. Healing does not restore the old parameters, because upgrades are often
+irreversible.
 
 ```toml
 faults = [{ fault = "rolling-restart", system-params = { bin = "/opt/etcd-3.5/etcd" } }]

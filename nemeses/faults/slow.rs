@@ -27,14 +27,11 @@ const JITTER: Param = Param {
 const DELAY_MIN: Duration = Duration::from_millis(20);
 
 const EVIDENCE: &str = "\
-To verify the latency, schism sends a probe over every affected link. The probe must arrive, and
-must take at least half of the shortest possible delay (`delay` minus `jitter`). That difference
-must be at least 20 ms, because a shorter delay cannot be told from the probe's own latency. The
-fault is healed when probes pass on the restored links. On SSH hosts, the latency cannot be limited
-to some ports with `port`.
+`delay` minus `jitter` must be at least 20 ms to be measurable, and a probe on each link must take
+at least half that long. On SSH hosts, `port` is not supported.
 
-`op-timeout` does not grow with the latency, so raise it if a few round trips would exceed it.
-[Verdicts](verdicts.md#reasons) says when slow links excuse a gap in service.";
+Raise `op-timeout` if a few round trips would exceed it. Slow links can
+[excuse a gap in service](verdicts.md#reasons).";
 
 pub(super) static FAULT: FaultSpec = FaultSpec {
     name: "slow",

@@ -8,10 +8,7 @@ use crate::disk;
 use crate::spec::{FaultSpec, Mechanism};
 
 const EVIDENCE: &str = "\
-To verify the fault, schism checks that the data directory contained data before, and that it is
-empty when the services are restarted.
-
-[Damaged data](#damaged-data) describes how this fault is healed.";
+The directory must have contained data. See [Damaged data](#damaged-data).";
 
 pub(super) static FAULT: FaultSpec = FaultSpec {
     name: "wipe",

@@ -9,11 +9,11 @@ use crate::mapping::{REWRITES, ROLES};
 const INTRODUCTION: &str = "\
 # Histories
 
-`schism check PATH` checks a recorded history, without a cluster. The history may come from schism, or from another tool such as Jepsen.
-This page is generated from the registry in `crates/base/history/formats.rs` by `schism docs --write docs`.
+<!-- Generated from `crates/base/history/formats.rs` by `schism docs --write docs`. -->
 
-schism detects the format of a file by itself; `--format NAME` overrides the detection. Files may be compressed with gzip or zstd.
-A truncated or corrupt file never passes the check.
+`schism check PATH` checks a history from schism or another tool, and detects its format unless you
+pass `--format NAME`. Files may be compressed with gzip or zstd. A truncated or corrupt file never
+passes.
 
 | format | description |
 |---|---|
@@ -22,26 +22,22 @@ A truncated or corrupt file never passes the check.
 const DIRECTORIES: &str = "
 ## Directories
 
-If you pass a directory to `schism check`, it looks for a history in this order:
+Given a directory, or a Jepsen `results.edn` in it, schism tries these steps:
 
 1. It reads the first of these files that exists: {files}.
-2. Otherwise it reads all files `client-*/{operations}` together as one history. etcd's robustness tests write such files.
-3. Otherwise it searches the subdirectories, as in a Jepsen store or the results of a suite. It checks every history that it finds, and
-   returns the most severe exit code.
-
-If you pass the `results.edn` of a Jepsen test, schism checks the history in the same directory instead.
+2. Otherwise it reads all files `client-*/{operations}` as one etcd history.
+3. Otherwise it checks every history in the subdirectories, and returns the most severe exit code.
 
 ## Missing information
 
-A history from another tool does not say which guarantees the system promises. schism therefore selects checkers from the functions that the
-history calls: `acquire` and `release`, for example, are checked as a mutex. To override the selection, use `--checker NAME`, `--model NAME`,
-`--level NAME` for an isolation level, and `--param NAME=VALUE`.
+Another tool's history names no guarantees, so schism selects checkers by its functions. Override
+them with `--checker NAME`, `--model NAME`, `--level NAME` (isolation) and `--param NAME=VALUE`.
 
-A verdict may depend on a fact that the history lacks, such as the initial value of a register or set. The verdict is then `unknown`, and it names
-the parameter to set, as in `--param initial=0`. If a violation remains with the inferred initial state, the counterexample shows that violation.
+If the verdict depends on a missing fact, such as an initial value, a lock's name or a lease's
+expiry, it is `unknown` and names the option to set, such as `--param initial=0`. A violation that
+remains with the inferred initial state is shown as the counterexample.
 
-Some histories of transactions, such as Elle's examples, record only completions and no invocations. They do not show when a transaction began,
-so schism assumes no real-time order between their transactions.
+Transactions without invocations, as in Elle's examples, have no real-time order.
 ";
 
 /// The Markdown reference page for history formats.
