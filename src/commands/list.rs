@@ -60,7 +60,7 @@ fn item_reference_text(what: ListWhat, name: &str) -> Option<String> {
         ListWhat::Workloads => workloads::docs::markdown(),
         ListWhat::Faults => nemeses::markdown(),
         ListWhat::Checkers => checkers::docs::markdown(),
-        ListWhat::Systems => systems::docs::markdown(),
+        ListWhat::Systems => return systems::docs::entry(name),
         ListWhat::Suites => {
             let (_, text) = SUITES.iter().find(|(known, _)| *known == name)?;
             return Some(text.trim_end().to_owned());

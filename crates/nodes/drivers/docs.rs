@@ -6,27 +6,40 @@ use std::fmt::Write as _;
 use crate::System;
 use crate::etcd::ERRORS;
 use crate::folder::DEFINITION_FILE;
+use crate::software::VERSION;
 
 /// The systems that have a parameter, by the parameter's name and description.
 type ParamOwners = BTreeMap<(String, String), Vec<String>>;
 
-/// `schism list systems NAME` finds the section by the text of this link.
-const SHARED_LINK: &str = "see [Shared parameters](#shared-parameters)";
-/// How many of the systems that share a parameter are named.
-const OWNERS_NAMED_MAX: usize = 7;
+/// Sentences that recur in the descriptions of systems. The page states each once.
+const SHARED_NOTES: [&str; 5] = [
+    "This client holds one lock at a time, so it cannot run the workload `tablets`, which needs many at once.",
+    "The workload's `ttl` is rounded up to whole seconds.",
+    "The workload's `ttl` becomes the session timeout, which this server limits to between 1 s and 60 s.",
+    "By default schism tests Debian's package of the library; select a version to test a release from PyPI.",
+    "schism runs the `postgres` on the PATH, or else the newest version that Debian's packages installed.",
+];
 
 const BUILT_IN_INTRODUCTION: &str = "
 # The systems that come with schism
 
-Each built-in system is a directory in `systems/` that you can copy and adapt. The servers and applications come first, and the lock
-libraries follow, from `client-go` on. This page is written by `schism docs --write docs`.
+Each built-in system is a directory in `systems/` that you can copy. The lock libraries come last, from `client-go` on.
+`schism list systems NAME` prints one entry in full. This page is written by `schism docs --write docs`.
 
-In a section below, `ttl` is the workload parameter that sets the length of a lease. The parameter `patch` selects
-[patches](install.md#patches) of a library, with which you can show that a fix removes a finding.
+- *Packages* are Debian's, for `apt install`. A system that *extends* another also needs its packages, and inherits its parameters.
+- *Version* is the default of the parameter `version`; [`schism install NAME@VERSION`](install.md) must have fetched it. An empty value selects the host's programs.
+- The parameter `patch` applies `all` or some of the listed [patches](install.md#patches), and none by default.
 
+## Shared notes
+
+| systems | note |
+|---|---|
+";
+
+const SHARED_PARAMS_HEAD: &str = "
 ## Shared parameters
 
-These parameters mean the same in several systems. The section of each system has its default.
+The section of each system has its default.
 
 | parameter | systems | meaning |
 |---|---|---|
@@ -34,19 +47,48 @@ These parameters mean the same in several systems. The section of each system ha
 
 /// The page as Markdown.
 pub fn markdown() -> String {
+    let systems: Vec<_> = crate::names().filter_map(crate::find).collect();
     let mut page = String::from(include_str!("guide.md"));
-    let shared = shared_params();
     page.push_str(BUILT_IN_INTRODUCTION);
-    for ((name, about), owners) in &shared {
-        let _ = writeln!(page, "| `{name}` | {} | {about} |", list_owners(owners));
+    for note in SHARED_NOTES {
+        let owners = systems.iter().filter(|it| it.about().contains(note));
+        let owners: Vec<String> = owners.map(|it| format!("`{}`", it.name())).collect();
+        let _ = writeln!(page, "| {} | {note} |", owners.join(", "));
     }
-    for system in crate::names().filter_map(crate::find) {
-        write_system_section(&mut page, &system, &shared);
-        if system.name() == "etcd" {
-            write_etcd_notes(&mut page);
-        }
+    page.push_str(SHARED_PARAMS_HEAD);
+    let shared = shared_params();
+    for ((name, about), owners) in &shared {
+        let _ = writeln!(page, "| `{name}` | {} | {about} |", owners.join(", "));
+    }
+    let mut described_faults = BTreeMap::new();
+    for system in &systems {
+        write_system_section(&mut page, system, &shared);
+        write_faults_and_notes(&mut page, system, &mut described_faults);
     }
     page
+}
+
+/// The entry of a built-in system as Markdown, including what the page states once for several.
+pub fn entry(name: &str) -> Option<String> {
+    let system = crate::find(name)?;
+    let mut text = format!("{}\n", system.about());
+    if !system.packages().is_empty() {
+        let _ = writeln!(text, "\n    apt install {}", system.packages().join(" "));
+    }
+    if system.is_installable() {
+        let _ = writeln!(
+            text,
+            "\n`schism install {name}@VERSION` installs a version."
+        );
+    }
+    if let Some(base) = system.base() {
+        let _ = writeln!(text, "\nIt extends `{base}`, and inherits its parameters.");
+    } else if let port @ 1.. = system.port() {
+        let _ = writeln!(text, "\nIts client port is {port}.");
+    }
+    write_params(&mut text, &own_params(&system));
+    write_faults_and_notes(&mut text, &system, &mut BTreeMap::new());
+    Some(text.trim_end().to_owned())
 }
 
 /// The name, default and description of each parameter that a system does not inherit unchanged.
@@ -75,15 +117,8 @@ fn shared_params() -> ParamOwners {
             owners.push(format!("`{}`", system.name()));
         }
     }
-    all.retain(|_, owners| owners.len() > 1);
+    all.retain(|(name, _), owners| owners.len() > 1 && name != VERSION);
     all
-}
-
-fn list_owners(owners: &[String]) -> String {
-    if owners.len() <= OWNERS_NAMED_MAX {
-        return owners.join(", ");
-    }
-    format!("{} and {} more", owners[0], owners.len() - 1)
 }
 
 fn write_etcd_notes(page: &mut String) {
@@ -96,71 +131,101 @@ fn write_etcd_notes(page: &mut String) {
 }
 
 const ETCD_NOTES: &str = "\n### Notes on etcd\n
-The built-in client implements a lock, or leadership, as a key with a lease. The client that created the key holds the lock, and the revision
-at which it created the key is the fencing token. `renew` keeps the lease alive, and `release` revokes it.
+The built-in client implements a lock as a key with a lease, and the key's creation revision is the fencing token. etcd rounds a TTL up to whole
+seconds, and the client reports the granted TTL.
 
-etcd may grant a longer lease than the workload requested: it counts in whole seconds, so the TTL is rounded up, and it grants no less than
-1.5 times `election-timeout`. `acquire` reports the granted TTL as `ttl_ms` if it differs from the request. `renew` always reports it.
+A member's status has the term of its last applied entry, which the client reports as `applied_term`. Two leaders with the same `applied_term` do
+not prove a split brain, because their current terms, which their logs show, may differ.
 
-An etcd member names its leader by member id, which the client translates into a node name. The client computes the id of an initial member
-from its address, and reads the id of a member that was added later from the member list.
-
-The term in an etcd member's status is the term of the last log entry that it applied, so it does not advance during an outage. The client
-therefore reports it as `applied_term`, not as `term`. Two leaders with the same `applied_term` do not prove a split brain, because their
-current terms may differ. The members' logs show the current terms.
-
-The table shows how the client classifies etcd's errors on a write: `fail` means that the write did not take effect, and `info` that its outcome
-is unknown. Any other error, and any response that cannot be parsed, is `info`. An error on a read is always `fail`, since reads have no effect.
+The client classifies errors on a write as follows. Any other error or unreadable response is `info`. An error on a read is always `fail`.
 
 | etcd error | client result | reason |
 |---|---|---|
 ";
 
 fn write_system_section(page: &mut String, system: &System, shared: &ParamOwners) {
-    let _ = writeln!(page, "\n## {}\n\n{}\n", system.name(), system.about());
-    if !system.packages().is_empty() {
-        let _ = writeln!(page, "    apt install {}\n", system.packages().join(" "));
+    let mut description = system.about();
+    for note in SHARED_NOTES {
+        description = description.replace(&format!(" {note}"), "");
     }
-    if system.is_installable() {
-        let _ = writeln!(
-            page,
-            "`schism install {}@VERSION` [installs a version](install.md).\n",
-            system.name()
-        );
-    }
-    if let Some(base) = system.base() {
-        let _ = writeln!(
-            page,
-            "`{}` extends the system `{base}`, and inherits its parameters.\n",
-            system.name()
-        );
-    }
-    for (index, (name, value, about)) in own_params(system).into_iter().enumerate() {
-        if index == 0 {
-            page.push_str("| parameter | default | meaning |\n|---|---|---|\n");
+    let _ = writeln!(page, "\n## {}\n\n{description}\n", system.name());
+    write_requirements(page, system);
+    let mut rows = Vec::new();
+    let mut defaults = Vec::new();
+    for (name, value, about) in own_params(system) {
+        if system.describe_patch_param(&name).is_some() {
+            // The description ends with the names of the patches.
+            let patches = about.rsplit(' ').next().unwrap_or_default();
+            let _ = writeln!(page, "Patches: {patches}.");
+        } else if shared.contains_key(&(name.clone(), about.clone())) {
+            defaults.push(format!("`{name} = {value}`"));
+        } else if name != VERSION {
+            rows.push((name, value, about));
         }
-        let is_shared = shared.contains_key(&(name.clone(), about.clone()));
-        let about = if is_shared {
-            SHARED_LINK
-        } else {
-            about.as_str()
-        };
+    }
+    if !defaults.is_empty() {
+        let list = defaults.join(", ");
+        let _ = writeln!(page, "[Shared parameters](#shared-parameters): {list}.");
+    }
+    write_params(page, &rows);
+}
+
+/// Writes a system's base or port, the packages that its base lacks, and its default version.
+fn write_requirements(page: &mut String, system: &System) {
+    if let Some(base) = system.base() {
+        let _ = writeln!(page, "Extends `{base}`.");
+    } else if let port @ 1.. = system.port() {
+        let _ = writeln!(page, "Client port: {port}.");
+    }
+    let mut packages = system.packages().to_vec();
+    if let Some(base) = system.base().and_then(crate::find) {
+        packages.retain(|package| !base.packages().contains(package));
+    }
+    if !packages.is_empty() {
+        let _ = writeln!(page, "Packages: `{}`.", packages.join(" "));
+    }
+    for (name, value) in system.defaults().iter() {
+        if name == VERSION {
+            let _ = writeln!(page, "Version: `{value}`.");
+        }
+    }
+}
+
+fn write_params(page: &mut String, rows: &[(String, String, String)]) {
+    if !rows.is_empty() {
+        page.push_str("\n| parameter | default | meaning |\n|---|---|---|\n");
+    }
+    for (name, value, about) in rows {
         let _ = writeln!(page, "| `{name}` | `{value}` | {about} |");
     }
+}
+
+/// `described` maps each row that the page already has to the system in whose section it is.
+fn write_faults_and_notes(
+    page: &mut String,
+    system: &System,
+    described: &mut BTreeMap<String, String>,
+) {
     if system.base().is_some() {
         return;
-    }
-    if let port @ 1.. = system.port_of("n1") {
-        let _ = writeln!(page, "\nIts client port is {port}.");
     }
     if system.faults().next().is_some() {
         page.push_str("\n| fault | what it does |\n|---|---|\n");
     }
     for (name, _) in system.faults() {
-        let _ = writeln!(page, "| `{name}` | {} |", fault_doc_comment(system, name));
+        let row = format!("| `{name}` | {} |\n", fault_doc_comment(system, name));
+        if let Some(first) = described.get(&row) {
+            let _ = writeln!(page, "| `{name}` | As in [`{first}`](#{first}). |");
+        } else {
+            page.push_str(&row);
+            described.insert(row, system.name().to_owned());
+        }
     }
     if system.membership().is_some() {
         page.push_str("\nThis system supports [membership changes](#membership).\n");
+    }
+    if system.name() == "etcd" {
+        write_etcd_notes(page);
     }
 }
 
@@ -179,7 +244,7 @@ impl System {
         if let Some(about) = self.describe_patch_param(name) {
             return Some(about);
         }
-        if name == crate::software::VERSION && self.is_installable() {
+        if name == VERSION && self.is_installable() {
             let about = "the version to test, which `schism install` must have fetched; empty for \
                          the programs that the host has";
             return Some(about.to_owned());
@@ -193,6 +258,16 @@ impl System {
 
 #[cfg(test)]
 mod tests {
+    #[test]
+    fn a_shared_note_is_once_on_the_page_and_in_each_entry() {
+        let page = super::markdown();
+        let entries: String = crate::names().filter_map(super::entry).collect();
+        for note in super::SHARED_NOTES {
+            assert_eq!(page.matches(note).count(), 1, "{note}");
+            assert!(entries.matches(note).count() > 1, "{note}");
+        }
+    }
+
     #[test]
     fn every_parameter_of_a_built_in_system_is_described() {
         for system in crate::names().filter_map(crate::find) {
