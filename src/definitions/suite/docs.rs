@@ -8,7 +8,7 @@ pub fn markdown() -> String {
     let mut page = include_str!("guide.md").to_owned();
     for param in fields::ALL {
         let name = param.name;
-        let meaning = format!("{}. The value is {}", param.about, param.expects());
+        let meaning = format!("{} ({})", param.about, param.expects());
         page = page.replace(&format!("{{{name}.meaning}}"), &meaning);
         page = page.replace(&format!("{{{name}.default}}"), &param.default().to_string());
     }
