@@ -80,6 +80,14 @@ def exceptions_table(rows: list[Row], runs: dict[str, list[Run]]) -> str:
     return table(["cell", "runs", "reason of the first"], lines)
 
 
+def evidence_table(rows: list[Row]) -> str:
+    """Rows with the same evidence share a line."""
+    names = defaultdict(list)
+    for row in rows:
+        names[row.evidence].append(f"`{row.id}`")
+    return table(["row", "evidence"], [[", ".join(ids), evidence] for evidence, ids in names.items()])
+
+
 def readme_is_current() -> bool:
     """Whether the README has the page's headline, which is its first bold text."""
     return PAGE.read_text().split("**")[1] in " ".join((ROOT / "README.md").read_text().split())
@@ -105,7 +113,7 @@ def render(rows: list[Row]) -> str:
         hours=sum(run["seconds"] for run in every) / 3600,
         hosts="; ".join(sorted({run["host"] for run in every})),
         load=statistics.median([run["load"] for run in every] or [0]),
-        evidence=table(["row", "evidence"], [[f"`{row.id}`", row.evidence] for row in rows]),
+        evidence=evidence_table(rows),
         exceptions=exceptions_table(rows, runs),
         attempts=table(["behaviour", "reason"], [list(item) for item in read(HERE / "rows.toml")["attempts"].items()]),
     )
