@@ -94,6 +94,8 @@ pub(crate) struct ActiveFaults {
     pub(crate) sharing: BTreeSet<u64>,
     /// The ids of active faults that end when one of `triggered_kills` hits their processes.
     pub(crate) killable: BTreeSet<u64>,
+    /// The ids of planned faults that go on, or fail, when one of `triggered_kills` hits their processes.
+    pub(crate) interruptible: BTreeSet<u64>,
     /// The ids of planned faults that kill services at an event.
     pub(crate) triggered_kills: BTreeSet<u64>,
     /// The ids of planned faults that may begin on the processes of an `enclosing` one.
@@ -134,6 +136,7 @@ impl ActiveFaults {
             shared: BTreeSet::new(),
             sharing: BTreeSet::new(),
             killable: BTreeSet::new(),
+            interruptible: BTreeSet::new(),
             triggered_kills: BTreeSet::new(),
             nested: BTreeSet::new(),
             enclosing: BTreeSet::new(),
@@ -201,6 +204,7 @@ impl ActiveFaults {
             || self.sharing.contains(&by)
             || (self.enclosing.contains(&by) && self.nested.contains(&id))
             || (self.killable.contains(&by) && self.triggered_kills.contains(&id))
+            || (self.interruptible.contains(&by) && self.triggered_kills.contains(&id))
             || (self.background.contains(&by) && !is_maintenance(new))
             || (self.background.contains(&id) && !is_maintenance(active) && !active.stops())
     }

@@ -220,7 +220,7 @@ faults = [
 | `{ op = "write", type = "ok", nth = 1 }` | the history records the `nth` event of this function and `type`: `invoke`, `ok` (the default), `fail` or `info`. The target `trigger` is the operation's server, and skips operations whose server is unknown |
 | `{ step = "acquire", message = "reply", nth = 1 }` | a client's `nth` `request` or `reply` of that function is on its way; see [faults at a message](sweep.md#faults-at-a-message) |
 | `{ function = "raft.(*Raft).dispatchLogs", nth = 1 }` | a goroutine makes the `nth` call of that function in a Go program; see [code points](code-points.md) |
-| `{ file = "*.wal", call = "sync", nth = 1 }` | a server is about to make its `nth` `write`, `sync`, `rename` or `unlink` on matching files of its data directory |
+| `{ file = "*.wal", call = "sync", nth = 1 }` | a server is about to make its `nth` `create`, `write`, `truncate`, `sync`, `sync-dir`, `rename` or `unlink` on matching files of its data directory |
 
 A trigger ignores events before the fault's `at` (0 s by default), which also orders the faults'
 numbers. The history records the event in the fault's field `trigger`.
@@ -247,7 +247,13 @@ faults in sequence, use the trigger `end`.
 File triggers need `/dev/fuse`. `file` is a glob pattern for names or paths relative to the data
 directory; a rename matches by either path. Each server counts its own calls. `call = "sync"`
 excludes directory syncs, the system calls `sync` and `syncfs`, and the writeback of memory-mapped
-pages.
+pages. For `sync-dir`, the data directory itself is `.`.
+
+| further key | meaning |
+|---|---|
+| `target = "n3"` | only the calls of these servers count |
+| `after = true` | the call is performed, and its return is blocked instead |
+| `hold = "100ms"` | the call stays blocked for this long before the fault, at most 1 s, so that other threads get ahead |
 
 schism blocks the calling thread until the fault is installed, for at most 2 s:
 
@@ -258,12 +264,12 @@ schism blocks the calling thread until the fault is installed, for at most 2 s:
 | `disk-slow`, `disk-error`, `disk-full` | is subject to the fault, if it is a write or a sync |
 
 The fault is unverified if the call proceeds too early, or if the target is missing or occupied at
-that moment. These faults start after the call, without blocking it:
+that moment. These faults do not block the call:
 
-- a fault with a `delay`;
+- a fault with a `delay`, which counts from the call's completion;
 - `restart`, `rolling-restart`, `rollback`, `suspend`, membership changes and user-defined faults,
   which need time or a working server;
-- `disk-slow`, `disk-error` and `disk-full` at a rename or unlink, which locks the directory.
+- `disk-slow`, `disk-error` and `disk-full` at a call other than `write` and `sync`, which may lock the directory.
 
 ## Times that scale
 

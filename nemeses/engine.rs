@@ -93,6 +93,8 @@ impl ActiveFaults {
         self.nested
             .extend(planned.runs_inside_others().then_some(id));
         self.enclosing.extend(planned.admits_others().then_some(id));
+        self.interruptible
+            .extend(planned.is_interruptible().then_some(id));
         self.triggered_kills
             .extend(planned.kills_on_trigger().then_some(id));
     }
@@ -212,6 +214,13 @@ impl Nemesis {
             tasks.push(async move {
                 self.run_lifecycle(id, planned).await;
                 self.run.records().get_mut(id).over = true;
+                if let Some(name) = planned.started_by_phase() {
+                    self.occurrences.record(
+                        TriggerEvent::Over(name.clone()),
+                        self.run.now(),
+                        Vec::new(),
+                    );
+                }
                 self.run.ended.notify_waiters();
             });
         }
@@ -317,8 +326,9 @@ impl Nemesis {
             };
             run.write_ledger(Some(id), Step::Asked, &Ok(Evidence::says(String::new())));
             let claim = match held {
-                Some(_) => Claim::immediate(&trigger),
-                None => Claim::patient(&trigger),
+                // The step after the one that armed it may still be restarting its target.
+                Some(_) if !planned.is_armed_by_phase => Claim::immediate(&trigger),
+                _ => Claim::patient(&trigger),
             };
             let is_late =
                 planned.optional && planned.trigger.is_some() && !(self.has_time_for)(planned);

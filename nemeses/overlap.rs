@@ -41,6 +41,11 @@ impl PlannedFault {
             )
     }
 
+    /// Whether a kill at an event may hit the fault's processes at any time, and so make it fail.
+    pub(crate) fn is_interruptible(&self) -> bool {
+        self.optional && self.started_by_phase().is_some() && self.runs_inside_others()
+    }
+
     /// Whether the fault changes only how the disk or the clock of running processes behaves.
     pub(crate) fn admits_others(&self) -> bool {
         match self.effect() {
@@ -73,7 +78,8 @@ impl PlannedFault {
     }
 
     /// Whether the call that triggers the fault is held until the fault is installed.
-    pub(crate) fn holds_call(&self) -> bool {
+    #[doc(hidden)]
+    pub fn holds_call(&self) -> bool {
         let Some(Trigger {
             on, delay_ns: 0, ..
         }) = &self.trigger
@@ -84,7 +90,7 @@ impl PlannedFault {
         // exit first looks for their logs there.
         let locks_directory = match on {
             TriggerEvent::File(trigger) => {
-                matches!(trigger.call, FileCall::Rename | FileCall::Unlink)
+                !matches!(trigger.call, FileCall::Write | FileCall::Sync)
             }
             TriggerEvent::Step(_) | TriggerEvent::Function(_) => false,
             _ => return false,

@@ -70,6 +70,9 @@ pub struct PlannedFault {
     /// Whether the fault outlasts `for_ns` while the leader that it removed has not been replaced.
     #[doc(hidden)]
     pub awaits_failover: bool,
+    /// Whether its trigger counts events only from the step of the run's phases that starts it.
+    #[doc(hidden)]
+    pub is_armed_by_phase: bool,
     pub(crate) target: Target,
 }
 
@@ -150,6 +153,7 @@ impl PlannedFault {
             until: None,
             optional: false,
             awaits_failover: false,
+            is_armed_by_phase: false,
             target,
         })
     }
@@ -204,14 +208,16 @@ impl PlannedFault {
         }
     }
 
-    /// For a fault with a function trigger, a `park` whose target is the nodes on which calls count.
+    /// For a fault with a function or file trigger, a `park` whose target is the nodes on which calls count.
     #[doc(hidden)]
     pub fn watched(&self, roster: &Roster) -> Option<Result<PlannedFault, Error>> {
-        let TriggerEvent::Function(on) = &self.trigger.as_ref()?.on else {
-            return None;
+        let target = match &self.trigger.as_ref()?.on {
+            TriggerEvent::Function(on) => &on.target,
+            TriggerEvent::File(on) => &on.target,
+            _ => return None,
         };
         let target = Target::parse(
-            on.target.as_deref().unwrap_or("all"),
+            target.as_deref().unwrap_or("all"),
             TargetKind::Nodes,
             "on.target",
             roster,
@@ -281,7 +287,9 @@ impl PlannedFault {
     pub fn start(&self) -> String {
         let at = format_ns(self.at_ns);
         match (&self.trigger, self.every) {
-            (Some(_), _) if self.started_by_phase().is_some() => "in a phase".to_owned(),
+            (Some(_), _) if self.started_by_phase().is_some() && !self.is_armed_by_phase => {
+                "in a phase".to_owned()
+            }
             (Some(trigger), _) => format!("on {}", trigger.on),
             (None, Some(every)) => format!("every {} from {at}", format_ns(every.period_ns)),
             (None, None) => format!("at {at}"),
@@ -292,7 +300,7 @@ impl PlannedFault {
     pub fn started_by_phase(&self) -> Option<&String> {
         match &self.trigger.as_ref()?.on {
             TriggerEvent::PhaseStart(name) => Some(name),
-            _ => None,
+            _ => self.name.as_ref().filter(|_| self.is_armed_by_phase),
         }
     }
 

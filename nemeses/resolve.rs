@@ -114,10 +114,10 @@ pub(crate) fn roles_to_look_up(target: &Target, params: &Params, roster: &Roster
     RequiredRoles {
         leader: !groups.is_empty()
             || nodes.iter().any(|n| {
-                use NodeTarget::{Follower, Followers, Leader, Zone};
+                use NodeTarget::{Follower, Followers, Leader, NthFollower, Zone};
                 matches!(
                     n,
-                    Leader | Follower | Followers | Zone(WhichZone::OfLeader, _)
+                    Leader | Follower | Followers | NthFollower(_) | Zone(WhichZone::OfLeader, _)
                 )
             }),
         holder: nodes.contains(&NodeTarget::Holder),
@@ -259,6 +259,11 @@ impl TargetResolver<'_> {
             NodeTarget::Leader => (vec![self.leader()?], 1),
             NodeTarget::Follower => (free(Some(&self.leader()?)), 1),
             NodeTarget::Followers => (free(Some(&self.leader()?)), n),
+            NodeTarget::NthFollower(number) => {
+                let leader = self.leader()?;
+                let follower = servers.iter().filter(|it| **it != leader).nth(number - 1);
+                (Vec::from_iter(follower.cloned()), 1)
+            }
             NodeTarget::LeaderOf(group) => (vec![self.leader_and_replicas(group)?.0], 1),
             NodeTarget::FollowerOf(group) => {
                 let (leader, replicas) = self.leader_and_replicas(group)?;
@@ -326,6 +331,7 @@ impl TargetResolver<'_> {
                     | NodeTarget::Zone(WhichZone::Named(_) | WhichZone::OfLeader, _)
                     | NodeTarget::Leader
                     | NodeTarget::LeaderOf(_)
+                    | NodeTarget::NthFollower(_)
                     | NodeTarget::Holder
                     | NodeTarget::Trigger,
                     _,

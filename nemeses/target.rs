@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! nodes   leader | follower | one | minority | majority | all | holder | clients | n1 | n1,n3
-//!         waiter | one of clients
+//!         waiter | one of clients | follower NUMBER
 //!         ROLE | one of ROLE | minority of ROLE | majority of ROLE
 //!         leader of GROUP | follower of GROUP
 //!         zone NAME | leader's zone | one zone
@@ -41,6 +41,8 @@ pub(crate) enum NodeTarget {
     Leader,
     Follower,
     Followers,
+    /// The follower with this number, from 1, in the order of the servers.
+    NthFollower(usize),
     One,
     Minority,
     Majority,
@@ -219,13 +221,17 @@ pub(crate) static SHAPES: [(&str, Shape, &str); 8] = [
 ];
 
 /// Each node selector with its description, for the documentation.
-pub(crate) static ROLE_DOCS: [(&str, &str); 17] = [
+pub(crate) static ROLE_DOCS: [(&str, &str); 18] = [
     (
         "leader",
         "the leader according to most servers at injection time",
     ),
     ("follower", "a server other than the leader"),
     ("followers", "all servers except the leader"),
+    (
+        "`follower 2`",
+        "the second follower in the order of the servers; unlike `follower`, it is the same server in every link of a target",
+    ),
     (
         "`leader of s1`, `follower of s1`",
         "the leader, or a follower, of the [consensus group](systems.md#consensus-groups) `s1`",
@@ -336,6 +342,7 @@ impl NodeTarget {
         match self {
             NodeTarget::Leader
             | NodeTarget::Follower
+            | NodeTarget::NthFollower(_)
             | NodeTarget::LeaderOf(_)
             | NodeTarget::FollowerOf(_)
             | NodeTarget::One
@@ -377,6 +384,7 @@ impl NodeTarget {
             NodeTarget::Follower | NodeTarget::Followers | NodeTarget::FollowerOf(_) => {
                 require_servers(roster, 2)
             }
+            NodeTarget::NthFollower(number) => require_servers(roster, number + 1),
             NodeTarget::Minority => require_servers(roster, 3),
             NodeTarget::OfRole(part, role) => {
                 part.check_enough_nodes(&roster.restricted_to_role(role))
@@ -450,6 +458,7 @@ impl fmt::Display for NodeTarget {
         match self {
             NodeTarget::Named(names) => f.write_str(&names.join(",")),
             NodeTarget::OfRole(part, role) => write!(f, "{part} of {role}"),
+            NodeTarget::NthFollower(number) => write!(f, "follower {number}"),
             NodeTarget::LeaderOf(group) => write!(f, "leader of {group}"),
             NodeTarget::FollowerOf(group) => write!(f, "follower of {group}"),
             NodeTarget::Zone(WhichZone::Named(name), _) => write!(f, "{ZONE}{name}"),

@@ -30,7 +30,15 @@ pub enum TriggerEvent {
     /// A step of the run's phases heals the fault with this name.
     #[serde(skip_deserializing)]
     PhaseHeal(String),
-    /// A server is about to make a call on its data directory.
+    /// A step of the run's phases has stopped waiting for the trigger of the fault with this name.
+    #[serde(skip_deserializing)]
+    #[doc(hidden)]
+    PhaseCancel(String),
+    /// The fault with this name is over, whether or not it took effect.
+    #[serde(skip_deserializing)]
+    #[doc(hidden)]
+    Over(String),
+    /// A server makes a call on its data directory.
     #[serde(untagged)]
     File(FileTrigger),
     /// A client operation was invoked or completed.
@@ -108,13 +116,13 @@ impl fmt::Display for TriggerEvent {
             TriggerEvent::Function(it) => write!(f, "call {} of `{}`", it.nth, it.function),
             TriggerEvent::Log(pattern) => write!(f, "a log line that matches `{pattern}`"),
             TriggerEvent::Start(name) => write!(f, "the start of `{name}`"),
-            TriggerEvent::End(name) => write!(f, "the end of `{name}`"),
+            TriggerEvent::End(name) | TriggerEvent::Over(name) => write!(f, "the end of `{name}`"),
             TriggerEvent::PhaseStart(name) => write!(f, "the step that starts `{name}`"),
             TriggerEvent::PhaseHeal(name) => write!(f, "the step that heals `{name}`"),
-            TriggerEvent::File(FileTrigger {
-                file, call, nth, ..
-            }) => {
-                write!(f, "{call} {nth} of `{file}`")
+            TriggerEvent::PhaseCancel(name) => write!(f, "the step that cancels `{name}`"),
+            TriggerEvent::File(it) => {
+                let side = if it.after { "the end of " } else { "" };
+                write!(f, "{side}{} {} of `{}`", it.call, it.nth, it.file)
             }
             TriggerEvent::Op(OpTrigger { op, kind, nth }) => {
                 let what = match kind {

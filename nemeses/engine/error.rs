@@ -9,6 +9,8 @@ use crate::trigger::TriggerEvent;
 /// Why a fault's trigger did not fire.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum TriggerError {
+    #[error("the phases went on without {0}")]
+    Cancelled(Box<TriggerEvent>),
     #[error("its step was not reached: {0}")]
     StepNotReached(Box<StepTrigger>),
     #[error("the run ended while it was waiting for {0}")]

@@ -13,6 +13,7 @@ use super::error::TriggerError;
 use crate::access::ClusterAccess;
 use crate::effect::Effect;
 use crate::evidence::{Evidence, Proof};
+use crate::ledger::Step;
 use crate::trigger::{Occurrence, TriggerEvent};
 
 /// A trigger on one node. Dropping it stops the count there, and releases any held call.
@@ -68,7 +69,11 @@ impl HeldCall {
         let stops_threads = matches!(effect, Effect::Frozen | Effect::ClockMoved { .. });
         let held = params::format_ns(hold.held_ns.next_multiple_of(1_000_000));
         let says = |what: &str| Evidence::new(format!("{call} {what}"), facts.clone());
+        let was_performed = matches!(&release.action, Action::FileTrigger(it) if it.after);
         match hold.end {
+            HoldEnd::Released | HoldEnd::Dropped if was_performed => Ok(says(&format!(
+                "was performed, and its return was held for {held}"
+            ))),
             HoldEnd::Released => Ok(says(&format!("was held for {held}"))),
             HoldEnd::Dropped => Ok(says(&format!("was held for {held} and never performed"))),
             HoldEnd::Stopped if stops_threads => Ok(says(&format!(
@@ -134,6 +139,36 @@ impl Nemesis {
             }
         }
         Err(TriggerError::NotArmed(errors))
+    }
+
+    /// Writes to the ledger which calls each server has made while a file trigger waited in vain.
+    pub(super) async fn record_other_calls(&self, id: u64, event: &TriggerEvent, armed_ns: u64) {
+        let TriggerEvent::File(trigger) = event else {
+            return;
+        };
+        let request = ActionCall {
+            fault: id,
+            stage: Stage::Verify,
+            action: Action::FileTrigger(trigger.clone()),
+            services: Vec::new(),
+            data_dir: None,
+        };
+        let mut facts = json!({ "waited_ns": self.run.now() - armed_ns, "calls": {} });
+        let servers = self.run.active_faults().servers.clone();
+        for node in servers {
+            // A suspended server does not answer.
+            let asked =
+                tokio::time::timeout(HOLD_MAX, self.run.installed.access.act(&node, &request));
+            if let Ok(Ok(report)) = asked.await {
+                facts["calls"][&node] = report.facts;
+            }
+        }
+        let evidence = Evidence::new(
+            format!("the calls that the servers made in place of {event}"),
+            facts,
+        );
+        self.run
+            .write_ledger(Some(id), Step::NotLanded, &Err(evidence));
     }
 
     /// Releases the call that triggered a fault, and records in its events what became of it.

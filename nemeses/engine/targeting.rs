@@ -102,7 +102,14 @@ impl Nemesis {
         }
         self.targets.annotate(id, "trigger", described);
         held = held.filter(|_| planned.holds_call());
-        let due_ns = occurrence.at_ns + trigger.delay_ns;
+        let hold_ns = match &trigger.on {
+            TriggerEvent::File(file) => file
+                .hold
+                .as_ref()
+                .and_then(|it| params::parse_duration(it).ok()),
+            _ => None,
+        };
+        let due_ns = occurrence.at_ns + trigger.delay_ns + hold_ns.unwrap_or(0);
         set_window(due_ns);
         let stopped = run.wait_until(Some(due_ns)).await;
         (!stopped).then_some((occurrence.nodes, held))
@@ -154,11 +161,43 @@ impl Nemesis {
             };
             from_ns = from_ns.max(begun_ns);
         }
+        let Some(name) = planned.name.as_ref().filter(|_| planned.is_armed_by_phase) else {
+            return self
+                .wait_for_trigger_event(id, planned, trigger, from_ns)
+                .await;
+        };
+        let start = TriggerEvent::PhaseStart(name.clone());
+        let armed_ns = self.occurrences.wait_for_event(&start, from_ns).await.at_ns;
+        let cancel = TriggerEvent::PhaseCancel(name.clone());
+        let cancelled = async {
+            self.occurrences.wait_for_event(&cancel, armed_ns).await;
+            self.record_other_calls(id, &trigger.on, armed_ns).await;
+        };
+        tokio::select! {
+            biased;
+            fired = self.wait_for_trigger_event(id, planned, trigger, armed_ns) => fired,
+            () = cancelled => Err(TriggerError::Cancelled(Box::new(trigger.on.clone()))),
+        }
+    }
+
+    async fn wait_for_trigger_event(
+        &self,
+        id: u64,
+        planned: &PlannedFault,
+        trigger: &Trigger,
+        from_ns: u64,
+    ) -> Result<(Occurrence, Option<HeldCall>), TriggerError> {
         let occurrence = match &trigger.on {
             TriggerEvent::File(file) => {
-                let servers = self.run.active_faults().servers.clone();
+                let servers = match file.target {
+                    Some(_) => self.wait_for_watched_nodes(id, planned).await?,
+                    None => self.run.active_faults().servers.clone(),
+                };
+                // However short a delay is, the fault must not overtake the call.
+                let mut file = file.clone();
+                file.after |= trigger.delay_ns > 0;
                 return self
-                    .wait_for_held_call(id, &trigger.on, Action::FileTrigger(file.clone()), servers)
+                    .wait_for_held_call(id, &trigger.on, Action::FileTrigger(file), servers)
                     .await;
             }
             TriggerEvent::Step(step) => {
@@ -194,7 +233,7 @@ impl Nemesis {
         Ok((occurrence, None))
     }
 
-    /// The nodes on which a function trigger counts calls, once there are any.
+    /// The nodes on which a function or file trigger counts calls, once there are any.
     async fn wait_for_watched_nodes(
         &self,
         id: u64,
@@ -203,10 +242,19 @@ impl Nemesis {
         let Some(Ok(watched)) = planned.watched(&self.plan.roster) else {
             return Err(TriggerError::InvalidTarget);
         };
+        let required = roles_to_look_up(&watched.target, &watched.params, &self.plan.roster);
         loop {
             let now = ClusterState {
-                leader: self.targets.leader().await,
-                holder: self.targets.holder().await,
+                leader: if required.leader {
+                    self.targets.leader().await
+                } else {
+                    None
+                },
+                holder: if required.holder {
+                    self.targets.holder().await
+                } else {
+                    None
+                },
                 waiters: self.targets.waiters(),
                 groups: self.targets.groups(),
                 trigger: Vec::new(),

@@ -119,6 +119,9 @@ impl TargetParser<'_> {
             Some((_, role)) => return Some(role.clone()),
             None => {}
         }
+        if let Some(Ok(number @ 1..)) = text.strip_prefix("follower ").map(str::parse::<u8>) {
+            return Some(NodeTarget::NthFollower(number.into()));
+        }
         let names: Vec<String> = text.split(',').map(|name| name.trim().to_owned()).collect();
         let distinct = (1..names.len()).all(|at| !names[..at].contains(&names[at]));
         let known = names.iter().all(|name| self.roster.has_node(name));

@@ -32,7 +32,7 @@ pub const ECHO_CLIENT: &str = "echo-client";
 #[command(name = "schism", version, max_term_width = help::WIDTH_MAX)]
 #[command(help_template = help::template(&Command::augment_subcommands(clap::Command::new("schism"))))]
 #[command(
-    after_help = "Begin with `schism doctor`, then `schism run first`. `schism help COMMAND` describes a \
+    after_help = "`schism doctor` checks this host, and `schism run first` shows a first test. `schism help COMMAND` describes a \
         command, and `schism docs glossary` defines the terms."
 )]
 pub struct Cli {
@@ -53,7 +53,7 @@ pub enum Command {
     Assess(Box<AssessArgs>),
     /// Search a system for bugs, with random workloads, settings and faults; needs no suite.
     Explore(Box<ExploreArgs>),
-    /// Test a lock library with one fault at every request and reply; needs no suite.
+    /// Try a fault at every step of a lock library, or of a server; needs no suite.
     Sweep(Box<SweepArgs>),
     /// Start a system's cluster and keep it running until Ctrl-C.
     Up(UpArgs),

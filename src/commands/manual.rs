@@ -5,6 +5,17 @@ use std::collections::BTreeMap;
 
 use crate::definitions::suite;
 
+/// Each kind of user, with a first command and the topic to read.
+pub const WAYS_IN: [[&str; 3]; 3] = [
+    ["I run a cluster", "schism assess CONFIGURATION", "assess"],
+    ["I build one", "schism init DIRECTORY", "tutorial"],
+    [
+        "I use a lock library",
+        "schism sweep LIBRARY",
+        "lock-library",
+    ],
+];
+
 /// The group of the generated pages.
 const REFERENCE: &str = "reference";
 
@@ -72,6 +83,7 @@ pub static PAGES: &[Page] = pages! {
         "fencing": "find and prevent a stale write with etcd",
         "lock-library": "test a lock library",
         "sweep": "try a fault at every request and reply of a lock client",
+        "sweep-servers": "crash a server at every file call, and try every partial partition",
         "code-points": "delay or kill a Go program at a function",
         "names": "fail lookups, move addresses and limit connections",
         "assertions": "check assertions inside your program",
@@ -175,6 +187,12 @@ pub fn generated_files() -> impl Iterator<Item = (String, String)> {
 /// The list of all pages, by group.
 fn index() -> String {
     let mut text = "# The schism manual\n\n`schism docs TOPIC` prints a page offline. This index is generated.\n".to_owned();
+    text += "\n| where to begin | command | read |\n|---|---|---|\n";
+    for [who, command, topic] in WAYS_IN {
+        for Page { group, about, .. } in PAGES.iter().filter(|page| page.topic == topic) {
+            text += &format!("| {who} | `{command}` | [{about}]({group}/{topic}.md) |\n");
+        }
+    }
     for group in PAGES.chunk_by(|a, b| a.group == b.group) {
         let (initial, rest) = group[0].group.split_at(1);
         text += &format!(

@@ -23,8 +23,8 @@ pub fn prune(args: &PruneArgs) -> Exit {
     let keep = usize::try_from(args.keep).unwrap_or(usize::MAX);
     let read_other = |dir: &Path| {
         // A directory that was renamed belongs to the user.
-        let kind = Kind::by_name(dir.file_name()?.to_str()?);
-        let kind = kind.filter(|_| args.all_kinds && !store::is_locked(dir))?;
+        let is_own = Kind::is_own_name(dir.file_name()?.to_str()?);
+        let kind = Kind::of(dir).filter(|_| is_own && args.all_kinds && !store::is_locked(dir))?;
         Some((kinds::read(dir, |_| None).ok()?, kind.files))
     };
     let nights = match prune::prunable_with(&args.results, keep, results::wall_clock(), read_other)

@@ -15,7 +15,9 @@ use super::{CommandResult, usage_error};
 use crate::base::output;
 use crate::commands::cli::{Cli, RenderArgs, Scheduler};
 use crate::definitions::configuration::Configuration;
+use crate::runner::store::Record;
 use crate::strategies::kinds::KINDS;
+use crate::strategies::servers::record::ServerSweep;
 
 const SLURM: &str = include_str!("render/slurm.sh");
 const GITHUB: &str = include_str!("render/github.yml");
@@ -128,8 +130,14 @@ fn strategy_work(words: &[String], shards: usize) -> Result<Work, Exit> {
                 .to_owned()
         }
     };
+    let sweeps_servers = command == "sweep" && args.get_flag("servers");
+    let prefix = if sweeps_servers {
+        ServerSweep::COMMAND
+    } else {
+        command
+    };
     Ok(Work {
-        name: format!("{command}-{name}"),
+        name: format!("{prefix}-{name}"),
         kind: kind.noun,
         command: kind.command,
         subject: system.clone(),

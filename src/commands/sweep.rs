@@ -1,4 +1,6 @@
-//! `schism sweep`: tries one fault at every step of a lock client's conversations.
+//! `schism sweep`: tries one fault at every step of a lock client's conversations, or of a server.
+
+mod servers;
 
 use super::prepare::{SuiteSelection, select_runnable_cells};
 use super::{
@@ -14,9 +16,12 @@ use crate::strategies::sweep::{self, Options};
 pub async fn sweep(args: SweepArgs) -> CommandResult {
     if super::load_system(&args.system)?.events().is_some() {
         return Err(super::usage_error(format_args!(
-            "{} is an observed application, and a sweep needs a client with `acquire` and `release`: use `schism explore`",
+            "{} is an observed application, and a sweep needs a client: use `schism explore`",
             args.system
         )));
+    }
+    if args.servers {
+        return servers::sweep(args).await;
     }
     let mut suite = adhoc::suite_for_sweep(&args).map_err(spec_error)?;
     if !args.control.is_empty() {

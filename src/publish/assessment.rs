@@ -2,26 +2,22 @@
 
 use std::path::Path;
 
-use anyhow::anyhow;
 use report::published::PublishedRun;
 use report::result::RunResult;
-use systems::System;
 
 use super::evidence::Evidence;
 use super::publisher::{Copier, Publishable};
-use super::recheck::{Rechecked, mismatch, unconfirmed};
+use super::recheck::{Rechecked, mismatch};
 use super::verifier::{Verifiable, Verifier};
 use crate::base::error::Failure;
-use crate::base::sharing::runs;
 use crate::runner::store;
-use crate::strategies::assess::page::pages;
+use crate::strategies::assess::page::{linked_runs, pages};
 use crate::strategies::assess::record::Assessment;
 use crate::strategies::assess::sample::Sample;
-use crate::strategies::explore::space::table_of_plan;
 use crate::strategies::sweep::store::write_pages;
 
 impl Verifiable for Assessment {
-    const IS_ARCHIVED: bool = false;
+    const IS_ARCHIVED: bool = true;
 
     fn runs(&self) -> Vec<String> {
         self.samples().map(|it| it.dir.clone()).collect()
@@ -35,13 +31,7 @@ impl Verifiable for Assessment {
         let samples = Vec::from_iter(self.samples());
         move |index, run| {
             let recorded = samples[index];
-            let plan = table_of_plan(&run.stored.plan)?;
-            let name = plan
-                .get("system")
-                .and_then(|it| it.as_str())
-                .unwrap_or_default();
-            let system = systems::find(name).or_else(|| System::load(&run.dir.join(name)).ok());
-            let system = system.ok_or_else(|| unconfirmed("its system cannot be loaded"))?;
+            let system = run.system()?;
             let mut now = Sample::of(
                 &recorded.dir,
                 &run.now.run,
@@ -68,33 +58,17 @@ impl Verifiable for Assessment {
 impl Publishable for Assessment {
     const CONTENT: &str = "logs, your settings and host names,";
 
-    fn check_publishable(&self) -> Result<(), Failure> {
-        match self.shard.filter(|it| it.count() > 1) {
-            Some(shard) => Err(Failure::usage(anyhow!(
-                "it is only shard {shard}: publish the result of `schism merge`"
-            ))),
-            None => Ok(()),
-        }
-    }
-
     fn has_new_findings(&self) -> bool {
         self.events.iter().any(|it| self.has_new_risk(it))
     }
 
     fn write_record(&mut self, dir: &Path) -> anyhow::Result<Option<String>> {
+        self.is_published = true;
         store::save(dir, self).map(|()| None)
     }
 
     fn copy_runs(&self, copier: &mut Copier<'_>) -> anyhow::Result<()> {
-        for run in self.runs() {
-            runs::copy(
-                &copier.from.join(&run),
-                &copier.to.join(&run),
-                copier.paths,
-                copier.changes,
-            )?;
-        }
-        Ok(())
+        copier.copy_whole_runs(&self.runs(), &linked_runs(self))
     }
 
     fn write_pages(&self, evidence: &Evidence) -> anyhow::Result<()> {

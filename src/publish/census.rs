@@ -1,111 +1,136 @@
-//! A census: several sweeps in one report.
+//! A census: several sweeps of lock libraries, or several assessments, in one report.
 //!
 //! ```text
-//! <census>/census.json               the names of the sweeps' directories
-//! <census>/index.html, summary.md    the table of libraries
-//! <census>/<system>/                 a published sweep: sweep.json, its pages and evidence.tar.zst
+//! <census>/census.json               the names of their directories
+//! <census>/index.html, summary.md    the table that compares them
+//! <census>/<system>/                 one of them: its record, its pages and evidence.tar.zst
 //! ```
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, anyhow, ensure};
 use report::night::folders;
 use report::results::is_suite;
-use serde::{Deserialize, Serialize};
 
 use super::publisher::{self, Options, Publishable, Publisher};
 use super::recheck::mismatch;
 use super::verifier::Verifier;
 use crate::base::error::{Failure, error_text};
+use crate::strategies::assess::comparison;
+use crate::strategies::assess::record::Assessment;
 use crate::strategies::sweep::page::census;
 use crate::strategies::sweep::record::Sweep;
-use crate::strategies::sweep::store::{self, SWEEP};
+use crate::strategies::sweep::store;
 
 pub(super) const CENSUS: &str = "census.json";
 
-#[derive(Serialize, Deserialize)]
-struct Census {
-    sweeps: Vec<String>,
+/// A record of which a census may have several.
+pub(super) trait Comparable: Publishable + Clone {
+    fn pages(named: &[(String, Self)]) -> [String; 2];
 }
 
-fn read_names(dir: &Path) -> anyhow::Result<Vec<String>> {
+impl Comparable for Sweep {
+    fn pages(named: &[(String, Sweep)]) -> [String; 2] {
+        [census::as_html(named), census::as_markdown(named)]
+    }
+}
+
+impl Comparable for Assessment {
+    fn pages(named: &[(String, Assessment)]) -> [String; 2] {
+        comparison::pages(named)
+    }
+}
+
+/// The field of `census.json` that lists such records.
+fn field<R: Comparable>() -> String {
+    format!("{}s", R::NOUN)
+}
+
+pub(super) fn read_names<R: Comparable>(dir: &Path) -> anyhow::Result<Vec<String>> {
     let path = dir.join(CENSUS);
     let read = || {
-        let Census { sweeps } = serde_json::from_slice(&fs::read(&path)?)?;
-        let is_valid = !sweeps.is_empty() && sweeps.iter().all(|it| is_suite(it));
+        let mut census: BTreeMap<String, Vec<String>> = serde_json::from_slice(&fs::read(&path)?)?;
+        let names = census.remove(&field::<R>()).unwrap_or_default();
+        let is_valid = !names.is_empty() && names.iter().all(|it| is_suite(it));
         ensure!(is_valid, "expected the names of directories beside it");
-        Ok(sweeps)
+        Ok(names)
     };
     read().context(format!("not a readable census: {}", path.display()))
 }
 
-fn pages(sweeps: &[(String, Sweep)]) -> [String; 2] {
-    [census::as_html(sweeps), census::as_markdown(sweeps)]
-}
-
-pub(super) async fn verify(dir: &Path, verifier: &mut Verifier) -> Result<(), Failure> {
-    let names = read_names(dir).map_err(Failure::usage)?;
-    let mut sweeps = Vec::new();
+pub(super) async fn verify<R: Comparable>(
+    dir: &Path,
+    verifier: &mut Verifier,
+) -> Result<(), Failure> {
+    let names = read_names::<R>(dir).map_err(Failure::usage)?;
+    let mut records = Vec::new();
     for name in &names {
         verifier.prefix = format!("{name}: ");
         match verifier.read_and_check(&dir.join(name)).await {
-            Ok(sweep) => sweeps.push((name.clone(), sweep)),
-            Err(why) => verifier.report(SWEEP, mismatch(error_text(why.error))),
+            Ok(record) => records.push((name.clone(), record)),
+            Err(why) => verifier.report(R::FILES[0], mismatch(error_text(why.error))),
         }
     }
     verifier.prefix.clear();
-    verifier.compare_pages(dir, pages(&sweeps));
+    verifier.compare_pages(dir, R::pages(&records));
     for name in folders(dir).iter().filter(|it| !names.contains(it)) {
         let has = |file| dir.join(name).join(file).is_file();
-        if has(SWEEP) || has(CENSUS) {
+        if has(R::FILES[0]) || has(CENSUS) {
             verifier.report(name, mismatch("the census does not list it"));
         }
     }
     Ok(())
 }
 
-/// Publishes one sweep by itself, or several as a census.
-pub(super) async fn publish(dirs: &[PathBuf], options: &Options) -> Result<PathBuf, Failure> {
-    let sweeps = read_sweeps(dirs, options)?;
-    if let [(dir, only)] = &sweeps[..] {
+/// Publishes one record by itself, or several as a census.
+pub(super) async fn publish<R: Comparable>(
+    dirs: &[PathBuf],
+    options: &Options,
+) -> Result<PathBuf, Failure> {
+    let records = read_records::<R>(dirs, options)?;
+    if let [(dir, only)] = &records[..] {
         return publisher::publish(dir, only.clone(), options).await;
     }
     let mut publisher = Publisher::new("census", options)?;
     let mut names = Vec::new();
     let mut copies = Vec::new();
-    for (dir, sweep) in sweeps {
-        let numbered = (2..).map(|number| format!("{}-{number}", sweep.system));
-        let mut candidates = [sweep.system.clone()].into_iter().chain(numbered);
+    for (dir, record) in records {
+        let numbered = (2..).map(|number| format!("{}-{number}", record.head().subject));
+        let mut candidates = [record.head().subject].into_iter().chain(numbered);
         let name = candidates
             .find(|it| !names.contains(it))
             .unwrap_or_default();
-        copies.push((name.clone(), publisher.add(&dir, sweep, &name).await?));
+        copies.push((name.clone(), publisher.add(&dir, record, &name).await?));
         names.push(name);
     }
-    let text = serde_json::to_string_pretty(&Census { sweeps: names })? + "\n";
+    let text = serde_json::to_string_pretty(&BTreeMap::from([(field::<R>(), names)]))? + "\n";
     fs::write(publisher.staged.path().join(CENSUS), text)?;
-    store::write_pages(publisher.staged.path(), pages(&copies))?;
-    publisher.deliver(Sweep::CONTENT)
+    store::write_pages(publisher.staged.path(), R::pages(&copies))?;
+    publisher.deliver(R::CONTENT)
 }
 
-/// Reads each sweep once, in the order of their systems.
-fn read_sweeps(dirs: &[PathBuf], options: &Options) -> Result<Vec<(PathBuf, Sweep)>, Failure> {
-    let mut sweeps = Vec::new();
+/// Reads each record once, in the order of their systems.
+fn read_records<R: Comparable>(
+    dirs: &[PathBuf],
+    options: &Options,
+) -> Result<Vec<(PathBuf, R)>, Failure> {
+    let mut records = Vec::new();
     for dir in dirs {
         if dir.join(CENSUS).is_file() {
-            for name in read_names(dir)? {
-                sweeps.push((dir.join(&name), publisher::read(&dir.join(name), options)?));
+            for name in read_names::<R>(dir)? {
+                records.push((dir.join(&name), publisher::read(&dir.join(name), options)?));
             }
-        } else if dir.join(SWEEP).is_file() {
-            sweeps.push((dir.clone(), publisher::read(dir, options)?));
+        } else if dir.join(R::FILES[0]).is_file() {
+            records.push((dir.clone(), publisher::read(dir, options)?));
         } else {
-            let why = anyhow!("{} is not a sweep: publish it separately", dir.display());
+            let why = anyhow!("{} is no {}: publish it separately", dir.display(), R::NOUN);
             return Err(Failure::usage(why));
         }
     }
-    let identity = |it: &Sweep| (it.system.clone(), it.started, it.id.clone());
-    sweeps.sort_by_key(|it| identity(&it.1));
-    sweeps.dedup_by_key(|it| identity(&it.1));
-    Ok(sweeps)
+    let identity = |it: &R| (it.head().subject, it.head().started, it.head().id);
+    records.sort_by_key(|it| identity(&it.1));
+    records.dedup_by_key(|it| identity(&it.1));
+    Ok(records)
 }

@@ -9,6 +9,7 @@ pub mod evidence;
 mod publisher;
 mod recheck;
 mod search;
+mod servers;
 mod suite;
 mod sweep;
 mod verifier;
@@ -25,6 +26,7 @@ use crate::check::custom::Permission;
 use crate::strategies::assess::record::{ASSESSMENT, Assessment};
 use crate::strategies::explore::record::Search;
 use crate::strategies::explore::store::SEARCH;
+use crate::strategies::servers::record::{SERVERS, ServerSweep};
 use crate::strategies::sweep::record::Sweep;
 use crate::strategies::sweep::store::SWEEP;
 
@@ -36,13 +38,16 @@ pub async fn publish(dirs: &[PathBuf], options: &Options) -> Result<PathBuf, Fai
         [dir] if has(SEARCH) => {
             publisher::publish(dir, publisher::read::<Search>(dir, options)?, options).await
         }
-        [dir] if has(ASSESSMENT) => {
-            publisher::publish(dir, publisher::read::<Assessment>(dir, options)?, options).await
+        [dir] if has(SERVERS) => {
+            publisher::publish(dir, publisher::read::<ServerSweep>(dir, options)?, options).await
         }
-        _ if has(SEARCH) || has(ASSESSMENT) => Err(Failure::usage(anyhow!(
-            "an assessment or a search is published alone: combine its shards with `schism merge`"
+        _ if has(SEARCH) || has(SERVERS) => Err(Failure::usage(anyhow!(
+            "a sweep of servers or a search is published alone: combine its shards with `schism merge`"
         ))),
-        _ if has(SWEEP) || has(census::CENSUS) => census::publish(dirs, options).await,
+        _ if has(ASSESSMENT) || dirs.iter().any(|it| lists_assessments(it)) => {
+            census::publish::<Assessment>(dirs, options).await
+        }
+        _ if has(SWEEP) || has(census::CENSUS) => census::publish::<Sweep>(dirs, options).await,
         _ => suite::compose::publish(dirs, options).await,
     }
 }
@@ -56,8 +61,12 @@ pub async fn verify(dir: &Path, permission: Permission) -> Result<Exit, Failure>
         verifier.read_and_check::<Search>(dir).await?;
     } else if has(ASSESSMENT) {
         verifier.read_and_check::<Assessment>(dir).await?;
+    } else if has(SERVERS) {
+        verifier.read_and_check::<ServerSweep>(dir).await?;
+    } else if lists_assessments(dir) {
+        census::verify::<Assessment>(dir, &mut verifier).await?;
     } else if has(census::CENSUS) {
-        census::verify(dir, &mut verifier).await?;
+        census::verify::<Sweep>(dir, &mut verifier).await?;
     } else if has(SWEEP) {
         verifier.read_and_check::<Sweep>(dir).await?;
     } else {
@@ -68,4 +77,8 @@ pub async fn verify(dir: &Path, permission: Permission) -> Result<Exit, Failure>
 
 fn check_limits(dir: &Path) -> Result<(), Failure> {
     evidence::check_histories(dir).map_err(recheck::unconfirmed)
+}
+
+fn lists_assessments(dir: &Path) -> bool {
+    census::read_names::<Assessment>(dir).is_ok()
 }

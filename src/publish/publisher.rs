@@ -18,7 +18,7 @@ use crate::base::error::Failure;
 use crate::base::output;
 use crate::base::sharing::host_paths::HostPaths;
 use crate::base::sharing::payloads;
-use crate::base::sharing::runs::Changes;
+use crate::base::sharing::runs::{self, Changes};
 use crate::check::custom::Permission;
 use crate::runner::store::{self, Record, copy_tree};
 
@@ -42,7 +42,14 @@ pub(super) trait Publishable: Record + Verifiable {
     const CONTENT: &str;
 
     /// Refuses a record that would make an empty or misleading report.
-    fn check_publishable(&self) -> Result<(), Failure>;
+    fn check_publishable(&self) -> Result<(), Failure> {
+        match self.head().shard.filter(|it| it.count() > 1) {
+            Some(shard) => Err(Failure::usage(anyhow!(
+                "it is only shard {shard}: publish the result of `schism merge`"
+            ))),
+            None => Ok(()),
+        }
+    }
 
     fn has_new_findings(&self) -> bool;
 
@@ -60,6 +67,26 @@ pub(super) struct Copier<'a> {
     pub to: &'a Path,
     pub paths: &'a HostPaths,
     pub changes: &'a mut Changes,
+    /// The directory of the report's pages.
+    pages: &'a Path,
+}
+
+impl Copier<'_> {
+    /// Copies runs into the archive. Only the `linked` ones keep their page, which goes beside it.
+    pub fn copy_whole_runs(&mut self, all: &[String], linked: &[&String]) -> anyhow::Result<()> {
+        for run in all {
+            let copy = self.to.join(run);
+            runs::copy(&self.from.join(run), &copy, self.paths, self.changes)?;
+            let page = copy.join("report.html");
+            if page.exists() && linked.contains(&run) {
+                fs::create_dir_all(self.pages.join(run))?;
+                fs::copy(page, self.pages.join(run).join("report.html"))?;
+            } else if page.exists() {
+                fs::remove_file(page)?;
+            }
+        }
+        Ok(())
+    }
 }
 
 /// Reads a record, unless it must not be published.
@@ -136,6 +163,7 @@ impl Publisher {
             to: copy.root(),
             paths: &paths,
             changes: &mut self.changes,
+            pages: &copy.dir,
         };
         record.copy_runs(&mut copier).with_context(failed)?;
         record.write_pages(&copy)?;

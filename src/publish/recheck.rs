@@ -12,11 +12,13 @@ use policy::Property;
 use report::published::{self, HISTORY, PublishedRun};
 use report::result::{Exit, RunResult};
 use report::results;
+use systems::System;
 
 use crate::base::error::Failure;
 use crate::check::custom::{self, Permission};
 use crate::check::{self, Limits};
 use crate::runner::cores;
+use crate::strategies::explore::space::table_of_plan;
 
 /// Each recheck holds a whole history in memory.
 const PARALLEL_MAX: usize = 8;
@@ -137,4 +139,17 @@ fn fall_back_to_recorded_result(
     let is_confirmed =
         permission == Permission::Run && matches!(stored.checked.verdict, Verdict::Unknown(_));
     (!is_confirmed).then_some(why)
+}
+
+impl Rechecked {
+    /// The system that the run's plan names.
+    pub fn system(&self) -> Result<std::sync::Arc<System>, Failure> {
+        let plan = table_of_plan(&self.stored.plan)?;
+        let name = plan
+            .get("system")
+            .and_then(|it| it.as_str())
+            .unwrap_or_default();
+        let system = systems::find(name).or_else(|| System::load(&self.dir.join(name)).ok());
+        system.ok_or_else(|| unconfirmed("its system cannot be loaded"))
+    }
 }

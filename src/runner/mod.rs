@@ -16,7 +16,8 @@ pub mod shards;
 pub mod store;
 
 use std::cell::RefCell;
-use std::path::PathBuf;
+use std::fs;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -25,7 +26,8 @@ use futures_util::FutureExt;
 use futures_util::future::LocalBoxFuture;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use history::History;
-use report::result::{Exit, RunResult};
+use report::result::{Exit, Outcome, RunResult};
+use report::results::{read_result, short_id};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
@@ -220,6 +222,34 @@ impl Runner {
             false => self.capacity.borrow_mut().raise(),
         }
         Ok((result, history))
+    }
+
+    /// Reads the run at `place` below a record's directory, or makes it if no earlier command has. `None` if
+    /// the runner has stopped, or its time is up.
+    pub async fn read_or_run(
+        &self,
+        cell: &Cell,
+        record: &Path,
+        place: &str,
+    ) -> anyhow::Result<Option<(RunResult, Option<History>)>> {
+        let dir = record.join(place);
+        if let Some(result) = read_result(&dir)?
+            && !matches!(
+                result.outcome,
+                Outcome::Interrupted | Outcome::HarnessFailed
+            )
+        {
+            return Ok(Some((result, store::read_history(&dir))));
+        } else if self.has_cancelled(AtDeadline::Cancel) {
+            return Ok(None);
+        } else if dir.exists() {
+            let aside = record.join(format!("unfinished/{}-{}", cell.id, short_id()));
+            fs::create_dir_all(&aside).and_then(|()| fs::rename(&dir, &aside))?;
+        }
+        let run = self
+            .run_and_read(self.spec(cell, dir, AtDeadline::Finish))
+            .await?;
+        Ok(Some(run).filter(|it| it.0.outcome != Outcome::Interrupted))
     }
 
     /// Waits while the follow-ups have had their share of the host.

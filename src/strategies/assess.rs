@@ -10,6 +10,7 @@
 
 mod advice;
 mod chart;
+pub mod comparison;
 mod experiments;
 mod margins;
 pub mod page;

@@ -10,6 +10,7 @@ use report::trends::Trends;
 use super::assess::record::Assessment;
 use super::explore::record::Search;
 use super::rows::{Summarized, summarize};
+use super::servers::record::ServerSweep;
 use super::summary;
 use super::sweep::record::Sweep;
 use crate::base::error::{Failure, error_text};
@@ -19,6 +20,7 @@ pub const KINDS: &[Kind] = &[
     Kind::new::<Search>(),
     Kind::new::<Sweep>(),
     Kind::new::<Assessment>(),
+    Kind::new::<ServerSweep>(),
 ];
 
 type Merge = fn(&[PathBuf], &Path, Option<&str>) -> Result<Exit, Failure>;
@@ -52,10 +54,10 @@ impl Kind {
         }
     }
 
-    /// The kind whose directories have such a name.
-    pub fn by_name(name: &str) -> Option<&'static Kind> {
-        let (noun, rest) = name.split_once('-')?;
-        KINDS.iter().find(|it| it.noun == noun && is_night(rest))
+    /// Whether some kind gives its directories such a name.
+    pub fn is_own_name(name: &str) -> bool {
+        name.split_once('-')
+            .is_some_and(|(noun, rest)| KINDS.iter().any(|it| it.noun == noun) && is_night(rest))
     }
 
     /// The kind of the record in a directory. Its files must be regular: a link may lead out of the

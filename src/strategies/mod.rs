@@ -7,6 +7,7 @@ pub mod explore;
 pub mod kinds;
 pub mod power;
 pub mod rows;
+pub mod servers;
 pub mod shrink;
 pub mod summary;
 pub mod sweep;

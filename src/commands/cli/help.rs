@@ -2,6 +2,8 @@
 
 use clap::Command;
 
+use crate::commands::manual::WAYS_IN;
+
 /// Help text is wrapped at this column, also on a wider terminal.
 pub(super) const WIDTH_MAX: usize = 100;
 
@@ -47,6 +49,11 @@ const GROUPS: &[(&str, &[&str])] = &[
 pub(super) fn template(root: &Command) -> String {
     let style = root.get_styles().get_header();
     let mut template = "{about-with-newline}\n{usage-heading} {usage}\n\n".to_owned();
+    template += &format!("{style}Where to begin:{style:#}\n");
+    for [who, command, topic] in WAYS_IN {
+        template += &format!("  {who:22}{command:31}(schism docs {topic})\n");
+    }
+    template.push('\n');
     for (heading, names) in GROUPS {
         let members = names.iter().filter_map(|&name| {
             let about = root.find_subcommand(name)?.get_about()?;

@@ -18,6 +18,9 @@ pub struct SweepArgs {
     /// `@VERSION`.
     #[arg(add = ArgValueCandidates::new(completion::systems))]
     pub system: String,
+    /// Test the servers instead of a lock client: crash them at each file call, and try each partial partition.
+    #[arg(long, conflicts_with_all = ["control", "ttl", "variant", "script", "fault"])]
+    pub servers: bool,
     /// Set a system parameter; may be repeated.
     #[arg(long, value_name = "NAME=VALUE")]
     pub system_param: Vec<String>,
@@ -25,7 +28,7 @@ pub struct SweepArgs {
     /// version as `SYSTEM@VERSION`; may be repeated.
     #[arg(long, value_name = "NAME=VALUE")]
     pub control: Vec<String>,
-    /// The number of servers; by default the system's.
+    /// The number of servers; by default the system's, or with `--servers` one, three and five.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=25))]
     pub nodes: Option<u32>,
     /// The lease; by default 2s, or the longer one that the system grants.
@@ -48,7 +51,7 @@ pub struct SweepArgs {
     pub known: Option<PathBuf>,
     #[command(flatten)]
     pub shards: ShardArgs,
-    /// How many cells run at once at most; by default up to 48. Each has two client processes.
+    /// How many cells run at once at most; by default as many as the host can run.
     #[arg(long, short, value_parser = clap::value_parser!(u16).range(1..=100))]
     pub jobs: Option<u16>,
     /// The directory for results.

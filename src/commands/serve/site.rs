@@ -214,7 +214,7 @@ fn is_suite_run_dir(dir: &Path) -> bool {
 
 /// Whether a directory contains suite runs, searches or sweeps.
 fn is_suite_dir(dir: &Path) -> bool {
-    let is_result = |name: &String| is_night(name) || Kind::by_name(name).is_some();
+    let is_result = |name: &String| is_night(name) || Kind::is_own_name(name);
     !dir.ends_with(PUBLISHED) && folders(dir).iter().any(is_result)
 }
 

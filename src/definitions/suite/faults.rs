@@ -44,7 +44,7 @@ impl SuiteResolver<'_> {
             let mut planned = self.resolve_fault(entry, cell, usage)?;
             planned.name = raw.name.clone().map(Spanned::into_inner);
             planned.trigger = self.resolve_trigger(raw, index, cell)?;
-            self.aim_function_trigger(entry, &mut planned, cell, &roster)?;
+            self.aim_call_trigger(entry, &mut planned, cell, &roster)?;
             planned.every = self.resolve_every(raw, &planned)?;
             planned.until = self.resolve_until(raw, &planned, cell)?;
             planned.optional = raw.optional;
@@ -84,6 +84,14 @@ impl SuiteResolver<'_> {
             usage.record_use(jitter.span(), !entries.is_empty(), || {
                 "`fault-jitter` needs `faults`".to_owned()
             });
+        }
+        if cell.schedule.derives_time_limit
+            && raw.random_faults.is_none()
+            && written.iter().any(|it| it.is_armed_by_phase)
+            && written.iter().all(|it| it.started_by_phase().is_some())
+        {
+            // No trigger needs time after the last step, so the run ends with its phases.
+            cell.times.time_limit = cell.time_for_min_ok_ns().max(cell.post_heal_ns());
         }
         cell.derive_fault_times_and_limit();
         if raw.op_timeout.is_none() {

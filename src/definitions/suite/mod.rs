@@ -271,3 +271,12 @@ fn resolve_suite(
 mod settings_tests;
 #[cfg(test)]
 mod tests;
+
+/// Resolves the table of a cell that a strategy has made. The user has no file to which an error could point.
+pub fn resolve_one_cell(suite: &str, table: &toml::Table) -> anyhow::Result<Cell> {
+    let parsed = parse(suite, &suite_of_one_cell(suite, table.clone()));
+    Ok(parsed
+        .map_err(|error| anyhow::anyhow!(error.message))?
+        .cells
+        .remove(0))
+}

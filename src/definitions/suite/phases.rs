@@ -23,7 +23,7 @@ use crate::base::error::error_text;
 const WITHIN_NS: u64 = 60_000_000_000;
 
 const STEPS: &str = "a step has one of `start`, `heal`, `wait`, `workload` and `workload-params`";
-const CONDITIONS: &str = r#"write a duration, "leader-change", { log = "REGEX" }, { writes = 5000 }, { op = "FUNCTION" }, { end = "FAULT" } or { command = "COMMAND" }"#;
+const CONDITIONS: &str = r#"write a duration, "leader-change", { log = "REGEX" }, { writes = 5000 }, { op = "FUNCTION" }, { start = "FAULT" }, { end = "FAULT" } or { command = "COMMAND" }"#;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
@@ -143,12 +143,9 @@ impl SuiteResolver<'_> {
                 Ok(Action::WaitForCommand { command, node })
             }
             _ => match self.resolve_event(written, cell) {
-                Ok(
-                    TriggerEvent::File(_)
-                    | TriggerEvent::Step(_)
-                    | TriggerEvent::Function(_)
-                    | TriggerEvent::Start(_),
-                ) => Err(error("a step cannot wait for this").help(CONDITIONS)),
+                Ok(TriggerEvent::File(_) | TriggerEvent::Step(_) | TriggerEvent::Function(_)) => {
+                    Err(error("a step cannot wait for this").help(CONDITIONS))
+                }
                 Ok(event) => Ok(Action::WaitFor(event)),
                 Err(why) if why.message == "unknown event" => {
                     Err(error("unknown condition").help(CONDITIONS))

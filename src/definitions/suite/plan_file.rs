@@ -234,10 +234,17 @@ fn repeated_fault_table(series: &[(&PlannedFault, &str)]) -> toml::Value {
     if fault.system_params.iter().next().is_some() {
         put("system-params", Some(params_table(&fault.system_params)));
     }
-    if let Some(trigger) = fault.trigger.as_ref().filter(|_| !is_phased) {
+    if let Some(trigger) = fault
+        .trigger
+        .as_ref()
+        .filter(|_| !is_phased || fault.is_armed_by_phase)
+    {
         put("on", toml::Value::try_from(&trigger.on).ok());
         put("delay", Some(exact_ns(trigger.delay_ns).into()));
-        put("repeat", Some(toml_int(series.len() as u64)));
+        put(
+            "repeat",
+            (!is_phased).then(|| toml_int(series.len() as u64)),
+        );
     }
     if let Some(every) = fault.every {
         put("every", Some(exact_ns(every.period_ns).into()));

@@ -38,6 +38,8 @@ pub struct Scenario {
     /// Where the situation was described.
     #[serde(default)]
     source: String,
+    /// Its kind of failure. A search tries one scenario of each family before a second.
+    pub family: Option<String>,
     pub needs: Option<Need>,
     /// The fewest servers.
     #[serde(default)]
@@ -128,6 +130,17 @@ pub fn of_system(system: &System) -> Result<Vec<Scenario>, SpecError> {
     let others = built_in().iter();
     let others = others.filter(|it| own.iter().all(|own| own.name != it.name));
     Ok(own.iter().chain(others).cloned().collect())
+}
+
+/// Puts the first scenario of each family before any second one, and so on.
+pub fn alternate_families(scenarios: &mut [Scenario]) {
+    let all = scenarios.to_vec();
+    scenarios.sort_by_key(|scenario| {
+        let earlier = all.iter().take_while(|it| it.name != scenario.name);
+        earlier
+            .filter(|it| it.family.is_some() && it.family == scenario.family)
+            .count()
+    });
 }
 
 /// Parses a fault without alternatives. Errors in any of its values will point to `span`.

@@ -50,9 +50,9 @@ impl SuiteResolver<'_> {
         }))
     }
 
-    /// Checks where a function trigger counts calls. `park` can only hit the node that makes the
+    /// Checks where a function or file trigger counts calls. `park` can only hit the node that makes the
     /// call, so its target becomes that of its trigger.
-    pub(super) fn aim_function_trigger(
+    pub(super) fn aim_call_trigger(
         &self,
         entry: &Spanned<RawFault>,
         planned: &mut PlannedFault,
@@ -109,6 +109,21 @@ impl SuiteResolver<'_> {
                 }),
             );
         }
+        let file = match &planned.trigger {
+            Some(Trigger {
+                on: TriggerEvent::File(file),
+                ..
+            }) => Some(file),
+            _ => None,
+        };
+        if let Some(hold) = file.and_then(|it| it.hold.as_ref()) {
+            if !params::parse_duration(hold).is_ok_and(|ns| ns <= params::SECOND) {
+                return Err(error(&"`hold`: expected a duration of at most 1s"));
+            } else if !planned.holds_call() {
+                return Err(error(&"the call is not held for this fault")
+                    .help("remove `hold`, or use a kill without `delay`"));
+            }
+        }
         match planned
             .watched(roster)
             .transpose()
@@ -117,6 +132,11 @@ impl SuiteResolver<'_> {
             Some(it) if it.needs_trigger(roster) => Err(error(
                 &"the target of a trigger cannot be `trigger`: choose nodes, such as `leader`",
             )),
+            Some(it) if file.is_some() && it.is_aimed_at_clients(roster) && !cell.is_observed() => {
+                Err(error(
+                    &"clients have no data directory: choose servers, such as `leader`",
+                ))
+            }
             Some(it) if it.needs_holder(roster) && !cell.has_holders() => Err(error(
                 &"this workload has no lock holders: target `clients`",
             )),

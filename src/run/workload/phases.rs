@@ -3,7 +3,7 @@
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use nemeses::{Deployment, TriggerEvent};
+use nemeses::{Deployment, PlannedFault, TriggerEvent};
 use policy::PhaseProgress;
 use serde_json::{Map, Value, json};
 
@@ -13,10 +13,13 @@ use crate::run::recording::SharedState;
 
 /// The pause between two attempts of a command.
 const COMMAND_INTERVAL: Duration = Duration::from_millis(200);
+/// How long a fault may still take if its trigger has fired when a step gives up on it.
+const CANCEL_WITHIN: Duration = Duration::from_secs(60);
 
 /// The steps of a run, and how far they have come.
 pub(super) struct Phases {
     steps: Vec<Step>,
+    faults: Vec<PlannedFault>,
     /// The change that restores every workload and its parameters.
     restore: Value,
     progress: Mutex<PhaseProgress>,
@@ -37,6 +40,13 @@ fn announce(shared: &SharedState<'_>, value: Value) {
     let _ = shared.sink.send(event);
 }
 
+fn record(event: TriggerEvent, shared: &SharedState<'_>) {
+    shared
+        .state
+        .occurrences
+        .record(event, shared.clock.now(), Vec::new());
+}
+
 impl Phases {
     /// `None` for a cell without phases.
     pub fn of(cell: &Cell) -> Option<Phases> {
@@ -50,6 +60,7 @@ impl Phases {
             progress: Mutex::new(PhaseProgress::new(steps.len())),
             restore: json!({ "workloads": names, "params": Map::from_iter(params) }),
             steps,
+            faults: cell.nemesis.faults.clone(),
         })
     }
 
@@ -87,7 +98,9 @@ impl Phases {
             let begin_ns = shared.clock.now();
             let within = Duration::from_nanos(step.within_ns);
             let performed = self.perform(&step.action, events_from_ns, shared);
-            if tokio::time::timeout(within, performed).await.is_err() {
+            if tokio::time::timeout(within, performed).await.is_err()
+                && !self.cancel_awaited_trigger(&step.action, shared).await
+            {
                 return self.update(|progress| progress.timed_out_ns = Some(step.within_ns));
             }
             events_from_ns = match step.action {
@@ -105,33 +118,88 @@ impl Phases {
         }
     }
 
+    /// The fault with this name, if a step starts it.
+    fn fault(&self, name: &String) -> Option<&PlannedFault> {
+        self.faults
+            .iter()
+            .find(|it| it.started_by_phase() == Some(name))
+    }
+
+    /// Cancels the optional fault whose trigger a step has waited for in vain. Returns whether the phases go on.
+    async fn cancel_awaited_trigger(&self, action: &Action, shared: &SharedState<'_>) -> bool {
+        let Action::WaitFor(event @ (TriggerEvent::Start(name) | TriggerEvent::End(name))) = action
+        else {
+            return false;
+        };
+        if !self
+            .fault(name)
+            .is_some_and(|it| it.optional && it.is_armed_by_phase)
+        {
+            return false;
+        }
+        record(TriggerEvent::PhaseCancel(name.clone()), shared);
+        // The trigger may just have fired.
+        tokio::time::timeout(CANCEL_WITHIN, self.wait_for_fault(name, event, shared))
+            .await
+            .is_ok()
+    }
+
+    /// Waits for the start or the end of a fault, which may have come during an earlier step, or
+    /// until an optional fault has failed.
+    async fn wait_for_fault(&self, name: &String, event: &TriggerEvent, shared: &SharedState<'_>) {
+        let occurrences = &shared.state.occurrences;
+        let from_ns = occurrences
+            .last_time_of(&TriggerEvent::PhaseStart(name.clone()))
+            .unwrap_or(0);
+        let over = TriggerEvent::Over(name.clone());
+        let is_optional = self.fault(name).is_some_and(|it| it.optional);
+        tokio::select! {
+            _ = occurrences.wait_for_event(event, from_ns) => {}
+            _ = occurrences.wait_for_event(&over, from_ns), if is_optional => {}
+        }
+    }
+
     async fn perform(&self, action: &Action, events_from_ns: u64, shared: &SharedState<'_>) {
         let occurrences = &shared.state.occurrences;
-        let now_ns = shared.clock.now();
-        type Named = fn(String) -> TriggerEvent;
-        let request = async |names: &[String], asked: Named, done: Named| {
-            for name in names {
-                occurrences.record(asked(name.clone()), now_ns, Vec::new());
-            }
-            for name in names {
-                occurrences
-                    .wait_for_event(&done(name.clone()), now_ns)
-                    .await;
-            }
-        };
+        let has_trigger = |name: &&String| self.fault(name).is_some_and(|it| it.is_armed_by_phase);
         match action {
             Action::Start(names) => {
-                request(names, TriggerEvent::PhaseStart, TriggerEvent::Start).await
+                for name in names {
+                    record(TriggerEvent::PhaseStart(name.clone()), shared);
+                }
+                for name in names.iter().filter(|it| !has_trigger(it)) {
+                    self.wait_for_fault(name, &TriggerEvent::Start(name.clone()), shared)
+                        .await;
+                }
             }
-            Action::Heal(names) => request(names, TriggerEvent::PhaseHeal, TriggerEvent::End).await,
+            Action::Heal(names) => {
+                // A fault whose trigger has just fired must begin before it can be healed.
+                for name in names.iter().filter(has_trigger) {
+                    if self.fault(name).is_some_and(|it| it.optional) {
+                        record(TriggerEvent::PhaseCancel(name.clone()), shared);
+                    }
+                    self.wait_for_fault(name, &TriggerEvent::Start(name.clone()), shared)
+                        .await;
+                }
+                let now_ns = shared.clock.now();
+                for name in names {
+                    record(TriggerEvent::PhaseHeal(name.clone()), shared);
+                }
+                for name in names {
+                    let end = TriggerEvent::End(name.clone());
+                    match self.fault(name).is_some_and(|it| it.every.is_some()) {
+                        // Each earlier occurrence has had an end.
+                        true => drop(occurrences.wait_for_event(&end, now_ns).await),
+                        false => self.wait_for_fault(name, &end, shared).await,
+                    }
+                }
+            }
             Action::Sleep(ns) => tokio::time::sleep(Duration::from_nanos(*ns)).await,
             Action::WaitFor(TriggerEvent::Op(op)) => {
                 occurrences.wait_for_operation(op, false).await;
             }
-            Action::WaitFor(end @ TriggerEvent::End(name)) => {
-                // The fault may have ended during an earlier step.
-                let started = occurrences.last_time_of(&TriggerEvent::PhaseStart(name.clone()));
-                occurrences.wait_for_event(end, started.unwrap_or(0)).await;
+            Action::WaitFor(event @ (TriggerEvent::Start(name) | TriggerEvent::End(name))) => {
+                self.wait_for_fault(name, event, shared).await;
             }
             Action::WaitFor(event) => drop(occurrences.wait_for_event(event, events_from_ns).await),
             Action::WaitForWrites(count) => occurrences.wait_for_writes(*count).await,

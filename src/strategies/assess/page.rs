@@ -18,11 +18,11 @@ use crate::strategies::summary;
 use crate::strategies::sweep::store::write_pages;
 use crate::strategies::sweep::text::wording::WRITTEN_BY;
 
-const RULES: &str = "It is a risk if acknowledged writes are lost, two leaders accept writes, the cluster does not \
+pub(super) const RULES: &str = "It is a risk if acknowledged writes are lost, two leaders accept writes, the cluster does not \
     recover, or writes do not resume while one server or zone is down.";
 
 /// The events of the table. The run without faults is among them only if it went wrong.
-fn shown(all: &Assessment) -> impl Iterator<Item = &EventResult> {
+pub(super) fn shown(all: &Assessment) -> impl Iterator<Item = &EventResult> {
     all.events.iter().filter(|it| match all.status(it) {
         Status::NotTried => false,
         Status::Met => !it.event.faults.is_empty(),
@@ -30,7 +30,7 @@ fn shown(all: &Assessment) -> impl Iterator<Item = &EventResult> {
     })
 }
 
-fn at_risk(all: &Assessment) -> impl Iterator<Item = (&EventResult, String)> {
+pub(super) fn at_risk(all: &Assessment) -> impl Iterator<Item = (&EventResult, String)> {
     let risks = all
         .events
         .iter()
@@ -38,6 +38,14 @@ fn at_risk(all: &Assessment) -> impl Iterator<Item = (&EventResult, String)> {
     risks
         .filter(|it| !it.1.is_empty())
         .map(|(it, risks)| (it, format!("If {}, {risks}", it.event.title)))
+}
+
+/// The runs whose reports a published page links to.
+pub fn linked_runs(all: &Assessment) -> Vec<&String> {
+    at_risk(all)
+        .filter_map(|it| wording::evidence(all, it.0))
+        .map(|it| &it.dir)
+        .collect()
 }
 
 /// The servers' logs after a failed start that no change explains, and the diffs of the changes.
@@ -64,7 +72,10 @@ fn remarks(all: &Assessment) -> Vec<Fact> {
 }
 
 fn blocks(all: &Assessment) -> Vec<Block> {
-    let link = |text: &str, run: &str| file_link(text, &format!("{run}/report.html"));
+    let link = |text: &str, run: &str| match all.is_published {
+        true => Span::Text(text.to_owned()),
+        false => file_link(text, &format!("{run}/report.html")),
+    };
     let rows = shown(all).map(|result| {
         let mut cells = wording::row(all, result).map(line);
         let [sign, style] = wording::sign(all, result);
@@ -95,10 +106,13 @@ fn blocks(all: &Assessment) -> Vec<Block> {
             Block::Section(title),
             table_of(wording::facts_of_risk(all, result)),
         ]);
+        let evidence = wording::evidence(all, result)
+            .map(|it| file_link("A run that shows it", &format!("{}/report.html", it.dir)));
+        blocks.push(Block::Text(Vec::from_iter(evidence)));
         blocks.extend(listings(all, result).cloned().map(Block::Code));
         let runs = wording::advised(all, result)
             .into_iter()
-            .filter_map(|it| it.runs.last());
+            .filter_map(|it| it.runs.last().filter(|_| !all.is_published));
         blocks.extend(runs.map(|it| Block::Text(vec![link("A run with the change", &it.dir)])));
     }
     blocks.extend([

@@ -30,6 +30,9 @@ pub struct Assessment {
     pub run_id: Option<String>,
     pub shard: Option<Shard>,
     pub is_merged: bool,
+    /// Whether its runs are in an archive, where no page can link to them.
+    #[serde(default)]
+    pub is_published: bool,
     pub started: DateTime<Utc>,
     pub spent_ms: u64,
     pub unfinished: Option<String>,

@@ -89,11 +89,7 @@ pub fn fit_zones(sizes: &[usize], mut servers: usize) -> Vec<usize> {
 }
 
 pub fn resolve(table: &Table) -> anyhow::Result<Cell> {
-    let suite = suite::parse("assess", &suite::suite_of_one_cell("assess", table.clone()));
-    Ok(suite
-        .map_err(|error| anyhow!(error.message))?
-        .cells
-        .remove(0))
+    suite::resolve_one_cell("assess", table)
 }
 
 impl Subject {

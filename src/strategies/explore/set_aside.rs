@@ -44,7 +44,7 @@ pub fn check_documented(system: &System) -> Result<(), SpecError> {
 }
 
 /// A violation with its run.
-pub(super) struct Circumstances<'r> {
+pub struct Circumstances<'r> {
     history: &'r History,
     plan: &'r str,
     fingerprint: &'r str,
@@ -104,7 +104,7 @@ impl<'r> Circumstances<'r> {
     }
 
     /// The names of the faults, and of what they brought about.
-    fn causes(&self) -> Vec<&'r str> {
+    pub fn causes(&self) -> Vec<&'r str> {
         let mut names = Vec::from_iter(self.faults.iter().map(|it| it.begin.f()));
         let has_changed = |group: &Leaders<'_>| group.changes().any(|it| it.from <= self.until_ns);
         let has_restart = effects_until(self.history, self.until_ns).contains(&Effect::Restart);

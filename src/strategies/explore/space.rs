@@ -15,7 +15,9 @@ use crate::base::error::error_text;
 use crate::definitions::functions::missing_workload_functions;
 use crate::definitions::machines;
 use crate::definitions::suite::default_params;
-use crate::definitions::suite::scenarios::{ANY, Choices, Expansion, Need, Scenario};
+use crate::definitions::suite::scenarios::{
+    ANY, Choices, Expansion, Need, Scenario, alternate_families,
+};
 use crate::definitions::suite::settings::{
     CLIENTS, SYSTEM_PARAMS, WORKLOAD_PARAMS, changed_settings,
 };
@@ -341,6 +343,7 @@ impl Space {
         if let Some(groups) = &mut self.function_groups {
             groups.retain(|group| self.scenarios.iter().any(|it| it.name == group.scenario));
         }
+        alternate_families(&mut self.scenarios);
         self.opening = (0..self.scenarios.len())
             .filter(|&at| !self.scenarios[at].aims_at_function())
             .flat_map(|at| {

@@ -1,7 +1,8 @@
 //! The parameters of a trigger that holds a file system call until a fault has been installed.
 //!
 //! The `Arm` stage returns when the call is held, with its `path` in the report's facts. The `Heal`
-//! stage stops counting and releases the call, and reports a [`Hold`]. Both need the disk layer.
+//! stage stops counting and releases the call, and reports a [`Hold`]. Until the trigger fires, the
+//! `Verify` stage reports the calls of every kind since `Arm`. All need the disk layer.
 
 use std::fmt;
 use std::time::Duration;
@@ -25,6 +26,24 @@ pub struct FileTrigger {
     /// Which of a node's matching calls is held, from 1.
     #[serde(default = "first")]
     pub nth: u64,
+    /// The servers whose calls count, as the target of a fault; by default all.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub target: Option<String>,
+    /// Whether the call is performed first, and only its return is held.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub after: bool,
+    /// How long the call is held before the fault begins, such as `100ms`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub hold: Option<String>,
+}
+
+/// How often a server made one kind of call on one path.
+#[doc(hidden)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CallCount {
+    pub call: FileCall,
+    pub path: String,
+    pub count: u64,
 }
 
 pub(super) fn first() -> u64 {
@@ -34,8 +53,14 @@ pub(super) fn first() -> u64 {
 impl FileTrigger {
     /// Creates a trigger; see [`FileTrigger::check`].
     pub fn new(file: &str, call: FileCall, nth: u64) -> FileTrigger {
-        let file = file.to_owned();
-        FileTrigger { file, call, nth }
+        FileTrigger {
+            file: file.to_owned(),
+            call,
+            nth,
+            target: None,
+            after: false,
+            hold: None,
+        }
     }
 
     /// Validates the glob pattern.
@@ -62,6 +87,12 @@ pub enum FileCall {
     Rename,
     /// The removal of a file.
     Unlink,
+    /// The creation of a file or a directory.
+    Create,
+    /// A change of a file's length, also by opening it with `O_TRUNC`.
+    Truncate,
+    /// `fsync` on a directory. The data directory itself has the path `.`.
+    SyncDir,
 }
 
 impl fmt::Display for FileCall {
@@ -71,6 +102,9 @@ impl fmt::Display for FileCall {
             FileCall::Sync => "sync",
             FileCall::Rename => "rename",
             FileCall::Unlink => "unlink",
+            FileCall::Create => "create",
+            FileCall::Truncate => "truncate",
+            FileCall::SyncDir => "sync-dir",
         })
     }
 }
@@ -92,7 +126,7 @@ pub struct Hold {
 pub enum HoldEnd {
     /// The controller released it.
     Released,
-    /// Its process was killed, and it was not performed.
+    /// Its process was killed, before the call returned.
     Dropped,
     /// It was performed because its process was being stopped, which a waiting thread prevents.
     Stopped,

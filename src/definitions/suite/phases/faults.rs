@@ -14,7 +14,9 @@ impl Step {
     fn fault_names(&self) -> &[String] {
         match &self.action {
             Action::Start(names) | Action::Heal(names) => names,
-            Action::WaitFor(TriggerEvent::End(name)) => std::slice::from_ref(name),
+            Action::WaitFor(TriggerEvent::Start(name) | TriggerEvent::End(name)) => {
+                std::slice::from_ref(name)
+            }
             _ => &[],
         }
     }
@@ -136,8 +138,13 @@ impl SuiteResolver<'_> {
             return Ok(None);
         }
         let error = |message: &str| Err(self.error_at(entry.span(), message));
-        if raw.at.is_some() || raw.on.is_some() || raw.optional {
-            return error("a step starts this fault: remove `at`, `on` and `optional`");
+        if raw.at.is_some() {
+            return error("a step starts this fault: remove `at`");
+        }
+        if raw.on.is_some() && raw.repeat.is_some() {
+            return error(
+                "each step that starts this fault arms its trigger once: remove `repeat`",
+            );
         }
         if is_healed && planned.effect().stays() {
             return error("this fault lasts until the run ends, so no step can heal it");
@@ -148,7 +155,8 @@ impl SuiteResolver<'_> {
             }
             (planned.for_ns, planned.until) = (None, Some(Until::Phase(name.clone())));
         }
-        planned.trigger = Some(Trigger {
+        planned.is_armed_by_phase = planned.trigger.is_some();
+        planned.trigger.get_or_insert(Trigger {
             on: TriggerEvent::PhaseStart(name),
             delay_ns: 0,
             series,

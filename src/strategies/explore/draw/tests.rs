@@ -124,6 +124,15 @@ fn a_search_opens_with_every_scenario_that_applies_and_then_chains_them() {
     let mut planned = Vec::from_iter(trials.iter().flat_map(scenarios_of));
     planned.dedup();
     assert_eq!(planned[..names.len()], names);
+    let families = |count| {
+        std::collections::BTreeSet::from_iter(
+            space.scenarios[..count]
+                .iter()
+                .map(|it| it.family.clone().unwrap()),
+        )
+    };
+    let all = families(names.len());
+    assert_eq!(families(all.len()), all);
     assert!(trials.iter().any(|trial| scenarios_of(trial).len() == 2));
     assert!(
         trials[..5]

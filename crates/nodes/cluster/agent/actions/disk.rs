@@ -7,6 +7,7 @@
 mod filesystem;
 mod held_calls;
 mod inodes;
+mod interception;
 mod layer;
 mod page_cache;
 mod probe;
@@ -101,6 +102,8 @@ impl FileTrigger {
                     call: self.call,
                     left: self.nth,
                     fired,
+                    holds_reply: self.after,
+                    counts: Vec::new(),
                 };
                 layer
                     .with_state(move |state| state.held.watch(fault, watch))
@@ -112,6 +115,14 @@ impl FileTrigger {
                     facts: json!({ "path": path.to_string_lossy() }),
                 })
             }
+            Stage::Verify => Ok(ActionReport {
+                summary: "the calls so far".to_owned(),
+                facts: json!(
+                    layer
+                        .with_state(move |state| state.held.counts(fault))
+                        .await?
+                ),
+            }),
             Stage::Heal => {
                 let hold = layer.with_state(move |state| state.held.release(fault, monotonic_ns()));
                 Ok(ActionReport {

@@ -26,12 +26,12 @@ use nix::sys::time::TimeSpec;
 use nix::unistd::{Whence, getegid, geteuid, linkat, lseek};
 
 use super::inodes::Inodes;
+use super::interception::{Place, ReplyGate};
 use super::page_cache::FailedWrite;
 use super::probe;
 use super::rules::{CallKind, Caller};
 use super::state::{CallOutcome, Command, LayerState};
 use crate::actions::file_trigger::FileCall;
-use crate::clock::monotonic_ns;
 use crate::lock::lock;
 
 pub(super) struct PassthroughFs {
@@ -60,69 +60,58 @@ impl PassthroughFs {
         }
     }
 
-    /// Runs `resume` at once, unless a file trigger holds the call. Triggers count only the calls
-    /// for which a service's `thread` waits. `files` are inodes, or entries of directories.
     fn submit_unless_held(
         &self,
         kind: FileCall,
         thread: Option<u32>,
-        files: &[(INodeNo, Option<&OsStr>)],
-        resume: impl FnOnce(io::Result<&mut LayerState>) + Send + 'static,
+        files: &[Place<'_>],
+        perform: impl FnOnce(io::Result<&mut LayerState>, ReplyGate) + Send + 'static,
     ) {
-        let state = &mut *lock(&self.state);
-        let is_counted = |thread: &u32| {
-            state.held.is_watching(kind) && Caller::of_thread(*thread) == Caller::Service
-        };
-        let mut is_held = false;
-        if let Some(thread) = thread.filter(is_counted) {
-            let paths = files.iter();
-            let paths = paths.filter_map(|&(ino, name)| state.inodes.relative_path(ino, name));
-            let (paths, now_ns) = (Vec::from_iter(paths), monotonic_ns());
-            match state
-                .held
-                .intercept((kind, &paths), thread, now_ns, Box::new(resume))
-            {
-                Some(resume) => resume(Ok(state)),
-                None => is_held = true,
-            }
-        } else {
-            resume(Ok(state));
-        }
-        if is_held || state.rules.is_delaying() {
-            let _ = self.wake.send(Box::new(|_| {}));
-        }
+        lock(&self.state).intercept((kind, files), thread, &self.wake, perform);
     }
 
-    /// Updates an inode's count of read-write handles when one is opened or closed.
-    fn update_handle_count(&self, ino: INodeNo, flags: i32, change: i64) {
-        if flags & libc::O_ACCMODE == libc::O_RDWR
-            && let Ok(inode) = lock(&self.state).inodes.get(ino)
-        {
-            inode.mappable_handles = inode.mappable_handles.saturating_add_signed(change);
-        }
-    }
-
-    /// Creates a directory entry that belongs to the caller.
+    /// Creates a directory entry that belongs to the caller, who opens it with `open_flags`.
     fn create_entry(
         &self,
         request: &Request,
-        parent: INodeNo,
-        name: &OsStr,
-        create: impl FnOnce(&Path) -> io::Result<()>,
-    ) -> io::Result<FileAttr> {
-        let LayerState { inodes, rules, .. } = &mut *lock(&self.state);
-        rules.inject_error(Caller::of_thread(request.pid()), CallKind::Allocate)?;
-        let path = inodes.child_path(parent, name)?;
-        create(&path)?;
-        if (request.uid(), request.gid()) != (geteuid().as_raw(), getegid().as_raw()) {
-            let inherits_group = u32::from(inodes.attributes(parent)?.perm) & libc::S_ISGID != 0;
-            lchown(
-                &path,
-                Some(request.uid()),
-                (!inherits_group).then_some(request.gid()),
-            )?;
-        }
-        inodes.lookup(parent, name)
+        (parent, name): (INodeNo, &OsStr),
+        open_flags: i32,
+        create: impl FnOnce(&Path) -> io::Result<()> + Send + 'static,
+        reply: impl FnOnce(io::Result<FileAttr>) + Send + 'static,
+    ) {
+        let [thread, uid, gid] = [request.pid(), request.uid(), request.gid()];
+        let files = [(parent, Some(name))];
+        let name = name.to_owned();
+        self.submit_unless_held(
+            FileCall::Create,
+            Some(thread),
+            &files,
+            move |state, gate| {
+                let created = state.and_then(|LayerState { inodes, rules, .. }| {
+                    rules.inject_error(Caller::of_thread(thread), CallKind::Allocate)?;
+                    let path = inodes.child_path(parent, &name)?;
+                    create(&path)?;
+                    if (uid, gid) != (geteuid().as_raw(), getegid().as_raw()) {
+                        let inherits_group =
+                            u32::from(inodes.attributes(parent)?.perm) & libc::S_ISGID != 0;
+                        lchown(&path, Some(uid), (!inherits_group).then_some(gid))?;
+                    }
+                    let file = inodes.lookup(parent, &name)?;
+                    update_handle_count(inodes, file.ino, open_flags, 1);
+                    Ok(file)
+                });
+                gate.send(|| reply(created));
+            },
+        );
+    }
+}
+
+/// Updates an inode's count of read-write handles when one is opened or closed.
+fn update_handle_count(inodes: &mut Inodes, ino: INodeNo, flags: i32, change: i64) {
+    if flags & libc::O_ACCMODE == libc::O_RDWR
+        && let Ok(inode) = inodes.get(ino)
+    {
+        inode.mappable_handles = inode.mappable_handles.saturating_add_signed(change);
     }
 }
 
@@ -200,7 +189,8 @@ impl Filesystem for PassthroughFs {
         _: Option<BsdFileFlags>,
         reply: ReplyAttr,
     ) {
-        let changed = self.with_inodes(|inodes| {
+        let thread = request.pid();
+        let change = move |inodes: &mut Inodes| {
             let inode = inodes.get(ino)?;
             let path = inode.path();
             if uid.is_some() || gid.is_some() {
@@ -211,7 +201,7 @@ impl Filesystem for PassthroughFs {
             }
             if let Some(size) = size {
                 inode.set_len(size)?;
-                if Caller::of_thread(request.pid()) == Caller::Agent {
+                if Caller::of_thread(thread) == Caller::Agent {
                     inode.sync(None)?;
                 }
             }
@@ -226,8 +216,16 @@ impl Filesystem for PassthroughFs {
                 )?;
             }
             inodes.attributes(ino)
-        });
-        reply_attributes(reply, changed);
+        };
+        self.submit_unless_held(
+            FileCall::Truncate,
+            size.and(Some(thread)),
+            &[(ino, None)],
+            move |state, gate| {
+                let changed = state.and_then(|state| change(&mut state.inodes));
+                gate.send(|| reply_attributes(reply, changed));
+            },
+        );
     }
 
     fn readlink(&self, _: &Request, ino: INodeNo, reply: ReplyData) {
@@ -249,8 +247,10 @@ impl Filesystem for PassthroughFs {
     ) {
         let kind = SFlag::from_bits_truncate(mode);
         let mode = Mode::from_bits_truncate(mode);
-        let create = |path: &Path| Ok(mknod(path, kind, mode, device.into())?);
-        reply_entry(reply, self.create_entry(request, parent, name, create));
+        let create = move |path: &Path| Ok(mknod(path, kind, mode, device.into())?);
+        self.create_entry(request, (parent, name), 0, create, |it| {
+            reply_entry(reply, it)
+        });
     }
 
     fn mkdir(
@@ -262,8 +262,10 @@ impl Filesystem for PassthroughFs {
         _: u32,
         reply: ReplyEntry,
     ) {
-        let create = |path: &Path| DirBuilder::new().mode(mode).create(path);
-        reply_entry(reply, self.create_entry(request, parent, name, create));
+        let create = move |path: &Path| DirBuilder::new().mode(mode).create(path);
+        self.create_entry(request, (parent, name), 0, create, |it| {
+            reply_entry(reply, it)
+        });
     }
 
     fn symlink(
@@ -274,8 +276,11 @@ impl Filesystem for PassthroughFs {
         target: &Path,
         reply: ReplyEntry,
     ) {
-        let create = |path: &Path| symlink(target, path);
-        reply_entry(reply, self.create_entry(request, parent, name, create));
+        let target = target.to_owned();
+        let create = move |path: &Path| symlink(target, path);
+        self.create_entry(request, (parent, name), 0, create, |it| {
+            reply_entry(reply, it)
+        });
     }
 
     fn create(
@@ -298,13 +303,19 @@ impl Filesystem for PassthroughFs {
         let mut options = File::options();
         options.write(true).create_new(true).mode(mode);
         let (handle, flags) = (caller.to_file_handle(), FopenFlags::empty());
-        match self.create_entry(request, parent, name, |path| options.open(path).map(drop)) {
-            Ok(file) => {
-                self.update_handle_count(file.ino, open_flags, 1);
-                reply.created(&attribute_ttl(&file), &file, Generation(0), handle, flags);
-            }
-            Err(error) => reply.error(error.into()),
-        }
+        let create = move |path: &Path| options.open(path).map(drop);
+        self.create_entry(
+            request,
+            (parent, name),
+            open_flags,
+            create,
+            move |created| match created {
+                Ok(file) => {
+                    reply.created(&attribute_ttl(&file), &file, Generation(0), handle, flags)
+                }
+                Err(error) => reply.error(error.into()),
+            },
+        );
     }
 
     fn unlink(&self, request: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEmpty) {
@@ -313,9 +324,10 @@ impl Filesystem for PassthroughFs {
             FileCall::Unlink,
             Some(request.pid()),
             &files,
-            move |state| {
+            move |state, gate| {
                 let path = state.and_then(|state| state.inodes.child_path(parent, &name));
-                reply_empty(reply, path.and_then(fs::remove_file));
+                let removed = path.and_then(fs::remove_file);
+                gate.send(|| reply_empty(reply, removed));
             },
         );
     }
@@ -341,13 +353,13 @@ impl Filesystem for PassthroughFs {
             FileCall::Rename,
             Some(request.pid()),
             &files,
-            move |state| {
+            move |state, gate| {
                 let renamed = state.and_then(|LayerState { inodes, .. }| {
                     let from = inodes.child_path(parent, &name)?;
                     let flags = fcntl::RenameFlags::from_bits_retain(flags.bits());
                     inodes.rename(&from, (new_parent, &new_name), flags)
                 });
-                reply_empty(reply, renamed);
+                gate.send(|| reply_empty(reply, renamed));
             },
         );
     }
@@ -362,7 +374,7 @@ impl Filesystem for PassthroughFs {
     }
 
     fn open(&self, request: &Request, ino: INodeNo, flags: OpenFlags, reply: ReplyOpen) {
-        self.update_handle_count(ino, flags.0, 1);
+        update_handle_count(&mut lock(&self.state).inodes, ino, flags.0, 1);
         let caller = Caller::of_thread(request.pid());
         reply.opened(caller.to_file_handle(), FopenFlags::empty());
     }
@@ -377,7 +389,7 @@ impl Filesystem for PassthroughFs {
         _: bool,
         reply: ReplyEmpty,
     ) {
-        self.update_handle_count(ino, flags.0, -1);
+        update_handle_count(&mut lock(&self.state).inodes, ino, flags.0, -1);
         reply.ok();
     }
 
@@ -427,7 +439,7 @@ impl Filesystem for PassthroughFs {
         // A direct synchronous write flushes the disk's cache, and with it earlier direct writes.
         let is_direct = flags.0 & libc::O_DIRECT != 0;
         let failed_writes = self.failed_writes.clone();
-        let complete = move |inodes: io::Result<&mut Inodes>| {
+        let complete = move |inodes: io::Result<&mut Inodes>, gate: ReplyGate| {
             let written = inodes.and_then(|inodes| {
                 let inode = inodes.get(ino)?;
                 inode.write(offset, &data)?;
@@ -440,7 +452,7 @@ impl Filesystem for PassthroughFs {
                 }
                 Ok(())
             });
-            match written {
+            gate.send(move || match written {
                 Ok(()) => reply.written(data.len() as u32),
                 Err(error) if thread.is_some() && !is_direct => {
                     // A reply that is dropped fails its call too.
@@ -452,15 +464,15 @@ impl Filesystem for PassthroughFs {
                     });
                 }
                 Err(error) => reply.error(error.into()),
-            }
+            });
         };
         self.submit_unless_held(
             FileCall::Write,
             thread,
             &[(ino, None)],
-            move |state| match state {
-                Ok(state) => _ = state.submit_call(thread, caller, call, complete),
-                Err(error) => complete(Err(error)),
+            move |state, gate| match state {
+                Ok(state) => _ = state.submit_call(thread, caller, call, |it| complete(it, gate)),
+                Err(error) => complete(Err(error), gate),
             },
         );
     }
@@ -502,30 +514,49 @@ impl Filesystem for PassthroughFs {
             Err(error) => return reply.error(error.into()),
         };
         let to_sync = range.clone();
-        let complete = move |inodes: io::Result<&mut Inodes>| {
+        let complete = move |inodes: io::Result<&mut Inodes>, gate: ReplyGate| {
             let synced = inodes.and_then(|inodes| inodes.get(ino)?.sync(to_sync.as_ref()));
-            reply_empty(reply, synced);
+            gate.send(|| reply_empty(reply, synced));
         };
-        self.submit_unless_held(FileCall::Sync, Some(thread), &[(ino, None)], move |state| {
-            let state = match state {
-                Ok(state) => state,
-                Err(error) => return complete(Err(error)),
-            };
-            let submitted = state.submit_call(Some(thread), caller, CallKind::Sync, complete);
-            if submitted == CallOutcome::Discarded
-                && let Ok(inode) = state.inodes.get(ino)
-            {
-                inode.discard_unsynced(range.as_ref());
-            }
-        });
+        self.submit_unless_held(
+            FileCall::Sync,
+            Some(thread),
+            &[(ino, None)],
+            move |state, gate| {
+                let state = match state {
+                    Ok(state) => state,
+                    Err(error) => return complete(Err(error), gate),
+                };
+                let submitted = state.submit_call(Some(thread), caller, CallKind::Sync, |it| {
+                    complete(it, gate)
+                });
+                if submitted == CallOutcome::Discarded
+                    && let Ok(inode) = state.inodes.get(ino)
+                {
+                    inode.discard_unsynced(range.as_ref());
+                }
+            },
+        );
     }
 
     // Never delayed: the kernel locks the directory meanwhile, which would block the agent too.
-    fn fsyncdir(&self, request: &Request, _: INodeNo, _: FileHandle, _: bool, reply: ReplyEmpty) {
+    fn fsyncdir(&self, request: &Request, ino: INodeNo, _: FileHandle, _: bool, reply: ReplyEmpty) {
         let caller = Caller::of_thread(request.pid());
-        self.submit_call(None, caller, CallKind::Sync, move |inodes| {
-            reply_empty(reply, inodes.map(Inodes::commit_renames));
-        });
+        let complete = |inodes: io::Result<&mut Inodes>, gate: ReplyGate| {
+            let synced = inodes.map(Inodes::commit_renames);
+            gate.send(|| reply_empty(reply, synced));
+        };
+        self.submit_unless_held(
+            FileCall::SyncDir,
+            Some(request.pid()),
+            &[(ino, None)],
+            move |state, gate| match state {
+                Ok(state) => {
+                    _ = state.submit_call(None, caller, CallKind::Sync, |it| complete(it, gate))
+                }
+                Err(error) => complete(Err(error), gate),
+            },
+        );
     }
 
     fn lseek(

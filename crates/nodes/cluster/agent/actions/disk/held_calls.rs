@@ -1,4 +1,4 @@
-//! Counts the calls that file triggers wait for, and holds the chosen call before it takes effect.
+//! Counts the calls that file triggers wait for, and holds the chosen call, or its reply.
 //!
 //! A hold ends when the controller releases it, when the process is killed or stopped (see
 //! `rules.rs`), or after [`HOLD_MAX`]. It therefore needs no healing if the controller goes away.
@@ -12,10 +12,12 @@ use glob::Pattern;
 
 use super::rules::Interruption;
 use crate::actions::damage::glob_matches;
-use crate::actions::file_trigger::{FileCall, HOLD_MAX, Hold, HoldEnd};
+use crate::actions::file_trigger::{CallCount, FileCall, HOLD_MAX, Hold, HoldEnd};
 
 /// How often the threads of held calls are checked for signals.
 const POLL: Duration = Duration::from_millis(2);
+/// A trigger counts the calls of this many pairs of a kind and a path.
+const COUNTS_MAX: usize = 1000;
 
 /// A trigger that has not fired yet.
 pub(super) struct Watch {
@@ -25,6 +27,35 @@ pub(super) struct Watch {
     pub left: u64,
     /// Receives the path of the held call.
     pub fired: mpsc::Sender<PathBuf>,
+    pub holds_reply: bool,
+    /// All calls so far, in the order in which each first occurred.
+    pub counts: Vec<CallCount>,
+}
+
+impl Watch {
+    fn count(&mut self, call: FileCall, path: &str) {
+        match self
+            .counts
+            .iter()
+            .rposition(|it| it.call == call && it.path == path)
+        {
+            Some(at) => self.counts[at].count += 1,
+            None if self.counts.len() < COUNTS_MAX => self.counts.push(CallCount {
+                call,
+                path: path.to_owned(),
+                count: 1,
+            }),
+            None => {}
+        }
+    }
+}
+
+/// A trigger whose call has come.
+pub(super) struct Match {
+    fault: u64,
+    path: PathBuf,
+    fired: mpsc::Sender<PathBuf>,
+    pub holds_reply: bool,
 }
 
 struct HeldCall<C> {
@@ -59,30 +90,57 @@ impl<C> HeldCalls<C> {
         }
     }
 
-    pub(super) fn is_watching(&self, kind: FileCall) -> bool {
-        self.watches.values().any(|watch| watch.call == kind)
+    pub(super) fn is_watching(&self) -> bool {
+        !self.watches.is_empty()
     }
 
-    /// Counts a call on these relative paths, and returns it unless it is held.
-    pub(super) fn intercept(
+    /// The calls that a trigger has seen, unless it has fired.
+    pub(super) fn counts(&self, fault: u64) -> Vec<CallCount> {
+        self.watches
+            .get(&fault)
+            .map_or_else(Vec::new, |it| it.counts.clone())
+    }
+
+    /// Counts a call on these relative paths, and returns the triggers that have waited for it.
+    pub(super) fn count(&mut self, kind: FileCall, paths: &[PathBuf]) -> Vec<Match> {
+        let mut matches = Vec::new();
+        self.watches.retain(|&fault, watch| {
+            if let Some(path) = paths.last() {
+                watch.count(kind, &path.to_string_lossy());
+            }
+            let is_match =
+                |path: &&PathBuf| watch.call == kind && glob_matches(&watch.pattern, path);
+            let Some(path) = paths.iter().find(is_match) else {
+                return true;
+            };
+            watch.left = watch.left.saturating_sub(1);
+            if watch.left == 0 {
+                matches.push(Match {
+                    fault,
+                    path: path.clone(),
+                    fired: watch.fired.clone(),
+                    holds_reply: watch.holds_reply,
+                });
+            }
+            watch.left > 0
+        });
+        matches
+    }
+
+    /// Fires these triggers, and returns the call unless one of them holds it.
+    pub(super) fn hold(
         &mut self,
-        (kind, paths): (FileCall, &[PathBuf]),
+        matches: Vec<Match>,
         thread: u32,
         now_ns: u64,
         call: C,
     ) -> Option<C> {
-        let mut faults = BTreeSet::new();
-        self.watches.retain(|&fault, watch| {
-            let matching = paths.iter().find(|path| glob_matches(&watch.pattern, path));
-            let Some(path) = matching.filter(|_| watch.call == kind) else {
-                return true;
-            };
-            watch.left = watch.left.saturating_sub(1);
-            if watch.left == 0 && watch.fired.send(path.clone()).is_ok() {
-                faults.insert(fault);
-            }
-            watch.left > 0
-        });
+        let wanted = matches
+            .into_iter()
+            .filter(|it| !self.ended.contains_key(&it.fault));
+        let faults = BTreeSet::from_iter(
+            wanted.filter_map(|it| it.fired.send(it.path).ok().and(Some(it.fault))),
+        );
         if faults.is_empty() {
             return Some(call);
         }
@@ -155,13 +213,36 @@ mod tests {
             call: FileCall::Sync,
             left: nth,
             fired,
+            holds_reply: false,
+            counts: Vec::new(),
         };
         calls.watch(fault, watch);
         path
     }
 
     fn is_held(calls: &mut HeldCalls<u8>, kind: FileCall, path: &str) -> bool {
-        calls.intercept((kind, &[path.into()]), 1, 0, 7).is_none()
+        let matches = calls.count(kind, &[path.into()]);
+        calls.hold(matches, 1, 0, 7).is_none()
+    }
+
+    #[test]
+    fn a_waiting_trigger_counts_the_calls_that_do_not_match_too() {
+        let mut calls = HeldCalls::new();
+        let _fired = watch_syncs(&mut calls, 1, 1);
+        for kind in [FileCall::Write, FileCall::Sync, FileCall::Write] {
+            assert!(!is_held(&mut calls, kind, "db"));
+        }
+        let counts = Vec::from_iter(calls.counts(1).iter().map(|it| (it.call, it.count)));
+        assert_eq!(counts, [(FileCall::Write, 2), (FileCall::Sync, 1)]);
+    }
+
+    #[test]
+    fn a_reply_is_not_held_for_a_trigger_that_was_released_during_the_call() {
+        let mut calls = HeldCalls::new();
+        let _fired = watch_syncs(&mut calls, 1, 1);
+        let matches = calls.count(FileCall::Sync, &["0.wal".into()]);
+        calls.release(1, 0);
+        assert_eq!(calls.hold(matches, 1, 0, 7), Some(7));
     }
 
     #[test]

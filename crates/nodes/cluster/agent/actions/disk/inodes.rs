@@ -172,7 +172,10 @@ impl Inodes {
         let root = fs::read_link(self.get(INodeNo::ROOT).ok()?.path()).ok()?;
         let mut path = fs::read_link(self.get(ino).ok()?.path()).ok()?;
         path.extend(name);
-        Some(path.strip_prefix(root).ok()?.to_owned())
+        match path == root {
+            true => Some(".".into()),
+            false => Some(path.strip_prefix(root).ok()?.to_owned()),
+        }
     }
 
     /// Looks up a directory entry and increments the kernel's reference count of its inode.

@@ -1,0 +1,109 @@
+//! How a sweep of servers is verified and published. What each run showed is derived again from its files.
+
+use std::path::Path;
+
+use report::published::PublishedRun;
+use report::result::RunResult;
+
+use super::evidence::Evidence;
+use super::publisher::{Copier, Publishable};
+use super::recheck::{Rechecked, mismatch};
+use super::verifier::{Verifiable, Verifier};
+use crate::base::error::Failure;
+use crate::runner::store;
+use crate::strategies::explore::space::table_of_plan;
+use crate::strategies::servers::measure::Stored;
+use crate::strategies::servers::page::pages;
+use crate::strategies::servers::record::{SERVERS, ServerSweep};
+use crate::strategies::sweep::store::write_pages;
+
+impl Verifiable for ServerSweep {
+    const IS_ARCHIVED: bool = true;
+
+    fn runs(&self) -> Vec<String> {
+        self.activities
+            .iter()
+            .flat_map(|it| it.finished())
+            .map(|it| it.0.dir.clone())
+            .collect()
+    }
+
+    fn may_omit(&self, _: &str, _: &RunResult) -> bool {
+        self.unfinished.is_some()
+    }
+
+    fn comparison(&self, _: &Path) -> impl FnMut(usize, &Rechecked) -> Result<(), Failure> {
+        let runs = Vec::from_iter(
+            self.activities
+                .iter()
+                .flat_map(|activity| activity.finished().map(move |it| (activity, it))),
+        );
+        move |index, run| {
+            let (activity, (batch, recorded)) = runs[index];
+            let stored = Stored {
+                dir: &run.dir,
+                result: &run.now.run,
+                history: run.history.as_deref().ok(),
+            };
+            let mut now = stored.measure(activity, &batch.points, &*run.system()?);
+            // A later release may word the verdict differently.
+            now.sentence.clone_from(&run.stored.sentence);
+            let plan = table_of_plan(&run.stored.plan)?;
+            let has_points = batch.points.iter().enumerate().all(|(at, &point)| {
+                let planned = plan.get("faults").and_then(|it| it.get(at));
+                let expected = activity.fault_of(Some(&activity.points()[point]));
+                ["fault", "target", "on"]
+                    .iter()
+                    .all(|&key| planned.and_then(|it| it.get(key)) == expected.get(key))
+            });
+            match now == *recorded && has_points && activity.id.starts_with(&run.stored.cell) {
+                true => Ok(()),
+                false => Err(mismatch(
+                    "its points, verdict or figures differ from the record",
+                )),
+            }
+        }
+    }
+
+    fn check_pages(&self, evidence: &Evidence, _: Vec<PublishedRun>, verifier: &mut Verifier) {
+        for activity in &self.activities {
+            if [true, false]
+                .iter()
+                .all(|&may_cut_power| activity.derive_points(may_cut_power) != activity.points)
+            {
+                verifier.report(
+                    SERVERS,
+                    mismatch(format!(
+                        "the points of {} do not follow from its runs",
+                        activity.id
+                    )),
+                );
+            }
+        }
+        verifier.compare_pages(&evidence.dir, pages(self));
+    }
+}
+
+impl Publishable for ServerSweep {
+    const CONTENT: &str = "logs";
+
+    fn has_new_findings(&self) -> bool {
+        self.has_new_finding()
+    }
+
+    fn write_record(&mut self, dir: &Path) -> anyhow::Result<Option<String>> {
+        self.is_published = true;
+        store::save(dir, self).map(|()| None)
+    }
+
+    fn copy_runs(&self, copier: &mut Copier<'_>) -> anyhow::Result<()> {
+        copier.copy_whole_runs(
+            &self.runs(),
+            &Vec::from_iter(self.findings().iter().map(|it| &it.runs[0].1.dir)),
+        )
+    }
+
+    fn write_pages(&self, evidence: &Evidence) -> anyhow::Result<()> {
+        Ok(write_pages(&evidence.dir, pages(self))?)
+    }
+}

@@ -1,0 +1,111 @@
+//! Chooses the points of the next run from the record alone, so a resumed sweep goes on where it stopped.
+
+use std::collections::BTreeSet;
+
+use report::result::Outcome;
+
+use super::record::{Activity, Kind, ServerSweep};
+use super::status::Status;
+
+/// How often a recording or a point is tried without a result, and a finding's plan without showing it again.
+const ATTEMPTS: usize = 3;
+/// A run with only one point of a single server repeats it, because that costs less than a second each time.
+const REPEATS: usize = 6;
+
+impl Activity {
+    /// A violation wastes the other points of its run, so a run has fewer of those that take long.
+    fn batch_max(&self) -> usize {
+        if self.servers == 1 { 16 } else { 4 }
+    }
+
+    /// How many points the next run of this one may have; `None` if it needs no further run.
+    fn batch_limit(&self, point: usize) -> Option<usize> {
+        let is_busy = self
+            .runs
+            .iter()
+            .any(|it| it.result.is_none() && it.points.contains(&point));
+        let mut limit = self.batch_max();
+        let mut attempts = 0;
+        for (batch, result) in self.runs_of(point) {
+            let size = BTreeSet::from_iter(&batch.points).len();
+            let has_begun = batch
+                .points
+                .iter()
+                .take(result.begun.max(1))
+                .any(|&it| it == point);
+            match result.suspect {
+                Some(suspect) if suspect == point => limit = 1,
+                Some(_) => {}
+                None if has_begun || result.begun == 0 => {
+                    // A call may be made only by servers that have not restarted yet.
+                    let was_missed = result.status(point) == Status::NotReached;
+                    attempts += if was_missed { 2 } else { 1 };
+                    limit = limit.min(if was_missed { 1 } else { size.div_ceil(3) });
+                }
+                None => {}
+            }
+        }
+        (!is_busy && attempts < ATTEMPTS && self.status(point) < Status::Passed).then_some(limit)
+    }
+
+    fn is_busy(&self) -> bool {
+        self.runs.iter().any(|it| it.result.is_none())
+    }
+
+    pub fn next_batch(&self) -> Option<Vec<usize>> {
+        let Some(points) = &self.points else {
+            return (!self.is_busy() && self.runs.len() < ATTEMPTS).then(Vec::new);
+        };
+        let open = (0..points.len()).filter_map(|it| Some((it, self.batch_limit(it)?)));
+        let limit = open.clone().map(|it| it.1).min()?;
+        let batch = Vec::from_iter(open.filter(|it| it.1 == limit).map(|it| it.0).take(limit));
+        let was_reached = self.status(batch[0]) != Status::NotReached;
+        Some(if batch.len() == 1 && self.servers == 1 && was_reached {
+            batch.repeat(REPEATS)
+        } else {
+            batch
+        })
+    }
+
+    pub fn is_done(&self) -> bool {
+        !self.is_own() || !self.is_busy() && self.next_batch().is_none()
+    }
+}
+
+impl ServerSweep {
+    /// The index of an activity, and the points of its next run.
+    pub fn next_batch(&self) -> Option<(usize, Vec<usize>)> {
+        let first = &self.activities[0];
+        let has_started = !first.is_own()
+            || first
+                .finished()
+                .any(|it| it.1.begun > 0 || it.1.outcome == Outcome::Violation);
+        let may_begin = |it: &Activity| match it.kind {
+            Kind::PowerLoss => true,
+            _ => has_started && (first.is_done() || first.count_tried() > 0),
+        };
+        let ready = self
+            .activities
+            .iter()
+            .enumerate()
+            .filter(|it| it.1.is_own() && may_begin(it.1));
+        // Recordings come first, so that even a sweep that is cut short knows how many points exist.
+        let batches = ready.filter_map(|(index, it)| Some((index, it.next_batch()?)));
+        self.next_confirmation()
+            .or_else(|| batches.min_by_key(|it| !it.1.is_empty()))
+    }
+
+    /// Repeats the plan of a finding on a fresh cluster, once its activity can yield no smaller one.
+    fn next_confirmation(&self) -> Option<(usize, Vec<usize>)> {
+        self.findings().iter().find_map(|finding| {
+            let (activity, evidence, _) = finding.runs[0];
+            let rate = finding.rate();
+            let index = self.activities.iter().position(|it| it.id == activity.id)?;
+            let is_due = finding.excuse.is_none()
+                && rate.hits < 2
+                && rate.total() as usize <= ATTEMPTS
+                && activity.is_done();
+            is_due.then(|| (index, evidence.points.clone()))
+        })
+    }
+}

@@ -1,0 +1,235 @@
+//! Writes the `faults` and `phases` that take one cluster through an activity once for each point.
+
+use params::{MS, exact_ns};
+use toml::{Table, Value, toml};
+
+use super::points::Point;
+use super::record::{Activity, Kind};
+use crate::definitions::events::server_names;
+use crate::definitions::suite::Cell;
+
+/// How often a recording repeats the activity. Only the first round begins on servers that never restarted.
+pub const ROUNDS: usize = 3;
+/// While a call is held, the server's other threads and its peers get ahead of it.
+const HOLD: &str = "100ms";
+/// The writes that show a cluster to work, and those after which a low setting has caused a snapshot.
+const FEW_WRITES: i64 = 5;
+const MANY_WRITES: i64 = 50;
+/// A call may come this much later than the longest round of the recording lasted.
+const SLACK_MS: u64 = 3000;
+
+pub struct Script<'a> {
+    activity: &'a Activity,
+    plain: &'a Cell,
+    is_recording: bool,
+    /// The faults that bring the activity about.
+    faults: Vec<Table>,
+    steps: Vec<Table>,
+}
+
+fn point_name(position: usize) -> String {
+    format!("point-{}", position + 1)
+}
+
+impl Activity {
+    /// The fault of a point. A recording has a trigger that never fires, and so reports all calls.
+    pub fn fault_of(&self, point: Option<&Point>) -> Table {
+        let mut on = toml! { file = "*" call = "write" nth = 1_000_000_000 };
+        let mut fault = "kill";
+        match point {
+            Some(Point::PowerLoss) => {
+                return toml! { fault = "power-loss" target = "all" for = "1ms" };
+            }
+            Some(Point::Partition(shape)) => {
+                return toml! { fault = "cut" target = (shape.target()) };
+            }
+            Some(Point::Crash(it)) => {
+                on = toml! { file = (it.file.as_str()) call = (it.call.to_string()) nth = (it.nth as i64) hold = HOLD };
+                on.extend(it.is_after.then(|| ("after".to_owned(), true.into())));
+                fault = if it.cuts_power { "power-loss" } else { fault };
+            }
+            None => {}
+        }
+        let mut table = toml! { fault = fault target = "trigger" optional = true };
+        if self.is_catch_up() {
+            on.insert("target".to_owned(), format!("n{}", self.servers).into());
+        } else {
+            table.insert("for".to_owned(), "1ms".into());
+        }
+        if matches!(self.kind, Kind::Writes | Kind::Function { .. }) {
+            // A replica that stayed up would hide a loss.
+            table["target"] = "all".into();
+        }
+        table.insert("on".to_owned(), on.into());
+        table
+    }
+
+    pub fn is_catch_up(&self) -> bool {
+        matches!(self.kind, Kind::CatchUpByLog | Kind::CatchUpBySnapshot)
+    }
+}
+
+impl Script<'_> {
+    /// The faults of the points come first in the plan, in their order.
+    pub fn keys(activity: &Activity, plain: &Cell, points: &[usize]) -> Table {
+        let mut script = Script {
+            activity,
+            plain,
+            is_recording: points.is_empty(),
+            faults: Vec::new(),
+            steps: Vec::new(),
+        };
+        let rounds = if script.is_recording {
+            ROUNDS
+        } else {
+            points.len()
+        };
+        let mut faults = Vec::new();
+        for position in 0..rounds {
+            let name = point_name(position);
+            let mut fault =
+                activity.fault_of(points.get(position).map(|&it| &activity.points()[it]));
+            fault.insert("name".to_owned(), name.as_str().into());
+            faults.push(fault);
+            script.wait_for_writes(FEW_WRITES);
+            script.add_round(&name, position);
+        }
+        script.wait_for_writes(FEW_WRITES);
+        if activity.is_catch_up() {
+            script.step("heal", "source-down");
+        }
+        faults.extend(script.faults);
+        Table::from_iter([
+            ("faults".to_owned(), faults.into()),
+            ("phases".to_owned(), script.steps.into()),
+        ])
+    }
+
+    fn step(&mut self, key: &str, value: impl Into<Value>) {
+        self.steps
+            .push(Table::from_iter([(key.to_owned(), value.into())]));
+    }
+
+    /// Waits for long enough that the checkers, and not the step's limit, judge a cluster that is stuck.
+    fn wait_for(&mut self, condition: Table) {
+        let within_ns = (3 * self.plain.times.settle).max(self.plain.times.start_within);
+        self.wait_within(condition, within_ns);
+    }
+
+    fn wait_within(&mut self, condition: Table, ns: u64) {
+        self.steps
+            .push(toml! { wait = (Value::from(condition)) within = (exact_ns(ns)) });
+    }
+
+    fn wait_for_writes(&mut self, count: i64) {
+        self.wait_for(toml! { writes = count });
+    }
+
+    fn start(&mut self, name: &str, mut fault: Table) {
+        fault.insert("name".to_owned(), name.into());
+        if !self.faults.contains(&fault) {
+            self.faults.push(fault);
+        }
+        self.step("start", name);
+    }
+
+    /// Waits for the crash of a point. A recording takes the steps of `record` instead.
+    fn await_crash(&mut self, point: &str, record: impl FnOnce(&mut Self)) {
+        let mut within_ms = self.activity.recording().map_or(0, |it| it.longest_ms) + SLACK_MS;
+        if self.is_recording {
+            record(self);
+            within_ms = 1;
+        }
+        self.wait_within(toml! { start = point }, within_ms * MS);
+        if !self.activity.is_catch_up() {
+            self.wait_for(toml! { end = point });
+        }
+    }
+
+    fn add_round(&mut self, point: &str, position: usize) {
+        let pause = Vec::<String>::new();
+        match &self.activity.kind {
+            Kind::PowerLoss | Kind::Partitions => {
+                if position > 0 && self.activity.kind == Kind::Partitions {
+                    // After a partition, TCP may stay silent for as long again.
+                    self.step("wait", exact_ns(2 * self.plain.default_fault_duration_ns()));
+                }
+                self.step("start", point);
+                return self.wait_for(toml! { end = point });
+            }
+            Kind::Election => {
+                self.start("leader-down", toml! { fault = "kill" target = "leader" });
+                self.step("start", point);
+                self.await_crash(point, |it| it.wait_for_writes(FEW_WRITES));
+                self.step("heal", "leader-down");
+                return self.step("wait", exact_ns(self.plain.default_fault_duration_ns()));
+            }
+            Kind::CatchUpByLog | Kind::CatchUpBySnapshot => {
+                return self.add_catch_up(point, position);
+            }
+            Kind::Writes => {
+                self.step("start", point);
+                self.await_crash(point, |it| it.wait_for_writes(2 * MANY_WRITES));
+            }
+            Kind::Command(fault) => {
+                let name = format!("{fault}-{}", position + 1);
+                self.step("workload", pause);
+                self.step("wait", HOLD);
+                self.step("start", point);
+                // The crash may make the command fail.
+                self.start(
+                    &name,
+                    toml! { fault = (fault.as_str()) for = "1ms" optional = (!self.is_recording) },
+                );
+                self.await_crash(point, |it| it.step("wait", "500ms"));
+                self.wait_for(toml! { end = name });
+                self.step("workload", self.plain.workload.name());
+            }
+            Kind::Function { function, .. } => {
+                self.wait_for(toml! { op = (function.as_str()) type = "invoke" });
+                self.step("workload", pause);
+                self.step("start", point);
+                self.await_crash(point, |it| it.step("wait", "500ms"));
+                self.step("workload", self.plain.workload.name());
+            }
+        }
+        if self.is_recording && position == 0 {
+            self.start(
+                "restart",
+                toml! { fault = "kill" target = "all" for = "1ms" },
+            );
+            self.wait_for(toml! { end = "restart" });
+        }
+    }
+
+    /// The last server misses writes, and learns them from servers that have a majority only with it. It crashes,
+    /// and so do they. It must then go on with the remaining servers, which have missed the catch-up.
+    fn add_catch_up(&mut self, point: &str, position: usize) {
+        let mut others = server_names(self.activity.servers);
+        let learner = others.split_off(others.len() - 1);
+        let sources = others.split_off(others.len() / 2);
+        let kill = |nodes: &[String]| toml! { fault = "kill" target = (nodes.join(",")) };
+        let is_by_snapshot = self.activity.kind == Kind::CatchUpBySnapshot;
+        if position == 0 {
+            self.start("source-down", kill(&sources));
+        }
+        self.start("learner-down", kill(&learner));
+        self.step("heal", "source-down");
+        self.wait_for_writes(if is_by_snapshot {
+            MANY_WRITES
+        } else {
+            2 * FEW_WRITES
+        });
+        self.start("others-down", kill(&others));
+        if is_by_snapshot {
+            // A server may keep old log entries in memory for followers that lag.
+            self.start("source-down", kill(&sources));
+            self.step("heal", "source-down");
+        }
+        self.step("start", point);
+        self.step("heal", "learner-down");
+        self.await_crash(point, |it| it.wait_for_writes(FEW_WRITES));
+        self.start("source-down", kill(&sources));
+        self.step("heal", vec![point, "others-down"]);
+    }
+}

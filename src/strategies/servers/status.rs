@@ -1,0 +1,227 @@
+//! The verdict of each point, the findings and the exit code. These are pure functions of the record.
+
+use std::collections::BTreeSet;
+
+use report::plural;
+use report::result::{Exit, Outcome};
+
+use super::measure::{Measured, Recording};
+use super::points::{Point, crash_points};
+use super::record::{Activity, Batch, Kind, ServerSweep};
+use crate::runner::repetition::Rate;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Status {
+    /// It has had no run, or none with a verdict on it alone.
+    Undecided,
+    /// The server did not make the call.
+    NotReached,
+    Passed,
+    Violated,
+}
+
+/// The runs with one kind of violation.
+pub struct Finding<'a> {
+    pub fingerprint: &'a str,
+    /// Why it does not fail the sweep: a word, and the details.
+    pub excuse: Option<(&'static str, String)>,
+    /// The first is its evidence, which has the fewest points.
+    pub runs: Vec<(&'a Activity, &'a Batch, &'a Measured)>,
+}
+
+impl Measured {
+    pub fn reached_points(&self) -> BTreeSet<usize> {
+        self.reached.iter().map(|it| it.point).collect()
+    }
+
+    fn shows(&self, fingerprint: &str) -> bool {
+        self.violations
+            .iter()
+            .any(|it| it.fingerprint == fingerprint)
+    }
+
+    /// What this run says about one of its points.
+    pub fn status(&self, point: usize) -> Status {
+        let reached = self.reached_points();
+        match self.outcome {
+            Outcome::Violation if reached == BTreeSet::from([point]) && self.suspect.is_some() => {
+                Status::Violated
+            }
+            Outcome::Passed if reached.contains(&point) => Status::Passed,
+            Outcome::Passed => Status::NotReached,
+            Outcome::Inconclusive if reached.is_empty() && self.begun > 0 => Status::NotReached,
+            _ => Status::Undecided,
+        }
+    }
+}
+
+impl Activity {
+    /// The calls of a recording that passed. If the activity fails by itself, no point could be blamed.
+    pub fn recording(&self) -> Option<&Recording> {
+        self.finished()
+            .filter(|it| it.1.outcome == Outcome::Passed)
+            .find_map(|it| it.1.recording.as_ref())
+    }
+
+    /// The points, as far as its runs tell them.
+    pub fn derive_points(&self, may_cut_power: bool) -> Option<Vec<Point>> {
+        self.fixed_points().or_else(|| {
+            Some(crash_points(
+                &self.kind,
+                &self.recording()?.calls,
+                may_cut_power,
+            ))
+        })
+    }
+
+    pub fn runs_of(&self, point: usize) -> impl Iterator<Item = (&Batch, &Measured)> + Clone {
+        self.finished()
+            .filter(move |it| it.0.points.contains(&point))
+    }
+
+    /// The run that decides a point's status. A pass never clears a violation.
+    pub fn evidence(&self, point: usize) -> Option<(&Batch, &Measured)> {
+        self.runs_of(point).max_by_key(|it| it.1.status(point))
+    }
+
+    pub fn status(&self, point: usize) -> Status {
+        self.evidence(point)
+            .map_or(Status::Undecided, |it| it.1.status(point))
+    }
+
+    pub fn count(&self, status: Status) -> usize {
+        (0..self.points().len())
+            .filter(|&it| self.status(it) == status)
+            .count()
+    }
+
+    pub fn count_tried(&self) -> usize {
+        self.count(Status::Passed) + self.count(Status::Violated)
+    }
+
+    pub fn is_own(&self) -> bool {
+        self.obstacle.is_none() && !self.is_elsewhere
+    }
+
+    /// Why the activity cannot count as passed, apart from its findings.
+    pub fn gap(&self) -> Option<String> {
+        let last = self
+            .finished()
+            .filter(|it| it.1.outcome != Outcome::Passed)
+            .last();
+        let reason = String::from_iter(last.map(|it| format!("; {}: {}", it.0.dir, it.1.sentence)));
+        match self.count(Status::Undecided) {
+            _ if self.points.is_none() => Some(format!("its file calls were not recorded{reason}")),
+            count @ 1.. => Some(format!(
+                "no verdict on {}{reason}",
+                plural(count as u64, "point")
+            )),
+            _ if self.count(Status::NotReached) > self.count_tried() => {
+                Some("most of its points were not reached".to_owned())
+            }
+            _ => None,
+        }
+    }
+}
+
+impl Finding<'_> {
+    /// How often the plan of its evidence showed it.
+    pub fn rate(&self) -> Rate {
+        let (activity, evidence, _) = self.runs[0];
+        let same = activity
+            .finished()
+            .filter(|it| it.0.points == evidence.points);
+        let runs = same
+            .clone()
+            .filter(|it| matches!(it.1.outcome, Outcome::Passed | Outcome::Violation))
+            .count() as u32;
+        Rate {
+            hits: same
+                .clone()
+                .filter(|it| it.1.shows(self.fingerprint))
+                .count() as u32,
+            runs,
+            undecided: same.count() as u32 - runs,
+        }
+    }
+}
+
+impl ServerSweep {
+    pub fn own(&self) -> impl Iterator<Item = &Activity> + Clone {
+        self.activities.iter().filter(|it| it.is_own())
+    }
+
+    pub fn may_cut_power(&self) -> bool {
+        self.activities[0].status(0) == Status::Passed
+    }
+
+    /// A run counts for its first violation that has no excuse. What any power loss causes is kept apart
+    /// from what a kill at some point does.
+    pub fn findings(&self) -> Vec<Finding<'_>> {
+        let mut findings: Vec<Finding<'_>> = Vec::new();
+        let is_power_loss = |it: &Activity| it.kind == Kind::PowerLoss;
+        for activity in &self.activities {
+            for (batch, result) in activity.finished() {
+                let all = result.violations.iter().map(|violation| {
+                    let fingerprint = violation.fingerprint.as_str();
+                    let known = self
+                        .known
+                        .iter()
+                        .find(|it| policy::covers(&it.fingerprint, fingerprint));
+                    let documented = violation.documented.clone().map(|it| ("documented", it));
+                    Finding {
+                        fingerprint,
+                        excuse: known.map(|it| ("known", it.issue.clone())).or(documented),
+                        runs: vec![(activity, batch, result)],
+                    }
+                });
+                let Some(new) = all.min_by_key(|it| it.excuse.is_some()) else {
+                    continue;
+                };
+                let same = findings.iter_mut().find(|it| {
+                    it.fingerprint == new.fingerprint
+                        && it.excuse == new.excuse
+                        && is_power_loss(it.runs[0].0) == is_power_loss(activity)
+                });
+                match same {
+                    Some(old) => old.runs.extend(new.runs),
+                    None => findings.push(new),
+                }
+            }
+        }
+        for finding in &mut findings {
+            finding.runs.sort_by_key(|it| {
+                (
+                    it.2.suspect.is_none(),
+                    BTreeSet::from_iter(&it.1.points).len(),
+                )
+            });
+        }
+        findings
+    }
+
+    pub fn has_new_finding(&self) -> bool {
+        self.findings().iter().any(|it| it.excuse.is_none())
+    }
+
+    pub fn exit(&self) -> Exit {
+        let mut with_gap = self.own().filter(|it| it.gap().is_some());
+        let has_failed = |it: &Activity| {
+            it.finished()
+                .last()
+                .is_some_and(|run| run.1.outcome == Outcome::HarnessFailed)
+        };
+        let has_tried = self.activities[1..]
+            .iter()
+            .any(|it| it.is_elsewhere || it.count_tried() > 0);
+        if self.has_new_finding() {
+            Exit::Violation
+        } else if self.is_merged && self.unfinished.is_some() || with_gap.clone().any(has_failed) {
+            Exit::Harness
+        } else if self.unfinished.is_some() || with_gap.next().is_some() || !has_tried {
+            Exit::Inconclusive
+        } else {
+            Exit::Passed
+        }
+    }
+}

@@ -1,0 +1,160 @@
+//! Drives the agenda against simulated servers.
+
+use cluster::actions::file_trigger::{CallCount, FileCall};
+use report::result::{Exit, Outcome};
+
+use super::measure::{Measured, Reached, Violation};
+use super::points::crash_points;
+use super::record::{Activity, Kind, ServerSweep};
+use super::status::Status;
+
+fn passed(points: &[usize]) -> Measured {
+    Measured {
+        outcome: Outcome::Passed,
+        sentence: String::new(),
+        violations: Vec::new(),
+        begun: points.len(),
+        reached: points
+            .iter()
+            .map(|&point| Reached {
+                point,
+                impact: None,
+            })
+            .collect(),
+        suspect: None,
+        recording: None,
+    }
+}
+
+fn violated(points: &[usize], suspect: Option<usize>) -> Measured {
+    let violation = Violation {
+        fingerprint: "lost-writes:lost-write".to_owned(),
+        documented: None,
+    };
+    Measured {
+        outcome: Outcome::Violation,
+        violations: vec![violation],
+        suspect,
+        ..passed(points)
+    }
+}
+
+/// Sweeps twelve points of three servers.
+fn sweep(mut run: impl FnMut(&[usize]) -> Measured) -> ServerSweep {
+    let calls = ["log", "db"].map(|it| CallCount {
+        call: FileCall::Sync,
+        path: it.to_owned(),
+        count: 3,
+    });
+    let first = Activity {
+        obstacle: Some(String::new()),
+        ..Activity::default()
+    };
+    let points = Some(crash_points(&Kind::Writes, &calls, true));
+    let writes = Activity {
+        id: "writes".to_owned(),
+        kind: Kind::Writes,
+        servers: 3,
+        points,
+        ..Activity::default()
+    };
+    let mut all = ServerSweep {
+        activities: vec![first, writes],
+        ..ServerSweep::default()
+    };
+    while let Some((index, points)) = all.next_batch() {
+        let result = run(&points);
+        let (_, at) = all.add_run(index, points);
+        all.activities[index].runs[at].result = Some(result);
+        assert!(at < 50, "the sweep does not end");
+    }
+    all
+}
+
+#[test]
+fn a_healthy_cluster_is_reused() {
+    let all = sweep(passed);
+    assert_eq!(
+        (
+            all.exit(),
+            all.activities[1].runs.len(),
+            all.activities[1].count(Status::Passed)
+        ),
+        (Exit::Passed, 3, 12)
+    );
+}
+
+#[test]
+fn a_violation_is_traced_to_its_point_and_confirmed_even_if_another_point_is_suspected() {
+    for guilty in 0..12 {
+        let all = sweep(|points| {
+            if points.contains(&guilty) {
+                violated(points, Some(points[0]))
+            } else {
+                passed(points)
+            }
+        });
+        let activity = &all.activities[1];
+        assert_eq!(
+            (activity.status(guilty), activity.count(Status::Passed)),
+            (Status::Violated, 11)
+        );
+        let findings = all.findings();
+        assert_eq!(
+            (&findings[0].runs[0].1.points[..], findings[0].rate().hits),
+            (&[guilty][..], 2)
+        );
+    }
+}
+
+#[test]
+fn a_violation_that_never_shows_again_still_fails_the_sweep() {
+    let mut is_first = true;
+    let all = sweep(|points| {
+        if std::mem::take(&mut is_first) {
+            violated(points, Some(2))
+        } else {
+            passed(points)
+        }
+    });
+    let rate = all.findings()[0].rate();
+    assert_eq!((all.exit(), rate.hits, rate.runs), (Exit::Violation, 1, 4));
+}
+
+#[test]
+fn a_violation_before_any_point_is_blamed_on_none() {
+    let all = sweep(|_| violated(&[], None));
+    assert_eq!(
+        (all.exit(), all.activities[1].count_tried()),
+        (Exit::Violation, 0)
+    );
+}
+
+#[test]
+fn a_point_that_was_not_reached_or_had_no_verdict_is_no_pass() {
+    let reaching = |count| {
+        sweep(move |points| {
+            let mut result = passed(points);
+            result.reached.retain(|it| it.point < count);
+            result
+        })
+    };
+    assert_eq!(reaching(11).activities[1].status(11), Status::NotReached);
+    assert_eq!(
+        super::page::totals(&reaching(11)),
+        "0 findings; 11 of 12 points tried"
+    );
+    assert_eq!(reaching(5).exit(), Exit::Inconclusive);
+    let all = sweep(|points| Measured {
+        outcome: if points.contains(&5) {
+            Outcome::Inconclusive
+        } else {
+            Outcome::Passed
+        },
+        ..passed(points)
+    });
+    assert_eq!(
+        (all.exit(), all.activities[1].count_tried()),
+        (Exit::Inconclusive, 11)
+    );
+}
