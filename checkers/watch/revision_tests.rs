@@ -73,3 +73,13 @@ fn concurrent_writes_must_not_share_a_revision() {
     );
     assert_valid(&check_with_rules(2, concurrent));
 }
+
+#[test]
+fn a_reused_revision_is_reported_before_what_a_watcher_saw_except_in_earlier_runs() {
+    let more = r#"20-21 p write a 5 -> {"revision":14}
+        22 w event - {"revision":14,"key":"a","value":5}"#;
+    let is_first = |rules| {
+        violation_summary(&check_with_rules(rules, more)).contains("a write got revision 14")
+    };
+    assert_eq!([7, 8].map(is_first), [false, true]);
+}

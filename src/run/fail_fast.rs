@@ -2,7 +2,8 @@
 //!
 //! The remaining time is better spent on a rerun. These checks are not a verdict, which always
 //! comes from the full history after the run. Only checkers whose violations [cannot be undone by
-//! later events](Law::Lasting) are used, and only in cells that expect no violation.
+//! later events](Law::Lasting) are used, and only in cells that expect no violation. A crash also
+//! stops a cell that is driven by phases, whose steps would wait in vain for the crashed server.
 //!
 //! Each check reads the whole history so far, on its own low-priority thread. A slow check delays
 //! the next one.
@@ -25,6 +26,8 @@ const IDLE_FACTOR: u32 = 20;
 const CHECK_WITHIN: Duration = Duration::from_secs(5);
 /// The memory limit for reading the history, and for each checker.
 const BYTES_MAX: u64 = 256 << 20;
+/// A kill is recorded after the exit that it explains, but no later than this.
+const EXPLAINED_WITHIN_NS: u64 = 2_000_000_000;
 /// The lowest scheduling priority.
 const NICE: i32 = 19;
 
@@ -53,8 +56,16 @@ impl FailFast {
         let checker_names: Vec<String> =
             cell.checks.asserts.iter().filter(wanted).cloned().collect();
         let mut checkers = check::find_checkers(&checker_names).unwrap_or_default();
+        let stops_at_crash = cell.is_driven_by_phases()
+            && cell
+                .nemesis
+                .faults
+                .iter()
+                .all(|it| it.overhead_ns() < EXPLAINED_WITHIN_NS);
         checkers.retain(|checker| {
-            expects_none && !needs_the_end && checker.laws().contains(&Law::Lasting)
+            let is_final = checker.laws().contains(&Law::Lasting)
+                || stops_at_crash && checker.name() == "crash";
+            expects_none && !needs_the_end && is_final
         });
         FailFast {
             path: path.to_owned(),
@@ -135,7 +146,20 @@ fn first_violation(
         let check =
             |part: &history::History| vec![checkers::findings_beside(**checker, &[], part, budget)];
         let results = check::parts::check_each_workload(checker.name(), &history, check);
-        results.iter().any(|it| it.verdict == Verdict::Invalid)
+        let is_settled = |row: &checkers::Row| {
+            history.event(row.event).time() + EXPLAINED_WITHIN_NS < history.end()
+        };
+        results
+            .iter()
+            .filter(|it| it.verdict == Verdict::Invalid)
+            .any(|it| {
+                checker.laws().contains(&Law::Lasting)
+                    || it
+                        .counterexample
+                        .iter()
+                        .flat_map(|it| &it.rows)
+                        .all(is_settled)
+            })
     };
     Ok(checkers
         .iter()

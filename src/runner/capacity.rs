@@ -19,6 +19,9 @@ const CLUSTER_BYTES: u64 = 512 << 20;
 const BUSY_PERCENT_MAX: u64 = 80;
 /// The CPU time between the starts of two clusters, in which the load of the first shows.
 const CLUSTER_EVERY: Duration = Duration::from_millis(1800);
+/// The period over which the load of restarting clusters is averaged, and the load that leaves room for one more.
+const RESTARTING_EVERY: Duration = Duration::from_secs(3);
+const RESTARTING_BUSY_PERCENT_MAX: u64 = 50;
 const LANE_EVERY: Duration = Duration::from_millis(50);
 /// The mean number of runnable threads for each CPU at which no run starts on shared servers.
 const RUNNABLE_MAX: f64 = 3.0;
@@ -37,7 +40,9 @@ pub enum Parallelism {
     AtMost(usize),
     /// As many clusters as the host runs without starving them.
     Adaptive,
-    /// Likewise for runs on shared servers, which are much lighter.
+    /// Clusters that keep restarting their servers. Each start starves a node briefly, so only the mean load counts.
+    Restarting,
+    /// Like `Adaptive` for runs on shared servers, which are much lighter.
     Shared,
 }
 
@@ -84,6 +89,7 @@ impl Capacity {
             Parallelism::Fixed(jobs) => [jobs as f64; 2],
             Parallelism::AtMost(jobs) => [by_memory.min(jobs as f64).min(in_quota * quota); 2],
             Parallelism::Adaptive => [at_first, at_most].map(|it| by_memory.min(it * cpus)),
+            Parallelism::Restarting => [by_memory.min(2.0 * in_quota * cpus); 2],
             Parallelism::Shared => [f64::INFINITY; 2],
         };
         Capacity {
@@ -118,6 +124,11 @@ impl Capacity {
                 self.sample_load(CLUSTER_EVERY.div_f64(self.cpus), now) == Some(0.0)
                     && self.has_free_memory()
             }
+            Parallelism::Restarting => {
+                let is_idle = self.sample_load(RESTARTING_EVERY, now) == Some(0.0);
+                (is_idle || (running as f64) < CLUSTERS_PER_CPU[0] * self.cpus)
+                    && self.has_free_memory()
+            }
             Parallelism::Shared => self.sample_load(LANE_EVERY, now).is_some_and(|load| {
                 self.runnable_per_cpu += SMOOTHING * (load - self.runnable_per_cpu);
                 (running as f64) < LANES_MIN * self.cpus.min(2.0)
@@ -134,13 +145,15 @@ impl Capacity {
         let before = std::mem::replace(&mut self.sample, self.cgroups.sample_cpus());
         let growth =
             |counter: fn(CpuSample) -> u64| counter(self.sample).saturating_sub(counter(before));
+        let busy_max = match self.parallelism {
+            Parallelism::Restarting => RESTARTING_BUSY_PERCENT_MAX,
+            _ => BUSY_PERCENT_MAX,
+        };
         // A quota is renewed ten times a second, and threads that wait for that do not count as runnable.
         Some(
             if growth(|it| it.throttled) as f64 > 2.0 * elapsed.as_secs_f64() {
                 4.0 * RUNNABLE_MAX
-            } else if growth(|it| it.busy_ticks) * 100
-                > growth(|it| it.total_ticks) * BUSY_PERCENT_MAX
-            {
+            } else if growth(|it| it.busy_ticks) * 100 > growth(|it| it.total_ticks) * busy_max {
                 self.sample.runnable.max(1) as f64 / self.cpus
             } else {
                 0.0

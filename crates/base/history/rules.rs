@@ -73,4 +73,5 @@ rules! {
     8 CHECKED_BOUNDS         "A bound that the user set, and that could not be checked, is no pass."
     8 UNUSED_SERVERS         "A server that runs no service is no voter, and a fault on it tests nothing."
     8 RIVALS_WITHOUT_TERMS   "Two leaders without terms are no pass if nothing else can show their harm."
+    8 REUSED_REVISION_FIRST  "A reused revision is reported before any violation that a watcher saw."
 }

@@ -60,7 +60,7 @@ pub async fn sweep(args: SweepArgs) -> CommandResult {
         new.system,
         display_path(&dir)
     ));
-    let parallelism = Parallelism::Adaptive.or_fixed(
+    let parallelism = Parallelism::Restarting.or_fixed(
         args.jobs.map(usize::from),
         std::slice::from_ref(&subject.base),
     );

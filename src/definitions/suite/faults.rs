@@ -85,13 +85,8 @@ impl SuiteResolver<'_> {
                 "`fault-jitter` needs `faults`".to_owned()
             });
         }
-        if cell.schedule.derives_time_limit
-            && raw.random_faults.is_none()
-            && written.iter().any(|it| it.is_armed_by_phase)
-            && written.iter().all(|it| it.started_by_phase().is_some())
-        {
-            // No trigger needs time after the last step, so the run ends with its phases.
-            cell.times.time_limit = cell.time_for_min_ok_ns().max(cell.post_heal_ns());
+        if raw.random_faults.is_none() && cell.is_driven_by_phases() {
+            cell.end_with_phases();
         }
         cell.derive_fault_times_and_limit();
         if raw.op_timeout.is_none() {

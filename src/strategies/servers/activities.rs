@@ -197,7 +197,11 @@ impl Subject {
         let mut threads = activity.servers;
         if let Kind::Function { workload, .. } = &activity.kind {
             table.insert("workload".to_owned(), workload.as_str().into());
-            let params = self.maintenance_params(Self::resolve(&table)?.workload);
+            let workload = Self::resolve(&table)?.workload;
+            // With one key, and no reconnections but those after a crash, the operation is short and alike each time.
+            let mut params = toml::toml! { keys = 1 reconnect-every = "0s" };
+            params.retain(|name, _| workload.params().iter().any(|it| it.name == name));
+            params.extend(self.maintenance_params(workload));
             table.insert(WORKLOAD_PARAMS.to_owned(), params.into());
             threads *= 2;
         }
@@ -223,6 +227,7 @@ impl Subject {
         let mut cell = Self::resolve(&table)?;
         // The definition's files may change while the sweep runs.
         cell.system = self.base.system.clone();
+        cell.end_with_phases();
         Ok(cell)
     }
 

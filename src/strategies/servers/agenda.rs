@@ -11,11 +11,17 @@ use super::status::Status;
 const ATTEMPTS: usize = 3;
 /// A run with only one point of a single server repeats it, because that costs less than a second each time.
 const REPEATS: usize = 6;
+/// The points of one run on a cluster.
+const BATCH_MAX: usize = 4;
 
 impl Activity {
     /// A violation wastes the other points of its run, so a run has fewer of those that take long.
     fn batch_max(&self) -> usize {
-        if self.servers == 1 { 16 } else { 4 }
+        if self.servers == 1 {
+            4 * BATCH_MAX
+        } else {
+            BATCH_MAX
+        }
     }
 
     /// How many points the next run of this one may have; `None` if it needs no further run.
@@ -35,6 +41,8 @@ impl Activity {
                 .any(|&it| it == point);
             match result.suspect {
                 Some(suspect) if suspect == point => limit = 1,
+                // Where violations are frequent, large runs would seldom pass.
+                Some(_) if has_begun => limit = limit.min((size / 2).max(BATCH_MAX)),
                 Some(_) => {}
                 None if has_begun || result.begun == 0 => {
                     // A call may be made only by servers that have not restarted yet.

@@ -100,7 +100,7 @@ fn card(finding: &Finding<'_>, number: u64, place: impl Fn(&str) -> String) -> F
         format!("{}: {}", activity.title(), activity.points()[point])
     };
     let point = match (result.suspect, result.reached_points().len()) {
-        (None, _) => format!("{}, before any point", activity.title()),
+        (None, _) => format!("{}, without any of its points", activity.title()),
         (Some(point), 1) => name(activity, point),
         (Some(point), count) => format!(
             "{}, as one of {count} points on one cluster",
@@ -204,6 +204,7 @@ fn partitions(all: &ServerSweep, activity: &Activity) -> Block {
             style
         };
         let cost = impact_of(activity, index)
+            .filter(|_| activity.status(index) != Status::Undecided)
             .map(report::impact::cost)
             .unwrap_or_default();
         let majority = shape.majority(activity.servers);

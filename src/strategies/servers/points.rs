@@ -96,7 +96,7 @@ pub fn distinct_calls(rounds: &[Vec<CallCount>]) -> Vec<CallCount> {
 /// another stage of it, whereas other activities soon repeat themselves.
 fn calls_max(kind: &Kind, call: FileCall) -> u64 {
     match (call, kind) {
-        (FileCall::Sync, Kind::Command(_) | Kind::Function { .. }) => 12,
+        (FileCall::Sync, Kind::Command(_) | Kind::Function { .. }) => 16,
         (FileCall::Sync, _) => 3,
         _ => 2,
     }

@@ -6,7 +6,7 @@ use toml::{Table, Value, toml};
 use super::points::Point;
 use super::record::{Activity, Kind};
 use crate::definitions::events::server_names;
-use crate::definitions::suite::Cell;
+use crate::definitions::suite::{Cell, WARM_UP_NS};
 
 /// How often a recording repeats the activity. Only the first round begins on servers that never restarted.
 pub const ROUNDS: usize = 3;
@@ -15,8 +15,8 @@ const HOLD: &str = "100ms";
 /// The writes that show a cluster to work, and those after which a low setting has caused a snapshot.
 const FEW_WRITES: i64 = 5;
 const MANY_WRITES: i64 = 50;
-/// A call may come this much later than the longest round of the recording lasted.
-const SLACK_MS: u64 = 3000;
+/// A call may come this much later than the longest round of the recording lasted, for each server.
+const SLACK_MS: u64 = 1200;
 
 pub struct Script<'a> {
     activity: &'a Activity,
@@ -85,6 +85,8 @@ impl Script<'_> {
             points.len()
         };
         let mut faults = Vec::new();
+        // No fault starts any sooner, so the first trigger would miss its activity.
+        script.step("wait", exact_ns(WARM_UP_NS));
         for position in 0..rounds {
             let name = point_name(position);
             let mut fault =
@@ -135,7 +137,8 @@ impl Script<'_> {
 
     /// Waits for the crash of a point. A recording takes the steps of `record` instead.
     fn await_crash(&mut self, point: &str, record: impl FnOnce(&mut Self)) {
-        let mut within_ms = self.activity.recording().map_or(0, |it| it.longest_ms) + SLACK_MS;
+        let longest_ms = self.activity.recording().map_or(0, |it| it.longest_ms);
+        let mut within_ms = longest_ms + SLACK_MS * self.activity.servers as u64;
         if self.is_recording {
             record(self);
             within_ms = 1;

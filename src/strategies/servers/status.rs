@@ -34,6 +34,10 @@ impl Measured {
         self.reached.iter().map(|it| it.point).collect()
     }
 
+    fn has_verdict(&self) -> bool {
+        matches!(self.outcome, Outcome::Passed | Outcome::Violation)
+    }
+
     fn shows(&self, fingerprint: &str) -> bool {
         self.violations
             .iter()
@@ -56,10 +60,10 @@ impl Measured {
 }
 
 impl Activity {
-    /// The calls of a recording that passed. If the activity fails by itself, no point could be blamed.
+    /// The first complete recording with a verdict. A violation that needs no point must not keep the points from being tried.
     pub fn recording(&self) -> Option<&Recording> {
         self.finished()
-            .filter(|it| it.1.outcome == Outcome::Passed)
+            .filter(|it| it.1.has_verdict())
             .find_map(|it| it.1.recording.as_ref())
     }
 
@@ -131,10 +135,7 @@ impl Finding<'_> {
         let same = activity
             .finished()
             .filter(|it| it.0.points == evidence.points);
-        let runs = same
-            .clone()
-            .filter(|it| matches!(it.1.outcome, Outcome::Passed | Outcome::Violation))
-            .count() as u32;
+        let runs = same.clone().filter(|it| it.1.has_verdict()).count() as u32;
         Rate {
             hits: same
                 .clone()
@@ -167,7 +168,7 @@ impl ServerSweep {
                     let known = self
                         .known
                         .iter()
-                        .find(|it| policy::covers(&it.fingerprint, fingerprint));
+                        .find(|it| it.covers_fingerprint(fingerprint));
                     let documented = violation.documented.clone().map(|it| ("documented", it));
                     Finding {
                         fingerprint,

@@ -62,7 +62,9 @@ pub(crate) enum GlobError {
 
 /// Parses the glob pattern that is the value of `key`.
 pub(crate) fn parse_glob(key: &'static str, files: &str) -> Result<Pattern, GlobError> {
-    if files.split('/').any(|part| matches!(part, "" | "." | "..")) {
+    // A file trigger may wait for a sync of the data directory itself.
+    if (key, files) != ("file", ".") && files.split('/').any(|part| matches!(part, "" | "." | ".."))
+    {
         return Err(GlobError::NotRelative {
             key,
             pattern: files.to_owned(),

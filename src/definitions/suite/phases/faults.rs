@@ -23,6 +23,20 @@ impl Step {
 }
 
 impl Cell {
+    /// Whether steps start all faults, and arm a trigger.
+    pub fn is_driven_by_phases(&self) -> bool {
+        let faults = &self.nemesis.faults;
+        faults.iter().any(|it| it.is_armed_by_phase)
+            && faults.iter().all(|it| it.started_by_phase().is_some())
+    }
+
+    /// Removes the usual minimum from a derived time limit. The run still goes on until its phases are complete.
+    pub fn end_with_phases(&mut self) {
+        if self.schedule.derives_time_limit {
+            self.times.time_limit = self.time_for_min_ok_ns().max(self.post_heal_ns());
+        }
+    }
+
     /// The workloads that run before the first step that takes time.
     pub fn initial_workloads(&self) -> Vec<&'static str> {
         let leading = self
