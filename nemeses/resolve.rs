@@ -527,6 +527,11 @@ mod tests {
         for (fault, text, expected) in [
             ("kill", "leader of range-1", "n2"),
             ("kill", "follower of range-1", "n4"),
+            (
+                "cut",
+                "leader-follower 2,follower 2-follower 4",
+                "n1-n3,n3-n5",
+            ),
             ("kill", "followers", "n2,n3,n4,n5"),
             ("cut", "leader of range-1-n5", "n2-n5"),
             ("cut", "leader of range-1-follower of range-1", "n2-n4"),

@@ -24,7 +24,7 @@ jobs:
             "nightly first mutants etcd systems watch transactions messaging recipes job examples phases zones tls search",
             "nightly cells backends clients commands guides properties oldest-rust benchmarks",
             "nightly matrix transformed failover killed assessments",
-            "nightly truth sweeps sdks noise exact",
+            "nightly truth sweeps servers sdks noise exact",
             "nightly power-loss kafka track-record kubernetes-lease kubernetes soak fuzz"
           ]') }}
     steps:

@@ -143,23 +143,19 @@ fn first_violation(
         Err(_) => return Ok(None),
     };
     let is_violated = |checker: &&&dyn Checker| {
+        if !checker.laws().contains(&Law::Lasting) {
+            let is_settled = |row: &checkers::Row| {
+                history.event(row.event).time() + EXPLAINED_WITHIN_NS < history.end()
+            };
+            return checker
+                .violations(&history, budget)
+                .iter()
+                .any(|it| it.rows.iter().all(is_settled));
+        }
         let check =
             |part: &history::History| vec![checkers::findings_beside(**checker, &[], part, budget)];
         let results = check::parts::check_each_workload(checker.name(), &history, check);
-        let is_settled = |row: &checkers::Row| {
-            history.event(row.event).time() + EXPLAINED_WITHIN_NS < history.end()
-        };
-        results
-            .iter()
-            .filter(|it| it.verdict == Verdict::Invalid)
-            .any(|it| {
-                checker.laws().contains(&Law::Lasting)
-                    || it
-                        .counterexample
-                        .iter()
-                        .flat_map(|it| &it.rows)
-                        .all(is_settled)
-            })
+        results.iter().any(|it| it.verdict == Verdict::Invalid)
     };
     Ok(checkers
         .iter()

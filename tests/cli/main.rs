@@ -51,6 +51,7 @@ mod strategies;
 mod suite_runs;
 mod support;
 mod sweep;
+mod sweep_servers;
 mod systems;
 mod vm;
 mod zones;

@@ -86,6 +86,20 @@ fn an_assessment_has_everything_for_nightly_use() {
     });
 }
 
+#[test]
+fn a_sweep_of_servers_has_everything_for_nightly_use() {
+    check(&Strategy {
+        name: "sweep-servers-db",
+        passing: "sweep ./db --servers --nodes 1 --system-param snapshot-every=20000",
+        cell: "power-loss",
+        enough_time: "",
+        too_little_time: ("--within 1s", 3),
+        violating: "sweep ./db --servers --nodes 1 --system-param snapshot-every=20000 --system-param no-fsync=true",
+        fingerprint: "lost-writes:lost-write",
+        known: ("--known known.toml", 0),
+    });
+}
+
 const SUITE: &str = "name = 't'
 defaults = { system = './db', workload = 'register', nodes = 1, time-limit = '2s', settle = '2s' }
 [[cell]]

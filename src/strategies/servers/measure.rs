@@ -67,11 +67,14 @@ pub struct Stored<'a> {
     pub history: Option<&'a History>,
 }
 
-/// The times of the first and the last event of a violation, in milliseconds.
+/// The times of the first and the last event of a violation, without its faults, in milliseconds.
 fn span_ms(property: &Property, history: &History) -> Option<[u64; 2]> {
     let rows = property.checked.counterexample.as_ref()?.rows.iter();
     let own = rows.filter(|it| it.context_note().is_none() && it.event < history.len());
-    let times = own.map(|it| history.event(it.event).time() / MS);
+    let times = own
+        .map(|it| history.event(it.event))
+        .filter(|it| !it.is_nemesis())
+        .map(|it| it.time() / MS);
     Some([times.clone().min()?, times.max()?])
 }
 
