@@ -89,7 +89,7 @@ impl Capacity {
             Parallelism::Fixed(jobs) => [jobs as f64; 2],
             Parallelism::AtMost(jobs) => [by_memory.min(jobs as f64).min(in_quota * quota); 2],
             Parallelism::Adaptive => [at_first, at_most].map(|it| by_memory.min(it * cpus)),
-            Parallelism::Restarting => [by_memory.min(2.0 * in_quota * cpus); 2],
+            Parallelism::Restarting => [by_memory.min(at_most * cpus); 2],
             Parallelism::Shared => [f64::INFINITY; 2],
         };
         Capacity {

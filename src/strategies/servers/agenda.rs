@@ -13,15 +13,25 @@ const ATTEMPTS: usize = 3;
 const REPEATS: usize = 6;
 /// The points of one run on a cluster.
 const BATCH_MAX: usize = 4;
+const LATEST: usize = 3;
 
 impl Activity {
-    /// A violation wastes the other points of its run, so a run has fewer of those that take long.
+    /// A violation wastes the other points of its run, and neighbouring points often fail alike. Each
+    /// violation among the latest runs therefore halves the size of the next.
     fn batch_max(&self) -> usize {
-        if self.servers == 1 {
+        let latest = self
+            .runs
+            .iter()
+            .rev()
+            .filter_map(|it| it.result.as_ref())
+            .take(LATEST);
+        let violations = latest.filter(|it| it.outcome == Outcome::Violation).count();
+        let most = if self.servers == 1 {
             4 * BATCH_MAX
         } else {
             BATCH_MAX
-        }
+        };
+        most >> violations.min(2)
     }
 
     /// How many points the next run of this one may have; `None` if it needs no further run.
@@ -41,8 +51,6 @@ impl Activity {
                 .any(|&it| it == point);
             match result.suspect {
                 Some(suspect) if suspect == point => limit = 1,
-                // Where violations are frequent, large runs would seldom pass.
-                Some(_) if has_begun => limit = limit.min((size / 2).max(BATCH_MAX)),
                 Some(_) => {}
                 None if has_begun || result.begun == 0 => {
                     // A call may be made only by servers that have not restarted yet.
@@ -54,6 +62,11 @@ impl Activity {
             }
         }
         (!is_busy && attempts < ATTEMPTS && self.status(point) < Status::Passed).then_some(limit)
+    }
+
+    /// Roughly what its runs have cost. A larger cluster also takes longer for each point.
+    fn cost(&self) -> usize {
+        self.runs.len() * self.servers.pow(2)
     }
 
     fn is_busy(&self) -> bool {
@@ -97,10 +110,10 @@ impl ServerSweep {
             .iter()
             .enumerate()
             .filter(|it| it.1.is_own() && may_begin(it.1));
-        // Recordings come first, so that even a sweep that is cut short knows how many points exist.
+        // The activities take turns, so that a sweep that is cut short has tried some points of each.
         let batches = ready.filter_map(|(index, it)| Some((index, it.next_batch()?)));
         self.next_confirmation()
-            .or_else(|| batches.min_by_key(|it| !it.1.is_empty()))
+            .or_else(|| batches.min_by_key(|it| self.activities[it.0].cost()))
     }
 
     /// Repeats the plan of a finding on a fresh cluster, once its activity can yield no smaller one.

@@ -21,7 +21,7 @@ use crate::strategies::explore::set_aside::Circumstances;
 pub struct Measured {
     pub outcome: Outcome,
     pub sentence: String,
-    /// A crash comes first, because it tends to cause the others.
+    /// The one that the sentence describes comes first.
     pub violations: Vec<Violation>,
     /// How many of its points the run came to.
     pub begun: usize,
@@ -105,7 +105,12 @@ impl Stored<'_> {
                 .cloned(),
         });
         let mut violated = Vec::from_iter(result.properties.iter().filter(|it| it.is_violated()));
-        violated.sort_by_key(|it| it.name != "crash");
+        violated.sort_by_key(|it| {
+            it.checked
+                .counterexample
+                .as_ref()
+                .is_none_or(|shown| !result.sentence.starts_with(&shown.summary))
+        });
         let span = violated
             .first()
             .zip(history)

@@ -137,6 +137,17 @@ fn card(finding: &Finding<'_>, number: u64, place: impl Fn(&str) -> String) -> F
             plural((others.len() - NAMED_MAX) as u64, "more point"),
         )
     }));
+    let mut beside = BTreeSet::from_iter(
+        finding
+            .runs
+            .iter()
+            .flat_map(|it| &it.2.violations)
+            .map(|it| it.fingerprint.as_str()),
+    );
+    beside.remove(finding.fingerprint);
+    facts.extend(
+        (!beside.is_empty()).then(|| ("its runs also show", Vec::from_iter(beside).join(", "))),
+    );
     facts.extend(finding.excuse.clone());
     let shape = result.suspect.and_then(|it| match &activity.points()[it] {
         Point::Partition(shape) => Some(Block::Figure(

@@ -15,6 +15,8 @@ const HOLD: &str = "100ms";
 /// The writes that show a cluster to work, and those after which a low setting has caused a snapshot.
 const FEW_WRITES: i64 = 5;
 const MANY_WRITES: i64 = 50;
+/// The longest wait for a restarted server to join the others.
+const REJOIN_NS: u64 = 5000 * MS;
 /// A call may come this much later than the longest round of the recording lasted, for each server.
 const SLACK_MS: u64 = 1200;
 
@@ -94,6 +96,9 @@ impl Script<'_> {
             fault.insert("name".to_owned(), name.as_str().into());
             faults.push(fault);
             script.wait_for_writes(FEW_WRITES);
+            if position > 0 {
+                script.wait_for_minority();
+            }
             script.add_round(&name, position);
         }
         script.wait_for_writes(FEW_WRITES);
@@ -127,6 +132,17 @@ impl Script<'_> {
         self.wait_for(toml! { writes = count });
     }
 
+    /// Writes show only that a majority has recovered from the previous point.
+    fn wait_for_minority(&mut self) {
+        let fault_ns = self.plain.default_fault_duration_ns();
+        if self.activity.kind == Kind::Partitions {
+            // After a partition, TCP may stay silent for as long again.
+            self.step("wait", exact_ns(2 * fault_ns));
+        } else if self.activity.servers > 1 && !self.activity.is_catch_up() {
+            self.step("wait", exact_ns(fault_ns.min(REJOIN_NS)));
+        }
+    }
+
     fn start(&mut self, name: &str, mut fault: Table) {
         fault.insert("name".to_owned(), name.into());
         if !self.faults.contains(&fault) {
@@ -153,10 +169,6 @@ impl Script<'_> {
         let pause = Vec::<String>::new();
         match &self.activity.kind {
             Kind::PowerLoss | Kind::Partitions => {
-                if position > 0 && self.activity.kind == Kind::Partitions {
-                    // After a partition, TCP may stay silent for as long again.
-                    self.step("wait", exact_ns(2 * self.plain.default_fault_duration_ns()));
-                }
                 self.step("start", point);
                 return self.wait_for(toml! { end = point });
             }
@@ -164,8 +176,7 @@ impl Script<'_> {
                 self.start("leader-down", toml! { fault = "kill" target = "leader" });
                 self.step("start", point);
                 self.await_crash(point, |it| it.wait_for_writes(FEW_WRITES));
-                self.step("heal", "leader-down");
-                return self.step("wait", exact_ns(self.plain.default_fault_duration_ns()));
+                return self.step("heal", "leader-down");
             }
             Kind::CatchUpByLog | Kind::CatchUpBySnapshot => {
                 return self.add_catch_up(point, position);
