@@ -87,6 +87,38 @@ fn an_assessment_has_everything_for_nightly_use() {
 }
 
 #[test]
+fn assessments_are_published_side_by_side() {
+    let dir = tempfile::tempdir().unwrap();
+    let assess = "assess conclave --servers 1 --event power-loss --no-remedies";
+    assert_exit_and_output(&dir, &format!("{assess} --results a"), 0, "");
+    assert_exit_and_output(
+        &dir,
+        &format!("{assess} --results b --system-param no-fsync=true"),
+        1,
+        "",
+    );
+    assert_exit_and_output(
+        &dir,
+        "publish a/assess-conclave/latest b/assess-conclave/latest --disclose --out site",
+        0,
+        "",
+    );
+    assert_exit_and_output(&dir, "verify site", 0, "");
+    assert!(
+        dir.path()
+            .join("site/conclave-2/runs/power-loss-1/report.html")
+            .is_file()
+    );
+    let page = read(dir.path().join("site/summary.md"));
+    assert_contains(
+        &page,
+        &["| conclave | conclave-2 |", "acknowledged writes are lost"],
+    );
+    write(&dir, "site/summary.md", page.replace('✗', "✓"));
+    assert_exit_and_output(&dir, "verify site", 1, "summary.md");
+}
+
+#[test]
 fn a_sweep_of_servers_has_everything_for_nightly_use() {
     check(&Strategy {
         name: "sweep-servers-db",

@@ -9,6 +9,23 @@ use crate::support::suite_run_dir;
 const JOURNAL: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/cli/journal");
 
 #[test]
+fn an_atomic_rewrite_passes_at_its_calls() {
+    let dir = tempfile::tempdir().unwrap();
+    assert_exits(0, &dir, &["sweep", JOURNAL, "--servers", "--jobs", "1"]);
+    let page = read(
+        dir.path()
+            .join("results/sweep-servers-journal/latest/summary.md"),
+    );
+    for point in [
+        "kill after create 1 of set.new",
+        "power loss after rename 1 of set",
+        "power loss before sync-dir 1 of .",
+    ] {
+        assert_contains(&page, &[&format!("| {point} | **✓ passed")]);
+    }
+}
+
+#[test]
 fn a_rewrite_in_place_is_found_at_its_truncation() {
     let dir = tempfile::tempdir().unwrap();
     let out = assert_exits(
@@ -72,7 +89,7 @@ exec sleep 100
 const CLIENT: &str = "import schism
 class Client:
     def __init__(self, nodes): pass
-    def status(self, op): return {}
+    def status(self, op): return {'leader': 'n1', 'term': 1}
 schism.serve(Client)";
 
 #[test]
@@ -125,11 +142,11 @@ fn an_error_in_a_file_trigger_has_its_place() {
         ("target = 'follower 3' }", "at least 4 servers"),
     ] {
         let dir = dir_with_suite(format!(
-            "name = 's'\n[[cell]]\nid = 'c'\nsystem = 'conclave'\nfaults = [{{ fault = 'kill', on = {{ file = '*', call = 'sync', {keys} }}]"
+            "name = 's'\n[[cell]]\nid = 'c'\nsystem = 'conclave'\nworkload = 'set'\nfaults = [{{ fault = 'kill', on = {{ file = '*', call = 'sync', {keys} }}]"
         ));
         assert_contains(
             &assert_exits(2, &dir, &["plan", "s.toml"]).stderr,
-            &[message, "s.toml:5"],
+            &[message, "s.toml:6"],
         );
     }
 }

@@ -269,7 +269,11 @@ fn remarks(all: &ServerSweep) -> Vec<Fact> {
                 .obstacle
                 .as_ref()
                 .map(|it| format!("not tried, because {it}"))
-                .or_else(|| activity.gap()),
+                .or_else(|| {
+                    activity
+                        .gap()
+                        .filter(|_| activity.is_done() || all.unfinished.is_none())
+                }),
         );
         texts.extend((activity.points == Some(Vec::new())).then(|| {
             "the servers made no file call; changes to mapped memory are not seen".to_owned()

@@ -124,13 +124,10 @@ impl<'r> Strategy<'r> for Scheduler<'r> {
                 self.sweep.activities[index].derive_points(self.sweep.may_cut_power());
         }
         let activity = &self.sweep.activities[index];
-        for finding in self.sweep.findings() {
-            if self.announced.insert(finding.fingerprint.to_owned()) {
-                say(&report::printable(&format!(
-                    "found {} in {}",
-                    finding.fingerprint,
-                    finding.runs[0].0.title()
-                )));
+        for fingerprint in self.sweep.row(activity).fingerprints {
+            let notice = format!("found {fingerprint} in {}", activity.title());
+            if self.announced.insert(notice.clone()) {
+                say(&report::printable(&notice));
             }
         }
         if activity.is_done() && self.announced.insert(activity.id.clone()) {

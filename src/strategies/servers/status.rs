@@ -156,11 +156,11 @@ impl ServerSweep {
         self.activities[0].status(0) == Status::Passed
     }
 
-    /// A run counts for its first violation that has no excuse. What any power loss causes is kept apart
-    /// from what a kill at some point does.
+    /// A run counts for its first violation that has no excuse. Any power loss, a partition and a crash
+    /// at a call are different causes, so their findings are kept apart.
     pub fn findings(&self) -> Vec<Finding<'_>> {
         let mut findings: Vec<Finding<'_>> = Vec::new();
-        let is_power_loss = |it: &Activity| it.kind == Kind::PowerLoss;
+        let cause = |it: &Activity| [Kind::PowerLoss, Kind::Partitions].map(|kind| it.kind == kind);
         for activity in &self.activities {
             for (batch, result) in activity.finished() {
                 let all = result.violations.iter().map(|violation| {
@@ -182,7 +182,7 @@ impl ServerSweep {
                 let same = findings.iter_mut().find(|it| {
                     it.fingerprint == new.fingerprint
                         && it.excuse == new.excuse
-                        && is_power_loss(it.runs[0].0) == is_power_loss(activity)
+                        && cause(it.runs[0].0) == cause(activity)
                 });
                 match same {
                     Some(old) => old.runs.extend(new.runs),
