@@ -13,8 +13,7 @@ use serde::{Deserialize, Serialize};
 use systems::System;
 
 use super::points::distinct_calls;
-use super::record::{Activity, Kind};
-use super::script::ROUNDS;
+use super::record::{Activity, Kind, ROUNDS};
 use crate::strategies::explore::set_aside::Circumstances;
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]

@@ -14,6 +14,8 @@ use super::points::Point;
 use crate::runner::store::{Head, Record};
 
 pub const SERVERS: &str = "servers.json";
+/// How often a recording repeats the activity. Only the first round begins on servers that never restarted.
+pub const ROUNDS: usize = 3;
 
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub struct ServerSweep {

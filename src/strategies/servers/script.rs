@@ -4,12 +4,10 @@ use params::{MS, exact_ns};
 use toml::{Table, Value, toml};
 
 use super::points::Point;
-use super::record::{Activity, Kind};
+use super::record::{Activity, Kind, ROUNDS};
 use crate::definitions::events::server_names;
 use crate::definitions::suite::{Cell, WARM_UP_NS};
 
-/// How often a recording repeats the activity. Only the first round begins on servers that never restarted.
-pub const ROUNDS: usize = 3;
 /// While a call is held, the server's other threads and its peers get ahead of it.
 const HOLD: &str = "100ms";
 /// The writes that show a cluster to work, and those after which a low setting has caused a snapshot.
