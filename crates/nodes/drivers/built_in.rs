@@ -166,6 +166,20 @@ mod tests {
         }
     }
 
+    /// A failed election lasts `initLimit` ticks, which must fit into the bounds that the timeout sets.
+    #[test]
+    fn zookeeper_shortens_its_init_limit_with_the_election_timeout() {
+        let zookeeper = find("zookeeper").unwrap();
+        let node = [crate::Server::placeholder(1)];
+        for (timeout, ticks) in [("1s", 6), ("1500ms", 10), ("3s", 20), ("10s", 20)] {
+            let params = zookeeper.params([("election-timeout".to_owned(), timeout.into())]);
+            let services = zookeeper.services(&node[0], &node, &params.unwrap(), "s");
+            let mut files = services.unwrap().into_iter().flat_map(|it| it.files);
+            let config = String::from_utf8(files.find(|it| it.0 == "zoo.cfg").unwrap().1).unwrap();
+            assert!(config.contains(&format!("initLimit={ticks}\n")), "{config}");
+        }
+    }
+
     #[test]
     fn every_bug_flag_of_conclave_is_a_parameter() {
         let conclave = find("conclave").unwrap();

@@ -7,9 +7,12 @@ use std::ops::Range;
 use params::SpecError;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
-use toml_edit::{DocumentMut, Item, Table, TableLike, value};
+use toml_edit::visit::Visit;
+use toml_edit::{DocumentMut, Formatted, Item, Table, TableLike, value};
 
+use super::software::VERSION;
 use crate::folder::{DEFINITION_FILE, Folder};
+use crate::template::reads_parameter;
 
 const KEYS: [&str; 2] = ["extends", "extend"];
 /// Tables whose entries are inherited one by one.
@@ -98,6 +101,9 @@ impl Extension {
             }
             merged["software"]["version"] = value(version);
         }
+        if !own.contains_key("software") && has_own_version(&own, &merged) {
+            merged.remove("software");
+        }
         let replaces_files = folder.inherit(base, "");
         // Another client may ignore keys, and would mix a probe's writes with the workload's.
         let command = merged
@@ -163,6 +169,31 @@ fn split_leading_comment(source: &str) -> (&str, &str) {
         .split_inclusive('\n')
         .take_while(|line| line.starts_with('#'));
     source.split_at(lines.map(str::len).sum())
+}
+
+/// Whether the extension uses a parameter `version` for a purpose of its own, and the base works
+/// without its `[software]`. A base can then gain that table without breaking its extensions.
+fn has_own_version(own: &Table, base: &Table) -> bool {
+    let sets_version = |table: Option<&Item>| table.is_some_and(|it| it.get(VERSION).is_some());
+    sets_version(own.get("params"))
+        && reads_version(own)
+        && !sets_version(base.get("software"))
+        && !reads_version(base)
+}
+
+/// Whether a template outside `[software]` reads the parameter `version`.
+fn reads_version(definition: &Table) -> bool {
+    struct Found(bool);
+    impl Visit<'_> for Found {
+        fn visit_string(&mut self, text: &Formatted<String>) {
+            self.0 |= reads_parameter(text.value(), VERSION);
+        }
+    }
+    let mut found = Found(false);
+    for (_, item) in definition.iter().filter(|it| it.0 != "software") {
+        found.visit_item(item);
+    }
+    found.0
 }
 
 /// Removes what belongs to the base's client. Returns the program that reports a server's status,
@@ -396,6 +427,25 @@ mod tests {
                 installs_servers,
                 "{text}"
             );
+        }
+    }
+
+    #[test]
+    fn an_own_parameter_named_version_selects_no_installation() {
+        let parse = |base: &str, file: &str| {
+            parse_definition(&format!(
+                "extends = '{base}'\nparams.version = '15'\nfiles.pg = '{file}'"
+            ))
+        };
+        assert!(!parse("patroni", "{{version}}").unwrap().is_installable());
+        // Here, the host's servers would silently replace the version that the user meant.
+        for (base, file) in [
+            ("patroni", ""),
+            ("patroni@4.1.6", "{{version}}"),
+            ("zookeeper", "{{version}}"),
+        ] {
+            let error = parse(base, file).unwrap_err();
+            assert!(error.message.contains("declares the parameter"), "{error}");
         }
     }
 
