@@ -99,7 +99,8 @@ class RedisSentinel(Case):
                     asked.append(index := hosts.index(self.connection.getsockname()[0]))
                     time.sleep(delays_s[index])
                     words = f"name it ip 127.0.0.1 port {port} flags master num-other-sentinels 1".split()
-                    self.wfile.write(f"*1\r\n*{len(words)}\r\n".encode() + b"".join(f"+{it}\r\n".encode() for it in words))
+                    listed = "*1\r\n" if lines[3] == b"MASTERS" else ""
+                    self.wfile.write(f"{listed}*{len(words)}\r\n".encode() + b"".join(f"+{it}\r\n".encode() for it in words))
 
         port = self.serve(Handler).split(":")[1]
         with mock.patch.object(socketserver.ThreadingTCPServer, "allow_reuse_address", True):
