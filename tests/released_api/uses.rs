@@ -1,4 +1,4 @@
-//! Uses the Rust API of release 0.4.0. `api.py` wrote it. Never edit it to follow a change:
+//! Uses the Rust API of release 0.5.0. `api.py` wrote it. Never edit it to follow a change:
 //! if it no longer compiles, the change breaks users.
 #![allow(warnings, clippy::all, clippy::undocumented_unsafe_blocks, reason = "generated")]
 
@@ -669,12 +669,12 @@ const _: () = { fn is<T: ::serde::ser::Serialize + ::std::clone::Clone + ::std::
 use ::cluster::actions::file_trigger::HOLD_MAX as _;
 const _: () = { const _: ::std::time::Duration = ::cluster::actions::file_trigger::HOLD_MAX; };
 use ::cluster::actions::file_trigger::FileTrigger as _;
-const _: () = { fn f(it: &::cluster::actions::file_trigger::FileTrigger) { match it { ::cluster::actions::file_trigger::FileTrigger { file: a0, call: a1, nth: a2, .. } => { let _: &::std::string::String = a0; let _: &::cluster::actions::file_trigger::FileCall = a1; let _: &u64 = a2; } } } };
+const _: () = { fn f(it: &::cluster::actions::file_trigger::FileTrigger) { match it { ::cluster::actions::file_trigger::FileTrigger { file: a0, call: a1, nth: a2, target: a3, after: a4, hold: a5, .. } => { let _: &::std::string::String = a0; let _: &::cluster::actions::file_trigger::FileCall = a1; let _: &u64 = a2; let _: &::std::option::Option<::std::string::String> = a3; let _: &bool = a4; let _: &::std::option::Option<::std::string::String> = a5; } } } };
 const _: () = { fn f(a0: &str, a1: ::cluster::actions::file_trigger::FileCall, a2: u64) -> ::cluster::actions::file_trigger::FileTrigger { <::cluster::actions::file_trigger::FileTrigger>::new(a0, a1, a2) } };
 const _: () = { fn f<'this, >(a0: &'this ::cluster::actions::file_trigger::FileTrigger) -> ::std::result::Result<(), ::std::string::String> { <::cluster::actions::file_trigger::FileTrigger>::check(a0) } };
 const _: () = { fn is<T: ::serde::ser::Serialize + ::std::clone::Clone + ::std::cmp::Eq + ::std::cmp::PartialEq + ::std::fmt::Debug + ::std::marker::Send + ::std::marker::Sync>() {} fn f() { is::<::cluster::actions::file_trigger::FileTrigger>() } };
 use ::cluster::actions::file_trigger::FileCall as _;
-const _: () = { fn f(it: &::cluster::actions::file_trigger::FileCall) { use ::cluster::actions::file_trigger::FileCall::*; match it { Write {  } => { } Sync {  } => { } Rename {  } => { } Unlink {  } => { } _ => {} } } };
+const _: () = { fn f(it: &::cluster::actions::file_trigger::FileCall) { use ::cluster::actions::file_trigger::FileCall::*; match it { Write {  } => { } Sync {  } => { } Rename {  } => { } Unlink {  } => { } Create {  } => { } Truncate {  } => { } SyncDir {  } => { } _ => {} } } };
 const _: () = { fn is<T: ::serde::ser::Serialize + ::std::clone::Clone + ::std::cmp::Eq + ::std::cmp::PartialEq + ::std::fmt::Debug + ::std::fmt::Display + ::std::marker::Copy + ::std::marker::Send + ::std::marker::Sync>() {} fn f() { is::<::cluster::actions::file_trigger::FileCall>() } };
 use ::cluster::actions::file_trigger::Hold as _;
 const _: () = { fn f(it: &::cluster::actions::file_trigger::Hold) { match it { ::cluster::actions::file_trigger::Hold { held_ns: a0, end: a1, .. } => { let _: &u64 = a0; let _: &::cluster::actions::file_trigger::HoldEnd = a1; } } } };
@@ -1348,6 +1348,18 @@ const _: () = { const _: ::history::Rule = <::history::Rule>::LOSS_EXTENT; };
 const _: () = { const _: ::history::Rule = <::history::Rule>::ACCOUNTED_TIME; };
 const _: () = { const _: ::history::Rule = <::history::Rule>::RESTARTED_HOLDERS; };
 const _: () = { const _: ::history::Rule = <::history::Rule>::FAILED_ADDS; };
+const _: () = { const _: ::history::Rule = <::history::Rule>::TIMELY_GRANTS; };
+const _: () = { const _: ::history::Rule = <::history::Rule>::WORKING_CONVERSATIONS; };
+const _: () = { const _: ::history::Rule = <::history::Rule>::MISSED_WINDOWS; };
+const _: () = { const _: ::history::Rule = <::history::Rule>::MEMORY_ERRORS; };
+const _: () = { const _: ::history::Rule = <::history::Rule>::QUOTED_EXITS; };
+const _: () = { const _: ::history::Rule = <::history::Rule>::REQUEST_IDENTITIES; };
+const _: () = { const _: ::history::Rule = <::history::Rule>::FAILOVERS; };
+const _: () = { const _: ::history::Rule = <::history::Rule>::TIMELINE_LEADERS; };
+const _: () = { const _: ::history::Rule = <::history::Rule>::CHECKED_BOUNDS; };
+const _: () = { const _: ::history::Rule = <::history::Rule>::UNUSED_SERVERS; };
+const _: () = { const _: ::history::Rule = <::history::Rule>::RIVALS_WITHOUT_TERMS; };
+const _: () = { const _: ::history::Rule = <::history::Rule>::REUSED_REVISION_FIRST; };
 const _: () = { fn is<T: ::std::clone::Clone + ::std::cmp::Eq + ::std::cmp::PartialEq + ::std::fmt::Debug + ::std::marker::Copy + ::std::marker::Send + ::std::marker::Sync>() {} fn f() { is::<::history::Rule>() } };
 use ::history::Mop as _;
 const _: () = { fn f(it: &::history::Mop) { match it { ::history::Mop { .. } => { } } } };
@@ -2733,6 +2745,8 @@ const _: () = { fn f<'this, >(a0: &'this mut ::systems::client::Route, a1: usize
 const _: () = { fn is<T: ::std::clone::Clone + ::std::cmp::Eq + ::std::cmp::PartialEq + ::std::fmt::Debug + ::std::marker::Send + ::std::marker::Sync>() {} fn f() { is::<::systems::client::Route>() } };
 use ::systems::docs::markdown as _;
 const _: () = { fn f() -> ::std::string::String { ::systems::docs::markdown() } };
+use ::systems::docs::entry as _;
+const _: () = { fn f(a0: &str) -> ::std::option::Option<::std::string::String> { ::systems::docs::entry(a0) } };
 use ::systems::driver::CLIENT_FD as _;
 const _: () = { const _: &str = ::systems::driver::CLIENT_FD; };
 use ::systems::driver::Handshake as _;
