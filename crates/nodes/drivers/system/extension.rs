@@ -10,7 +10,6 @@ use toml::de::{DeTable, DeValue};
 use toml_edit::visit::Visit;
 use toml_edit::{DocumentMut, Formatted, Item, Table, TableLike, value};
 
-use super::software::VERSION;
 use crate::folder::{DEFINITION_FILE, Folder};
 use crate::template::reads_parameter;
 
@@ -174,7 +173,7 @@ fn split_leading_comment(source: &str) -> (&str, &str) {
 /// Whether the extension uses a parameter `version` for a purpose of its own, and the base works
 /// without its `[software]`. A base can then gain that table without breaking its extensions.
 fn has_own_version(own: &Table, base: &Table) -> bool {
-    let sets_version = |table: Option<&Item>| table.is_some_and(|it| it.get(VERSION).is_some());
+    let sets_version = |table: Option<&Item>| table.is_some_and(|it| it.get("version").is_some());
     sets_version(own.get("params"))
         && reads_version(own)
         && !sets_version(base.get("software"))
@@ -186,7 +185,7 @@ fn reads_version(definition: &Table) -> bool {
     struct Found(bool);
     impl Visit<'_> for Found {
         fn visit_string(&mut self, text: &Formatted<String>) {
-            self.0 |= reads_parameter(text.value(), VERSION);
+            self.0 |= reads_parameter(text.value(), "version");
         }
     }
     let mut found = Found(false);
