@@ -43,10 +43,7 @@ pub(super) fn skew(process: &ProcessState, offset_ns: i64) -> Result<ProcessCloc
     if params.is_none() {
         memory.install_stub()?;
     }
-    let read = |at, stack: &mut [u8]| memory.read_partial(at, stack);
-    stopped
-        .tracee
-        .move_threads_out_of_patch_sites(&memory.patch_sites(), read)?;
+    stopped.vacate(&memory.patch_sites(), &memory)?;
     let remote = stopped.remote_thread(&memory)?;
     let params = match params {
         Some(params @ 1..) => params,
@@ -95,9 +92,7 @@ pub(super) fn add_code(process: &ProcessState, code: &CodePatch) -> Result<(), C
         code: *at..at + jump.len() as u64,
         trampoline: Some(*to),
     }));
-    stopped
-        .tracee
-        .move_threads_out_of_patch_sites(&sites, |at, stack| memory.read_partial(at, stack))?;
+    stopped.vacate(&sites, &memory)?;
     code.jumps
         .iter()
         .try_for_each(|(at, jump, _)| memory.write(*at, jump))
@@ -232,6 +227,14 @@ impl StoppedProcess {
         };
         let vdso_state = memory.vdso_state()?;
         Ok(Some((memory, vdso_state)))
+    }
+
+    fn vacate(&self, sites: &[PatchSite], memory: &ProcessMemory) -> Result<(), ClockError> {
+        self.tracee.move_threads_out_of_patch_sites(
+            sites,
+            |at, stack| memory.read_partial(at, stack),
+            |at, bytes| memory.write(at, bytes),
+        )
     }
 
     fn remote_thread(&self, memory: &ProcessMemory) -> Result<RemoteThread, ClockError> {

@@ -318,10 +318,11 @@ impl VdsoStub {
         if functions[0].code.is_some() {
             bytes[16..24].copy_from_slice(&self.trampoline_address(0).to_le_bytes());
         }
-        for Prologue { code, at } in functions {
+        for (function, Prologue { code, at }) in functions.into_iter().enumerate() {
             let mut trampoline = Vec::with_capacity(COPY);
             if let Some(code) = code {
                 trampoline.extend_from_slice(code);
+                relocate(&mut trampoline, at, self.trampoline_address(function));
                 // jmp [rip]; the address
                 trampoline.extend_from_slice(&[0xff, 0x25, 0, 0, 0, 0]);
                 trampoline.extend_from_slice(&(at + code.len() as u64).to_le_bytes());
@@ -350,7 +351,7 @@ pub(super) fn jump_target(from: u64, bytes: &[u8]) -> Option<u64> {
 }
 
 /// The length of the whole instructions that a jump at the start of `code` would overwrite; `None`
-/// unless all are position-independent. Only common prologue instructions are decoded.
+/// unless all can be relocated. Only common prologue instructions are decoded.
 pub(super) fn relocatable_len(code: &[u8]) -> Option<usize> {
     let mut len = 0;
     while len < JUMP {
@@ -358,6 +359,22 @@ pub(super) fn relocatable_len(code: &[u8]) -> Option<usize> {
     }
     Some(len)
 }
+
+/// Corrects the relative addresses in a prologue that was copied within the vDSO.
+fn relocate(mut code: &mut [u8], from: u64, to: u64) {
+    while let Some(len) = relocatable_instruction_len(code) {
+        let (instruction, rest) = code.split_at_mut(len);
+        if let Some(([.., LEA, _], distance)) = instruction.split_last_chunk_mut() {
+            let corrected =
+                u32::from_le_bytes(*distance).wrapping_add(from.wrapping_sub(to) as u32);
+            *distance = corrected.to_le_bytes();
+        }
+        code = rest;
+    }
+}
+
+/// The opcode of `lea`.
+const LEA: u8 = 0x8d;
 
 fn relocatable_instruction_len(code: &[u8]) -> Option<usize> {
     const REGISTERS_ONLY: std::ops::RangeInclusive<u8> = 0xc0..=0xff;
@@ -374,6 +391,8 @@ fn relocatable_instruction_len(code: &[u8]) -> Option<usize> {
         [0x31 | 0x33 | 0x89 | 0x8b, modrm, ..] if REGISTERS_ONLY.contains(modrm) => 2,
         // and, sub, cmp, ... with an 8-bit immediate
         [0x83, modrm, _, ..] if REGISTERS_ONLY.contains(modrm) => 3,
+        // lea relative to rip
+        [LEA, modrm, _, _, _, _, ..] if modrm & 0xc7 == 0x05 => 6,
         _ => return None,
     };
     Some(rex + len)
@@ -580,13 +599,22 @@ mod tests {
     }
 
     #[test]
+    fn a_relocated_prologue_computes_the_same_address() {
+        // push rbp; mov rbp, rsp; lea rax, [rip - 0x100]
+        let mut code = *b"\x55\x48\x89\xe5\x48\x8d\x05\x00\xff\xff\xff";
+        relocate(&mut code, 0x5000, 0x5200);
+        assert_eq!(&code, b"\x55\x48\x89\xe5\x48\x8d\x05\x00\xfd\xff\xff");
+    }
+
+    #[test]
     fn only_known_prologues_are_relocatable() {
-        let cases: [(&[u8], _); 6] = [
+        let cases: [(&[u8], _); 7] = [
             // push rbp; mov rbp, rsp; push r14; push rbx; and rsp, -16
             (b"\x55\x48\x89\xe5\x41\x56\x53\x48\x83\xe4\xf0", Some(6)),
             (b"\xf3\x0f\x1e\xfa\x55\x90", Some(5)), // endbr64; push rbp
             (b"\x83\xff\x17\x49\x89\xf4", Some(6)), // cmp edi, 23; mov r12, rsi
-            (b"\x55\x4c\x8d\x15\xe8\x97\xff\xff", None), // push rbp; lea r10, [rip - ...]
+            (b"\x55\x4c\x8d\x15\xe8\x97\xff\xff", Some(8)), // push rbp; lea r10, [rip - ...]
+            (b"\x55\x4c\x8d\x55\xe8\x55\x55\x55", None), // push rbp; lea r10, [rbp - 24]
             (b"\x8b\x07\x55\x55\x55", None),        // mov eax, [rdi]: not between registers
             (b"\x55\x55\x48", None),                // a truncated instruction
         ];

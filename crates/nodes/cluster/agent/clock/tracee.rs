@@ -96,29 +96,22 @@ impl Tracee {
         self.stopped.len()
     }
 
-    /// Moves every thread that is inside a patch site to the matching trampoline, so that the site
-    /// can be overwritten. Fails with a transient error if a site has no trampoline, or a signal
-    /// handler would return into one.
+    /// Moves every thread that is inside a patch site, or whose signal handler would return into
+    /// one, to the matching trampoline, so that the site can be overwritten. Waiting would not do,
+    /// because a paused process never leaves the site.
     pub(super) fn move_threads_out_of_patch_sites(
         &self,
         patch_sites: &[PatchSite],
         read: impl Fn(u64, &mut [u8]) -> usize,
+        write: impl Fn(u64, &[u8]) -> Result<(), ClockError>,
     ) -> Result<(), ClockError> {
+        let relocated = |at| patch_sites.iter().find_map(|site| site.relocated(at));
         for &thread in &self.stopped {
             let mut registers = registers(thread)?;
-            if let Some(site) = patch_sites
-                .iter()
-                .find(|site| site.contains_past_start(registers.rip))
-            {
-                let trampoline = site.trampoline.ok_or_else(|| {
-                    ClockError::Transient(
-                        "a thread is in the prologue of a vDSO function".to_owned(),
-                    )
-                })?;
-                registers.rip = trampoline + (registers.rip - site.code.start);
+            if let Some(to) = relocated(registers.rip) {
+                registers.rip = to?;
                 set_registers(thread, &registers)?;
             }
-            // A signal handler that interrupted the thread inside a site would return there.
             let mut stack = vec![0; STACK_BYTES];
             let len = read(registers.rsp, &mut stack);
             let words: Vec<u64> = stack[..len]
@@ -128,15 +121,12 @@ impl Tracee {
                 .map(|word| u64::from_le_bytes(*word))
                 .collect();
             // In a signal frame the instruction pointer is followed by flags and the segment.
-            let is_frame = |frame: &[u64]| {
-                frame[2] & 0xffff == USER_CS
-                    && patch_sites
-                        .iter()
-                        .any(|site| site.contains_past_start(frame[0]))
-            };
-            if words.windows(3).any(is_frame) {
-                let why = "a running signal handler interrupted a vDSO call".to_owned();
-                return Err(ClockError::Transient(why));
+            for (at, frame) in (registers.rsp..).step_by(8).zip(words.windows(3)) {
+                if frame[2] & 0xffff == USER_CS
+                    && let Some(to) = relocated(frame[0])
+                {
+                    write(at, &to?.to_le_bytes())?;
+                }
             }
         }
         Ok(())
@@ -171,9 +161,14 @@ pub(super) struct PatchSite {
 }
 
 impl PatchSite {
-    /// Whether the address is inside the site, past its first byte.
-    fn contains_past_start(&self, at: u64) -> bool {
-        self.code.start < at && at < self.code.end
+    /// The place in the trampoline of an address that is inside the site, past its first byte.
+    /// Without a trampoline, the error is transient.
+    fn relocated(&self, at: u64) -> Option<Result<u64, ClockError>> {
+        let why = "a thread is in the prologue of a vDSO function";
+        (self.code.start < at && at < self.code.end).then(|| match self.trampoline {
+            Some(trampoline) => Ok(trampoline + (at - self.code.start)),
+            None => Err(ClockError::Transient(why.to_owned())),
+        })
     }
 }
 

@@ -287,14 +287,12 @@ pub(crate) async fn threads_inside_a_patched_prologue_survive(env: &TestCluster)
     n1.kill("inside", libc::SIGKILL).await.expect("killed");
     n1.unskew("inside").await.expect("nothing to do");
 
-    // Patching waits for a signal handler that would return into the prologue.
+    // So does a signal handler that would return into the prologue, even in a paused process.
     let mut handler = LineProcess::new(n1, &helper_program_service(&["inside", "handler"])).await;
-    let mut skewing = Box::pin(n1.skew("inside", FORWARD_NS));
-    let early = tokio::time::timeout(Duration::from_millis(200), &mut skewing).await;
-    assert!(early.is_err(), "{early:?}");
+    n1.freeze("inside").await.expect("frozen");
+    skew_and_assert_offset(n1, "inside", FORWARD_NS).await;
+    n1.thaw("inside").await.expect("thawed");
     handler.pipe.stdin.write("\n").await.expect("written");
-    let skewed = with_timeout("the skew", skewing).await.expect("skewed");
-    assert_offset(&skewed, FORWARD_NS);
     assert_eq!(response(&mut handler).await, 0);
     assert_eq!(processes(n1, "inside").await.len(), 2);
 }
