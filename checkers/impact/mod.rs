@@ -5,7 +5,9 @@
 
 use history::{History, Meaning, Programs};
 pub use liveness::impact::{Cause, Impact, Outage, Resumed};
-pub use liveness::probes::{INTERVAL_NS as PROBE_INTERVAL_NS, Probe};
+pub use liveness::probes::{
+    FIRST_KEY as FIRST_PROBE_KEY, INTERVAL_NS as PROBE_INTERVAL_NS, KEYS as PROBE_KEYS, Probe,
+};
 
 use crate::words::ms;
 use crate::{Budget, Verdict, lost_writes, stale_writes};

@@ -1,11 +1,11 @@
 //! The probe writes of a run: fresh writes to every server at a steady rate, with keys of their own.
 //!
-//! They are observer events, so no checker of safety sees them.
+//! They are observer events, so a checker of safety sees them only as the events of a watch.
 
 use std::collections::BTreeMap;
 
 use analysis::spans::{Spans, difference, join};
-use history::{Event, EventRef, History, Kind, Process};
+use history::{Event, EventRef, History, Kind, Process, ValueRef};
 use serde_json::json;
 
 use crate::cluster::Cluster;
@@ -16,8 +16,18 @@ use crate::units::{Scope, Unit};
 const FUNCTION: &str = "probe";
 /// The time between two probe writes to one server.
 pub const INTERVAL_NS: u64 = 50_000_000;
+/// The first key lies beyond those of all workloads, and the keys fit in 32 bits.
+pub const FIRST_KEY: u64 = 2_100_000_000;
+/// Several keys reach several shards.
+pub const KEYS: u64 = 16;
 /// Probes that are further apart have been interrupted.
 const SERIES_GAP_MAX: u64 = 4 * INTERVAL_NS;
+
+/// Whether probes write this key, which a client may report as a number or as text.
+pub fn is_probe_key(key: ValueRef<'_>) -> bool {
+    let number = key.as_u64().or_else(|| key.as_str()?.parse().ok());
+    number.is_some_and(|number| (FIRST_KEY..FIRST_KEY + KEYS).contains(&number))
+}
 
 /// One probe write that has ended.
 #[derive(Debug, Clone, Copy)]

@@ -203,6 +203,26 @@ fn check_completed_run(text: &str) -> Checked {
 }
 
 #[test]
+fn a_watch_may_deliver_the_puts_of_probes() {
+    for (change, is_valid) in [
+        (r#""key":"2100000000","value":7"#, true),
+        (r#""key":2100000015,"value":7"#, true),
+        (r#""key":2100000016,"value":7"#, false),
+        (r#""key":2100000000,"type":"delete""#, false),
+    ] {
+        let checked = check_completed_run(&format!(
+            r#"1-2 p write a 1 -> {{"revision":10}}
+            3 w event - {{"revision":10,"key":"a","value":1}}
+            4 w event - {{"revision":11,{change}}}"#
+        ));
+        match is_valid {
+            true => assert_valid(&checked),
+            false => assert_eq!(checked.counted("unwritten"), Some(1), "{change}"),
+        }
+    }
+}
+
+#[test]
 fn in_a_run_each_event_matches_a_write() {
     let text = r#"
         1-2 p write a 1 -> {"revision":10}

@@ -1,6 +1,7 @@
 //! Collects the writes of a watch workload, and checks that their revisions increase.
 
 use history::{EventRef, History, Kind, Op, Outcome, ValueRef};
+use liveness::probes::is_probe_key;
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::revisions::REUSED_REVISION;
@@ -42,13 +43,16 @@ impl Writes {
             .then(|| Writes(writes.collect()))
     }
 
-    /// Whether a write may have made this change.
+    /// Whether a write may have made this change. The history lacks the values that probes put.
     pub(super) fn may_contain_change(
         &self,
         revision: i128,
         key: ValueRef<'_>,
         value: Option<ValueRef<'_>>,
     ) -> bool {
+        if value.is_some() && is_probe_key(key) {
+            return true;
+        }
         [Some(revision), None].into_iter().any(|revision| {
             self.0
                 .contains(&(revision, Ident::of(key), value.map(Ident::of)))

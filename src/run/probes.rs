@@ -6,7 +6,7 @@
 use std::borrow::Cow;
 use std::time::Duration;
 
-use checkers::impact::{PROBE_INTERVAL_NS, Probe};
+use checkers::impact::{FIRST_PROBE_KEY, PROBE_INTERVAL_NS, PROBE_KEYS, Probe};
 use cluster::Cluster;
 use futures_util::future::{join_all, try_join_all};
 use history::Event;
@@ -38,10 +38,6 @@ const SLOW_INTERVAL_NS: u64 = 125 * params::MS;
 /// The least time between two attempts to connect to a slow server. At the full rate, abandoned TLS
 /// handshakes would keep a busy host overloaded.
 const CONNECT_GAP_NS: u64 = 115 * params::MS;
-/// The first key lies beyond those of all workloads, and the keys fit in 32 bits.
-const FIRST_KEY: u64 = 2_100_000_000;
-/// Several keys reach several shards.
-const KEYS: u64 = 16;
 const LOG: &str = "probe";
 
 /// The client process that probes one server.
@@ -120,7 +116,7 @@ async fn prepare(
 ) {
     let calls = [
         (STATUS, Value::Null, true.into()),
-        (function, FIRST_KEY.into(), 0.into()),
+        (function, FIRST_PROBE_KEY.into(), 0.into()),
     ];
     for (server, (f, key, value)) in servers.into_iter().zip(calls) {
         let request = Request {
@@ -228,7 +224,7 @@ impl ProbeClient {
             thread: thread as u64,
             node: Some(Cow::Borrowed(&self.server)),
             f: Cow::Borrowed(self.function),
-            key: Cow::Owned((FIRST_KEY + self.number % KEYS).into()),
+            key: Cow::Owned((FIRST_PROBE_KEY + self.number % PROBE_KEYS).into()),
             value: Cow::Owned(self.number.into()),
             timeout_ms: TIMEOUT.as_millis() as u64,
         };

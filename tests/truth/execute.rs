@@ -17,8 +17,8 @@ use crate::summary::Report;
 use crate::testbed::Testbed;
 use crate::{Result, timeline};
 
-/// Ten times the duration of the longest generated suite.
-const TIMEOUT: Duration = Duration::from_secs(300);
+/// Twice the duration of a suite in which schism waits in vain for an overloaded system to recover.
+const TIMEOUT: Duration = Duration::from_secs(600);
 /// The lowest seed that schism chooses itself. Seeds from here on select the same random plan
 /// generator version as a user's unseeded run.
 const FIRST_RUN_SEED: u64 = 9_000_010_000_000_000;
