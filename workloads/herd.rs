@@ -57,6 +57,9 @@ holder, resigns and rejoins. The others call `wait` until their watch fires.
 | `wait` | `{"wait_ms"}` | `{"token"}` of the candidate that left; null if the watch did not fire |
 
 A failover may wake one candidate, unless you raise `max-wake-ups` in `checker-params`.
+
+On etcd, keep `op-timeout` at two thirds of `ttl` or more. A shorter one makes every candidate renew its lease more
+often, and 500 ms can overload two cores.
 "#;
 
 pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {

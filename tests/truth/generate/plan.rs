@@ -1,7 +1,8 @@
 //! Draws the faults of a cell, and a time limit that leaves room for them and for recovery.
 
 use nemeses::{
-    Effect, FAULTS_BEFORE_V3, Fault, Plan, PlannedFault, Requirement, Roster, TargetKind, Timing,
+    Contact, Effect, FAULTS_BEFORE_V3, Fault, Plan, PlannedFault, Requirement, Roster, TargetKind,
+    Timing,
 };
 use params::ParamKind;
 use random::Dice;
@@ -42,6 +43,8 @@ struct FaultPlanner {
     is_conclave: bool,
     /// Whether the plan is a single fault with one of its usual targets.
     is_single: bool,
+    /// Whether the suite should pass, and so counts toward the inconclusive rate.
+    is_correct_system: bool,
 }
 
 /// The generated faults, with the properties that other settings depend on.
@@ -175,6 +178,7 @@ impl FaultPlanner {
             pause_holder_percent: if case.is_correct_system() { 25 } else { 55 },
             is_conclave: !testbed.is_third_party(),
             is_single: false,
+            is_correct_system: case.is_correct_system(),
         }
     }
 
@@ -374,6 +378,22 @@ impl FaultPlanner {
         let awaits_no_reply = planned.fault.name() == "lose-reply"
             && !planned.is_aimed_at_clients(&self.roster)
             && (self.is_conclave || self.roster.servers.len() == 1);
-        (!invalid && !ends_the_workload && !awaits_no_reply).then_some(planned)
+        let cannot_pass =
+            self.is_correct_system && self.is_inconclusive_by_design(written, &planned);
+        (!invalid && !ends_the_workload && !awaits_no_reply && !cannot_pass).then_some(planned)
+    }
+
+    /// Whether the fault has nothing to affect, or removes the protected resource for good.
+    fn is_inconclusive_by_design(&self, written: &Value, planned: &PlannedFault) -> bool {
+        let target = str_or_empty(&written["target"]);
+        let has_no_peer_link = self.roster.servers.len() == 1
+            || ["clients", "holder", "vault"]
+                .iter()
+                .any(|word| target.contains(word));
+        let needs_contact = !matches!(planned.fault.contact(&planned.params), Contact::Direct(_));
+        (has_no_peer_link && written["params"]["port"] == values::PEER_PORT)
+            || (needs_contact && planned.for_ns == Some(NS_PER_MS))
+            || (target == "vault"
+                && (written["fault"] == "lose-reply" || written["params"]["restart"] == false))
     }
 }

@@ -7,6 +7,9 @@ use serde_json::{Value, json};
 
 use crate::case::{array_or_empty, parse_duration_ms};
 
+/// The port on which conclave's servers talk to each other.
+pub const PEER_PORT: &str = "7101";
+
 /// Shorthands for random choices.
 pub trait Draw {
     fn chance_percent(&mut self, percent: u64) -> bool;
@@ -68,7 +71,7 @@ pub fn draw_near_default(dice: &mut Dice, name: &str, default: &Value) -> Value 
         ("node", ..) => json!(["n1", "n2", "follower"]),
         ("process", ..) => json!(["conclave"]),
         ("command", ..) => json!(["schism"]),
-        ("port", ..) => json!(["7101", "7100,7101"]),
+        ("port", ..) => json!([PEER_PORT, "7100,7101"]),
         ("files", ..) => json!(["*"]),
         ("jitter", ..) => json!(["10ms", "50ms"]),
         // Bounds are only relaxed: a correct system may violate a tight one.
