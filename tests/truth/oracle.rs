@@ -118,7 +118,7 @@ pub fn find_discrepancies(
     if reported.exit == 1 {
         findings.extend(find_false_positive(case, reported, truth));
     }
-    findings.extend(find_ignored_settings(&case.cell, &reported.plan));
+    findings.extend(find_ignored_settings(&case.cell, reported));
     if reported.check_exit != reported.exit {
         let detail = format!(
             "`run` exits {}, `check` {}",
@@ -208,15 +208,41 @@ pub fn known_crash_issue_url(case: &Case, reported: &ReportedResults) -> Option<
     crashes.find_map(|&(line, report)| evidence.contains(line).then_some(report))
 }
 
+/// A time limit moves by the time that faults waited for a failover, and then to a whole second.
+fn latest_limit_ms(written_ms: u64, reported: &ReportedResults) -> u64 {
+    let faults =
+        (reported.faults.iter()).map(|it| (&reported.plan["faults"][it.id as usize - 1], it));
+    let waits = faults
+        .filter(|(planned, _)| planned["awaits-failover"] == true)
+        .filter_map(|(planned, outcome)| {
+            outcome
+                .end_ms?
+                .checked_sub(outcome.begin_ms? + parse_duration_ms(&planned["for"])?)
+        });
+    match waits.sum::<u64>() {
+        0 => written_ms,
+        waited_ms => (written_ms + waited_ms).next_multiple_of(1000),
+    }
+}
+
 /// Finds the suite's settings that `plan.toml` does not honor. Other invariants rely on that file.
-fn find_ignored_settings(cell: &Value, plan: &Value) -> impl Iterator<Item = Finding> {
-    table_entries(cell).filter_map(|(key, written)| {
+fn find_ignored_settings(
+    cell: &Value,
+    reported: &ReportedResults,
+) -> impl Iterator<Item = Finding> {
+    let plan = &reported.plan;
+    table_entries(cell).filter_map(move |(key, written)| {
         let honoured = match key.as_str() {
             // Aliases may be resolved; `find_checker_not_run` covers the effect.
             "asserts" => true,
             "random-faults" => {
                 array_or_empty(&plan["faults"]).len() > array_or_empty(&cell["faults"]).len()
             }
+            "time-limit" => parse_duration_ms(&written)
+                .zip(parse_duration_ms(&plan[&key]))
+                .is_some_and(|(ms, planned)| {
+                    (ms..=latest_limit_ms(ms, reported)).contains(&planned)
+                }),
             _ => matches_suite_setting(&plan[&key], &written),
         };
         let detail = format!("`{key}` is {written}, but {} in plan.toml", plan[&key]);

@@ -250,6 +250,26 @@ fn the_plan_must_agree_with_the_suite() {
 }
 
 #[test]
+fn a_time_limit_moves_only_by_the_wait_for_a_failover() {
+    for (awaits, limit, ignored) in [
+        (true, "12s", 0),
+        (true, "13s", 1),
+        (true, "9s", 1),
+        (false, "12s", 1),
+    ] {
+        let mut run = RunFixture::passing();
+        let planned = &mut run.reported.plan["faults"][0];
+        planned["awaits-failover"] = awaits.into();
+        let lasted_ms = parse_duration_ms(&planned["for"]).unwrap() + 1500;
+        let outcome = &mut run.reported.faults[0];
+        outcome.end_ms = outcome.begin_ms.map(|ms| ms + lasted_ms);
+        run.reported.plan["time-limit"] = limit.into();
+        let found = find_ignored_settings(&run.case.cell, &run.reported);
+        assert_eq!(found.count(), ignored, "{awaits} {limit}");
+    }
+}
+
+#[test]
 fn schism_check_must_reproduce_the_exit_code_of_the_run() {
     let mut run = RunFixture::passing();
     run.reported.exit = 3;
