@@ -311,13 +311,10 @@ fn draw_cell_settings(dice: &mut Dice, case: &mut Case) {
     // A holder recovers from a timed-out request, but a final read that must wait does not.
     let (workload, params) = case.workload();
     let declaration = workload.declaration(&params).unwrap_or_default();
-    let least_ms = match workload.name() {
-        // Below this, the candidates' renewals overload a small host; see the workload's reference.
-        "herd" => params.duration_ms("ttl") * 2 / 3,
-        _ if case.has_protected_resource() => 0,
-        _ => declaration.op_timeout_min_ns / 1_000_000,
-    };
-    if parse_duration_ms(&case.cell["op-timeout"]).is_some_and(|ms| ms < least_ms) {
+    let least_ms = declaration.op_timeout_min_ns / 1_000_000;
+    if !case.has_protected_resource()
+        && parse_duration_ms(&case.cell["op-timeout"]).is_some_and(|ms| ms < least_ms)
+    {
         case.cell["op-timeout"] = format_duration(least_ms);
     }
 }
