@@ -4,7 +4,7 @@
 //! version. A change that would alter a stored verdict gets an entry here.
 
 /// The version that new runs record.
-pub(crate) const LATEST: u64 = 8;
+pub(crate) const LATEST: u64 = 9;
 
 /// A verdict rule; see [`Header::follows`](crate::Header::follows).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -74,4 +74,7 @@ rules! {
     8 UNUSED_SERVERS         "A server that runs no service is no voter, and a fault on it tests nothing."
     8 RIVALS_WITHOUT_TERMS   "Two leaders without terms are no pass if nothing else can show their harm."
     8 REUSED_REVISION_FIRST  "A reused revision is reported before any violation that a watcher saw."
+    9 FINISHED_EFFECTS       "A fault excuses nothing once its effect is over, even before it is healed."
+    9 OBSERVED_SERVICE       "An impact says that writes continued only if they were seen throughout."
+    9 NAMED_REPAIRS          "An outage that ends while another fault remains names the repair that ended it."
 }
