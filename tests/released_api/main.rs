@@ -10,6 +10,7 @@ const UNRELEASED: &[&str] = &[
     "analysis",
     "benches",
     "client_protocol",
+    "datapath",
     "dispatcher",
     "legacy",
     "liveness",

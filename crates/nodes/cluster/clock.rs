@@ -6,46 +6,14 @@
 //! `node.rs`), so callers only see controller time.
 
 use std::sync::Mutex;
-use std::sync::atomic::{AtomicBool, Ordering};
 
-use nix::time::{ClockId, clock_gettime};
+pub use datapath::clock::monotonic_ns;
+pub(crate) use datapath::clock::{read_ns, use_monotonic_raw, wall_clock_offset_ns};
 
 use crate::lock::lock;
 
 /// A second, for arithmetic on signed offsets in nanoseconds.
 pub(crate) const SECOND_NS: i64 = params::SECOND.cast_signed();
-
-/// Whether this process uses `CLOCK_MONOTONIC_RAW`, which rate changes do not affect.
-static IS_RAW: AtomicBool = AtomicBool::new(false);
-
-/// Switches [`monotonic_ns`] to `CLOCK_MONOTONIC_RAW`, for an agent on a dedicated host whose other
-/// clocks a fault may skew.
-pub(crate) fn use_monotonic_raw() {
-    IS_RAW.store(true, Ordering::Relaxed);
-}
-
-/// The current `CLOCK_MONOTONIC` time in nanoseconds.
-///
-/// # Panics
-/// Never on Linux: the clock always exists.
-#[must_use]
-pub fn monotonic_ns() -> u64 {
-    let clock = match IS_RAW.load(Ordering::Relaxed) {
-        true => ClockId::CLOCK_MONOTONIC_RAW,
-        false => ClockId::CLOCK_MONOTONIC,
-    };
-    read_ns(clock).cast_unsigned()
-}
-
-pub(crate) fn read_ns(clock: ClockId) -> i64 {
-    let now = clock_gettime(clock).expect("Linux provides these clocks");
-    now.tv_sec() * 1_000_000_000 + now.tv_nsec()
-}
-
-/// The offset of the wall clock from [`monotonic_ns`], in nanoseconds.
-pub(crate) fn wall_clock_offset_ns() -> i64 {
-    read_ns(ClockId::CLOCK_REALTIME) - monotonic_ns().cast_signed()
-}
 
 /// The assumed maximum drift between two uncorrected quartz clocks, in parts per million.
 const DRIFT_PPM: u64 = 100;

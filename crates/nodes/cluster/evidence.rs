@@ -3,31 +3,10 @@
 
 use std::collections::BTreeSet;
 
+pub use datapath::tree::ProcessState;
 use serde::{Deserialize, Serialize};
 
 use crate::clock::Timed;
-
-/// One process as `/proc` shows it.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ProcessState {
-    /// Process id in the node's own pid namespace.
-    pub pid: i32,
-    /// The state letter: `R`, `S`, `D`, `T` (stopped), `Z`, ...
-    pub state: char,
-    /// Start time in clock ticks since boot (`/proc/PID/stat`, field 22). With the pid, it
-    /// identifies the process uniquely.
-    pub start_time: u64,
-    /// The kernel's name of the program (at most 15 bytes).
-    pub command: String,
-}
-
-impl ProcessState {
-    /// Whether the process runs a program of this name. Only the first 15 bytes are compared.
-    pub fn runs(&self, program: &str) -> bool {
-        let known = program.len().min(15);
-        program.as_bytes()[..known] == *self.command.as_bytes()
-    }
-}
 
 /// The mechanism that paused a process tree, as stored in a fault's record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

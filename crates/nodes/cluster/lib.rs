@@ -12,31 +12,23 @@
 //! it, and it dies with the controller.
 //!
 //! This crate is independent of workloads, fault plans and checkers. Start reading in `cluster.rs`.
-//! Code that runs on nodes is in `agent/`, and the local backend is in `backends/local/`.
+//! Code that runs on nodes is in `agent/`, and the local backend is in `backends/local/`. The switch,
+//! the FUSE layer and the channels are in the crate `datapath`.
 
-pub mod actions;
 mod agent;
 pub mod attachment;
 mod backend;
 mod backends;
-mod channel;
 pub mod clock;
 mod cluster;
 mod dump;
-mod emulation;
-mod error;
 mod evidence;
-mod frame;
 #[doc(hidden)]
 pub mod go;
 mod interruptions;
-pub mod journal;
 pub mod kubectl;
-mod links;
-mod lock;
 mod network;
 mod node;
-mod ports;
 mod protocol;
 mod remedy;
 mod rhythm;
@@ -44,10 +36,12 @@ mod spec;
 mod static_link;
 mod stderr;
 mod tap;
-mod traffic;
 mod vitals;
 
 use std::process::ExitCode;
+
+pub use datapath::{actions, journal};
+use datapath::{channel, emulation, error, links, lock, ports, traffic};
 
 pub use agent::rotated_from;
 pub use backends::containers::{ContainerLauncher, Image, Privileges, images, sweep};

@@ -7,14 +7,13 @@ pub(crate) mod links;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
+pub(crate) use datapath::envelope::{FromPeer, ToPeer, to_raw_json};
 use serde::{Deserialize, Serialize};
-use serde_json::value::RawValue;
 
 use self::links::NodeLinks;
 use crate::actions::ActionCall;
 use crate::attachment::{Attachment, ServiceControl};
 use crate::clock::Timed;
-use crate::error::Refusal;
 
 /// How often the controller sends a heartbeat to each agent.
 pub(crate) const HEARTBEAT_PERIOD: Duration = Duration::from_secs(1);
@@ -390,42 +389,4 @@ impl Timed for NodeEventKind {
 pub(crate) enum AgentEvent {
     Ready,
     Node(NodeEventKind),
-}
-
-/// A message to an agent or to the sandbox.
-#[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct ToPeer<T> {
-    pub id: u64,
-    pub call: T,
-}
-
-/// A message from an agent or from the sandbox.
-#[derive(Debug, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub(crate) enum FromPeer {
-    /// The response to the request with this id. Each request documents its response type.
-    Answer {
-        id: u64,
-        result: Result<Box<RawValue>, Refusal>,
-    },
-    Event(Box<RawValue>),
-}
-
-impl FromPeer {
-    pub(crate) fn encode_response<T: Serialize>(id: u64, result: Result<T, Refusal>) -> Vec<u8> {
-        let result = result.map(|value| to_raw_json(&value));
-        Self::Answer { id, result }.to_json()
-    }
-
-    pub(crate) fn encode_event<T: Serialize>(event: &T) -> Vec<u8> {
-        Self::Event(to_raw_json(event)).to_json()
-    }
-
-    fn to_json(&self) -> Vec<u8> {
-        serde_json::to_vec(self).expect("messages are plain data")
-    }
-}
-
-pub(crate) fn to_raw_json<T: Serialize>(value: &T) -> Box<RawValue> {
-    serde_json::value::to_raw_value(value).expect("messages are plain data")
 }

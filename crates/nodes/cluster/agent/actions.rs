@@ -57,15 +57,15 @@ impl Actions {
             lock(&self.undo).insert(call.fault, undo);
         }
         let report = match &call.action {
-            Action::Script(script) => script.run_stage(node, call).await,
-            Action::ClockDrift(drift) => drift.run_stage(node, call).await,
+            Action::Script(script) => script::run_stage(script, node, call).await,
+            Action::ClockDrift(drift) => clock_drift::run_stage(drift, node, call).await,
             Action::Suspend => suspend::run_stage(call),
             Action::FunctionTrigger(trigger) => {
                 self.code_points.run_trigger(trigger, node, call).await
             }
             Action::Park => self.code_points.run_park(call).await,
             Action::Profile => self.code_points.run_profile(node, call).await,
-            Action::Names(names) => names.run_stage(node, call, &self.dns).await,
+            Action::Names(names) => names::run_stage(names, node, call, &self.dns).await,
             Action::StepTrigger(_) | Action::Message(_) | Action::ConnectionLimit(_) => {
                 match call.stage {
                     Stage::Prepare => Ok(ActionReport::default()),
@@ -75,18 +75,17 @@ impl Actions {
                 }
             }
             Action::Reset(reset) => {
-                reset
-                    .run_stage(node, call, &self.resets, Moment::AtOnce)
-                    .await
+                reset::run_stage(*reset, node, call, &self.resets, Moment::AtOnce).await
             }
             Action::LoseReply(reset) => {
-                reset
-                    .run_stage(node, call, &self.resets, Moment::AtReply)
-                    .await
+                reset::run_stage(*reset, node, call, &self.resets, Moment::AtReply).await
             }
-            Action::Disk(disk) => disk.run_stage(node, call, &self.disk).await,
-            Action::Damage(damage) => damage.run_stage(node, call, &self.backups).await,
-            Action::FileTrigger(trigger) => trigger.run_stage(call, &self.disk).await,
+            Action::Disk(disk) => disk::run_stage(disk, node, call, &self.disk).await,
+            Action::Damage(damage) => damage::run_stage(damage, node, call, &self.backups).await,
+            Action::FileTrigger(trigger) => {
+                disk::run_trigger_stage(trigger, call, &self.disk).await
+            }
+            _ => Err(Refusal::unknown_request()),
         }?;
         if is_fault && call.stage == Stage::Heal {
             lock(&self.undo).remove(&call.fault);

@@ -7,12 +7,12 @@
 
 mod actions;
 pub(crate) mod attached;
-mod blocking;
 pub(crate) mod clock;
 pub(crate) mod dump;
 mod files;
 mod follow;
 mod freeze;
+mod journaled;
 pub(crate) mod links;
 pub(crate) mod machine;
 mod measure;
@@ -23,7 +23,6 @@ mod service;
 pub(crate) mod shim;
 mod skews;
 mod stdio;
-pub(crate) mod tree;
 mod unflushed;
 
 use std::ffi::CString;
@@ -36,6 +35,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use datapath::{blocking, tree};
 use nix::errno::Errno;
 
 use nix::sys::prctl;
@@ -54,7 +54,7 @@ use crate::channel::ChannelEnd;
 use crate::clock::monotonic_ns;
 use crate::emulation::step::{StepResult, step};
 use crate::error::{Refusal, RefusalKind};
-use crate::journal::{self, Change};
+use crate::journal;
 use crate::protocol::{AgentEvent, FromPeer, Request, ToPeer, to_raw_json};
 use crate::stderr;
 
@@ -274,7 +274,7 @@ impl Agent {
 
     async fn execute(&self, request: Request, blob: Bytes) -> Response {
         let (services, skews) = (&self.services, &self.skews);
-        let change = Change::from_request(&self.name, &request);
+        let change = journaled::change_of(&self.name, &request);
         if matches!(request, Request::Kill { .. } | Request::Stop { .. }) {
             self.unflushed.save().await;
         }

@@ -2,6 +2,7 @@
 //! faults between them. Everything else is shared.
 
 pub(crate) mod containers;
+mod emulated;
 pub(crate) mod files;
 pub(crate) mod local;
 pub(crate) mod machines;

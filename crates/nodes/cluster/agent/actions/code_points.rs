@@ -113,13 +113,13 @@ impl CodePoints {
                 let hold = lock(&self.triggers)
                     .remove(&call.fault)
                     .flatten()
-                    .map(|held| Hold {
-                        held_ns: monotonic_ns() - held.since_ns,
-                        end: if held.slot.holds_goroutine() {
+                    .map(|held| {
+                        let end = if held.slot.holds_goroutine() {
                             HoldEnd::Released
                         } else {
                             HoldEnd::Dropped
-                        },
+                        };
+                        Hold::new(monotonic_ns() - held.since_ns, end)
                     });
                 Ok(ActionReport {
                     summary: String::new(),

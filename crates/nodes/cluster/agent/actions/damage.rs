@@ -39,70 +39,68 @@ pub(super) struct Snapshots {
     undamaged: Option<Snapshot>,
 }
 
-impl Damage {
-    pub(super) async fn run_stage(
-        &self,
-        node: &Context<'_>,
-        call: &ActionCall,
-        backups: &Backups,
-    ) -> Result<ActionReport, Refusal> {
-        match call.stage {
-            Stage::Prepare | Stage::Recheck | Stage::VerifyHealed => {
-                return Ok("the services decide what becomes of the data"
-                    .to_owned()
-                    .into());
-            }
-            Stage::Install => data_dir::require_services_stopped(node, call).await?,
-            Stage::Arm | Stage::Verify | Stage::Heal => {}
+pub(super) async fn run_stage(
+    damage: &Damage,
+    node: &Context<'_>,
+    call: &ActionCall,
+    backups: &Backups,
+) -> Result<ActionReport, Refusal> {
+    match call.stage {
+        Stage::Prepare | Stage::Recheck | Stage::VerifyHealed => {
+            return Ok("the services decide what becomes of the data"
+                .to_owned()
+                .into());
         }
-        let data = data_dir::resolve_data_dir(node, call).map(|dir| DataDir {
-            dir,
-            scratch: node.dir.to_owned(),
-        });
-        let services = call
-            .services
-            .iter()
-            .filter_map(|name| node.services.find(name).ok());
-        let services: Vec<Service> = services.collect();
-        let (damage, fault, stage) = (self.clone(), call.fault, call.stage);
-        let (backups, random) = (
-            Arc::clone(backups),
-            data_dir::fault_random_stream(node, call),
-        );
-        run_blocking(move || {
-            // The lock also keeps two faults from changing the directory at once.
-            let mut backups = lock(&backups);
-            let copies = backups.entry(fault).or_default();
-            match stage {
-                Stage::Arm => {
-                    let data = data?;
-                    copies.earlier =
-                        Some(with_services_paused(&services, || data.take_snapshot())?);
-                    Ok("copied the data".to_owned().into())
-                }
-                Stage::Install => data?.apply_damage(&damage, copies, random),
-                Stage::Verify => data?.verify_damage(&damage, copies),
-                _ => {
-                    let (summary, restored) = match &copies.undamaged {
-                        Some(undamaged) => {
-                            match data?.restore_if_service_exited(undamaged, &services)? {
-                                true => (RESTORED, true),
-                                false => (LEFT_DAMAGED, false),
-                            }
-                        }
-                        None => ("the data was not changed", true),
-                    };
-                    backups.remove(&fault);
-                    let outdated = matches!(damage, Damage::Wipe | Damage::Rollback);
-                    Ok(ActionReport {
-                        summary: summary.to_owned(),
-                        facts: json!({ "restored": restored, "outdated": outdated }),
-                    })
-                }
-            }
-        })
-        .await
+        Stage::Install => data_dir::require_services_stopped(node, call).await?,
+        Stage::Arm | Stage::Verify | Stage::Heal => {}
+        _ => return Err(Refusal::unknown_request()),
     }
+    let data = data_dir::resolve_data_dir(node, call).map(|dir| DataDir {
+        dir,
+        scratch: node.dir.to_owned(),
+    });
+    let services = call
+        .services
+        .iter()
+        .filter_map(|name| node.services.find(name).ok());
+    let services: Vec<Service> = services.collect();
+    let (damage, fault, stage) = (damage.clone(), call.fault, call.stage);
+    let (backups, random) = (
+        Arc::clone(backups),
+        data_dir::fault_random_stream(node, call),
+    );
+    run_blocking(move || {
+        // The lock also keeps two faults from changing the directory at once.
+        let mut backups = lock(&backups);
+        let copies = backups.entry(fault).or_default();
+        match stage {
+            Stage::Arm => {
+                let data = data?;
+                copies.earlier = Some(with_services_paused(&services, || data.take_snapshot())?);
+                Ok("copied the data".to_owned().into())
+            }
+            Stage::Install => data?.apply_damage(&damage, copies, random),
+            Stage::Verify => data?.verify_damage(&damage, copies),
+            _ => {
+                let (summary, restored) = match &copies.undamaged {
+                    Some(undamaged) => {
+                        match data?.restore_if_service_exited(undamaged, &services)? {
+                            true => (RESTORED, true),
+                            false => (LEFT_DAMAGED, false),
+                        }
+                    }
+                    None => ("the data was not changed", true),
+                };
+                backups.remove(&fault);
+                let outdated = matches!(damage, Damage::Wipe | Damage::Rollback);
+                Ok(ActionReport {
+                    summary: summary.to_owned(),
+                    facts: json!({ "restored": restored, "outdated": outdated }),
+                })
+            }
+        }
+    })
+    .await
 }
 
 /// Runs `work` with the services paused, so that a snapshot is crash-consistent. Processes that
@@ -169,6 +167,7 @@ impl DataDir {
                         });
                 ("corrupted the matching files", result)
             }
+            _ => return Err(Refusal::unknown_request()),
         };
         copies.undamaged = Some(current);
         result.map_err(Refusal::io("change the data directory"))?;
@@ -202,6 +201,7 @@ impl DataDir {
                     .keys()
                     .all(|name| changed.contains(*name)),
             ),
+            _ => return Err(Refusal::unknown_request()),
         };
         if !holds {
             return Err(Refusal::not_verified(format!(
@@ -298,6 +298,7 @@ fn corrupt(
             let end = extents.last().map_or(0, |last| last.offset + last.len);
             return file.set_len(end.saturating_sub(bytes));
         }
+        _ => return Err(io::ErrorKind::Unsupported.into()),
     };
     // Floyd's sampling: a bit that was chosen twice would be intact.
     let total: u64 = extents.iter().map(|extent| extent.len * 8).sum();

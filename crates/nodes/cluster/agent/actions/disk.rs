@@ -1,20 +1,4 @@
-//! Disk faults that need a FUSE layer over the data directory.
-//!
-//! The layer is mounted over its own backing directory and writes through to it, so the data stays
-//! in place when the node's mount namespace disappears. It never syncs the underlying disk: it only
-//! keeps an undo log of the writes that are not durable yet.
-
-mod filesystem;
-mod held_calls;
-mod inodes;
-mod interception;
-mod layer;
-mod page_cache;
-mod probe;
-mod rules;
-mod state;
-mod sync_calls;
-mod unsynced;
+//! Runs the stages of disk faults and file triggers on the FUSE layer of `datapath::disk`.
 
 use std::path::PathBuf;
 use std::sync::mpsc;
@@ -22,9 +6,6 @@ use std::sync::mpsc;
 use serde_json::json;
 use tokio::sync::OnceCell;
 
-use self::held_calls::Watch;
-pub(super) use self::layer::FuseLayer;
-use self::probe::ProbeFile;
 use super::context::Context;
 use super::data_dir;
 use crate::actions::damage::parse_glob;
@@ -34,104 +15,103 @@ use crate::actions::{ActionCall, ActionReport, Stage};
 use crate::agent::blocking::run_blocking;
 use crate::clock::monotonic_ns;
 use crate::error::Refusal;
+use datapath::disk::held_calls::Watch;
+pub(super) use datapath::disk::layer::FuseLayer;
+use datapath::disk::probe::ProbeFile;
 
 /// The maximum number of files that a power loss summary names. The report's `facts` list all.
 const NAMED_FILES_MAX: usize = 5;
 
-impl Disk {
-    pub(super) async fn run_stage(
-        &self,
-        node: &Context<'_>,
-        call: &ActionCall,
-        mounted: &OnceCell<FuseLayer>,
-    ) -> Result<ActionReport, Refusal> {
-        if call.data_dir.is_none() && call.stage != Stage::Install {
-            return Ok("no data directory".to_owned().into());
-        }
-        let dir = data_dir::resolve_data_dir(node, call)?;
-        if call.stage == Stage::Prepare {
-            let layer = mounted.get_or_try_init(|| FuseLayer::mount(dir));
-            return self.prepare_layer(layer.await?.clone()).await;
-        }
-        let Some(layer) = mounted.get() else {
-            let absent = "this node has no disk layer".to_owned();
-            return match call.stage {
-                Stage::Heal | Stage::VerifyHealed => Ok(absent.into()),
-                _ => Err(Refusal::not_verified(absent)),
-            };
-        };
-        if call.stage == Stage::Verify && !layer.with_state(|state| state.used).await? {
-            return Err(Refusal::not_verified(
-                "no service has written to the data directory: check `data` in system.toml",
-            ));
-        }
-        match *self {
-            Disk::PowerLoss { torn } => run_power_loss_stage(node, call, layer, dir, torn).await,
-            Disk::Impair(impairment) => {
-                run_impairment_stage(node, call, layer, dir, impairment).await
-            }
-            Disk::Sync | Disk::Mount => Ok(ActionReport::default()),
-        }
+pub(super) async fn run_stage(
+    disk: &Disk,
+    node: &Context<'_>,
+    call: &ActionCall,
+    mounted: &OnceCell<FuseLayer>,
+) -> Result<ActionReport, Refusal> {
+    if call.data_dir.is_none() && call.stage != Stage::Install {
+        return Ok("no data directory".to_owned().into());
     }
-
-    async fn prepare_layer(self, layer: FuseLayer) -> Result<ActionReport, Refusal> {
-        match self {
-            Disk::PowerLoss { .. } => layer.require_sync_interception()?,
-            Disk::Impair(_) | Disk::Mount => {}
-            Disk::Sync => run_blocking(move || layer.sync()).await?,
-        }
-        Ok("the disk layer is mounted".to_owned().into())
+    let dir = data_dir::resolve_data_dir(node, call)?;
+    if call.stage == Stage::Prepare {
+        let layer = mounted.get_or_try_init(|| FuseLayer::mount(dir));
+        return prepare_layer(*disk, layer.await?.clone()).await;
+    }
+    let Some(layer) = mounted.get() else {
+        let absent = "this node has no disk layer".to_owned();
+        return match call.stage {
+            Stage::Heal | Stage::VerifyHealed => Ok(absent.into()),
+            _ => Err(Refusal::not_verified(absent)),
+        };
+    };
+    if call.stage == Stage::Verify && !layer.with_state(|state| state.used).await? {
+        return Err(Refusal::not_verified(
+            "no service has written to the data directory: check `data` in system.toml",
+        ));
+    }
+    match *disk {
+        Disk::PowerLoss { torn } => run_power_loss_stage(node, call, layer, dir, torn).await,
+        Disk::Impair(impairment) => run_impairment_stage(node, call, layer, dir, impairment).await,
+        Disk::Sync | Disk::Mount => Ok(ActionReport::default()),
+        _ => Err(Refusal::unknown_request()),
     }
 }
 
-impl FileTrigger {
-    pub(super) async fn run_stage(
-        &self,
-        call: &ActionCall,
-        mounted: &OnceCell<FuseLayer>,
-    ) -> Result<ActionReport, Refusal> {
-        let layer = mounted.get();
-        let layer = layer.ok_or_else(|| Refusal::not_verified("this node has no disk layer"))?;
-        let fault = call.fault;
-        match call.stage {
-            Stage::Arm => {
-                let (fired, path) = mpsc::channel();
-                let watch = Watch {
-                    pattern: parse_glob("file", &self.file)
-                        .map_err(|error| Refusal::not_verified(error.to_string()))?,
-                    call: self.call,
-                    left: self.nth,
-                    fired,
-                    holds_reply: self.after,
-                    counts: Vec::new(),
-                };
-                layer
-                    .with_state(move |state| state.held.watch(fault, watch))
-                    .await?;
-                let cancelled = |_| Refusal::not_verified("the trigger was cancelled");
-                let path = run_blocking(move || path.recv().map_err(cancelled)).await?;
-                Ok(ActionReport {
-                    summary: "a call is held".to_owned(),
-                    facts: json!({ "path": path.to_string_lossy() }),
-                })
-            }
-            Stage::Verify => Ok(ActionReport {
-                summary: "the calls so far".to_owned(),
-                facts: json!(
-                    layer
-                        .with_state(move |state| state.held.counts(fault))
-                        .await?
-                ),
-            }),
-            Stage::Heal => {
-                let hold = layer.with_state(move |state| state.held.release(fault, monotonic_ns()));
-                Ok(ActionReport {
-                    summary: "no call is held".to_owned(),
-                    facts: json!(hold.await?),
-                })
-            }
-            _ => Ok(ActionReport::default()),
+async fn prepare_layer(disk: Disk, layer: FuseLayer) -> Result<ActionReport, Refusal> {
+    match disk {
+        Disk::PowerLoss { .. } => layer.require_sync_interception()?,
+        Disk::Impair(_) | Disk::Mount => {}
+        Disk::Sync => run_blocking(move || layer.sync()).await?,
+        _ => return Err(Refusal::unknown_request()),
+    }
+    Ok("the disk layer is mounted".to_owned().into())
+}
+
+pub(super) async fn run_trigger_stage(
+    trigger: &FileTrigger,
+    call: &ActionCall,
+    mounted: &OnceCell<FuseLayer>,
+) -> Result<ActionReport, Refusal> {
+    let layer = mounted.get();
+    let layer = layer.ok_or_else(|| Refusal::not_verified("this node has no disk layer"))?;
+    let fault = call.fault;
+    match call.stage {
+        Stage::Arm => {
+            let (fired, path) = mpsc::channel();
+            let watch = Watch {
+                pattern: parse_glob("file", &trigger.file)
+                    .map_err(|error| Refusal::not_verified(error.to_string()))?,
+                call: trigger.call,
+                left: trigger.nth,
+                fired,
+                holds_reply: trigger.after,
+                counts: Vec::new(),
+            };
+            layer
+                .with_state(move |state| state.held.watch(fault, watch))
+                .await?;
+            let cancelled = |_| Refusal::not_verified("the trigger was cancelled");
+            let path = run_blocking(move || path.recv().map_err(cancelled)).await?;
+            Ok(ActionReport {
+                summary: "a call is held".to_owned(),
+                facts: json!({ "path": path.to_string_lossy() }),
+            })
         }
+        Stage::Verify => Ok(ActionReport {
+            summary: "the calls so far".to_owned(),
+            facts: json!(
+                layer
+                    .with_state(move |state| state.held.counts(fault))
+                    .await?
+            ),
+        }),
+        Stage::Heal => {
+            let hold = layer.with_state(move |state| state.held.release(fault, monotonic_ns()));
+            Ok(ActionReport {
+                summary: "no call is held".to_owned(),
+                facts: json!(hold.await?),
+            })
+        }
+        _ => Ok(ActionReport::default()),
     }
 }
 
@@ -237,6 +217,7 @@ async fn run_impairment_stage(
             false => verify_disk_healthy(probe).await,
         },
         Stage::Prepare | Stage::Arm => Ok(ActionReport::default()),
+        _ => Err(Refusal::unknown_request()),
     }
 }
 

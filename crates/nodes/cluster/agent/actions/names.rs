@@ -27,26 +27,24 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(10);
 /// A lookup that has no answer after this time hangs.
 const SILENCE: Duration = Duration::from_millis(50);
 
-impl Names {
-    pub(super) async fn run_stage(
-        &self,
-        node: &Context<'_>,
-        call: &ActionCall,
-        server: &OnceCell<Arc<DnsServer>>,
-    ) -> Result<ActionReport, Refusal> {
-        match (self, server.get()) {
-            (Names::Serve(names), _) => server
-                .get_or_try_init(|| start(node, names))
-                .await
-                .map(|_| ActionReport::default()),
-            _ if call.stage == Stage::Prepare => Ok(ActionReport::default()),
-            (_, None) => Err(Refusal::unsupported(
-                "the cluster has no DNS: set the system parameter `by-name`",
-            )),
-            (Names::Impair(lookup), Some(server)) => impair(server, *lookup, call).await,
-            (Names::Move { node: moved, heir }, Some(server)) => {
-                move_address(&mut lock(&server.zone), node.name, moved, heir.as_deref())
-            }
+pub(super) async fn run_stage(
+    action: &Names,
+    node: &Context<'_>,
+    call: &ActionCall,
+    server: &OnceCell<Arc<DnsServer>>,
+) -> Result<ActionReport, Refusal> {
+    match (action, server.get()) {
+        (Names::Serve(names), _) => server
+            .get_or_try_init(|| start(node, names))
+            .await
+            .map(|_| ActionReport::default()),
+        _ if call.stage == Stage::Prepare => Ok(ActionReport::default()),
+        (_, None) => Err(Refusal::unsupported(
+            "the cluster has no DNS: set the system parameter `by-name`",
+        )),
+        (Names::Impair(lookup), Some(server)) => impair(server, *lookup, call).await,
+        (Names::Move { node: moved, heir }, Some(server)) => {
+            move_address(&mut lock(&server.zone), node.name, moved, heir.as_deref())
         }
     }
 }

@@ -64,194 +64,189 @@ struct Progress {
     failure: Option<Refusal>,
 }
 
-impl Reset {
-    pub(super) async fn run_stage(
-        &self,
-        node: &Context<'_>,
-        call: &ActionCall,
-        Resets(tasks): &Resets,
-        moment: Moment,
-    ) -> Result<ActionReport, Refusal> {
-        let summary = match call.stage {
-            Stage::Prepare | Stage::Arm => {
-                require_pidfd_getfd()?;
-                "pidfd_getfd is available"
-            }
-            Stage::Install => {
-                let (sender, progress) = watch::channel(Progress::default());
-                let services = Arc::clone(node.services);
-                let handle = tokio::spawn(self.reset_until_healed(
-                    services,
-                    call.services.clone(),
-                    sender,
-                    moment,
-                ));
-                lock(tasks).insert(call.fault, Task { progress, handle });
-                "resetting connections"
-            }
-            Stage::Verify | Stage::Recheck => {
-                let progress = lock(tasks)
-                    .get(&call.fault)
-                    .map(|task| task.progress.clone());
-                let missing = || Refusal::not_verified("no reset was started");
-                return self
-                    .verify_connections_reset(progress.ok_or_else(missing)?, moment)
-                    .await;
-            }
-            Stage::Heal | Stage::VerifyHealed => {
-                let task = lock(tasks).remove(&call.fault);
-                if let Some(Task { progress, handle }) = task {
-                    drop(progress);
-                    handle
-                        .await
-                        .map_err(|error| Refusal::new(RefusalKind::Io, error.to_string()))?;
-                }
-                "resets have stopped"
-            }
-        };
-        Ok(summary.to_owned().into())
-    }
-
-    async fn reset_until_healed(
-        self,
-        services: Arc<ServiceTable>,
-        names: Vec<String>,
-        progress: watch::Sender<Progress>,
-        moment: Moment,
-    ) {
-        loop {
-            match self
-                .reset_service_connections(&services, &names, moment)
-                .await
-            {
-                Ok(reset) => progress.send_modify(|progress| {
-                    progress.connections += reset.len();
-                    progress.examples.extend(reset);
-                    progress.examples.truncate(EXAMPLES_MAX);
-                }),
-                Err(refusal) => {
-                    return progress.send_modify(|progress| progress.failure = Some(refusal));
-                }
-            }
-            let pause = match (progress.borrow().connections, self.every) {
-                (0, _) => SEARCH_PERIOD,
-                (_, Some(every)) => every,
-                (_, None) => return,
-            };
-            if timeout(pause, progress.closed()).await.is_ok() {
-                return;
-            }
+pub(super) async fn run_stage(
+    reset: Reset,
+    node: &Context<'_>,
+    call: &ActionCall,
+    Resets(tasks): &Resets,
+    moment: Moment,
+) -> Result<ActionReport, Refusal> {
+    let summary = match call.stage {
+        Stage::Prepare | Stage::Arm => {
+            require_pidfd_getfd()?;
+            "pidfd_getfd is available"
         }
-    }
+        Stage::Install => {
+            let (sender, progress) = watch::channel(Progress::default());
+            let services = Arc::clone(node.services);
+            let handle = tokio::spawn(reset_until_healed(
+                reset,
+                services,
+                call.services.clone(),
+                sender,
+                moment,
+            ));
+            lock(tasks).insert(call.fault, Task { progress, handle });
+            "resetting connections"
+        }
+        Stage::Verify | Stage::Recheck => {
+            let progress = lock(tasks)
+                .get(&call.fault)
+                .map(|task| task.progress.clone());
+            let missing = || Refusal::not_verified("no reset was started");
+            return verify_connections_reset(reset, progress.ok_or_else(missing)?, moment).await;
+        }
+        Stage::Heal | Stage::VerifyHealed => {
+            let task = lock(tasks).remove(&call.fault);
+            if let Some(Task { progress, handle }) = task {
+                drop(progress);
+                handle
+                    .await
+                    .map_err(|error| Refusal::new(RefusalKind::Io, error.to_string()))?;
+            }
+            "resets have stopped"
+        }
+        _ => return Err(Refusal::unknown_request()),
+    };
+    Ok(summary.to_owned().into())
+}
 
-    async fn verify_connections_reset(
-        self,
-        mut progress: watch::Receiver<Progress>,
-        moment: Moment,
-    ) -> Result<ActionReport, Refusal> {
-        // A node need not send any request. The controller adds up the counts of all targets.
-        let decided = progress.wait_for(|progress| {
-            progress.connections > 0 || progress.failure.is_some() || moment == Moment::AtReply
-        });
-        let Ok(Ok(progress)) = timeout(FIRST_RESET_TIMEOUT, decided).await else {
-            let scope = match self.ports {
-                Ports::ALL => String::new(),
-                ports => format!(" on port {ports}"),
-            };
-            let message =
-                format!("found no TCP connection{scope} to reset within {FIRST_RESET_TIMEOUT:?}");
-            return Err(Refusal::not_verified(message));
-        };
-        match &progress.failure {
-            Some(refusal) => Err(refusal.clone()),
-            None => Ok(ActionReport {
-                summary: format!(
-                    "connections reset and seen closed: {}",
-                    progress.connections
-                ),
-                facts: json!(*progress),
+async fn reset_until_healed(
+    reset: Reset,
+    services: Arc<ServiceTable>,
+    names: Vec<String>,
+    progress: watch::Sender<Progress>,
+    moment: Moment,
+) {
+    loop {
+        match reset_service_connections(reset, &services, &names, moment).await {
+            Ok(reset) => progress.send_modify(|progress| {
+                progress.connections += reset.len();
+                progress.examples.extend(reset);
+                progress.examples.truncate(EXAMPLES_MAX);
             }),
+            Err(refusal) => {
+                return progress.send_modify(|progress| progress.failure = Some(refusal));
+            }
+        }
+        let pause = match (progress.borrow().connections, reset.every) {
+            (0, _) => SEARCH_PERIOD,
+            (_, Some(every)) => every,
+            (_, None) => return,
+        };
+        if timeout(pause, progress.closed()).await.is_ok() {
+            return;
         }
     }
+}
 
-    /// Resets the services' matching connections once, and returns their endpoints.
-    async fn reset_service_connections(
-        self,
-        services: &ServiceTable,
-        names: &[String],
-        moment: Moment,
-    ) -> Result<Vec<String>, Refusal> {
-        let mut processes = Vec::new();
-        for name in names {
-            processes.extend(services.processes(name).await?);
-        }
-        if moment == Moment::AtReply {
-            return run_blocking(move || self.reset_at_next_replies(&processes)).await;
-        }
-        let mut observers = Vec::new();
-        for name in services
-            .client_names()
-            .iter()
-            .filter(|name| !names.contains(name))
-        {
-            observers.extend(services.processes(name).await.unwrap_or_default());
-        }
-        run_blocking(move || {
-            // Resetting the connection of a status poll would be no evidence about the system.
-            let mut spared = Vec::new();
-            for_each_socket(&observers, |socket| {
-                spared.extend(socket.local_addr().map(canonical_addr));
-                Ok(())
-            })?;
-            let mut reset = Vec::new();
-            for_each_socket(&processes, |socket| {
-                if !socket
-                    .peer_addr()
-                    .is_ok_and(|peer| spared.contains(&canonical_addr(peer)))
-                {
-                    reset.extend(self.reset_socket(socket, abort_connection)?);
-                }
-                Ok(())
-            })?;
-            Ok(reset)
-        })
-        .await
+async fn verify_connections_reset(
+    reset: Reset,
+    mut progress: watch::Receiver<Progress>,
+    moment: Moment,
+) -> Result<ActionReport, Refusal> {
+    // A node need not send any request. The controller adds up the counts of all targets.
+    let decided = progress.wait_for(|progress| {
+        progress.connections > 0 || progress.failure.is_some() || moment == Moment::AtReply
+    });
+    let Ok(Ok(progress)) = timeout(FIRST_RESET_TIMEOUT, decided).await else {
+        let scope = match reset.ports {
+            Ports::ALL => String::new(),
+            ports => format!(" on port {ports}"),
+        };
+        let message =
+            format!("found no TCP connection{scope} to reset within {FIRST_RESET_TIMEOUT:?}");
+        return Err(Refusal::not_verified(message));
+    };
+    match &progress.failure {
+        Some(refusal) => Err(refusal.clone()),
+        None => Ok(ActionReport {
+            summary: format!(
+                "connections reset and seen closed: {}",
+                progress.connections
+            ),
+            facts: json!(*progress),
+        }),
     }
+}
 
-    /// Resets the outgoing connections of these processes on which a reply arrives shortly.
-    fn reset_at_next_replies(self, processes: &[ProcessState]) -> Result<Vec<String>, Refusal> {
-        let mut sockets = Vec::new();
-        for_each_socket(processes, |socket| {
-            sockets.push(socket.try_clone()?);
+/// Resets the services' matching connections once, and returns their endpoints.
+async fn reset_service_connections(
+    reset: Reset,
+    services: &ServiceTable,
+    names: &[String],
+    moment: Moment,
+) -> Result<Vec<String>, Refusal> {
+    let mut processes = Vec::new();
+    for name in names {
+        processes.extend(services.processes(name).await?);
+    }
+    if moment == Moment::AtReply {
+        return run_blocking(move || reset_at_next_replies(reset, &processes)).await;
+    }
+    let mut observers = Vec::new();
+    for name in services
+        .client_names()
+        .iter()
+        .filter(|name| !names.contains(name))
+    {
+        observers.extend(services.processes(name).await.unwrap_or_default());
+    }
+    run_blocking(move || {
+        // Resetting the connection of a status poll would be no evidence about the system.
+        let mut spared = Vec::new();
+        for_each_socket(&observers, |socket| {
+            spared.extend(socket.local_addr().map(canonical_addr));
             Ok(())
         })?;
-        let outgoing = replies::outgoing_connections(sockets, self.ports);
-        let reset = |socket: &TcpStream| self.reset_socket(socket, abort_connection);
-        replies::drop_next_replies(&outgoing, reset).map_err(Refusal::io("drop replies"))
-    }
+        let mut closed = Vec::new();
+        for_each_socket(&processes, |socket| {
+            if !socket
+                .peer_addr()
+                .is_ok_and(|peer| spared.contains(&canonical_addr(peer)))
+            {
+                closed.extend(reset_socket(reset, socket, abort_connection)?);
+            }
+            Ok(())
+        })?;
+        Ok(closed)
+    })
+    .await
+}
 
-    /// Aborts the socket if it is a TCP connection on a selected port, and verifies the disconnect.
-    fn reset_socket(
-        self,
-        socket: &TcpStream,
-        abort: fn(&TcpStream) -> io::Result<()>,
-    ) -> io::Result<Option<String>> {
-        let kind = getsockopt(socket, sockopt::SockType);
-        let (Ok(SockType::Stream), Ok(local), Ok(peer)) =
-            (kind, socket.local_addr(), socket.peer_addr())
-        else {
-            return Ok(None);
-        };
-        if !self.ports.selects(&[local.port(), peer.port()]) {
-            return Ok(None);
-        }
-        abort(socket)?;
-        match socket.peer_addr() {
-            Ok(_) => Err(io::Error::other(format!(
-                "{local} is still connected to {peer}"
-            ))),
-            Err(_) => Ok(Some(format!("{local}-{peer}"))),
-        }
+/// Resets the outgoing connections of these processes on which a reply arrives shortly.
+fn reset_at_next_replies(reset: Reset, processes: &[ProcessState]) -> Result<Vec<String>, Refusal> {
+    let mut sockets = Vec::new();
+    for_each_socket(processes, |socket| {
+        sockets.push(socket.try_clone()?);
+        Ok(())
+    })?;
+    let outgoing = replies::outgoing_connections(sockets, reset.ports);
+    let reset = |socket: &TcpStream| reset_socket(reset, socket, abort_connection);
+    replies::drop_next_replies(&outgoing, reset).map_err(Refusal::io("drop replies"))
+}
+
+/// Aborts the socket if it is a TCP connection on a selected port, and verifies the disconnect.
+fn reset_socket(
+    reset: Reset,
+    socket: &TcpStream,
+    abort: fn(&TcpStream) -> io::Result<()>,
+) -> io::Result<Option<String>> {
+    let kind = getsockopt(socket, sockopt::SockType);
+    let (Ok(SockType::Stream), Ok(local), Ok(peer)) =
+        (kind, socket.local_addr(), socket.peer_addr())
+    else {
+        return Ok(None);
+    };
+    if !reset.ports.selects(&[local.port(), peer.port()]) {
+        return Ok(None);
+    }
+    abort(socket)?;
+    match socket.peer_addr() {
+        Ok(_) => Err(io::Error::other(format!(
+            "{local} is still connected to {peer}"
+        ))),
+        Err(_) => Ok(Some(format!("{local}-{peer}"))),
     }
 }
 
@@ -365,12 +360,11 @@ mod tests {
             ..reset
         };
         assert_eq!(
-            other.reset_socket(&ends[0], abort_connection).unwrap(),
+            reset_socket(other, &ends[0], abort_connection).unwrap(),
             None
         );
         assert!(
-            reset
-                .reset_socket(&ends[0], abort_connection)
+            reset_socket(reset, &ends[0], abort_connection)
                 .unwrap()
                 .is_some()
         );
@@ -385,7 +379,7 @@ mod tests {
     #[test]
     fn reset_fails_if_the_connection_stays_open() {
         let (reset, ends) = loopback_connection();
-        let error = reset.reset_socket(&ends[0], |_| Ok(())).unwrap_err();
+        let error = reset_socket(reset, &ends[0], |_| Ok(())).unwrap_err();
         assert!(error.to_string().contains("is still connected"), "{error}");
     }
 }

@@ -16,9 +16,9 @@ use tokio::process::{Child, Command};
 
 use super::engine::{is_podman, require_local_engine};
 use crate::agent::machine::boot_id;
-use crate::agent::tree::start_time;
 use crate::clock::read_ns;
 use crate::error::Error;
+use datapath::tree::start_time;
 
 /// The labels of a container: its controller's process, the boot and the namespaces in which that
 /// identifies a process, and the time of creation in seconds.

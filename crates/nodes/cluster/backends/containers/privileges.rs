@@ -37,13 +37,7 @@ impl Privileges {
                 | Action::FunctionTrigger(_)
                 | Action::Park
                 | Action::Profile => self.tracing = true,
-                Action::Script(_)
-                | Action::Suspend
-                | Action::StepTrigger(_)
-                | Action::Message(_)
-                | Action::Names(_)
-                | Action::ConnectionLimit(_)
-                | Action::Damage(_) => {}
+                _ => {}
             }
         }
         self

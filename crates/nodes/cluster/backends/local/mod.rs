@@ -40,12 +40,12 @@ use tokio::net::UnixStream;
 use tokio::sync::oneshot;
 
 use self::protocol::{NodeKind, SandboxSetup, SetupNode};
+use super::emulated::Emulated;
 use super::files::log_tail;
 use crate::backend::DESTROY_LIMIT;
 use crate::backend::{Fabric, Nodes};
 use crate::channel::{Peer, PeerEvent};
 use crate::cluster::Cluster;
-use crate::emulation::Emulated;
 use crate::emulation::addresses::node_addr;
 use crate::error::Error;
 use crate::node::{CreatedNode, Node};

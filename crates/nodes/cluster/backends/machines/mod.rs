@@ -52,7 +52,6 @@ use super::local::into_async_socket;
 use super::local::probes::{Capability, PROBE};
 use crate::Interruptions;
 use crate::agent::boot_id;
-use crate::agent::tree::start_time;
 use crate::backend::DESTROY_LIMIT;
 use crate::backend::{Fabric, Nodes};
 use crate::cluster::Cluster;
@@ -60,6 +59,7 @@ use crate::error::Error;
 use crate::lock::lock;
 use crate::node::{CreatedNode, Node};
 use crate::spec::{ClusterSpec, Machine};
+use datapath::tree::start_time;
 
 /// By default, sshd starts dropping connections when ten are unauthenticated.
 const CONCURRENT_LOGINS: usize = 8;
