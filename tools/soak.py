@@ -24,6 +24,7 @@ import json
 import os
 import pathlib
 import random
+import signal
 import subprocess
 import sys
 import tempfile
@@ -116,10 +117,12 @@ def run(arguments, results, group, condition, seed):
         trouble = threading.Thread(target=harass, args=(condition, group, over, dice))
         if group and condition != "quiet":
             trouble.start()
-        running.wait()
-        over.set()
-        if trouble.is_alive():
-            trouble.join()
+        try:
+            running.wait()
+        finally:
+            over.set()
+            if trouble.is_alive():
+                trouble.join()
     nights = set(glob.glob(f"{results}/*/2*/summary.json")) - before
     if not nights:
         sys.exit(f"the suite did not run: see {results}/log")
@@ -138,6 +141,8 @@ def main():
     under = arguments.under.split(",")
     if unknown := set(under) - set(CONDITIONS):
         parser.error(f"unknown condition {', '.join(unknown)}; known: {', '.join(CONDITIONS)}")
+    # A frozen group must be thawed, or its processes cannot even be killed.
+    signal.signal(signal.SIGTERM, lambda number, _frame: sys.exit(128 + number))
     results = tempfile.mkdtemp(prefix="schism-soak-")
     group = None if under == ["quiet"] else Group()
     counts = {condition: collections.Counter() for condition in under}

@@ -18,14 +18,10 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        # Together, the nightly steps would exceed the time limit of a job.
+        # Together, the checks of tests/checks.toml would exceed the time limit of a job.
         arguments: >-
-          ${{ fromJSON(github.event_name != 'schedule' && '["all"]' || '[
-            "nightly first mutants etcd systems watch transactions messaging recipes job examples phases zones tls search",
-            "nightly cells backends clients commands guides properties oldest-rust benchmarks",
-            "nightly matrix transformed failover killed assessments",
-            "nightly truth sweeps servers sdks noise exact",
-            "nightly power-loss kafka track-record kubernetes-lease kubernetes soak fuzz"
+          ${{ fromJSON(github.event_name != 'schedule' && '["all", "nightly advisories"]' || '[
+            "nightly --shard 1/5", "nightly --shard 2/5", "nightly --shard 3/5", "nightly --shard 4/5", "nightly --shard 5/5"
           ]') }}
     steps:
       - uses: actions/checkout@v4
@@ -46,5 +42,5 @@ jobs:
           git config --global --add safe.directory /schism
           rustup component add clippy rustfmt
           curl -fsSL "$MICROMAMBA" | tar -xj -C /usr/local bin/micromamba
-          ./test $ARGUMENTS </dev/null
+          ./test $ARGUMENTS </dev/null || { [ $? = 3 ] && echo "::warning::Some checks were left out; the end of the log names them"; }
           END

@@ -59,6 +59,10 @@ struct Options {
     /// 5% inconclusive correct-system suites
     #[arg(long)]
     strict: bool,
+    /// Write how many suites were inconclusive or left out to this file, and leave those rates to
+    /// its reader, which adds up several runs
+    #[arg(long, value_name = "FILE")]
+    counts: Option<PathBuf>,
     /// Only write the suites and check that `schism plan` accepts them
     #[arg(long)]
     dry_run: bool,
@@ -143,7 +147,11 @@ async fn run_campaign(options: &Options) -> Result<ExitCode> {
         reports,
         left_out,
         strict: options.strict,
+        is_part: options.counts.is_some(),
     };
+    if let Some(file) = &options.counts {
+        fs::write(file, summary.counts().to_string())?;
+    }
     print!("\n{summary}");
     Ok(ExitCode::from(u8::from(
         !summary.failure_reasons().is_empty(),

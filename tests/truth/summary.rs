@@ -65,16 +65,28 @@ pub struct Summary {
     pub left_out: Vec<Case>,
     /// Whether findings that a slow host can cause also fail the campaign.
     pub strict: bool,
+    /// Whether these suites are only a part of the campaign, and so too few for a rate.
+    pub is_part: bool,
 }
 
 impl Summary {
+    /// The events and the tries of each rate, as `tests/checks.toml` describes them.
+    pub fn counts(&self) -> serde_json::Value {
+        let correct = self.count_reports(|report| report.case.is_correct_system());
+        let generated = self.reports.len() + self.left_out.len();
+        serde_json::json!({
+            "inconclusive": [self.inconclusive_reports().count(), correct],
+            "left-out": [self.left_out.len(), generated],
+        })
+    }
+
     /// Why the campaign fails; empty if it passes.
     pub fn failure_reasons(&self) -> Vec<String> {
         let mut failures = Vec::new();
         if self.count_reports(|report| matches!(report.exit, Some(0 | 1))) == 0 {
             failures.push("no suite passed or found a violation".to_owned());
         }
-        if self.strict && self.inconclusive_percent() > INCONCLUSIVE_PERCENT_MAX {
+        if self.strict && !self.is_part && self.inconclusive_percent() > INCONCLUSIVE_PERCENT_MAX {
             failures.push(format!(
                 "over {INCONCLUSIVE_PERCENT_MAX}% of the correct-system suites are inconclusive"
             ));
@@ -273,6 +285,7 @@ mod tests {
             reports: reports.collect(),
             left_out: Vec::new(),
             strict: false,
+            is_part: false,
         }
     }
 
@@ -282,6 +295,17 @@ mod tests {
         assert!(summary.failure_reasons().is_empty());
         summary.strict = true;
         assert_eq!(summary.failure_reasons().len(), 2);
+    }
+
+    #[test]
+    fn a_part_of_a_campaign_counts_inconclusive_suites_and_fails_only_on_findings() {
+        let mut summary = summary_with_exit_codes(&[0, 3, 4]);
+        summary.strict = true;
+        summary.is_part = true;
+        summary.left_out.push(Case::default());
+        assert_eq!(summary.failure_reasons().len(), 1);
+        let counts = serde_json::json!({"inconclusive": [1, 3], "left-out": [1, 4]});
+        assert_eq!(summary.counts(), counts);
     }
 
     #[test]

@@ -2,7 +2,9 @@
 //! See `CONTRIBUTING.md` for usage.
 //!
 //! `pairs` generates the matrix from the registries, `run` executes one run, and `summary` judges
-//! the results. The `saboteur` subcommand wraps a system's client program on every node; `aim`
+//! the results. `stored` checks the histories of earlier runs again.
+//!
+//! The `saboteur` subcommand wraps a system's client program on every node; `aim`
 //! chooses its victim, and `order` defines the files through which the two communicate.
 
 mod aim;
@@ -15,6 +17,8 @@ mod profile;
 mod run;
 mod saboteur;
 mod sample;
+mod shard;
+mod stored;
 mod summary;
 mod testbed;
 mod transform;
@@ -32,6 +36,9 @@ use error::Result;
 use pairs::{DefectFaultPair, Matrix};
 use run::{Case, Runner};
 use summary::Summary;
+
+/// The exit code with which a check is recorded as left out.
+const CANNOT_RUN: u8 = 77;
 
 /// Inject defects into correct systems, and require schism to report each one
 #[derive(Parser)]
@@ -58,6 +65,15 @@ struct Options {
     /// Run this many of the selected pairs, spread evenly over defects and transformations
     #[arg(long)]
     count: Option<NonZeroUsize>,
+    /// Run one of several parts of the selected runs, and do not judge its rate of detection
+    #[arg(long, value_name = "I/N")]
+    shard: Option<shard::Shard>,
+    /// Start no cluster, but check the histories that `--keep` stored, with the newest rules
+    #[arg(long, conflicts_with = "dry_run")]
+    stored: bool,
+    /// Write how many defects were not detected to this file, whose reader adds up several runs
+    #[arg(long, value_name = "FILE")]
+    counts: Option<PathBuf>,
     /// Leave out the runs without a defect
     #[arg(long)]
     no_twins: bool,
@@ -150,6 +166,15 @@ async fn run_campaign(options: &Options) -> Result<ExitCode> {
     };
     let mut cases = shuffled_cases(&matrix.pairs)?;
     cases.retain(|case| !(case.is_twin && options.no_twins));
+    if let Some(shard) = options.shard {
+        cases = shard.select(cases)?;
+    }
+    if options.stored
+        && let Some(case) = cases.iter().find(|case| !stored::exists(&runner, case))
+    {
+        println!("{} has no stored run of {}", options.out.display(), case.id);
+        return Ok(ExitCode::from(CANNOT_RUN));
+    }
     if options.dry_run {
         return Ok(resolve_suites(&runner, &cases).await);
     }
@@ -158,13 +183,19 @@ async fn run_campaign(options: &Options) -> Result<ExitCode> {
         cases.sort_by_key(|case| std::cmp::Reverse(case.expected_seconds()));
     }
     let mut running = stream::iter(&cases)
-        .map(|case| runner.run(case))
+        .map(async |case| {
+            if options.stored {
+                stored::check(&runner, case).await
+            } else {
+                runner.run(case).await
+            }
+        })
         .buffer_unordered(options.jobs.get());
     let mut reports = Vec::new();
     while let Some(report) = running.next().await {
         let (number, seconds) = (reports.len() + 1, report.took.as_secs());
         println!("[{number}/{}] {report}, {seconds} s", cases.len());
-        if !options.keep && report.has_expected_grade() {
+        if !options.keep && !options.stored && report.has_expected_grade() {
             fs::remove_dir_all(&report.dir)?;
         }
         reports.push(report);
@@ -173,8 +204,11 @@ async fn run_campaign(options: &Options) -> Result<ExitCode> {
     let summary = Summary {
         reports,
         exclusions: matrix.exclusions,
-        is_sample: options.sample,
+        is_part: options.sample || options.shard.is_some(),
     };
+    if let Some(file) = &options.counts {
+        fs::write(file, summary.counts().to_string())?;
+    }
     print!("\n{summary}");
     Ok(ExitCode::from(u8::from(
         !summary.failure_reasons().is_empty(),

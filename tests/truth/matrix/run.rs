@@ -69,6 +69,16 @@ impl Case {
         }
     }
 
+    pub fn empty_report(&self, out: &Path) -> Report {
+        Report {
+            id: self.id.clone(),
+            system: self.testbed.name,
+            dir: out.join(&self.id),
+            expected: (!self.is_twin).then(|| self.pair.expected_violations()),
+            ..Report::default()
+        }
+    }
+
     /// A rough duration, in seconds. A lasting defect is a violation only after its bound.
     pub fn expected_seconds(&self) -> u64 {
         let bound = match &self.pair.defect {
@@ -99,13 +109,7 @@ pub struct Runner {
 
 impl Runner {
     pub async fn run(&self, case: &Case) -> Report {
-        let mut report = Report {
-            id: case.id.clone(),
-            system: case.testbed.name,
-            dir: self.out.join(&case.id),
-            expected: (!case.is_twin).then(|| case.pair.expected_violations()),
-            ..Report::default()
-        };
+        let mut report = case.empty_report(&self.out);
         let clock = Clock::start();
         if let Err(error) = self.run_and_fill_report(case, &mut report).await {
             report.exit = None;
@@ -334,7 +338,7 @@ async fn wait_for_ledger_entry(
 }
 
 /// The directory of the only cell. The link `latest` exists only after the run.
-fn run_dir(dir: &Path) -> Option<PathBuf> {
+pub fn run_dir(dir: &Path) -> Option<PathBuf> {
     let runs = fs::read_dir(dir.join("results").join(SUITE)).ok()?;
     let mut cells = runs.flatten().map(|run| run.path().join(CELL));
     cells.find(|cell| cell.is_dir())

@@ -105,8 +105,8 @@ impl fmt::Display for Report {
 pub struct Summary {
     pub reports: Vec<Report>,
     pub exclusions: Vec<Exclusion>,
-    /// Whether only the sample ran, which is too small for a detection rate.
-    pub is_sample: bool,
+    /// Whether only the sample or a shard ran, which is too small for a detection rate.
+    pub is_part: bool,
 }
 
 impl Summary {
@@ -119,6 +119,12 @@ impl Summary {
     fn defect_run_count(&self) -> usize {
         let defects = self.reports.iter().filter(|one| one.expected.is_some());
         defects.count() - self.count_with_grade(Grade::NeverFired)
+    }
+
+    /// The events and the tries of each rate, as `tests/checks.toml` describes them.
+    pub fn counts(&self) -> serde_json::Value {
+        let runs = self.defect_run_count();
+        serde_json::json!({"undetected": [runs - self.count_with_grade(Grade::Detected), runs]})
     }
 
     /// Counts the exit codes of all runs, including those whose defect never fired.
@@ -148,9 +154,9 @@ impl Summary {
             self.count_with_grade(Grade::Detected),
             self.defect_run_count(),
         );
-        if self.is_sample && detected == 0 {
+        if self.is_part && detected == 0 {
             failures.push("no defect was detected".to_owned());
-        } else if !self.is_sample && 100 * detected < DETECTED_PERCENT_MIN * defect_run_count {
+        } else if !self.is_part && 100 * detected < DETECTED_PERCENT_MIN * defect_run_count {
             failures.push(format!(
                 "{detected} of {defect_run_count} defects were detected, less than {DETECTED_PERCENT_MIN}%"
             ));
@@ -221,7 +227,7 @@ mod tests {
         let summary = Summary {
             reports: detected.chain([other]).collect(),
             exclusions: Vec::new(),
-            is_sample: false,
+            is_part: false,
         };
         summary.failure_reasons().is_empty()
     }

@@ -1,0 +1,89 @@
+//! Checks the history of a stored run again, which tests a change of the checkers without a cluster.
+//!
+//! It cannot show how that change affects a live run, which for example stops at a violation.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use history::Header;
+use history::clock::Clock;
+use report::result::Property;
+use serde::Deserialize;
+
+use crate::error::Result;
+use crate::order;
+use crate::run::{Case, Runner, run_dir};
+use crate::summary::Report;
+
+const RESULT: &str = "result.json";
+
+/// The output of `schism check --json`.
+#[derive(Deserialize)]
+struct CheckOutput {
+    properties: Vec<Property>,
+}
+
+/// Whether the case has a run that ended by itself.
+pub fn exists(runner: &Runner, case: &Case) -> bool {
+    let Some(run) = run_dir(&runner.out.join(&case.id)) else {
+        return false;
+    };
+    match report::results::read_result(&run) {
+        Ok(Some(result)) => result.outcome != report::result::Outcome::Interrupted,
+        Ok(None) | Err(_) => false,
+    }
+}
+
+pub async fn check(runner: &Runner, case: &Case) -> Report {
+    let mut report = case.empty_report(&runner.out);
+    let clock = Clock::start();
+    if let Err(error) = check_and_fill_report(&runner.schism, &mut report).await {
+        report.exit = None;
+        report.sentence = error.to_string();
+    }
+    report.took = Duration::from_nanos(clock.now());
+    report
+}
+
+async fn check_and_fill_report(schism: &Path, report: &mut Report) -> Result<()> {
+    let run = run_dir(&report.dir).ok_or("the run is gone")?;
+    let copy = copy_with_newest_rules(&run)?;
+    #[expect(clippy::disallowed_methods, reason = "starts the binary under test")]
+    let output = tokio::process::Command::new(schism)
+        .args(["check", "--json", "--run-custom-checkers"])
+        .arg(copy.path())
+        .current_dir(&report.dir)
+        .kill_on_drop(true)
+        .output()
+        .await?;
+    let Ok(checked) = serde_json::from_slice::<CheckOutput>(&output.stdout) else {
+        return Err(String::from_utf8_lossy(&output.stderr).into());
+    };
+    report.exit = output.status.code();
+    report.effect = order::first_defect_effect(&report.dir);
+    let violated = checked.properties.into_iter().filter(Property::is_red);
+    report.violated = violated.map(|property| property.name).collect();
+    report.violated.dedup();
+    report.sentence = format!("checked again: {}", run.display());
+    Ok(())
+}
+
+/// A history names the rules under which it was recorded, and `schism check` would apply those.
+fn copy_with_newest_rules(run: &Path) -> Result<tempfile::TempDir> {
+    let files = ["history.jsonl", "history.jsonl.zst"].map(|name| run.join(name));
+    let file: PathBuf = files
+        .into_iter()
+        .find(|file| file.exists())
+        .ok_or("the run has no history")?;
+    let text = String::from_utf8(history::read_unpacked(&file)?)?;
+    let (header, events) = text.split_once('\n').ok_or("the history is empty")?;
+    let header = serde_json::to_string(&serde_json::from_str::<Header>(header)?.with_rules())?;
+    let copy = tempfile::tempdir()?;
+    fs::write(
+        copy.path().join("history.jsonl"),
+        format!("{header}\n{events}"),
+    )?;
+    fs::copy(run.join(RESULT), copy.path().join(RESULT))?;
+    Ok(copy)
+}

@@ -1,0 +1,113 @@
+"""Reads tests/checks.toml, whose first lines describe its keys, and splits its checks into pieces."""
+
+import hashlib
+import json
+import sys
+import tomllib
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+TABLE = Path("tests/checks.toml")
+PIECE_SECONDS_MAX = 600
+# From the least to the most.
+BUILDS = ["nothing", "programs", "tests"]
+REQUIRED_KEYS = {"name", "command", "inputs", "seconds"}
+OPTIONAL_KEYS = {"shards", "each", "needs", "build", "seed", "campaign", "limits", "after", "if-exists"}
+
+# Paths and patterns. Those that begin with `!` are exceptions to the others.
+FileSet = tuple[str, ...]
+
+
+@dataclass(frozen=True)
+class Piece:
+    """The part of a check that runs, and is recorded, at once."""
+
+    name: str
+    check: str
+    command: str
+    variables: dict[str, str]
+    inputs: tuple[FileSet, ...]
+    # The command that tests each prerequisite, by its name.
+    needs: dict[str, str]
+    build: str
+    seconds: int
+    # None in a campaign.
+    seed: int | None
+    limits: dict[str, float]
+    after: str | None
+
+    def is_named(self, name: str) -> bool:
+        """Whether this is the name of the piece, of its check or of its step."""
+        return f"{self.name}/".startswith(f"{name}/")
+
+    @property
+    def step(self) -> str:
+        return self.name.split("/")[0]
+
+    def definition_hash(self) -> str:
+        """Covers what the piece does. A new estimate leaves its result valid."""
+        definition = [self.command, self.variables, self.seed, self.limits]
+        return hashlib.sha256(json.dumps(definition).encode()).hexdigest()
+
+
+def variables_by_piece(check: dict[str, Any]) -> dict[str, dict[str, str]]:
+    name = check["name"]
+    if "shards" in check:
+        count = check["shards"]
+        return {f"{name}/{number}": {"shard": f"{number}/{count}"} for number in range(1, count + 1)}
+    if "each" in check:
+        return {f"{name}/{item}": {"item": item} for item in check["each"]}
+    return {name: {}}
+
+
+def find_mistake(check: dict[str, Any], table: dict[str, Any]) -> str | None:
+    if missing := REQUIRED_KEYS - check.keys():
+        return f"add the key `{min(missing)}`"
+    if unknown := check.keys() - REQUIRED_KEYS - OPTIONAL_KEYS:
+        return f"unknown key `{min(unknown)}`; choose from {', '.join(sorted(OPTIONAL_KEYS))}"
+    if unknown := set(check.get("needs", [])) - table.get("needs", {}).keys():
+        return f"add `{min(unknown)}` to [needs]"
+    if check["seconds"] > PIECE_SECONDS_MAX:
+        return f"split it into pieces of at most {PIECE_SECONDS_MAX} seconds"
+    if check.get("build", "programs") not in BUILDS:
+        return f"`build` must be one of {', '.join(BUILDS)}"
+    for one, other in [("shards", "each"), ("seed", "campaign")]:
+        if one in check and other in check:
+            return f"remove `{one}` or `{other}`"
+    if not variables_by_piece(check):
+        return "it has no piece"
+    if "after" in check and not any(other.get("name") == check["after"] for other in table["check"]):
+        return "`after` must name a check"
+    return None
+
+
+def load() -> list[Piece]:
+    """The pieces of all checks that exist on this host, in the order of the table."""
+    try:
+        table = tomllib.loads(TABLE.read_text())
+    except tomllib.TOMLDecodeError as error:
+        sys.exit(f"{TABLE}: {error}")
+    pieces: dict[str, Piece] = {}
+    for check in table["check"]:
+        if mistake := find_mistake(check, table):
+            sys.exit(f"{TABLE}: the check {check.get('name', 'without a name')}: {mistake}")
+        if not Path(check.get("if-exists", ".")).exists():
+            continue
+        for name, variables in variables_by_piece(check).items():
+            if name in pieces:
+                sys.exit(f"{TABLE}: two pieces have the name {name}")
+            pieces[name] = Piece(
+                name=name,
+                check=check["name"],
+                command=check["command"],
+                variables=variables,
+                inputs=tuple(tuple(table.get("inputs", {}).get(entry, [entry])) for entry in check["inputs"]),
+                needs={need: table["needs"][need] for need in check.get("needs", [])},
+                build=check.get("build", "programs"),
+                seconds=check["seconds"],
+                seed=None if check.get("campaign") else check.get("seed", table["seed"]),
+                limits=check.get("limits", {}),
+                after=check.get("after"),
+            )
+    return list(pieces.values())
