@@ -266,6 +266,8 @@ class RealTable(unittest.TestCase):
         self.assertEqual(set(re.findall(r"nightly_tests (\w+)", self.commands)), steps)
         for system in tomllib.loads(Path("suites/recipes.toml").read_text())["matrix"][0]:
             self.assertRegex(self.commands, f"suite recipes .*--cell={system}/")
+        for cell in tomllib.loads(Path("tools/benches/exact.toml").read_text())["cell"]:
+            self.assertRegex(self.commands, f"--exact .*--cell={cell['id'].split('/')[0]}")
         for file in tomllib.loads(Path("suites/systems.toml").read_text())["include"]:
             name = file.removesuffix(".toml")
             self.assertRegex(self.commands, rf"--cell={name}/|suite {name}\b")
