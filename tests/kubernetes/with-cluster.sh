@@ -16,6 +16,8 @@ shift
 
 cgroups=()
 clean_up() {
+    # `unshare` ignores SIGTERM, so the cluster is still running if that ended this script.
+    pkill --signal KILL --parent $$ --exact unshare || true
     # A cgroup is busy until the last process of the cluster has exited.
     for _ in $(seq 50); do
         [ "${#cgroups[@]}" -gt 0 ] || break
