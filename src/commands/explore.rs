@@ -6,7 +6,7 @@ use random::Seed;
 use report::result::Exit;
 use report::results::{short_id, wall_clock};
 
-pub(in crate::commands) use self::discover::{control_cell, probe};
+pub(in crate::commands) use self::discover::{control_cell, discover_workloads, probe};
 use super::cli::ExploreArgs;
 use super::prepare::HINT;
 use super::{CommandResult, capture, exact_error, parse_time_limit, usage_error, written_flags};
@@ -52,7 +52,9 @@ pub async fn explore(args: ExploreArgs) -> CommandResult {
     let (first_run, left_out) = calibrated.map_err(|failure| {
         interrupt.borrow().unwrap_or_else(|| {
             let exit = failure.print();
-            output::eprintln("hint: `schism client-test` tries each function of a client");
+            if !space.base.is_observed() {
+                output::eprintln("hint: `schism client-test` tries each function of a client");
+            }
             exit
         })
     })?;

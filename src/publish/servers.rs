@@ -56,7 +56,15 @@ impl Verifiable for ServerSweep {
                     .iter()
                     .all(|&key| planned.and_then(|it| it.get(key)) == expected.get(key))
             });
-            match now == *recorded && has_points && activity.id.starts_with(&run.stored.cell) {
+            let has_workload = batch.points.iter().all(|&point| {
+                let expected = activity.workload_of(&[point]);
+                expected.is_none_or(|name| name == run.stored.workload)
+            });
+            match now == *recorded
+                && has_points
+                && has_workload
+                && activity.id.starts_with(&run.stored.cell)
+            {
                 true => Ok(()),
                 false => Err(mismatch(
                     "its points, verdict or figures differ from the record",

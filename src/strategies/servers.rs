@@ -6,6 +6,9 @@
 //!
 //! A run tries several points on one cluster, as the `phases` of an ordinary cell. If it does not pass, its
 //! points are tried again in smaller groups, so each point gets a verdict from the ordinary checkers.
+//!
+//! One workload runs at every point. A workload sees only its own part of the servers' state, so each of the
+//! others repeats a few points of each activity.
 
 pub mod activities;
 mod agenda;
@@ -20,3 +23,4 @@ mod shapes;
 mod status;
 #[cfg(test)]
 mod tests;
+pub mod workloads;

@@ -150,3 +150,64 @@ fn an_error_in_a_file_trigger_has_its_place() {
         );
     }
 }
+
+/// conclave, with few points and only the workloads `set` and `lock`.
+const TWO_WORKLOADS: &str = "extends = 'conclave'
+ranges.snapshot-every = 20000
+ranges.skip-workloads = ['register', 'ids', 'counter', 'watch', 'leader', 'job', 'tablets']";
+
+#[test]
+fn a_bug_in_the_locks_is_found_beside_the_first_workload() {
+    let dir = tempfile::tempdir().unwrap();
+    write(&dir, "db/system.toml", TWO_WORKLOADS);
+    let sweep = "sweep ./db --servers --nodes 1 --jobs 2";
+    let out = assert_exit_and_output(&dir, sweep, 0, "set at every point; lock at some").stdout;
+    let latest = dir.path().join("results/sweep-servers-db/latest");
+    for text in [
+        out,
+        read(latest.join("summary.md")),
+        read(latest.join("servers.json")),
+    ] {
+        assert_contains(&text, &["job, tablets, which system.toml skips"]);
+    }
+
+    let flawed = format!("{sweep} --system-param token-from-stale-state=true");
+    assert_exit_and_output(&dir, &flawed, 1, " of log, with lock");
+    assert_exit_and_output(&dir, "verify results/sweep-servers-db", 0, "");
+    let record = read(latest.join("servers.json"));
+    write(
+        &latest,
+        "servers.json",
+        record.replace("\"lock\"", "\"ids\""),
+    );
+    assert_exit_and_output(
+        &dir,
+        "verify results/sweep-servers-db",
+        1,
+        "differ from the record",
+    );
+}
+
+/// Release 0.5.0 began this sweep of [`JOURNAL`], and published it unfinished.
+const RELEASED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/released/servers");
+
+#[test]
+fn a_sweep_of_an_earlier_release_is_verified_merged_and_resumed() {
+    let dir = tempfile::tempdir().unwrap();
+    assert_exits(0, &dir, &["verify", RELEASED]);
+    let record = read(format!("{RELEASED}/servers.json"))
+        .replace("\"is_published\": true", "\"is_published\": false");
+    write(
+        &dir,
+        "results/sweep-servers-journal/old/servers.json",
+        record,
+    );
+    let note = "every workload but one, because an earlier release began the sweep";
+    assert_exit_and_output(&dir, "merge results --results merged", 4, note);
+    let out = assert_exits(
+        0,
+        &dir,
+        &["sweep", JOURNAL, "--servers", "--resume", "--jobs", "1"],
+    );
+    assert_contains(&out.stdout, &[note, "old/index.html"]);
+}

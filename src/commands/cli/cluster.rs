@@ -10,7 +10,7 @@ use crate::commands::completion;
 const STATE_DIR: &str = ".schism-up";
 
 /// Where the nodes run.
-#[derive(Debug, Clone, Args)]
+#[derive(Debug, Clone, Default, Args)]
 pub struct BackendArgs {
     /// The backend to run on: local, docker, podman, vm or ssh; overrides the suite.
     #[arg(long, value_name = "NAME", add = ArgValueCandidates::new(completion::backends))]

@@ -10,7 +10,7 @@ use crate::commands::completion;
 use crate::runner::shards::ShardArgs;
 
 /// Arguments of `schism explore`.
-#[derive(Debug, Clone, Args)]
+#[derive(Debug, Clone, Default, Args)]
 #[command(after_help = "`schism docs explore` describes the search and its results.")]
 pub struct ExploreArgs {
     /// The name of a built-in system or the directory of a system definition, optionally with

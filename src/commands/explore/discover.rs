@@ -34,6 +34,15 @@ const NONE: &str = "none";
 
 /// The space of a search, and a sentence for each thing that it leaves out unasked.
 pub(super) async fn discover(args: &ExploreArgs) -> Result<(Space, Vec<String>), Exit> {
+    let (mut space, mut left_out) = discover_workloads(args).await?;
+    left_out.extend(choose_faults(args, &mut space).await?);
+    Ok((space, left_out))
+}
+
+/// Like [`discover`], but the space has no faults.
+pub(in crate::commands) async fn discover_workloads(
+    args: &ExploreArgs,
+) -> Result<(Space, Vec<String>), Exit> {
     let cluster = |nodes, params: &[String]| {
         suite_for_cluster("explore", &args.system, nodes, params).map_err(spec_error)
     };
@@ -139,7 +148,6 @@ pub(super) async fn discover(args: &ExploreArgs) -> Result<(Space, Vec<String>),
     if space.workloads.is_empty() {
         return Err(usage_error(left_out.join("; ")));
     }
-    left_out.extend(choose_faults(args, &mut space).await?);
     let skipped = space.base.system.skipped_workloads().join(", ");
     if args.workload.is_empty() && !skipped.is_empty() {
         left_out.push(format!("the workloads {skipped}, which system.toml skips"));

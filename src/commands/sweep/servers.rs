@@ -1,14 +1,17 @@
 //! `schism sweep --servers`.
 
+use std::path::Path;
+
 use report::result::Exit;
 use report::results::{short_id, wall_clock};
-use toml::Table;
+use toml::{Table, Value};
 
 use crate::base::error::Failure;
-use crate::base::interrupt;
+use crate::base::interrupt::{self, Interrupt};
+use crate::base::output;
 use crate::commands::adhoc::{suite_for_cluster, system_key};
-use crate::commands::cli::SweepArgs;
-use crate::commands::explore::probe;
+use crate::commands::cli::{ExploreArgs, SweepArgs};
+use crate::commands::explore::{discover_workloads, probe};
 use crate::commands::prepare::{SuiteSelection, assign_and_check_backends};
 use crate::commands::{
     CommandResult, harness_error, load_known, parse_params, parse_time_limit, spec_error,
@@ -20,11 +23,15 @@ use crate::run::preflight;
 use crate::runner::progress::{display_path, say};
 use crate::runner::store::Record;
 use crate::runner::{self, Parallelism, Runner};
-use crate::strategies::explore::affects;
+use crate::strategies::explore::{affects, first_run};
 use crate::strategies::servers::activities::Subject;
 use crate::strategies::servers::record::{Activity, ServerSweep};
+use crate::strategies::servers::workloads::SweptWorkload;
 use crate::strategies::servers::{page, scheduler};
 use crate::strategies::summary;
+
+/// The directory that keeps a first run that failed.
+const FIRST_RUN: &str = "first-run";
 
 pub async fn sweep(args: SweepArgs) -> CommandResult {
     let within = args
@@ -33,13 +40,14 @@ pub async fn sweep(args: SweepArgs) -> CommandResult {
         .map(|it| parse_time_limit("--within", it))
         .transpose()?;
     let interrupt = interrupt::listen();
-    let (subject, version) = prepare(&args).await?;
+    let (mut subject, version) = prepare(&args).await?;
+    check_activities(&args, &subject).await?;
     let system = &subject.base.system;
     let new = ServerSweep {
         schema: ServerSweep::SCHEMA,
         id: short_id(),
         system: system.name().to_owned(),
-        activities: plan_activities(&args, &subject).await?,
+        activities: plan_activities(&args, &subject),
         options: [vec!["--servers".to_owned()], super::flags(&args)].concat(),
         definition: format!("{} {version}", system.folder().digest()),
         version,
@@ -60,6 +68,15 @@ pub async fn sweep(args: SweepArgs) -> CommandResult {
         new.system,
         display_path(&dir)
     ));
+    sweep.note_single_workload();
+    if sweep.workloads.is_empty() && !sweep.predates_workloads() {
+        (subject.workloads, sweep.left_out) =
+            find_workloads(&args, &subject, &dir, &interrupt).await?;
+        sweep.workloads.clone_from(&subject.workloads);
+        sweep.activities = plan_activities(&args, &subject);
+    } else {
+        subject.workloads.clone_from(&sweep.workloads);
+    }
     let parallelism = Parallelism::Restarting.or_fixed(
         args.jobs.map(usize::from),
         std::slice::from_ref(&subject.base),
@@ -110,14 +127,48 @@ async fn prepare(args: &SweepArgs) -> Result<(Subject, String), Exit> {
             functions,
             affected,
             sizes,
+            workloads: Vec::new(),
         },
         version,
     ))
 }
 
-/// The activities, divided among the shards. Each shard has the first, on which the others depend.
-async fn plan_activities(args: &SweepArgs, subject: &Subject) -> Result<Vec<Activity>, Exit> {
-    let mut activities = subject.activities();
+/// The workloads that a search would run, beginning with the one that measures best, and a phrase for those left out.
+async fn find_workloads(
+    args: &SweepArgs,
+    subject: &Subject,
+    dir: &Path,
+    interrupt: &Interrupt,
+) -> Result<(Vec<SweptWorkload>, Vec<String>), Exit> {
+    let search = ExploreArgs {
+        system: args.system.clone(),
+        nodes: Vec::from_iter(args.nodes),
+        system_param: args.system_param.clone(),
+        ..ExploreArgs::default()
+    };
+    let (mut space, mut left_out) = discover_workloads(&search).await?;
+    let calibrated =
+        first_run::calibrate_workloads(&mut space, &dir.join(FIRST_RUN), interrupt).await;
+    // A run that was cancelled says nothing about its workload.
+    if let Some(exit) = *interrupt.borrow() {
+        return Err(exit);
+    }
+    left_out.extend(calibrated.map_err(|failure| {
+        let exit = failure.print();
+        output::eprintln(
+            "hint: `schism client-test` tries each function of a client, and `skip-workloads` in `[ranges]` leaves a workload out",
+        );
+        exit
+    })?);
+    let measuring = subject.settings.get("workload").and_then(Value::as_str);
+    let mut workloads = Vec::from_iter(space.workloads.iter().map(SweptWorkload::new));
+    workloads.sort_by_key(|workload| Some(workload.name.as_str()) != measuring);
+    Ok((workloads, left_out))
+}
+
+/// Refuses a system that has no activity, or a host that cannot inject their faults.
+async fn check_activities(args: &SweepArgs, subject: &Subject) -> Result<(), Exit> {
+    let activities = subject.activities();
     let cells = Vec::from_iter(activities.iter().flat_map(|it| subject.first_cell(it)));
     if cells.is_empty() {
         let why = activities[1].obstacle.as_deref().unwrap_or_default();
@@ -135,6 +186,12 @@ async fn plan_activities(args: &SweepArgs, subject: &Subject) -> Result<Vec<Acti
     {
         return Err(harness_error(refusal));
     }
+    Ok(())
+}
+
+/// The activities, divided among the shards. Each shard has the first, on which the others depend.
+fn plan_activities(args: &SweepArgs, subject: &Subject) -> Vec<Activity> {
+    let mut activities = subject.activities();
     for (index, activity) in activities[1..]
         .iter_mut()
         .filter(|it| it.is_own())
@@ -142,5 +199,5 @@ async fn plan_activities(args: &SweepArgs, subject: &Subject) -> Result<Vec<Acti
     {
         activity.is_elsewhere = args.shards.shard.is_some_and(|it| !it.has(index));
     }
-    Ok(activities)
+    activities
 }

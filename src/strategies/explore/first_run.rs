@@ -128,9 +128,29 @@ async fn run_first(cell: &Cell, observer: Observer<'_>) -> Result<Observation, F
     Ok(run)
 }
 
-async fn narrow_space(
+/// Like [`calibrate`], but only for the workloads.
+pub async fn calibrate_workloads(
     space: &mut Space,
-    args: &Selection,
+    dir: &Path,
+    interrupt: &Interrupt,
+) -> Result<Vec<String>, Failure> {
+    let observer = Observer {
+        runner: &Runner::new(Parallelism::Fixed(1), None, interrupt),
+        dir,
+        is_library: space.is_library(),
+        at_deadline: AtDeadline::Finish,
+    };
+    let narrowed = narrow_workloads(space, &[], observer).await;
+    // These fail if a run was kept.
+    let _ = std::fs::remove_dir(dir.join(SCRATCH));
+    let _ = std::fs::remove_dir(dir);
+    narrowed.map(|(_, left_out)| left_out)
+}
+
+/// Keeps the workloads that the client implements or the user has `named`, and fits them to locks without tokens.
+async fn narrow_workloads(
+    space: &mut Space,
+    named: &[String],
     observer: Observer<'_>,
 ) -> Result<(Observation, Vec<String>), Failure> {
     let plain_cell = |space: &Space| first_cell(space, &[]).map_err(Failure::usage);
@@ -141,7 +161,7 @@ async fn narrow_space(
         None => Some(run_first(&cell, observer).await?),
         Some(_) => None,
     };
-    if args.workload.is_empty() {
+    if named.is_empty() {
         left_out.extend(shared_functions::remove_unimplemented(space, observer).await);
         cell = plain_cell(space)?;
     }
@@ -149,15 +169,6 @@ async fn narrow_space(
         Some(run) => run,
         None => run_first(&cell, observer).await?,
     };
-    space.has_leader = run.trial.had_leader || cell.is_observed();
-    space.startup_ns = run.first_success_ns.unwrap_or(0) / SECOND * SECOND;
-    // Servers that agree on a leader talk to each other.
-    if cell.cluster.nodes > 1 && (cell.is_observed() || !run.trial.had_leader) {
-        space.has_independent_servers = has_independent_servers(space, observer).await;
-    }
-    if space.has_independent_servers {
-        left_out.push("faults between servers, which send each other nothing".to_owned());
-    }
     // The grants of an observed application are numbered, and its writes are checked by those numbers.
     if run.lacks_tokens && !cell.is_observed() {
         left_out.push("stale writes, because the locks have no fencing tokens".to_owned());
@@ -171,6 +182,25 @@ async fn narrow_space(
                 false => space.workloads.push(choice),
             }
         }
+    }
+    Ok((run, left_out))
+}
+
+async fn narrow_space(
+    space: &mut Space,
+    args: &Selection,
+    observer: Observer<'_>,
+) -> Result<(Observation, Vec<String>), Failure> {
+    let (run, mut left_out) = narrow_workloads(space, &args.workload, observer).await?;
+    let cell = first_cell(space, &[]).map_err(Failure::usage)?;
+    space.has_leader = run.trial.had_leader || cell.is_observed();
+    space.startup_ns = run.first_success_ns.unwrap_or(0) / SECOND * SECOND;
+    // Servers that agree on a leader talk to each other.
+    if cell.cluster.nodes > 1 && (cell.is_observed() || !run.trial.had_leader) {
+        space.has_independent_servers = has_independent_servers(space, observer).await;
+    }
+    if space.has_independent_servers {
+        left_out.push("faults between servers, which send each other nothing".to_owned());
     }
     if run.signals_loss {
         // A plan that states this parameter checks `loss-notice` too.

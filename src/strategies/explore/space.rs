@@ -135,7 +135,7 @@ impl WorkloadChoice {
             .unwrap_or_default()
     }
 
-    pub(super) fn has_leases(&self) -> bool {
+    pub fn has_leases(&self) -> bool {
         self.workload.vault(&self.params()).is_some() || self.workload.name() == workloads::OBSERVED
     }
 

@@ -10,6 +10,7 @@ use super::points::Point;
 use super::record::{Activity, Kind};
 use super::script::Script;
 use super::shapes;
+use super::workloads::SweptWorkload;
 use crate::base::error::error_text;
 use crate::definitions::functions::missing_workload_functions;
 use crate::definitions::services::STATUS;
@@ -30,6 +31,8 @@ pub struct Subject {
     pub affected: Vec<Affected>,
     /// The numbers of servers that a cell may have, the smallest first.
     pub sizes: Vec<usize>,
+    /// Those of the record. Without any, cells have the workload of `settings`.
+    pub workloads: Vec<SweptWorkload>,
 }
 
 impl Subject {
@@ -86,9 +89,33 @@ impl Subject {
             Kind::Command(name) => format!("fault-{name}"),
             _ => activity.title().replace(' ', "-"),
         };
+        activity.workloads = match &activity.kind {
+            Kind::Function { workload, .. } => vec![workload.clone()],
+            _ => Vec::from_iter(self.workloads.first().map(|first| first.name.clone())),
+        };
         activity.points = activity.fixed_points();
         activity.obstacle = self.first_cell(&activity).err().map(error_text);
+        // The plain power loss only decides whether the other points may cut the power.
+        let is_for_one_workload = matches!(activity.kind, Kind::PowerLoss | Kind::Function { .. });
+        if activity.obstacle.is_none() && !is_for_one_workload {
+            self.add_further_workloads(&mut activity);
+        }
         activity
+    }
+
+    fn add_further_workloads(&self, activity: &mut Activity) {
+        for workload in self.workloads.iter().skip(1) {
+            let name = workload.name.clone();
+            let alone = Activity {
+                workloads: vec![name.clone()],
+                ..activity.clone()
+            };
+            match self.first_cell(&alone) {
+                Ok(_) => activity.workloads.push(name),
+                Err(why) => drop(activity.left_out.insert(name, error_text(why))),
+            }
+        }
+        activity.points = activity.fixed_points();
     }
 
     /// # Errors
@@ -194,22 +221,29 @@ impl Subject {
         let mut table = self.system_settings(&activity.kind);
         table.insert("id".to_owned(), activity.id.as_str().into());
         table.insert("nodes".to_owned(), (activity.servers as i64).into());
+        if let Some(name) = activity.workload_of(points) {
+            self.set_workload(&mut table, name);
+        }
         let mut threads = activity.servers;
         if let Kind::Function { workload, .. } = &activity.kind {
-            table.insert("workload".to_owned(), workload.as_str().into());
+            self.set_workload(&mut table, workload);
             let workload = Self::resolve(&table)?.workload;
             // With one key, and no reconnections but those after a crash, the operation is short and alike each time.
             let mut params = toml::toml! { keys = 1 reconnect-every = "0s" };
             params.retain(|name, _| workload.params().iter().any(|it| it.name == name));
             params.extend(self.maintenance_params(workload));
-            table.insert(WORKLOAD_PARAMS.to_owned(), params.into());
+            for (name, value) in params {
+                set_param(&mut table, WORKLOAD_PARAMS, &name, value);
+            }
             threads *= 2;
         }
         // One request at a time for each server keeps the order of its calls the same, if the workload allows it.
+        // The calls of a repeated point were recorded with another workload, so that would gain nothing.
+        let is_repeated = points.iter().any(|&it| activity.points()[it].is_repeated());
         let mut sequential = table.clone();
         set_param(&mut sequential, WORKLOAD_PARAMS, "clients", 1);
         set_param(&mut sequential, WORKLOAD_PARAMS, "processes", threads);
-        if Self::resolve(&sequential).is_ok_and(|it| !it.has_holders()) {
+        if !is_repeated && Self::resolve(&sequential).is_ok_and(|it| !it.has_holders()) {
             table = sequential;
         }
         let plain = Self::resolve(&table)?;
@@ -218,10 +252,9 @@ impl Subject {
             .election_timeout_ns
             .filter(|_| !plain.has_holders())
         {
-            table.insert(
-                "op-timeout".to_owned(),
-                exact_ns(election_ns.clamp(SECOND, 5 * SECOND)).into(),
-            );
+            let least_ns = plain.workload_declaration().op_timeout_min_ns;
+            let timeout_ns = election_ns.clamp(SECOND, 5 * SECOND).max(least_ns);
+            table.insert("op-timeout".to_owned(), exact_ns(timeout_ns).into());
         }
         table.extend(Script::keys(activity, &plain, points));
         let mut cell = Self::resolve(&table)?;
@@ -229,6 +262,18 @@ impl Subject {
         cell.system = self.base.system.clone();
         cell.end_with_phases();
         Ok(cell)
+    }
+
+    fn set_workload(&self, table: &mut Table, name: &str) {
+        let earlier = table.insert("workload".to_owned(), name.into());
+        if earlier != Some(name.into()) {
+            table.remove(WORKLOAD_PARAMS);
+        }
+        if let Some(workload) = self.workloads.iter().find(|it| it.name == name) {
+            for (param, value) in &workload.params {
+                set_param(table, WORKLOAD_PARAMS, param, value);
+            }
+        }
     }
 
     fn resolve(table: &Table) -> anyhow::Result<Cell> {
@@ -241,12 +286,10 @@ impl Activity {
     pub fn fixed_points(&self) -> Option<Vec<Point>> {
         match self.kind {
             Kind::PowerLoss => Some(vec![Point::PowerLoss]),
-            Kind::Partitions => Some(
-                shapes::all(self.servers)
-                    .into_iter()
-                    .map(Point::Partition)
-                    .collect(),
-            ),
+            Kind::Partitions => {
+                let shapes = shapes::all(self.servers).into_iter();
+                Some(self.with_repeated_points(shapes.map(Point::Partition).collect()))
+            }
             _ => None,
         }
     }
@@ -255,6 +298,7 @@ impl Activity {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::strategies::explore::space::WorkloadChoice;
 
     #[test]
     fn a_system_with_a_single_server_keeps_the_maintenance_of_its_leader() {
@@ -265,11 +309,43 @@ mod tests {
             functions: vec![STATUS.to_owned()],
             affected: Vec::new(),
             sizes: vec![1],
+            workloads: Vec::new(),
         };
         let tried = subject.activities().into_iter().filter(Activity::is_own);
         assert_eq!(
             Vec::from_iter(tried.map(|it| it.id))[2..],
             ["fault-rewrite-aof", "fault-snapshot"]
         );
+    }
+
+    #[test]
+    fn every_workload_has_a_valid_cell_in_every_activity() {
+        let settings = toml::toml! { id = "c" system = "etcd" workload = "set" };
+        let swept = |workload| {
+            let fixed = Table::new();
+            SweptWorkload::new(&WorkloadChoice { workload, fixed })
+        };
+        let names = [
+            "set", "register", "ids", "watch", "lock", "leader", "job", "tablets", "herd",
+        ];
+        let subject = Subject {
+            base: Subject::resolve(&settings).unwrap(),
+            settings,
+            functions: vec![STATUS.to_owned()],
+            affected: Vec::new(),
+            sizes: vec![1, 3, 5],
+            workloads: names
+                .map(|name| swept(workloads::find(name).unwrap()))
+                .to_vec(),
+        };
+        let activities = subject.activities();
+        assert!(activities.iter().any(|it| it.id == "fault-defrag"));
+        for activity in &activities[1..] {
+            assert_eq!(activity.workloads, names, "{:?}", activity.left_out);
+        }
+        let partitions = activities.last().unwrap();
+        let last = partitions.points().len() - 1;
+        let workload_at = |point| subject.cell(partitions, &[point]).unwrap().workload.name();
+        assert_eq!([workload_at(0), workload_at(last)], ["set", "herd"]);
     }
 }

@@ -1,6 +1,6 @@
 //! Chooses the points of the next run from the record alone, so a resumed sweep goes on where it stopped.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use report::result::Outcome;
 
@@ -77,9 +77,24 @@ impl Activity {
         let Some(points) = &self.points else {
             return (!self.is_busy() && self.runs.len() < ATTEMPTS).then(Vec::new);
         };
-        let open = (0..points.len()).filter_map(|it| Some((it, self.batch_limit(it)?)));
-        let limit = open.clone().map(|it| it.1).min()?;
-        let batch = Vec::from_iter(open.filter(|it| it.1 == limit).map(|it| it.0).take(limit));
+        let mut limits = BTreeMap::new();
+        for point in 0..points.len() {
+            if let Some(limit) = self.batch_limit(point) {
+                limits.insert(point, limit);
+            }
+        }
+        // The first workload gets every other run, so that a sweep that is cut short has tried others too.
+        let prefers_repeated = self
+            .runs
+            .last()
+            .and_then(|run| run.points.first())
+            .is_some_and(|&point| !points[point].is_repeated());
+        let (&first, &limit) = limits.iter().min_by_key(|&(&point, &limit)| {
+            (points[point].is_repeated() != prefers_repeated, limit)
+        })?;
+        let workload = self.workload_of(&[first]);
+        limits.retain(|&point, own| *own == limit && self.workload_of(&[point]) == workload);
+        let batch = Vec::from_iter(limits.into_keys().take(limit));
         let was_reached = self.status(batch[0]) != Status::NotReached;
         Some(if batch.len() == 1 && self.servers == 1 && was_reached {
             batch.repeat(REPEATS)

@@ -1,6 +1,6 @@
 //! A sweep of servers as one page, and for the terminal.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use maud::html;
@@ -51,12 +51,17 @@ pub fn totals(all: &ServerSweep) -> String {
 
 pub fn describe(activity: &Activity) -> String {
     let points = plural(activity.points().len() as u64, "point");
-    format!(
+    let mut text = format!(
         "{}: {} of {points} tried, {} violated",
         activity.title(),
         activity.count_tried(),
         activity.count(Status::Violated)
-    )
+    );
+    let untried = activity.untried_workloads();
+    if !untried.is_empty() {
+        text += &format!("; not tried with {}", untried.join(", "));
+    }
+    text
 }
 
 /// The CSS class of an activity, and the texts of its [`COLUMNS`].
@@ -149,13 +154,15 @@ fn card(finding: &Finding<'_>, number: u64, place: impl Fn(&str) -> String) -> F
         (!beside.is_empty()).then(|| ("its runs also show", Vec::from_iter(beside).join(", "))),
     );
     facts.extend(finding.excuse.clone());
-    let shape = result.suspect.and_then(|it| match &activity.points()[it] {
-        Point::Partition(shape) => Some(Block::Figure(
-            shape.drawing(activity.servers),
-            String::new(),
-        )),
-        _ => None,
-    });
+    let shape = result
+        .suspect
+        .and_then(|it| match activity.points()[it].original() {
+            Point::Partition(shape) => Some(Block::Figure(
+                shape.drawing(activity.servers),
+                String::new(),
+            )),
+            _ => None,
+        });
     FindingCard {
         number,
         fingerprint: finding.fingerprint.to_owned(),
@@ -205,7 +212,7 @@ fn partitions(all: &ServerSweep, activity: &Activity) -> Block {
     let mut text = String::new();
     let mut rows = Vec::new();
     for (index, point) in activity.points().iter().enumerate() {
-        let Point::Partition(shape) = point else {
+        let Point::Partition(shape) = point.original() else {
             continue;
         };
         let [style, words] = verdict(activity, index);
@@ -225,6 +232,7 @@ fn partitions(all: &ServerSweep, activity: &Activity) -> Block {
             div {
                 span.v.(style) { (words) }
                 @if let Some(report) = report_of(all, activity, index) { " " a href={ "./" (report) } { "Report" } }
+                @if let Point::Repeated { workload, .. } = point { br; "with " (workload) }
                 br; (cost) br; small { (majority) }
             }
         } });
@@ -254,12 +262,41 @@ fn crash_points(all: &ServerSweep, activity: &Activity) -> Block {
     )
 }
 
+/// The workloads that did not run in an activity, with the reason where the record has one.
+fn untried_workloads(activity: &Activity) -> Vec<String> {
+    let mut by_reason: BTreeMap<Option<&String>, Vec<&str>> = BTreeMap::new();
+    for name in activity.untried_workloads() {
+        let reason = activity.left_out.get(name);
+        by_reason.entry(reason).or_default().push(name);
+    }
+    let mut texts = Vec::new();
+    for (reason, names) in by_reason {
+        let names = names.join(", ");
+        texts.push(match reason {
+            Some(why) => format!("not tried with {names}, because {why}"),
+            None => format!("not tried with {names}"),
+        });
+    }
+    texts
+}
+
 fn remarks(all: &ServerSweep) -> Vec<Fact> {
     let mut remarks = Vec::from_iter(
         all.unfinished
             .clone()
             .map(|it| ("unfinished".to_owned(), it)),
     );
+    if let Some((first, further)) = all.workloads.split_first() {
+        let mut text = format!("{} at every point", first.name);
+        if !further.is_empty() {
+            let names = Vec::from_iter(further.iter().map(|it| it.name.as_str()));
+            text += &format!("; {} at some", names.join(", "));
+        }
+        remarks.push(("workloads".to_owned(), text));
+    }
+    for phrase in &all.left_out {
+        remarks.push(("left out".to_owned(), phrase.clone()));
+    }
     for activity in all.activities.iter().filter(|it| !it.is_elsewhere) {
         let stopping = (0..activity.points().len())
             .filter(|&it| stops_writes(activity, it))
@@ -275,6 +312,9 @@ fn remarks(all: &ServerSweep) -> Vec<Fact> {
                         .filter(|_| activity.is_done() || all.unfinished.is_none())
                 }),
         );
+        if activity.is_own() {
+            texts.extend(untried_workloads(activity));
+        }
         texts.extend((activity.points == Some(Vec::new())).then(|| {
             "the servers made no file call; changes to mapped memory are not seen".to_owned()
         }));

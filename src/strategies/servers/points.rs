@@ -17,6 +17,25 @@ pub enum Point {
     PowerLoss,
     Crash(Crash),
     Partition(Shape),
+    /// Another point of the activity, with a workload other than the first.
+    Repeated {
+        workload: String,
+        point: Box<Point>,
+    },
+}
+
+impl Point {
+    /// The point without its workload.
+    pub fn original(&self) -> &Point {
+        match self {
+            Point::Repeated { point, .. } => point.original(),
+            _ => self,
+        }
+    }
+
+    pub fn is_repeated(&self) -> bool {
+        matches!(self, Point::Repeated { .. })
+    }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -33,6 +52,7 @@ impl fmt::Display for Point {
         match self {
             Point::PowerLoss => f.write_str("power loss of all servers at any moment"),
             Point::Partition(shape) => write!(f, "cut of {}", shape.target().replace(',', ", ")),
+            Point::Repeated { workload, point } => write!(f, "{point}, with {workload}"),
             Point::Crash(it) => {
                 let fault = if it.cuts_power { "power loss" } else { "kill" };
                 let side = if it.is_after { "after" } else { "before" };

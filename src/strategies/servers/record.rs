@@ -1,5 +1,6 @@
 //! What a sweep of servers stores in `servers.json`. Its findings and its verdict are derived from that.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 
 use anyhow::ensure;
@@ -11,6 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use super::measure::Measured;
 use super::points::Point;
+use super::workloads::SweptWorkload;
 use crate::runner::store::{Head, Record};
 
 pub const SERVERS: &str = "servers.json";
@@ -35,6 +37,12 @@ pub struct ServerSweep {
     pub spent_ms: u64,
     pub unfinished: Option<String>,
     pub known: Vec<Known>,
+    /// The first runs at every point. Empty until the first runs have shown which work, and in schema 1.
+    #[serde(default)]
+    pub workloads: Vec<SweptWorkload>,
+    /// The workloads that run nowhere, each as a phrase with the reason.
+    #[serde(default)]
+    pub left_out: Vec<String>,
     /// The first is [`Kind::PowerLoss`].
     pub activities: Vec<Activity>,
 }
@@ -49,6 +57,12 @@ pub struct Activity {
     pub obstacle: Option<String>,
     /// Whether another shard has it.
     pub is_elsewhere: bool,
+    /// The first runs at every point, and each of the others repeats some. Empty in schema 1.
+    #[serde(default)]
+    pub workloads: Vec<String>,
+    /// The workloads with which it cannot be tried, each with the reason.
+    #[serde(default)]
+    pub left_out: BTreeMap<String, String>,
     /// `None` until its file calls have been recorded.
     pub points: Option<Vec<Point>>,
     pub runs: Vec<Batch>,
@@ -79,7 +93,7 @@ pub enum Kind {
 pub struct Batch {
     /// Relative to the sweep.
     pub dir: String,
-    /// The indices of its points, in the order of the plan; none if it records the file calls.
+    /// The indices of its points, in the order of the plan; none if it records the file calls. They have the same workload.
     pub points: Vec<usize>,
     /// `None` until the run has finished.
     pub result: Option<Measured>,
@@ -114,7 +128,7 @@ impl Record for ServerSweep {
     const COMMAND: &str = "sweep-servers";
     const NOUN: &str = "sweep";
     const FILES: &[&str] = &[SERVERS];
-    const SCHEMA: u32 = 1;
+    const SCHEMA: u32 = 2;
 
     fn head(&self) -> Head {
         Head {

@@ -63,6 +63,7 @@ impl Summarized for ServerSweep {
             id: short_id(),
             spent_ms: found.iter().map(|it| it.1.spent_ms).sum(),
             unfinished: (!missing.is_empty()).then(|| missing.join("; ")),
+            schema: found.iter().map(|it| it.1.schema).fold(0, u32::max),
             shard: None,
             is_merged: true,
             ..found[0].1.clone()
@@ -73,8 +74,15 @@ impl Summarized for ServerSweep {
             activity.runs.clear();
         }
         let dir = store::create(results, &merged)?;
-        for (number, (from, shard)) in (1..).zip(found) {
+        for (number, (from, mut shard)) in (1..).zip(found) {
             merged.known.retain(|it| shard.known.contains(it));
+            shard.note_single_workload();
+            for phrase in &shard.left_out {
+                merged.leave_out(phrase);
+            }
+            if merged.workloads.is_empty() {
+                merged.workloads = shard.workloads;
+            }
             for (index, mut own) in shard
                 .activities
                 .into_iter()

@@ -37,6 +37,7 @@ impl Activity {
         let mut on = toml! { file = "*" call = "write" nth = 1_000_000_000 };
         let mut fault = "kill";
         match point {
+            Some(Point::Repeated { point, .. }) => return self.fault_of(Some(point)),
             Some(Point::PowerLoss) => {
                 return toml! { fault = "power-loss" target = "all" for = "1ms" };
             }
@@ -93,13 +94,13 @@ impl Script<'_> {
                 activity.fault_of(points.get(position).map(|&it| &activity.points()[it]));
             fault.insert("name".to_owned(), name.as_str().into());
             faults.push(fault);
-            script.wait_for_writes(FEW_WRITES);
+            script.wait_for_service();
             if position > 0 {
                 script.wait_for_minority();
             }
             script.add_round(&name, position);
         }
-        script.wait_for_writes(FEW_WRITES);
+        script.wait_for_service();
         if activity.is_catch_up() {
             script.step("heal", "source-down");
         }
@@ -128,6 +129,23 @@ impl Script<'_> {
 
     fn wait_for_writes(&mut self, count: i64) {
         self.wait_for(toml! { writes = count });
+    }
+
+    /// Waits until the servers work. Renewals would pass with a wrong token counter, so a lock must also be granted,
+    /// if the workload keeps releasing them.
+    fn wait_for_service(&mut self) {
+        self.wait_for_writes(FEW_WRITES);
+        let params = self.plain.workload.params();
+        if params.iter().any(|param| param.name == "writes-per-hold") {
+            self.wait_for(toml! { op = "acquire" });
+        }
+    }
+
+    /// Pauses or resumes the workload, unless it has holders: one that stops renewing would look like a fault.
+    fn run_workloads(&mut self, names: &[&str]) {
+        if !self.plain.has_resource() {
+            self.step("workload", names.to_vec());
+        }
     }
 
     /// Writes show only that a majority has recovered from the previous point.
@@ -164,7 +182,6 @@ impl Script<'_> {
     }
 
     fn add_round(&mut self, point: &str, position: usize) {
-        let pause = Vec::<String>::new();
         match &self.activity.kind {
             Kind::PowerLoss | Kind::Partitions => {
                 self.step("start", point);
@@ -185,7 +202,7 @@ impl Script<'_> {
             }
             Kind::Command(fault) => {
                 let name = format!("{fault}-{}", position + 1);
-                self.step("workload", pause);
+                self.run_workloads(&[]);
                 self.step("wait", HOLD);
                 self.step("start", point);
                 // The crash may make the command fail.
@@ -195,14 +212,14 @@ impl Script<'_> {
                 );
                 self.await_crash(point, |it| it.step("wait", "500ms"));
                 self.wait_for(toml! { end = name });
-                self.step("workload", self.plain.workload.name());
+                self.run_workloads(&[self.plain.workload.name()]);
             }
             Kind::Function { function, .. } => {
                 self.wait_for(toml! { op = (function.as_str()) type = "invoke" });
-                self.step("workload", pause);
+                self.run_workloads(&[]);
                 self.step("start", point);
                 self.await_crash(point, |it| it.step("wait", "500ms"));
-                self.step("workload", self.plain.workload.name());
+                self.run_workloads(&[self.plain.workload.name()]);
             }
         }
         if self.is_recording && position == 0 {

@@ -73,11 +73,8 @@ impl Activity {
     /// The points, as far as its runs tell them.
     pub fn derive_points(&self, may_cut_power: bool) -> Option<Vec<Point>> {
         self.fixed_points().or_else(|| {
-            Some(crash_points(
-                &self.kind,
-                &self.recording()?.calls,
-                may_cut_power,
-            ))
+            let crashes = crash_points(&self.kind, &self.recording()?.calls, may_cut_power);
+            Some(self.with_repeated_points(crashes))
         })
     }
 
@@ -112,6 +109,21 @@ impl Activity {
         self.obstacle.is_none() && !self.is_elsewhere
     }
 
+    /// Only the points of the first workload count: the calls were recorded with it, and another may use other files.
+    fn is_mostly_unreached(&self) -> bool {
+        let mut reached = 0;
+        let mut missed = 0;
+        for (index, point) in self.points().iter().enumerate() {
+            match self.status(index) {
+                _ if point.is_repeated() => {}
+                Status::NotReached => missed += 1,
+                Status::Passed | Status::Violated => reached += 1,
+                Status::Undecided => {}
+            }
+        }
+        missed > reached
+    }
+
     /// Why the activity cannot count as passed, apart from its findings.
     pub fn gap(&self) -> Option<String> {
         let last = self
@@ -125,7 +137,7 @@ impl Activity {
                 "no verdict on {}{reason}",
                 plural(count as u64, "point")
             )),
-            _ if self.count(Status::NotReached) > self.count_tried() => {
+            _ if self.is_mostly_unreached() => {
                 Some("most of its points were not reached".to_owned())
             }
             _ => None,

@@ -42,6 +42,14 @@ fn violated(points: &[usize], suspect: Option<usize>) -> Measured {
 
 /// Sweeps twelve points of three servers.
 fn sweep(mut run: impl FnMut(&[usize]) -> Measured) -> ServerSweep {
+    sweep_with(&[], |_, points| run(points))
+}
+
+/// The same with these workloads. `run` gets the activity and the points.
+fn sweep_with(
+    workloads: &[&str],
+    mut run: impl FnMut(&Activity, &[usize]) -> Measured,
+) -> ServerSweep {
     let calls = ["log", "db"].map(|it| CallCount {
         call: FileCall::Sync,
         path: it.to_owned(),
@@ -51,20 +59,20 @@ fn sweep(mut run: impl FnMut(&[usize]) -> Measured) -> ServerSweep {
         obstacle: Some(String::new()),
         ..Activity::default()
     };
-    let points = Some(crash_points(&Kind::Writes, &calls, true));
-    let writes = Activity {
+    let mut writes = Activity {
         id: "writes".to_owned(),
         kind: Kind::Writes,
         servers: 3,
-        points,
+        workloads: Vec::from_iter(workloads.iter().map(|&name| name.to_owned())),
         ..Activity::default()
     };
+    writes.points = Some(writes.with_repeated_points(crash_points(&Kind::Writes, &calls, true)));
     let mut all = ServerSweep {
         activities: vec![first, writes],
         ..ServerSweep::default()
     };
     while let Some((index, points)) = all.next_batch() {
-        let result = run(&points);
+        let result = run(&all.activities[index], &points);
         let (_, at) = all.add_run(index, points);
         all.activities[index].runs[at].result = Some(result);
         assert!(at < 50, "the sweep does not end");
@@ -186,4 +194,88 @@ fn an_unverified_or_undecided_crash_is_not_mistaken_for_a_call_that_did_not_occu
         (all.exit(), all.activities[1].count_tried()),
         (Exit::Inconclusive, 11)
     );
+}
+
+const WORKLOADS: [&str; 4] = ["set", "lock", "ids", "watch"];
+
+#[test]
+fn the_first_workload_keeps_every_point_and_the_others_share_them() {
+    let mut order = Vec::new();
+    let all = sweep_with(&WORKLOADS, |activity, points| {
+        let workload = activity.workload_of(points).unwrap();
+        assert!(
+            points
+                .iter()
+                .all(|&it| activity.workload_of(&[it]) == Some(workload))
+        );
+        order.push(workload.to_owned());
+        passed(points)
+    });
+    assert_eq!(order, ["set", "lock", "set", "ids", "set", "watch"]);
+    let activity = &all.activities[1];
+    let (own, repeated) = activity.points().split_at(12);
+    for point in own {
+        assert!(!point.is_repeated());
+        assert_eq!(
+            repeated.iter().filter(|it| it.original() == point).count(),
+            1
+        );
+    }
+    assert_eq!((all.exit(), activity.count_tried()), (Exit::Passed, 24));
+    assert!(activity.untried_workloads().is_empty());
+}
+
+#[test]
+fn a_bug_that_only_one_workload_sees_is_found_and_named_with_it() {
+    for guilty in &WORKLOADS[1..] {
+        let all = sweep_with(&WORKLOADS, |activity, points| {
+            if activity.workload_of(points) == Some(guilty) {
+                violated(points, Some(points[0]))
+            } else {
+                passed(points)
+            }
+        });
+        let activity = &all.activities[1];
+        assert_eq!(
+            (all.exit(), activity.count(Status::Violated)),
+            (Exit::Violation, 4)
+        );
+        let [_, markdown] = super::page::pages(&all);
+        assert!(
+            markdown.contains(&format!(" of log, with {guilty}")),
+            "{markdown}"
+        );
+    }
+}
+
+#[test]
+fn a_workload_without_a_verdict_is_named_and_does_not_stand_in_for_the_first() {
+    let missing = |names: &'static [&str]| {
+        sweep_with(&WORKLOADS, move |activity, points| {
+            let mut result = passed(points);
+            if names.contains(&activity.workload_of(points).unwrap()) {
+                result.reached.clear();
+                result.missed = points.to_vec();
+            }
+            result
+        })
+    };
+    let mut all = missing(&["lock", "ids"]);
+    all.activities[1]
+        .left_out
+        .insert("job".to_owned(), "it is invalid".to_owned());
+    assert_eq!(all.exit(), Exit::Passed);
+    let sentence = all.row(&all.activities[1]).sentence;
+    assert!(
+        sentence.ends_with("; not tried with lock, ids, job"),
+        "{sentence}"
+    );
+    for page in super::page::pages(&all) {
+        assert!(page.contains("not tried with lock, ids"), "{page}");
+        assert!(
+            page.contains("not tried with job, because it is invalid"),
+            "{page}"
+        );
+    }
+    assert_eq!(missing(&["set"]).exit(), Exit::Inconclusive);
 }

@@ -65,7 +65,7 @@ pub(super) async fn remove_unimplemented(space: &mut Space, observer: Observer<'
             let name = workload.name();
             space.workloads.retain(|it| it.workload.name() != name);
             left_out.push(format!(
-                "the workload {name}: its functions have the same names as those of {rival}, and the client implements them for {rival}; `--workload {name}` tests it anyway"
+                "the workload {name}: its functions have the same names as those of {rival}, and the client implements them for {rival}; a search with `--workload {name}` tests it anyway"
             ));
         }
     }
