@@ -181,8 +181,8 @@ async fn check_history(args: &CheckArgs) -> Exit {
             }
         }
         print_verdicts(&history, &properties);
-        if history.header.is_of_run()
-            && let Some(hint) = report::impact::precision_hint(&impacts)
+        if let Some(run) = &job.run
+            && let Some(hint) = run.precision_hint(&impacts)
         {
             output::eprintln(format_args!("hint: {hint}"));
         }

@@ -181,6 +181,11 @@ fn evidence_path_parser() -> impl TypedValueParser<Value = PathBuf> {
     clap::builder::PathBufValueParser::new().try_map(crate::publish::evidence::resolve)
 }
 
+/// Parses the directory of one result. That of a suite or a strategy means its `latest`.
+fn result_path_parser() -> impl TypedValueParser<Value = PathBuf> {
+    evidence_path_parser().try_map(super::result_dirs::one_result)
+}
+
 /// Parses a repeat count of at least 1.
 fn repeat_count_parser() -> impl TypedValueParser<Value = usize> {
     clap::value_parser!(u16).range(1..).map(usize::from)
@@ -343,10 +348,10 @@ pub struct TrendsArgs {
 #[derive(Debug, Args)]
 pub struct CompareArgs {
     /// The directory of a suite run, a search, a sweep or a single run.
-    #[arg(value_parser = evidence_path_parser())]
+    #[arg(value_parser = result_path_parser())]
     pub a: PathBuf,
     /// The directory to compare it with.
-    #[arg(value_parser = evidence_path_parser())]
+    #[arg(value_parser = result_path_parser())]
     pub b: PathBuf,
 }
 
@@ -381,9 +386,9 @@ pub struct PruneArgs {
 #[derive(Debug, Args)]
 pub struct PublishArgs {
     /// The directories of suite runs, single runs or published reports; of one search; or of
-    /// sweeps, several of which become a census.
+    /// sweeps, several of which become a census. `results/NAME` means `results/NAME/latest`.
     #[arg(required = true, value_name = "DIR")]
-    #[arg(value_parser = evidence_path_parser())]
+    #[arg(value_parser = result_path_parser())]
     pub dirs: Vec<PathBuf>,
     /// The report's directory; by default results/published/SUITE.
     #[arg(long, value_name = "DIR")]
@@ -403,6 +408,7 @@ pub struct PublishArgs {
 #[derive(Debug, Args)]
 pub struct VerifyArgs {
     /// The directory of a published report, a search, a sweep or a census.
+    #[arg(value_parser = result_path_parser())]
     pub report: PathBuf,
     #[command(flatten)]
     pub custom: CustomCheckerArgs,
@@ -439,7 +445,7 @@ pub struct PowerArgs {
 #[derive(Debug, Args)]
 pub struct ShrinkArgs {
     /// The directory of a run with a violation.
-    #[arg(value_parser = evidence_path_parser())]
+    #[arg(value_parser = result_path_parser())]
     pub run: PathBuf,
     /// The time limit for the search.
     #[arg(long, default_value = "10m", value_name = "DURATION")]

@@ -29,6 +29,7 @@ pub mod prune;
 pub mod publish;
 pub mod render;
 pub mod replay;
+mod result_dirs;
 pub mod run;
 pub mod schema;
 pub mod serve;

@@ -39,8 +39,8 @@ pub(super) struct SuiteSelection<'a> {
     pub system_params: &'a [String],
     /// Overrides the suite's image.
     pub image: Option<&'a str>,
-    /// Whether to skip cells whose system is not installed.
-    pub if_installed: bool,
+    /// Whether to skip cells whose system is not installed; `None` if the command has no such flag.
+    pub if_installed: Option<bool>,
     /// Whether the cells run in an exact guest, whose support for their faults counts.
     pub is_exact: bool,
 }
@@ -123,7 +123,8 @@ pub(super) async fn select_runnable_cells(
     if !problems.errors.is_empty() {
         return Err(print_spec_errors(problems.errors));
     }
-    let is_optional = |cell: &Cell| selection.if_installed || cell.if_installed;
+    let skips_uninstalled = selection.if_installed == Some(true);
+    let is_optional = |cell: &Cell| skips_uninstalled || cell.if_installed;
     (suite.cells).retain(|cell| !is_optional(cell) || !problems.is_uninstalled(cell));
     let lacks_system = suite.cells.iter().any(|cell| problems.is_uninstalled(cell));
     for (name, why) in &problems.missing {
@@ -137,7 +138,7 @@ pub(super) async fn select_runnable_cells(
             output::error(format_args!("{name}: {why}"));
         }
         output::error("no system of the suite is installed");
-        return Err(if selection.if_installed {
+        return Err(if skips_uninstalled {
             Exit::Nothing
         } else {
             Exit::Usage
@@ -151,7 +152,7 @@ pub(super) async fn select_runnable_cells(
         output::error(refusal);
     }
     output::eprintln(HINT);
-    if lacks_system {
+    if lacks_system && selection.if_installed.is_some() {
         output::eprintln("hint: `--if-installed` skips systems that are not installed");
     }
     Err(Exit::Usage)

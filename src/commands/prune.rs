@@ -20,6 +20,7 @@ pub fn prune(args: &PruneArgs) -> Exit {
             args.results.display()
         ));
     }
+    super::result_dirs::warn_unless_root(&args.results);
     let keep = usize::try_from(args.keep).unwrap_or(usize::MAX);
     let read_other = |dir: &Path| {
         // A directory that was renamed belongs to the user.

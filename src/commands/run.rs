@@ -92,7 +92,7 @@ async fn load_selected_suite(args: &RunArgs, interrupt: &Interrupt) -> Result<Su
         cells: &args.cell,
         system_params: &args.system_param,
         attach: args.attach.as_deref(),
-        if_installed: args.if_installed,
+        if_installed: Some(args.if_installed),
         is_exact: args.exact,
         ..SuiteSelection::from_backend_args(&args.backend)
     };

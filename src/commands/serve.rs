@@ -54,6 +54,7 @@ pub async fn serve(args: ServeArgs) -> Exit {
             return Exit::Usage;
         }
     };
+    super::result_dirs::warn_unless_root(&args.results);
     let address = SocketAddr::from((Ipv4Addr::LOCALHOST, args.port));
     let bound = TcpListener::bind(address).await;
     let bound = bound.and_then(|listener| Ok((listener.local_addr()?, listener)));

@@ -11,10 +11,20 @@ use report::{compare, printable};
 
 use crate::base::output;
 use crate::commands::cli::{CompareArgs, TrendsArgs};
+use crate::runner::progress::display_path;
 use crate::strategies::kinds;
 
 /// Prints each cell's outcome in each suite run, and each violation with its first occurrence.
 pub fn trends(args: &TrendsArgs) -> Exit {
+    if let Some(series) = super::result_dirs::series_meant_by(&args.suite) {
+        output::error(format_args!(
+            "{} is not the directory of one suite, or of one system's searches, sweeps or assessments",
+            args.suite.display()
+        ));
+        let example = printable(&display_path(&series)).into_owned();
+        output::eprintln(format_args!("hint: pass a directory such as {example}"));
+        return Exit::Nothing;
+    }
     let trends = kinds::trends(&args.suite, args.last);
     for why in &trends.skipped {
         output::eprintln(printable(&format!("skipped: {why}")));
@@ -25,7 +35,7 @@ pub fn trends(args: &TrendsArgs) -> Exit {
             args.suite.display()
         ));
         output::eprintln(
-            "hint: pass results/<suite>, results/explore-<system> or results/sweep-<system>",
+            "hint: pass results/<suite>, results/explore-<system>, results/sweep-<system> or results/assess-<system>",
         );
         return Exit::Nothing;
     };

@@ -24,7 +24,7 @@ use crate::strategies::sweep::page::census;
 use crate::strategies::sweep::record::Sweep;
 use crate::strategies::sweep::store;
 
-pub(super) const CENSUS: &str = "census.json";
+pub const CENSUS: &str = "census.json";
 
 /// A record of which a census may have several.
 pub(super) trait Comparable: Publishable + Clone {

@@ -19,6 +19,7 @@ use std::path::{Path, PathBuf};
 use anyhow::anyhow;
 use report::result::Exit;
 
+pub use self::census::CENSUS;
 pub use self::publisher::Options;
 use self::verifier::Verifier;
 use crate::base::error::Failure;

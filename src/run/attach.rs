@@ -176,9 +176,11 @@ impl Attacher {
             }
         }
         if is_refused {
-            output::eprintln(
-                "hint: `--cell` selects cells; `schism docs attach` lists what can run",
-            );
+            // Only `run` has several cells here, and the flag that selects them.
+            if suite.cells.len() > 1 {
+                output::eprintln("hint: `--cell` selects cells");
+            }
+            output::eprintln("hint: `schism docs attach` lists what can run");
             return Err(Exit::Usage);
         }
         Ok(())

@@ -230,6 +230,12 @@ fn describe_environment(
         let ids = serde_json::json!(super::header::random_fault_ids(run));
         set(report::result::RANDOM_FAULTS, ids.to_string());
     }
+    if run.suite_cell.has_unused_probe() {
+        set(
+            report::result::UNUSED_PROBE,
+            "available, but off".to_owned(),
+        );
+    }
     facts.extend(image);
     facts
 }

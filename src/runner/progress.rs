@@ -257,8 +257,8 @@ pub fn print_suite_results(dir: &Path, night: &Night, record: &Record, exit: Exi
         true => terminal::suite(&cells, terminal::width()),
         false => terminal::brief_suite(&cells, terminal::width()),
     });
-    let mut impacts = cells.iter().filter_map(|cell| cell.run.impact());
-    if let Some(hint) = impacts.find_map(|impacts| report::impact::precision_hint(&impacts)) {
+    let hint_of = |cell: &report::Cell<'_>| cell.run.precision_hint(&cell.run.impact()?);
+    if let Some(hint) = cells.iter().find_map(hint_of) {
         output::line(format_args!("hint: {hint}"));
     }
     // Outside the table, so that a fingerprint can be copied.

@@ -211,3 +211,45 @@ fn a_fault_with_hit_but_no_target_is_refused() {
     let suite = GOOD.replace("target = \"n1\"", "hit = \"n1\"");
     assert_refused(&suite, 2, &["set `target`"]);
 }
+
+#[test]
+fn an_error_in_an_extension_underlines_its_own_line_or_none() {
+    for (own, shown) in [
+        ("[roles]\nstore = 1", Some("3 | store = 1")),
+        (
+            "[params]\nelection-timeout = '0s'",
+            Some("3 | election-timeout"),
+        ),
+        ("client = false", None),
+    ] {
+        let dir = tempfile::tempdir().unwrap();
+        write(
+            &dir,
+            "db/system.toml",
+            format!("extends = 'conclave'\n{own}\n"),
+        );
+        write(
+            &dir,
+            "s.toml",
+            "name = 's'\n[[cell]]\nid = 'c'\nsystem = './db'\nworkload = 'set'\n",
+        );
+        let errors = assert_exits(2, &dir, &["plan", "s.toml"]).stderr;
+        assert_contains(&errors, &["system.toml", shown.unwrap_or_default()]);
+        assert!(!errors.contains("| extends"), "{errors}");
+    }
+}
+
+#[test]
+fn only_a_command_with_that_flag_recommends_if_installed() {
+    let dir = tempfile::tempdir().unwrap();
+    let definition = "extends = 'conclave'\nversion = 'no-such-program --version'";
+    write(&dir, "db/system.toml", definition);
+    let cell =
+        |id, system| format!("[[cell]]\nid = '{id}'\nsystem = '{system}'\nworkload = 'set'\n");
+    write(&dir, "s.toml", format!("name = 's'\n{}", cell("a", "./db")));
+    for (args, has_flag) in [(["run", "s.toml"], true), (["sweep", "./db"], false)] {
+        let errors = assert_exits(2, &dir, &args).stderr;
+        assert_contains(&errors, &["no-such-program"]);
+        assert_eq!(errors.contains("--if-installed"), has_flag, "{errors}");
+    }
+}

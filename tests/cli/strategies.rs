@@ -218,6 +218,33 @@ fn check(it: &Strategy) {
     schism(&format!("publish results/{name}/latest --out site"), 0, "");
     schism("verify site", 0, "");
 
+    // The directory that `trends` takes means its latest result, and no other directory is reported as damaged.
+    schism(&format!("publish results/{name} --out again"), 0, "");
+    schism(
+        &format!("compare results/{name} {}", violated.display()),
+        0,
+        "new:",
+    );
+    for command in ["publish", "verify", "shrink", "replay", "compare site"] {
+        schism(
+            &format!("{command} results"),
+            2,
+            "name one, such as results/",
+        );
+    }
+    schism(
+        &format!("prune results/{name} --keep 1"),
+        0,
+        "only one suite or system",
+    );
+    for wrong in ["results".to_owned(), format!("results/{name}/latest")] {
+        schism(
+            &format!("trends {wrong}"),
+            5,
+            "pass a directory such as results/",
+        );
+    }
+
     // Only the older pass may be pruned, and only while nobody needs it.
     let prune = "prune results --keep 1 --all-kinds";
     for file in [

@@ -419,6 +419,17 @@ impl System {
         self.locate_error(SpecError::at(&self.path, &self.source, span, message))
     }
 
+    /// The place of an entry's name in a table such as `[roles]`; `0..0` if it has no such entry.
+    fn span_of_entry(&self, table: &str, name: &str) -> Range<usize> {
+        let find = || {
+            let definition = toml::de::DeTable::parse(&self.source).ok()?;
+            let entries = definition.get_ref().get(table)?.get_ref().as_table()?;
+            let (key, _) = entries.iter().find(|(key, _)| key.get_ref() == name)?;
+            Some(key.span())
+        };
+        find().unwrap_or(0..0)
+    }
+
     /// Moves an error in [`System::definition_text`] to its place in the file. The two differ for a
     /// system that extends another.
     pub fn locate_error(&self, error: SpecError) -> SpecError {

@@ -31,7 +31,8 @@ pub(crate) fn unmet_obligations(evidence: &Evidence<'_>) -> Vec<String> {
             .windows(2)
             .all(|pair| author(pair[0]) == author(pair[1]))
     {
-        "one holder did all the work, so no failover was tested: add a fault with `target = \"holder\"`"
+        "one holder did all the work, so no failover was tested: the cell needs a fault with \
+         `target = \"holder\"` that outlasts the lease"
     } else if evidence.obligations.handover && each_key_has_one_token(&work) {
         "no `key` was written with two different tokens, so no write could be stale: give all writes \
          to the resource one `key`, and each the `token` of its own grant"

@@ -287,7 +287,7 @@ pub fn stoppage(impacts: &[Impact]) -> Option<&'static str> {
 pub fn precision_hint(impacts: &[Impact]) -> Option<&'static str> {
     let mut outages = (impacts.iter()).flat_map(|it| it.outage.iter().chain(&it.worst_group));
     outages.any(|it| !it.probed && is_imprecise(it)).then_some(
-        "to measure an outage precisely, set `probe = true` in the cell, or run with `--probe`",
+        "to measure an outage precisely, set `probe = true` in the cell (without a suite, `--probe`)",
     )
 }
 

@@ -76,7 +76,7 @@ fn write_impact_table(out: &mut String, run: &RunResult) -> fmt::Result {
     if impacts.len() > ROWS_MAX {
         writeln!(out, "\n{} more in `result.json`.", impacts.len() - ROWS_MAX)?;
     }
-    if let Some(hint) = impact::precision_hint(&impacts) {
+    if let Some(hint) = run.precision_hint(&impacts) {
         writeln!(out, "\n{}.", text::capitalised(hint))?;
     }
     writeln!(out)

@@ -44,6 +44,10 @@ pub const UNUSED_PARAMETERS: &str = "unused parameters";
 #[doc(hidden)]
 pub const DECLARED_PARAMETERS: &str = "declared parameters";
 
+/// The key in [`RunResult::environment`] of a run that sent no probe writes, although its cell accepts `probe = true`.
+#[doc(hidden)]
+pub const UNUSED_PROBE: &str = "probe writes";
+
 /// The key in [`RunResult::environment`] for the ids of the faults that were drawn at random, in JSON.
 #[doc(hidden)]
 pub const RANDOM_FAULTS: &str = "random faults";

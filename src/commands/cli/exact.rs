@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 
-use super::{CustomCheckerArgs, evidence_path_parser};
+use super::{CustomCheckerArgs, result_path_parser};
 
 /// Arguments of `schism replay`.
 #[derive(Debug, Args)]
@@ -13,6 +13,7 @@ use super::{CustomCheckerArgs, evidence_path_parser};
 )]
 pub struct ReplayArgs {
     /// The directory of a run of `--exact` or `capture`, or a bundle.
+    #[arg(value_parser = result_path_parser())]
     pub run: PathBuf,
     /// Stop at a time such as 9.5s, or at an event number, and run the command or print stack dumps.
     #[arg(long, value_name = "TIME|EVENT")]
@@ -45,7 +46,7 @@ pub struct ReplayArgs {
 #[command(after_help = "`schism docs exact` describes exact runs and their limits.")]
 pub struct CaptureArgs {
     /// The directory of a run with a violation.
-    #[arg(value_parser = evidence_path_parser())]
+    #[arg(value_parser = result_path_parser())]
     pub run: PathBuf,
     /// The time limit for all attempts.
     #[arg(long, default_value = "10m", value_name = "DURATION")]

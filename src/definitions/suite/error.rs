@@ -10,7 +10,8 @@ use report::result::Exit;
 pub fn render(error: &SpecError, styled: bool) -> String {
     let end = error.span.end.clamp(error.span.start, error.source.len());
     let start = error.span.start.min(end);
-    let mut group = if error.source.is_empty() {
+    // An error about the whole file would otherwise underline its first line.
+    let mut group = if error.source.is_empty() || error.span == (0..0) {
         let message = error.in_words();
         annotate_snippets::Group::with_title(Level::ERROR.primary_title(message))
     } else {

@@ -72,14 +72,29 @@ impl Cell {
         self.workload.name() == workloads::STATUS && self.should_fail_over()
     }
 
+    /// Whether the cell sends no probe writes, but would accept `probe = true`.
+    pub fn has_unused_probe(&self) -> bool {
+        !self.sends_probes && self.probe_obstacle().is_none()
+    }
+
     /// Why the cell cannot send probe writes, with the remedy.
     fn probe_obstacle(&self) -> Option<(&'static str, &'static str)> {
-        if self.system.probe_function().is_none() {
+        if self.is_observed() {
+            Some((
+                "an observed application has no client that could send probe writes",
+                "remove `probe`",
+            ))
+        } else if self.command.is_some() {
+            Some((
+                "a cell with a `command` has no client that could send probe writes",
+                "remove `probe`",
+            ))
+        } else if self.system.probe_function().is_none() {
             Some((
                 "this system does not say how to probe it",
                 "if its client keeps keys apart, add `probe = \"write\"` or `probe = \"add\"` to system.toml",
             ))
-        } else if !self.has_writes() || self.command.is_some() || self.is_scripted() {
+        } else if !self.has_writes() || self.is_scripted() {
             Some((
                 "a probe needs a workload that writes",
                 "use one such as `set` or `register`",
@@ -99,6 +114,36 @@ impl Cell {
 mod tests {
     use super::super::parse;
     use super::super::settings_tests::parse_cell;
+
+    #[test]
+    fn a_probe_is_offered_exactly_where_it_is_accepted() {
+        let application = concat!(env!("CARGO_MANIFEST_DIR"), "/systems/locked-job");
+        for (keys, refusal) in [
+            ("system = 'conclave'\nworkload = 'set'".to_owned(), None),
+            ("system = 'conclave'".to_owned(), Some("use one such as")),
+            (
+                "system = 'conclave'\ncommand = 'true'".to_owned(),
+                Some("remove `probe`"),
+            ),
+            (
+                "system = 'kafka'\nworkload = 'message-log'".to_owned(),
+                Some("to system.toml"),
+            ),
+            (format!("system = '{application}'"), Some("remove `probe`")),
+        ] {
+            let text = format!("name = 's'\n[[cell]]\nid = 'c'\n{keys}");
+            let plain = parse("s.toml", &text).unwrap();
+            assert_eq!(
+                plain.cells[0].has_unused_probe(),
+                refusal.is_none(),
+                "{keys}"
+            );
+            match parse("s.toml", &format!("{text}\nprobe = true")) {
+                Ok(probed) => assert!(refusal.is_none() && !probed.cells[0].has_unused_probe()),
+                Err(error) => assert!(error.help.unwrap().contains(refusal.unwrap()), "{keys}"),
+            }
+        }
+    }
 
     #[test]
     fn only_a_fault_of_the_default_length_awaits_a_failover() {

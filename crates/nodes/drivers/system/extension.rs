@@ -141,6 +141,13 @@ impl Extension {
         if error.path != self.path || error.source == self.source {
             return error;
         }
+        // An error about the whole definition has no line, so it is neither written nor inherited.
+        if error.span == (0..0) {
+            return SpecError {
+                source: self.source.clone(),
+                ..error
+            };
+        }
         let tables = DeTable::parse(&error.source)
             .ok()
             .zip(DeTable::parse(&self.source).ok());
@@ -151,13 +158,16 @@ impl Extension {
             .lines()
             .nth(error.place().0 - 1)
             .unwrap_or_default();
-        let inherited = span
-            .is_none()
-            .then(|| format!("this line is inherited: {}", line.trim()));
+        let inherited = format!("this line is inherited: {}", line.trim());
+        let help = match (&span, error.help) {
+            (Some(_), help) => help,
+            (None, Some(help)) => Some(format!("{inherited}\n{help}")),
+            (None, None) => Some(inherited),
+        };
         SpecError {
             source: self.source.clone(),
             span: span.unwrap_or(self.base.span()),
-            help: error.help.or(inherited),
+            help,
             ..error
         }
     }
@@ -344,6 +354,16 @@ fn written_span(
         if let Some(found) = written_span_within(value.get_ref(), own_value.get_ref(), span) {
             return Some(found);
         }
+        // The rest of a joined list is inherited.
+        if let (DeValue::Array(all), DeValue::Array(written)) =
+            (value.get_ref(), own_value.get_ref())
+            && all
+                .iter()
+                .skip(written.len())
+                .any(|it| it.span().contains(&span.start))
+        {
+            return None;
+        }
         let pairs = [
             (key.span(), own_key.span()),
             (value.span(), own_value.span()),
@@ -467,10 +487,59 @@ mod tests {
             ("= 7", "= [7]", 7, "must be a string"),
             ("snapshot", "snapshoot", 8, "invalid type"),
             ("hz = 7", "appendfsync = 'no'", 2, "no effect"),
+            (
+                "params.hz = 7",
+                "params.hz = 7\nroles.store = 1",
+                8,
+                "no service",
+            ),
+            (
+                "hz = 7",
+                "hz = 7\nparams.lock-delay = 'soon'",
+                8,
+                "duration",
+            ),
         ] {
             let error = parse_definition(&LIBRARY.replace(from, to)).unwrap_err();
             assert_eq!(error.place().0, line, "{error}");
             assert!(error.message.contains(expected), "{error}");
+        }
+    }
+
+    #[test]
+    fn an_error_blames_no_written_line_for_what_is_missing_or_inherited() {
+        let missing = parse_definition("extends = 'etcd'\nclient = false").unwrap_err();
+        assert_eq!(missing.span, 0..0, "{missing}");
+        assert!(!missing.help.unwrap().contains("inherited"));
+
+        let root = tempfile::tempdir().unwrap();
+        let entry = |params: &str| {
+            format!(
+                "documented = [{{ fingerprint = 'lost-writes', about = 'It is so.', url = 'https://example.org', {params} }}]"
+            )
+        };
+        let base = "client = 'c'\nstart = 's'\nroles.db = 1\nparams.mode = 'a'";
+        let base = base.replace(
+            "start = 's'",
+            "services = { s = 's', db = { start = 'd', on = 'db' } }",
+        );
+        fs::create_dir_all(root.path().join("base")).unwrap();
+        fs::create_dir_all(root.path().join("own")).unwrap();
+        let base = format!("{base}\n{}", entry("params = { mode = 'a' }"));
+        fs::write(root.path().join("base/system.toml"), base).unwrap();
+        for (own, inherited) in [
+            ("services.db = false".to_owned(), "db = 1"),
+            (format!("params.mode = 1\n{}", entry("")), "mode = 'a'"),
+        ] {
+            let text = format!("# Mine.\nextends = '../base'\n{own}");
+            fs::write(root.path().join("own/system.toml"), text).unwrap();
+            let error = System::load(&root.path().join("own")).unwrap_err();
+            assert_eq!(error.place().0, 2, "{error}");
+            let help = error.help.unwrap();
+            assert!(
+                help.starts_with("this line is inherited") && help.contains(inherited),
+                "{help}"
+            );
         }
     }
 

@@ -211,19 +211,30 @@ impl System {
     /// A template or parameter is invalid, or a template rejects its parameters.
     pub fn validate(&self, nodes: usize, params: &Params) -> Result<(), SpecError> {
         self.render_all_templates(nodes, params)?;
-        let error = |message: String| self.error_at(0..0, message);
+        let error = |name: &str, message: String| {
+            let variable = variable_name_of(name);
+            // A value that a suite or a flag has set is on no line of the definition.
+            let is_default = find_param(params, &variable) == find_param(&self.defaults, &variable);
+            let span = if is_default {
+                self.span_of_entry("params", name)
+            } else {
+                0..0
+            };
+            self.error_at(span, message)
+        };
         if self.events.is_some()
             && find_param(params, LEASE).is_some()
             && self.lease_ns(params).is_none()
         {
             return Err(error(
+                LEASE,
                 "`lease` must be a duration, such as \"15s\"".to_owned(),
             ));
         }
-        params
-            .iter()
-            .try_for_each(|(name, value)| validate_harness_param(name, value))
-            .map_err(|invalid| error(invalid.to_string()))
+        for (name, value) in params.iter() {
+            validate_harness_param(name, value).map_err(|why| error(name, why.to_string()))?;
+        }
+        Ok(())
     }
 
     /// Warnings about parameters that may not have the intended effect. An unused parameter is not

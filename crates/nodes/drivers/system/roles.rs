@@ -135,8 +135,11 @@ impl System {
             .iter()
             .find(|&&role| !services().any(|on| on.roles().iter().any(|name| name == role)))
         {
-            Some(role) => Err(at(0..0, format!("no service runs on the role `{role}`"))
-                .help(format!("give a service `on = \"{role}\"`"))),
+            Some(role) => Err(at(
+                self.span_of_entry("roles", role),
+                format!("no service runs on the role `{role}`"),
+            )
+            .help(format!("give a service `on = \"{role}\"`"))),
             None => Ok(()),
         }
     }
@@ -188,6 +191,7 @@ follow = "audit.log"
         for (from, to, line, message) in [
             ("db = 1", "db = 0", 2, "1 to 25"),
             ("db = 1", "leader = 1", 2, "role name"),
+            ("db = 1", "db = 1\nidle = 1", 3, "no service"),
             ("quorum = 1", "quorum = 4", 3, "quorum"),
             ("exit status 1", "1", 5, "not an exit"),
             ("restart =", "restrat =", 5, "unknown field"),

@@ -29,7 +29,7 @@ impl Page<'_> {
                     @if !omitted.is_empty() { p.muted { "The rest is in result.json." } }
                 }
             }
-            @if let Some(hint) = impact::precision_hint(&self.impacts) {
+            @if let Some(hint) = self.run.precision_hint(&self.impacts) {
                 p.muted { @for (index, part) in text::capitalised(hint).split('`').enumerate() {
                     @if index % 2 == 1 { code { (part) } } @else { (part) }
                 } "." }

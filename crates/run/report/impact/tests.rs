@@ -66,6 +66,18 @@ fn an_imprecise_outage_is_a_range_with_a_hint() {
 }
 
 #[test]
+fn a_run_recommends_a_probe_only_if_its_cell_accepts_one() {
+    let mut outage = outage(5000, "during-fault");
+    outage["precision_ms"] = 4900.into();
+    let impacts = [kill(json!({ "outage": outage }))];
+    let mut run = pass_with_outage("during-fault");
+    assert_eq!(run.precision_hint(&impacts), None);
+    run.environment
+        .insert(crate::result::UNUSED_PROBE.to_owned(), String::new());
+    assert!(run.precision_hint(&impacts).is_some());
+}
+
+#[test]
 fn a_label_names_nodes_where_it_can() {
     for (fault, target, leader, expected) in [
         ("freeze", "c1", None, "pause of c1"),

@@ -58,6 +58,15 @@ impl RunResult {
         write(&mut self.environment, impact);
     }
 
+    /// How to measure these outages of the run precisely, if its cell can.
+    #[doc(hidden)]
+    pub fn precision_hint(&self, impacts: &[Impact]) -> Option<&'static str> {
+        if !self.environment.contains_key(super::UNUSED_PROBE) {
+            return None;
+        }
+        crate::impact::precision_hint(impacts)
+    }
+
     /// The entries of `environment`, as `result.json` has them.
     pub(crate) fn environment_facts(&self) -> impl Iterator<Item = (&String, &String)> {
         self.environment.iter().filter(|fact| fact.0 != KEY)
