@@ -21,7 +21,7 @@ use crate::{
     Budget, Count, Declaration, Evidence, Example, Findings, Functions, Law, Reason, Subject,
     ViolationKind,
 };
-use analysis::faults::faults;
+use analysis::faults::active_periods;
 use analysis::holds::{self, ClockError, RENEWS, is_refused_as_held, ttl_of};
 use analysis::host::Host;
 use analysis::leaders::Leaders;
@@ -252,7 +252,7 @@ impl<'h> LockSweep<'h> {
             leaders.extend(group.terms.iter().skip(1).map(|rise| rise.at));
         }
         leaders.sort_unstable();
-        let faults = faults(history);
+        let faults = active_periods(history);
         let spans = faults
             .iter()
             .filter(|fault| !fault.is_non_disruptive())

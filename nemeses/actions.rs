@@ -166,6 +166,11 @@ impl ActionInjection {
         })
     }
 
+    /// Whether the action is a user's command that nothing undoes.
+    fn is_single_command(&self) -> bool {
+        matches!(self.actions.first(), Some((_, Ok(Action::Script(script)))) if script.heal.is_none())
+    }
+
     async fn set_system_errors_expected(&self, expected: bool) -> Result<(), DeploymentError> {
         let strike = self.strike();
         let system = strike.deployment()?;
@@ -230,7 +235,11 @@ impl Injection for ActionInjection {
             }
         }
         if self.services.may_exit() {
+            // A service that exits stays down until healing, so such a fault is never instant.
             self.set_system_errors_expected(true).await?;
+        } else if self.is_single_command() && self.strike().is_endless {
+            // Only `for` or `until` can say that the command's effect outlasts the command.
+            self.strike().mark_instant();
         }
         if matches!(
             self.services,

@@ -360,6 +360,9 @@ Membership faults run the system's [membership hooks](systems.md#membership). Th
 report the expected members, which the history records in the field `members`. A node always joins
 with an empty data directory. Before a member is removed, schism reads its data for the checkers.
 
+Only the change and its reversal excuse an outage. Between them, the new members are an ordinary
+cluster, which must serve and fail over.
+
 ## Process clocks
 
 `clock` and `clock-drift` briefly stop each target process and patch its vDSO, the code through

@@ -298,9 +298,8 @@ impl Nemesis {
         let is_done = |(id, planned): (u64, &PlannedFault)| {
             let mut records = self.run.records();
             let record = records.get_mut(id);
-            let is_endless = planned.for_ns.is_none() && planned.until.is_none();
             record.over
-                || (record.open && is_endless)
+                || (record.open && planned.is_endless())
                 || (record.outcome.end_ns.is_some() && planned.repeats_endlessly())
         };
         loop {

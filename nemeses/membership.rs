@@ -5,6 +5,7 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
+use quorum::Kind;
 use serde_json::json;
 
 use crate::deployment::DeploymentError;
@@ -51,6 +52,22 @@ struct MembershipInjection {
 impl MembershipInjection {
     fn current_members(&self) -> Vec<String> {
         self.strike.run.active_faults().servers.clone()
+    }
+
+    /// Checks that the system lists the members that it should have.
+    async fn compare_members(&self) -> Proof {
+        let _no_change = self.strike.run.membership.lock().await;
+        let (mut reported, mut expected) = (
+            self.strike.deployment()?.reported_members().await?,
+            self.current_members(),
+        );
+        reported.sort();
+        expected.sort();
+        let says = format!("the system lists the members {}", reported.join(", "));
+        match reported == expected {
+            true => Ok(Evidence::new(says, json!({ "members": reported }))),
+            false => Err(format!("{says}, not {}", expected.join(", ")).into()),
+        }
     }
 
     async fn apply_change(
@@ -123,9 +140,8 @@ impl Injection for MembershipInjection {
         strike
             .run
             .update_outcome(strike.id(), |outcome| outcome.resolved = nodes.join(","));
-        // A new member may take any time to catch up.
-        let effect = quorum::Effect::on(quorum::Kind::Degraded, nodes);
-        strike.record_effects(|all| all.push(effect));
+        // The history learns the new members only from the fault's next event.
+        strike.begin_effect(Kind::Degraded, nodes);
         for (change, node) in changes {
             in_use.insert(node.clone());
             self.attempted.push((change, node.clone()));
@@ -136,24 +152,22 @@ impl Injection for MembershipInjection {
         Ok("the membership was changed".to_owned().into())
     }
 
+    // The new members are ready, so the cluster is an ordinary one until the change is reversed.
     async fn verify(&mut self) -> Proof {
-        let _no_change = self.strike.run.membership.lock().await;
-        let (mut reported, mut expected) = (
-            self.strike.deployment()?.reported_members().await?,
-            self.current_members(),
-        );
-        reported.sort();
-        expected.sort();
-        let says = format!("the system lists the members {}", reported.join(", "));
-        match reported == expected {
-            true => Ok(Evidence::new(says, json!({ "members": reported }))),
-            false => Err(format!("{says}, not {}", expected.join(", ")).into()),
-        }
+        let evidence = self.compare_members().await?;
+        self.strike.end_effects(Kind::Degraded);
+        Ok(evidence)
+    }
+
+    async fn recheck(&mut self) -> Proof {
+        self.compare_members().await
     }
 
     async fn heal(&mut self) -> Proof {
         self.strike.attribute_heal_failure_to_system();
         let mut in_use = self.strike.run.membership.lock().await;
+        let nodes = self.attempted.iter().map(|(_, node)| node.as_str());
+        self.strike.begin_effect(Kind::Degraded, nodes);
         for (change, node) in self.attempted.iter().rev() {
             let reverse = match change {
                 MembershipChange::Add => MembershipChange::Remove,
@@ -166,6 +180,6 @@ impl Injection for MembershipInjection {
     }
 
     async fn verify_healed(&mut self) -> Proof {
-        self.verify().await
+        self.compare_members().await
     }
 }

@@ -104,6 +104,11 @@ impl PlannedFault {
         PlannedFault::in_zones(fault, raw, roster, &Zones::new(), timing)
     }
 
+    /// Whether the fault has neither a duration nor a condition that ends it.
+    pub(crate) fn is_endless(&self) -> bool {
+        self.for_ns.is_none() && self.until.is_none()
+    }
+
     /// Like [`PlannedFault::of`], in a cluster that has zones.
     ///
     /// # Errors

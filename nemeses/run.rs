@@ -52,6 +52,8 @@ pub(crate) struct FaultRecord {
     /// What the current injection has done so far.
     pub(crate) effects: Vec<quorum::Effect>,
     effect: Effect,
+    /// Whether the fault acts only once, at its start.
+    pub(crate) is_instant: bool,
     pub(crate) outcome: FaultOutcome,
     /// Whether the fault's `begin` event was reported and its `end` event was not.
     pub(crate) open: bool,
@@ -103,6 +105,7 @@ impl FaultRecord {
         FaultRecord {
             name,
             effect,
+            is_instant: false,
             outcome,
             open: false,
             since_ns: None,
@@ -116,6 +119,12 @@ impl FaultRecord {
             window: None,
             effects: Vec::new(),
         }
+    }
+
+    /// Whether the fault has done its work, and only waits to be healed.
+    fn is_dormant(&self) -> bool {
+        let is_held = self.open && self.outcome.end_ns.is_none();
+        is_held && (self.is_instant || self.effects.iter().all(|it| it.until_ns.is_some()))
     }
 
     fn to_event(&self, phase: Phase, majority: bool) -> NemesisEvent {
@@ -142,7 +151,8 @@ impl FaultRecords {
     pub(crate) fn has_other_disruptive_fault(&self, id: u64) -> bool {
         let mut others = self.faults.iter().filter(|record| record.outcome.id != id);
         others.any(|record| {
-            record.since_ns.is_some() && !record.over && record.effect != Effect::Transparent
+            let is_active = record.since_ns.is_some() && !record.over && !record.is_dormant();
+            is_active && record.effect != Effect::Transparent
         })
     }
 

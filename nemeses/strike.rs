@@ -23,6 +23,8 @@ pub struct Strike {
     pub(crate) params: Params,
     pub(crate) impact: FaultImpact,
     pub(crate) flapping: bool,
+    /// Whether the plan gives the fault neither a duration nor a condition that ends it.
+    pub(crate) is_endless: bool,
     pub(crate) run: Arc<RunState>,
     pub(crate) targets: Arc<dyn Targets>,
     pub(crate) deployment: Option<Arc<dyn Deployment>>,
@@ -91,6 +93,29 @@ impl Strike {
         self.annotate("effects", recorded);
     }
 
+    /// Records an effect on these nodes that begins now, and lasts until [`Strike::end_effects`] or
+    /// the end of the fault.
+    pub(crate) fn begin_effect<'n>(&self, kind: Kind, nodes: impl IntoIterator<Item = &'n str>) {
+        let mut effect = quorum::Effect::on(kind, nodes);
+        effect.from_ns = Some(self.now());
+        self.record_effects(|all| all.push(effect));
+    }
+
+    /// Records that the effects of this kind are over, so that they excuse nothing later.
+    pub(crate) fn end_effects(&self, kind: Kind) {
+        self.record_effects(|all| {
+            for effect in all.iter_mut().filter(|it| it.kind == kind) {
+                effect.until_ns.get_or_insert(self.now());
+            }
+        });
+    }
+
+    /// Records that the fault acts only once, at its start.
+    pub(crate) fn mark_instant(&self) {
+        self.run.records().get_mut(self.id).is_instant = true;
+        self.annotate("instant", true);
+    }
+
     /// Whether another fault may keep a server from catching up.
     pub(crate) fn other_fault_may_delay_catch_up(&self) -> bool {
         let has_majority = self.run.active_faults().has_majority();
@@ -128,9 +153,7 @@ impl Strike {
                 }
                 // A gradual fault begins with its first node.
                 self.run.records().get_mut(self.id).window = None;
-                let mut effect = quorum::Effect::on(Kind::Changing, [node]);
-                effect.from_ns = Some(self.now());
-                self.record_effects(|all| all.push(effect));
+                self.begin_effect(Kind::Changing, [node]);
                 return narrowed;
             };
             obstacle = Some(Obstacle::Fault(conflict.to_string()));
@@ -164,11 +187,7 @@ impl Strike {
     }
 
     pub(crate) fn release_claim(&self) {
-        self.record_effects(|all| {
-            for effect in all.iter_mut().filter(|it| it.kind == Kind::Changing) {
-                effect.until_ns.get_or_insert(self.now());
-            }
-        });
+        self.end_effects(Kind::Changing);
         self.run.active_faults().release_process_claims(self.id);
         self.run.ended.notify_waiters();
     }

@@ -4,13 +4,17 @@
 //! effect on the target's processes: `running`, `frozen`, or `ended` or `degraded` with the
 //! permitted `exits`. Histories from other tools have only a name and a target. There the effect is
 //! inferred from well-known names.
+//!
+//! A fault may wait to be healed long after its effect is over, as a finished replacement of a member
+//! does. Whatever excuses time must therefore read [`active_periods`] or [`Fault::effects`].
 
+mod damage;
 mod untyped;
 
 use std::ops::Deref;
 
-use history::{FaultEvent, History, Programs, RecordedFault, ValueRef};
-use quorum::Effect;
+use history::{FaultEvent, History, Programs, RecordedFault, Rule, ValueRef};
+use quorum::{Effect, Kind};
 use rustc_hash::FxHashMap;
 
 use crate::membership::servers;
@@ -26,6 +30,8 @@ const FREEZES: &[&str] = &["freeze", "pause"];
 const KILLS: &[&str] = &["kill", "die", "crash"];
 const ANY_EXIT: &str = "any";
 const KILLED: &str = "signal 9";
+/// How long an instant fault lasts in a system that declares no election timeout.
+const REACTION_DEFAULT_NS: u64 = 1_000_000_000;
 
 /// A fault's effect on the processes of its targets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -47,6 +53,8 @@ pub struct Fault<'h> {
     pub verified: bool,
     /// Whether the fault's targets may include a server or a link between two servers.
     targets_servers: bool,
+    /// The one of its [`active_periods`] to which the fault is narrowed.
+    period: Option<(u64, u64)>,
 }
 
 impl<'h> Deref for Fault<'h> {
@@ -64,6 +72,7 @@ impl<'h> Fault<'h> {
             recorded,
             verified: recorded.is_verified(),
             targets_servers: true,
+            period: None,
         }
     }
 
@@ -72,15 +81,55 @@ impl<'h> Fault<'h> {
         FaultEvent::begin(self)
     }
 
-    /// When the fault's effect ended; `u64::MAX` if it never did. An instant fault ends after one
-    /// election timeout at the latest.
+    /// The earliest time at which the fault can have had an effect.
+    #[doc(hidden)]
+    pub fn begin_time(&self) -> u64 {
+        match self.period {
+            Some((from, _)) => from,
+            None => self.recorded.begin_time(),
+        }
+    }
+
+    /// When the fault ended; `u64::MAX` if it never did. An instant fault ends after one election
+    /// timeout at the latest.
     pub fn end_time(&self) -> u64 {
-        let header = &self.begin.history().header;
-        let reaction = header
-            .param_ms(ELECTION_TIMEOUT)
-            .filter(|_| self.event().is_instant());
-        let over = reaction.map_or(u64::MAX, |ns| self.begin.time().saturating_add(ns));
-        self.recorded.end_time().min(over)
+        if let Some((_, to)) = self.period {
+            return to;
+        }
+        let healed = self.recorded.end_time();
+        if !self.event().is_instant() {
+            return healed;
+        }
+        let reaction = match self.begin.history().header.param_ms(ELECTION_TIMEOUT) {
+            Some(election) => election,
+            None if self.has_finishing_effects() => REACTION_DEFAULT_NS,
+            None => u64::MAX,
+        };
+        healed.min(self.begin.time().saturating_add(reaction))
+    }
+
+    fn has_finishing_effects(&self) -> bool {
+        self.begin.history().header.follows(Rule::FINISHED_EFFECTS)
+    }
+
+    /// When the fault had an effect on processes or links. Damaged data is no such effect.
+    #[doc(hidden)]
+    pub fn effect_spans(&self) -> Spans {
+        let (begin, end) = (self.begin_time(), self.end_time());
+        let mut spans = Spans::new();
+        if self.has_finishing_effects() {
+            for effect in self.effects() {
+                let from = effect.from_ns.unwrap_or(begin);
+                let to = effect.until_ns.unwrap_or(end);
+                if effect.kind != Kind::Damaged {
+                    spans.push((from, to.max(from)));
+                }
+            }
+        }
+        if spans.is_empty() {
+            return vec![(begin, end)];
+        }
+        join(spans)
     }
 
     /// Whether the fault, verified or not, may have killed or stopped this node's processes.
@@ -139,9 +188,13 @@ impl<'h> Fault<'h> {
         let parsed = self
             .recorded_effects()
             .map(|all| serde_json::from_value(all.to_json()));
-        parsed
+        let effects = parsed
             .and_then(Result::ok)
-            .unwrap_or_else(|| untyped::effects(self))
+            .unwrap_or_else(|| untyped::effects(self));
+        if self.damage_time().is_some() && self.has_finishing_effects() {
+            return damage::with_ends(self, effects);
+        }
+        effects
     }
 
     fn recorded_effects(&self) -> Option<ValueRef<'h>> {
@@ -212,6 +265,22 @@ pub fn faults<'h>(history: &'h History) -> Vec<Fault<'h>> {
         }
     }
     found
+}
+
+/// Like [`faults`], with one entry for each period in which a fault had an effect. Its `begin_time` and
+/// `end_time` are those of the period.
+#[doc(hidden)]
+pub fn active_periods(history: &History) -> Vec<Fault<'_>> {
+    let mut periods = Vec::new();
+    for fault in faults(history) {
+        for span in fault.effect_spans() {
+            periods.push(Fault {
+                period: Some(span),
+                ..fault
+            });
+        }
+    }
+    periods
 }
 
 /// When each client thread was paused or killed.

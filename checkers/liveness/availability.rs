@@ -2,6 +2,7 @@
 
 mod leaders;
 
+use std::cell::LazyCell;
 use std::collections::BTreeMap;
 
 use analysis::error_codes::has_own_code;
@@ -17,12 +18,13 @@ use verdict::{
 };
 
 use crate::account::{Account, describe_totals, totals};
+use crate::cluster::Cluster;
 use crate::detector::{Bound, Detector};
 use crate::explain::{GROUP_GAP, OUTAGE, PARTIAL_OUTAGE, WRITE_GAP, gap_story};
 use crate::params::{
     AVAILABILITY_BOUND, BOUND, ELECTION_TIMEOUT, LEADERLESS_BOUND, OUTAGE_BOUND, SECOND,
 };
-use crate::reason::Strictness;
+use crate::reason::{Reason, Strictness};
 use crate::requests::{HANG, Reply, Request};
 use crate::stalls::{Recovery, detector_at};
 use crate::suspicion::reported_by;
@@ -265,6 +267,7 @@ impl Audit {
         kind: ViolationKind,
     ) {
         self.judge(detector, unit, gaps, kind, "`availability-bound`");
+        self.doubt_past_damage(detector, unit, gaps);
         for gap in gaps {
             let mut reasons = gap.parts.iter().filter_map(|part| part.excuse);
             if reasons.all(|it| it.reason.is_accepted_by(Strictness::Doubt)) {
@@ -284,6 +287,39 @@ impl Audit {
             if self.worst_excess(detector, &strict).is_some() {
                 self.doubt = Some(Undecided::Coverage(format!(
                     "{gap}, and slowness may not explain a gap this long: set `availability-bound` to the longest one that you accept"
+                )));
+            }
+        }
+    }
+
+    /// A server that lost data and rejoined may or may not vote again, and no reply shows which. A gap
+    /// that only such a server excuses is therefore neither a violation nor a pass.
+    fn doubt_past_damage<'h>(
+        &mut self,
+        detector: &Detector<'h>,
+        unit: &Unit<'_, 'h>,
+        gaps: &[Account],
+    ) {
+        let history = detector.cluster.history;
+        if !history.header.follows(Rule::FINISHED_EFFECTS) {
+            return;
+        }
+        let repaired = LazyCell::new(|| {
+            Detector::of_cluster(Cluster::with_damage_repaired(history), detector.now, &[])
+        });
+        for gap in gaps {
+            let is_long = gap.bound.is_some_and(|ns| gap.length() > ns);
+            if !is_long || gap.time_for(Some(Reason::DamagedQuorum)) == 0 {
+                continue;
+            }
+            let requests = unit.requests_in(gap.from, gap.to);
+            let bound = write_bound(history);
+            if repaired
+                .account(unit, &requests, (gap.from, gap.to), bound)
+                .is_exceeded()
+            {
+                self.doubt = Some(Undecided::Coverage(format!(
+                    "{gap}, but the servers that lost data had rejoined: see in their logs whether they could vote"
                 )));
             }
         }

@@ -99,10 +99,28 @@ pub(crate) struct Cluster<'h> {
 impl<'h> Cluster<'h> {
     /// The cluster under every effect that it may have suffered, verified or not.
     pub(crate) fn of(history: &'h History) -> Cluster<'h> {
-        let views = Vec::from_iter(views(history));
         let attempted = faults(history).into_iter().filter(Fault::was_attempted);
-        let mut episodes =
-            Vec::from_iter(attempted.flat_map(|it| episodes_of(it, it.begin_time())));
+        let episodes = attempted.flat_map(|it| episodes_of(it, it.begin_time()));
+        Cluster::with_restarts(history, episodes.collect())
+    }
+
+    /// The same, if a server that lost data is as good as any other once it has rejoined.
+    pub(crate) fn with_damage_repaired(history: &'h History) -> Cluster<'h> {
+        let mut episodes = Vec::new();
+        for fault in faults(history).into_iter().filter(Fault::was_attempted) {
+            for mut episode in episodes_of(fault, fault.begin_time()) {
+                if let (Kind::Damaged, [node]) = (episode.effect.kind, &episode.effect.nodes[..]) {
+                    episode.to = fault.rejoin_time(node, episode.to).unwrap_or(episode.to);
+                }
+                episodes.push(episode);
+            }
+        }
+        Cluster::with_restarts(history, episodes)
+    }
+
+    /// Adds the time in which servers were down on damaged data, or were starting.
+    fn with_restarts(history: &'h History, mut episodes: Vec<Episode>) -> Cluster<'h> {
+        let views = Vec::from_iter(views(history));
         episodes.extend(
             exits_from_damaged_data(history)
                 .into_iter()
@@ -216,7 +234,7 @@ fn episodes_of(fault: Fault<'_>, begin: u64) -> impl Iterator<Item = Episode> {
     fault.effects().into_iter().map(move |effect| Episode {
         from: effect.from_ns.unwrap_or(begin),
         to: match effect.kind {
-            Kind::Damaged => u64::MAX,
+            Kind::Damaged => effect.until_ns.unwrap_or(u64::MAX),
             _ => effect.until_ns.unwrap_or(fault.end_time()),
         },
         fault: fault.id(),

@@ -291,6 +291,14 @@ impl<'a, 'h> Paths<'a, 'h> {
                         .and_then(|at| self.detector.cluster.episodes[at].fault)),
                 )
             }
+            // A client may also be bound to a server that has been removed.
+            (None, _)
+                if matches!(self.unit.scope, Scope::Client(..))
+                    && self.lacks_original_member(period)
+                    && interval.from < self.detector.state.healed_ns =>
+            {
+                Some(Reason::OtherServer.by(None))
+            }
             // Clients do not know the address of a spare.
             (None, Leader::Node(leader)) if self.servers().all(|it| it != leader) => {
                 Some(Reason::OtherServer.by(None))
@@ -306,6 +314,11 @@ impl<'a, 'h> Paths<'a, 'h> {
             }
         };
         of_path.or_else(|| self.of_timeout(request, interval))
+    }
+
+    fn lacks_original_member(&self, period: &Period<'h>) -> bool {
+        let original = &self.detector.cluster.periods[0].members;
+        original.iter().any(|node| !period.members.contains(node))
     }
 
     /// What impairs a request's client, or its link to a server. A prompt refusal came through anyway.

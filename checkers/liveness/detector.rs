@@ -70,7 +70,11 @@ pub(crate) struct Detector<'h> {
 impl<'h> Detector<'h> {
     /// The servers in `stuck` are known never to recover.
     pub(crate) fn of(history: &'h History, now: u64, stuck: &[&str]) -> Detector<'h> {
-        let cluster = Cluster::of(history);
+        Detector::of_cluster(Cluster::of(history), now, stuck)
+    }
+
+    pub(crate) fn of_cluster(cluster: Cluster<'h>, now: u64, stuck: &[&str]) -> Detector<'h> {
+        let history = cluster.history;
         let (groups, state) = (
             Timeline::of_groups(&cluster),
             cluster.final_state(now, stuck),

@@ -11,7 +11,7 @@ mod standstills;
 mod tests;
 mod wire;
 
-use analysis::faults::{Fault, ProcessEffect, faults};
+use analysis::faults::{Fault, ProcessEffect, active_periods};
 use analysis::holds::{Drift, End, Hold, Holds, RENEWS, verdict_without_grants};
 use analysis::host::downgrade_for_host_problem;
 use analysis::host::runnable::RunnableTime;
@@ -111,7 +111,7 @@ impl<'h> Claims<'h> {
         Claims {
             history,
             holds,
-            faults: faults(history),
+            faults: active_periods(history),
             host: RunnableTime::of(history),
             renews_itself: RENEWS.word(&history.header) == "background",
             ttl: granted

@@ -3,7 +3,7 @@
 //! Such a lease may have expired at any time, so a silent holder proves nothing. A holder that still
 //! claims the lock long after its successor got it does, unless a fault or the host explains that.
 
-use analysis::faults::{Fault, faults};
+use analysis::faults::{Fault, active_periods};
 use analysis::holds::{ClockError, End, Hold, Holds};
 use analysis::host::runnable::RunnableTime;
 use analysis::spans::{Spans, complement, covered_ns, join, within};
@@ -29,7 +29,7 @@ pub(super) fn applies(history: &History) -> bool {
 }
 
 pub(super) fn check(history: &History, holds: &Holds<'_>) -> Findings {
-    let (faults, runnable) = (faults(history), RunnableTime::of(history));
+    let (faults, runnable) = (active_periods(history), RunnableTime::of(history));
     let clocks = ClockError::of_header(history);
     let (mut overlaps, mut doubt) = (0, None);
     for (former, next) in handovers(holds) {

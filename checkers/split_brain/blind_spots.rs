@@ -6,7 +6,7 @@ use history::{EventRef, History};
 
 use crate::words;
 use analysis::damaged_nodes::DamagedNodes;
-use analysis::faults::{Fault, faults};
+use analysis::faults::{Fault, active_periods};
 use analysis::host::{self, AFTERMATH};
 use analysis::leaders::{MALFORMED_STATUS, views};
 use analysis::membership::Membership;
@@ -37,7 +37,7 @@ struct Polls<'h> {
 /// Describes the first node that was unreadable for too long, if there is one.
 pub(super) fn describe_unreadable_node(history: &History) -> Option<String> {
     let nodes = polls_by_node(history);
-    let mut faults = faults(history);
+    let mut faults = active_periods(history);
     faults.retain(Fault::affects_servers);
     let kept_majority = crate::recovery::rules::kept_majority(history);
     let stalls = host::disturbed_periods(history);

@@ -11,7 +11,7 @@ use rustc_hash::FxHashMap;
 use super::LEADERS_BOUND;
 use crate::words::{self, Story};
 use crate::{Subject, Violation, ViolationKind};
-use analysis::faults::{ELECTION_TIMEOUT, faults};
+use analysis::faults::{ELECTION_TIMEOUT, active_periods};
 use analysis::host::{self, AFTERMATH};
 use analysis::host_problems;
 use analysis::leaders::{Claim, View, views};
@@ -91,7 +91,7 @@ impl<'c, 'h> ClaimOverlaps<'c, 'h> {
         let faults = if all.is_empty() {
             Vec::new()
         } else {
-            faults(history)
+            active_periods(history)
         };
         let faults = faults.iter().filter(|fault| fault.affects_servers());
         let faults = faults.map(|fault| (fault.begin_time(), fault.end_time()));

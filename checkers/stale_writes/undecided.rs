@@ -9,7 +9,7 @@ use history::{EventRef, History, Kind, Meaning, NONE, NUMBERED};
 use super::sequence::{Sequence, Sequences};
 use super::writes::{SuspectWrite, Write};
 use crate::words;
-use analysis::faults::faults;
+use analysis::faults::active_periods;
 use analysis::holds::Holds;
 use analysis::host_problems::workload_end_time;
 use analysis::spans::{Spans, join};
@@ -144,7 +144,7 @@ struct ObservationWindow {
 
 impl ObservationWindow {
     fn of(history: &History, writes: &[Write<'_>]) -> ObservationWindow {
-        let spans = faults(history)
+        let spans = active_periods(history)
             .into_iter()
             .filter(|fault| !fault.is_non_disruptive())
             .map(|fault| (fault.begin_time(), fault.end_time()));

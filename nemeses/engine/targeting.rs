@@ -344,11 +344,15 @@ impl Nemesis {
                             params: planned.params.clone(),
                             impact,
                             flapping: planned.is_flapping(),
+                            is_endless: planned.is_endless(),
                             run: Arc::clone(run),
                             targets: Arc::clone(&self.targets),
                             deployment: self.deployment.clone(),
                         };
                         strike.record_effects(|all| *all = Vec::from_iter(effect));
+                        if planned.fault.is_instant(&planned.params) {
+                            strike.mark_instant();
+                        }
                         strike.record_lateness(obstacle.as_ref());
                         return Ok(strike);
                     };

@@ -4,12 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use cluster::service_and_program;
 use history::{Event, Kind, Process};
-use nemeses::{Effect, NemesisEvent, Phase, PlannedFault};
+use nemeses::{Effect, NemesisEvent, Phase};
 use serde_json::{Map, Value, json};
 
 use crate::definitions::suite::VAULT;
-
-const INSTANT: &str = "instant";
 
 /// Converts nemesis events to history events, adding the targeted services, and tracks which
 /// services the faults killed.
@@ -30,18 +28,6 @@ pub struct FaultEvents {
 }
 
 impl FaultEvents {
-    /// Creates the event converter for the faults of a plan.
-    pub fn for_plan(plan: &[PlannedFault]) -> FaultEvents {
-        let instant = (1..)
-            .zip(plan)
-            .filter(|(_, planned)| planned.fault.is_instant(&planned.params));
-        let field = || Map::from_iter([(INSTANT.to_owned(), json!(true))]);
-        FaultEvents {
-            fields: instant.map(|(id, _)| (id, field())).collect(),
-            ..FaultEvents::default()
-        }
-    }
-
     /// Converts a nemesis event to a history event; `None` if its recording is deferred.
     pub fn convert_for_history(&mut self, event: &NemesisEvent) -> Option<Event> {
         let victims = self.victims.get(&event.id).map_or(&[][..], Vec::as_slice);
@@ -61,7 +47,7 @@ impl FaultEvents {
             && event.phase == Phase::End
         {
             // The next occurrence of a periodic fault has its own evidence.
-            fields.retain(|name, _| name == INSTANT);
+            fields.clear();
         }
         if value["data"] == "damaged" && event.phase == Phase::End {
             let nodes = victims.iter().map(|(node, _)| node.clone());

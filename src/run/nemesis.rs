@@ -100,7 +100,7 @@ pub(super) fn build_nemesis(
     );
     let mut processes = shared.programs.clone();
     processes.insert(VAULT.to_owned(), service_names(cell, VAULT));
-    let fault_events = Arc::new(Mutex::new(FaultEvents::for_plan(plan.faults())));
+    let fault_events = Arc::new(Mutex::new(FaultEvents::default()));
     let time_limit = Arc::new(AtomicU64::new(cell.times.time_limit));
     let translator = fault_events.clone();
     let limit = time_limit.clone();

@@ -6,7 +6,7 @@ mod obligations;
 
 use std::collections::BTreeMap;
 
-use analysis::faults::faults;
+use analysis::faults::active_periods;
 use analysis::host::downgrade_for_host_problem;
 use analysis::host::runnable::RunnableTime;
 use analysis::host_problems::workload_end_time;
@@ -66,7 +66,7 @@ pub(crate) fn check_standstills(history: &History) -> Option<Findings> {
     let bound = history.header.param_ms(FREE_WITHIN)?;
     let ops = Vec::from_iter(history.ops().filter(|&op| !is_warm_up(op)));
     let mut busy = Vec::from_iter(
-        faults(history)
+        active_periods(history)
             .iter()
             .map(|it| (it.begin_time(), it.end_time().max(it.begin_time()))),
     );

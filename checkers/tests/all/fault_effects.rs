@@ -183,3 +183,60 @@ fn a_restarted_client_begins_a_new_session() {
     assert_eq!(with("A"), Valid);
     assert_eq!(with("n1"), Invalid);
 }
+
+#[test]
+fn a_server_that_lost_data_excuses_an_outage_only_until_it_works_again() {
+    let with = |end: &str, rejoins: bool, rules: u64| {
+        let mut lines = vec![
+            "nodes n1 n2 n3\nparam election_timeout_ms 1000\nparam bound_ms 2000".to_owned(),
+            format!(
+                r#"1000 nemesis wipe - {{"id":1,"phase":"begin","target":"n3",{DEGRADED},"data":"damaged"}}"#
+            ),
+            format!(r#"2000 nemesis wipe - {{"id":1,"phase":"end"{end}}}"#),
+            format!(r#"9000 nemesis kill - {{"id":2,"phase":"begin","target":"n1",{ENDED}}}"#),
+            status_event(0, "n1", "n1", 1),
+            "8000-8001 A write x 1 -> 1 @n1".to_owned(),
+        ];
+        if rejoins {
+            lines.push(status_event(3000, "n3", "n1", 1));
+        }
+        for ms in (9000..30_000).step_by(200) {
+            for node in ["n2", "n3"] {
+                lines.push(format!(
+                    r#"{ms} observer leader - {{"leader":null}} @{node}"#
+                ));
+                lines.push(format!(
+                    "{ms}-{ms} c{node} write x 1 -> fail unavailable @{node}"
+                ));
+            }
+        }
+        let mut history = script::history("register", &lines.join("\n"));
+        history.header.extra.insert("rules".into(), rules.into());
+        check("availability", &history).verdict
+    };
+    let restored = r#","restored_ns":{"n3":1900000000}"#;
+    assert_eq!(with("", false, 9), Valid);
+    assert!(matches!(with("", true, 9), Unknown(_)));
+    assert_eq!(with(restored, true, 9), Invalid);
+    assert_eq!(with("", true, 8), Valid);
+    assert_eq!(with(restored, true, 8), Valid);
+}
+
+#[test]
+fn a_stored_run_keeps_the_excuse_of_a_finished_rolling_restart() {
+    let effects = r#""effects":[{"kind":"changing","nodes":["n1"],"until_ns":1500000000}]"#;
+    let text = format!(
+        r#"nodes n1 n2 n3
+        {}
+        {}
+        2500-2510 A acquire L {{"ttl_ms":1000}} -> null
+        8500-8510 B acquire L {{"ttl_ms":1000}} -> fail held"#,
+        status_event(0, "n1", "n1", 1),
+        fault_events("n1", &format!("{DEGRADED},{effects}")),
+    );
+    for (rules, expected) in [(8, Valid), (9, Invalid)] {
+        let mut history = script::history("register", &text);
+        history.header.extra.insert("rules".into(), rules.into());
+        assert_eq!(check("lease-stuck", &history).verdict, expected);
+    }
+}

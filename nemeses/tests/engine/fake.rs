@@ -5,11 +5,13 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use async_trait::async_trait;
+use cluster::actions::{ActionCall, ActionReport};
 use cluster::{
     Applied, ClockEvidence, Error, FreezeEvidence, FreezeMethod, KillEvidence, LinkMatrix,
     LinkPolicy, MachineClock, ProbeArrival, ProbeBurst, ProcessClock, ProcessState, Refusal,
     RefusalKind, ThawEvidence,
 };
+use serde_json::Value;
 use tokio::time::Instant;
 
 use nemeses::{ClusterAccess, DropCounts, Targets};
@@ -63,6 +65,8 @@ struct State {
     clocks: BTreeMap<String, i64>,
     /// The offset, drift and start time of each skewed host clock, by node.
     machines: BTreeMap<String, (i64, i64, Instant)>,
+    /// The further fields of each fault's events.
+    annotations: BTreeMap<u64, BTreeMap<String, Value>>,
     next_pid: i32,
     misbehavior: Misbehavior,
 }
@@ -115,6 +119,12 @@ impl FakeCluster {
     /// The changes requested from the cluster so far, in order.
     pub fn calls(&self) -> Vec<String> {
         self.state.lock().unwrap().calls.clone()
+    }
+
+    /// The fields that a fault has added to its events so far.
+    pub fn annotations(&self, fault: u64) -> BTreeMap<String, Value> {
+        let all = &self.state.lock().unwrap().annotations;
+        all.get(&fault).cloned().unwrap_or_default()
     }
 
     /// How often an agent was asked for its number of received probes.
@@ -443,6 +453,10 @@ impl ClusterAccess for FakeCluster {
             .map(single_process_state_list)
             .unwrap_or_default())
     }
+
+    async fn act(&self, _node: &str, _call: &ActionCall) -> Result<ActionReport, Error> {
+        Ok("done".to_owned().into())
+    }
 }
 
 #[async_trait]
@@ -457,6 +471,13 @@ impl Targets for FakeCluster {
 
     async fn is_failover_undecided(&self, _fault: u64) -> bool {
         self.leader.lock().unwrap().is_none()
+    }
+
+    fn annotate(&self, fault: u64, field: &str, value: Value) {
+        let all = &mut self.state.lock().unwrap().annotations;
+        all.entry(fault)
+            .or_default()
+            .insert(field.to_owned(), value);
     }
 
     fn processes(&self, _node: &str) -> Vec<String> {

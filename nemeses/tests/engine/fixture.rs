@@ -7,6 +7,7 @@ use nemeses::{
     Entry, FaultOutcome, Ledger, Nemesis, NemesisEvent, NemesisOutcome, Occurrences, Phase, Plan,
     PlannedFault, RawFault, Roster, Step, Timing,
 };
+use serde_json::Value;
 use tokio::time::Instant;
 
 use crate::fake::FakeCluster;
@@ -18,6 +19,8 @@ pub struct Fixture {
     pub nemesis: Nemesis,
     pub began: Instant,
     pub events: Arc<Mutex<Vec<(Duration, NemesisEvent)>>>,
+    /// The events as a history has them, each with its time in ms.
+    pub recorded: Arc<Mutex<Vec<(u64, Value)>>>,
     pub ledger: SharedBuffer,
     pub occurrences: Occurrences,
 }
@@ -70,6 +73,17 @@ impl Fixture {
             op_timeout_ns: Some(5_000_000_000),
         };
         let seen: Arc<Mutex<Vec<_>>> = Arc::clone(&events);
+        let recorded: Arc<Mutex<Vec<(u64, Value)>>> = Arc::default();
+        let (history, annotated) = (Arc::clone(&recorded), Arc::clone(cluster));
+        let on_event = move |event: &NemesisEvent| {
+            let mut value = event.value();
+            for (field, content) in annotated.annotations(event.id) {
+                value[field] = content;
+            }
+            let at = began.elapsed();
+            history.lock().unwrap().push((at.as_millis() as u64, value));
+            seen.lock().unwrap().push((at, event.clone()));
+        };
         let nemesis = Nemesis::new(
             plan,
             timing,
@@ -77,7 +91,7 @@ impl Fixture {
             Arc::clone(cluster) as _,
             Arc::new(move || began.elapsed().as_nanos() as u64),
             Ledger::new(ledger.clone()),
-            Box::new(move |event| seen.lock().unwrap().push((began.elapsed(), event.clone()))),
+            Box::new(on_event),
         );
         Fixture {
             cluster: Arc::clone(cluster),
@@ -85,6 +99,7 @@ impl Fixture {
             occurrences,
             began,
             events,
+            recorded,
             ledger,
         }
     }
