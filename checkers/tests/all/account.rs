@@ -152,7 +152,9 @@ proptest! {
         let served = Vec::from_iter(history.ops().filter(|op| op.is_ok()).filter_map(|op| op.end()));
         let real = served.windows(2).map(|it| (it[0], it[1])).filter(|it| it.1 - it.0 > 2000 * MS);
         let all = accounts(&history);
-        let long = all.iter().map(|it| (it.from, it.to)).filter(|it| it.1 - it.0 > 2000 * MS);
+        // An overdue failover has an account too.
+        let of_writes = all.iter().filter(|it| it.to_string().starts_with("no write"));
+        let long = of_writes.map(|it| (it.from, it.to)).filter(|it| it.1 - it.0 > 2000 * MS);
         prop_assert_eq!(Vec::from_iter(long), Vec::from_iter(real));
         for account in all {
             let end = account.parts.iter().try_fold(account.from, |at, it| (it.from == at && at < it.to).then_some(it.to));
