@@ -3,8 +3,9 @@
 //! The impact is a pure function of the history, and never changes a verdict. The crate `liveness`
 //! measures outages and leaders. This module adds the writes that checkers find lost or stale.
 
-use history::{History, Meaning, Programs};
+use history::{History, Meaning, Programs, Rule};
 pub use liveness::impact::{Cause, Impact, Outage, Resumed};
+use liveness::impact::{has_writes, withdraw_continued_service};
 pub use liveness::probes::{
     FIRST_KEY as FIRST_PROBE_KEY, INTERVAL_NS as PROBE_INTERVAL_NS, KEYS as PROBE_KEYS, Probe,
 };
@@ -28,12 +29,23 @@ pub fn measure(history: &History) -> Vec<Impact> {
     if history.faults().is_empty() {
         return Vec::new();
     }
-    let workloads = history::each_workload(history, |_, own| vec![measure_workload(own)]);
+    let workloads = history::each_workload(history, |_, own| {
+        vec![(has_writes(own), measure_workload(own))]
+    });
     let combine_all = |a: Vec<Impact>, b: Vec<Impact>| a.into_iter().zip(b).map(combine).collect();
-    workloads
-        .into_iter()
-        .reduce(combine_all)
-        .unwrap_or_default()
+    let each = workloads.iter().map(|(_, impacts)| impacts.clone());
+    let mut combined = each.reduce(combine_all).unwrap_or_default();
+    // One workload's writes do not show that those of another continued.
+    for (is_writer, impacts) in &workloads {
+        if *is_writer && history.header.follows(Rule::OBSERVED_SERVICE) {
+            for (all, own) in combined.iter_mut().zip(impacts) {
+                if own.outage.is_none() {
+                    withdraw_continued_service(all);
+                }
+            }
+        }
+    }
+    combined
 }
 
 fn measure_workload(history: &History) -> Vec<Impact> {

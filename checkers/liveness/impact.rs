@@ -5,24 +5,26 @@
 mod figures;
 mod leaders;
 mod outages;
+mod pace;
 
 use analysis::faults::{Fault, faults};
 use analysis::groups::GroupNames;
 use analysis::host::runnable::RunnableTime;
 use analysis::host_problems::workload_end_time;
 use analysis::spans::covered_ns;
-use history::{History, Meaning};
+use history::{History, Meaning, Rule};
 use verdict::words::ms;
 
 pub use self::figures::{Cause, Impact, Outage, Resumed};
 use self::leaders::Leadership;
 use self::outages::Outages;
 use crate::cluster::Cluster;
-use crate::params::SECOND;
+use crate::params::{EVENT_SOURCES, SECOND};
 use crate::requests::Requests;
 use crate::timeline::Timeline;
 use crate::units::{Scope, Unit};
 use crate::window::Window;
+use crate::writes::WriteClassifier;
 
 /// A host that held the nodes up for longer than this may have changed a figure.
 const HOST_DELAY_MAX: u64 = SECOND / 10;
@@ -59,15 +61,44 @@ fn fault_sets(history: &History) -> Vec<FaultSet<'_>> {
     sets
 }
 
+/// Whether the operations are those of an application that schism only observed.
+fn is_observed(history: &History) -> bool {
+    history.header.params.contains_key(EVENT_SOURCES)
+}
+
+/// When the workload stopped. An application does not stop then, and may resume only afterwards.
+fn end_of_writes(history: &History) -> u64 {
+    let window = Window::of(history).map(|it| it.until_ns);
+    let stopped = window.or_else(|| workload_end_time(history));
+    let stopped = stopped.unwrap_or(history.end());
+    if !is_observed(history) || !history.header.follows(Rule::OBSERVED_SERVICE) {
+        return stopped;
+    }
+    let ends = history.ops().filter_map(|op| op.end());
+    ends.fold(stopped, u64::max)
+}
+
+/// Whether a workload sent any write, to the system or to the resource that a lock protects.
+pub fn has_writes(history: &History) -> bool {
+    let functions = WriteClassifier::of(history);
+    let mut ops = history.ops();
+    ops.any(|op| functions.is_write(&op) || op.invoke.meaning() == Meaning::Guarded)
+}
+
+/// Turns "writes continued" into "not measured", because some of the writes were not seen to continue.
+pub fn withdraw_continued_service(impact: &mut Impact) {
+    for outage in [&mut impact.outage, &mut impact.worst_group] {
+        outage.take_if(|it| it.resumed == Resumed::Uninterrupted);
+    }
+}
+
 /// The impact of each set of overlapping faults on one workload, without lost and stale writes.
 pub fn measure<'h>(history: &'h History) -> Vec<Impact> {
     let sets = fault_sets(history);
     let Some(first) = sets.first() else {
         return Vec::new();
     };
-    let window = Window::of(history).map(|it| it.until_ns);
-    let now = window.or_else(|| workload_end_time(history));
-    let now = now.unwrap_or(history.end());
+    let now = end_of_writes(history);
     let cluster = Cluster::of(history);
     let timelines = Timeline::of_groups(&cluster);
     let requests = Requests::of(history, &Timeline::combined(&timelines), first.from, now);
@@ -83,12 +114,7 @@ pub fn measure<'h>(history: &'h History) -> Vec<Impact> {
     let leadership = Leadership::of(&cluster, &timelines, &writes, &names);
     let outages = |unit: &Unit<'_, 'h>| {
         let probed = unit.with_probes(history);
-        Outages::of(
-            &leadership,
-            probed.as_ref().unwrap_or(unit),
-            first.from,
-            now,
-        )
+        Outages::of(&leadership, probed.as_ref().unwrap_or(unit), &sets, now)
     };
     let of_system = outages(&writes);
     let guarded = outages::guarded_writes(history, &requests.all);
@@ -99,7 +125,15 @@ pub fn measure<'h>(history: &'h History) -> Vec<Impact> {
         .service_times()
         .get(2)
         .is_some_and(|&at| at < first.from);
-    let of_resource = is_steady.then(|| Outages::of(&leadership, &guarded, first.from, now));
+    let needs_evidence = history.header.follows(Rule::OBSERVED_SERVICE);
+    let of_guarded = || Outages::of(&leadership, &guarded, &sets, now);
+    let of_resource = if is_steady {
+        Some(of_guarded())
+    } else if needs_evidence && !guarded.requests.is_empty() {
+        Some(of_guarded().without_interruptions())
+    } else {
+        None
+    };
     let groups = names.names.iter().filter(|_| names.names.len() > 1);
     let of_groups = Vec::from_iter(groups.map(|&name| {
         let own = writes.requests.iter().copied();
@@ -108,17 +142,20 @@ pub fn measure<'h>(history: &'h History) -> Vec<Impact> {
     }));
     let host = RunnableTime::of(history);
     let measure_set = |set: &FaultSet<'_>| {
-        let overall = of_resource.iter().chain([&of_system]);
-        let in_groups = of_groups.iter().filter_map(|it| it.during(set));
-        let mut impact = Impact {
-            begin_ms: ms(set.from),
-            end_ms: (set.healed < u64::MAX).then(|| ms(set.healed)),
-            outage: overall
-                .filter_map(|it| it.during(set))
-                .max_by_key(|it| (it.resumed != Resumed::Uninterrupted, it.ms)),
-            worst_group: in_groups.max_by_key(|it| (it.resumed, it.ms)),
-            ..leadership.during(set)
-        };
+        let mut impact = leadership.during(set);
+        impact.begin_ms = ms(set.from);
+        impact.end_ms = (set.healed < u64::MAX).then(|| ms(set.healed));
+        let causes = &impact.faults;
+        let at_resource = of_resource.as_ref().and_then(|it| it.during(set, causes));
+        // A lock that works does not show that the writes which it protects continued.
+        let is_resource_unseen = of_resource.is_some() && at_resource.is_none();
+        let overall = at_resource.into_iter().chain(of_system.during(set, causes));
+        let in_groups = of_groups.iter().filter_map(|it| it.during(set, causes));
+        impact.outage = overall.max_by_key(|it| (it.resumed != Resumed::Uninterrupted, it.ms));
+        impact.worst_group = in_groups.max_by_key(|it| (it.resumed, it.ms));
+        if needs_evidence && (is_resource_unseen || impact.outage.is_none()) {
+            withdraw_continued_service(&mut impact);
+        }
         let outage_ms = impact.worst_outage().map_or(0, |it| it.ms);
         let resumed = set.from.saturating_add(outage_ms.saturating_mul(1_000_000));
         let to = set.healed.min(now).max(resumed);

@@ -15,3 +15,5 @@ pub const RECOVERY_TIME: &str = "recovery_time_ms";
 pub const REDIRECTS: &str = "redirects";
 /// The `nodes` and the `quorum` of each role.
 pub const ROLE_QUORUMS: &str = "role_quorums";
+/// The nodes whose events were observed, in a run that sent no requests of its own.
+pub const EVENT_SOURCES: &str = "sources";

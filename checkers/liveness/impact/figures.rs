@@ -68,6 +68,10 @@ pub struct Outage {
     pub probed: bool,
     /// When writes resumed.
     pub resumed: Resumed,
+    /// The fault after whose repair writes resumed, if another one was still in place.
+    #[doc(hidden)]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub repaired: Option<Cause>,
 }
 
 /// When writes resumed, from the best case to the worst.

@@ -1,11 +1,14 @@
 //! The times without a write, and how precisely the requests that were sent measure them.
 
+use analysis::faults::Fault;
 use analysis::spans::{Spans, within};
-use history::{History, Meaning};
+use history::{History, Meaning, Rule};
+use rustc_hash::FxHashSet;
 use verdict::words::ms;
 
 use super::leaders::Leadership;
-use super::{FaultSet, Outage, Resumed};
+use super::pace::Pace;
+use super::{Cause, FaultSet, Outage, Resumed, is_observed};
 use crate::params::SECOND;
 use crate::probes::{self, Probe};
 use crate::removals::repair_time;
@@ -39,15 +42,19 @@ pub(super) struct Outages {
     /// The longest pause that the rate of writes explains.
     usual: u64,
     interruptions: Vec<Interruption>,
+    /// `None` in a history from before [`Rule::OBSERVED_SERVICE`].
+    pace: Option<Pace>,
 }
 
 impl Outages {
     pub(super) fn of(
         leadership: &Leadership<'_, '_>,
         unit: &Unit<'_, '_>,
-        first_fault: u64,
+        sets: &[FaultSet<'_>],
         now: u64,
     ) -> Outages {
+        let history = leadership.cluster.history;
+        let first_fault = sets.first().map_or(now, |set| set.from);
         let probes = &unit.probes;
         let mut services = probes::services(unit, probes);
         services.retain(|it| it.0 <= now);
@@ -56,8 +63,13 @@ impl Outages {
             [first, .., last] => (last.0 - first.0) / (early.len() as u64 - 1),
             _ => 0,
         };
+        let pace = history.header.follows(Rule::OBSERVED_SERVICE).then(|| {
+            let writes = acknowledged(unit, &services);
+            Pace::of(writes, sets, is_observed(history), now)
+        });
         let gaps = Gaps {
             unit,
+            pace: pace.as_ref(),
             waiting: (unit.requests.iter().copied())
                 .filter(|it| !it.is_served() || it.end - it.start > PROMPT)
                 .collect(),
@@ -74,11 +86,19 @@ impl Outages {
             usual: gaps.usual,
             interruptions: gaps.interruptions(&services, first_fault, now),
             served: services.into_iter().map(|it| it.0).collect(),
+            pace,
         }
     }
 
-    /// The longest outage that these faults caused or prolonged; `None` if no write was sent under them.
-    pub(super) fn during(&self, set: &FaultSet<'_>) -> Option<Outage> {
+    /// The same writes, if a failed attempt does not show that one was due.
+    pub(super) fn without_interruptions(mut self) -> Outages {
+        self.interruptions.clear();
+        self
+    }
+
+    /// The longest outage that these faults, which `causes` describes, caused or prolonged. `None` if the
+    /// writes show neither an outage nor continued service.
+    pub(super) fn during(&self, set: &FaultSet<'_>, causes: &[Cause]) -> Option<Outage> {
         // The last write before a fault precedes it a little.
         let slack = |it: &Interruption| self.usual.min((it.to - it.from) / 2);
         // An earlier outage that ends just after these faults begin is not their cost.
@@ -95,23 +115,47 @@ impl Outages {
         if let Some(longest) = own.max_by_key(|it| (it.is_open, it.to - it.from)) {
             outage.ms = ms(longest.to - longest.from);
             outage.precision_ms = outage.ms - ms(longest.proven.1 - longest.proven.0);
-            outage.resumed = longest.resumption(set);
+            let awaited = longest.awaited_repair(set);
+            outage.resumed = match awaited {
+                _ if longest.is_open => Resumed::Never,
+                Some(_) => Resumed::AfterRepair,
+                None => Resumed::DuringFault,
+            };
+            if outage.resumed == Resumed::AfterRepair && longest.ends_under_fault(set) {
+                outage.repaired = awaited.map(|index| causes[index].clone());
+            }
             return Some(outage);
         }
+        outage.ms = ms(match &self.pace {
+            Some(pace) => pace.longest_ordinary_pause(set, self.usual)?,
+            None => self.longest_pause_by_earlier_rules(set)?,
+        });
+        outage.precision_ms = outage.ms;
+        Some(outage)
+    }
+
+    /// Published reports have this figure, although it may overlook a long silence.
+    fn longest_pause_by_earlier_rules(&self, set: &FaultSet<'_>) -> Option<u64> {
         let first = self.served.partition_point(|&at| at < set.from);
         let end = set.healed.max(set.from.saturating_add(self.usual));
         let during = &self.served[first.saturating_sub(1)..];
         self.served.get(first).filter(|&&at| at <= end)?;
         let pauses = during.windows(2).take_while(|it| it[0] < set.healed);
         let longest = pauses.map(|it| it[1] - it[0]).max().unwrap_or(0);
-        // Clients that were idle for most of the fault would not have noticed an outage.
-        if longest > self.usual.max(SECOND).max((set.healed - set.from) / 2) {
-            return None;
-        }
-        outage.ms = ms(longest);
-        outage.precision_ms = outage.ms;
-        Some(outage)
+        let limit = self.usual.max(SECOND).max((set.healed - set.from) / 2);
+        (longest <= limit).then_some(longest)
     }
+}
+
+/// The times of those services that changed something. The refusal of a lock that is held did not.
+fn acknowledged(unit: &Unit<'_, '_>, services: &[(u64, Option<&str>)]) -> Vec<u64> {
+    let requests = unit.requests.iter();
+    let refusals = requests.filter(|it| it.is_served() && !it.op.is_ok());
+    let refusals: FxHashSet<_> = refusals.map(|it| (it.end, it.op.node())).collect();
+    let accepted = services
+        .iter()
+        .filter(|&service| !refusals.contains(service));
+    accepted.map(|service| service.0).collect()
 }
 
 /// The writes to the resource that a lock protects. A client that is denied the lock waits to write.
@@ -120,10 +164,14 @@ pub(super) fn guarded_writes<'h>(history: &History, all: &[Request<'h>]) -> Vec<
     if !meanings.contains(&Meaning::Guarded) {
         return Vec::new();
     }
+    let counts_waits = history.header.follows(Rule::OBSERVED_SERVICE);
     let writes = all.iter().filter_map(|it| {
+        let has_waited = counts_waits && it.end.saturating_sub(it.op.start()) > PROMPT;
         let reply = match (meanings[it.op.invoke.f_id() as usize], it.op.is_ok()) {
             (Meaning::Guarded, true) => Reply::Served,
             (Meaning::Guarded | Meaning::Acquire, false) => Reply::Refused,
+            // A blocking lock keeps its caller waiting instead.
+            (Meaning::Acquire, true) if has_waited => Reply::Refused,
             _ => return None,
         };
         Some(Request {
@@ -137,29 +185,47 @@ pub(super) fn guarded_writes<'h>(history: &History, all: &[Request<'h>]) -> Vec<
 }
 
 impl Interruption {
-    fn resumption(&self, set: &FaultSet<'_>) -> Resumed {
-        let mut causes = set.faults.iter().filter(|it| {
-            it.begin_time() < self.from.midpoint(self.to)
-                && !it.event().is_instant()
-                && !it.effects().is_empty()
-        });
-        // If writes stop only shortly before the repair, the repair is what stopped them.
-        let awaits_repair = causes.any(|fault| {
-            let repair = repair_time(fault);
-            let recent = PROMPT.min((repair - fault.begin_time()) / 2);
-            self.proven.0.saturating_add(recent) < repair && repair <= self.to
-        });
-        match (self.is_open, awaits_repair) {
-            (true, _) => Resumed::Never,
-            (false, true) => Resumed::AfterRepair,
-            (false, false) => Resumed::DuringFault,
-        }
+    /// The index of the last fault whose repair the writes waited for.
+    fn awaited_repair(&self, set: &FaultSet<'_>) -> Option<usize> {
+        let faults = set.faults.iter().enumerate();
+        let awaited = faults.filter(|(_, fault)| self.awaits_repair_of(fault));
+        let (index, _) = awaited.max_by_key(|(_, fault)| repair_time(fault))?;
+        Some(index)
     }
+
+    fn awaits_repair_of(&self, fault: &Fault<'_>) -> bool {
+        let repair = repair_time(fault);
+        // If writes stop only shortly before the repair, the repair is what stopped them.
+        let recent = PROMPT.min((repair - fault.begin_time()) / 2);
+        fault.begin_time() < self.from.midpoint(self.to)
+            && self.proven.0.saturating_add(recent) < repair
+            && repair <= self.to
+            && has_effect_until(fault, repair)
+    }
+
+    /// Whether writes resumed while one of the faults was still in effect.
+    fn ends_under_fault(&self, set: &FaultSet<'_>) -> bool {
+        set.faults.iter().any(|fault| {
+            fault.begin.history().header.follows(Rule::NAMED_REPAIRS)
+                && fault.begin_time() < self.to
+                && self.to < repair_time(fault)
+                && has_effect_until(fault, self.to)
+        })
+    }
+}
+
+/// Whether a fault had a lasting effect, which was not over before this time.
+fn has_effect_until(fault: &Fault<'_>, time: u64) -> bool {
+    let spans = fault.effect_spans();
+    !fault.event().is_instant()
+        && !fault.effects().is_empty()
+        && spans.iter().any(|&(from, to)| from < time && time <= to)
 }
 
 /// What is known about the time between the writes of a unit.
 struct Gaps<'a, 'h> {
     unit: &'a Unit<'a, 'h>,
+    pace: Option<&'a Pace>,
     /// The requests that were not served promptly, in order of invocation.
     waiting: Vec<&'a Request<'h>>,
     probes: &'a [Probe<'h>],
@@ -187,6 +253,16 @@ impl Gaps<'_, '_> {
             if to.saturating_sub(from) <= INTERRUPTION_MIN {
                 continue;
             }
+            let is_open = at == services.len();
+            if let Some(due) = self.pace.and_then(|pace| pace.missed_write(from, to)) {
+                found.push(Interruption {
+                    from,
+                    to,
+                    proven: (due, to),
+                    is_open,
+                });
+                continue;
+            }
             pending.extend(std::iter::from_fn(|| {
                 later.next_if(|it| it.op.start() < to)
             }));
@@ -194,7 +270,6 @@ impl Gaps<'_, '_> {
             let Some(proven) = self.proven_part((from, to), server, &pending) else {
                 continue;
             };
-            let is_open = at == services.len();
             // The last requests of a run may be pending only because it ended, and a lock is refused
             // between any two writes of its holder.
             let is_proven =

@@ -10,6 +10,7 @@ mod examples;
 mod fault_effects;
 mod fingerprints;
 mod impact;
+mod impact_claims;
 mod levels;
 mod malformed;
 mod metamorphic;

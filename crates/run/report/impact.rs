@@ -119,7 +119,10 @@ pub fn outage_text(outage: &Outage) -> String {
     };
     match outage.resumed {
         Resumed::Uninterrupted => "no outage".to_owned(),
-        Resumed::AfterRepair => format!("{length}, until the repair"),
+        Resumed::AfterRepair => match &outage.repaired {
+            Some(fault) => format!("{length}, until the {} ended", describe_cause(fault)),
+            None => format!("{length}, until the repair"),
+        },
         Resumed::Never => format!("{length} and never resumed"),
         _ => length,
     }
@@ -276,7 +279,11 @@ pub fn lines(impacts: &[Impact]) -> Vec<String> {
 /// What a headline must add to a pass, if the system did not resume writes by itself.
 pub fn stoppage(impacts: &[Impact]) -> Option<&'static str> {
     let outages = impacts.iter().filter_map(Impact::worst_outage);
-    match outages.map(|outage| outage.resumed).max()? {
+    let worst = outages.max_by_key(|outage| (outage.resumed, outage.repaired.is_none()))?;
+    match worst.resumed {
+        Resumed::AfterRepair if worst.repaired.is_some() => {
+            Some("writes stopped until one of the faults ended")
+        }
         Resumed::AfterRepair => Some("writes stopped until the repair"),
         Resumed::Never => Some("writes never resumed"),
         _ => None,

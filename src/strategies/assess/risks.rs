@@ -152,7 +152,8 @@ impl Targets {
 
     /// A target that a run could not measure is not met.
     fn is_measured(self, event: &Event, run: &Sample) -> bool {
-        let lacks_outage = self.outage_ms_max.is_some() && run.outage().is_none();
+        let needs_outage = self.outage_ms_max.is_some() || event.writes == Writes::Resume;
+        let lacks_outage = needs_outage && run.outage().is_none();
         let lacks_loss = self.lost_writes_max.is_some()
             && run
                 .impact
@@ -441,6 +442,21 @@ mod tests {
         let near = result(Resume, "during-fault 2500");
         assert!(strict.needs_another_run(&near.event, &near.runs));
         assert!(!none.needs_another_run(&near.event, &near.runs));
+    }
+
+    #[test]
+    fn writes_that_must_resume_must_be_seen_to() {
+        for (writes, expected) in [
+            (Writes::Resume, Status::Undecided),
+            (Writes::Stop, Status::Met),
+        ] {
+            let mut unseen = result(writes, "uninterrupted 1");
+            unseen.runs[0].impact.as_mut().unwrap().outage = None;
+            assert_eq!(
+                Targets::default().status(&unseen.event, &unseen.runs),
+                expected
+            );
+        }
     }
 
     #[test]

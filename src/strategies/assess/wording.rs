@@ -28,7 +28,8 @@ pub fn describe_risks(risks: &BTreeSet<Risk>) -> String {
     Vec::from_iter(risks.iter().map(describe)).join(", and ")
 }
 
-/// Whether writes stopped until a repair that took a while. After a brief fault, the time says more.
+/// Whether writes stopped until a repair that took a while. After a brief fault, the time says more,
+/// and so it does if writes resumed while another fault was still in place.
 fn awaited_repair(run: &Sample) -> bool {
     let length_ms = run
         .impact
@@ -37,7 +38,7 @@ fn awaited_repair(run: &Sample) -> bool {
     length_ms > Some(BRIEF_MS)
         && run
             .outage()
-            .is_some_and(|it| it.resumed == Resumed::AfterRepair)
+            .is_some_and(|it| it.resumed == Resumed::AfterRepair && it.repaired.is_none())
 }
 
 /// The sign of an event, and its CSS class.
@@ -316,4 +317,32 @@ pub fn totals(all: &Assessment) -> String {
     }
     text.extend(all.shard.map(|it| format!("; this is only shard {it}")));
     text
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    /// A run whose faults last 6 s, and whose writes resume after a repair.
+    fn run(ms: u64, repaired: Value) -> Sample {
+        let outage = json!({"resumed": "after-repair", "ms": ms, "repaired": repaired});
+        let sample = json!({
+            "dir": "runs/a", "sentence": "", "version": "", "had_leader": true, "was_untouched": false,
+            "has_failed_recovery": false, "outcome": "passed", "violations": [],
+            "impact": {"begin_ms": 2000, "end_ms": 8000, "outage": outage},
+        });
+        serde_json::from_value(sample).unwrap()
+    }
+
+    #[test]
+    fn writes_that_resume_while_a_fault_remains_get_a_time() {
+        let restart = || json!({"fault": "kill", "target": "n1"});
+        assert_eq!(outage(&[run(1500, restart())]), "1.5 s");
+        let both = [run(700, restart()), run(1500, restart())];
+        assert_eq!(outage(&both), "0.7 to 1.5 s");
+        let one_waits = [run(700, restart()), run(4500, Value::Null)];
+        assert_eq!(outage(&one_waits), "until repair");
+    }
 }

@@ -50,6 +50,23 @@ fn a_line_states_what_was_measured() {
 }
 
 #[test]
+fn an_outage_that_ends_under_another_fault_names_its_repair() {
+    let mut partial = outage(1500, "after-repair");
+    partial["repaired"] = json!({"fault": "kill", "target": "n1", "leader": "n1"});
+    let mut impacts = vec![kill(json!({"outage": partial}))];
+    assert_eq!(
+        cost(&impacts[0]),
+        "writes stopped for 1.5 s, until the kill of leader n1 ended"
+    );
+    assert_eq!(
+        stoppage(&impacts),
+        Some("writes stopped until one of the faults ended")
+    );
+    impacts.insert(0, kill(json!({"outage": outage(900, "after-repair")})));
+    assert_eq!(stoppage(&impacts), Some("writes stopped until the repair"));
+}
+
+#[test]
 fn an_imprecise_outage_is_a_range_with_a_hint() {
     for (precision_ms, probed, expected, has_hint) in [
         (4900, false, "between 0.1 and 5.0 s", true),

@@ -1,0 +1,96 @@
+//! Whether the acknowledged writes alone show that service continued, or that it stopped.
+//!
+//! The absence of failures shows neither: a client may be idle or blocked, and an application that is
+//! only observed reports no failures at all.
+
+use analysis::spans::{Spans, covered_ns};
+
+use super::FaultSet;
+use crate::params::SECOND;
+
+/// A pause this short is no interruption, even if no write was served during a brief fault.
+const BRIEF: u64 = SECOND / 4;
+/// Writes continued if no pause exceeds this multiple of the longest one without a fault.
+const CONTINUED_FACTOR: u64 = 2;
+/// An application stopped if a pause exceeds this multiple.
+const STOPPED_FACTOR: u64 = 3;
+/// Fewer pauses without a fault do not show how often an application writes.
+const CALM_PAUSES_MIN: usize = 3;
+
+pub(super) struct Pace {
+    /// When writes were acknowledged, in order.
+    writes: Vec<u64>,
+    /// When faults were in place.
+    faulty: Spans,
+    /// The pauses between two writes that met no fault, from the shortest to the longest.
+    calm_pauses: Vec<u64>,
+    /// Whether the writes are those of an application that schism only observes.
+    is_observed: bool,
+    now: u64,
+}
+
+impl Pace {
+    pub(super) fn of(writes: Vec<u64>, sets: &[FaultSet<'_>], is_observed: bool, now: u64) -> Pace {
+        let faulty: Spans = sets.iter().map(|set| (set.from, set.healed)).collect();
+        let mut calm_pauses = Vec::new();
+        for pair in writes.windows(2) {
+            // Whatever an application did before the run began is recorded at time zero.
+            if pair[0] < pair[1] && covered_ns(&faulty, pair[0], pair[1]) == 0 {
+                calm_pauses.push(pair[1] - pair[0]);
+            }
+        }
+        calm_pauses.sort_unstable();
+        Pace {
+            writes,
+            faulty,
+            calm_pauses,
+            is_observed,
+            now,
+        }
+    }
+
+    fn longest_calm_pause(&self) -> u64 {
+        self.calm_pauses.last().copied().unwrap_or(0)
+    }
+
+    /// When an application's next write was due, if a fault kept it silent for far longer than usual.
+    pub(super) fn missed_write(&self, from: u64, to: u64) -> Option<u64> {
+        let usual = self.longest_calm_pause();
+        let has_rhythm = self.is_observed && self.calm_pauses.len() >= CALM_PAUSES_MIN;
+        let has_started = self.writes.first().is_some_and(|&first| first <= from);
+        let is_long = to - from > usual.saturating_mul(STOPPED_FACTOR).max(SECOND);
+        let meets_fault = covered_ns(&self.faulty, from, to) > 0;
+        (has_rhythm && has_started && is_long && meets_fault).then(|| from + usual)
+    }
+
+    /// The longest pause under these faults, if it is short enough to say that writes continued.
+    /// `expected` is the longest pause that the rate of writes explains.
+    pub(super) fn longest_ordinary_pause(&self, set: &FaultSet<'_>, expected: u64) -> Option<u64> {
+        let healed = set.healed.min(self.now);
+        // An application that stops after the repair leaves no failed request that would show it.
+        let end = if self.is_observed {
+            set.until.min(self.now)
+        } else {
+            healed
+        };
+        let (earlier, later) = self
+            .writes
+            .split_at(self.writes.partition_point(|&at| at < set.from));
+        let first = *later.first()?;
+        let mut previous = earlier.last().copied().unwrap_or(set.from);
+        let mut longest = 0;
+        for &at in later.iter().chain([&self.now]) {
+            longest = longest.max(at - previous);
+            previous = at;
+            if at >= end {
+                break;
+            }
+        }
+        // Clients that were silent for half of the fault would not have noticed an outage.
+        let ordinary = expected
+            .min(self.longest_calm_pause().saturating_mul(CONTINUED_FACTOR))
+            .min((healed - set.from) / 2);
+        let negligible = if first <= healed { SECOND } else { BRIEF };
+        (longest <= ordinary.max(negligible)).then_some(longest)
+    }
+}
