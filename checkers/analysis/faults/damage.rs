@@ -7,7 +7,7 @@ use history::{EventRef, Kind as EventKind, ValueRef};
 use quorum::{Effect, Kind};
 
 use super::Fault;
-use crate::leaders::View;
+use crate::fields::bool_field;
 
 /// Splits the effects by node, and ends each one when the history shows that it was over.
 pub(super) fn with_ends(fault: &Fault<'_>, effects: Vec<Effect>) -> Vec<Effect> {
@@ -58,8 +58,11 @@ impl Fault<'_> {
 /// Whether an event is a working server's reply to a request that was sent at this time or later.
 fn shows_work_since(event: EventRef<'_>, since: u64) -> bool {
     if event.is_observer() && event.f() == "leader" {
-        let view = View::of(event);
-        return view.asked >= since && view.is_ready() && view.leader.is_some();
+        let status = event.value();
+        let asked = status.get("asked_ns").and_then(ValueRef::as_u64);
+        let names_leader = status.get("leader").is_some_and(|name| !name.is_null());
+        let is_ready = event.error().is_none() && bool_field(event, "ready") != Some(false);
+        return asked.unwrap_or(event.time()) >= since && is_ready && names_leader;
     }
     event.kind() == EventKind::Ok && event.partner().is_some_and(|sent| sent.time() >= since)
 }

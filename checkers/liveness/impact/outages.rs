@@ -65,7 +65,8 @@ impl Outages {
         };
         let pace = history.header.follows(Rule::OBSERVED_SERVICE).then(|| {
             let writes = acknowledged(unit, &services);
-            Pace::of(writes, sets, is_observed(history), now)
+            let faulty = sets.iter().map(|set| (set.from, set.healed)).collect();
+            Pace::of(writes, faulty, is_observed(history), now)
         });
         let gaps = Gaps {
             unit,
@@ -127,7 +128,9 @@ impl Outages {
             return Some(outage);
         }
         outage.ms = ms(match &self.pace {
-            Some(pace) => pace.longest_ordinary_pause(set, self.usual)?,
+            Some(pace) => {
+                pace.longest_ordinary_pause((set.from, set.healed), set.until, self.usual)?
+            }
             None => self.longest_pause_by_earlier_rules(set)?,
         });
         outage.precision_ms = outage.ms;

@@ -5,7 +5,6 @@
 
 use analysis::spans::{Spans, covered_ns};
 
-use super::FaultSet;
 use crate::params::SECOND;
 
 /// A pause this short is no interruption, even if no write was served during a brief fault.
@@ -30,8 +29,7 @@ pub(super) struct Pace {
 }
 
 impl Pace {
-    pub(super) fn of(writes: Vec<u64>, sets: &[FaultSet<'_>], is_observed: bool, now: u64) -> Pace {
-        let faulty: Spans = sets.iter().map(|set| (set.from, set.healed)).collect();
+    pub(super) fn of(writes: Vec<u64>, faulty: Spans, is_observed: bool, now: u64) -> Pace {
         let mut calm_pauses = Vec::new();
         for pair in writes.windows(2) {
             // Whatever an application did before the run began is recorded at time zero.
@@ -63,21 +61,26 @@ impl Pace {
         (has_rhythm && has_started && is_long && meets_fault).then(|| from + usual)
     }
 
-    /// The longest pause under these faults, if it is short enough to say that writes continued.
+    /// The longest pause under a fault, if it is short enough to say that writes continued.
     /// `expected` is the longest pause that the rate of writes explains.
-    pub(super) fn longest_ordinary_pause(&self, set: &FaultSet<'_>, expected: u64) -> Option<u64> {
-        let healed = set.healed.min(self.now);
+    pub(super) fn longest_ordinary_pause(
+        &self,
+        (from, healed): (u64, u64),
+        next_fault: u64,
+        expected: u64,
+    ) -> Option<u64> {
+        let healed = healed.min(self.now);
         // An application that stops after the repair leaves no failed request that would show it.
         let end = if self.is_observed {
-            set.until.min(self.now)
+            next_fault.min(self.now)
         } else {
             healed
         };
         let (earlier, later) = self
             .writes
-            .split_at(self.writes.partition_point(|&at| at < set.from));
+            .split_at(self.writes.partition_point(|&at| at < from));
         let first = *later.first()?;
-        let mut previous = earlier.last().copied().unwrap_or(set.from);
+        let mut previous = earlier.last().copied().unwrap_or(from);
         let mut longest = 0;
         for &at in later.iter().chain([&self.now]) {
             longest = longest.max(at - previous);
@@ -89,7 +92,7 @@ impl Pace {
         // Clients that were silent for half of the fault would not have noticed an outage.
         let ordinary = expected
             .min(self.longest_calm_pause().saturating_mul(CONTINUED_FACTOR))
-            .min((healed - set.from) / 2);
+            .min((healed - from) / 2);
         let negligible = if first <= healed { SECOND } else { BRIEF };
         (longest <= ordinary.max(negligible)).then_some(longest)
     }
