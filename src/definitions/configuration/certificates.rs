@@ -1,8 +1,8 @@
 //! Certificates for a copy that uses TLS.
 //!
-//! A run has one private key, the secret `tls-key`, from which each node and client issues what it
-//! needs. Like every secret, the key is masked in the results, also inside a longer PEM file. A
-//! binary key store would not be masked, so use the PEM files.
+//! A run has one private key, the secret `certificate-key`, from which each node and client issues
+//! what it needs. Like every secret, the key is masked in the results, also inside a longer PEM
+//! file. A binary key store would not be masked, so use the PEM files.
 
 use super::definition::Definition;
 use super::template;
@@ -11,8 +11,9 @@ const SCRIPT: &str = "certificates.sh";
 
 /// Adds the secret and the script that the other functions need.
 pub fn add_to(definition: &mut Definition) {
+    // Every client gets every secret, so the name must not be `tls-key`, which asks a client for TLS.
     definition.set(
-        &["secrets", "tls-key"],
+        &["secrets", "certificate-key"],
         "openssl genpkey -algorithm EC -pkeyopt ec_paramgen_curve:P-256",
     );
     definition.push("packages", "openssl");

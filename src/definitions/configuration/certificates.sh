@@ -1,14 +1,14 @@
 # shellcheck shell=sh
-# Issues a certificate from the run's key, $TLS_KEY. Every call makes an authority with the same
-# name and key, so all certificates of a run trust each other.
+# Issues a certificate from the run's key, $CERTIFICATE_KEY. Every call makes an authority with the
+# same name and key, so all certificates of a run trust each other.
 #
 #     certificates.sh DIR [NAME]...       writes ca.pem, cert.pem, key.pem and store.pem, once
-#     certificates.sh --exec COMMAND...   runs a client with TLS_CA and TLS_CERT
+#     certificates.sh --exec COMMAND...   runs a client with TLS_CA, TLS_CERT and TLS_KEY
 
 set -eu
 
 with_key() {
-    printf '%s\n' "$TLS_KEY" | openssl "$@" -batch -config openssl.cnf 2>errors || { cat errors >&2; exit 1; }
+    printf '%s\n' "$CERTIFICATE_KEY" | openssl "$@" -batch -config openssl.cnf 2>errors || { cat errors >&2; exit 1; }
 }
 
 # The dates are far apart, so that no clock fault invalidates a certificate.
@@ -62,9 +62,8 @@ target=$1
 shift
 if [ "$target" != --exec ]; then
     [ ! -s "$target/store.pem" ] || exit 0
-elif [ -z "${TLS_KEY-}" ]; then
+elif [ -z "${CERTIFICATE_KEY-}" ]; then
     # `schism plan` starts the client without secrets.
-    unset TLS_KEY
     exec "$@"
 fi
 
@@ -74,7 +73,7 @@ if [ "$target" = --exec ]; then
     issue
     TLS_CA=$(cat "$work/ca.pem")
     TLS_CERT=$(cat "$work/cert.pem")
-    export TLS_CA TLS_CERT
+    export TLS_CA TLS_CERT TLS_KEY="$CERTIFICATE_KEY"
     rm -r "$work"
     exec "$@"
 fi
@@ -82,5 +81,5 @@ issue "$@"
 mkdir -p "$target"
 cp "$work/ca.pem" "$work/cert.pem" "$target"
 umask 077
-printf '%s\n' "$TLS_KEY" >"$target/key.pem"
+printf '%s\n' "$CERTIFICATE_KEY" >"$target/key.pem"
 cat "$target/key.pem" "$target/cert.pem" >"$target/store.pem"
