@@ -18,11 +18,11 @@ import schism
 WORKLOADS = ("queue", "message-log", "watch")
 PADDING = int(os.environ.get("PADDING", "0"))
 STORAGE = os.environ.get("STORAGE", "file")
-# Describes servers with a configuration of their own. `names` has the names of n1, n2 and so on, `login` has fields of
-# CONNECT, `stream` has settings of every stream, and `tls` is "first" or "after-info". Their store is in `data`.
+# Describes servers with a configuration of their own. `names` has the names of n1, n2 and so on, and `stream` has
+# settings of every stream. Each entry of `servers` has `login`, with fields of CONNECT, and `tls`, which is "first" or
+# "after-info". Their store is in `data`.
 DEPLOYMENT = json.loads(os.environ.get("DEPLOYMENT_JSON") or "{}")
-OPTIONS = {"verbose": False, "headers": True, "no_responders": True, **DEPLOYMENT.get("login", {})}
-HELLO = f"CONNECT {json.dumps(OPTIONS)}\r\n"
+OPTIONS = {"verbose": False, "headers": True, "no_responders": True}
 CONSUMER = "queue.workers"
 BATCH = 200
 IDLE_S = 1
@@ -66,13 +66,21 @@ def tls_context() -> ssl.SSLContext:
     return context
 
 
-def connect(host: str, port: int, timeout: float) -> socket.socket:
-    plain = socket.create_connection((host, port), timeout)
+@cache
+def access(address: str) -> dict[str, Any]:
+    """The server's entry in `servers`, if there is one."""
+    entries = zip(schism.hello["nodes"], DEPLOYMENT.get("servers", []))
+    return next((entry for node, entry in entries if node["addr"] == address), {})
+
+
+def connect(address: str, timeout: float) -> socket.socket:
+    host, port = address.split(":")
+    plain = socket.create_connection((host, int(port)), timeout)
     plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-    if not DEPLOYMENT.get("tls"):
+    if not access(address).get("tls"):
         return plain
     with plain:
-        if DEPLOYMENT["tls"] == "after-info":
+        if access(address)["tls"] == "after-info":
             with plain.makefile("rb") as lines:
                 lines.readline()
         return tls_context().wrap_socket(plain, server_hostname=host)
@@ -82,15 +90,15 @@ class Connection:
     """Each operation or watch has its own subscription, so that no late reply is mistaken for that of another."""
 
     def __init__(self, address: str, op: schism.Op) -> None:
-        host, port = address.split(":")
         try:
-            self._socket = connect(host, int(port), op.timeout)
+            self._socket = connect(address, op.timeout)
         except OSError as error:
             raise schism.Fail(f"unreachable: {error}") from error
         self._last_error = ""
         self._subscription = 1
         self.op, self._buffer, self.inbox = op, b"", f"_INBOX.{uuid.uuid4().hex}"
-        self._socket.sendall(f"{HELLO}SUB {self.inbox} 1\r\n".encode())
+        options = {**OPTIONS, **access(address).get("login", {})}
+        self._socket.sendall(f"CONNECT {json.dumps(options)}\r\nSUB {self.inbox} 1\r\n".encode())
 
     def __enter__(self) -> "Connection":
         return self
@@ -174,7 +182,7 @@ def ask(address: str, op: schism.Op, subject: str, body: str, header: str) -> Me
         closing.enter_context(server)
         server.publish(subject, body, header)
         answer = server.receive()
-        if DEPLOYMENT.get("tls"):
+        if access(address).get("tls"):
             closing.pop_all()
             pool.append((time.monotonic(), server))
     return answer

@@ -133,6 +133,17 @@ pub fn replace_certificates(server: &mut Server) -> bool {
     !blocks.is_empty()
 }
 
+/// When a client begins its TLS handshake with the server, if it does.
+pub fn client_handshake(server: &Server) -> Option<&'static str> {
+    if server.children("tls").is_empty() {
+        None
+    } else if server.is_on("tls.handshake_first") {
+        Some("first")
+    } else {
+        Some("after-info")
+    }
+}
+
 /// The key of the account in which the test keeps its stream, or `None` for the global account.
 pub fn account(server: &Server) -> Result<Option<String>, SpecError> {
     let system = nested::join("accounts", server.value("system_account").unwrap_or("$SYS"));

@@ -73,17 +73,14 @@ pub fn build(files: &[Server], layout: &Layout) -> Result<SystemCopy, SpecError>
     let account = access::account(&files[0])?;
     let mut passwords = Passwords::default();
     let mut uses_tls = false;
-    let mut logins = Vec::new();
+    let mut entries = Vec::new();
     let mut ports = Vec::new();
     for (node, server) in servers.iter_mut().enumerate() {
         leave_out(server, &mut definition);
         access::replace_passwords(server, &mut passwords, &mut definition);
         uses_tls |= access::replace_certificates(server);
-        logins.push(access::admit_client(
-            server,
-            account.as_deref(),
-            &mut definition,
-        ));
+        let login = access::admit_client(server, account.as_deref(), &mut definition);
+        entries.push(json!({ "login": login, "tls": access::client_handshake(server) }));
         set_identity(server, node, &members, &mut definition);
         move_store(server, &mut definition);
         ports.push(i64::from(map_addresses(server, node, &members)?));
@@ -100,23 +97,16 @@ pub fn build(files: &[Server], layout: &Layout) -> Result<SystemCopy, SpecError>
     definition.set(&["files", "nats.conf"], template::per_node(&texts));
 
     let names = Vec::from_iter(members.list.into_iter().map(|member| member.name));
-    let tls = (!servers[0].children("tls").is_empty()).then(|| {
-        if servers[0].is_on("tls.handshake_first") {
-            "first"
-        } else {
-            "after-info"
-        }
-    });
     let stream = stream(&servers, account.as_deref(), &mut definition);
     definition.environment(
         "deployment-json",
-        &json!({ "names": names, "login": logins[0], "tls": tls, "stream": stream }).to_string(),
+        &json!({ "names": names, "servers": entries, "stream": stream }).to_string(),
     );
-    let client = "/usr/bin/python3 client.py";
-    definition.set(
-        &["client"],
-        tls.map_or(client.to_owned(), |_| certificates::client(client)),
-    );
+    let mut client = "/usr/bin/python3 client.py".to_owned();
+    if entries.iter().any(|entry| !entry["tls"].is_null()) {
+        client = certificates::client(&client);
+    }
+    definition.set(&["client"], client);
     let mut start = "exec {{schism}} isolate -- {{bin | quote}} -c nats.conf".to_owned();
     if uses_tls {
         certificates::add_to(&mut definition);
