@@ -8,6 +8,8 @@ use super::definition::Definition;
 use super::template;
 
 const SCRIPT: &str = "certificates.sh";
+/// A suite of TLS 1.2 that the generated key can use, and that HTTP/2 allows.
+pub const CIPHER_SUITE: &str = "TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256";
 
 /// Adds the secret and the script that the other functions need.
 pub fn add_to(definition: &mut Definition) {

@@ -7,6 +7,7 @@ use std::sync::LazyLock;
 use params::SpecError;
 use regex::Regex;
 
+use super::super::certificates::CIPHER_SUITE;
 use super::super::definition::Definition;
 use super::super::hosts::{self, Address};
 use super::super::passwords::Passwords;
@@ -21,9 +22,6 @@ version = "etcd --version"
 diagnose = false
 membership = false
 "#;
-
-/// A suite that the generated key can use, and that HTTP/2 allows.
-const CIPHER_SUITE: &str = "TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256";
 
 /// With auto-TLS, etcd uses the certificates that it finds in `fixtures`. The test's clients could
 /// not verify those that it makes itself.
@@ -225,6 +223,10 @@ fn reason_to_leave_out(name: &str, value: &str) -> Option<&'static str> {
         }
         "host-whitelist" if value != "*" => "the nodes have other names",
         "auth-token" if value != "simple" => "the copy has no users",
+        // The gateway connects to its own server, and etcd applies this check to that certificate too.
+        "client-cert-allowed-hostname" | "allowed-hostname" | "allowed-cn" => {
+            "etcd's JSON gateway, which the test's clients use, does not work with it"
+        }
         _ if name.ends_with("crl-file") => "no generated certificate is revoked",
         _ if name.contains("distributed-tracing") => "the copy cannot reach the collector",
         _ => return None,
