@@ -9,6 +9,7 @@ use super::ensemble::{self, Ensemble, Node};
 use super::server::{Listener, Server};
 use super::treatment::{self, Treatment};
 use super::{jaas, jvm, properties, warnings};
+use crate::definitions::configuration::certificates::CIPHER_SUITE;
 use crate::definitions::configuration::definition::Definition;
 use crate::definitions::configuration::passwords::Passwords;
 use crate::definitions::configuration::{
@@ -167,9 +168,19 @@ impl Builder {
             self.definition
                 .environment("zookeeper-digest-password", "generated");
         }
+        let needs_certificate = schemes.contains("x509");
+        for node in &mut *nodes {
+            // With port unification, the plain port also accepts TLS.
+            if needs_certificate
+                && node.secure.is_none()
+                && properties::is_true(&node.settings, "client.portUnification")
+            {
+                node.secure.clone_from(&node.plain);
+            }
+        }
         let has_tls = nodes.iter().all(|node| node.secure.is_some());
         let uses_tls = has_tls
-            && (schemes.contains("x509")
+            && (needs_certificate
                 || nodes
                     .iter()
                     .any(|node| node.plain.as_ref().is_none_or(is_loopback)));
@@ -269,6 +280,14 @@ impl Builder {
                 (Treatment::Keep, _) => {
                     shell::check_known(setting)?;
                     self.passwords.scrub(key, &setting.value)
+                }
+                (Treatment::AddCipherSuite, _) => {
+                    shell::check_known(setting)?;
+                    self.definition.note(
+                        NoteKind::Replaced,
+                        format!("The cipher suites include {CIPHER_SUITE}, which the generated key needs."),
+                    );
+                    format!("{},{CIPHER_SUITE}", setting.value)
                 }
                 (Treatment::Generate, _) => {
                     let Some(store) = key.strip_suffix(".location") else {

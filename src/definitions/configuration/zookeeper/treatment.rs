@@ -11,6 +11,8 @@ pub enum Treatment {
     Keep,
     /// The copy sets it anew.
     Generate,
+    /// A list of cipher suites, to which the copy adds one for its kind of key.
+    AddCipherSuite,
     /// With the reason, as the end of a sentence.
     LeaveOut(&'static str),
 }
@@ -21,11 +23,10 @@ const JVM: &str = "the copy has its own options for the JVM";
 /// Patterns for the name of a setting or of a system property. The first match decides.
 const RULES: &[(&str, Treatment)] = &[
     (r"^ssl\.(quorum\.)?(key|trust)Store\.", Treatment::Generate),
+    (r"^ssl\.(quorum\.)?ciphersuites$", Treatment::AddCipherSuite),
     (
-        r"^ssl\.(quorum\.)?(ciphersuites|crl|ocsp)$",
-        Treatment::LeaveOut(
-            "the generated certificates have another kind of key, and no revocation service",
-        ),
+        r"^ssl\.(quorum\.)?(crl|ocsp)$",
+        Treatment::LeaveOut("the generated certificates have no revocation service"),
     ),
     (
         r"^(metricsProvider\.|admin\.|log\.|root\.logger|jmx\.|-D(com\.sun\.management|log4j|logback|org\.slf4j))",
