@@ -222,6 +222,14 @@ impl File {
         }
     }
 
+    /// Whether the user `default` needs no password. Other users do not change that.
+    pub fn admits_anonymous_clients(&self) -> bool {
+        match self.about("user", "default").pop() {
+            Some(user) => user.args.iter().any(|rule| rule == "nopass"),
+            None => self.value("requirepass").is_empty(),
+        }
+    }
+
     pub fn has_tls_port(&self) -> bool {
         !matches!(self.value("tls-port"), "" | "0")
     }

@@ -153,7 +153,7 @@ impl<'a> Renderer<'a> {
             );
         }
         if file.program == Program::Redis
-            && rendered.access.password.is_none()
+            && file.admits_anonymous_clients()
             && file.value("protected-mode").is_empty()
         {
             *text += "protected-mode no\n";
