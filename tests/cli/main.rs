@@ -53,5 +53,6 @@ mod support;
 mod sweep;
 mod sweep_servers;
 mod systems;
+mod tls_and_auth;
 mod vm;
 mod zones;
