@@ -103,6 +103,7 @@ fn main() -> ExitCode {
         Command::Bench(args) => with_runtime(bench::bench(args)),
         Command::Init(args) => commands::init::init(&args),
         Command::EnvFile { name, files } => commands::init::print_env_file_variable(&name, &files),
+        Command::Withheld { servers, files } => commands::init::print_withheld(&files, servers),
         Command::Isolate {
             user,
             read,

@@ -1,6 +1,7 @@
 //! `schism assess`: from a team's configuration to what it must change.
 
 mod input;
+mod patch;
 
 use std::path::Path;
 
@@ -14,6 +15,7 @@ use super::{
 };
 use crate::base::error::{Failure, error_text};
 use crate::base::interrupt;
+use crate::definitions::configuration::patch::check_destination;
 use crate::definitions::events::{Event, Topology, events};
 use crate::definitions::suite::Suite;
 use crate::run::preflight;
@@ -32,6 +34,10 @@ pub async fn assess(args: AssessArgs) -> CommandResult {
         .as_ref()
         .map(|it| parse_time_limit("--within", it))
         .transpose()?;
+    if let Some(path) = &args.patch {
+        check_destination(path)
+            .map_err(|error| usage_error(format_args!("--patch: {}", error_text(error))))?;
+    }
     let interrupt = interrupt::listen();
     let (subject, input) = input::prepare(&args).await?;
     let system = &subject.base.system;
@@ -50,6 +56,7 @@ pub async fn assess(args: AssessArgs) -> CommandResult {
         targets: subject.targets,
         known: load_known(args.known.as_deref(), &subject.base)?,
         notes: input.notes,
+        withholds_values: true,
         unfinished: Some("no run has finished".to_owned()),
         ..Assessment::default()
     };
@@ -75,8 +82,12 @@ pub async fn assess(args: AssessArgs) -> CommandResult {
     };
     let result = scheduler::run(&subject, &mut assessment, &dir, extras, &runner).await;
     page::print(&dir, &assessment);
-    let failure = result.err().map(|it| Failure::from(it).print());
-    let exit = Exit::worst(failure.into_iter().chain([assessment.exit()]));
+    let mut errors = Vec::from_iter(result.err());
+    if let Some(path) = &args.patch {
+        errors.extend(patch::write(path, &subject, &assessment).err());
+    }
+    let failures = errors.into_iter().map(|error| Failure::from(error).print());
+    let exit = Exit::worst(failures.chain([assessment.exit()]));
     Ok(summary::conclude(
         &dir,
         &assessment,

@@ -147,6 +147,16 @@ pub enum Command {
         #[arg(required = true)]
         files: Vec<PathBuf>,
     },
+    /// Print the values that the copy of these configuration files withholds; that copy uses it.
+    #[command(hide = true)]
+    Withheld {
+        /// The number of servers, as it was given to `schism init`.
+        #[arg(long, value_name = "N")]
+        servers: Option<usize>,
+        /// The files and directories.
+        #[arg(required = true)]
+        files: Vec<PathBuf>,
+    },
     /// Execute a server without access to the host; systems made from configuration files use it.
     #[command(hide = true)]
     Isolate {

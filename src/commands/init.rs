@@ -37,6 +37,27 @@ pub fn print_env_file_variable(name: &str, files: &[PathBuf]) -> Exit {
     }
 }
 
+pub fn print_withheld(files: &[PathBuf], servers: Option<usize>) -> Exit {
+    let layout = Layout {
+        servers,
+        ..Layout::default()
+    };
+    let copy = Configuration::read(files)
+        .and_then(|found| found.map(|files| files.copy(&layout, &[])).transpose());
+    let exit = match copy {
+        Ok(Some(copy)) => {
+            output::print_unescaped(&copy.withheld.reveal_as_json());
+            return Exit::Passed;
+        }
+        Ok(None) => usage_error("the original files no longer configure a server"),
+        Err(error) => super::spec_error(error),
+    };
+    output::eprintln(
+        "hint: this copy reads its private values from the original files. Correct their paths in its file .withheld, or delete that file to run with placeholders",
+    );
+    exit
+}
+
 fn create_system_dir(args: &InitArgs) -> Result<(), Exit> {
     let language = args.client.as_deref().map(find_language).transpose()?;
     let (dir, sources) = dir_and_sources(args);
@@ -45,7 +66,12 @@ fn create_system_dir(args: &InitArgs) -> Result<(), Exit> {
         return write_scaffold(&dir_for("system"), language.unwrap_or(&LANGUAGES[0]));
     };
     if let Some(configuration) = read_configuration(sources).map_err(super::spec_error)? {
-        return write_configuration(&dir_for(configuration.product()), &configuration, args);
+        return write_configuration(
+            &dir_for(configuration.product()),
+            &configuration,
+            sources,
+            args,
+        );
     }
     if sources.len() > 1 || (built_in_system(source).is_none() && is_not_compose(Path::new(source)))
     {
@@ -131,6 +157,7 @@ fn is_not_compose(path: &Path) -> bool {
 fn write_configuration(
     dir: &Path,
     configuration: &Configuration,
+    sources: &[String],
     args: &InitArgs,
 ) -> Result<(), Exit> {
     if args.client.is_some() || !args.service.is_empty() {
@@ -166,6 +193,9 @@ fn write_configuration(
         let comment = String::from_iter(summary.lines().flat_map(|line| ["# ", line, "\n"]));
         *definition = definition.replacen('\n', &format!("\n\n{comment}"), 1);
     }
+    let originals = Vec::from_iter(sources.iter().map(PathBuf::from));
+    let script = copy.withheld.script_that_reads(&originals, &layout);
+    copy.files.extend(script.map_err(usage_error)?);
     validate_and_write_files(dir, copy.files, ".", &summary)
 }
 

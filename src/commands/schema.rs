@@ -319,7 +319,7 @@ pub fn system() -> Value {
     let keys = [
         ("extends extend", name_like(systems::names())),
         (
-            "client status start after-start diagnose from version data",
+            "client status start after-start diagnose from version data withheld",
             string(),
         ),
         ("probe", json!({ "enum": ["write", "add"] })),

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use anyhow::anyhow;
 use report::published::PublishedRun;
 use report::result::RunResult;
 
@@ -57,6 +58,19 @@ impl Verifiable for Assessment {
 
 impl Publishable for Assessment {
     const CONTENT: &str = "logs, your settings and host names,";
+
+    /// Such an assessment cannot be cleaned: its runs need the copy, and without the original files
+    /// nothing tells which of its values the servers logged.
+    fn check_harmless(&self) -> Result<(), Failure> {
+        // Only a copy of the user's files has notes.
+        if self.withholds_values || self.notes.is_empty() {
+            return Ok(());
+        }
+        Err(Failure::usage(anyhow!(
+            "schism 0.5.0 stored text of your files in this assessment, which may include passwords: run `schism assess {}` again, and publish the new assessment",
+            self.options.join(" ")
+        )))
+    }
 
     fn has_new_findings(&self) -> bool {
         self.events.iter().any(|it| self.has_new_risk(it))

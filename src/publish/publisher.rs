@@ -41,6 +41,11 @@ pub(super) trait Publishable: Record + Verifiable {
     /// What its published runs include besides the system's files.
     const CONTENT: &str;
 
+    /// Refuses a record that an earlier release may have stored with a secret in it.
+    fn check_harmless(&self) -> Result<(), Failure> {
+        Ok(())
+    }
+
     /// Refuses a record that would make an empty or misleading report.
     fn check_publishable(&self) -> Result<(), Failure> {
         match self.head().shard.filter(|it| it.count() > 1) {
@@ -98,13 +103,15 @@ impl Copier<'_> {
 pub(super) fn read<R: Publishable>(dir: &Path, options: &Options) -> Result<R, Failure> {
     let record: R = store::read(dir)?;
     let place = dir.display();
+    let in_dir =
+        |failure: Failure| Failure::new(failure.exit, failure.error.context(place.to_string()));
+    record.check_harmless().map_err(in_dir)?;
     if record.has_new_findings() && !options.disclose {
         return Err(Failure::usage(anyhow!(
             "{place} has new findings, which may be unreported bugs: publish them with `--disclose`"
         )));
     }
-    let checked = record.check_publishable();
-    checked.map_err(|it| Failure::new(it.exit, it.error.context(place.to_string())))?;
+    record.check_publishable().map_err(in_dir)?;
     Ok(record)
 }
 

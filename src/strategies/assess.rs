@@ -20,4 +20,4 @@ mod rows;
 pub mod sample;
 pub mod scheduler;
 pub mod subject;
-mod wording;
+pub mod wording;

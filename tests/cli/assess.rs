@@ -32,7 +32,7 @@ fn the_example_file_gets_its_line_and_stays_unchanged() {
     );
     assert_contains(
         &out.stdout,
-        &["etcd.env, line 10", "-ETCD_UNSAFE_NO_FSYNC=true"],
+        &["etcd.env, line 10: ETCD_UNSAFE_NO_FSYNC: true → (not set)"],
     );
     assert_eq!(read(dir.path().join("etcd.env")), EXAMPLE);
 }
@@ -51,6 +51,8 @@ fn bad_arguments_are_refused_before_any_run() {
             "etcd.env --backend docker",
             "isolated only on the local backend",
         ),
+        ("conclave --patch fix.patch", "name those files"),
+        ("etcd.env --patch notes.txt", "no patch that schism wrote"),
         ("notes.txt", "expected the configuration"),
     ] {
         assert_exit_and_output(dir.path(), &format!("assess {arguments}"), 2, message);

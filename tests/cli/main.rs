@@ -7,6 +7,7 @@ mod assess;
 mod attach;
 mod bad_input;
 mod built_in_clients;
+mod canaries;
 mod check;
 mod code_points;
 mod combinations;

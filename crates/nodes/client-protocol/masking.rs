@@ -15,6 +15,10 @@ use regex::bytes::{Regex, RegexBuilder};
 pub const READ_BYTES: usize = 1 << 20;
 /// An upper bound on the factor by which a recognized escaping lengthens a secret.
 const GROWTH_MAX: usize = 32;
+/// A shorter text protects nothing, and is too common to mask.
+const WORD_BYTES_MIN: usize = 4;
+/// The encodings of a shorter text occur by chance.
+const ENCODED_BYTES_MIN: usize = 8;
 
 /// The masks of all secrets of this process, for [`excerpt`].
 pub static MASKS: Mutex<Vec<Weak<Mask>>> = Mutex::new(Vec::new());
@@ -49,14 +53,33 @@ pub struct Mask {
 impl Mask {
     /// Compiles the mask; `None` if there are no secrets.
     pub fn new<'a>(secrets: impl Iterator<Item = &'a str>) -> Option<Mask> {
-        let mut forms: Vec<String> = secrets
-            .filter(|secret| !secret.is_empty())
-            .flat_map(encoded_forms)
-            .collect();
+        let secrets = secrets.filter(|secret| !secret.is_empty());
+        Mask::of_forms(secrets.flat_map(encoded_forms).collect(), &[])
+    }
+
+    /// Like [`Mask::new`], for texts that may be short. A short one is matched only as a whole word
+    /// and in no encoding, because it would otherwise match much unrelated text.
+    pub fn of_words<'a>(texts: impl Iterator<Item = &'a str>) -> Option<Mask> {
+        let (short, long): (Vec<_>, Vec<_>) = texts
+            .filter(|text| text.len() >= WORD_BYTES_MIN)
+            .partition(|text| text.len() < ENCODED_BYTES_MIN);
+        let mut forms = Vec::from_iter(long.into_iter().flat_map(encoded_forms));
+        forms.extend(short.iter().copied().map(str::to_owned));
+        Mask::of_forms(forms, &short)
+    }
+
+    fn of_forms(mut forms: Vec<String>, whole_words: &[&str]) -> Option<Mask> {
         // The longest first, because one secret may begin with another.
         forms.sort_by_key(|form| std::cmp::Reverse(form.len()));
         let longest = forms.first()?.len() * GROWTH_MAX;
-        let pattern = |form: &String| form.chars().map(escaped_char_pattern).collect::<String>();
+        let pattern = |form: &String| {
+            let pattern = String::from_iter(form.chars().map(escaped_char_pattern));
+            if whole_words.contains(&form.as_str()) {
+                format!(r"\b{{start-half}}{pattern}\b{{end-half}}")
+            } else {
+                pattern
+            }
+        };
         let patterns: Vec<String> = forms.iter().map(pattern).collect();
         let mut builder = RegexBuilder::new(&patterns.join("|"));
         let pattern = builder.unicode(false).size_limit(usize::MAX).build();

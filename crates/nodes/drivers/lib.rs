@@ -38,6 +38,8 @@ mod template;
 pub mod transport;
 mod vault;
 mod watch;
+#[doc(hidden)]
+pub mod withheld;
 
 pub use client_protocol::{lines, protocol};
 #[doc(hidden)]

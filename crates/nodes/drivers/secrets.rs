@@ -4,6 +4,7 @@
 //! then set in the environment of services and clients. If a process prints it, it is replaced with
 //! `*` in displayed text and in the run's directory before either is read.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::fs;
 use std::io;
@@ -16,6 +17,9 @@ use tokio::process::Command;
 
 use client_protocol::masking::{MASKS, Mask};
 pub use client_protocol::masking::{excerpt, mask_before_cut};
+
+use crate::folder::DEFINITION_FILE;
+use crate::withheld::Withheld;
 
 /// The minimum length of a secret. Masking a shorter one would also mask unrelated text.
 pub const LEAST_BYTES: usize = 8;
@@ -69,6 +73,7 @@ pub struct Secrets {
     /// The variables of `[environment]`, which are passed on like secrets but not masked.
     unmasked: Vec<String>,
     mask: Option<Arc<Mask>>,
+    withheld: Option<Arc<Withheld>>,
 }
 
 impl std::fmt::Debug for Secrets {
@@ -85,6 +90,7 @@ impl Secrets {
             variables: Vec::new(),
             unmasked: Vec::new(),
             mask: None,
+            withheld: None,
         }
     }
 
@@ -96,31 +102,7 @@ impl Secrets {
     ) -> Result<Secrets, SecretError> {
         let mut variables = Vec::new();
         for (name, line) in lines.iter().chain(unmasked) {
-            let failed = |why: String| SecretError::Line {
-                name: name.clone(),
-                line: line.clone(),
-                why,
-            };
-            #[expect(
-                clippy::disallowed_methods,
-                reason = "runs on the controller's host, outside any node"
-            )]
-            let output = Command::new("/bin/sh")
-                .args(["-c", line])
-                .env("SCHISM", std::env::current_exe().unwrap_or_default())
-                .current_dir(dir)
-                .stdin(Stdio::null())
-                .stderr(Stdio::inherit())
-                .kill_on_drop(true)
-                .output()
-                .await;
-            let output = output.map_err(|error| failed(format!("cannot be run: {error}")))?;
-            if !output.status.success() {
-                return Err(failed(format!("failed ({})", output.status)));
-            }
-            let secret = String::from_utf8(output.stdout)
-                .map_err(|_| failed("printed invalid UTF-8".to_owned()))?;
-            let secret = secret.trim_end_matches(['\r', '\n']).to_owned();
+            let secret = output_of(name, line, dir).await?;
             if secret.len() < LEAST_BYTES && lines.contains_key(name) {
                 return Err(SecretError::Short(name.clone()));
             }
@@ -131,6 +113,38 @@ impl Secrets {
             ..Secrets::none()
         };
         Ok(secrets.with_variables(variables))
+    }
+
+    /// Runs the command of the key `withheld` of this definition. If that prints nothing, the
+    /// placeholders stay.
+    pub(crate) async fn fetch_withheld(
+        &mut self,
+        line: &str,
+        definition: &str,
+        dir: &Path,
+    ) -> Result<(), SecretError> {
+        const KEY: &str = "withheld";
+        let json = output_of(KEY, line, dir).await?;
+        if json.is_empty() {
+            return Ok(());
+        }
+        let withheld = Withheld::parse(&json, definition).map_err(|why| SecretError::Line {
+            name: KEY.to_owned(),
+            line: line.to_owned(),
+            why,
+        })?;
+        let mut masks = MASKS.lock().unwrap_or_else(PoisonError::into_inner);
+        masks.extend(withheld.mask.as_ref().map(Arc::downgrade));
+        self.withheld = Some(Arc::new(withheld));
+        Ok(())
+    }
+
+    /// Replaces the placeholders of withheld values.
+    pub(crate) fn fill<'a>(&self, template: &'a str) -> Cow<'a, str> {
+        match &self.withheld {
+            Some(withheld) => withheld.fill(template),
+            None => Cow::Borrowed(template),
+        }
     }
 
     pub(crate) fn with_variables(
@@ -166,15 +180,14 @@ impl Secrets {
 
     /// Whether there is nothing to mask.
     pub fn is_empty(&self) -> bool {
-        self.masked_variables().next().is_none()
+        self.masked_variables().next().is_none() && self.withheld.is_none()
     }
 
     /// Replaces every secret in a text with asterisks.
     pub fn hide(&self, text: String) -> String {
-        match self.mask.as_ref() {
-            Some(mask) => mask.mask_text(&text),
-            None => text,
-        }
+        let withheld = self.withheld.iter().flat_map(|withheld| &withheld.mask);
+        let masks = self.mask.iter().chain(withheld);
+        masks.fold(text, |text, mask| mask.mask_text(&text))
     }
 
     /// Masks the secrets in one file.
@@ -182,6 +195,14 @@ impl Secrets {
     /// # Errors
     /// If the file may still contain secrets.
     pub fn hide_in_file(&self, path: &Path) -> io::Result<()> {
+        self.hide_secrets_in_file(path)?;
+        match &self.withheld {
+            Some(withheld) => withheld.hide_in_file(path),
+            None => Ok(()),
+        }
+    }
+
+    fn hide_secrets_in_file(&self, path: &Path) -> io::Result<()> {
         self.mask
             .as_ref()
             .map_or(Ok(()), |mask| mask.mask_file(path))
@@ -192,11 +213,12 @@ impl Secrets {
     /// # Errors
     /// The path of a file that may still contain secrets, and the cause.
     pub fn hide_in(&self, dir: &Path) -> Result<(), (String, io::Error)> {
-        let Some(mask) = self.mask.as_ref() else {
+        if self.is_empty() {
             return Ok(());
-        };
-        let mut dirs = vec![dir.to_owned()];
-        while let Some(dir) = dirs.pop() {
+        }
+        let mut dirs = vec![(dir.to_owned(), false)];
+        while let Some((dir, is_below_system)) = dirs.pop() {
+            let is_in_system = is_below_system || dir.join(DEFINITION_FILE).exists();
             let at = |path: &Path| {
                 let path = path.display().to_string();
                 move |error| (path, error)
@@ -205,9 +227,12 @@ impl Secrets {
                 let entry = entry.map_err(at(&dir))?;
                 let (path, kind) = (entry.path(), entry.file_type().map_err(at(&dir))?);
                 if kind.is_dir() {
-                    dirs.push(path);
+                    dirs.push((path, is_in_system));
+                } else if kind.is_file() && (is_in_system || path.ends_with("plan.toml")) {
+                    // These have only placeholders, and a replay needs their ordinary words.
+                    self.hide_secrets_in_file(&path).map_err(at(&path))?;
                 } else if kind.is_file() {
-                    mask.mask_file(&path).map_err(at(&path))?;
+                    self.hide_in_file(&path).map_err(at(&path))?;
                 }
             }
         }
@@ -230,6 +255,35 @@ impl Secrets {
             None => Ok(()),
         }
     }
+}
+
+/// What the command of a secret prints, without the last line feed.
+async fn output_of(name: &str, line: &str, dir: &Path) -> Result<String, SecretError> {
+    let failed = |why: String| SecretError::Line {
+        name: name.to_owned(),
+        line: line.to_owned(),
+        why,
+    };
+    #[expect(
+        clippy::disallowed_methods,
+        reason = "runs on the controller's host, outside any node"
+    )]
+    let output = Command::new("/bin/sh")
+        .args(["-c", line])
+        .env("SCHISM", std::env::current_exe().unwrap_or_default())
+        .current_dir(dir)
+        .stdin(Stdio::null())
+        .stderr(Stdio::inherit())
+        .kill_on_drop(true)
+        .output()
+        .await;
+    let output = output.map_err(|error| failed(format!("cannot be run: {error}")))?;
+    if !output.status.success() {
+        return Err(failed(format!("failed ({})", output.status)));
+    }
+    let secret =
+        String::from_utf8(output.stdout).map_err(|_| failed("printed invalid UTF-8".to_owned()))?;
+    Ok(secret.trim_end_matches(['\r', '\n']).to_owned())
 }
 
 /// Whether the name maps to an environment variable that every process already gets, such as

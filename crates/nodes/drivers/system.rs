@@ -99,6 +99,7 @@ pub struct System {
     milestones: BTreeMap<String, String>,
     secret_lines: BTreeMap<String, String>,
     environment_lines: BTreeMap<String, String>,
+    withheld_line: Option<String>,
     secrets: Arc<OnceCell<Secrets>>,
     data: Option<Spanned<String>>,
     faults: BTreeMap<Spanned<String>, CustomFault>,
@@ -284,7 +285,11 @@ impl System {
             let copy = self.folder.temporary_copy_if_stored();
             let dir =
                 (copy.as_ref().map(tempfile::TempDir::path).or(dir)).unwrap_or(Path::new("."));
-            let secrets = Secrets::fetch(&self.secret_lines, &self.environment_lines, dir).await?;
+            let mut secrets =
+                Secrets::fetch(&self.secret_lines, &self.environment_lines, dir).await?;
+            if let Some(line) = &self.withheld_line {
+                secrets.fetch_withheld(line, &self.source, dir).await?;
+            }
             for (file, content) in self.folder.files() {
                 secrets.check_no_secret_in_file(&file.display().to_string(), content)?;
             }
@@ -408,7 +413,8 @@ impl System {
             context.server,
             host_names::is_set(params, host_names::BY_NAME),
         );
-        template::render(text.get_ref(), context, params, names).map_err(|error| {
+        let filled = self.secrets().fill(text.get_ref());
+        template::render(&filled, context, params, names).map_err(|error| {
             let span = span_of_line(&self.source, &text.span(), error.line);
             self.error_at(span, error.message)
         })

@@ -59,8 +59,13 @@ fn read_input(args: &AssessArgs, layout: &Layout, scratch: &Path) -> Result<Inpu
         }
         let copy = configuration.copy(layout, &[]).map_err(spec_error)?;
         return Ok(Input {
-            system: write_system(scratch, configuration.product(), &copy.files)
-                .map_err(harness_error)?,
+            system: write_system(
+                scratch,
+                configuration.product(),
+                &copy.files,
+                &copy.withheld,
+            )
+            .map_err(harness_error)?,
             configuration: Some(configuration),
             members: copy.members,
             notes: copy.notes,
@@ -77,9 +82,10 @@ fn read_input(args: &AssessArgs, layout: &Layout, scratch: &Path) -> Result<Inpu
             "{names}: expected the configuration of etcd, ZooKeeper, Patroni, Redis with Sentinel or NATS, a Compose file, or a system"
         )));
     }
-    let converted = compose::convert(&paths[0], &[], None).map_err(spec_error)?;
+    let (converted, withheld) = compose::convert_withholding(&paths[0]).map_err(spec_error)?;
     let product = converted.product.ok_or_else(|| usage_error("schism has no client for these services: write one with `schism init --from`, and assess its directory"))?;
-    let system = write_system(scratch, product, &converted.files).map_err(harness_error)?;
+    let system =
+        write_system(scratch, product, &converted.files, &withheld).map_err(harness_error)?;
     let cell = suite::load(&Path::new(&system).join("suite.toml"))
         .map_err(spec_error)?
         .cells
@@ -122,6 +128,11 @@ pub async fn prepare(args: &AssessArgs) -> Result<(Subject, Input), Exit> {
     let layout = layout_of(args, &zones)?;
     let scratch = TempDir::new().map_err(harness_error)?;
     let mut input = read_input(args, &layout, scratch.path())?;
+    if args.patch.is_some() && input.configuration.is_none() {
+        return Err(usage_error(
+            "--patch edits the configuration files of servers: name those files, or remove `--patch`",
+        ));
+    }
     let nodes = Some(input.members.len())
         .filter(|&it| it > 0)
         .or(layout.servers);

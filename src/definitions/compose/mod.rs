@@ -33,6 +33,8 @@ use text::read_text;
 use variables::Variables;
 
 use crate::base::error::error_text;
+use crate::definitions::configuration::withheld::Withheld;
+use crate::definitions::configuration::withheld_of_any_product;
 
 pub use variables::value_in_env_files;
 
@@ -43,8 +45,25 @@ pub fn convert(
     wanted: &[String],
     language: Option<&Language>,
 ) -> Result<Conversion, SpecError> {
+    convert_file(path, wanted, language, None)
+}
+
+/// Converts a file for an assessment. Nobody reviews that system before results include it, so it has
+/// only the harmless values.
+pub fn convert_withholding(path: &Path) -> Result<(Conversion, Withheld), SpecError> {
+    let mut withheld = withheld_of_any_product();
+    let conversion = convert_file(path, &[], None, Some(&mut withheld))?;
+    Ok((conversion, withheld))
+}
+
+fn convert_file(
+    path: &Path,
+    wanted: &[String],
+    language: Option<&Language>,
+    withheld: Option<&mut Withheld>,
+) -> Result<Conversion, SpecError> {
     let source = read_text(path)?;
-    convert_compose_text(path, &source, wanted, language).map_err(|error| {
+    convert_compose_text(path, &source, wanted, language, withheld).map_err(|error| {
         let source = if error.line == 0 { "" } else { &source };
         let mut lines = source.split_inclusive('\n');
         let start: usize = lines
@@ -67,6 +86,7 @@ fn convert_compose_text(
     source: &str,
     wanted: &[String],
     language: Option<&Language>,
+    withheld: Option<&mut Withheld>,
 ) -> Result<Conversion, ComposeError> {
     let absolute = std::path::absolute(path).unwrap_or_default();
     let dir = absolute.parent().unwrap_or(Path::new("."));
@@ -104,6 +124,7 @@ fn convert_compose_text(
         references,
         language,
         project.omissions,
+        withheld,
     ))
 }
 

@@ -13,8 +13,9 @@ use super::product::KnownProduct;
 use super::project::Omissions;
 use super::references::{REFERENCE_MARK, VariableReferences, is_credential};
 use super::script::StartScripts;
-use super::service::Service;
+use super::service::{IS_PLAIN_TEXT, Service};
 use super::text::WORD;
+use crate::definitions::configuration::withheld::{self, Withheld};
 use crate::definitions::functions::missing_required_functions;
 
 /// The candidate workloads for the suite; the first that the built-in client supports is used.
@@ -45,6 +46,7 @@ pub(super) fn render_conversion(
     references: &VariableReferences,
     language: Option<&Language>,
     mut omissions: Omissions,
+    withheld: Option<&mut Withheld>,
 ) -> Conversion {
     let servers = &groups[0].services;
     let product = groups[0].product;
@@ -56,8 +58,20 @@ pub(super) fn render_conversion(
     if !stages.is_empty() {
         keys.insert("start-order".to_owned(), stages.into());
     }
-    let mut scripts = StartScripts::new(groups);
-    let mut system = client.keys.to_string() + &render_services(groups, &mut scripts);
+    let mut scripts = StartScripts::new(groups, hosts, withheld);
+    let services = render_services(groups, &mut scripts);
+    if let Some(description) = scripts
+        .withheld
+        .as_ref()
+        .and_then(|withheld| withheld.description())
+    {
+        keys.insert("withheld".to_owned(), withheld::COMMAND.into());
+        omissions
+            .0
+            .retain(|(what, _)| !what.ends_with(IS_PLAIN_TEXT));
+        omissions.add("values", description);
+    }
+    let mut system = client.keys.to_string() + &services;
     let hosts = Table::try_from(hosts).expect("lists of strings");
     system += &render_table("hosts", hosts);
     system += &render_table("software", client.software);

@@ -6,10 +6,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use regex::Captures;
 
 use super::group::ServiceGroup;
+use super::hosts::Hosts;
 use super::mounts::is_linked;
 use super::references::{REFERENCE_MARK, SPLIT};
 use super::service::Service;
 use super::text::WORD;
+use crate::definitions::configuration::withheld::Withheld;
 
 /// Stops the script outside a container: it writes to absolute paths, which on other backends are
 /// the host's.
@@ -20,15 +22,63 @@ pub(super) struct StartScripts<'a> {
     groups: &'a [ServiceGroup],
     pub(super) files: BTreeMap<String, String>,
     pub(super) references: BTreeSet<String>,
+    /// Takes the values that are not harmless, unless the scripts may have them.
+    pub(super) withheld: Option<&'a mut Withheld>,
 }
 
 impl<'g> StartScripts<'g> {
-    pub(super) fn new(groups: &'g [ServiceGroup]) -> StartScripts<'g> {
+    pub(super) fn new(
+        groups: &'g [ServiceGroup],
+        hosts: &Hosts,
+        mut withheld: Option<&'g mut Withheld>,
+    ) -> StartScripts<'g> {
+        if let Some(withheld) = &mut withheld {
+            withheld.allow("entrypoint");
+            for name in hosts.keys() {
+                withheld.allow(name);
+            }
+            for service in groups.iter().flat_map(|group| &group.services) {
+                withheld.allow(&service.name);
+                for (key, _) in service.settings() {
+                    withheld.allow(key);
+                }
+            }
+        }
         StartScripts {
             groups,
             files: BTreeMap::new(),
             references: BTreeSet::new(),
+            withheld,
         }
+    }
+
+    /// The template of a value, or a placeholder for it.
+    fn admit(&mut self, key: &str, value: &str, template: String) -> String {
+        let Some(withheld) = &mut self.withheld else {
+            return template;
+        };
+        let placeholder = withheld.placeholder_of_template(key, value, template.clone());
+        placeholder.unwrap_or(template)
+    }
+
+    fn admit_word(&mut self, key: &str, word: &str) -> String {
+        let template = self.shell_word_template(word);
+        self.admit(key, word, template)
+    }
+
+    fn file_template(&mut self, target: &str, text: &str) -> String {
+        if self.withheld.is_none() {
+            return self.text_to_template(text);
+        }
+        let mut template = String::new();
+        for line in text.lines() {
+            // The file stays in the node's directory, so a comment would be a part of the results.
+            if !line.trim_start().starts_with('#') || line.starts_with("#!") {
+                template += &self.admit(target, line, self.text_to_template(line));
+            }
+            template += "\n";
+        }
+        template
     }
 
     pub(super) fn group_start_script(&mut self, services: &[Service]) -> String {
@@ -63,19 +113,20 @@ impl<'g> StartScripts<'g> {
         variables: impl Iterator<Item = (&'a String, &'a String)>,
     ) -> String {
         variables
-            .map(|(name, value)| {
-                format!("export {name}=") + &self.shell_word_template(value) + "\n"
-            })
+            .map(|(name, value)| format!("export {name}=") + &self.admit_word(name, value) + "\n")
             .collect()
     }
 
     fn service_launch_script(&mut self, service: &Service) -> String {
         let mut script = String::new();
-        let mut words: Vec<_> = service
-            .argv
-            .iter()
-            .map(|word| self.shell_word_template(word))
-            .collect();
+        let mut words = Vec::new();
+        for word in &service.argv {
+            words.push(if service.files.contains_key(word) {
+                self.shell_word_template(word)
+            } else {
+                self.admit_word("command", word)
+            });
+        }
         for (target, text) in &service.files {
             let file = self.add_mounted_file(target, text);
             let path = self.shell_word_template(target);
@@ -126,7 +177,7 @@ impl<'g> StartScripts<'g> {
 
     /// Adds an entry to `[files]`, and returns its name.
     fn add_mounted_file(&mut self, target: &str, text: &str) -> String {
-        let text = self.text_to_template(text);
+        let text = self.file_template(target, text);
         let base = target
             .rsplit('/')
             .next()

@@ -43,6 +43,10 @@ pub(super) struct Service {
     pub(super) port: Option<u16>,
 }
 
+/// The end of the note on a credential that is written out.
+pub(super) const IS_PLAIN_TEXT: &str =
+    "is plain text in system.toml, which results include; move it to `[secrets]`";
+
 impl Service {
     /// The names and values of the service's variables, options and mounted configuration entries.
     pub(super) fn settings(&self) -> Vec<(&str, &str)> {
@@ -221,9 +225,7 @@ impl Project<'_> {
         for (name, value) in service.settings() {
             let is_shell_variable = value.trim_start_matches(['"', ' ']).starts_with('$');
             if is_credential(name, value.trim()) && !is_shell_variable {
-                let what = format!(
-                    "{name} is plain text in system.toml, which results include; move it to `[secrets]`"
-                );
+                let what = format!("{name} {IS_PLAIN_TEXT}");
                 self.omissions.add(&service.name, what);
             }
         }

@@ -4,12 +4,14 @@ use systems::System;
 use systems::init::{self, Files};
 use toml::{Table, Value};
 
-use super::{Note, NoteKind, SystemCopy};
+use super::vocabulary::Vocabulary;
+use super::withheld::{self, Withheld};
+use super::{Note, NoteKind, Setting, SystemCopy, nested, template};
 
 const DEFINITION: &str = "system.toml";
 
 /// A system that extends a built-in one. Its strings are templates, so the user's text must pass
-/// through [`template`](super::template).
+/// through [`Definition::admit`], and then through [`template`].
 pub struct Definition {
     base: &'static str,
     table: Table,
@@ -17,10 +19,15 @@ pub struct Definition {
     removed: Vec<(String, String)>,
     files: Files,
     notes: Vec<Note>,
+    withheld: Withheld,
 }
 
 impl Definition {
-    pub fn extending(base: &'static str, version: Option<&str>) -> Definition {
+    pub fn extending(
+        base: &'static str,
+        version: Option<&str>,
+        vocabulary: &Vocabulary,
+    ) -> Definition {
         let extends = version.map_or(base.to_owned(), |version| format!("{base}@{version}"));
         let table = Table::from_iter([("extends".to_owned(), extends.into())]);
         Definition {
@@ -29,7 +36,47 @@ impl Definition {
             removed: Vec::new(),
             files: Files::new(),
             notes: Vec::new(),
+            withheld: Withheld::new(vocabulary.clone()),
         }
+    }
+
+    /// Declares the name of a member to be harmless.
+    pub fn allow(&mut self, name: &str) {
+        self.withheld.allow(name);
+    }
+
+    /// The text for a note: itself if it is harmless, and otherwise a mask.
+    pub fn show<'a>(&self, text: &'a str) -> &'a str {
+        self.withheld.vocabulary().show(text)
+    }
+
+    /// What the copy stores for a value: the value if it is harmless, and otherwise a placeholder,
+    /// which needs no quotes. A run replaces that with `spell(value)`.
+    pub fn admit(&mut self, key: &str, value: &str, spell: impl Fn(&str) -> String) -> String {
+        let placeholder = self.withheld.placeholder(key, value, &spell(value));
+        placeholder.unwrap_or_else(|| value.to_owned())
+    }
+
+    /// The template of the shell word `KEY=VALUE`.
+    pub fn assignment(&mut self, key: &str, value: &str) -> String {
+        let quoted = params::shell::quote(value);
+        match self.withheld.placeholder(key, value, &quoted) {
+            Some(placeholder) => template::word(&format!("{key}=")) + &placeholder,
+            None => template::word(&format!("{key}={value}")),
+        }
+    }
+
+    /// The template of a YAML file.
+    pub fn yaml(&mut self, settings: &[Setting]) -> String {
+        let mut admitted = settings.to_vec();
+        for setting in &mut admitted {
+            let value = self.admit(&setting.key, setting.value.expose(), nested::escape);
+            if setting.value != value {
+                setting.quoted = nested::needs_quotes(setting);
+                setting.value = value.into();
+            }
+        }
+        template::literal(&nested::to_yaml(&admitted))
     }
 
     /// Sets a key, such as `["files", "zoo.cfg"]`. The value `false` removes an inherited key.
@@ -108,6 +155,10 @@ impl Definition {
         if let Some(functions) = systems::find(self.base).and_then(|base| base.functions()) {
             self.table.entry("functions").or_insert(functions.into());
         }
+        if let Some(description) = self.withheld.description() {
+            self.note(NoteKind::Replaced, description);
+            self.set(&["withheld"], withheld::COMMAND);
+        }
         self.files
             .insert(0, (DEFINITION.to_owned(), self.table.to_string()));
         // If the definition is invalid, the caller reports that when it loads the copy.
@@ -120,6 +171,7 @@ impl Definition {
             files,
             members,
             notes: self.notes,
+            withheld: self.withheld,
         }
     }
 

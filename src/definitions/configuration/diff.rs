@@ -1,429 +1,158 @@
-//! Shows changes to settings as a unified diff of the user's files.
-//!
-//! The diff has no lines of context, because they could hold a secret that nothing recognizes.
+//! Shows changes to settings, with only their harmless parts.
 
-use std::collections::BTreeMap;
-use std::ops::Range;
+use std::fmt;
 
-use regex::Regex;
+use serde::{Deserialize, Serialize};
 
-use super::nested::{self, Step};
-use super::{Place, Product, Setting, Source, Sources, passwords};
+use super::edit::{self, Edit, EditedFile};
+use super::vocabulary::{MASK, Vocabulary};
+use super::{Change, Configuration, Setting, passwords};
 
-const MASK: &str = "********";
-
-pub fn between(
-    product: &dyn Product,
-    sources: &Sources,
-    before: &[Setting],
-    after: &[Setting],
-) -> String {
-    let mut added = Vec::from_iter(after.iter().filter(|new| !before.contains(new)));
-    let mut edits = Vec::new();
-    for old in before
-        .iter()
-        .filter(|old| old.place.is_some() && !after.contains(old))
-    {
-        let new = added
-            .iter()
-            .position(|new| new.key == old.key)
-            .map(|index| added.remove(index));
-        edits.push((old, new.map_or(Edit::Remove, Edit::Replace)));
-    }
-    edits.extend(
-        added
-            .into_iter()
-            .filter_map(|new| Some((product.neighbour(before, new)?, Edit::Insert(new)))),
-    );
-    let mut files = BTreeMap::new();
-    if let Some(edited) = product.edited_lines(sources, before, after) {
-        edits.clear();
-        for (source, lines) in edited {
-            files.insert(
-                &source.path,
-                EditedFile {
-                    product,
-                    source,
-                    before,
-                    lines,
-                    remarks: String::new(),
-                },
-            );
-        }
-    }
-    for (old, edit) in edits {
-        if let Some(place) = &old.place
-            && let Some(source) = sources.get(&place.file)
-        {
-            let lines = source
-                .text
-                .lines()
-                .map(|line| format!("{line}\n"))
-                .collect();
-            let file = files.entry(&place.file).or_insert(EditedFile {
-                product,
-                source,
-                before,
-                lines,
-                remarks: String::new(),
-            });
-            file.apply(old, place, edit);
-        }
-    }
-    let mut secrets = [product.secrets(before), product.secrets(after)].concat();
-    let new_secrets = after
-        .iter()
-        .filter(|new| !before.contains(new) && passwords::is_secret(&new.key, &new.value));
-    secrets.extend(new_secrets.map(|new| new.value.clone()));
-    files.values().map(|file| file.render(&secrets)).collect()
+/// A change to one setting in one file. A value that may be a secret is masked.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ShownChange {
+    pub file: String,
+    /// For a new setting, the line of the most closely related one.
+    pub line: usize,
+    pub key: String,
+    /// `None` if the setting is new.
+    pub old: Option<String>,
+    /// `None` if the setting is removed.
+    pub new: Option<String>,
 }
 
-/// What happens to a setting, or beside it.
-#[derive(Clone, Copy)]
-enum Edit<'a> {
-    Remove,
-    Replace(&'a Setting),
-    Insert(&'a Setting),
-}
-
-struct EditedFile<'a> {
-    product: &'a dyn Product,
-    source: &'a Source,
-    before: &'a [Setting],
-    /// What each line has become: any number of lines, with their line feeds.
-    lines: Vec<String>,
-    /// Describes the edits that could not be made in the text.
-    remarks: String,
-}
-
-fn indent_of(line: &str) -> &str {
-    &line[..line.len() - line.trim_start_matches([' ', '\t']).len()]
-}
-
-fn is_continued(line: &str) -> bool {
-    line.trim_end().ends_with('\\')
-}
-
-fn names_of(key: &str) -> Vec<String> {
-    let name = |step| match step {
-        Step::Name(name) => Some(name),
-        Step::Index(_) => None,
-    };
-    nested::steps(key).into_iter().filter_map(name).collect()
-}
-
-type Spans = (Range<usize>, Range<usize>);
-
-/// The ranges of a setting and of its value, if the text spells them out exactly once.
-fn locate(text: &str, setting: &Setting) -> Option<Spans> {
-    let name = names_of(&setting.key).pop()?;
-    let name = Vec::from_iter(name.split(['-', '_']).map(regex::escape)).join("[-_]");
-    let name = format!(r"(?i:-*(?:[\w.-]*[_.]|-D)?{name})");
-    let value = regex::escape(&setting.value);
-    let pattern = format!(
-        r#"(?:^|[\s"'={{,\[])((?:"{name}"|{name})\s*[=:\s]\s*(?:"({value})"|'({value})'|({value})))(?:$|[\s"',;}}\]])"#
-    );
-    let pattern = Regex::new(&pattern).ok()?;
-    let [found] = &Vec::from_iter(pattern.captures_iter(text))[..] else {
-        return None;
-    };
-    let mut groups = found.iter().skip(1).flatten().map(|group| group.range());
-    groups.next().zip(groups.next())
-}
-
-/// Removes an item from a line that has others, with its quotes and one separator.
-fn without(text: &str, item: Range<usize>) -> String {
-    let mut start = &text[..item.start];
-    let mut end = &text[item.end..];
-    if start.ends_with('"') && end.starts_with('"') && !start.ends_with("=\"") {
-        start = &start[..start.len() - 1];
-        end = &end[1..];
-    }
-    match end.strip_prefix([',', ' ']) {
-        Some(end) => format!("{start}{}", end.trim_start_matches(' ')),
-        None => format!("{}{end}", start.trim_end_matches([' ', ','])),
+impl fmt::Display for ShownChange {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let ShownChange {
+            file, line, key, ..
+        } = self;
+        let near = if self.old.is_none() { "near " } else { "" };
+        let [old, new] = [&self.old, &self.new].map(|value| match value.as_deref() {
+            None => "(not set)",
+            Some("") => "(empty)",
+            Some(value) => value,
+        });
+        write!(f, "{file}, {near}line {line}: {key}: {old} → {new}")
     }
 }
 
-impl EditedFile<'_> {
-    fn apply(&mut self, old: &Setting, place: &Place, edit: Edit<'_>) {
-        let range = place.line.saturating_sub(1)..place.last_line.min(self.lines.len());
-        let done = match edit {
-            _ if range.is_empty() => None,
-            Edit::Remove => self.remove(old, range),
-            Edit::Replace(new) => self.replace(old, new, range),
-            Edit::Insert(new) => match self.product.nested_key(new, self.source) {
-                Some(key) => self.insert_nested(&names_of(&key), new),
-                None => self.insert_line(new, range),
-            },
-        };
-        if done.is_none() {
-            self.remarks += &match edit {
-                Edit::Remove => format!("# {place}: remove {}\n", old.key),
-                Edit::Replace(new) | Edit::Insert(new) => {
-                    format!("# {place}: set {} to {}\n", new.key, new.value)
-                }
+impl Configuration {
+    /// Each setting that these changes edit.
+    pub fn describe(&self, changes: &[Change]) -> Vec<ShownChange> {
+        let after = self.changed(changes);
+        let vocabulary = self.vocabulary_of(&after);
+        let mut all = Vec::new();
+        for (anchor, edit) in edit::between(self.product, &self.parsed.settings, &after) {
+            let (old, new) = match edit {
+                Edit::Remove => (Some(anchor), None),
+                Edit::Replace(new) => (Some(anchor), Some(new)),
+                Edit::Insert(new) => (None, Some(new)),
             };
-        }
-    }
-
-    fn settings_on(&self, range: &Range<usize>) -> Vec<&Setting> {
-        let overlaps = |place: &Place| {
-            place.file == self.source.path
-                && place.line <= range.end
-                && range.start < place.last_line
-        };
-        self.before
-            .iter()
-            .filter(|setting| setting.place.as_ref().is_some_and(overlaps))
-            .collect()
-    }
-
-    /// The line that spells out a setting, and the ranges of [`locate`].
-    fn find(&self, setting: &Setting, range: &Range<usize>) -> Option<(usize, Spans)> {
-        range
-            .clone()
-            .find_map(|index| Some((index, locate(&self.lines[index], setting)?)))
-    }
-
-    fn remove(&mut self, old: &Setting, range: Range<usize>) -> Option<()> {
-        let is_shared = self.settings_on(&range).len() > 1;
-        if let Some((index, (item, _))) = self.find(old, &range) {
-            let rest = without(&self.lines[index], item);
-            let code = rest.split('#').next().unwrap_or_default();
-            if is_shared
-                || code.contains(['=', '"', '\'', '{', '}', ']', '/'])
-                    && code.trim() != "Environment="
-            {
-                self.lines[index] = rest;
-                return Some(());
-            }
-        } else if is_shared {
-            return None;
-        }
-        // The previous line must not lead on to an item that is gone.
-        for separator in ['\\', ','] {
-            if !self.lines[range.end - 1].trim_end().ends_with(separator)
-                && let Some(previous) = self.lines[..range.start]
-                    .iter_mut()
-                    .rfind(|line| !line.is_empty())
-                && !previous.trim_start().starts_with('#')
-                && let Some(kept) = previous.trim_end().strip_suffix(separator)
-            {
-                *previous = format!("{}\n", kept.trim_end());
-            }
-        }
-        self.lines[range].fill(String::new());
-        Some(())
-    }
-
-    fn replace(&mut self, old: &Setting, new: &Setting, range: Range<usize>) -> Option<()> {
-        let fits = |c: char| c.is_alphanumeric() || "._-".contains(c) || old.value.contains(c);
-        if let Some((index, (_, value))) = self.find(old, &range)
-            && !old.value.is_empty()
-            && !new.value.is_empty()
-            && new.value.chars().all(fits)
-        {
-            self.lines[index].replace_range(value, &new.value);
-            return Some(());
-        }
-        if self.settings_on(&range).len() > 1 {
-            return None;
-        }
-        let first = &self.lines[range.start];
-        let last = self.lines[range.end - 1].trim_end();
-        let text = match self.product.nested_key(new, self.source) {
-            Some(key) if key.ends_with(']') => return None,
-            Some(_) if self.is_json() => {
-                format!("{}: {}", first.split_once(':')?.0, nested::json_scalar(new))
-            }
-            Some(_) => format!("{}: {}", first.split_once(':')?.0, nested::yaml_scalar(new)),
-            None => format!("{}{}", indent_of(first), self.line(new)),
-        };
-        let end = [" \\", ","]
-            .into_iter()
-            .find(|end| last.ends_with(end.trim()))
-            .unwrap_or_default();
-        self.lines[range.clone()].fill(String::new());
-        self.lines[range.start] = format!("{text}{end}\n");
-        Some(())
-    }
-
-    fn line(&self, setting: &Setting) -> String {
-        self.product
-            .line(setting, self.source)
-            .trim_end_matches([' ', '\\'])
-            .to_owned()
-    }
-
-    fn is_json(&self) -> bool {
-        self.source.text.trim_start().starts_with('{')
-    }
-
-    fn insert_line(&mut self, new: &Setting, neighbour: Range<usize>) -> Option<()> {
-        let text = self.line(new);
-        let first = self.source.text.lines().nth(neighbour.start)?;
-        let indent = indent_of(first);
-        if !text.starts_with("--") {
-            let last = (neighbour.end - 1..self.lines.len())
-                .find(|index| !is_continued(&self.lines[*index]))?;
-            self.lines[last] += &format!("{indent}{text}\n");
-        } else if first.trim_start().starts_with("--") && !self.lines[neighbour.start].is_empty() {
-            self.lines[neighbour.start].insert_str(0, &format!("{indent}{text} \\\n"));
-        } else {
-            let line = &mut self.lines[neighbour.start];
-            line.insert_str(line.find(" --")?, &format!(" {text}"));
-        }
-        Some(())
-    }
-
-    /// Inserts a key at the start of the deepest of its mappings that exists.
-    fn insert_nested(&mut self, names: &[String], new: &Setting) -> Option<()> {
-        let key_of = |names: &[String]| {
-            names
-                .iter()
-                .fold(String::new(), |key, name| nested::join(&key, name))
-        };
-        let parse = |text: &str| nested::parse(&Source::new("", text)).ok();
-        let existing = parse(&self.lines.concat())?;
-        let depth = (1..names.len())
-            .take_while(|depth| {
-                existing
-                    .iter()
-                    .any(|old| old.is_under(&key_of(&names[..*depth])))
-            })
-            .count();
-        let entry = [Setting {
-            key: key_of(&names[depth..]),
-            ..new.clone()
-        }];
-        let json = nested::to_json(&entry);
-        let json = &json[1..json.len() - 1];
-        let yaml = nested::to_yaml(&entry);
-        let parent = names[..depth].last().map_or("", String::as_str);
-        let text = self.lines.concat();
-        // Each place where the mapping may begin is tried, and the parser says which is right.
-        let starts = match depth {
-            0 => vec![0],
-            _ => text.match_indices(parent).map(|(start, _)| start).collect(),
-        };
-        let mut candidates = Vec::new();
-        for start in starts {
-            if let Some(brace) = text[start..].find('{').map(|at| start + at + 1) {
-                let comma = if text[brace..].trim_start().starts_with('}') {
-                    ""
-                } else {
-                    ", "
-                };
-                candidates.push((brace, format!("{json}{comma}")));
-            }
-            let next = if depth == 0 {
-                text.len()
-            } else {
-                start + text[start..].find('\n')? + 1
+            let setting = new.unwrap_or(anchor);
+            // The settings inside a new block say all that there is to say.
+            let is_new_block = old.is_none() && (setting.value == "{}" || setting.value == "[]");
+            let Some(place) = anchor.place.as_ref().filter(|_| !is_new_block) else {
+                continue;
             };
-            let child = text[next..]
-                .lines()
-                .find(|line| !line.trim().is_empty() && !line.trim().starts_with('#'));
-            let indent = indent_of(child.unwrap_or_default());
-            candidates.push((
-                next,
-                yaml.lines()
-                    .map(|line| format!("{indent}{line}\n"))
-                    .collect(),
-            ));
-        }
-        let key = key_of(names);
-        let (mut at, inserted) = candidates.into_iter().find(|(at, inserted)| {
-            let edited = parse(&format!("{}{inserted}{}", &text[..*at], &text[*at..]));
-            edited.is_some_and(|edited| {
-                edited.len() >= existing.len() && edited.iter().any(|setting| setting.key == key)
-            })
-        })?;
-        for line in &mut self.lines {
-            if at <= line.len() {
-                line.insert_str(at, &inserted);
-                break;
+            let shown = ShownChange {
+                file: place.file.display().to_string(),
+                line: place.line,
+                key: self.product.shown_key(&setting.key),
+                old: old.map(|old| self.shown_value(old, &vocabulary)),
+                new: new.map(|new| self.shown_value(new, &vocabulary)),
+            };
+            if !all.contains(&shown) {
+                all.push(shown);
             }
-            at -= line.len();
         }
-        Some(())
+        all
     }
 
-    fn render(&self, secrets: &[String]) -> String {
+    /// A unified diff without context. It has only the lines that are harmless as a whole.
+    pub fn diff(&self, changes: &[Change]) -> String {
+        let before = &self.parsed.settings;
+        let after = self.changed(changes);
+        let mut writer = DiffWriter {
+            vocabulary: self.vocabulary_of(&after),
+            passwords: before.iter().chain(&after).collect(),
+        };
+        writer.passwords.retain(|setting| self.is_password(setting));
+        let files = edit::apply(self.product, &self.sources, before, &after);
+        files.iter().map(|file| writer.write(file)).collect()
+    }
+
+    /// Whether the setting's key says that it has a secret, however harmless that looks.
+    fn is_password(&self, setting: &Setting) -> bool {
+        passwords::is_secret(&setting.key, setting.value.expose())
+            || self.product.has_password(setting)
+    }
+
+    fn shown_value(&self, setting: &Setting, vocabulary: &Vocabulary) -> String {
+        if self.is_password(setting) {
+            return MASK.to_owned();
+        }
+        vocabulary.show(setting.value.expose()).to_owned()
+    }
+}
+
+struct DiffWriter<'a> {
+    vocabulary: Vocabulary,
+    /// The settings that have a password, before and after the change.
+    passwords: Vec<&'a Setting>,
+}
+
+impl DiffWriter<'_> {
+    fn write(&self, file: &EditedFile<'_>) -> String {
         let mut hunks = String::new();
         let mut written = 0;
-        for (index, (old, new)) in self.source.text.lines().zip(&self.lines).enumerate() {
+        let old_lines = file.source.text.expose().lines();
+        for (index, (old, new)) in old_lines.zip(&file.lines).enumerate() {
             let new = Vec::from_iter(new.lines());
-            // Each hunk has the numbers of old and new lines before it, and its own lines.
-            let parts = match new.iter().position(|line| *line == old) {
-                Some(kept) => vec![
-                    (index, written, None, &new[..kept]),
-                    (index + 1, written + kept + 1, None, &new[kept + 1..]),
-                ],
-                None => vec![(index, written, Some(old), &new[..])],
-            };
-            for (old_start, new_start, removed, added) in parts {
-                if removed.is_none() && added.is_empty() {
-                    continue;
+            match new.iter().position(|line| *line == old) {
+                Some(kept) => {
+                    hunks += &self.hunk(index, written, &[], &new[..kept]);
+                    hunks += &self.hunk(index + 1, written + kept + 1, &[], &new[kept + 1..]);
                 }
-                let span = |start: usize, count: usize| format!("{},{count}", start + count.min(1));
-                hunks += &format!(
-                    "@@ -{} +{} @@\n",
-                    span(old_start, removed.iter().len()),
-                    span(new_start, added.len())
-                );
-                let mut secrets = secrets.to_vec();
-                secrets.extend(
-                    removed
-                        .into_iter()
-                        .flat_map(|old| self.secrets_on(index, old)),
-                );
-                hunks.extend(removed.map(|line| format!("-{}\n", mask(line, &secrets))));
-                hunks.extend(
-                    added
-                        .iter()
-                        .map(|line| format!("+{}\n", mask(line, &secrets))),
-                );
+                None => hunks += &self.hunk(index, written, &[old], &new),
             }
             written += new.len();
         }
-        let remarks = mask(&self.remarks, secrets);
-        let path = self.source.path.display();
+        hunks += &file.remarks;
         if hunks.is_empty() {
-            remarks
-        } else {
-            format!("{remarks}--- {path}\n+++ {path}\n{hunks}")
+            return hunks;
         }
+        let path = file.source.path.display();
+        format!("--- {path}\n+++ {path}\n{hunks}")
     }
 
-    /// The secrets on a line. If one is escaped or folded there, every word but its key may be a
-    /// part of it.
-    fn secrets_on(&self, index: usize, line: &str) -> Vec<String> {
-        let mut secrets = Vec::new();
-        for setting in self.settings_on(&(index..index + 1)) {
-            let mut own = self.product.secrets(std::slice::from_ref(setting));
-            own.extend(
-                passwords::is_secret(&setting.key, &setting.value).then(|| setting.value.clone()),
-            );
-            if own.iter().any(|secret| !line.contains(secret)) {
-                let words = line
-                    .split([' ', '\t', '=', ':'])
-                    .filter(|word| !setting.key.contains(word));
-                secrets.extend(words.map(str::to_owned));
-            }
-            secrets.extend(own);
+    /// The starts are the numbers of old and new lines before the hunk.
+    fn hunk(&self, old_start: usize, new_start: usize, removed: &[&str], added: &[&str]) -> String {
+        if removed.is_empty() && added.is_empty() {
+            return String::new();
         }
-        secrets
+        if !removed
+            .iter()
+            .chain(added)
+            .all(|line| self.is_harmless(line))
+        {
+            let line = old_start + 1;
+            return format!("# line {line} may hold a secret, and is not shown\n");
+        }
+        let span = |start: usize, count: usize| format!("{},{count}", start + count.min(1));
+        let old_span = span(old_start, removed.len());
+        let new_span = span(new_start, added.len());
+        let mut hunk = format!("@@ -{old_span} +{new_span} @@\n");
+        for line in removed {
+            hunk += &format!("-{line}\n");
+        }
+        for line in added {
+            hunk += &format!("+{line}\n");
+        }
+        hunk
     }
-}
 
-fn mask(text: &str, secrets: &[String]) -> String {
-    let mut secrets = Vec::from_iter(secrets.iter().filter(|secret| !secret.is_empty()));
-    // One secret may contain another.
-    secrets.sort_by_key(|secret| std::cmp::Reverse(secret.len()));
-    let text = secrets
-        .into_iter()
-        .fold(text.to_owned(), |text, secret| text.replace(secret, MASK));
-    passwords::rewrite(&text, |_| MASK.to_owned())
+    fn is_harmless(&self, line: &str) -> bool {
+        let has_password = |setting: &&Setting| line.contains(setting.value.expose());
+        self.vocabulary.is_harmless(line) && !self.passwords.iter().any(has_password)
+    }
 }

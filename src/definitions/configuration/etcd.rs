@@ -16,6 +16,7 @@ mod tests;
 use params::SpecError;
 
 use super::product::{Parsed, Product};
+use super::vocabulary::Vocabulary;
 use super::{Change, Layout, Remedy, Setting, Source, Sources, SystemCopy};
 use member::{Member, SECTION_MARK, Syntax, flag_name, written_key};
 
@@ -34,8 +35,28 @@ impl Product for Etcd {
         files::parse(sources)
     }
 
-    fn copy(&self, settings: &[Setting], layout: &Layout) -> Result<SystemCopy, SpecError> {
-        copy::build(&Member::all(settings), layout)
+    fn copy(
+        &self,
+        settings: &[Setting],
+        layout: &Layout,
+        vocabulary: &Vocabulary,
+    ) -> Result<SystemCopy, SpecError> {
+        copy::build(&Member::all(settings), layout, vocabulary)
+    }
+
+    fn known_words(&self) -> &'static str {
+        include_str!("etcd/words.txt")
+    }
+
+    fn names(&self, settings: &[Setting]) -> Vec<String> {
+        Member::all(settings)
+            .iter()
+            .flat_map(membership::names_in)
+            .collect()
+    }
+
+    fn shown_key(&self, key: &str) -> String {
+        written_key(key).to_owned()
     }
 
     fn remedies(&self, settings: &[Setting], layout: &Layout) -> Vec<Remedy> {
@@ -63,14 +84,16 @@ impl Product for Etcd {
 
     fn line(&self, setting: &Setting, source: &Source) -> String {
         let key = written_key(&setting.key);
-        let pair = format!("{key}={}", params::shell::quote(&setting.value));
+        let pair = format!("{key}={}", params::shell::quote(setting.value.expose()));
         let exports = source
             .lines()
             .any(|(_, line)| line.starts_with("export ETCD_"));
         match (Syntax::of(key), files::kind_of(source)) {
-            (Syntax::Flag, Some(files::Kind::Pod)) => format!("- {key}={}", setting.value),
+            (Syntax::Flag, Some(files::Kind::Pod)) => format!("- {key}={}", setting.value.expose()),
             (Syntax::Flag, _) => pair,
-            (_, Some(files::Kind::Pod)) => format!("- {{name: {key}, value: {:?}}}", setting.value),
+            (_, Some(files::Kind::Pod)) => {
+                format!("- {{name: {key}, value: {:?}}}", setting.value.expose())
+            }
             (_, Some(files::Kind::Unit)) => format!("Environment={pair}"),
             _ if exports => format!("export {pair}"),
             _ => pair,
@@ -98,7 +121,7 @@ impl Product for Etcd {
         let mut members = Member::all(settings);
         for (index, member) in members.iter_mut().enumerate() {
             let count = member.settings.len();
-            member.set(&flag_name(&change.key), value);
+            member.set(&flag_name(&change.key), value.expose());
             if let Some(added) = member.settings.get_mut(count) {
                 added.key += &format!("{SECTION_MARK}{index}");
             }

@@ -2,15 +2,21 @@
 //!
 //! A [`Product`] parses its files into a flat list of [`Setting`]s. The copy is a pure function of
 //! that list, so that trying a remedy is an edit of the list. Nothing in the files is executed.
+//!
+//! Their text is [`Private`]. Only what the [`Vocabulary`] knows to be harmless leaves this module.
 
 mod certificates;
 mod definition;
 mod diff;
+mod edit;
 mod hosts;
 mod nested;
 mod passwords;
+pub mod patch;
+mod private;
 mod product;
 mod remedy;
+mod saved;
 mod setting;
 mod shell;
 mod sources;
@@ -19,6 +25,8 @@ mod template;
 #[cfg(test)]
 mod tests;
 mod unit;
+mod vocabulary;
+pub mod withheld;
 
 // The products.
 mod etcd;
@@ -32,11 +40,15 @@ use std::path::PathBuf;
 
 use params::SpecError;
 
+pub use diff::ShownChange;
+pub use private::Private;
 use product::{Parsed, Product};
 pub use remedy::{Remedy, Risk};
 pub use setting::{Change, Place, Setting};
 use sources::{Source, Sources};
 pub use system_copy::{Layout, Note, NoteKind, SystemCopy};
+use vocabulary::Vocabulary;
+use withheld::Withheld;
 
 /// If the files belong to several products, the first one is copied. Patroni therefore precedes
 /// etcd, on which it depends.
@@ -54,6 +66,7 @@ pub struct Configuration {
     product: &'static dyn Product,
     sources: Sources,
     parsed: Parsed,
+    vocabulary: Vocabulary,
 }
 
 /// Prints no setting, because any may be a secret.
@@ -78,11 +91,17 @@ impl Configuration {
         parsed
             .notes
             .extend(sources.note_on_unused(&parsed.settings));
-        Ok(Some(Configuration {
+        Ok(Some(Configuration::new(product, sources, parsed)))
+    }
+
+    fn new(product: &'static dyn Product, sources: Sources, parsed: Parsed) -> Configuration {
+        let known = Vocabulary::new(product.known_words());
+        Configuration {
             product,
             sources,
+            vocabulary: with_names(known, product, &parsed.settings),
             parsed,
-        }))
+        }
     }
 
     /// Reads files with these names and texts.
@@ -104,7 +123,10 @@ impl Configuration {
 
     /// The copy with these changes. The same arguments give the same bytes.
     pub fn copy(&self, layout: &Layout, changes: &[Change]) -> Result<SystemCopy, SpecError> {
-        let mut copy = self.product.copy(&self.changed(changes), layout)?;
+        let settings = self.changed(changes);
+        let mut copy = self
+            .product
+            .copy(&settings, layout, &self.vocabulary_of(&settings))?;
         let mut notes = Vec::new();
         for note in self.parsed.notes.iter().chain(&copy.notes) {
             if !notes.contains(note) {
@@ -130,13 +152,18 @@ impl Configuration {
             let reset = Change::remove(&setting.key);
             if setting.place.is_some()
                 && self.product.is_resettable(setting)
-                && !passwords::is_secret(&setting.key, &setting.value)
+                && !passwords::is_secret(&setting.key, setting.value.expose())
                 && !resets.contains(&reset)
             {
                 resets.push(reset);
             }
         }
         resets
+    }
+
+    /// The key of a change as the user's files have it.
+    pub fn shown_key(&self, change: &Change) -> String {
+        self.product.shown_key(&change.key)
     }
 
     /// Where the setting that a change edits is written, such as "etcd.env, line 13".
@@ -154,14 +181,9 @@ impl Configuration {
             .next()
     }
 
-    /// A unified diff in the files' own syntax, with secrets masked.
-    pub fn diff(&self, changes: &[Change]) -> String {
-        diff::between(
-            self.product,
-            &self.sources,
-            &self.parsed.settings,
-            &self.changed(changes),
-        )
+    /// The vocabulary with the keys and names that a change has added.
+    fn vocabulary_of(&self, changed: &[Setting]) -> Vocabulary {
+        with_names(self.vocabulary.clone(), self.product, changed)
     }
 
     fn changed(&self, changes: &[Change]) -> Vec<Setting> {
@@ -171,4 +193,28 @@ impl Configuration {
         }
         settings
     }
+}
+
+fn with_names(
+    mut vocabulary: Vocabulary,
+    product: &dyn Product,
+    settings: &[Setting],
+) -> Vocabulary {
+    for setting in settings {
+        let key = product.shown_key(&setting.key);
+        vocabulary.allow(&key);
+        for name in nested::names(&key) {
+            vocabulary.allow(&name);
+        }
+    }
+    for name in product.names(settings) {
+        vocabulary.allow(&name);
+    }
+    vocabulary
+}
+
+/// For a deployment whose product has no reader: it knows the words of every product.
+pub(super) fn withheld_of_any_product() -> Withheld {
+    let words = Vec::from_iter(PRODUCTS.iter().map(|product| product.known_words()));
+    Withheld::new(Vocabulary::new(&words.join("\n")))
 }

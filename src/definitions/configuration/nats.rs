@@ -17,6 +17,7 @@ mod tests;
 use params::SpecError;
 
 use super::product::{Parsed, Product};
+use super::vocabulary::Vocabulary;
 use super::{Change, Layout, Remedy, Setting, Source, Sources, SystemCopy, remedy};
 use detect::{can_sync, is_configuration};
 use keys::{ON_SERVER, on_server};
@@ -37,14 +38,37 @@ impl Product for Nats {
         load::parse(sources)
     }
 
-    fn copy(&self, settings: &[Setting], layout: &Layout) -> Result<SystemCopy, SpecError> {
+    fn copy(
+        &self,
+        settings: &[Setting],
+        layout: &Layout,
+        vocabulary: &Vocabulary,
+    ) -> Result<SystemCopy, SpecError> {
         match &Server::all(settings)[..] {
             [] => Err(
                 super::setting::file_error(settings, "no file configures a server")
                     .help("pass the file that `nats-server -c` names"),
             ),
-            files => copy::build(files, layout),
+            files => copy::build(files, layout, vocabulary),
         }
+    }
+
+    fn known_words(&self) -> &'static str {
+        include_str!("nats/words.txt")
+    }
+
+    fn names(&self, settings: &[Setting]) -> Vec<String> {
+        let mut names = Vec::new();
+        for server in Server::all(settings) {
+            names.extend(server.value("server_name").map(str::to_owned));
+            let routes = server.routes().unwrap_or_default();
+            names.extend(routes.into_iter().map(|route| route.host));
+        }
+        names
+    }
+
+    fn shown_key(&self, key: &str) -> String {
+        key.to_owned()
     }
 
     fn remedies(&self, settings: &[Setting], layout: &Layout) -> Vec<Remedy> {
@@ -77,12 +101,9 @@ impl Product for Nats {
         edit::lines(sources, before, after)
     }
 
-    fn secrets(&self, settings: &[Setting]) -> Vec<String> {
-        settings
-            .iter()
-            .filter(|setting| keys::is_secret(&setting.key) && !server::is_block(setting))
-            .map(|setting| setting.value.clone())
-            .collect()
+    fn has_password(&self, setting: &Setting) -> bool {
+        let is_route_with_login = setting.is_under("cluster.routes") && setting.value.contains("@");
+        is_route_with_login || (keys::is_secret(&setting.key) && !server::is_block(setting))
     }
 
     fn apply(&self, settings: &mut Vec<Setting>, change: &Change) {
@@ -98,10 +119,10 @@ impl Product for Nats {
             match &change.value {
                 _ if change.key != key && change.key != on_server(key, index) => {}
                 Some(route) if key.starts_with("cluster.routes[") => {
-                    server.set(key, &access::with_route_login(&server, route));
+                    server.set(key, &access::with_route_login(&server, route.expose()));
                 }
                 Some(value) => {
-                    server.set(key, value);
+                    server.set(key, value.expose());
                 }
                 None => server.remove(key),
             }

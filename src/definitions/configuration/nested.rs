@@ -31,7 +31,7 @@ pub fn parse(source: &Source) -> Result<Vec<Setting>, SpecError> {
 
 /// The settings of each document that is not empty.
 pub fn documents(source: &Source) -> Result<Vec<Vec<Setting>>, SpecError> {
-    let roots = yaml::parse_documents(&source.text).map_err(|error| {
+    let roots = yaml::parse_documents(source.text.expose()).map_err(|error| {
         source
             .error(error.line, error.message)
             .help("pass the file as the server reads it")
@@ -103,6 +103,15 @@ pub fn steps(key: &str) -> Vec<Step> {
     steps
 }
 
+/// The names in a key, without its indexes.
+pub fn names(key: &str) -> Vec<String> {
+    let name = |step| match step {
+        Step::Name(name) => Some(name),
+        Step::Index(_) => None,
+    };
+    steps(key).into_iter().filter_map(name).collect()
+}
+
 #[derive(Default)]
 struct Tree<'a> {
     leaf: Option<&'a Setting>,
@@ -170,16 +179,27 @@ fn is_plain(text: &str) -> bool {
             .all(|c| c.is_ascii_alphanumeric() || "_-+./".contains(c))
 }
 
+/// The text as it stands between double quotes.
+pub fn escape(text: &str) -> String {
+    let quoted = quote(text);
+    quoted[1..quoted.len() - 1].to_owned()
+}
+
+pub fn needs_quotes(setting: &Setting) -> bool {
+    let value = setting.value.expose();
+    setting.quoted || !(is_plain(value) || matches!(value, "" | "[]" | "{}"))
+}
+
 pub fn yaml_scalar(setting: &Setting) -> String {
-    let value = setting.value.as_str();
-    match !setting.quoted && (is_plain(value) || matches!(value, "" | "[]" | "{}")) {
-        true => value.to_owned(),
-        false => quote(value),
+    if needs_quotes(setting) {
+        quote(setting.value.expose())
+    } else {
+        setting.value.expose().to_owned()
     }
 }
 
 pub fn json_scalar(setting: &Setting) -> String {
-    match setting.value.as_str() {
+    match setting.value.expose() {
         value if setting.quoted => quote(value),
         "" => "null".to_owned(),
         value @ ("true" | "false" | "[]" | "{}") => value.to_owned(),

@@ -18,6 +18,7 @@ mod tests;
 use params::SpecError;
 
 use super::product::{Parsed, Product};
+use super::vocabulary::Vocabulary;
 use super::{Change, Layout, Remedy, Setting, Source, Sources, SystemCopy};
 use dynamic::Dynamic;
 use keys::{
@@ -40,8 +41,36 @@ impl Product for Patroni {
         files::parse(sources)
     }
 
-    fn copy(&self, settings: &[Setting], layout: &Layout) -> Result<SystemCopy, SpecError> {
-        copy::build(settings, layout)
+    fn copy(
+        &self,
+        settings: &[Setting],
+        layout: &Layout,
+        vocabulary: &Vocabulary,
+    ) -> Result<SystemCopy, SpecError> {
+        copy::build(settings, layout, vocabulary)
+    }
+
+    fn known_words(&self) -> &'static str {
+        include_str!("patroni/words.txt")
+    }
+
+    fn names(&self, settings: &[Setting]) -> Vec<String> {
+        let mut names = Vec::new();
+        for setting in settings {
+            if setting.key == "name" {
+                names.push(setting.value.expose().to_owned());
+            } else if setting.key.ends_with(".connect_address") {
+                let addresses = members::addresses(setting).unwrap_or_default();
+                names.extend(addresses.into_iter().map(|address| address.host));
+            }
+        }
+        names
+    }
+
+    fn shown_key(&self, key: &str) -> String {
+        let within = |file: &&str| key.strip_prefix(file)?.strip_prefix('.');
+        let relative = [STORED, BASE_FILE, AUTO_FILE].iter().find_map(within);
+        relative.unwrap_or(key).replace(r"\.", ".")
     }
 
     fn remedies(&self, settings: &[Setting], layout: &Layout) -> Vec<Remedy> {
@@ -59,13 +88,13 @@ impl Product for Patroni {
             _ if setting.is_under("tags") || setting.is_under("postgresql") => setting.key.clone(),
             _ => return false,
         };
-        member_file::is_tunable(&Setting::new(key, &setting.value))
+        member_file::is_tunable(&Setting::new(key, setting.value.expose()))
     }
 
     fn line(&self, setting: &Setting, _: &Source) -> String {
         match &names(&setting.key)[..] {
-            [_, name] => format!("{name} = '{}'", setting.value.replace('\'', "''")),
-            _ => setting.value.clone(),
+            [_, name] => format!("{name} = '{}'", setting.value.expose().replace('\'', "''")),
+            _ => setting.value.expose().to_owned(),
         }
     }
 
@@ -77,13 +106,24 @@ impl Product for Patroni {
         (!is_flat).then(|| stored.unwrap_or(&setting.key).to_owned())
     }
 
-    fn secrets(&self, settings: &[Setting]) -> Vec<String> {
-        let secrets = settings.iter().filter(|it| {
-            it.key.ends_with(".auth")
-                || it.key.contains("_extra_headers.")
-                || it.key.contains(".auth_data.")
-        });
-        secrets.map(|it| it.value.clone()).collect()
+    /// A new setting goes into the file of every member that has its section.
+    fn neighbours<'a>(&self, settings: &'a [Setting], new: &Setting) -> Vec<&'a Setting> {
+        let file_of = |setting: &Setting| setting.place.as_ref().map(|place| place.file.clone());
+        let section = new.key.split(['.', '[']).next().unwrap_or_default();
+        let mut neighbours = Vec::new();
+        for file in settings.chunk_by(|one, next| file_of(one) == file_of(next)) {
+            let neighbour = self.neighbour(file, new);
+            neighbours.extend(neighbour.filter(|old| old.is_under(section)));
+        }
+        if neighbours.is_empty() {
+            neighbours.extend(self.neighbour(settings, new));
+        }
+        neighbours
+    }
+
+    fn has_password(&self, setting: &Setting) -> bool {
+        let key = &setting.key;
+        key.ends_with(".auth") || key.contains("_extra_headers.") || key.contains(".auth_data.")
     }
 
     fn apply(&self, settings: &mut Vec<Setting>, change: &Change) {

@@ -2,6 +2,7 @@
 
 use params::SpecError;
 
+use super::vocabulary::Vocabulary;
 use super::{Change, Layout, Note, Remedy, Setting, Source, Sources, SystemCopy};
 
 /// The content of a deployment's files.
@@ -25,7 +26,21 @@ pub trait Product: Sync {
     fn parse(&self, sources: &mut Sources) -> Result<Parsed, SpecError>;
 
     /// Builds the copy, usually with [`Definition`](super::definition::Definition).
-    fn copy(&self, settings: &[Setting], layout: &Layout) -> Result<SystemCopy, SpecError>;
+    fn copy(
+        &self,
+        settings: &[Setting],
+        layout: &Layout,
+        vocabulary: &Vocabulary,
+    ) -> Result<SystemCopy, SpecError>;
+
+    /// The text of its `words.txt`: the values that are no secret, because the product defines them.
+    fn known_words(&self) -> &'static str;
+
+    /// The names of hosts and members in these settings, which results may show.
+    fn names(&self, settings: &[Setting]) -> Vec<String>;
+
+    /// The key as the user knows it, without any value that is a part of it.
+    fn shown_key(&self, key: &str) -> String;
 
     /// The remedies, the likeliest first. The caller drops those that change nothing.
     fn remedies(&self, settings: &[Setting], layout: &Layout) -> Vec<Remedy>;
@@ -57,6 +72,11 @@ pub trait Product: Sync {
             .max_by_key(shared)
     }
 
+    /// Like [`Product::neighbour`], with one for each file that needs the new setting.
+    fn neighbours<'a>(&self, settings: &'a [Setting], new: &Setting) -> Vec<&'a Setting> {
+        Vec::from_iter(self.neighbour(settings, new))
+    }
+
     /// What each line of the changed files becomes, with its line feeds, if the product edits its
     /// own syntax for a diff.
     fn edited_lines<'a>(
@@ -68,9 +88,9 @@ pub trait Product: Sync {
         None
     }
 
-    /// The secrets that their keys do not give away. A diff masks them too.
-    fn secrets(&self, _settings: &[Setting]) -> Vec<String> {
-        Vec::new()
+    /// Whether the setting has a password although its key does not say so in the usual way.
+    fn has_password(&self, _setting: &Setting) -> bool {
+        false
     }
 
     /// Edits the list. An edited setting keeps its key and place, and a new one has no place.

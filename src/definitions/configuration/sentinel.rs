@@ -12,6 +12,7 @@ mod words;
 
 use params::SpecError;
 
+use super::vocabulary::Vocabulary;
 use super::{Change, Layout, Parsed, Product, Remedy, Setting, Source, Sources, SystemCopy};
 use directive::{Directive, File, Key};
 use topology::Topology;
@@ -34,9 +35,48 @@ impl Product for Sentinel {
         })
     }
 
-    fn copy(&self, settings: &[Setting], layout: &Layout) -> Result<SystemCopy, SpecError> {
+    fn copy(
+        &self,
+        settings: &[Setting],
+        layout: &Layout,
+        vocabulary: &Vocabulary,
+    ) -> Result<SystemCopy, SpecError> {
         let files = File::all(settings);
-        Ok(copy::build(&Topology::new(&files, layout)?, layout))
+        Ok(copy::build(
+            &Topology::new(&files, layout)?,
+            layout,
+            vocabulary,
+        ))
+    }
+
+    fn known_words(&self) -> &'static str {
+        include_str!("sentinel/words.txt")
+    }
+
+    /// A monitored group and the id of a sentinel count as names too.
+    fn names(&self, settings: &[Setting]) -> Vec<String> {
+        let mut names = Vec::new();
+        for file in File::all(settings) {
+            names.extend(file.own_hosts());
+            for directive in &file.directives {
+                // The file may have the older name of the key.
+                names.push(directive.name.replace("replica", "slave"));
+                names.extend(directive.address().map(|(host, _)| host));
+                names.extend(directive.sentinel_id().map(str::to_owned));
+                if directive.name == "sentinel monitor" {
+                    names.push(directive.arg(0).to_owned());
+                }
+            }
+        }
+        names
+    }
+
+    fn shown_key(&self, key: &str) -> String {
+        let directive = Directive::new(&Setting::new(key, ""));
+        match &*directive.name {
+            "client-output-buffer-limit" | "rename-command" => Key::parse(key).words.to_owned(),
+            _ => directive.name,
+        }
     }
 
     fn remedies(&self, settings: &[Setting], layout: &Layout) -> Vec<Remedy> {
@@ -51,7 +91,11 @@ impl Product for Sentinel {
     }
 
     fn line(&self, setting: &Setting, _: &Source) -> String {
-        format!("{} {}", Key::parse(&setting.key).words, setting.value)
+        format!(
+            "{} {}",
+            Key::parse(&setting.key).words,
+            setting.value.expose()
+        )
     }
 
     /// A new line follows the related ones of its server. Otherwise it comes last, where no include
@@ -78,11 +122,9 @@ impl Product for Sentinel {
         })
     }
 
-    fn secrets(&self, settings: &[Setting]) -> Vec<String> {
-        settings
-            .iter()
-            .flat_map(|setting| Directive::new(setting).secrets())
-            .collect()
+    fn has_password(&self, setting: &Setting) -> bool {
+        let directive = Directive::new(setting);
+        (0..directive.args.len()).any(|index| directive.is_secret(index))
     }
 
     /// A removal, or a key without the number of a file, changes all files of its program.

@@ -4,14 +4,15 @@ use std::fmt;
 use std::path::PathBuf;
 
 use params::SpecError;
-use serde::{Deserialize, Serialize};
+
+use super::Private;
 
 /// One key with its value. A list of settings keeps the order and the repeats of the files.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Setting {
     /// Nested keys are dotted; see [`nested`](super::nested).
     pub key: String,
-    pub value: String,
+    pub value: Private,
     /// `None` if no file has the setting.
     pub place: Option<Place>,
     /// Whether the value is a string even if it looks like a number or a boolean.
@@ -28,11 +29,11 @@ pub struct Place {
 }
 
 /// An edit of a list of settings.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Change {
     pub key: String,
     /// `None` removes the setting.
-    pub value: Option<String>,
+    pub value: Option<Private>,
 }
 
 /// The last setting with this key, which is the one that counts in most formats.
@@ -42,7 +43,7 @@ pub fn last<'a>(settings: &'a [Setting], key: &str) -> Option<&'a Setting> {
 
 /// The value of the [`last`] setting with this key.
 pub fn value<'a>(settings: &'a [Setting], key: &str) -> Option<&'a str> {
-    last(settings, key).map(|setting| setting.value.as_str())
+    last(settings, key).map(|setting| setting.value.expose())
 }
 
 /// An error that concerns no single line, such as a missing setting. It names the first file.
@@ -55,7 +56,7 @@ pub fn file_error(settings: &[Setting], message: impl Into<String>) -> SpecError
 }
 
 impl Setting {
-    pub fn new(key: impl Into<String>, value: impl Into<String>) -> Setting {
+    pub fn new(key: impl Into<String>, value: impl Into<Private>) -> Setting {
         Setting {
             key: key.into(),
             value: value.into(),
@@ -108,7 +109,7 @@ impl fmt::Display for Place {
 }
 
 impl Change {
-    pub fn set(key: impl Into<String>, value: impl Into<String>) -> Change {
+    pub fn set(key: impl Into<String>, value: impl Into<Private>) -> Change {
         Change {
             key: key.into(),
             value: Some(value.into()),
@@ -129,7 +130,7 @@ impl Change {
         };
         match settings.iter_mut().rfind(|setting| setting.key == self.key) {
             Some(setting) => setting.value.clone_from(value),
-            None => settings.push(Setting::new(&self.key, value)),
+            None => settings.push(Setting::new(&self.key, value.clone())),
         }
     }
 }

@@ -35,16 +35,23 @@ pub fn replace_unknown(value: &str, replacement: &str) -> String {
     Vec::from_iter(value.split(UNKNOWN).step_by(2)).join(replacement)
 }
 
+/// A reference to a variable in the value of `key`, for a message. What looks like one may be a part
+/// of a password, so only a name in the usual capitals is shown.
+pub fn shown_variable<'a>(key: &str, reference: &'a str) -> &'a str {
+    let is_usual = |c: char| c.is_ascii_uppercase() || c.is_ascii_digit() || "$_(.)".contains(c);
+    let is_name = reference.chars().all(is_usual) || reference.len() <= "%i".len();
+    if is_name && !super::passwords::is_secret_key(key) {
+        reference
+    } else {
+        "$..."
+    }
+}
+
 /// Refuses a setting whose value has an unknown part.
 pub fn check_known(setting: &Setting) -> Result<(), SpecError> {
-    match first_unknown(&setting.value) {
+    match first_unknown(setting.value.expose()) {
         Some(part) => {
-            // In a password, what looks like a variable may be a part of the secret.
-            let part = if super::passwords::is_secret_key(&setting.key) {
-                "$..."
-            } else {
-                part
-            };
+            let part = shown_variable(&setting.key, part);
             Err(setting
                 .error(format!("the value depends on `{part}`, which only the server's host knows"))
                 .help("write the value itself; schism executes nothing in the file, and does not use its own environment"))
@@ -61,7 +68,7 @@ pub fn parse(source: &Source, known: &[Setting]) -> Result<Script, SpecError> {
     let mut parser = Parser {
         source,
         known,
-        rest: &source.text,
+        rest: source.text.expose(),
         line: 1,
         script: Script::default(),
         assigning: "",

@@ -8,7 +8,8 @@ use std::sync::LazyLock;
 use params::SpecError;
 use regex::Regex;
 
-use super::{Note, NoteKind, Place, Setting, template};
+use super::saved::Saved;
+use super::{Note, NoteKind, Place, Private, Setting, patch, template};
 
 const FILE_BYTES_MAX: u64 = 1 << 20;
 const FILES_MAX: usize = 200;
@@ -25,6 +26,7 @@ const IGNORED_ENDINGS: &[&str] = &[
     ".dpkg-old",
     ".rpmnew",
     ".rpmsave",
+    ".rej",
     ".md",
     ".log",
     ".key",
@@ -36,7 +38,8 @@ const IGNORED_ENDINGS: &[&str] = &[
 #[derive(Debug, Clone)]
 pub struct Source {
     pub path: PathBuf,
-    pub text: String,
+    pub text: Private,
+    pub saved: Saved,
     /// Whether the user named the file itself, and not only its directory.
     pub named: bool,
     /// The number of includes that led here.
@@ -65,13 +68,15 @@ fn directory_of(file: &Path) -> PathBuf {
 
 impl Source {
     pub fn new(path: impl Into<PathBuf>, text: &str) -> Source {
-        let text = text
-            .trim_start_matches('\u{feff}')
-            .replace("\r\n", "\n")
-            .replace('\r', "\n");
+        Source::from_bytes(path.into(), text.as_bytes())
+    }
+
+    fn from_bytes(path: PathBuf, bytes: &[u8]) -> Source {
+        let saved = Saved::decode(bytes);
         Source {
-            path: path.into(),
-            text,
+            path,
+            text: saved.normalized(),
+            saved,
             named: false,
             depth: 0,
         }
@@ -93,22 +98,11 @@ impl Source {
             return Err(path_error(path, "the file is larger than 1 MiB")
                 .help("name only the server's configuration files"));
         }
-        let utf16 = |unit: fn([u8; 2]) -> u16| {
-            String::from_utf16_lossy(&Vec::from_iter(
-                bytes.as_chunks().0.iter().copied().map(unit),
-            ))
-        };
-        let text = match (&bytes[..], str::from_utf8(&bytes)) {
-            ([0xff, 0xfe, ..], _) => utf16(u16::from_le_bytes),
-            ([0xfe, 0xff, ..], _) => utf16(u16::from_be_bytes),
-            (_, Ok(text)) => text.to_owned(),
-            // Latin-1, the encoding of Java's properties and of many old comments.
-            _ => bytes.iter().copied().map(char::from).collect(),
-        };
-        if text.contains(['\0', template::MARK]) {
+        let source = Source::from_bytes(path.to_owned(), &bytes);
+        if source.text.expose().contains(['\0', template::MARK]) {
             return Err(path_error(path, "expected a text file").help("save it as UTF-8"));
         }
-        Ok(Source::new(path, &text))
+        Ok(source)
     }
 
     /// The file's name, without its directory.
@@ -122,7 +116,7 @@ impl Source {
     /// The trimmed lines that are neither blank nor `#` comments, with their numbers.
     pub fn lines(&self) -> impl Iterator<Item = (usize, &str)> {
         (1..)
-            .zip(self.text.lines().map(str::trim))
+            .zip(self.text.expose().lines().map(str::trim))
             .filter(|(_, line)| !line.is_empty() && !line.starts_with('#'))
     }
 
@@ -144,7 +138,7 @@ impl Source {
         if line == 0 {
             return path_error(&self.path, message);
         }
-        let key = KEY.captures(self.text.lines().nth(line - 1).unwrap_or_default());
+        let key = KEY.captures(self.text.expose().lines().nth(line - 1).unwrap_or_default());
         let start = key.map(|key| format!("{}{}", &key[1], &key[2][..1]));
         self.place(line, line)
             .error(&start.unwrap_or_default(), message)
@@ -155,8 +149,8 @@ impl Source {
             line.strip_prefix("services")
                 .is_some_and(|rest| rest.trim_start().starts_with(':'))
         };
-        self.text.lines().any(is_services)
-            || serde_json::from_str::<serde_json::Value>(&self.text)
+        self.text.expose().lines().any(is_services)
+            || serde_json::from_str::<serde_json::Value>(self.text.expose())
                 .is_ok_and(|json| json["services"].is_object())
     }
 
@@ -202,7 +196,9 @@ impl Sources {
                 })?;
             }
         }
-        sources.given.retain(|file| !file.is_compose_file());
+        sources
+            .given
+            .retain(|file| !file.is_compose_file() && !file.text.starts_with(patch::HEADER));
         Ok(sources)
     }
 

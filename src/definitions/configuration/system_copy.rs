@@ -6,6 +6,8 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use systems::init::Files;
 
+use super::Withheld;
+
 /// What the user said about the deployment, beyond its files.
 #[derive(Debug, Clone, Default)]
 pub struct Layout {
@@ -21,6 +23,7 @@ pub struct SystemCopy {
     /// The user's names of `n1`, `n2` and so on.
     pub members: Vec<String>,
     pub notes: Vec<Note>,
+    pub withheld: Withheld,
 }
 
 /// A difference between the deployment and its copy, or a doubt about the deployment.

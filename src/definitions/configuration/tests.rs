@@ -1,5 +1,8 @@
 //! Tests of the parts that all products share.
 
+mod canaries;
+mod patches;
+
 use std::fs;
 use std::path::Path;
 
@@ -8,7 +11,13 @@ use super::passwords::Passwords;
 use super::*;
 
 fn pairs(settings: &[Setting]) -> Vec<String> {
-    let pair = |it: &Setting| format!("{}={}", it.key, shell::replace_unknown(&it.value, "?"));
+    let pair = |it: &Setting| {
+        format!(
+            "{}={}",
+            it.key,
+            shell::replace_unknown(it.value.expose(), "?")
+        )
+    };
     settings.iter().map(pair).collect()
 }
 
@@ -17,6 +26,46 @@ fn write(dir: &Path, name: &str, content: impl AsRef<[u8]>) -> PathBuf {
     fs::create_dir_all(path.parent().unwrap()).unwrap();
     fs::write(&path, content).unwrap();
     path
+}
+
+struct Deployment {
+    name: String,
+    /// The path and the text of each file.
+    files: Vec<(String, String)>,
+}
+
+/// The deployments in a directory, which is relative to `tests`.
+fn deployments(dir: &str) -> Vec<Deployment> {
+    let below = |dir: &Path, pattern: &str| {
+        let dir = glob::Pattern::escape(&dir.to_string_lossy());
+        Vec::from_iter(glob::glob(&format!("{dir}/{pattern}")).unwrap().flatten())
+    };
+    let root = Path::new(env!("CARGO_MANIFEST_DIR"))
+        .join("tests")
+        .join(dir);
+    let mut all = Vec::new();
+    for dir in below(&root, "*").iter().filter(|path| path.is_dir()) {
+        let mut files = Vec::new();
+        for file in below(dir, "**/*").iter().filter(|path| path.is_file()) {
+            let name = file.strip_prefix(dir).unwrap().display().to_string();
+            files.push((name, fs::read_to_string(file).unwrap()));
+        }
+        let name = dir.file_name().unwrap().display().to_string();
+        all.push(Deployment { name, files });
+    }
+    assert!(!all.is_empty());
+    all
+}
+
+fn read(
+    files: &[(String, String)],
+) -> Result<(tempfile::TempDir, Option<Configuration>), SpecError> {
+    let dir = tempfile::tempdir().unwrap();
+    for (name, text) in files {
+        write(dir.path(), name, text);
+    }
+    let configuration = Configuration::read(&[dir.path().to_owned()])?;
+    Ok((dir, configuration))
 }
 
 #[test]
@@ -185,15 +234,11 @@ fn passwords_map_one_to_one() {
     let mut passwords = Passwords::default();
     for (key, value, expected) in [
         ("vendor.apiKey", "a b", "generated-password-1"),
-        ("url", "x://u:a%20b@h/", "x://u:generated-password-1@h/"),
-        (
-            "info",
-            "user=u password='c d'",
-            "user=u password='generated-password-2'",
-        ),
+        ("pw", "1234", "generated-password-2"),
+        ("token", "a b", "generated-password-1"),
         ("password_encryption", "md5", "md5"),
     ] {
-        assert_eq!(passwords.scrub(key, value), expected);
+        assert_eq!(passwords.replace_if_secret(key, value), expected);
     }
 }
 
@@ -311,7 +356,7 @@ impl Product for Verbatim {
         } else {
             let script = shell::parse(source, &[])?;
             let flags = script.commands.into_iter().flatten().filter_map(|word| {
-                let (key, value) = word.value.split_once('=')?;
+                let (key, value) = word.value.expose().split_once('=')?;
                 Some(Setting::new(key, value).at(word.place?))
             });
             parsed.settings = flags.chain(script.variables).collect();
@@ -319,8 +364,20 @@ impl Product for Verbatim {
         Ok(parsed)
     }
 
-    fn copy(&self, _: &[Setting], _: &Layout) -> Result<SystemCopy, SpecError> {
+    fn copy(&self, _: &[Setting], _: &Layout, _: &Vocabulary) -> Result<SystemCopy, SpecError> {
         unreachable!("a diff needs no copy")
+    }
+
+    fn known_words(&self) -> &'static str {
+        "db"
+    }
+
+    fn names(&self, _: &[Setting]) -> Vec<String> {
+        Vec::new()
+    }
+
+    fn shown_key(&self, key: &str) -> String {
+        key.to_owned()
     }
 
     fn remedies(&self, _: &[Setting], _: &Layout) -> Vec<Remedy> {
@@ -332,7 +389,7 @@ impl Product for Verbatim {
     }
 
     fn line(&self, setting: &Setting, _: &Source) -> String {
-        format!("{}={}", setting.key, setting.value)
+        format!("{}={}", setting.key, setting.value.expose())
     }
 
     fn nested_key(&self, setting: &Setting, source: &Source) -> Option<String> {
@@ -341,16 +398,19 @@ impl Product for Verbatim {
 }
 
 #[test]
-fn a_diff_edits_only_the_setting_and_masks_secrets() {
+fn a_diff_edits_only_the_setting_and_has_only_harmless_lines() {
+    const HIDDEN: &str = "# line 1 may hold a secret, and is not shown\n";
     let set = Change::set;
     let remove = Change::remove;
     for (name, text, change, hunks) in [
         (
             "sh",
-            "export A=\"1\" # ms\n",
+            "export A=\"1\"\n",
             set("A", "2"),
-            "@@ -1,1 +1,1 @@\n-export A=\"1\" # ms\n+export A=\"2\" # ms\n",
+            "@@ -1,1 +1,1 @@\n-export A=\"1\"\n+export A=\"2\"\n",
         ),
+        ("sh", "A=1 # 2\n", set("A", "2"), HIDDEN),
+        ("sh", "A=1 B=other\n", set("A", "2"), HIDDEN),
         (
             "sh",
             "A=1\nexport B=2\n",
@@ -358,12 +418,7 @@ fn a_diff_edits_only_the_setting_and_masks_secrets() {
             "@@ -2,1 +1,0 @@\n-export B=2\n",
         ),
         ("sh", "A=1\n", set("B", "2"), "@@ -1,0 +2,1 @@\n+B=2\n"),
-        (
-            "sh",
-            "A=1 TOKEN=abc\n",
-            remove("A"),
-            "@@ -1,1 +1,1 @@\n-A=1 TOKEN=********\n+TOKEN=********\n",
-        ),
+        ("sh", "A=1 TOKEN=1234\n", remove("A"), HIDDEN),
         (
             "sh",
             "db \\\n --a=1\n",
@@ -400,11 +455,7 @@ fn a_diff_edits_only_the_setting_and_masks_secrets() {
         let header = format!("--- {0}\n+++ {0}\n", path.display());
         let mut sources = Sources::read(&[path]).unwrap();
         let parsed = Verbatim.parse(&mut sources).unwrap();
-        let configuration = Configuration {
-            product: &Verbatim,
-            sources,
-            parsed,
-        };
+        let configuration = Configuration::new(&Verbatim, sources, parsed);
         assert_eq!(configuration.diff(&[change]), header + hunks);
     }
 }

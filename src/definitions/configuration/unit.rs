@@ -37,7 +37,7 @@ pub fn parse(units: &[Source], sources: &mut Sources) -> Result<Script, SpecErro
     }
     let mut variables = Vec::new();
     for (_, word) in environment {
-        if let Some((key, value)) = word.value.split_once('=') {
+        if let Some((key, value)) = word.value.expose().split_once('=') {
             variables.push(Setting {
                 place: word.place,
                 ..Setting::new(key, value)
@@ -45,7 +45,7 @@ pub fn parse(units: &[Source], sources: &mut Sources) -> Result<Script, SpecErro
         }
     }
     for (unit, word) in files {
-        let path = shell::replace_unknown(&word.value, "%");
+        let path = shell::replace_unknown(word.value.expose(), "%");
         let found = match path.strip_prefix('-') {
             Some(path) => sources.include_if_present(unit, line_of(&word), path)?,
             None => sources.include(unit, line_of(&word), &path)?,
@@ -56,13 +56,17 @@ pub fn parse(units: &[Source], sources: &mut Sources) -> Result<Script, SpecErro
     }
     if let [(_, program), (_, flag), (unit, script), ..] = &start[..]
         && program.value.ends_with("sh")
-        && flag.value.ends_with('c')
+        && flag.value.ends_with("c")
     {
         // The padding keeps the script on its lines of the unit.
         let text = format!(
             "#!{}{}",
             "\n".repeat(line_of(script) - 1),
-            script.value.replace("$$", "$").replace('\n', " \\\n")
+            script
+                .value
+                .expose()
+                .replace("$$", "$")
+                .replace('\n', " \\\n")
         );
         let mut inner = shell::parse(&Source::new(&unit.path, &text), &variables)?;
         variables.append(&mut inner.variables);
@@ -72,7 +76,7 @@ pub fn parse(units: &[Source], sources: &mut Sources) -> Result<Script, SpecErro
         });
     }
     for variable in &mut variables {
-        variable.value = variable.value.replace('\n', " ");
+        variable.value = variable.value.expose().replace('\n', " ").into();
     }
     let command = Vec::from_iter(start.iter().flat_map(|(_, word)| expand(word, &variables)));
     Ok(Script {
@@ -91,14 +95,15 @@ fn expand(word: &Setting, variables: &[Setting]) -> Vec<Setting> {
         LazyLock::new(|| Regex::new(r"\$\$|\$\{([A-Za-z0-9_]+)\}").expect("a valid pattern"));
     if let Some(name) = word
         .value
+        .expose()
         .strip_prefix('$')
         .filter(|name| shell::name_at(name) == *name)
     {
         let Some(variable) = setting::last(variables, name) else {
             return Vec::new();
         };
-        let fields =
-            shell_words::split(&variable.value).unwrap_or_else(|_| vec![variable.value.clone()]);
+        let fields = shell_words::split(variable.value.expose())
+            .unwrap_or_else(|_| vec![variable.value.expose().to_owned()]);
         return fields
             .into_iter()
             .map(|field| Setting {
@@ -107,15 +112,17 @@ fn expand(word: &Setting, variables: &[Setting]) -> Vec<Setting> {
             })
             .collect();
     }
-    let value = VARIABLE.replace_all(&word.value, |found: &Captures<'_>| match found.get(1) {
-        Some(name) => setting::value(variables, name.as_str()).map_or_else(
-            || shell::unknown(&format!("${}", name.as_str())),
-            str::to_owned,
-        ),
-        None => "$".to_owned(),
+    let value = VARIABLE.replace_all(word.value.expose(), |found: &Captures<'_>| {
+        match found.get(1) {
+            Some(name) => setting::value(variables, name.as_str()).map_or_else(
+                || shell::unknown(&format!("${}", name.as_str())),
+                str::to_owned,
+            ),
+            None => "$".to_owned(),
+        }
     });
     vec![Setting {
-        value: value.replace('\n', " "),
+        value: value.replace('\n', " ").into(),
         ..word.clone()
     }]
 }

@@ -23,6 +23,7 @@ mod warnings;
 use params::SpecError;
 
 use super::product::{Parsed, Product};
+use super::vocabulary::Vocabulary;
 use super::{Change, Layout, Remedy, Setting, Source, Sources, SystemCopy};
 use treatment::Treatment;
 
@@ -47,8 +48,40 @@ impl Product for ZooKeeper {
         Ok(parsed)
     }
 
-    fn copy(&self, settings: &[Setting], layout: &Layout) -> Result<SystemCopy, SpecError> {
-        copy::build(settings, layout)
+    fn copy(
+        &self,
+        settings: &[Setting],
+        layout: &Layout,
+        vocabulary: &Vocabulary,
+    ) -> Result<SystemCopy, SpecError> {
+        copy::build(settings, layout, vocabulary)
+    }
+
+    fn known_words(&self) -> &'static str {
+        include_str!("zookeeper/words.txt")
+    }
+
+    fn names(&self, settings: &[Setting]) -> Vec<String> {
+        let mut names = Vec::new();
+        for file in 0..files::count(settings) {
+            let own = files::settings_of(settings, file);
+            for server in own.iter().filter_map(server::Server::parse).flatten() {
+                names.extend(server.peers.into_iter().map(|peer| peer.host));
+            }
+        }
+        // A key of the JAAS file names an account.
+        let accounts = settings
+            .iter()
+            .filter_map(|setting| setting.key.split_once(" user_"));
+        names.extend(accounts.map(|(_, account)| account.to_owned()));
+        names
+    }
+
+    fn shown_key(&self, key: &str) -> String {
+        match files::split_key(key).1 {
+            key if jvm::is_option(key) => jvm::shown_option(key),
+            key => key.to_owned(),
+        }
     }
 
     fn remedies(&self, settings: &[Setting], layout: &Layout) -> Vec<Remedy> {
@@ -69,13 +102,13 @@ impl Product for ZooKeeper {
         let key = files::split_key(&setting.key).1;
         !ensemble::is_membership(key)
             && !ESSENTIAL.iter().any(|start| key.starts_with(start))
-            && treatment::of(key, &setting.value) == Treatment::Keep
+            && treatment::of(key, setting.value.expose()) == Treatment::Keep
     }
 
     fn line(&self, setting: &Setting, _: &Source) -> String {
         match files::split_key(&setting.key).1 {
-            key if jvm::is_option(key) => jvm::word(key, &setting.value),
-            key => properties::line(key, &setting.value),
+            key if jvm::is_option(key) => jvm::word(key, setting.value.expose()),
+            key => properties::line(key, setting.value.expose()),
         }
     }
 
@@ -93,9 +126,8 @@ impl Product for ZooKeeper {
             .rfind(|old| old.place.is_some() && section(&old.key) == section(&new.key))
     }
 
-    fn secrets(&self, settings: &[Setting]) -> Vec<String> {
-        let secrets = settings.iter().filter(|it| jaas::is_password(&it.key));
-        secrets.map(|it| it.value.clone()).collect()
+    fn has_password(&self, setting: &Setting) -> bool {
+        jaas::is_password(&setting.key)
     }
 
     /// A key that names no file changes in the file of every server.

@@ -11,7 +11,7 @@ use super::experiments::Experiments;
 use super::record::{Advice, EventResult, TriedChange};
 use super::risks::Status;
 use super::subject::{Modification, Subject};
-use crate::definitions::configuration::Risk;
+use crate::definitions::configuration::{Change, Risk};
 use crate::definitions::events::Each;
 
 /// A risk that has not shown twice in this many runs is too rare to confirm a change.
@@ -148,12 +148,28 @@ impl Subject {
         settings.chain(params).collect()
     }
 
+    /// Every change to the files that a candidate may consist of, in a fixed order.
+    pub fn possible_changes(&self) -> Vec<Change> {
+        let Some(configuration) = &self.configuration else {
+            return Vec::new();
+        };
+        let remedies = configuration.remedies(&self.layout).into_iter();
+        let listed = remedies.flat_map(|remedy| remedy.changes);
+        listed.chain(configuration.resets()).collect()
+    }
+
     fn advice(&self, candidate: &Candidate) -> Advice {
         let Modification {
             settings, params, ..
         } = &candidate.change;
         let files = self.configuration.as_ref().filter(|_| !settings.is_empty());
+        let possible = self.possible_changes();
+        let number = |change| possible.iter().position(|other| other == change);
         Advice {
+            changes: files
+                .map(|files| files.describe(settings))
+                .unwrap_or_default(),
+            change_numbers: settings.iter().filter_map(number).collect(),
             about: candidate.about.clone(),
             cost: candidate.cost.clone(),
             places: settings
@@ -165,24 +181,29 @@ impl Subject {
     }
 }
 
-fn reset_of(parts: &[Modification]) -> Candidate {
-    let change = Modification {
-        settings: parts.iter().flat_map(|it| it.settings.clone()).collect(),
-        params: parts.iter().flat_map(|it| it.params.clone()).collect(),
-        zones: Vec::new(),
-    };
-    let names = change
-        .settings
-        .iter()
-        .map(|it| &it.key)
-        .chain(change.params.keys());
-    Candidate {
-        about: format!(
-            "use the default of {}",
-            Vec::from_iter(names.cloned()).join(", ")
-        ),
-        cost: "Unknown: find out why this was set.".to_owned(),
-        change,
+impl Subject {
+    fn reset_of(&self, parts: &[Modification]) -> Candidate {
+        let change = Modification {
+            settings: parts.iter().flat_map(|it| it.settings.clone()).collect(),
+            params: parts.iter().flat_map(|it| it.params.clone()).collect(),
+            zones: Vec::new(),
+        };
+        let mut names = Vec::new();
+        if let Some(configuration) = &self.configuration {
+            names.extend(
+                change
+                    .settings
+                    .iter()
+                    .map(|reset| configuration.shown_key(reset)),
+            );
+        }
+        names.extend(change.params.keys().cloned());
+        names.dedup();
+        Candidate {
+            about: format!("use the default of {}", names.join(", ")),
+            cost: "Unknown: find out why this was set.".to_owned(),
+            change,
+        }
     }
 }
 
@@ -237,7 +258,9 @@ impl Adviser<'_> {
         let name = format!(
             "{}-{:.8}",
             cell.id,
-            digest_of((advice.about.clone() + &advice.diff).as_bytes())
+            digest_of(
+                format!("{}{}{:?}", advice.about, advice.diff, advice.change_numbers).as_bytes()
+            )
         );
         let earlier = self.tried.extract_if(.., |it| it.advice == advice).next();
         let mut runs = earlier.unwrap_or_default().runs;
@@ -278,7 +301,11 @@ impl Adviser<'_> {
 
     /// Resets all settings, and then leaves out ever smaller groups of them while the risk stays away.
     async fn reset_fewest(&mut self, mut resets: Vec<Modification>) -> anyhow::Result<()> {
-        if self.open.is_empty() || resets.is_empty() || !self.helps(&reset_of(&resets)).await? {
+        let subject = self.experiments.subject;
+        if self.open.is_empty()
+            || resets.is_empty()
+            || !self.helps(&subject.reset_of(&resets)).await?
+        {
             return Ok(());
         }
         let mut size = resets.len();
@@ -287,12 +314,12 @@ impl Adviser<'_> {
             let mut start = 0;
             while start < resets.len() {
                 let rest = [&resets[..start], &resets[resets.len().min(start + size)..]].concat();
-                match !rest.is_empty() && self.helps(&reset_of(&rest)).await? {
+                match !rest.is_empty() && self.helps(&subject.reset_of(&rest)).await? {
                     true => resets = rest,
                     false => start += size,
                 }
             }
         }
-        self.confirm(&reset_of(&resets)).await
+        self.confirm(&subject.reset_of(&resets)).await
     }
 }

@@ -8,7 +8,7 @@ use report::published::document::{
 };
 use report::result::Exit;
 
-use super::record::{Assessment, EventResult};
+use super::record::{Assessment, EventResult, TriedChange};
 use super::risks::Status;
 use super::{chart, wording};
 use crate::base::output;
@@ -48,14 +48,24 @@ pub fn linked_runs(all: &Assessment) -> Vec<&String> {
         .collect()
 }
 
-/// The servers' logs after a failed start that no change explains, and the diffs of the changes.
-fn listings<'a>(all: &Assessment, result: &'a EventResult) -> impl Iterator<Item = &'a String> {
-    let reason = wording::evidence(all, result).and_then(|it| it.failed_start.as_ref());
-    let diffs = wording::advised(all, result)
-        .into_iter()
-        .map(|it| &it.advice.diff);
-    let reason = reason.filter(|_| all.unexplained_start().is_some());
-    reason.into_iter().chain(diffs).filter(|it| !it.is_empty())
+/// The servers' logs after a failed start that no change explains, and what each change edits.
+fn listings(all: &Assessment, result: &EventResult) -> Vec<String> {
+    let reason = wording::evidence(all, result).and_then(|it| it.failed_start.clone());
+    let mut listings = Vec::from_iter(reason.filter(|_| all.unexplained_start().is_some()));
+    for TriedChange { advice, .. } in wording::advised(all, result) {
+        // A change of parameters has only a diff, and so has a record of 0.5.0.
+        listings.push(if advice.changes.is_empty() {
+            advice.diff.clone()
+        } else {
+            advice
+                .changes
+                .iter()
+                .map(|change| format!("{change}\n"))
+                .collect()
+        });
+    }
+    listings.retain(|listing| !listing.is_empty());
+    listings
 }
 
 fn table_of(facts: Vec<Fact>) -> Block {
@@ -109,7 +119,7 @@ fn blocks(all: &Assessment) -> Vec<Block> {
         let evidence = wording::evidence(all, result)
             .map(|it| file_link("A run that shows it", &format!("{}/report.html", it.dir)));
         blocks.push(Block::Text(Vec::from_iter(evidence)));
-        blocks.extend(listings(all, result).cloned().map(Block::Code));
+        blocks.extend(listings(all, result).into_iter().map(Block::Code));
         let runs = wording::advised(all, result)
             .into_iter()
             .filter_map(|it| it.runs.last().filter(|_| !all.is_published));
@@ -182,9 +192,10 @@ pub fn print(dir: &Path, all: &Assessment) {
     );
     for (result, title) in at_risk(all) {
         let facts = labelled_lines(&wording::facts_of_risk(all, result));
+        let listings = listings(all, result);
         let lines = facts
             .lines()
-            .chain(listings(all, result).flat_map(|it| it.lines()));
+            .chain(listings.iter().flat_map(|it| it.lines()));
         text += &format!(
             "\n{title}.\n{}",
             String::from_iter(lines.map(|it| format!("  {it}\n")))

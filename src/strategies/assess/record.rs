@@ -10,7 +10,7 @@ use report::results::is_suite;
 use serde::{Deserialize, Serialize};
 
 use super::sample::Sample;
-use crate::definitions::configuration::Note;
+use crate::definitions::configuration::{Note, ShownChange};
 use crate::definitions::events::Event;
 use crate::runner::store::{Head, Record};
 
@@ -40,6 +40,10 @@ pub struct Assessment {
     pub known: Vec<Known>,
     /// How the tested copy differs from the user's files.
     pub notes: Vec<Note>,
+    /// Whether its copy and its diffs have only the harmless text of the user's files. Those of 0.5.0
+    /// may have any text.
+    #[serde(default)]
+    pub withholds_values: bool,
     /// The first has no fault, and shows whether the cluster works at all.
     pub events: Vec<EventResult>,
     pub margins: Vec<Margin>,
@@ -75,7 +79,13 @@ pub struct Advice {
     pub cost: String,
     /// The files and lines.
     pub places: Vec<String>,
+    /// The changed parameters, or the changed lines of the files that are harmless as a whole.
     pub diff: String,
+    #[serde(default)]
+    pub changes: Vec<ShownChange>,
+    /// Where its changes are among [`Subject::possible_changes`](super::subject::Subject::possible_changes).
+    #[serde(default)]
+    pub change_numbers: Vec<usize>,
 }
 
 #[derive(Clone, Serialize, Deserialize)]

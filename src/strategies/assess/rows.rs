@@ -76,6 +76,7 @@ impl Summarized for Assessment {
             unfinished: (!missing.is_empty()).then(|| missing.join("; ")),
             shard: None,
             is_merged: true,
+            withholds_values: found.iter().all(|(_, shard)| shard.withholds_values),
             margins: Vec::new(),
             ..found[0].1.clone()
         };

@@ -12,6 +12,7 @@ use tempfile::TempDir;
 use toml::Table;
 
 use super::record::Targets;
+use crate::definitions::configuration::withheld::Withheld;
 use crate::definitions::configuration::{Change, Configuration, Layout};
 use crate::definitions::events::{Event, Writes, server_names};
 use crate::definitions::machines;
@@ -48,13 +49,21 @@ pub struct Modification {
 }
 
 /// Writes a system's directory below `scratch`, and returns its path.
-pub fn write_system(scratch: &Path, name: &str, files: &Files) -> anyhow::Result<String> {
+pub fn write_system(
+    scratch: &Path,
+    name: &str,
+    files: &Files,
+    withheld: &Withheld,
+) -> anyhow::Result<String> {
+    // Two copies may differ only in a value that they withhold.
+    let content = format!("{files:?}{}", withheld.salted_digest());
     let dir = scratch
-        .join(&digest_of(format!("{files:?}").as_bytes())[..12])
+        .join(&digest_of(content.as_bytes())[..12])
         .join(name);
     if !dir.exists() {
         init::write_files(&dir, files)
             .map_err(|(path, error)| anyhow!("{}: {error}", path.display()))?;
+        withheld.write_script(&dir)?;
     }
     Ok(dir.display().to_string())
 }
@@ -139,8 +148,13 @@ impl Subject {
             .filter(|_| !change.settings.is_empty())
         {
             let copy = configuration.copy(&self.layout, &change.settings)?;
-            table["system"] =
-                write_system(self.scratch.path(), configuration.product(), &copy.files)?.into();
+            table["system"] = write_system(
+                self.scratch.path(),
+                configuration.product(),
+                &copy.files,
+                &copy.withheld,
+            )?
+            .into();
             table["nodes"] = (copy.members.len() as i64).into();
             if let Some(zones) = table.get_mut("zones") {
                 *zones = zones_table(

@@ -75,7 +75,7 @@ pub struct HeldCalls<C> {
 }
 
 impl<C> HeldCalls<C> {
-    pub fn new() -> Self {
+    pub(super) fn new() -> Self {
         HeldCalls {
             watches: BTreeMap::new(),
             held: Vec::new(),

@@ -204,6 +204,7 @@ impl System {
             milestones: commands(raw.milestones),
             secret_lines: commands(raw.secrets),
             environment_lines: commands(raw.environment),
+            withheld_line: raw.withheld,
             secrets: Arc::default(),
             data: raw.data,
             faults: raw.faults,

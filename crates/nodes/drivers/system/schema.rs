@@ -67,6 +67,7 @@ pub(super) struct RawDefinition {
     pub(super) secrets: BTreeMap<String, Spanned<String>>,
     #[serde(default)]
     pub(super) environment: BTreeMap<String, Spanned<String>>,
+    pub(super) withheld: Option<String>,
     pub(super) data: Option<Spanned<String>>,
     #[serde(default)]
     pub(super) faults: BTreeMap<Spanned<String>, CustomFault>,

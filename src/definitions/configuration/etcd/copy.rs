@@ -11,7 +11,8 @@ use super::super::certificates::CIPHER_SUITE;
 use super::super::definition::Definition;
 use super::super::hosts::{self, Address};
 use super::super::passwords::Passwords;
-use super::super::{Layout, NoteKind, Setting, SystemCopy, certificates, nested, shell, template};
+use super::super::vocabulary::Vocabulary;
+use super::super::{Layout, NoteKind, Setting, SystemCopy, certificates, shell, template};
 use super::member::{IMAGE, Member, Syntax, flag_name};
 use super::membership::Membership;
 use super::{remedies, written_key};
@@ -29,12 +30,16 @@ const AUTO_TLS: &str = "[ -e tls/peer ] || { ln -s . tls/peer; ln -s . tls/clien
 [ -e data/etcd/fixtures ] || { mkdir -p -m 700 data/etcd; ln -s ../../tls data/etcd/fixtures; }
 ";
 
-pub fn build(members: &[Member], layout: &Layout) -> Result<SystemCopy, SpecError> {
+pub fn build(
+    members: &[Member],
+    layout: &Layout,
+    vocabulary: &Vocabulary,
+) -> Result<SystemCopy, SpecError> {
     let version = named_version(members, layout);
     let to_install = version
         .as_deref()
         .filter(|version| Some(*version) != host_version());
-    let mut definition = Definition::extending("etcd", to_install);
+    let mut definition = Definition::extending("etcd", to_install, vocabulary);
     definition.merge(BASE);
     for image in members.iter().filter_map(|member| member.value(IMAGE)) {
         let server = version
@@ -42,12 +47,15 @@ pub fn build(members: &[Member], layout: &Layout) -> Result<SystemCopy, SpecErro
             .map_or("The installed etcd".to_owned(), |version| {
                 format!("etcd {version}")
             });
-        let image = shell::replace_unknown(image.rsplit('/').next().unwrap_or(image), "...");
+        let image = definition.show(image.rsplit('/').next().unwrap_or(image));
         definition.note(NoteKind::Replaced, format!("{server} runs in place of the image {image}, without the container's limits and probes."));
     }
     definition.note(NoteKind::Assumed, "No member is a learner, and users need no password: etcd keeps both in its data, not in these files.");
     let membership = Membership::of(members, layout.servers, &mut definition)?;
     let names = membership.names();
+    for name in &names {
+        definition.allow(name);
+    }
     let mut passwords = Passwords::default();
     let mut starts = Vec::new();
     let mut documents = Vec::new();
@@ -66,13 +74,13 @@ pub fn build(members: &[Member], layout: &Layout) -> Result<SystemCopy, SpecErro
                 .iter()
                 .filter_map(|url| url.port.map(i64::from)),
         );
-        let certificates = certificate_commands(&member);
+        let certificates = certificate_commands(&member, &mut definition);
         uses_tls |= !certificates.is_empty();
-        starts.push(certificates + &command(&member));
+        starts.push(certificates + &command(&member, &mut definition));
         member
             .settings
             .retain(|setting| Syntax::of(&setting.key) == Syntax::Yaml);
-        documents.push(template::literal(&nested::to_yaml(&member.settings)));
+        documents.push(definition.yaml(&member.settings));
     }
     definition.set(&["start"], template::per_node(&starts));
     if documents.iter().any(|document| !document.is_empty()) {
@@ -207,7 +215,10 @@ fn admit_clients(member: &mut Member, definition: &mut Definition) {
                 format!("cipher-suites[{}]", member.settings.len()),
                 CIPHER_SUITE,
             )),
-            false => member.set("cipher-suites", &format!("{},{CIPHER_SUITE}", suites.value)),
+            false => member.set(
+                "cipher-suites",
+                &format!("{},{CIPHER_SUITE}", suites.value.expose()),
+            ),
         }
         definition.note(
             NoteKind::Replaced,
@@ -247,7 +258,7 @@ fn kept_settings(
         if !seen.insert(key) || (setting.value.is_empty() && Syntax::of(key) == Syntax::Variable) {
             continue;
         }
-        if let Some(reason) = reason_to_leave_out(&name, &setting.value) {
+        if let Some(reason) = reason_to_leave_out(&name, setting.value.expose()) {
             definition.note(
                 NoteKind::LeftOut,
                 format!(
@@ -258,17 +269,17 @@ fn kept_settings(
             continue;
         }
         let value = match &*name {
-            _ if matches!(&*setting.value, "" | "[]") => setting.value.clone(),
-            "auth-token" | "initial-cluster" => setting.value.clone(),
+            _ if matches!(setting.value.expose(), "" | "[]") => setting.value.expose().to_owned(),
+            "auth-token" | "initial-cluster" => setting.value.expose().to_owned(),
             _ if name.ends_with("cert-file") => "tls/cert.pem".to_owned(),
             _ if name.ends_with("key-file") => "tls/key.pem".to_owned(),
             _ if name.ends_with("ca-file") => "tls/ca.pem".to_owned(),
             _ => {
                 let value = match name.ends_with("allowed-hostname") {
                     true => "localhost".to_owned(),
-                    false => passwords.scrub(key, &setting.value),
+                    false => passwords.replace_if_secret(key, setting.value.expose()),
                 };
-                if value != setting.value {
+                if setting.value != value {
                     definition.note(NoteKind::Replaced, format!("{key} has a generated value."));
                 }
                 value
@@ -276,7 +287,7 @@ fn kept_settings(
         };
         let setting = Setting {
             key: key.to_owned(),
-            value,
+            value: value.into(),
             ..setting.clone()
         };
         shell::check_known(&setting)?;
@@ -299,7 +310,7 @@ fn client_endpoint(member: &Member) -> Result<Option<Address>, SpecError> {
 }
 
 /// The commands that write a member's certificates, if it has any.
-fn certificate_commands(member: &Member) -> String {
+fn certificate_commands(member: &Member, definition: &mut Definition) -> String {
     let is_automatic = member.is_on("auto-tls") || member.is_on("peer-auto-tls");
     if !is_automatic
         && !member
@@ -313,21 +324,22 @@ fn certificate_commands(member: &Member) -> String {
         .value("peer-cert-allowed-cn")
         .or(member.value("peer-allowed-cn"));
     let common_name = allowed.and_then(|names| names.split(',').next());
-    certificates::write("tls", common_name.as_slice()) + if is_automatic { AUTO_TLS } else { "" }
+    let common_name = common_name
+        .map(|name| definition.admit("peer-cert-allowed-cn", name, params::shell::quote));
+    certificates::write("tls", common_name.as_deref().as_slice())
+        + if is_automatic { AUTO_TLS } else { "" }
 }
 
-fn command(member: &Member) -> String {
-    let words = |syntax| {
-        let settings = member
-            .settings
-            .iter()
-            .filter(|setting| Syntax::of(&setting.key) == syntax);
-        String::from_iter(settings.map(|setting| {
-            format!(
-                " \\\n    {}",
-                template::word(&format!("{}={}", setting.key, setting.value))
-            )
-        }))
+fn command(member: &Member, definition: &mut Definition) -> String {
+    let mut words = |syntax| {
+        let mut words = String::new();
+        for setting in &member.settings {
+            if Syntax::of(&setting.key) == syntax {
+                words += " \\\n    ";
+                words += &definition.assignment(&setting.key, setting.value.expose());
+            }
+        }
+        words
     };
     let flags = match Syntax::of(&member.key("name")) {
         Syntax::Yaml => " --config-file etcd.yml".to_owned(),

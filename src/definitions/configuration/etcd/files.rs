@@ -112,7 +112,11 @@ fn include(path: &Setting, sources: &mut Sources) -> Result<Vec<Source>, SpecErr
         .as_ref()
         .and_then(|place| Some((sources.get(&place.file)?.clone(), place.line)));
     from.map_or(Ok(Vec::new()), |(from, line)| {
-        sources.include(&from, line, &shell::replace_unknown(&path.value, "%"))
+        sources.include(
+            &from,
+            line,
+            &shell::replace_unknown(path.value.expose(), "%"),
+        )
     })
 }
 
@@ -279,10 +283,10 @@ fn parse_shell(
         let mut sourced = Vec::new();
         for words in shell::parse(file, &all.variables)?.commands {
             if let [command, path] = &words[..]
-                && matches!(&*command.value, "." | "source")
+                && matches!(command.value.expose(), "." | "source")
             {
                 let line = path.place.as_ref().map_or(0, |place| place.line);
-                let path = shell::replace_unknown(&path.value, "%");
+                let path = shell::replace_unknown(path.value.expose(), "%");
                 // A script may also source a library of functions.
                 let found = match path.contains("etcd") {
                     true => sources.include(file, line, &path)?,
@@ -322,13 +326,14 @@ fn parse_shell(
         .iter_mut()
         .filter(|variable| local.contains(&variable.key))
     {
-        variable.value.clear();
+        variable.value = "".into();
     }
     Ok(all)
 }
 
 fn is_image(word: &Setting) -> bool {
     word.value
+        .expose()
         .rsplit('/')
         .next()
         .and_then(|name| name.strip_prefix("etcd:"))
@@ -346,12 +351,12 @@ pub fn arguments(words: &[Setting]) -> Option<&[Setting]> {
         "chpst",
     ];
     fn program(word: &Setting) -> &str {
-        word.value.rsplit('/').next().unwrap_or_default()
+        word.value.expose().rsplit('/').next().unwrap_or_default()
     }
     if runs_container(words) {
         let rest = &words[words.iter().position(is_image)? + 1..];
         return match rest.first() {
-            Some(word) if !word.value.starts_with('-') => {
+            Some(word) if !word.value.starts_with("-") => {
                 (program(word) == "etcd").then(|| &rest[1..])
             }
             _ => Some(rest),
@@ -410,10 +415,11 @@ fn member_of(script: &Script, notes: &mut Vec<Note>) -> Result<Member, SpecError
             for word in &command[..command.len() - arguments.len()] {
                 let pair = word
                     .value
+                    .expose()
                     .trim_start_matches("--env=")
                     .split_once('=')
                     .filter(|(key, _)| key.starts_with("ETCD_"));
-                let pair = pair.or(is_image(word).then_some((IMAGE, &word.value)));
+                let pair = pair.or(is_image(word).then_some((IMAGE, word.value.expose())));
                 variables.extend(pair.map(|(key, value)| Setting {
                     place: word.place.clone(),
                     ..Setting::new(key, value)
@@ -427,17 +433,16 @@ fn member_of(script: &Script, notes: &mut Vec<Note>) -> Result<Member, SpecError
                 notes.push(Note::new(NoteKind::Assumed, "No command in the files starts etcd itself, and the one that does adds no flags."));
             }
             let is_for_server = |key: &str| key == "DAEMON_ARGS" || key.starts_with("ETCD_");
-            for variable in variables
-                .iter()
-                .filter(|it| is_for_server(&it.key) && it.value.trim_start().starts_with("--"))
-            {
-                let fields = shell_words::split(&variable.value).map_err(|_| {
+            for variable in variables.iter().filter(|it| {
+                is_for_server(&it.key) && it.value.expose().trim_start().starts_with("--")
+            }) {
+                let fields = shell_words::split(variable.value.expose()).map_err(|_| {
                     variable
                         .error("a closing quote is missing")
                         .help("check that the file is complete")
                 })?;
                 words.extend(fields.into_iter().map(|value| Setting {
-                    value,
+                    value: value.into(),
                     ..variable.clone()
                 }));
             }
@@ -449,11 +454,11 @@ fn member_of(script: &Script, notes: &mut Vec<Note>) -> Result<Member, SpecError
             "GOMAXPROCS" | "GOGC" | "GOMEMLIMIT" | "GODEBUG"
         );
         match is_runtime {
-            true => shell::first_unknown(&variable.value).is_none(),
+            true => shell::first_unknown(variable.value.expose()).is_none(),
             false => {
                 Syntax::of(&variable.key) == Syntax::Variable
                     && !variable.key.starts_with("GO")
-                    && !variable.value.trim_start().starts_with("--")
+                    && !variable.value.expose().trim_start().starts_with("--")
             }
         }
     });
@@ -477,6 +482,7 @@ fn member_of(script: &Script, notes: &mut Vec<Note>) -> Result<Member, SpecError
 fn flags(words: &[Setting]) -> Result<Vec<Setting>, SpecError> {
     let is_redirection = |word: &&Setting| {
         word.value
+            .expose()
             .trim_start_matches(['1', '2'])
             .starts_with(['>', '<', '&', '|'])
     };
@@ -484,19 +490,19 @@ fn flags(words: &[Setting]) -> Result<Vec<Setting>, SpecError> {
     let mut words = words.filter(|word| word.value != "$@").peekable();
     let mut flags = Vec::new();
     while let Some(word) = words.next() {
-        if !word.value.starts_with('-') {
+        if !word.value.starts_with("-") {
             shell::check_known(word)?;
             return Err(word
                 .error("expected a flag of etcd")
                 .help("write `--name=value`, and quote a value that has spaces"));
         }
-        let (key, value, last) = match word.value.split_once('=') {
+        let (key, value, last) = match word.value.expose().split_once('=') {
             Some((key, value)) => (key, value, word),
             None => match words
-                .next_if(|next| !next.value.starts_with('-') || next.value.parse::<i64>().is_ok())
+                .next_if(|next| !next.value.starts_with("-") || next.value.parse::<i64>().is_ok())
             {
-                Some(next) => (&*word.value, &*next.value, next),
-                None => (&*word.value, "true", word),
+                Some(next) => (word.value.expose(), next.value.expose(), next),
+                None => (word.value.expose(), "true", word),
             },
         };
         let place = word

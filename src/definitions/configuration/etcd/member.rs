@@ -91,7 +91,7 @@ impl Member {
     }
 
     pub fn value(&self, name: &str) -> Option<&str> {
-        self.get(name).map(|setting| setting.value.as_str())
+        self.get(name).map(|setting| setting.value.expose())
     }
 
     pub fn is_on(&self, name: &str) -> bool {
@@ -118,6 +118,7 @@ impl Member {
         };
         let urls = setting
             .value
+            .expose()
             .split(',')
             .filter(|url| !url.trim().starts_with("unix"));
         urls.map(|url| parse_url(url, setting)).collect()
@@ -142,7 +143,7 @@ impl Member {
 
     pub fn set(&mut self, name: &str, value: &str) {
         match self.position(name) {
-            Some(index) => value.clone_into(&mut self.settings[index].value),
+            Some(index) => self.settings[index].value = value.into(),
             None => self.settings.push(Setting::new(self.key(name), value)),
         }
     }
@@ -155,7 +156,7 @@ impl Member {
             .iter_mut()
             .filter(|setting| flag_name(&setting.key) == name)
         {
-            value.clone_into(&mut setting.value);
+            setting.value = value.into();
             setting.quoted = true;
         }
     }

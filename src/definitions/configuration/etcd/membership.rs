@@ -91,6 +91,7 @@ fn listed_peers(member: &Member) -> Result<Vec<Peer>, SpecError> {
     let mut peers = Vec::<Peer>::new();
     for entry in setting
         .value
+        .expose()
         .split(',')
         .filter(|entry| !entry.trim().is_empty())
     {
@@ -120,6 +121,16 @@ fn listed_peers(member: &Member) -> Result<Vec<Peer>, SpecError> {
             .help("pass the file as the server reads it"));
     }
     Ok(peers)
+}
+
+/// The names of the members and of their hosts, as far as this member's files have them.
+pub fn names_in(member: &Member) -> Vec<String> {
+    let mut names = Vec::from_iter(known_name(member).map(str::to_owned));
+    for peer in listed_peers(member).unwrap_or_default() {
+        names.push(peer.name);
+        names.extend(peer.urls.into_iter().map(|url| url.host));
+    }
+    names
 }
 
 /// Which of the peers a member is. A file that leaves its identity to the host fits the first.

@@ -48,7 +48,7 @@ fn parse_container(
         let written = setting::last(document, &format!("{entry}].value"));
         let is_reference = items("env").any(|item| item.is_under(&format!("{entry}].valueFrom")));
         let value = match written {
-            Some(written) => expand(&written.value, &variables),
+            Some(written) => expand(written.value.expose(), &variables),
             None if is_reference => shell::unknown("valueFrom"),
             None => String::new(),
         };
@@ -61,17 +61,18 @@ fn parse_container(
         });
         variables.push(Setting {
             place,
-            ..Setting::new(&name.value, value)
+            ..Setting::new(name.value.expose(), value)
         });
     }
     let mut words = Vec::from_iter(items("command").chain(items("args")).map(|word| Setting {
-        value: expand(&word.value, &variables),
+        value: expand(word.value.expose(), &variables).into(),
         ..word.clone()
     }));
     if items("command").next().is_none() && arguments(&words).is_none() {
         // The image's own entry point is taken to be the program that it is named after.
         let name = image
             .value
+            .expose()
             .rsplit('/')
             .next()
             .and_then(|name| name.split([':', '@']).next());
@@ -87,7 +88,10 @@ fn parse_container(
                     .map_or(1, |place| place.line.max(2) - 1),
             );
             let inner = shell::parse(
-                &Source::new(&source.path, &format!("#!{padding}{}", script.value)),
+                &Source::new(
+                    &source.path,
+                    &format!("#!{padding}{}", script.value.expose()),
+                ),
                 &variables,
             )?;
             variables.extend(inner.variables);

@@ -108,7 +108,7 @@ pub fn list(members: &[Member], layout: &Layout) -> Vec<Remedy> {
             .flatten();
         let change = Change {
             key: token.to_owned(),
-            value: value.map(str::to_owned),
+            value: value.map(Into::into),
         };
         let about = format!("give all members the same {}", member.key(token));
         remedies.push(remedy(

@@ -8,6 +8,7 @@ use super::keys;
 use super::load::UNKNOWN;
 use super::server::{Server, is_block};
 use crate::definitions::configuration::definition::Definition;
+use crate::definitions::configuration::hosts::Address;
 use crate::definitions::configuration::passwords::Passwords;
 use crate::definitions::configuration::{NoteKind, nested};
 
@@ -19,13 +20,14 @@ const ROUTE_LOGIN: [&str; 2] = [
     "cluster.authorization.password",
 ];
 
+fn decode(text: &str) -> String {
+    percent_encoding::percent_decode_str(text)
+        .decode_utf8_lossy()
+        .into_owned()
+}
+
 /// The user and the password of each route.
 pub fn route_logins(server: &Server) -> Vec<Option<[String; 2]>> {
-    let decode = |text: &str| {
-        percent_encoding::percent_decode_str(text)
-            .decode_utf8_lossy()
-            .into_owned()
-    };
     let routes = server.routes().unwrap_or_default();
     routes
         .iter()
@@ -64,6 +66,22 @@ pub fn with_route_login(server: &Server, route: &str) -> String {
     })
 }
 
+fn with_generated_login(route: &str, passwords: &mut Passwords) -> String {
+    let Some(mut address) = Address::parse(route) else {
+        return route.to_owned();
+    };
+    let Some(login) = address.credentials.take() else {
+        return route.to_owned();
+    };
+    let parts = Vec::from_iter(
+        login
+            .splitn(2, ':')
+            .map(|part| passwords.replace(&decode(part))),
+    );
+    address.credentials = Some(parts.join(":"));
+    address.to_string()
+}
+
 pub fn replace_passwords(
     server: &mut Server,
     passwords: &mut Passwords,
@@ -86,16 +104,21 @@ pub fn replace_passwords(
         .iter_mut()
         .filter(|setting| !is_block(setting))
     {
-        let value = match keys::is_secret(&setting.key) {
-            true => passwords.replace(&setting.value),
-            false => passwords.scrub("", &setting.value),
+        let original = setting.value.expose();
+        // The client is told its user's name, so that is generated like a password.
+        let value = if keys::is_secret(&setting.key) || keys::is_user(&setting.key) {
+            passwords.replace(original)
+        } else if setting.is_under("cluster.routes") {
+            with_generated_login(original, passwords)
+        } else {
+            passwords.replace_if_secret("", original)
         };
-        if value != setting.value {
-            setting.value = value;
+        if setting.value != value {
+            setting.value = value.into();
             setting.quoted = true;
             definition.note(
                 NoteKind::Replaced,
-                "Passwords, tokens and encryption keys are generated. Equal ones stay equal.",
+                "User names, passwords, tokens and encryption keys are generated. Equal ones stay equal.",
             );
         }
     }
@@ -194,11 +217,6 @@ pub fn admit_client(
         server.set(&format!("{user}.permissions.{action}"), ">");
     }
     if server.is_on("tls.verify_and_map") {
-        for other in &mut server.settings {
-            if other.value == CERTIFICATE_USER && other.key.ends_with("].user") {
-                other.value += "-replaced";
-            }
-        }
         server.set(&format!("{user}.user"), CERTIFICATE_USER);
         return json!({});
     }

@@ -11,6 +11,7 @@ use super::server::{self, Server};
 use super::{access, can_sync, keys, syntax};
 use crate::definitions::configuration::definition::Definition;
 use crate::definitions::configuration::passwords::Passwords;
+use crate::definitions::configuration::vocabulary::Vocabulary;
 use crate::definitions::configuration::{
     Layout, NoteKind, SystemCopy, certificates, hosts, template,
 };
@@ -59,9 +60,13 @@ pub fn reason_to_leave_out(key: &str) -> Option<&'static str> {
         .map(|(_, reason)| *reason)
 }
 
-pub fn build(files: &[Server], layout: &Layout) -> Result<SystemCopy, SpecError> {
+pub fn build(
+    files: &[Server],
+    layout: &Layout,
+    vocabulary: &Vocabulary,
+) -> Result<SystemCopy, SpecError> {
     let members = Members::of(files, layout)?;
-    let mut definition = Definition::extending("nats", layout.version.as_deref());
+    let mut definition = Definition::extending("nats", layout.version.as_deref(), vocabulary);
     describe_members(&members, &mut definition);
     let mut servers = Vec::from_iter(
         members
@@ -89,10 +94,13 @@ pub fn build(files: &[Server], layout: &Layout) -> Result<SystemCopy, SpecError>
         true => definition.set(&["port"], ports[0]),
         false => definition.set(&["port"], ports),
     }
+    for member in &members.list {
+        definition.allow(&member.name);
+    }
     let texts = Vec::from_iter(
         servers
             .iter()
-            .map(|server| template::literal(&syntax::write(&server.settings[1..], ""))),
+            .map(|server| file_template(server, &mut definition)),
     );
     definition.set(&["files", "nats.conf"], template::per_node(&texts));
 
@@ -135,6 +143,15 @@ pub fn build(files: &[Server], layout: &Layout) -> Result<SystemCopy, SpecError>
         definition.merge(UNSYNCED_WRITES);
     }
     Ok(definition.finish(names))
+}
+
+fn file_template(server: &Server, definition: &mut Definition) -> String {
+    let mut settings = server.settings[1..].to_vec();
+    for setting in &mut settings {
+        let value = definition.admit(&setting.key, setting.value.expose(), syntax::escape);
+        setting.value = value.into();
+    }
+    template::literal(&syntax::write(&settings, ""))
 }
 
 fn describe_members(members: &Members, definition: &mut Definition) {
@@ -212,9 +229,9 @@ fn set_identity(server: &mut Server, node: usize, members: &Members, definition:
         .filter(|tag| tag.is_under("server_tags"))
     {
         if tag.value.starts_with(super::load::UNKNOWN)
-            || (member.file.is_none() && tag.value.to_lowercase().starts_with(&prefix))
+            || (member.file.is_none() && tag.value.expose().to_lowercase().starts_with(&prefix))
         {
-            tag.value = format!("{prefix}-n{}", node + 1);
+            tag.value = format!("{prefix}-n{}", node + 1).into();
             definition.note(
                 NoteKind::Assumed,
                 "The servers differ in the tag that `jetstream.unique_tag` names.",

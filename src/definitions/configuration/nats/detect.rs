@@ -16,7 +16,7 @@ pub fn is_configuration(source: &Source) -> bool {
         ))
         .expect("a valid pattern")
     });
-    let extent = syntax::extent(&source.text);
+    let extent = syntax::extent(source.text.expose());
     let name = source.name();
     let is_other_format = extent.start == 0
         && ["env", ".yml", ".yaml", ".toml", ".sh"]
@@ -32,7 +32,7 @@ pub fn is_configuration(source: &Source) -> bool {
     });
     !is_other_format
         && !unit::is_unit(source)
-        && (is_named_so || (has_structure && TYPICAL.is_match(&source.text[extent])))
+        && (is_named_so || (has_structure && TYPICAL.is_match(&source.text.expose()[extent])))
 }
 
 /// Whether the server has `sync_interval`, which came with 2.10.

@@ -46,14 +46,16 @@ pub fn lines<'a>(
             let root = syntax::parse(source).ok()?;
             let (_, entry) = find(&root, &mut Vec::new(), key, place.line)?;
             let splice = match new.has(key) {
-                _ if is_kept => {
-                    insertion(&source.text, entry, added.map(|child| written(&child.key)))?
-                }
+                _ if is_kept => insertion(
+                    source.text.expose(),
+                    entry,
+                    added.map(|child| written(&child.key)),
+                )?,
                 true => (
                     entry.span.clone(),
                     written(key).strip_prefix(&syntax::label(key))?.to_owned(),
                 ),
-                false => removal(&source.text, entry),
+                false => removal(source.text.expose(), entry),
             };
             files
                 .entry(&source.path)
@@ -65,7 +67,7 @@ pub fn lines<'a>(
     Some(
         files
             .into_values()
-            .map(|(source, splices)| (source, spliced(&source.text, splices)))
+            .map(|(source, splices)| (source, spliced(source.text.expose(), splices)))
             .collect(),
     )
 }

@@ -117,6 +117,12 @@ pub fn is_secret(key: &str) -> bool {
     !key.contains("mappings.") && (passwords::is_secret_key(key) || KEYS.is_match(key))
 }
 
+pub fn is_user(key: &str) -> bool {
+    static KEYS: LazyLock<Regex> =
+        LazyLock::new(|| pattern("<any>(authorization|users<i>).user|<any>no_auth_user"));
+    KEYS.is_match(key)
+}
+
 /// Whether the copy does not depend on the value, so that it may come from an unknown variable.
 pub fn is_replaced(key: &str) -> bool {
     static KEYS: LazyLock<Regex> = LazyLock::new(|| {

@@ -48,7 +48,7 @@ impl Node {
     fn bytes(&self) -> usize {
         size_of::<Node>()
             + self.setting.key.len()
-            + self.setting.value.len()
+            + self.setting.value.expose().len()
             + self.children.iter().map(Node::bytes).sum::<usize>()
     }
 
@@ -173,7 +173,7 @@ impl Loader<'_> {
         let mut node = Node::default();
         match &entry.value {
             Value::Text(text) | Value::Literal(text) => {
-                node.setting.value.clone_from(text);
+                node.setting.value = text.into();
                 node.setting.quoted = matches!(entry.value, Value::Text(_));
             }
             Value::Variable(name) => {
@@ -214,7 +214,7 @@ impl Loader<'_> {
                 } else {
                     "[]"
                 }
-                .to_owned();
+                .into();
                 let depth = scopes.len();
                 scopes.push(Vec::new());
                 for entry in entries {
@@ -303,7 +303,7 @@ impl Loader<'_> {
         };
         let node = match found
             .first()
-            .filter(|variable| shell::first_unknown(&variable.value).is_none())
+            .filter(|variable| shell::first_unknown(variable.value.expose()).is_none())
         {
             None => Node {
                 is_unknown: true,
@@ -320,14 +320,14 @@ impl Loader<'_> {
                     &format!(
                         "{}value = {}",
                         "\n".repeat(place.line.saturating_sub(1)),
-                        variable.value
+                        variable.value.expose()
                     ),
                 );
                 match syntax::parse(&source).map(|root| root.value) {
                     Ok(Value::Map(entries)) if entries.len() == 1 => {
                         self.resolve(&source, &entries[0], &mut Vec::new())?
                     }
-                    _ => text(&variable.value),
+                    _ => text(variable.value.expose()),
                 }
             }
         };
@@ -350,11 +350,13 @@ impl Loader<'_> {
         };
         if node.is_unknown {
             if !keys::is_replaced(&key) {
+                let reference = format!("${}", setting.value.expose());
+                let reference = shell::shown_variable(&key, &reference);
                 return Err(setting
-                    .error(format!("no file sets the variable `${}`", setting.value))
+                    .error(format!("no file sets the variable `{reference}`"))
                     .help(format!(
                         "add the line `{}=VALUE` to a file nats.env beside {}",
-                        setting.value,
+                        &reference[1..],
                         self.main.name()
                     )));
             }
@@ -366,7 +368,7 @@ impl Loader<'_> {
         let is_list = setting.value == "[]";
         settings.push(Setting {
             value: if node.is_unknown {
-                format!("{UNKNOWN}{}", setting.value)
+                format!("{UNKNOWN}{}", setting.value.expose()).into()
             } else {
                 setting.value
             },
@@ -390,6 +392,7 @@ impl Loader<'_> {
         while let Some(word) = words.next() {
             let Some(flag) = word
                 .value
+                .expose()
                 .strip_prefix('-')
                 .map(|flag| flag.trim_start_matches('-'))
             else {
@@ -416,12 +419,12 @@ impl Loader<'_> {
                 continue;
             };
             let value = attached
-                .or_else(|| words.next().map(|next| &*next.value))
+                .or_else(|| words.next().map(|next| next.value.expose()))
                 .unwrap_or_default();
             if !keys::is_replaced(key) {
                 shell::check_known(&Setting {
                     key: key.to_owned(),
-                    value: value.to_owned(),
+                    value: value.into(),
                     ..word.clone()
                 })?;
             }

@@ -15,13 +15,13 @@ pub struct Server {
 }
 
 pub fn is_block(setting: &Setting) -> bool {
-    !setting.quoted && matches!(&*setting.value, "{}" | "[]")
+    !setting.quoted && matches!(setting.value.expose(), "{}" | "[]")
 }
 
 pub fn address(setting: &Setting) -> Result<Address, SpecError> {
     let text = match setting.value.parse::<u16>() {
         Ok(port) => format!(":{port}"),
-        Err(_) => setting.value.clone(),
+        Err(_) => setting.value.expose().to_owned(),
     };
     Address::parse(&text)
         .filter(|address| !address.host.contains(['$', '<', ',', ' ']))
@@ -140,7 +140,7 @@ impl Server {
             });
         let setting = &mut self.settings[index];
         setting.quoted = !syntax::is_literal(value) && !matches!(value, "{}" | "[]");
-        setting.value = value.to_owned();
+        setting.value = value.into();
         setting
     }
 

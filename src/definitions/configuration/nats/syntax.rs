@@ -67,10 +67,10 @@ pub fn extent(text: &str) -> Range<usize> {
 
 /// The file as one map, whose outer braces are optional.
 pub fn parse(source: &Source) -> Result<Entry, SpecError> {
-    let extent = extent(&source.text);
+    let extent = extent(source.text.expose());
     let mut parser = Parser {
         source,
-        text: &source.text[..extent.end],
+        text: &source.text.expose()[..extent.end],
         at: 0,
         line: 1,
     };
@@ -279,18 +279,19 @@ impl<'a> Parser<'a> {
 }
 
 /// The value as a file has it.
+/// The text as it stands between double quotes.
+pub fn escape(text: &str) -> String {
+    text.replace('\\', r"\\")
+        .replace('"', "\\\"")
+        .replace('\n', r"\n")
+        .replace('\r', r"\r")
+}
+
 pub fn scalar(setting: &Setting) -> String {
-    match setting.quoted {
-        true => format!(
-            "\"{}\"",
-            setting
-                .value
-                .replace('\\', r"\\")
-                .replace('"', "\\\"")
-                .replace('\n', r"\n")
-                .replace('\r', r"\r")
-        ),
-        false => setting.value.clone(),
+    if setting.quoted {
+        format!("\"{}\"", escape(setting.value.expose()))
+    } else {
+        setting.value.expose().to_owned()
     }
 }
 

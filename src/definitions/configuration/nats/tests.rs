@@ -35,7 +35,9 @@ fn copy(configuration: &Configuration, changes: &[Change]) -> SystemCopy {
 /// The template of a server's file, on one line.
 fn file(copy: &SystemCopy, node: usize) -> String {
     let system: toml::Table = copy.files[0].1.parse().unwrap();
-    let all = system["files"]["nats.conf"].as_str().unwrap();
+    let all = copy
+        .withheld
+        .fill(system["files"]["nats.conf"].as_str().unwrap());
     Vec::from_iter(all.split("{% elif").nth(node).unwrap().split_whitespace()).join(" ")
 }
 
@@ -65,12 +67,15 @@ fn each_file_is_a_server_with_its_includes_aliases_and_variables() {
             r#"server_tags: [ "az:2" ]"#,
             r#"store_dir: "data""#,
             r#"default_permissions: { publish: [ "orders.>" ]"#,
-            r#"user: "route" password: "generated-password-3""#,
-            "route:generated-password-3@{{nodes[0].ip}}:6422",
+            "@{{nodes[0].ip}}:6422",
             "Shop: {",
             "Legacy.*",
         ],
     );
+    let login = regex::Regex::new(r"://(generated-[\w-]+):(generated-[\w-]+)@").unwrap();
+    let (_, [user, password]) = login.captures(&second).unwrap().extract();
+    let expected = format!(r#"authorization: {{ user: "{user}" password: "{password}""#);
+    assert_has(&second, &[&expected]);
     assert!(
         !second.contains("nodes[1]")
             && !second.contains("{{wildcard")
@@ -168,7 +173,7 @@ fn mistakes_stay_in_the_copy_until_their_remedy() {
         (
             "port: 6222, authorization { user: r, pass: hidden-a }, routes: [nats://r:hidden-b@mq-1:6222]",
             "login",
-            "password-1@",
+            "password-2@",
         ),
     ] {
         let configuration = clustered(cluster);
@@ -209,8 +214,8 @@ fn a_diff_edits_the_block_as_it_is_written() {
             "+\tsync_interval: \"always\"\n",
         ),
         (
-            r#"{"jetstream": {"key": "hidden"}}"#,
-            r#"+{"jetstream": {"sync_interval": "always", "key": "********"}}"#,
+            r#"{"jetstream": {"max_file": 1}}"#,
+            r#"+{"jetstream": {"sync_interval": "always", "max_file": 1}}"#,
         ),
     ] {
         let configuration = written(text);

@@ -6,7 +6,7 @@ use std::sync::LazyLock;
 use regex::Regex;
 
 use super::super::definition::Definition;
-use super::super::{NoteKind, Setting, hosts};
+use super::super::{NoteKind, Setting, hosts, nested};
 use super::members::{Member, is_specific};
 use super::{Dynamic, HBA_FILE, items};
 
@@ -135,7 +135,7 @@ fn is_numeric(network: &str) -> bool {
 pub fn replication_hosts(member: &Member, dynamic: &Dynamic) -> Vec<String> {
     let rules = lines(member, dynamic)
         .into_iter()
-        .filter_map(|it| Rule::parse(&it.value));
+        .filter_map(|it| Rule::parse(it.value.expose()));
     let remote = rules.filter(|rule| {
         rule.admits_replication(member)
             && rule.network != "samehost"
@@ -236,10 +236,10 @@ pub fn rules(
     }
     for line in lines
         .iter()
-        .filter(|it| !it.value.trim_start().starts_with('#'))
+        .filter(|it| !it.value.expose().trim_start().starts_with('#'))
     {
-        let Some(rule) =
-            Rule::parse(&line.value).filter(|rule| !rule.head.iter().any(|it| it.starts_with('@')))
+        let Some(rule) = Rule::parse(line.value.expose())
+            .filter(|rule| !rule.head.iter().any(|it| it.starts_with('@')))
         else {
             definition.note(
                 NoteKind::LeftOut,
@@ -247,6 +247,8 @@ pub fn rules(
             );
             continue;
         };
+        let admit = |field: &String| definition.admit("pg_hba", field, nested::escape);
+        let head = Vec::from_iter(rule.head.iter().map(admit)).join(" ");
         let is_shared = line.is_under("bootstrap") || line.is_under(dynamic.parent);
         for network in map(
             &rule.network,
@@ -256,8 +258,7 @@ pub fn rules(
             definition,
         ) {
             rules.push(format!(
-                "{} {network} {}",
-                rule.head.join(" "),
+                "{head} {network} {}",
                 rule.authentication(definition)
             ));
         }
@@ -271,7 +272,7 @@ pub fn allowlist(members: &[Member], own: usize, definition: &mut Definition) ->
     let mut mapped = Vec::from_iter(
         entries
             .iter()
-            .flat_map(|it| map(&it.value, "trust", members, own, definition)),
+            .flat_map(|it| map(it.value.expose(), "trust", members, own, definition)),
     );
     if mapped.is_empty() && !entries.is_empty() {
         // An empty list would admit everyone.
@@ -285,7 +286,7 @@ pub fn missing_rules(members: &[Member], own: &Member, dynamic: &Dynamic) -> Vec
     let rules = Vec::from_iter(
         lines(own, dynamic)
             .iter()
-            .filter_map(|it| Rule::parse(&it.value)),
+            .filter_map(|it| Rule::parse(it.value.expose())),
     );
     let has_rewind_user = own
         .settings

@@ -6,20 +6,28 @@ use params::SpecError;
 
 use super::super::definition::Definition;
 use super::super::passwords::Passwords;
+use super::super::vocabulary::Vocabulary;
 use super::super::{Layout, NoteKind, Setting, SystemCopy, certificates, setting, template};
 use super::dcs::Dcs;
 use super::member_file::Writer;
 use super::members::{self, Member};
 use super::{Dynamic, boolean, is_on, remedies};
 
-pub fn build(settings: &[Setting], layout: &Layout) -> Result<SystemCopy, SpecError> {
+pub fn build(
+    settings: &[Setting],
+    layout: &Layout,
+    vocabulary: &Vocabulary,
+) -> Result<SystemCopy, SpecError> {
     let dynamic = Dynamic::of(settings)?;
     let (members, assumption) = members::find(settings, &dynamic, layout)?;
     let dcs = Dcs::of(&members)?;
-    let mut definition = Definition::extending("patroni", layout.version.as_deref());
+    let mut definition = Definition::extending("patroni", layout.version.as_deref(), vocabulary);
     definition.merge(include_str!("system.toml"));
     if let Some(note) = assumption {
         definition.note(note.kind, note.text);
+    }
+    for member in &members {
+        definition.allow(&member.name);
     }
     dcs.define(&mut definition, layout);
     define_members(&mut definition, &members, &dynamic, &dcs)?;
@@ -85,11 +93,11 @@ fn define_members(
         certificates::add_to(definition);
         definition.note(NoteKind::Replaced, "Certificates and keys are generated.");
     }
-    let issue = String::from_iter(
-        needed
-            .iter()
-            .map(|(dir, name)| certificates::write(dir, &[name])),
-    );
+    let mut issue = String::new();
+    for (dir, name) in &needed {
+        let name = definition.admit("username", name, params::shell::quote);
+        issue += &certificates::write(dir, &[&name]);
+    }
     definition.set(
         &["services", "patroni"],
         issue + "exec {{schism}} isolate --user postgres -- sh start.sh patroni etcd postgres\n",
@@ -160,7 +168,7 @@ fn warn(definition: &mut Definition, settings: &[Setting], members: &[Member], d
             it.key == "namespace"
                 || (it.is_under("postgresql.authentication") && !it.key.contains(".ssl"))
         }) {
-            if setting::value(&members[0].settings, &it.key) != Some(&it.value) {
+            if setting::value(&members[0].settings, &it.key) != Some(it.value.expose()) {
                 warn(format!(
                     "{} and {} differ in {}.",
                     members[0].name, member.name, it.key

@@ -32,6 +32,7 @@ fn top_keys(source: &Source) -> Vec<String> {
             .collect(),
         Err(_) => source
             .text
+            .expose()
             .lines()
             .filter_map(|line| Some(line.split_once(':')?.0.trim_end().to_owned()))
             .collect(),
@@ -79,7 +80,7 @@ fn is_fragment(source: &Source) -> bool {
 fn difference<'a>(settings: &'a [Setting], others: &[Setting]) -> Option<&'a Setting> {
     settings
         .iter()
-        .find(|it| setting::value(others, &it.key) != Some(&it.value))
+        .find(|it| setting::value(others, &it.key) != Some(it.value.expose()))
 }
 
 pub fn parse(sources: &mut Sources) -> Result<Parsed, SpecError> {

@@ -1,7 +1,7 @@
 //! The prefixes of Patroni's settings, and functions that read and build nested keys.
 
 use super::super::nested::{self, Step};
-use super::super::{Setting, setting};
+use super::super::{Private, Setting, setting};
 
 /// The dynamic configuration as the DCS has it. It takes the place of [`INITIAL`].
 pub const STORED: &str = "dcs";
@@ -45,12 +45,13 @@ pub fn nest(settings: Vec<Setting>, parent: &str) -> impl Iterator<Item = Settin
 
 /// The items of a list, or the one value that stands in its place.
 pub fn items(settings: &[Setting], key: &str) -> Vec<Setting> {
-    let is_item = |it: &&Setting| it.is_under(key) && !matches!(&*it.value, "" | "[]" | "{}");
+    let is_item =
+        |it: &&Setting| it.is_under(key) && !matches!(it.value.expose(), "" | "[]" | "{}");
     settings.iter().filter(is_item).cloned().collect()
 }
 
 /// A setting that stays a string, even if it looks like a number.
-pub fn string(key: impl Into<String>, value: impl Into<String>) -> Setting {
+pub fn string(key: impl Into<String>, value: impl Into<Private>) -> Setting {
     Setting {
         quoted: true,
         ..Setting::new(key, value)

@@ -6,7 +6,7 @@ use params::SpecError;
 
 use super::super::definition::Definition;
 use super::super::passwords::Passwords;
-use super::super::{NoteKind, Setting, hosts, nested, setting, template};
+use super::super::{NoteKind, Setting, hosts, setting, template};
 use super::dcs::{self, Dcs};
 use super::members::{Member, addresses};
 use super::{
@@ -58,7 +58,7 @@ fn treatment(setting: &Setting) -> Treatment {
         }
         ["postgresql", "parameters" | "recovery_conf", name] => parameter(name),
         ["bootstrap", "initdb", ..] | ["postgresql", "basebackup", ..] => {
-            tool_option(names.get(2), &setting.value)
+            tool_option(names.get(2), setting.value.expose())
         }
         ["bootstrap", _, ..]
         | [
@@ -225,7 +225,7 @@ impl Writer<'_> {
         } else {
             file.retain(|it| !it.is_under("bootstrap"));
         }
-        Ok(template::literal(&nested::to_yaml(&file)))
+        Ok(self.definition.yaml(&file))
     }
 
     fn carry_over(&mut self, settings: &[Setting], member: &Member) -> Vec<Setting> {
@@ -263,17 +263,19 @@ impl Writer<'_> {
                         });
                         self.certificate(kind.map(|kind| (kind, member.user(kind))), file)
                     }
-                    Treatment::Keep => match setting.value.split_once(':') {
+                    Treatment::Keep => match setting.value.expose().split_once(':') {
                         Some((user, password)) if setting.key.ends_with(".auth") => {
                             format!("{user}:{}", self.passwords.replace(password))
                         }
-                        _ => self.passwords.scrub(&setting.key, &setting.value),
+                        _ => self
+                            .passwords
+                            .replace_if_secret(&setting.key, setting.value.expose()),
                     },
                 };
             // An empty section must not erase what another file has put there.
             if !matches!(&*value, "" | "{}") || setting.quoted {
                 kept.push(Setting {
-                    value,
+                    value: value.into(),
                     ..setting.clone()
                 });
             }
@@ -292,7 +294,7 @@ impl Writer<'_> {
     /// Adds what deployments often pass in the environment.
     fn complete(&mut self, file: &mut Vec<Setting>, member: &Member) -> Result<(), SpecError> {
         if let Some(name) = setting::last(file, "postgresql.authentication.superuser.username")
-            .filter(|it| !is_shell_word(&it.value))
+            .filter(|it| !is_shell_word(it.value.expose()))
         {
             return Err(name
                 .error("Patroni would pass this name to a shell")

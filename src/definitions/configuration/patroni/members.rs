@@ -36,6 +36,7 @@ pub fn is_specific(host: &str) -> bool {
 pub fn addresses(setting: &Setting) -> Result<Vec<Address>, SpecError> {
     let parts = setting
         .value
+        .expose()
         .split(',')
         .filter(|part| !part.trim().is_empty());
     let parse = |part| {
@@ -177,10 +178,7 @@ fn with_files(settings: &[Setting]) -> Result<Vec<Member>, SpecError> {
         && let Some(other) = scopes.find(|it| it.value != first.value)
     {
         return Err(other
-            .error(format!(
-                "the files belong to two clusters, `{}` and `{}`",
-                first.value, other.value
-            ))
+            .error("the files belong to two clusters")
             .help("pass the files of one cluster, or give its members the same `scope`"));
     }
     Ok(members)
@@ -195,7 +193,7 @@ fn hints(first: &Member, dynamic: &Dynamic) -> Result<Vec<(&'static str, Vec<Str
             Vec::from_iter(
                 allowed
                     .iter()
-                    .filter_map(|it| access::single_host(&it.value)),
+                    .filter_map(|it| access::single_host(it.value.expose())),
             ),
         ),
         ("the addresses of the DCS", dcs::listed_hosts(first)?),

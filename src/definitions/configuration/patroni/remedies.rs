@@ -26,7 +26,7 @@ pub fn all(settings: &[Setting], layout: &Layout) -> Vec<Remedy> {
         candidates.extend(replication(&effective, &dynamic));
         effective
             .iter_mut()
-            .for_each(|it| it.value = normalized(&it.value));
+            .for_each(|it| it.value = normalized(it.value.expose()).into());
         candidates.extend(remedy::listed(include_str!("remedies.toml"), &effective));
     }
     for remedy in &mut candidates {
@@ -86,13 +86,16 @@ fn locate(change: &Change, settings: &[Setting], dynamic: &Dynamic) -> Vec<Chang
     if keys.is_empty() {
         keys.push(shared);
     }
-    let value = change.value.as_deref().map(normalized);
+    let value = change
+        .value
+        .as_ref()
+        .map(|value| normalized(value.expose()));
     keys.retain(|key| {
         let written = items(settings, key);
         written.is_empty()
             || written
                 .iter()
-                .any(|it| Some(normalized(&it.value)) != value)
+                .any(|it| Some(normalized(it.value.expose())) != value)
     });
     keys.into_iter()
         .map(|key| Change {
@@ -135,7 +138,7 @@ pub fn without_effect<'a>(
         };
         let differs = |it: &&Setting| {
             names(&it.key).pop().as_deref() == Some(key)
-                && normalized(&it.value) != normalized(&actual)
+                && normalized(it.value.expose()) != normalized(&actual)
         };
         Some((key, settings.iter().find(differs)?))
     };
@@ -146,7 +149,7 @@ pub fn without_effect<'a>(
 fn intended(settings: &[Setting], dynamic: &Dynamic) -> Option<Remedy> {
     let ignored = without_effect(settings, dynamic).into_iter();
     let wanted = ignored.filter(|(key, it)| {
-        key.starts_with("synchronous_mode") && boolean(&it.value) == Some(true)
+        key.starts_with("synchronous_mode") && boolean(it.value.expose()) == Some(true)
     });
     let values = Vec::from_iter(wanted.map(|(key, _)| (key, true)));
     (!values.is_empty()).then(|| {

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::super::definition::Definition;
+use super::super::vocabulary::Vocabulary;
 use super::super::{Layout, NoteKind, SystemCopy, certificates, template};
 use super::directive::Program;
 use super::render::{Rendered, Renderer};
@@ -10,8 +11,9 @@ use super::topology::{Server, Topology};
 
 const SERVICES: [(Program, &str); 2] = [(Program::Redis, "redis"), (Program::Sentinel, "sentinel")];
 
-pub fn build(topology: &Topology<'_>, layout: &Layout) -> SystemCopy {
-    let mut definition = Definition::extending("redis-sentinel", layout.version.as_deref());
+pub fn build(topology: &Topology<'_>, layout: &Layout, vocabulary: &Vocabulary) -> SystemCopy {
+    let mut definition =
+        Definition::extending("redis-sentinel", layout.version.as_deref(), vocabulary);
     add_services(&mut definition, topology);
     add_ports(&mut definition, topology);
     definition.environment("primary-name", topology.group());
@@ -73,7 +75,7 @@ fn add_services(definition: &mut Definition, topology: &Topology<'_>) {
         for (at, node) in topology.nodes.iter().enumerate() {
             let server = node.server(program);
             let rendered = server.map_or_else(Rendered::default, |server| {
-                renderer.render(at, server, service)
+                renderer.render(at, server, service, definition)
             });
             configurations.push(template::literal(&rendered.configuration));
             acls.push(template::literal(&rendered.acl));

@@ -68,7 +68,11 @@ pub struct Directive {
 
 impl Directive {
     pub fn new(setting: &Setting) -> Directive {
-        let line = format!("{} {}", Key::parse(&setting.key).words, setting.value);
+        let line = format!(
+            "{} {}",
+            Key::parse(&setting.key).words,
+            setting.value.expose()
+        );
         let mut args = Vec::from_iter(
             words::split(&line)
                 .into_iter()
@@ -130,15 +134,14 @@ impl Directive {
             }
     }
 
-    /// The secrets, both as the server reads them and as the file spells them.
-    pub fn secrets(&self) -> Vec<String> {
-        let value = &self.setting.value;
-        let words = words::split(value).unwrap_or_default();
-        let indexed = (0..self.args.len()).rev().zip(words.into_iter().rev());
-        indexed
-            .filter(|(index, _)| self.is_secret(*index))
-            .flat_map(|(_, (word, range))| [value[range].to_owned(), word])
-            .collect()
+    /// The id that Sentinel drew at random, for itself or for a peer.
+    pub fn sentinel_id(&self) -> Option<&str> {
+        let id = match &*self.name {
+            "sentinel myid" => self.arg(0),
+            "sentinel known-sentinel" => self.arg(3),
+            _ => return None,
+        };
+        id.chars().all(|c| c.is_ascii_hexdigit()).then_some(id)
     }
 }
 
@@ -218,7 +221,7 @@ impl File {
         };
         Change {
             key: key.to_string(),
-            value: value.map(str::to_owned),
+            value: value.map(Into::into),
         }
     }
 
@@ -269,7 +272,13 @@ impl File {
         names
             .iter()
             .filter_map(|name| self.named(name).pop())
-            .flat_map(|directive| &directive.args)
+            // Redis has no comments at the end of a line, but its users write them.
+            .flat_map(|directive| {
+                directive
+                    .args
+                    .iter()
+                    .take_while(|arg| !arg.starts_with('#'))
+            })
             .map(|host| hosts::canonical(host.trim_start_matches('-')))
             .filter(|host| !hosts::is_wildcard(host) && !hosts::is_loopback(host))
             .collect()

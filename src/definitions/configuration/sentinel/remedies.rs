@@ -298,11 +298,13 @@ impl Remedies<'_> {
             if !missing.is_empty() {
                 let change = Change::set(
                     &entry.setting.key,
-                    format!("{} {missing}", entry.setting.value),
+                    format!("{} {missing}", entry.setting.value.expose()),
                 );
                 self.add(
                     BROKEN,
-                    &format!("add {missing} to the user {user}"),
+                    &format!(
+                        "add {missing} to the rules of the user with which the servers log in"
+                    ),
                     "The user has more permissions.",
                     [change],
                 );

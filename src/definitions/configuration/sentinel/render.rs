@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::Serialize;
 use sha2::{Digest, Sha256};
 
+use super::super::definition::Definition;
 use super::super::hosts::{self, Hosts};
 use super::super::passwords::Passwords;
 use super::super::{NoteKind, template};
@@ -67,6 +68,19 @@ pub fn is_tunable(directive: &Directive) -> bool {
         && !FIXED.iter().any(|end| directive.name.ends_with(end))
 }
 
+/// What the copy stores for an argument. A rule of an ACL keeps its sign, so that it is valid with a
+/// placeholder too.
+fn admit(definition: &mut Definition, name: &str, arg: &str) -> String {
+    match arg.split_at_checked(1) {
+        // The digest is that of a generated password.
+        Some(("#" | "!" | "<", _)) if name == "user" => arg.to_owned(),
+        Some((sign @ ("~" | "&"), pattern)) if name == "user" && words::quote(arg) == arg => {
+            sign.to_owned() + &definition.admit(name, pattern, str::to_owned)
+        }
+        _ => definition.admit(name, arg, words::quote),
+    }
+}
+
 pub fn sha256(text: &str) -> String {
     Vec::from_iter(
         Sha256::digest(text)
@@ -116,7 +130,13 @@ impl<'a> Renderer<'a> {
     }
 
     /// The files of a server that works in `data/SERVICE`.
-    pub fn render(&mut self, node: usize, server: Server<'_>, service: &str) -> Rendered {
+    pub fn render(
+        &mut self,
+        node: usize,
+        server: Server<'_>,
+        service: &str,
+        definition: &mut Definition,
+    ) -> Rendered {
         let file = server.file;
         let mut rendered = Rendered {
             configuration: format!("dir data/{service}\n"),
@@ -135,6 +155,7 @@ impl<'a> Renderer<'a> {
                 let name = directive
                     .name
                     .replace("tls-ca-cert-dir", "tls-ca-cert-file");
+                let args = Vec::from_iter(args.iter().map(|arg| admit(definition, &name, arg)));
                 *text += &format!("{name} {}\n", words::join(&args));
             }
         }
@@ -143,7 +164,8 @@ impl<'a> Renderer<'a> {
             *text += &format!("{} {}\n", file.port_name(), server.port());
         }
         if let Some(id) = server.id {
-            *text += &format!("sentinel myid {}\n", words::quote(id));
+            let id = admit(definition, "sentinel myid", id);
+            *text += &format!("sentinel myid {}\n", words::quote(&id));
         }
         if file.program == Program::Redis && node > 0 {
             *text += &format!(
@@ -281,12 +303,7 @@ impl<'a> Renderer<'a> {
             return format!("schism-{}", directive.arg(0));
         }
         if !directive.is_secret(index) {
-            // A key pattern such as `~token:*` only looks like a secret.
-            return if directive.name == "user" {
-                arg.to_owned()
-            } else {
-                self.passwords.scrub("", arg)
-            };
+            return arg.to_owned();
         }
         self.note(
             NoteKind::Replaced,

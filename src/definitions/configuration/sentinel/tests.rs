@@ -36,7 +36,7 @@ fn copy_of(configuration: &Configuration) -> SystemCopy {
 /// The template of a file on the node with this number.
 fn file(copy: &SystemCopy, name: &str, node: usize) -> String {
     let system: toml::Table = copy.files[0].1.parse().unwrap();
-    let text = system["files"][name].as_str().unwrap();
+    let text = copy.withheld.fill(system["files"][name].as_str().unwrap());
     let own = text.split(&format!("index == {node} %}}")).last().unwrap();
     own.split("{% e").next().unwrap().to_owned()
 }
@@ -213,7 +213,7 @@ fn each_mistake_has_its_remedy_first() {
             "rename-command config hidden-2",
             "",
             Risk::NoService,
-            "+sentinel rename-command shop CONFIG *",
+            "sentinel rename-command: (not set) → *",
         ),
         (
             "rename-command CONFIG ''",
@@ -221,23 +221,35 @@ fn each_mistake_has_its_remedy_first() {
             Risk::NoService,
             "-rename-command CONFIG",
         ),
-        ("masterauth hidden-2", "", Risk::NoStart, "+masterauth *"),
+        (
+            "masterauth hidden-2",
+            "",
+            Risk::NoStart,
+            "masterauth: ******** → ********",
+        ),
         (
             "",
             "sentinel auth-pass shop hidden-2",
             Risk::NoStart,
-            "+sentinel auth-pass shop *",
+            "line 3: sentinel auth-pass: ******** → ********",
         ),
         (
             "user s on >hidden-1 +@all",
             "sentinel auth-user shop s",
             Risk::NoStart,
-            "+@all &__sentinel__:hello",
+            "line 5: user: ******** → ********",
         ),
         ("", "bind 127.0.0.1", Risk::NoStart, "+bind 0.0.0.0"),
     ] {
         let configuration = with(redis, sentinel);
-        let diff = configuration.diff(&first_remedy(&configuration, risk).unwrap().changes);
+        let changes = first_remedy(&configuration, risk).unwrap().changes;
+        let mut diff = configuration.diff(&changes);
+        diff.extend(
+            configuration
+                .describe(&changes)
+                .iter()
+                .map(ToString::to_string),
+        );
         assert!(
             diff.contains(edit) && !diff.contains("hidden"),
             "{edit}:\n{diff}"

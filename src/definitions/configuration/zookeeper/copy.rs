@@ -12,6 +12,7 @@ use super::{jaas, jvm, properties, warnings};
 use crate::definitions::configuration::certificates::CIPHER_SUITE;
 use crate::definitions::configuration::definition::Definition;
 use crate::definitions::configuration::passwords::Passwords;
+use crate::definitions::configuration::vocabulary::Vocabulary;
 use crate::definitions::configuration::{
     Change, Layout, NoteKind, Setting, SystemCopy, certificates, hosts, setting, shell, template,
 };
@@ -38,12 +39,16 @@ struct Builder {
     has_certificates: bool,
 }
 
-pub fn build(settings: &[Setting], layout: &Layout) -> Result<SystemCopy, SpecError> {
+pub fn build(
+    settings: &[Setting],
+    layout: &Layout,
+    vocabulary: &Vocabulary,
+) -> Result<SystemCopy, SpecError> {
     let ensemble = Ensemble::new(settings)?;
     let mut nodes = ensemble.nodes()?;
     check_size(&ensemble, layout)?;
     let mut builder = Builder {
-        definition: Definition::extending("zookeeper", layout.version.as_deref()),
+        definition: Definition::extending("zookeeper", layout.version.as_deref(), vocabulary),
         passwords: Passwords::default(),
         left_out: BTreeMap::new(),
         has_certificates: false,
@@ -257,9 +262,17 @@ impl Builder {
     fn open_to_clients(&mut self, settings: &mut [Setting]) {
         for setting in settings {
             if setting.key.ends_with("lientPortAddress") {
-                setting.value = setting.value.replace("127.0.0.1", "0.0.0.0");
+                setting.value = setting
+                    .value
+                    .expose()
+                    .replace("127.0.0.1", "0.0.0.0")
+                    .into();
             } else if ensemble::is_membership(&setting.key) {
-                setting.value = setting.value.replace(";127.0.0.1:", ";0.0.0.0:");
+                setting.value = setting
+                    .value
+                    .expose()
+                    .replace(";127.0.0.1:", ";0.0.0.0:")
+                    .into();
             }
         }
         self.definition.note(NoteKind::Replaced, "The client port listens on every address and not only on loopback, because the clients run on other nodes.");
@@ -271,15 +284,16 @@ impl Builder {
         let mut adapted = Vec::new();
         for setting in settings {
             let key = setting.key.as_str();
-            let value = match (treatment::of(key, &setting.value), key) {
-                (_, "dataLogDir") if data_dir != Some(Path::new(&setting.value)) => {
+            let value = match (treatment::of(key, setting.value.expose()), key) {
+                (_, "dataLogDir") if data_dir != Some(Path::new(setting.value.expose())) => {
                     in_node("data/log")
                 }
                 (_, "dataDir" | "dataLogDir") => in_node("data/state"),
                 (_, "dynamicConfigFile") => in_node(DYNAMIC_FILE),
                 (Treatment::Keep, _) => {
                     shell::check_known(setting)?;
-                    self.passwords.scrub(key, &setting.value)
+                    self.passwords
+                        .replace_if_secret(key, setting.value.expose())
                 }
                 (Treatment::AddCipherSuite, _) => {
                     shell::check_known(setting)?;
@@ -287,7 +301,7 @@ impl Builder {
                         NoteKind::Replaced,
                         format!("The cipher suites include {CIPHER_SUITE}, which the generated key needs."),
                     );
-                    format!("{},{CIPHER_SUITE}", setting.value)
+                    format!("{},{CIPHER_SUITE}", setting.value.expose())
                 }
                 (Treatment::Generate, _) => {
                     let Some(store) = key.strip_suffix(".location") else {
@@ -303,7 +317,11 @@ impl Builder {
                 }
                 (Treatment::LeaveOut(reason), _) => {
                     let keys = self.left_out.entry(reason).or_default();
-                    let key = shell::replace_unknown(key, "...");
+                    let key = if jvm::is_option(key) {
+                        jvm::shown_option(key)
+                    } else {
+                        key.to_owned()
+                    };
                     if !keys.contains(&key) {
                         keys.push(key);
                     }
@@ -311,7 +329,7 @@ impl Builder {
                 }
             };
             adapted.push(Setting {
-                value,
+                value: value.into(),
                 ..setting.clone()
             });
         }
@@ -344,7 +362,12 @@ impl Builder {
                     None => ensemble::is_membership(&setting.key),
                 });
                 let text = if is_dynamic { &mut dynamic } else { &mut main };
-                *text += &(properties::line(&setting.key, &setting.value) + "\n");
+                let value = self.definition.admit(
+                    &setting.key,
+                    setting.value.expose(),
+                    properties::escape_value,
+                );
+                *text += &(properties::line(&setting.key, &value) + "\n");
             }
             [main, dynamic, node.id.to_string()]
         }));
@@ -365,17 +388,17 @@ impl Builder {
             start += &certificates::write("tls", &[]);
         }
         start += START;
-        let own = node
-            .settings
-            .iter()
-            .filter(|it| jvm::is_option(&it.key))
-            .map(|it| jvm::word(&it.key, &it.value));
-        for option in own.chain(jaas::add_to(
-            &mut self.definition,
-            settings,
-            &mut self.passwords,
-        )) {
-            start += &format!(" \\\n    {}", template::word(&option));
+        let mut options = Vec::new();
+        for option in node.settings.iter().filter(|it| jvm::is_option(&it.key)) {
+            options.push(match option.value.expose() {
+                "" => template::word(&option.key),
+                value => self.definition.assignment(&option.key, value),
+            });
+        }
+        let for_jaas = jaas::add_to(&mut self.definition, settings, &mut self.passwords);
+        options.extend(for_jaas.iter().map(|option| template::word(option)));
+        for option in options {
+            start += &format!(" \\\n    {option}");
         }
         start += " \\\n    org.apache.zookeeper.server.quorum.QuorumPeerMain ./zoo.cfg\n";
         self.definition.set(&["start"], start);

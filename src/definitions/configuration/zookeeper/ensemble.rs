@@ -152,7 +152,7 @@ impl Ensemble {
         for setting in &mut settings {
             if let Some(server) = Server::parse(setting).transpose()? {
                 let server = self.moved(server, view, id);
-                setting.value = server.to_string();
+                setting.value = server.to_string().into();
                 if server.id == id {
                     listeners = server.clients;
                 }
@@ -160,7 +160,8 @@ impl Ensemble {
                 .iter()
                 .any(|port| setting.key.strip_prefix(port) == Some("Address"))
             {
-                setting.value = listening_host(&setting.value, template::variable("ip"));
+                setting.value =
+                    listening_host(setting.value.expose(), template::variable("ip")).into();
             }
         }
         listeners.resize(CLIENT_PORTS.len(), None);

@@ -13,14 +13,14 @@ pub fn is_main(source: &Source) -> bool {
     static KEY: LazyLock<Regex> = LazyLock::new(|| {
         Regex::new(r"(?m)^[ \t]*(tickTime|initLimit|syncLimit|clientPort|secureClientPort|dynamicConfigFile)[ \t=:]").expect("a valid pattern")
     });
-    source.name() == "zoo.cfg" || KEY.is_match(&source.text)
+    source.name() == "zoo.cfg" || KEY.is_match(source.text.expose())
 }
 
 pub fn lists_servers(source: &Source) -> bool {
     static SERVER: LazyLock<Regex> = LazyLock::new(|| {
         Regex::new(r"(?m)^[ \t]*server\.[0-9]+[ \t=:].*:[0-9]+").expect("a valid pattern")
     });
-    SERVER.is_match(&source.text)
+    SERVER.is_match(source.text.expose())
 }
 
 /// Whether the file only contains or writes a configuration, like a ConfigMap or a script.
@@ -65,11 +65,11 @@ pub fn read(sources: &mut Sources) -> Result<Vec<Setting>, SpecError> {
         }
         if let Some(pointer) = setting::last(&own, "dynamicConfigFile") {
             let line = pointer.place.as_ref().map_or(0, |place| place.line);
-            let found = sources.include(main, line, &pointer.value)?;
+            let found = sources.include(main, line, pointer.value.expose())?;
             own.extend(properties::parse(&found[0])?);
         }
         if let Some(file) = myid_of(main, &mains, &files) {
-            own.push(Setting::new("myid", file.text.trim()).at(file.place(1, 1)));
+            own.push(Setting::new("myid", file.text.expose().trim()).at(file.place(1, 1)));
         }
         settings.extend(own.into_iter().map(|it| Setting {
             key: key_in(index, &it.key),

@@ -27,7 +27,7 @@ fn is_jaas(source: &Source) -> bool {
     static SECTION: LazyLock<Regex> = LazyLock::new(|| {
         Regex::new(r"\b(Quorum)?Server\s*\{[^}]*LoginModule").expect("a valid pattern")
     });
-    SECTION.is_match(&source.text)
+    SECTION.is_match(source.text.expose())
 }
 
 pub fn read(sources: &mut Sources, parsed: &mut Parsed) -> Result<(), SpecError> {
@@ -38,7 +38,7 @@ pub fn read(sources: &mut Sources, parsed: &mut Parsed) -> Result<(), SpecError>
         && let Some(place) = &option.place
         && let Some(from) = sources.get(&place.file).cloned()
     {
-        let path = shell::replace_unknown(option.value.trim_start_matches('='), "");
+        let path = shell::replace_unknown(option.value.expose().trim_start_matches('='), "");
         found = match given.len() {
             1 => sources.include_if_present(&from, place.line, &path)?,
             _ => sources.include(&from, place.line, &path)?,
@@ -73,7 +73,7 @@ fn check_unneeded(settings: &[Setting]) -> Result<(), SpecError> {
         .trim_start_matches("-Dzookeeper.")
     {
         "quorum.auth.enableSasl" | "sessionRequireClientSASLAuth" => {
-            setting.value.eq_ignore_ascii_case("true")
+            setting.value.expose().eq_ignore_ascii_case("true")
         }
         "enforce.auth.schemes" => {
             setting.value == "sasl" && properties::is_true(settings, "enforce.auth.enabled")
@@ -99,7 +99,7 @@ fn parse(source: &Source) -> Result<Vec<Setting>, SpecError> {
     });
     let mut tokens = Vec::new();
     let mut line = 1;
-    for found in TOKEN.captures_iter(&source.text) {
+    for found in TOKEN.captures_iter(source.text.expose()) {
         let text = found.get_match().as_str();
         if found.get(1).is_none() {
             tokens.push((line, text));
@@ -169,7 +169,7 @@ pub fn add_to(
     let entries = Vec::from_iter(settings.iter().filter_map(|setting| {
         let key = setting.key.strip_prefix(PREFIX)?;
         let (section, option) = key.split_once(' ').unwrap_or((key, ""));
-        Some((section, option, setting.value.as_str()))
+        Some((section, option, setting.value.expose()))
     }));
     if entries.is_empty() {
         return Vec::new();
@@ -193,13 +193,16 @@ pub fn add_to(
                 if class != DIGEST_MODULE {
                     definition.note(
                         NoteKind::Replaced,
-                        format!("ZooKeeper's DigestLoginModule stands in for {class}."),
+                        format!("ZooKeeper's DigestLoginModule stands in for the login module of {name}."),
                     );
                 }
                 Vec::from_iter(module[1..].iter().map(|&(_, key, value)| {
                     let value = match key.starts_with("user_") || key == "password" {
                         true => passwords.replace(value),
-                        false => passwords.scrub(key, value),
+                        false => {
+                            let value = passwords.replace_if_secret(key, value);
+                            definition.admit(key, &value, str::to_owned)
+                        }
                     };
                     (key.to_owned(), value)
                 }))

@@ -1,6 +1,9 @@
 //! Reads the options of the JVM from `java.env`, other environment files and systemd units.
 
+use std::sync::LazyLock;
+
 use params::SpecError;
+use regex::Regex;
 
 use super::files;
 use crate::definitions::configuration::product::Parsed;
@@ -27,6 +30,26 @@ pub fn word(key: &str, value: &str) -> String {
         "" => key.to_owned(),
         _ => format!("{key}={value}"),
     }
+}
+
+/// The name of an option. The rest of its key, such as the path in `-javaagent:PATH`, is a value.
+pub fn shown_option(key: &str) -> String {
+    static NAME: LazyLock<Regex> = LazyLock::new(|| {
+        Regex::new(r"^(-D[\w.-]+|-XX:[+-]?\w+|-X(m[snx]|ss)[0-9]+[kmgKMG]?$|-X[a-z]+|--[a-z-]+|-(javaagent|agentlib|agentpath|server|verbose|cp|classpath|ea)\b)").expect("a valid pattern")
+    });
+    match NAME.find(key) {
+        Some(name) if name.end() == key.len() => key.to_owned(),
+        Some(name) => format!("{}...", name.as_str()),
+        None => "-...".to_owned(),
+    }
+}
+
+/// Splits a list of options at its spaces, except within quotes. A word of a quoted command, such as
+/// `-uadmin:password`, is a value and must not pass for the name of an option.
+fn split_options(list: &str) -> impl Iterator<Item = &str> {
+    static OPTION: LazyLock<Regex> =
+        LazyLock::new(|| Regex::new(r#"(?:'[^']*'|"[^"]*"|\S)+"#).expect("a valid pattern"));
+    OPTION.find_iter(list).map(|option| option.as_str())
 }
 
 fn is_environment(file: &Source) -> bool {
@@ -75,11 +98,11 @@ pub fn read(sources: &mut Sources, parsed: &mut Parsed) -> Result<(), SpecError>
         // An unknown part may stand for the previous value, whose options must not get lost.
         let known = assignments
             .iter()
-            .rposition(|it| shell::first_unknown(&it.value).is_none());
+            .rposition(|it| shell::first_unknown(it.value.expose()).is_none());
         lists.extend(assignments[known.unwrap_or(0)..].iter().copied().cloned());
     }
     for list in &lists {
-        for word in list.value.split_whitespace() {
+        for word in split_options(list.value.expose()) {
             if is_option(word) {
                 let option = locate(word, list, &script.variables, sources);
                 parsed.settings.retain(|other| *other != option);

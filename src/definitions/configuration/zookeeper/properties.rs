@@ -9,7 +9,7 @@ use crate::definitions::configuration::{Setting, Source, setting, template};
 
 /// The settings of a file. ZooKeeper trims their values.
 pub fn parse(source: &Source) -> Result<Vec<Setting>, SpecError> {
-    let lines = Vec::from_iter(source.text.lines());
+    let lines = Vec::from_iter(source.text.expose().lines());
     let continues = |line: &&&str| (line.len() - line.trim_end_matches('\\').len()) % 2 == 1;
     let invalid = |line| {
         source
@@ -17,7 +17,7 @@ pub fn parse(source: &Source) -> Result<Vec<Setting>, SpecError> {
             .help(r"write a backslash as `\\`")
     };
     let mut settings = Vec::new();
-    for entry in PropertiesIter::new(source.text.as_bytes()) {
+    for entry in PropertiesIter::new(source.text.expose().as_bytes()) {
         let entry = entry.map_err(|error| invalid(error.line_number().unwrap_or_default()))?;
         let line = entry.line_number();
         if let LineContent::KVPair(key, value) = entry.consume_content() {
@@ -35,7 +35,11 @@ pub fn parse(source: &Source) -> Result<Vec<Setting>, SpecError> {
 /// The line for a setting. Unlike the library, it leaves the colons of an address as operators
 /// write them.
 pub fn line(key: &str, value: &str) -> String {
-    format!("{}={}", escape(key, "\\ :=#!"), escape(value, "\\"))
+    format!("{}={}", escape(key, "\\ :=#!"), escape_value(value))
+}
+
+pub fn escape_value(value: &str) -> String {
+    escape(value, "\\")
 }
 
 fn escape(text: &str, special: &str) -> String {

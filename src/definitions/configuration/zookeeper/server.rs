@@ -37,7 +37,7 @@ impl Server {
     pub fn parse(setting: &Setting) -> Option<Result<Server, SpecError>> {
         let id = setting.key.strip_prefix("server.")?;
         let parse = || {
-            let mut parts = setting.value.split(';').map(str::trim);
+            let mut parts = setting.value.expose().split(';').map(str::trim);
             let listener = |text| match text {
                 "" => Some(None),
                 _ => Listener::parse(text).map(Some),

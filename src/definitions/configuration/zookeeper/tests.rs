@@ -18,8 +18,8 @@ fn deployment(name: &str) -> Configuration {
 }
 
 fn system(configuration: &Configuration, changes: &[Change]) -> String {
-    let mut copy = configuration.copy(&Layout::default(), changes).unwrap();
-    copy.files.remove(0).1
+    let copy = configuration.copy(&Layout::default(), changes).unwrap();
+    copy.withheld.fill(&copy.files[0].1)
 }
 
 fn notes(configuration: &Configuration) -> String {

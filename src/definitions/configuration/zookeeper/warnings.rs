@@ -70,7 +70,7 @@ fn about_members(ensemble: &Ensemble, view: &View) -> Vec<String> {
 fn about_setting(setting: &Setting) -> Option<String> {
     let is_temporary = ["/tmp", "/dev/shm", "/run", "/var/run"]
         .iter()
-        .any(|dir| Path::new(&setting.value).starts_with(dir));
+        .any(|dir| Path::new(setting.value.expose()).starts_with(dir));
     let doubt = match setting.key.as_str() {
         "dataDir" | "dataLogDir" if is_temporary => {
             "is in a directory that a reboot may empty. The copy keeps its data, so no run shows that loss"
@@ -94,10 +94,12 @@ fn about_learner(settings: &[Setting]) -> Option<String> {
             .unwrap_or(default);
         setting::last(settings, &format!("{}{section} {option}", jaas::PREFIX))
     };
-    let user = &option("learner", "QuorumLearner", "username")?.value;
+    let user = option("learner", "QuorumLearner", "username")?
+        .value
+        .expose();
     let password = option("learner", "QuorumLearner", "password")?;
     let place = password.place.as_ref()?;
     option("server", "QuorumServer", &format!("user_{user}"))
         .is_none_or(|expected| expected.value != password.value)
-        .then(|| format!("The password with which servers log in to each other ({place}) does not match user_{user}."))
+        .then(|| format!("The password with which servers log in to each other ({place}) does not match that of the account in the section of the quorum's servers."))
 }

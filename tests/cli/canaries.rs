@@ -1,0 +1,162 @@
+//! Every command that reads configuration files runs on files full of canaries, and then all that it
+//! printed or wrote is searched.
+
+use std::fs;
+use std::io::Read as _;
+use std::path::Path;
+
+use random::Seed;
+
+use crate::assertions::assert_exit_and_output;
+use crate::files::{read, write};
+use crate::support::schism;
+
+const CANARY: &str = "canary";
+
+/// Writes the deployment to `in`, with another word for each `CANARY`.
+fn plant(product: &str, dir: &Path) {
+    let seed = std::env::var("SCHISM_PROPTEST_SEED").map_or(7, |seed| seed.parse().unwrap());
+    let mut random = Seed::new(seed).named(product).stream();
+    let from = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/canaries");
+    for entry in fs::read_dir(from.join(product)).unwrap() {
+        let entry = entry.unwrap();
+        let mut text = read(entry.path());
+        while text.contains("CANARY") {
+            let word = format!("{CANARY}{:x}", random.below(1 << 32));
+            text = text.replacen("CANARY", &word, 1);
+        }
+        write(dir, &format!("in/{}", entry.file_name().display()), text);
+    }
+}
+
+/// The places of canaries in these bytes, also if they are compressed or an archive.
+fn search(name: &str, bytes: &[u8], leaks: &mut Vec<String>) {
+    if let Some(name) = name.strip_suffix(".zst") {
+        search(name, &zstd::decode_all(bytes).unwrap(), leaks);
+    } else if name.ends_with(".tar") {
+        for entry in tar::Archive::new(bytes).entries().unwrap() {
+            let mut entry = entry.unwrap();
+            let mut content = Vec::new();
+            entry.read_to_end(&mut content).unwrap();
+            let inner = entry.path().unwrap().display().to_string();
+            search(&format!("{name}/{inner}"), &content, leaks);
+        }
+    } else {
+        let text = format!("{name}\n{}", String::from_utf8_lossy(bytes)).to_lowercase();
+        let line = text.lines().find(|line| line.contains(CANARY));
+        leaks.extend(line.map(|line| format!("{name}: {line:.300}")));
+    }
+}
+
+fn search_below(path: &Path, leaks: &mut Vec<String>) {
+    let kind = path.symlink_metadata().unwrap().file_type();
+    if kind.is_dir() {
+        for entry in fs::read_dir(path).unwrap() {
+            search_below(&entry.unwrap().path(), leaks);
+        }
+    } else if kind.is_file() {
+        search(&path.to_string_lossy(), &fs::read(path).unwrap(), leaks);
+    }
+}
+
+fn check_nothing_leaks(product: &str, event: &str) -> tempfile::TempDir {
+    let dir = tempfile::tempdir().unwrap();
+    plant(product, dir.path());
+    let mut leaks = Vec::new();
+    let mut run = |line: &str, code: i32, expected: &str| {
+        let out = assert_exit_and_output(dir.path(), line, code, expected);
+        search(line, (out.stdout + &out.stderr).as_bytes(), &mut leaks);
+    };
+    run("init copy --from in", 0, "results mask them");
+    let options = format!("--event {event} --jobs 1 --within 4m --patch fix.patch");
+    run(&format!("assess in {options}"), 1, "→");
+    let suite = fs::read_dir(dir.path().join("results")).unwrap();
+    let mut names = suite.map(|entry| entry.unwrap().file_name().display().to_string());
+    let name = names.find(|name| name.starts_with("assess-")).unwrap();
+    run(
+        &format!("publish results/{name}/latest --disclose --out public"),
+        0,
+        "",
+    );
+    run("verify public", 0, "");
+    for output in ["copy", "results", "public"] {
+        search_below(&dir.path().join(output), &mut leaks);
+    }
+    assert!(leaks.is_empty(), "{}", leaks.join("\n"));
+    dir
+}
+
+#[test]
+#[ignore = "needs etcd"]
+fn nothing_of_etcd_leaks_but_the_patch() {
+    let dir = check_nothing_leaks("etcd", "power-loss");
+    let patch = read(dir.path().join("fix.patch"));
+    assert!(
+        patch.contains("\n-ETCD_UNSAFE_NO_FSYNC=true # canary"),
+        "{patch}"
+    );
+}
+
+#[test]
+#[ignore = "needs etcd"]
+fn nothing_of_a_unit_leaks() {
+    check_nothing_leaks("etcd-unit", "power-loss");
+}
+
+#[test]
+#[ignore = "needs ZooKeeper"]
+fn nothing_of_zookeeper_leaks() {
+    check_nothing_leaks("zookeeper", "power-loss");
+}
+
+#[test]
+#[ignore = "needs Redis"]
+fn nothing_of_sentinel_leaks() {
+    check_nothing_leaks("sentinel", "leader-crash");
+}
+
+#[test]
+#[ignore = "needs NATS"]
+fn nothing_of_nats_leaks() {
+    check_nothing_leaks("nats", "leader-crash");
+}
+
+#[test]
+#[ignore = "needs Patroni"]
+fn nothing_of_patroni_leaks() {
+    check_nothing_leaks("patroni", "power-loss");
+}
+
+/// etcd refuses a wrong mode, and quotes it. A placeholder would be quoted as it is.
+#[test]
+#[ignore = "needs etcd"]
+fn a_lasting_copy_gives_its_servers_the_real_value() {
+    let dir = tempfile::tempdir().unwrap();
+    plant("etcd", dir.path());
+    let file = read(dir.path().join("in/etcd.env"));
+    let wrong = "ETCD_AUTO_COMPACTION_RETENTION=canary-retention\n";
+    write(dir.path(), "in/etcd.env", file + wrong);
+    assert_exit_and_output(dir.path(), "init copy --from in", 0, "");
+    let assess = ["assess", "copy", "--event", "leader-crash", "--no-remedies"];
+    let out = schism(dir.path(), &assess);
+    assert!(
+        out.stdout.contains("\"****************\""),
+        "{}",
+        out.stdout
+    );
+    fs::rename(dir.path().join("in"), dir.path().join("moved")).unwrap();
+    let out = schism(dir.path(), &assess);
+    assert!(out.stderr.contains("Correct their paths"), "{}", out.stderr);
+}
+
+#[test]
+fn an_assessment_of_files_that_0_5_0_stored_is_not_published() {
+    let dir = tempfile::tempdir().unwrap();
+    let record = concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/results/published/defaults/etcd"
+    );
+    let line = format!("publish {record} --disclose --out public");
+    assert_exit_and_output(dir.path(), &line, 2, "may include passwords");
+    assert!(!dir.path().join("public").exists());
+}
