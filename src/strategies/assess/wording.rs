@@ -191,7 +191,10 @@ pub fn facts_of_risk(all: &Assessment, result: &EventResult) -> Vec<Fact> {
             "run",
         );
         facts.push(fact("change", describe_change(all, result, change)));
-        facts.extend(change.advice.places.iter().map(|it| fact("where", it)));
+        // A record of 0.5.0 has only the places, and no list of changes that names them.
+        if change.advice.changes.is_empty() {
+            facts.extend(change.advice.places.iter().map(|it| fact("where", it)));
+        }
         facts.push(fact(
             "with it",
             match left.is_empty() {
