@@ -127,20 +127,20 @@ fn nothing_of_patroni_leaks() {
     check_nothing_leaks("patroni", "power-loss");
 }
 
-/// etcd refuses a wrong mode, and quotes it. A placeholder would be quoted as it is.
+/// etcd refuses an origin without a port, and quotes it. A placeholder would be quoted as it is.
 #[test]
 #[ignore = "needs etcd"]
 fn a_lasting_copy_gives_its_servers_the_real_value() {
     let dir = tempfile::tempdir().unwrap();
     plant("etcd", dir.path());
     let file = read(dir.path().join("in/etcd.env"));
-    let wrong = "ETCD_AUTO_COMPACTION_RETENTION=canary-retention\n";
+    let wrong = "ETCD_CORS=https://canary.test\n";
     write(dir.path(), "in/etcd.env", file + wrong);
     assert_exit_and_output(dir.path(), "init copy --from in", 0, "");
     let assess = ["assess", "copy", "--event", "leader-crash", "--no-remedies"];
     let out = schism(dir.path(), &assess);
     assert!(
-        out.stdout.contains("\"****************\""),
+        out.stdout.contains("invalid value \"*******************\""),
         "{}",
         out.stdout
     );

@@ -7,10 +7,8 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, ensure};
 
 use super::edit::{self, EditedFile};
+use super::sources::PATCH_HEADER;
 use super::{Change, Configuration};
-
-/// The first line of every patch. `git apply` and `patch` skip it.
-pub const HEADER: &str = "# Written by `schism assess --patch`. It may contain secrets.\n";
 
 /// What the user must know about a patch that was written.
 pub struct WrittenPatch {
@@ -24,7 +22,7 @@ pub struct WrittenPatch {
 pub fn check_destination(path: &Path) -> anyhow::Result<()> {
     if let Ok(metadata) = path.symlink_metadata() {
         let is_patch = metadata.is_file()
-            && fs::read(path).is_ok_and(|bytes| bytes.starts_with(HEADER.as_bytes()));
+            && fs::read(path).is_ok_and(|bytes| bytes.starts_with(PATCH_HEADER.as_bytes()));
         ensure!(
             is_patch,
             "{} exists, and is no patch that schism wrote: name another file",
@@ -68,7 +66,7 @@ impl Configuration {
             _ => None,
         };
         let mut patch = new_file_beside(path)?;
-        patch.write_all(HEADER.as_bytes())?;
+        patch.write_all(PATCH_HEADER.as_bytes())?;
         for (file, real) in files.iter().zip(&real_paths) {
             patch.write_all(&file_diff(file, real.strip_prefix(dir.unwrap_or(&cwd))?))?;
         }

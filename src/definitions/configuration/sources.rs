@@ -9,12 +9,14 @@ use params::SpecError;
 use regex::Regex;
 
 use super::saved::Saved;
-use super::{Note, NoteKind, Place, Private, Setting, patch, template};
+use super::{Note, NoteKind, Place, Private, Setting, template};
 
 const FILE_BYTES_MAX: u64 = 1 << 20;
 const FILES_MAX: usize = 200;
 const DIRECTORY_DEPTH_MAX: usize = 4;
 const INCLUDE_DEPTH_MAX: usize = 10;
+/// The first line of every patch. `git apply` and `patch` skip it, and such a file is no configuration.
+pub const PATCH_HEADER: &str = "# Written by `schism assess --patch`. It may contain secrets.\n";
 /// The endings of backups and documents, which are not read from a directory.
 const IGNORED_ENDINGS: &[&str] = &[
     "~",
@@ -198,7 +200,7 @@ impl Sources {
         }
         sources
             .given
-            .retain(|file| !file.is_compose_file() && !file.text.starts_with(patch::HEADER));
+            .retain(|file| !file.is_compose_file() && !file.text.starts_with(PATCH_HEADER));
         Ok(sources)
     }
 

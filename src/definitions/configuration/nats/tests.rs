@@ -224,8 +224,13 @@ fn a_diff_edits_the_block_as_it_is_written() {
             &[added],
         );
     }
-    let shared = stored("nats-per-server").diff(&[Change::remove("jetstream.max_file_store")]);
-    assert_has(&shared, &["base.conf", "max_mem: 1G; unique_tag"]);
+    let removal = [Change::remove("jetstream.max_file_store")];
+    let one_line = written("jetstream { max_mem: 1G; max_file: 20G; sync: 5s }");
+    assert_has(&one_line.diff(&removal), &["max_mem: 1G; sync"]);
+    let shared = stored("nats-per-server").describe(&removal);
+    let expected = "base.conf, line 6: jetstream.max_file_store: 20G → (not set)";
+    assert_eq!(shared.len(), 1);
+    assert_has(&shared[0].to_string(), &[expected]);
 }
 
 #[test]
