@@ -25,8 +25,8 @@ use crate::runner::store::Record;
 use crate::runner::{self, Parallelism, Runner};
 use crate::strategies::explore::{affects, first_run};
 use crate::strategies::servers::activities::Subject;
+use crate::strategies::servers::record::SweptWorkload;
 use crate::strategies::servers::record::{Activity, ServerSweep};
-use crate::strategies::servers::workloads::SweptWorkload;
 use crate::strategies::servers::{page, scheduler};
 use crate::strategies::summary;
 

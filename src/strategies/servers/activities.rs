@@ -7,10 +7,10 @@ use systems::ValueRange;
 use toml::{Table, Value};
 
 use super::points::Point;
+use super::record::SweptWorkload;
 use super::record::{Activity, Kind};
 use super::script::Script;
 use super::shapes;
-use super::workloads::SweptWorkload;
 use crate::base::error::error_text;
 use crate::definitions::functions::missing_workload_functions;
 use crate::definitions::services::STATUS;

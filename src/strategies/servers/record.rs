@@ -12,12 +12,18 @@ use serde::{Deserialize, Serialize};
 
 use super::measure::Measured;
 use super::points::Point;
-use super::workloads::SweptWorkload;
 use crate::runner::store::{Head, Record};
 
 pub const SERVERS: &str = "servers.json";
 /// How often a recording repeats the activity. Only the first round begins on servers that never restarted.
 pub const ROUNDS: usize = 3;
+
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct SweptWorkload {
+    pub name: String,
+    /// The parameters with which a correct system passes.
+    pub params: toml::Table,
+}
 
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub struct ServerSweep {

@@ -3,11 +3,10 @@
 //! The first workload keeps every point: it counts lost writes best, and a write may be lost at one point only.
 //! State that a server restores wrongly shows at almost any point, so a few are enough for each other workload.
 
-use serde::{Deserialize, Serialize};
 use toml::{Table, Value, toml};
 
 use super::points::Point;
-use super::record::{Activity, Kind, ServerSweep};
+use super::record::{Activity, Kind, ServerSweep, SweptWorkload};
 use super::status::Status;
 use crate::definitions::suite::settings::WORKLOAD_PARAMS;
 use crate::strategies::explore::space::WorkloadChoice;
@@ -16,13 +15,6 @@ use crate::strategies::explore::space::WorkloadChoice;
 const CRASHES_REPEATED: usize = 4;
 /// A partition lasts longer than a lease, so it costs several times as much as a crash.
 const PARTITIONS_REPEATED: usize = 2;
-
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct SweptWorkload {
-    pub name: String,
-    /// The parameters with which a correct system passes.
-    pub params: Table,
-}
 
 impl SweptWorkload {
     pub fn new(choice: &WorkloadChoice) -> SweptWorkload {
