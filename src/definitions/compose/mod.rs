@@ -187,3 +187,34 @@ impl Project<'_> {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::convert_withholding;
+
+    const COMPOSE: &str = "
+services:
+  db:
+    image: redis:7 # canary-comment
+    ports: [6379]
+    environment: {SIGNER: canary-variable, WORKERS: 4}
+    command: redis-server /etc/db.conf --requirepass canary-argument
+    volumes: ['./db.conf:/etc/db.conf']
+";
+
+    #[test]
+    fn an_assessed_file_keeps_its_private_values_out_of_the_system() {
+        let dir = tempfile::tempdir().unwrap();
+        let mounted = "# canary-note\nappendonly yes\nmasterauth canary-line\n";
+        std::fs::write(dir.path().join("db.conf"), mounted).unwrap();
+        std::fs::write(dir.path().join("compose.yml"), COMPOSE).unwrap();
+        let (converted, withheld) = convert_withholding(&dir.path().join("compose.yml")).unwrap();
+        let stored = format!("{:?}{}", converted.files, converted.summary);
+        assert!(!stored.contains("canary"), "{stored}");
+        assert!(stored.contains("export WORKERS=4") && stored.contains("appendonly yes"));
+        let supplied = withheld.reveal_as_json();
+        for value in ["canary-variable", "canary-argument", "canary-line"] {
+            assert!(supplied.contains(value), "{value}");
+        }
+    }
+}
