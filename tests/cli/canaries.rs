@@ -147,6 +147,9 @@ fn a_lasting_copy_gives_its_servers_the_real_value() {
     fs::rename(dir.path().join("in"), dir.path().join("moved")).unwrap();
     let out = schism(dir.path(), &assess);
     assert!(out.stderr.contains("Correct their paths"), "{}", out.stderr);
+    fs::remove_file(dir.path().join("copy/.withheld")).unwrap();
+    let out = schism(dir.path(), &assess);
+    assert!(out.stderr.contains("get placeholders"), "{}", out.stderr);
 }
 
 #[test]

@@ -102,7 +102,7 @@ impl Secrets {
     ) -> Result<Secrets, SecretError> {
         let mut variables = Vec::new();
         for (name, line) in lines.iter().chain(unmasked) {
-            let secret = output_of(name, line, dir).await?;
+            let secret = output_of(name, line, dir, Stdio::null()).await?;
             if secret.len() < LEAST_BYTES && lines.contains_key(name) {
                 return Err(SecretError::Short(name.clone()));
             }
@@ -124,7 +124,7 @@ impl Secrets {
         dir: &Path,
     ) -> Result<(), SecretError> {
         const KEY: &str = "withheld";
-        let json = output_of(KEY, line, dir).await?;
+        let json = output_of(KEY, line, dir, Stdio::inherit()).await?;
         if json.is_empty() {
             return Ok(());
         }
@@ -258,7 +258,12 @@ impl Secrets {
 }
 
 /// What the command of a secret prints, without the last line feed.
-async fn output_of(name: &str, line: &str, dir: &Path) -> Result<String, SecretError> {
+async fn output_of(
+    name: &str,
+    line: &str,
+    dir: &Path,
+    stderr: Stdio,
+) -> Result<String, SecretError> {
     let failed = |why: String| SecretError::Line {
         name: name.to_owned(),
         line: line.to_owned(),
@@ -268,15 +273,20 @@ async fn output_of(name: &str, line: &str, dir: &Path) -> Result<String, SecretE
         clippy::disallowed_methods,
         reason = "runs on the controller's host, outside any node"
     )]
-    let output = Command::new("/bin/sh")
+    let child = Command::new("/bin/sh")
         .args(["-c", line])
         .env("SCHISM", std::env::current_exe().unwrap_or_default())
         .current_dir(dir)
         .stdin(Stdio::null())
-        .stderr(Stdio::inherit())
+        .stdout(Stdio::piped())
+        .stderr(stderr)
         .kill_on_drop(true)
-        .output()
-        .await;
+        .spawn();
+    // `Command::output` would capture the standard error too.
+    let output = match child {
+        Ok(child) => child.wait_with_output().await,
+        Err(error) => Err(error),
+    };
     let output = output.map_err(|error| failed(format!("cannot be run: {error}")))?;
     if !output.status.success() {
         return Err(failed(format!("failed ({})", output.status)));
