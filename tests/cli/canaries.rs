@@ -68,7 +68,7 @@ fn check_nothing_leaks(product: &str, event: &str) -> tempfile::TempDir {
         search(line, (out.stdout + &out.stderr).as_bytes(), &mut leaks);
     };
     run("init copy --from in", 0, "results mask them");
-    let options = format!("--event {event} --jobs 1 --within 4m --patch fix.patch");
+    let options = format!("--event {event} --jobs 1 --within 9m --patch fix.patch");
     run(&format!("assess in {options}"), 1, "→");
     let suite = fs::read_dir(dir.path().join("results")).unwrap();
     let mut names = suite.map(|entry| entry.unwrap().file_name().display().to_string());
