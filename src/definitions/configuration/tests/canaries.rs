@@ -110,7 +110,7 @@ fn no_comment_at_the_end_of_a_line_is_shown() {
 fn is_name(before: &str, word: &str, after: &str) -> bool {
     static BEFORE: LazyLock<Regex> = LazyLock::new(|| {
         let patterns = [
-            r#"^\W*(export |sentinel |Environment=)?$"#,
+            r#"^\W*(export |sentinel |SENTINEL |Environment=)?$"#,
             r#"(?i)(^|\W|_)name"?[=: ]+"?$"#,
             r"(^(include|aclfile|dynamicConfigFile|EnvironmentFile)|--config-file)\b.*$",
             r"(://|@|\$\{?)$",
