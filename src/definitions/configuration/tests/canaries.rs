@@ -111,7 +111,7 @@ fn is_name(before: &str, word: &str, after: &str) -> bool {
     static BEFORE: LazyLock<Regex> = LazyLock::new(|| {
         let patterns = [
             r#"^\W*(export |sentinel |SENTINEL |Environment=)?$"#,
-            r#"(?i)(^|\W|_)name"?[=: ]+"?$"#,
+            r#"(?i)(^|\W|_)name"?[=: ]+["']?$"#,
             r"(^(include|aclfile|dynamicConfigFile|EnvironmentFile)|--config-file)\b.*$",
             r"(://|@|\$\{?)$",
             r"^(sentinel [a-z-]+|bind.*|\S*announce-ip|replicaof|(sentinel )?rename-command( \S+)?|client-output-buffer-limit) $",
