@@ -48,11 +48,8 @@ def select_shard(pieces: list[Piece], number: int, count: int) -> list[Piece]:
     return [piece for piece in pieces if piece.step in shards[number - 1]]
 
 
-def next_piece(status: Status, waiting: list[Piece], seconds_left: float) -> Piece | None:
-    """The most urgent piece that fits, and that need not wait for another one that fits."""
-    fitting = [piece for piece in status.due(waiting) if status.expected_seconds(piece) <= seconds_left]
-    checks = {piece.check for piece in fitting}
-    return next((piece for piece in fitting if piece.after not in checks), None)
+def due_within(status: Status, pieces: list[Piece], seconds: float) -> list[Piece]:
+    return [piece for piece in status.due(pieces) if status.expected_seconds(piece) <= seconds]
 
 
 def summarize(results: list[Result]) -> int:
@@ -72,15 +69,12 @@ def summarize(results: list[Result]) -> int:
 def run_due(pieces: list[Piece], selected: list[Piece], seconds: int, seed: int | None) -> int:
     deadline = time.monotonic() + seconds
     status = Status(pieces, Inputs(Path("."), working_files()))
-    fitting = [piece for piece in status.due(selected) if status.expected_seconds(piece) <= seconds]
     results = []
-    if fitting:
+    if due_within(status, selected, seconds):
         # A piece that holds becomes due if the check before it runs, or if a file is edited during the build.
         runner = Runner(pieces, selected, seed)
-        status, results, waiting = runner.status, runner.results, list(selected)
-        while piece := next_piece(status, waiting, deadline - time.monotonic()):
-            waiting.remove(piece)
-            runner.run(piece)
+        status, results = runner.status, runner.results
+        runner.run(selected, lambda waiting: due_within(status, waiting, deadline - time.monotonic()))
     print(f"\n{len(status.due(selected))} of {len(selected)} pieces are still due; `./test status` lists them")
     return summarize(results)
 
@@ -123,8 +117,7 @@ def main() -> int:
         print(*steps_of(selected), sep="\n")
         return 0
     runner = Runner(pieces, selected, seed)
-    for piece in selected:
-        runner.run(piece)
+    runner.run(selected, lambda waiting: waiting)
     return summarize(runner.results)
 
 

@@ -1,4 +1,4 @@
-"""Runs a command, and leaves none of its processes behind."""
+"""Runs commands, each below a supervising process that leaves none of its processes behind."""
 
 import contextlib
 import ctypes
@@ -6,10 +6,13 @@ import os
 import signal
 import subprocess
 import time
+import traceback
+from dataclasses import dataclass
 from pathlib import Path
 from types import FrameType
-from typing import IO
+from typing import IO, NoReturn
 
+PR_SET_PDEATHSIG = 1
 PR_SET_CHILD_SUBREAPER = 36
 STOP_SIGNALS = {signal.SIGINT, signal.SIGTERM, signal.SIGHUP}
 # schism heals its faults and removes its containers before it exits.
@@ -17,17 +20,21 @@ GRACE_SECONDS = 30
 TIMED_OUT = 124
 
 
-def take_charge() -> None:
-    """Adopts orphans, so that a daemon stays a descendant, and turns the signals that stop us into an exception."""
+@dataclass
+class Exit:
+    supervisor: int
+    code: int
+    cpu_seconds: float
 
-    def stop(number: int, _frame: FrameType | None) -> None:
+
+def raise_on_stop_signals() -> None:
+    def exit_now(number: int, _frame: FrameType | None) -> None:
         raise SystemExit(128 + number)
 
-    ctypes.CDLL(None).prctl(PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
     for number in STOP_SIGNALS:
         is_under_nohup = number == signal.SIGHUP and signal.getsignal(number) == signal.SIG_IGN
         if not is_under_nohup:
-            signal.signal(number, stop)
+            signal.signal(number, exit_now)
 
 
 def with_time_limit(command: list[str], seconds: int) -> list[str]:
@@ -56,13 +63,17 @@ def have_all_exited() -> bool:
     return False
 
 
-def wait_for_group(group: int) -> None:
+def wait_for_group(leader: subprocess.Popen[bytes]) -> None:
     """Asks a process group to end, and lets it stop the processes that it started elsewhere."""
     deadline = time.monotonic() + GRACE_SECONDS
     with contextlib.suppress(ProcessLookupError):
-        os.killpg(group, signal.SIGTERM)
+        if leader.returncode is None:
+            # `timeout` passes the signal on to the group, and a second one would interrupt the cleanup.
+            os.kill(leader.pid, signal.SIGTERM)
+        else:
+            os.killpg(leader.pid, signal.SIGTERM)
         while not have_all_exited() and time.monotonic() < deadline:
-            os.killpg(group, 0)
+            os.killpg(leader.pid, 0)
             time.sleep(0.05)
 
 
@@ -78,8 +89,7 @@ def end_descendants() -> None:
             time.sleep(0.05)
 
 
-def run(command: list[str], variables: dict[str, str], log: IO[str] | None) -> int:
-    """Returns the exit code. Without a log, the output goes to ours."""
+def run_and_clean_up(command: list[str], variables: dict[str, str], log: IO[str] | None) -> int:
     process = subprocess.Popen(
         command, env=os.environ | variables, stdin=subprocess.DEVNULL, stdout=log, stderr=log, start_new_session=True
     )
@@ -88,6 +98,50 @@ def run(command: list[str], variables: dict[str, str], log: IO[str] | None) -> i
     finally:
         # A second Ctrl-C must not interrupt the cleanup.
         signal.pthread_sigmask(signal.SIG_BLOCK, STOP_SIGNALS)
-        wait_for_group(process.pid)
+        wait_for_group(process)
         end_descendants()
-        signal.pthread_sigmask(signal.SIG_UNBLOCK, STOP_SIGNALS)
+
+
+def supervise(command: list[str], variables: dict[str, str], log: IO[str] | None) -> NoReturn:
+    """The forked process. It adopts orphans, so that a daemon stays its descendant, and stops if its parent is killed."""
+    code = 1
+    try:
+        os.setsid()
+        libc = ctypes.CDLL(None)
+        libc.prctl(PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
+        libc.prctl(PR_SET_PDEATHSIG, signal.SIGTERM, 0, 0, 0)
+        code = run_and_clean_up(command, variables, log)
+    except Exception:
+        traceback.print_exc()
+    finally:
+        # A negative code is the signal that ended the command.
+        os._exit(code if code >= 0 else 128 - code)
+
+
+def start(command: list[str], variables: dict[str, str], log: IO[str] | None) -> int:
+    """Returns the pid of the supervisor. Without a log, the output goes to ours."""
+    return os.fork() or supervise(command, variables, log)
+
+
+def wait(supervisor: int = -1) -> Exit:
+    """Waits for this supervisor, or for any."""
+    pid, status, usage = os.wait4(supervisor, 0)
+    return Exit(pid, os.waitstatus_to_exitcode(status), usage.ru_utime + usage.ru_stime)
+
+
+def stop(supervisors: list[int]) -> None:
+    signal.pthread_sigmask(signal.SIG_BLOCK, STOP_SIGNALS)
+    for pid in supervisors:
+        os.kill(pid, signal.SIGTERM)
+    for pid in supervisors:
+        wait(pid)
+
+
+def run(command: list[str], variables: dict[str, str], log: IO[str] | None) -> int:
+    """Returns the exit code."""
+    supervisor = start(command, variables, log)
+    try:
+        return wait(supervisor).code
+    except SystemExit:
+        stop([supervisor])
+        raise

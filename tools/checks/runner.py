@@ -1,4 +1,4 @@
-"""Runs pieces, one at a time, and records each result."""
+"""Runs pieces, as many at once as the host has cores for, and records each result."""
 
 import fcntl
 import json
@@ -7,6 +7,8 @@ import re
 import shutil
 import sys
 import time
+from collections.abc import Callable
+from dataclasses import dataclass
 from datetime import UTC, datetime
 from pathlib import Path
 
@@ -41,6 +43,22 @@ def last_lines(log: Path, count: int) -> str:
     return "\n".join(log.read_text(errors="replace").splitlines()[-count:])
 
 
+def in_copy(command: str) -> list[str]:
+    return snapshot.inside(processes.with_time_limit(["./test", "piece", command], TIME_LIMIT_SECONDS))
+
+
+def scratch_variable() -> dict[str, str]:
+    return {"SCHISM_SCRATCH": str(SCRATCH.absolute())}
+
+
+@dataclass
+class Job:
+    piece: Piece
+    result: Result
+    # By the monotonic clock.
+    started: float
+
+
 class Runner:
     def __init__(self, table: list[Piece], selected: list[Piece], campaign_seed: int | None) -> None:
         """Builds what the selected pieces need, and takes the copy."""
@@ -50,7 +68,7 @@ class Runner:
             fcntl.flock(self.lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
             sys.exit("checks are already running in this working tree; wait for them, or stop them")
-        processes.take_charge()
+        processes.raise_on_stop_signals()
         build = max((piece.build for piece in selected), key=BUILDS.index)
         command = processes.with_time_limit(["./test", "prepare", build], BUILD_LIMIT_SECONDS)
         print(f"building {build}", flush=True)
@@ -65,17 +83,15 @@ class Runner:
         self.campaign_seed = campaign_seed
         self.is_met: dict[str, bool] = {}
         self.results: list[Result] = []
-
-    def shell(self, command: str, variables: dict[str, str], log: Path) -> int:
-        line = snapshot.inside(processes.with_time_limit(["./test", "piece", command], TIME_LIMIT_SECONDS))
-        with open(log, "w") as file:
-            return processes.run(line, variables | {"SCHISM_SCRATCH": str(SCRATCH.absolute())}, file)
+        # By the pid of their supervisor.
+        self.jobs: dict[int, Job] = {}
 
     def find_unmet_need(self, piece: Piece) -> str | None:
         for name, command in piece.needs.items():
             log = SCRATCH / f"needs-{name}.log"
             if name not in self.is_met:
-                self.is_met[name] = self.shell(command, {}, log) == 0
+                with open(log, "w") as file:
+                    self.is_met[name] = processes.run(in_copy(command), scratch_variable(), file) == 0
             if not self.is_met[name]:
                 print(last_lines(log, 3))
                 return f"needs {name}"
@@ -99,14 +115,9 @@ class Runner:
         result.counts |= new
         return rates.find_excess(rates.add_up((self.status.counts_of_check(piece.check) | new).values()), piece.limits)
 
-    def execute(self, piece: Piece, result: Result) -> None:
-        """Runs the command, and fills in the outcome."""
+    def judge(self, piece: Piece, result: Result, code: int) -> None:
+        """Fills in the outcome of a command that has ended."""
         directory = snapshot.results_dir(result)
-        empty_directory(directory)
-        variables = {"seed": str(result.seed), "results": str(directory.absolute())}
-        start = time.monotonic()
-        code = self.shell(piece.command, piece.variables | variables, directory / "log")
-        result.seconds = round(time.monotonic() - start)
         if code == CANNOT_RUN:
             result.outcome, result.reason = LEFT_OUT, last_lines(directory / "log", 1)
             return
@@ -125,7 +136,7 @@ class Runner:
             (directory / "log").replace(directory.with_name("passed.log"))
             shutil.rmtree(directory, ignore_errors=True)
 
-    def run(self, piece: Piece) -> None:
+    def start(self, piece: Piece) -> None:
         status = self.status
         seed = self.choose_seed(piece)
         print(f"{time.strftime('%H:%M')} {piece.name}: about {status.expected_seconds(piece)} s, seed {seed}", flush=True)
@@ -140,23 +151,62 @@ class Runner:
             reason=self.find_unmet_need(piece) or "",
             counts=dict(status.counts_of(piece)),
         )
-        if not result.reason:
-            self.execute(piece, result)
+        if result.reason:
+            self.record(result)
+            return
+        directory = snapshot.results_dir(result)
+        empty_directory(directory)
+        variables = piece.variables | scratch_variable() | {"seed": str(seed), "results": str(directory.absolute())}
+        with open(directory / "log", "w") as log:
+            self.jobs[processes.start(in_copy(piece.command), variables, log)] = Job(piece, result, time.monotonic())
+
+    def finish_one(self) -> None:
+        ended = processes.wait()
+        job = self.jobs.pop(ended.supervisor)
+        job.result.seconds = round(time.monotonic() - job.started)
+        job.result.cpu_seconds = round(ended.cpu_seconds)
+        self.judge(job.piece, job.result, ended.code)
+        self.record(job.result)
+
+    def record(self, result: Result) -> None:
         ledger.record(result)
-        status.results = ledger.read()
+        self.status.results = ledger.read()
         self.results.append(result)
         report(result)
+
+    def has_room_for(self, piece: Piece) -> bool:
+        return piece.share_of_host + sum(job.piece.share_of_host for job in self.jobs.values()) <= 1
+
+    def next_piece(self, candidates: list[Piece]) -> Piece | None:
+        """The first for which there is room, and that need not wait for the check before it."""
+        unfinished = {piece.check for piece in candidates} | {job.piece.check for job in self.jobs.values()}
+        return next((piece for piece in candidates if piece.after not in unfinished and self.has_room_for(piece)), None)
+
+    def run(self, pieces: list[Piece], choose: Callable[[list[Piece]], list[Piece]]) -> None:
+        """Runs each piece at most once. `choose` tells which of those that are left should run now, and in which order."""
+        waiting = list(pieces)
+        try:
+            while True:
+                if piece := self.next_piece(choose(waiting)):
+                    waiting.remove(piece)
+                    self.start(piece)
+                elif self.jobs:
+                    self.finish_one()
+                else:
+                    return
+        finally:
+            processes.stop(list(self.jobs))
 
 
 def report(result: Result) -> None:
     directory = snapshot.results_dir(result)
     if result.outcome == FAILED:
         print(last_lines(directory / "log", LOG_LINES_SHOWN))
-        print(f"      FAILED in {result.seconds} s: {result.reason}; the log and the results are in {directory}")
+        print(f"      {result.piece} FAILED in {result.seconds} s: {result.reason}; the log and the results are in {directory}")
     elif result.outcome == LEFT_OUT:
-        print(f"      left out: {result.reason}")
+        print(f"      {result.piece} is left out: {result.reason}")
     else:
-        print(f"      passed in {result.seconds} s")
+        print(f"      {result.piece} passed in {result.seconds} s, with {result.cpu_seconds} s of CPU time")
     if result.seconds > PIECE_SECONDS_MAX:
         print(f"      this took over {PIECE_SECONDS_MAX} s; split it, unless it had to install something or the host was busy")
     sys.stdout.flush()

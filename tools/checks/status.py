@@ -40,6 +40,10 @@ class Status:
         # A failed piece may have ended early.
         return max(piece.seconds, result.seconds if result else 0)
 
+    def host_seconds(self, piece: Piece) -> float:
+        """What a piece adds to a run of many, in which it shares the host."""
+        return self.expected_seconds(piece) * piece.share_of_host
+
     def due(self, pieces: list[Piece]) -> list[Piece]:
         """Those that fail, then those that never ran, and then the stale ones, the oldest result first."""
 
@@ -82,6 +86,6 @@ class Status:
         states = Counter(self.state_of(piece) for piece in pieces)
         print("; ".join(f"{state}: {states[state]}" for state in reversed(STATES)))
         if due := self.due(pieces):
-            regression = sum(self.expected_seconds(piece) for piece in due if piece.seed is not None)
-            campaigns = sum(self.expected_seconds(piece) for piece in due if piece.seed is None)
+            regression = sum(self.host_seconds(piece) for piece in due if piece.seed is not None)
+            campaigns = sum(self.host_seconds(piece) for piece in due if piece.seed is None)
             print(f"due: about {regression / 60:.0f} min of regression checks, and {campaigns / 60:.0f} min of campaigns")

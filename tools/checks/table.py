@@ -2,6 +2,7 @@
 
 import hashlib
 import json
+import os
 import sys
 import tomllib
 from dataclasses import dataclass
@@ -13,7 +14,7 @@ PIECE_SECONDS_MAX = 600
 # From the least to the most.
 BUILDS = ["nothing", "programs", "tests"]
 REQUIRED_KEYS = {"name", "command", "inputs", "seconds"}
-OPTIONAL_KEYS = {"shards", "each", "needs", "build", "seed", "campaign", "limits", "after", "if-exists"}
+OPTIONAL_KEYS = {"shards", "each", "needs", "build", "seed", "campaign", "limits", "after", "if-exists", "cores"}
 
 # Paths and patterns. Those that begin with `!` are exceptions to the others.
 FileSet = tuple[str, ...]
@@ -32,6 +33,8 @@ class Piece:
     needs: dict[str, str]
     build: str
     seconds: int
+    # None if it needs the whole host.
+    cores: float | None
     # None in a campaign.
     seed: int | None
     limits: dict[str, float]
@@ -44,6 +47,10 @@ class Piece:
     @property
     def step(self) -> str:
         return self.name.split("/")[0]
+
+    @property
+    def share_of_host(self) -> float:
+        return min(1, self.cores / len(os.sched_getaffinity(0))) if self.cores else 1
 
     def definition_hash(self) -> str:
         """Covers what the piece does. A new estimate leaves its result valid."""
@@ -70,6 +77,8 @@ def find_mistake(check: dict[str, Any], table: dict[str, Any]) -> str | None:
         return f"add `{min(unknown)}` to [needs]"
     if check["seconds"] > PIECE_SECONDS_MAX:
         return f"split it into pieces of at most {PIECE_SECONDS_MAX} seconds"
+    if check.get("cores", 1) <= 0:
+        return "`cores` must be above 0"
     if check.get("build", "programs") not in BUILDS:
         return f"`build` must be one of {', '.join(BUILDS)}"
     for one, other in [("shards", "each"), ("seed", "campaign")]:
@@ -106,6 +115,7 @@ def load() -> list[Piece]:
                 needs={need: table["needs"][need] for need in check.get("needs", [])},
                 build=check.get("build", "programs"),
                 seconds=check["seconds"],
+                cores=check.get("cores"),
                 seed=None if check.get("campaign") else check.get("seed", table["seed"]),
                 limits=check.get("limits", {}),
                 after=check.get("after"),

@@ -164,6 +164,19 @@ class Commands(unittest.TestCase):
         self.call(0, "nightly", "m/run/2")
         self.assertEqual(self.run_due(0), ["m/stored"])
 
+    def test_small_pieces_share_the_host_and_others_have_it_alone(self):
+        meet = "touch target/$item; timeout 60 sh -c 'until ls target/x target/y; do sleep 0.05; done'; touch target/$item.done"
+        alone = "[ -e target/x.done ] && [ -e target/y.done ]"
+        self.set_table(check("a", meet, each=["x", "y"], cores=0.5), check("b", alone))
+        self.call(0, "nightly")
+
+    def test_a_piece_that_ends_leaves_the_processes_of_another(self):
+        self.set_table(check("a", WAITING + "; kill -0 $(cat target/pid)", cores=0.5), check("b", "until [ -e target/pid ]; do sleep 0.05; done", cores=0.5))
+        process, _ = self.start_waiting("nightly")
+        wait_until((self.root / "tests/checks.jsonl").exists)
+        self.write("target/go", "")
+        self.finish(0, process)
+
     def test_an_edit_or_a_build_does_not_reach_running_checks(self):
         self.set_table(check("a", WAITING), check("b", f'[ "$(cat {self.root}/src/a {self.root}/target/debug/schism)" = 1old ]'))
         process, daemon = self.start_waiting("due", "--within", "1h")
@@ -186,7 +199,7 @@ class Commands(unittest.TestCase):
             (self.root / "target/pid").unlink()
 
     def test_sigkill_ends_the_command_and_loses_one_piece(self):
-        self.set_table(check("a"), check("b", "trap 'touch target/ended' EXIT; echo 0 >target/0; mv target/0 target/pid; sleep 600"))
+        self.set_table(check("a"), check("b", "trap ': >target/ended' EXIT; echo 0 >target/0; mv target/0 target/pid; sleep 600"))
         process, _ = self.start_waiting("nightly")
         process.kill()
         self.finish(-signal.SIGKILL, process)
@@ -256,7 +269,7 @@ class RealTable(unittest.TestCase):
         file_sets = {file_set for piece in self.pieces for file_set in piece.inputs}
         patterns = {pattern.lstrip("!") for file_set in file_sets for pattern in file_set if not pattern.startswith(inputs.OUTSIDE)}
         self.assertEqual([pattern for pattern in patterns if not inputs.select((pattern,), files)], [])
-        sources = inputs.select(("src", "crates", "checkers", "nemeses", "workloads", "!checkers/tests", "!*.md", "!*/tests.rs"), files)
+        sources = inputs.select(("src", "crates", "checkers", "nemeses", "workloads", "!*/tests", "!*.md", "!*/tests.rs"), files)
         (sweep,) = (piece for piece in self.pieces if piece.name == "sweeps/conclave")
         covered = {path for file_set in sweep.inputs for path in inputs.select(file_set, files)}
         self.assertEqual(set(sources) - covered, set())
