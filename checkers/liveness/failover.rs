@@ -13,6 +13,7 @@ use crate::availability::{PROPERTY, write_bound};
 use crate::demand::Demand;
 use crate::detector::{Bound, Detector, RECOVERY_ELECTIONS};
 use crate::params::SECOND;
+use crate::reason::Reason;
 use crate::removals::{Removal, removals};
 use crate::requests::{Reply, Request};
 
@@ -26,7 +27,7 @@ pub(crate) enum Failover {
     Seen,
     /// There was no leader and no write for longer than the bound.
     Overdue(Account),
-    /// The run waited for it in vain, but no bound was exceeded.
+    /// It was due, but the excuses keep the wait within the bound.
     Undecided(String),
     /// The fault ended first.
     NotSeen(String),
@@ -126,6 +127,21 @@ impl Evidence<'_, '_> {
             && (to - from) / PATIENCE < needed.saturating_add(recovery)
     }
 
+    /// Whether only the excuse of a recovery keeps this time within the bound, although no election
+    /// began in it. That may be a slow failover or none at all, and only a longer fault can tell.
+    fn rests_on_unused_recovery(&self, vacancy: &Account) -> bool {
+        let header = &self.detector.cluster.history.header;
+        let terms = &self.detector.timeline_of(self.removal.group).terms;
+        let has_election = terms
+            .iter()
+            .any(|at| (vacancy.from..vacancy.to).contains(at));
+        let waited = vacancy.counted() + vacancy.time_for(Some(Reason::Recovery));
+        let is_over_bound = vacancy
+            .bound
+            .is_some_and(|bound| waited > bound.saturating_add(MARGIN));
+        header.follows(Rule::UNUSED_RECOVERIES) && !has_election && is_over_bound
+    }
+
     fn judge(&self) -> Option<Failover> {
         let Removal { from, to, .. } = self.removal;
         let fault = (self.removal.fault.id()).map_or("a fault".into(), |id| format!("fault {id}"));
@@ -165,6 +181,11 @@ impl Evidence<'_, '_> {
                 ))
             }
             Some(_) => Failover::Seen,
+            None if is_known && is_due && self.rests_on_unused_recovery(&vacancy) => {
+                Failover::Undecided(format!(
+                    "{unseen}, and there was {vacancy}. The fault ended too early to rule out a slow election. Without `for`, it lasts until that is decided"
+                ))
+            }
             None => Failover::NotSeen(format!("{unseen} for {}", span(to - from))),
         })
     }

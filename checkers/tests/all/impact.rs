@@ -179,6 +179,24 @@ fn a_short_fault_without_a_failover_passes_and_says_so() {
     );
 }
 
+/// The bound is 2 s, and so is the recovery that the kill earns.
+#[test]
+fn a_fault_that_outlasts_the_bound_without_an_election_is_no_pass() {
+    let verdict = |length: u64, election: Option<u64>| {
+        let run = Run {
+            election,
+            repair: FAULT + length,
+            awaited: false,
+            ..FAILOVER
+        };
+        run.check("").verdict
+    };
+    assert_eq!(verdict(2900, None), Verdict::Valid);
+    assert!(matches!(verdict(3500, None), Verdict::Unknown(_)));
+    assert_eq!(verdict(3500, Some(FAULT + 3300)), Verdict::Valid);
+    assert_eq!(verdict(4500, None), Verdict::Invalid);
+}
+
 #[test]
 fn a_fault_lasts_until_the_failover_or_the_bound_decides() {
     for (election, verdict) in [

@@ -77,4 +77,5 @@ rules! {
     9 FINISHED_EFFECTS       "A fault excuses nothing once its effect is over, even before it is healed."
     9 OBSERVED_SERVICE       "An impact says that writes continued only if they were seen throughout."
     9 NAMED_REPAIRS          "An outage that ends while another fault remains names the repair that ended it."
+    9 UNUSED_RECOVERIES      "A fault that outlasts the bound without any election is no pass."
 }
