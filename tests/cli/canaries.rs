@@ -147,9 +147,21 @@ fn a_lasting_copy_gives_its_servers_the_real_value() {
     fs::rename(dir.path().join("in"), dir.path().join("moved")).unwrap();
     let out = schism(dir.path(), &assess);
     assert!(out.stderr.contains("Correct their paths"), "{}", out.stderr);
+}
+
+#[test]
+#[ignore = "needs etcd"]
+fn a_copy_without_its_private_values_has_a_blind_spot() {
+    let dir = tempfile::tempdir().unwrap();
+    plant("etcd", dir.path());
+    let file = read(dir.path().join("in/etcd.env"));
+    // etcd would refuse a placeholder as an origin.
+    let file = file.replace("ETCD_CORS", "ETCD_ORIGINS");
+    write(dir.path(), "in/etcd.env", file);
+    assert_exit_and_output(dir.path(), "init copy --from in", 0, "");
     fs::remove_file(dir.path().join("copy/.withheld")).unwrap();
-    let out = schism(dir.path(), &assess);
-    assert!(out.stderr.contains("get placeholders"), "{}", out.stderr);
+    let run = "run copy/suite.toml --cell leader-crash";
+    assert_exit_and_output(dir.path(), run, 0, "its servers got placeholders");
 }
 
 #[test]

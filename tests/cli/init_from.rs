@@ -182,10 +182,11 @@ fn a_bad_compose_file_is_refused_with_its_line() {
     ] {
         let error = convert_compose_file(
             dir.path(),
-            format!("services:\n  a:\n    image: x\n    {line}\n"),
+            format!("services:\n  a:\n    image: x\n    {line} # canary\n"),
             2,
         );
         assert_contains(&error, &["compose.yml:4:", message]);
+        assert!(!error.contains("canary"), "{error}");
         assert!(!dir.path().join("db").exists());
     }
 }

@@ -139,6 +139,10 @@ impl Secrets {
         Ok(())
     }
 
+    pub(crate) fn has_withheld_values(&self) -> bool {
+        self.withheld.is_some()
+    }
+
     /// Replaces the placeholders of withheld values.
     pub(crate) fn fill<'a>(&self, template: &'a str) -> Cow<'a, str> {
         match &self.withheld {

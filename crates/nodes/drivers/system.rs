@@ -273,6 +273,13 @@ impl System {
         self.bad_log.get(CRASH_PATTERNS.len()..).unwrap_or_default()
     }
 
+    /// Whether this is a copy of configuration files whose servers get placeholders in place of its
+    /// private values. It is known once the secrets are fetched.
+    #[doc(hidden)]
+    pub fn lacks_withheld_values(&self) -> bool {
+        self.withheld_line.is_some() && !self.secrets().has_withheld_values()
+    }
+
     /// Fetches the system's secrets on the first call, and returns them.
     ///
     /// # Errors

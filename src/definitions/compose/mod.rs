@@ -63,22 +63,8 @@ fn convert_file(
     withheld: Option<&mut Withheld>,
 ) -> Result<Conversion, SpecError> {
     let source = read_text(path)?;
-    convert_compose_text(path, &source, wanted, language, withheld).map_err(|error| {
-        let source = if error.line == 0 { "" } else { &source };
-        let mut lines = source.split_inclusive('\n');
-        let start: usize = lines
-            .by_ref()
-            .take(error.line.saturating_sub(1))
-            .map(str::len)
-            .sum();
-        let end = start + lines.next().map_or(0, |line| line.trim_end().len());
-        SpecError::at(
-            &path.display().to_string(),
-            source,
-            start..end,
-            error.message,
-        )
-    })
+    convert_compose_text(path, &source, wanted, language, withheld)
+        .map_err(|error| error.in_file(path, &source))
 }
 
 fn convert_compose_text(

@@ -1,10 +1,13 @@
-//! What the checkers of a run cannot see of its workloads.
+//! What the checkers of a run cannot see of its system and workloads.
 
 use crate::check::parts::sees_all_workloads;
 use crate::definitions::suite::{Cell, CellWorkload};
 
 pub(super) fn describe(cell: &Cell) -> Vec<String> {
     let mut all = Vec::new();
+    if cell.system.lacks_withheld_values() {
+        all.push("the private values of the original configuration were not tested: this copy lacks them, so its servers got placeholders".to_owned());
+    }
     for (index, one) in cell.workloads().iter().enumerate() {
         all.extend(describe_unchecked_results(cell, one, index == 0));
         all.extend(one.declaration().blind_spots.into_iter().map(str::to_owned));
