@@ -67,7 +67,7 @@ fn a_search_gives_its_containers_the_privileges_for_file_triggers() {
     let line = "explore conclave --backend docker --workload set --nodes 1 --fault kill \
         --within 1s --jobs 3 --seed 1";
     let out = assert_exits(0, &dir, &split_args(line));
-    assert_contains(&out.stdout, &["Trials: passed 3."]);
+    assert_contains(&out.stdout, &["Runs: passed 3."]);
 }
 
 #[test]

@@ -469,7 +469,7 @@ fn a_search_runs_its_trials_on_the_hosts() {
     assert_eq!(out.code, 0, "{}{}", out.stdout, out.stderr);
     assert_contains(
         &out.stdout,
-        &["Trials: passed 1.", "packets were not counted"],
+        &["Runs: passed 1.", "packets were not counted"],
     );
     lab.wait_until_clean();
 }

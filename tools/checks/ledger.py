@@ -22,7 +22,6 @@ class Result:
     seed: int
     started: str
     seconds: int
-    cpu_seconds: int = 0
     reason: str = ""
     # The counts of a campaign's runs with these inputs, by seed, so that a repeated seed counts once.
     counts: dict[str, Counts] = field(default_factory=dict)

@@ -24,7 +24,6 @@ TIMED_OUT = 124
 class Exit:
     supervisor: int
     code: int
-    cpu_seconds: float
 
 
 def raise_on_stop_signals() -> None:
@@ -125,8 +124,8 @@ def start(command: list[str], variables: dict[str, str], log: IO[str] | None) ->
 
 def wait(supervisor: int = -1) -> Exit:
     """Waits for this supervisor, or for any."""
-    pid, status, usage = os.wait4(supervisor, 0)
-    return Exit(pid, os.waitstatus_to_exitcode(status), usage.ru_utime + usage.ru_stime)
+    pid, status = os.waitpid(supervisor, 0)
+    return Exit(pid, os.waitstatus_to_exitcode(status))
 
 
 def stop(supervisors: list[int]) -> None:

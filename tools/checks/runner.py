@@ -164,7 +164,6 @@ class Runner:
         ended = processes.wait()
         job = self.jobs.pop(ended.supervisor)
         job.result.seconds = round(time.monotonic() - job.started)
-        job.result.cpu_seconds = round(ended.cpu_seconds)
         self.judge(job.piece, job.result, ended.code)
         self.record(job.result)
 
@@ -206,7 +205,7 @@ def report(result: Result) -> None:
     elif result.outcome == LEFT_OUT:
         print(f"      {result.piece} is left out: {result.reason}")
     else:
-        print(f"      {result.piece} passed in {result.seconds} s, with {result.cpu_seconds} s of CPU time")
+        print(f"      {result.piece} passed in {result.seconds} s")
     if result.seconds > PIECE_SECONDS_MAX:
         print(f"      this took over {PIECE_SECONDS_MAX} s; split it, unless it had to install something or the host was busy")
     sys.stdout.flush()
