@@ -110,6 +110,8 @@ def supervise(command: list[str], variables: dict[str, str], log: IO[str] | None
         libc.prctl(PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
         libc.prctl(PR_SET_PDEATHSIG, signal.SIGTERM, 0, 0, 0)
         code = run_and_clean_up(command, variables, log)
+    except SystemExit as stopped:
+        code = int(stopped.code or 1)
     except Exception:
         traceback.print_exc()
     finally:
