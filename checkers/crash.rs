@@ -90,7 +90,6 @@ fn check(history: &History, _budget: &Budget) -> Findings {
         .map(|event| (event.node().unwrap_or("?"), text_field(event, "service")))
         .collect();
     let causes = classify_exits(history);
-    let reasons = ExitReasons::of(history);
     let unexplained = causes
         .iter()
         .filter(|(_, cause)| matches!(cause, Cause::Unexplained));
@@ -100,7 +99,7 @@ fn check(history: &History, _budget: &Budget) -> Findings {
         .filter(|&&exit| is_checked_exit(exit))
         .partition(|&&exit| host::problem_causing_exit(history, exit).is_some());
     let result = if let Some(&first) = crashes.first() {
-        Findings::invalid(explain_crash(history, &reasons, first))
+        Findings::invalid(explain_crash(history, &ExitReasons::of(history), first))
     } else if let Some(&first) = by_host.first() {
         let why = host::problem_causing_exit(history, first).unwrap_or_default();
         Findings::unknown(Reason::Host(format!("{}: {why}", describe_exit(first))))

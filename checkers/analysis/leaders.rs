@@ -117,14 +117,19 @@ fn request_time(event: EventRef<'_>) -> u64 {
 
 /// All leader reports of a history, in order of request.
 pub fn views(history: &History) -> impl Iterator<Item = View<'_>> {
+    status_events(history).map(View::of)
+}
+
+/// The events of [`views`].
+#[doc(hidden)]
+pub fn status_events(history: &History) -> impl Iterator<Item = EventRef<'_>> {
     let seen = history.harness_events();
     let seen = seen.filter(|event| event.is_observer() && event.f() == "leader");
     let mut order: Vec<(u64, usize)> = seen
         .map(|event| (request_time(event), event.index()))
         .collect();
     order.sort_unstable();
-    let events = order.into_iter().map(|(_, index)| history.event(index));
-    events.map(View::of)
+    order.into_iter().map(|(_, index)| history.event(index))
 }
 
 /// The event indexes of each group's observations, in the order of [`views`].

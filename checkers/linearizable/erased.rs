@@ -34,6 +34,9 @@ pub(crate) trait FailingSubhistory {
     /// See [`Model::summarize`].
     fn core_summary(&self, indices: &[usize], shown: &[CounterexampleOp<()>]) -> Option<String>;
 
+    /// See [`Model::summarize_counts`].
+    fn core_counts(&self, first: &str, indices: &[usize]) -> Option<String>;
+
     /// The operations invoked before the event `end`.
     fn prefix(&self, end: u32) -> Box<dyn HistoryPrefix + '_>;
 }
@@ -103,6 +106,11 @@ impl<M: Model> FailingSubhistory for ModelSubhistory<'_, M> {
     fn core_summary(&self, indices: &[usize], shown: &[CounterexampleOp<()>]) -> Option<String> {
         self.model
             .summarize(&with_ops(&self.part.ops, indices, shown))
+    }
+
+    fn core_counts(&self, first: &str, indices: &[usize]) -> Option<String> {
+        let mut core = indices.iter().map(|&index| &self.part.ops[index].op);
+        self.model.summarize_counts(first, &mut core)
     }
 
     fn prefix(&self, end: u32) -> Box<dyn HistoryPrefix + '_> {

@@ -57,6 +57,13 @@ fn explain_failure_erased(
         };
         to_counterexample_op(history, part.op_interval(index), denied)
     };
+    if let Some(first) = core.and(indices.first()).map(show)
+        && let Some(why) = part.core_counts(&first.words, &indices)
+        && let Some(outline) = part.core_counts(&only_function(&first).words, &indices)
+    {
+        let functions = Vec::from_iter(outline.split_whitespace());
+        return build_counterexample(history, part, &indices, &[], &functions, &why);
+    }
     let shown = Vec::from_iter(indices.iter().map(show));
     let explain = |shown: &[CounterexampleOp<()>]| match core {
         Some(core) => part.core_summary(&indices, shown).unwrap_or_else(|| {
@@ -240,7 +247,7 @@ fn build_counterexample(
     in_order.sort_unstable();
     in_order.dedup();
     // Add the latest operations first, in case not all fit.
-    for &index in in_order.iter().rev() {
+    for &index in in_order.iter().rev().take(ROWS_MAX) {
         let timed = part.op_interval(index);
         let op = lookup_op_in_history(history, timed);
         match op.completion.filter(|_| timed.ret != NEVER) {

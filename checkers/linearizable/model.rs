@@ -112,6 +112,17 @@ pub trait Model: Sized + Sync {
         None
     }
 
+    /// Like [`Model::summarize`], from the description of only the first operation. A core can span
+    /// the whole history, whose descriptions would take several times its memory.
+    #[doc(hidden)]
+    fn summarize_counts(
+        &self,
+        _first: &str,
+        _core: &mut dyn Iterator<Item = &Self::Op>,
+    ) -> Option<String> {
+        None
+    }
+
     /// Explains a counterexample in one sentence, if the model recognizes its pattern. `shown` has
     /// the writers of observed values first, and then the other operations in completion order.
     /// `all` has every operation of the subhistory, in invocation order.

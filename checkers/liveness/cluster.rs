@@ -5,10 +5,10 @@ use std::collections::BTreeSet;
 use analysis::exits::{exits_from_damaged_data, unexplained_exits};
 use analysis::faults::{Fault, faults};
 use analysis::groups::Groups;
-use analysis::leaders::{View, views};
+use analysis::leaders::{View, status_events};
 use analysis::membership::{Membership, role_nodes, servers};
 use analysis::spans::{Spans, join};
-use history::{EventRef, History};
+use history::{EventRef, History, ValueRef};
 use quorum::{Cause, Conditions, Effect, Group, Kind, Leader, Quorum, Role, Timeouts};
 use serde::Deserialize;
 
@@ -84,7 +84,8 @@ impl<'h> Period<'h> {
 
 pub(crate) struct Cluster<'h> {
     pub(crate) history: &'h History,
-    pub(crate) views: Vec<View<'h>>,
+    /// The replies to `status`, in order of request. A decoded [`View`] is seven times as large.
+    pub(crate) statuses: Vec<EventRef<'h>>,
     /// The consensus groups that `status` names, or else `None` for the only one.
     pub(crate) groups: Vec<Option<&'h str>>,
     /// The servers, and the nodes of other roles.
@@ -120,14 +121,17 @@ impl<'h> Cluster<'h> {
 
     /// Adds the time in which servers were down on damaged data, or were starting.
     fn with_restarts(history: &'h History, mut episodes: Vec<Episode>) -> Cluster<'h> {
-        let views = Vec::from_iter(views(history));
+        let statuses = Vec::from_iter(status_events(history));
         episodes.extend(
             exits_from_damaged_data(history)
                 .into_iter()
                 .filter_map(downtime),
         );
-        let (servers, mut startup, mut starts) =
-            (servers(history), Startup::of(history, &views), Vec::new());
+        let (servers, mut startup, mut starts) = (
+            servers(history),
+            Startup::of(history, &statuses),
+            Vec::new(),
+        );
         for kill in episodes.iter().filter(|it| it.effect.kind == Kind::Killed) {
             for &server in servers.iter().filter(|server| kill.effect.involves(server)) {
                 starts.push(Episode {
@@ -139,12 +143,12 @@ impl<'h> Cluster<'h> {
             }
         }
         episodes.extend(starts);
-        Cluster::under(history, views, episodes)
+        Cluster::under(history, statuses, episodes)
     }
 
     fn under(
         history: &'h History,
-        views: Vec<View<'h>>,
+        statuses: Vec<EventRef<'h>>,
         mut episodes: Vec<Episode>,
     ) -> Cluster<'h> {
         episodes.retain(|it| it.from < it.to);
@@ -155,11 +159,12 @@ impl<'h> Cluster<'h> {
             .into_iter()
             .flatten();
         let clients = BTreeSet::from_iter(clients.filter_map(|(_, node)| node.as_str()));
-        let named = BTreeSet::from_iter(views.iter().filter_map(|view| view.event.key()?.as_str()));
+        let mut named = BTreeSet::new();
+        named.extend(statuses.iter().filter_map(|it| it.key()?.as_str()));
         let nodes = Vec::from_iter(servers(history).into_iter().chain(role_nodes(history)));
         Cluster {
             history,
-            views,
+            statuses,
             groups: named
                 .iter()
                 .copied()
@@ -175,6 +180,18 @@ impl<'h> Cluster<'h> {
             nodes,
             episodes,
         }
+    }
+
+    pub(crate) fn views(&self) -> impl Iterator<Item = View<'h>> {
+        self.statuses.iter().copied().map(View::of)
+    }
+
+    pub(crate) fn views_of(
+        &self,
+        group: Option<&str>,
+    ) -> impl DoubleEndedIterator<Item = View<'h>> {
+        let is_own = move |it: &EventRef<'h>| it.key().and_then(ValueRef::as_str) == group;
+        self.statuses.iter().copied().filter(is_own).map(View::of)
     }
 
     /// The state at `now`, if the servers in `stuck` never recover.
@@ -332,7 +349,7 @@ pub fn certain_quorum_losses(history: &History) -> Spans {
     let episodes = verified
         .flat_map(|it| episodes_of(it, it.begin.time()))
         .collect();
-    let cluster = Cluster::under(history, views(history).collect(), episodes);
+    let cluster = Cluster::under(history, status_events(history).collect(), episodes);
     cluster.periods_where(|period| {
         cluster.groups.iter().all(|&name| {
             let quorum = period

@@ -366,7 +366,7 @@ impl<'h> Detector<'h> {
     /// When a server was not ready; without one, when any server that must recover was not.
     pub(crate) fn unready(&self, server: Option<&'h str>) -> &Spans {
         let all = self.unready.get_or_init(|| {
-            let startup = Startup::of(self.cluster.history, &self.cluster.views);
+            let startup = Startup::of(self.cluster.history, &self.cluster.statuses);
             let (mut all, mut any) = (BTreeMap::new(), Spans::new());
             for &server in self.hits.keys() {
                 let mut spans = startup.unready(server, self.state.healed_ns);

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use analysis::groups::GroupNames;
 use analysis::leaders::{Leaders, View};
 use analysis::spans::{Spans, difference, join, within};
-use history::{Rule, ValueRef};
+use history::Rule;
 use quorum::{Cause, Leader};
 
 use crate::detector::Detector;
@@ -34,7 +34,7 @@ impl Leaderless {
             for group in Leaders::per_group(cluster.history) {
                 found.certain.extend(within(&group.leaderless, first, last));
             }
-        } else if cluster.views.iter().any(View::is_claim) {
+        } else if cluster.views().any(|it| it.is_claim()) {
             let names = GroupNames::of(cluster.history);
             let mut served: BTreeMap<_, Spans> = BTreeMap::new();
             for it in writes
@@ -71,16 +71,15 @@ impl Leaderless {
         served: &Spans,
     ) {
         let cluster = &detector.cluster;
-        let is_own = |view: &&View<'_>| view.event.key().and_then(ValueRef::as_str) == name;
-        let views = Vec::from_iter(cluster.views.iter().filter(is_own));
-        let Some((first, last)) = views.first().zip(views.last()) else {
+        let views = || cluster.views_of(name);
+        let Some((first, last)) = views().next().zip(views().next_back()) else {
             return;
         };
         let end = match name.is_some_and(|it| detector.state.retired_groups.contains(&it)) {
             true => last.asked.min(detector.now),
             false => detector.now,
         };
-        let heard = heard_from(&views);
+        let heard = heard_from(views());
         let mut missing = Spans::new();
         let mut inferred = Spans::new();
         let mut unheard = Spans::new();
@@ -124,7 +123,7 @@ impl Leaderless {
 }
 
 /// When each server's latest status was known. One that answers `unavailable` says that it does not lead.
-fn heard_from<'h>(views: &[&View<'h>]) -> BTreeMap<&'h str, Spans> {
+fn heard_from<'h>(views: impl Iterator<Item = View<'h>>) -> BTreeMap<&'h str, Spans> {
     let mut all: BTreeMap<_, Spans> = BTreeMap::new();
     for view in views {
         let spans = all.entry(view.node()).or_default();

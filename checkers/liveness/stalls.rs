@@ -165,7 +165,7 @@ impl<'a, 'h> Recovery<'a, 'h> {
         let may_be_waiting = match unit.scope {
             Scope::Client(..) => true,
             // Without a status, a server cannot show that it is still rejoining.
-            Scope::Server(_) if self.detector.cluster.views.is_empty() => true,
+            Scope::Server(_) if self.detector.cluster.statuses.is_empty() => true,
             _ => {
                 failures.iter().any(|it| it.is_blocked())
                     || failures.iter().all(|it| it.reply == Reply::Redirected)

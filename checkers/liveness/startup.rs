@@ -19,7 +19,7 @@ type Contact = (u64, Option<u64>);
 
 pub(crate) struct Startup<'a, 'h> {
     history: &'h History,
-    views: &'a [View<'h>],
+    statuses: &'a [EventRef<'h>],
     limit: u64,
     /// The nodes that `server-recovery` finds unready at the end; `None` stands for all of them.
     reported: Vec<Option<String>>,
@@ -27,7 +27,7 @@ pub(crate) struct Startup<'a, 'h> {
 }
 
 impl<'a, 'h> Startup<'a, 'h> {
-    pub(crate) fn of(history: &'h History, views: &'a [View<'h>]) -> Startup<'a, 'h> {
+    pub(crate) fn of(history: &'h History, statuses: &'a [EventRef<'h>]) -> Startup<'a, 'h> {
         let is_asserted = asserts(history, "server-recovery");
         let last = rounds(history)
             .pop()
@@ -36,7 +36,7 @@ impl<'a, 'h> Startup<'a, 'h> {
             .flat_map(|it| it.1);
         Startup {
             history,
-            views,
+            statuses,
             limit: Experiment::of(history).map_or(START_DEFAULT, |it| it.bounds.start_ns),
             reported: last.map(|it| it.node).collect(),
             contacts: BTreeMap::new(),
@@ -46,7 +46,7 @@ impl<'a, 'h> Startup<'a, 'h> {
     /// Until when a server that was restarted at this time was starting.
     pub(crate) fn ready_at(&mut self, server: &str, restarted: u64) -> u64 {
         let contacts = self.contacts.entry(server.to_owned());
-        let contacts = contacts.or_insert_with(|| contacts_of(self.history, self.views, server));
+        let contacts = contacts.or_insert_with(|| contacts_of(self.history, self.statuses, server));
         let later = &contacts[contacts.partition_point(|it| it.0 < restarted)..];
         let until = later.iter().map_while(|it| it.1).max().unwrap_or(restarted);
         self.limited(server, (restarted, until)).1
@@ -54,9 +54,11 @@ impl<'a, 'h> Startup<'a, 'h> {
 
     /// When a server was not ready or knew no leader, by its status or by the checks after healing.
     pub(crate) fn unready(&self, server: &str, healed: u64) -> Spans {
-        let has_leaders = self.views.iter().any(|view| view.leader.is_some());
-        let own = self.views.iter().filter(|view| view.node() == server);
-        let statuses = own.map(|view| {
+        let has_leaders = self
+            .statuses
+            .iter()
+            .any(|&it| View::of(it).leader.is_some());
+        let statuses = views_from(self.statuses, server).map(|view| {
             let knows_none = view
                 .event
                 .value()
@@ -119,11 +121,17 @@ fn spans_of(samples: impl Iterator<Item = (u64, bool)>) -> Spans {
     spans
 }
 
+fn views_from<'h>(statuses: &[EventRef<'h>], server: &str) -> impl Iterator<Item = View<'h>> {
+    let own = statuses
+        .iter()
+        .filter(move |it| it.node().unwrap_or("") == server);
+    own.copied().map(View::of)
+}
+
 /// The requests for `status`, or the clients' requests in a system without one.
-fn contacts_of(history: &History, views: &[View<'_>], server: &str) -> Vec<Contact> {
-    if !views.is_empty() {
-        let own = views.iter().filter(|view| view.node() == server);
-        return own
+fn contacts_of(history: &History, statuses: &[EventRef<'_>], server: &str) -> Vec<Contact> {
+    if !statuses.is_empty() {
+        return views_from(statuses, server)
             .map(|it| (it.asked, (!it.is_ready()).then(|| it.event.time())))
             .collect();
     }

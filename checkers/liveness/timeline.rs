@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use analysis::leaders::View;
-use history::ValueRef;
+use history::{EventRef, ValueRef};
 use quorum::{Cause, Conditions, Group, Impairment, Kind, Leader, majority};
 
 use crate::cluster::{Cluster, Period};
@@ -59,23 +59,27 @@ type Statuses<'h> = BTreeMap<&'h str, Status<'h>>;
 impl<'h> Timeline<'h> {
     /// The timeline of each of the cluster's groups.
     pub(crate) fn of_groups(cluster: &Cluster<'h>) -> Vec<Timeline<'h>> {
-        let mut views: BTreeMap<Option<&str>, Vec<&View<'h>>> = BTreeMap::new();
-        for view in &cluster.views {
-            views
-                .entry(view.event.key().and_then(ValueRef::as_str))
+        let mut replies: BTreeMap<Option<&str>, Vec<&EventRef<'h>>> = BTreeMap::new();
+        for reply in &cluster.statuses {
+            replies
+                .entry(reply.key().and_then(ValueRef::as_str))
                 .or_default()
-                .push(view);
+                .push(reply);
         }
-        views.retain(|_, own| own.iter().any(|view| view.is_claim()));
+        replies.retain(|_, own| own.iter().any(|&&reply| View::of(reply).is_claim()));
         let of =
-            |name| Timeline::of_group(cluster, name, views.get(&name).map_or(&[], Vec::as_slice));
+            |name| Timeline::of_group(cluster, name, replies.get(&name).map_or(&[], Vec::as_slice));
         cluster.groups.iter().copied().map(of).collect()
     }
 
-    fn of_group(cluster: &Cluster<'h>, name: Option<&str>, views: &[&View<'h>]) -> Timeline<'h> {
+    fn of_group(
+        cluster: &Cluster<'h>,
+        name: Option<&str>,
+        replies: &[&EventRef<'h>],
+    ) -> Timeline<'h> {
         let (mut timeline, mut changes) = (
             Timeline::default(),
-            status_changes(views).into_iter().peekable(),
+            status_changes(replies).into_iter().peekable(),
         );
         let (mut statuses, mut term, mut serving) = (Statuses::new(), None, None);
         // The last known leader, while no fault or status gives a reason to think that it was replaced.
@@ -266,9 +270,10 @@ impl<'h> Timeline<'h> {
     }
 }
 
-fn status_changes<'h>(views: &[&View<'h>]) -> Vec<(u64, &'h str, Option<Status<'h>>)> {
+fn status_changes<'h>(replies: &[&EventRef<'h>]) -> Vec<(u64, &'h str, Option<Status<'h>>)> {
     let mut latest = BTreeMap::new();
-    let changes = views.iter().filter_map(|view| {
+    let changes = replies.iter().filter_map(|&&reply| {
+        let view = View::of(reply);
         let leader = view.event.value().get("leader").and_then(ValueRef::as_str);
         let status =
             (!view.is_silent() && !view.has_left_group()).then(|| (leader, view.known_term()));

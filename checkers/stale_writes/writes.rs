@@ -188,6 +188,7 @@ impl<'h> Writes<'h> {
                 _ => {}
             }
         }
+        writes.all.shrink_to_fit();
         writes
     }
 

@@ -46,8 +46,12 @@ The fast algorithm always applies. It lets each operation take effect as late as
         check_permits_fast_path(ops, 1, |op| *op)
     }
 
-    fn summarize(&self, core: &[CounterexampleOp<LockOp>]) -> Option<String> {
-        summarize_over_capacity(core, |op| *op)
+    fn summarize_counts(
+        &self,
+        first: &str,
+        core: &mut dyn Iterator<Item = &LockOp>,
+    ) -> Option<String> {
+        summarize_over_capacity(first, core.copied())
     }
 
     fn why(&self, ops: &[CounterexampleOp<LockOp>], _: &[Timed<LockOp>]) -> Option<String> {
@@ -137,19 +141,22 @@ pub(super) fn check_permits_fast_path<O>(
 const DESCRIBED_MAX: usize = 4;
 
 /// Counts the grants and releases before an impossible grant, if they are too many to describe.
-pub(super) fn summarize_over_capacity<O>(
-    core: &[CounterexampleOp<O>],
-    kind: impl Fn(&O) -> LockOp,
+pub(super) fn summarize_over_capacity(
+    failing: &str,
+    mut core: impl Iterator<Item = LockOp>,
 ) -> Option<String> {
-    let (failing, others) = core.split_first()?;
-    let is_grant = |shown: &CounterexampleOp<O>| kind(&shown.op) == LockOp::Acquire;
-    let grants = others.iter().filter(|shown| is_grant(shown)).count();
-    let releases = others.len() - grants;
-    (is_grant(failing) && grants >= DESCRIBED_MAX && releases > 0).then(|| {
+    let is_grant = core.next()? == LockOp::Acquire;
+    let (mut grants, mut releases) = (0, 0);
+    for op in core {
+        match op {
+            LockOp::Acquire => grants += 1,
+            LockOp::Release => releases += 1,
+        }
+    }
+    (is_grant && grants >= DESCRIBED_MAX && releases > 0).then(|| {
         format!(
-            "{} succeeded although no permit was free: it closely followed {grants} grants and at \
-             most {releases} releases",
-            failing.words
+            "{failing} succeeded although no permit was free: it closely followed {grants} grants \
+             and at most {releases} releases"
         )
     })
 }

@@ -78,8 +78,12 @@ The fast algorithm applies if every operation uses one permit.";
         mutex::check_permits_fast_path(ops, self.permits, |op| op.0)
     }
 
-    fn summarize(&self, core: &[CounterexampleOp<(LockOp, u64)>]) -> Option<String> {
-        mutex::summarize_over_capacity(core, |op| op.0)
+    fn summarize_counts(
+        &self,
+        first: &str,
+        core: &mut dyn Iterator<Item = &(LockOp, u64)>,
+    ) -> Option<String> {
+        mutex::summarize_over_capacity(first, core.map(|op| op.0))
     }
 
     fn why(

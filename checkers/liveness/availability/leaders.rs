@@ -1,5 +1,6 @@
 //! The part of the verdict that rests on the servers' statuses: failovers, and `leaderless-bound`.
 
+use analysis::leaders::View;
 use analysis::spans::within;
 use history::Rule;
 use verdict::{Reason as Undecided, Subject, Violation};
@@ -53,7 +54,7 @@ impl Audit {
             && history.header.follows(Rule::TIMELINE_LEADERS)
             && !detector.cluster.nodes.is_empty()
         {
-            let claims = detector.cluster.views.iter().filter(|it| it.is_claim());
+            let claims = detector.cluster.views().filter(View::is_claim);
             self.leader_claims = Some(claims.count() as u64);
             let unknown = Vec::from_iter(
                 possible

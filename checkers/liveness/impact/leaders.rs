@@ -137,7 +137,7 @@ impl<'a, 'h> Leadership<'a, 'h> {
 /// Terms also show that a leader was elected again. Without them, only a change of leader shows. The
 /// timeline alternates between rival leaders, so each period of `rivalry` counts at most once.
 fn elections(cluster: &Cluster<'_>, timelines: &[Timeline<'_>], rivalry: &Spans) -> Vec<u64> {
-    if cluster.views.iter().any(|it| it.known_term().is_some()) {
+    if cluster.views().any(|it| it.known_term().is_some()) {
         let groups = Leaders::per_group(cluster.history);
         let later = groups.iter().flat_map(|it| it.leaderships.iter().skip(1));
         return later.map(|it| it.event.time()).collect();
