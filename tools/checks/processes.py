@@ -88,12 +88,21 @@ def end_descendants() -> None:
             time.sleep(0.05)
 
 
+def wait_and_reap_orphans(process: subprocess.Popen[bytes]) -> int:
+    """An adopted process that nobody waits for stays a zombie, which a check would take for a running process."""
+    while True:
+        pid, status = os.wait()
+        if pid == process.pid:
+            process.returncode = os.waitstatus_to_exitcode(status)
+            return process.returncode
+
+
 def run_and_clean_up(command: list[str], variables: dict[str, str], log: IO[str] | None) -> int:
     process = subprocess.Popen(
         command, env=os.environ | variables, stdin=subprocess.DEVNULL, stdout=log, stderr=log, start_new_session=True
     )
     try:
-        return process.wait()
+        return wait_and_reap_orphans(process)
     finally:
         # A second Ctrl-C must not interrupt the cleanup.
         signal.pthread_sigmask(signal.SIG_BLOCK, STOP_SIGNALS)

@@ -177,6 +177,11 @@ class Commands(unittest.TestCase):
         self.write("target/go", "")
         self.finish(0, process)
 
+    def test_an_orphan_that_exits_does_not_stay_a_zombie(self):
+        orphan = "(sleep 0.1 & echo $! >$results/pid)"
+        self.set_table(check("a", f"{orphan}; for _ in $(seq 600); do kill -0 $(cat $results/pid) || exit 0; sleep 0.1; done; exit 1"))
+        self.call(0, "nightly")
+
     def test_an_edit_or_a_build_does_not_reach_running_checks(self):
         self.set_table(check("a", WAITING), check("b", f'[ "$(cat {self.root}/src/a {self.root}/target/debug/schism)" = 1old ]'))
         process, daemon = self.start_waiting("due", "--within", "1h")
