@@ -23,6 +23,8 @@ STORAGE = os.environ.get("STORAGE", "file")
 # "after-info". Their store is in `data`.
 DEPLOYMENT = json.loads(os.environ.get("DEPLOYMENT_JSON") or "{}")
 OPTIONS = {"verbose": False, "headers": True, "no_responders": True}
+# A system that extends this one may replace it, for example to log in.
+HELLO = f"CONNECT {json.dumps(OPTIONS)}\r\n"
 CONSUMER = "queue.workers"
 BATCH = 200
 IDLE_S = 1
@@ -97,8 +99,9 @@ class Connection:
         self._last_error = ""
         self._subscription = 1
         self.op, self._buffer, self.inbox = op, b"", f"_INBOX.{uuid.uuid4().hex}"
-        options = {**OPTIONS, **access(address).get("login", {})}
-        self._socket.sendall(f"CONNECT {json.dumps(options)}\r\nSUB {self.inbox} 1\r\n".encode())
+        login = access(address).get("login")
+        hello = f"CONNECT {json.dumps(OPTIONS | login)}\r\n" if login else HELLO
+        self._socket.sendall(f"{hello}SUB {self.inbox} 1\r\n".encode())
 
     def __enter__(self) -> "Connection":
         return self
