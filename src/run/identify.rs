@@ -119,7 +119,7 @@ impl SystemFacts {
             .system
             .package_digests_line(&run.cell.system_params);
         let script = format!("(\n{line}\n)\necho '{SEPARATOR}'\n(\n{packages}\n){DIGESTS}");
-        let output = run_on_first_server(run, cluster, &script).await;
+        let output = run_on_first_server(run, cluster, &script, journal).await;
         let (version, programs) = output.split_once(SEPARATOR).unwrap_or((&output, ""));
         let implied = run.cell.system.implied_version(&run.cell.system_params);
         if let Some(version) = implied.or_else(|| systems::look::version_in(version)) {
@@ -150,24 +150,33 @@ async fn note_unused_settings(run: &RunContext, cluster: &Cluster, journal: &mut
     }
 }
 
-/// Runs a script on the first server, and returns its output; empty after a timeout.
-async fn run_on_first_server(run: &RunContext, cluster: &Cluster, line: &str) -> String {
+/// Runs a script on the first server, and returns what it printed within the time limit. Hashing a
+/// large executable on a busy host may exceed the limit, which must not lose the version before it.
+async fn run_on_first_server(
+    run: &RunContext,
+    cluster: &Cluster,
+    line: &str,
+    journal: &mut Journal,
+) -> String {
     let Some(node) = run.layout.server_nodes(cluster).next() else {
         return String::new();
     };
     let secrets = run.cell.system.secrets();
-    let output = async {
-        let mut output = Vec::new();
+    let mut output = Vec::new();
+    let read = async {
         let program = deploy::shell_service(deploy::VERSION, line, secrets);
         if let Ok(mut program) = node.spawn(&program).await {
             while let Some(bytes) = program.stdout.read().await {
                 output.extend_from_slice(&bytes);
             }
         }
-        String::from_utf8_lossy(&output).into_owned()
     };
-    let output = tokio::time::timeout(WITHIN, output).await;
-    output.unwrap_or_default()
+    if tokio::time::timeout(WITHIN, read).await.is_err() {
+        journal.note(format!(
+            "the version and the digests of the executables were not all read within {WITHIN:?}"
+        ));
+    }
+    String::from_utf8_lossy(&output).into_owned()
 }
 
 /// The settings of an image that take effect only through `entrypoint`.
