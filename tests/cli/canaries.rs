@@ -68,7 +68,9 @@ fn check_nothing_leaks(product: &str, event: &str) -> tempfile::TempDir {
         search(line, (out.stdout + &out.stderr).as_bytes(), &mut leaks);
     };
     run("init copy --from in", 0, "results mask them");
-    let options = format!("--event {event} --jobs 1 --within 9m --patch fix.patch");
+    // A run of Patroni that lost writes waits minutes for them, in which others can run.
+    let jobs = if product == "patroni" { 3 } else { 1 };
+    let options = format!("--event {event} --jobs {jobs} --within 12m --patch fix.patch");
     run(&format!("assess in {options}"), 1, "→");
     let suite = fs::read_dir(dir.path().join("results")).unwrap();
     let mut names = suite.map(|entry| entry.unwrap().file_name().display().to_string());
