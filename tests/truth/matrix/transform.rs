@@ -56,7 +56,8 @@ const EXCLUSIVE: &[&[Transformation]] = &[
     &[CustomChecker, CheckDuringRun],
     &[Phase, Until, Twice, Probe],
     &[Command, Probe],
-    &[Phase, Scenario],
+    // A scenario takes the cell's faults, to which the others refer.
+    &[Phase, Probe, Scenario],
     &[Command, Scenario],
     &[Repeat, Shard],
     // Together they would leave no quorum, or servers without a zone.
@@ -317,6 +318,36 @@ mod tests {
                 Roles,
             ] {
                 assert!(one.applies_to(pair, testbed), "{}+{}", pair.id, one.name());
+            }
+        }
+    }
+
+    /// A campaign draws new combinations each night.
+    #[test]
+    fn any_two_compatible_transformations_leave_a_fault() {
+        let pairs = Matrix::generate().pairs;
+        let all = Transformation::all();
+        for (index, &first) in all.iter().enumerate() {
+            for &second in &all[index + 1..] {
+                let both = [first, second];
+                let found = pairs.iter().find_map(|pair| {
+                    let testbed = Testbed::for_pair(pair).ok()?;
+                    let applies = both.iter().all(|one| one.applies_to(pair, testbed));
+                    applies.then_some((pair, testbed))
+                });
+                let Some((pair, testbed)) = found.filter(|_| are_compatible(&both)) else {
+                    continue;
+                };
+                let mut cell = json!({"faults": [{"fault": "main"}]});
+                let mut system = json!({});
+                for one in both {
+                    one.apply(pair, testbed, &mut cell, &mut system);
+                }
+                let faults = match cell.get("scenario") {
+                    Some(_) => &system["scenarios"][RESTATED]["faults"],
+                    None => &cell["faults"],
+                };
+                assert_eq!(faults[0]["fault"], "main", "{both:?}");
             }
         }
     }
