@@ -78,4 +78,7 @@ rules! {
     9 OBSERVED_SERVICE       "An impact says that writes continued only if they were seen throughout."
     9 NAMED_REPAIRS          "An outage that ends while another fault remains names the repair that ended it."
     9 UNUSED_RECOVERIES      "A fault that outlasts the bound without any election is no pass."
+    9 SLOW_STOPS             "A stop that the time limit cuts short says so, also if the shutdown took its time."
+    9 SUCCESSIVE_REMOVALS    "Stopping a leader that is already cut off must lead to a failover too."
+    9 SURVIVING_WRITES       "A write that is later lost was no service, and an impact shows the worst clients."
 }

@@ -2,7 +2,9 @@
 
 use analysis::faults::Fault;
 use checkers::account::{KeptMajority, kept_majority};
-use history::{EventRef, FaultEvent, History, Kind, Meaning, Process, RecordedFault, ValueRef};
+use history::{
+    EventRef, FaultEvent, History, Kind, Meaning, Process, Programs, RecordedFault, Rule, ValueRef,
+};
 
 use crate::faults::optional::OptionalFaults;
 use crate::{Exposure, FaultObligation, MissedFault, Obligations, Observation, Recovery};
@@ -30,6 +32,9 @@ pub(crate) struct Injection<'h> {
     /// The targets of a fault on links, each as sender and receiver.
     pub(crate) links: Vec<(String, String)>,
     pub(crate) begin_ns: u64,
+    /// Since when its planned duration counted. That is later than `begin_ns` if the end of the workload
+    /// healed a fault whose processes were slow to stop.
+    pub(crate) held_from_ns: u64,
     pub(crate) end_ns: u64,
     /// Whether the fault was verified both after injection and before healing.
     pub(crate) verified: bool,
@@ -116,6 +121,9 @@ impl<'h> Evidence<'h> {
             recorded.text("target")?;
             let effects = Fault::of(*recorded).effects().into_iter();
             let links = Vec::from_iter(effects.flat_map(|effect| effect.links));
+            let counts_from_last_exit = self.history.header.follows(Rule::SLOW_STOPS)
+                && FaultEvent::begin(recorded).programs() == Some(Programs::Ended)
+                && recorded.end_time() >= self.stopped_ns;
             Some(Injection {
                 nodes: if links.is_empty() {
                     recorded.targets()
@@ -124,6 +132,11 @@ impl<'h> Evidence<'h> {
                 },
                 links,
                 begin_ns: recorded.begin_time(),
+                held_from_ns: if counts_from_last_exit {
+                    recorded.begin.time()
+                } else {
+                    recorded.begin_time()
+                },
                 end_ns: recorded.end_time().min(self.history.end()),
                 verified: recorded.held(),
                 downtime_ns,

@@ -11,7 +11,7 @@ use history::{FaultEvent, RecordedFault};
 use params::format_ns;
 
 use crate::FaultObligation;
-use crate::evidence::{Evidence, was_condition_met};
+use crate::evidence::{Evidence, Injection, was_condition_met};
 
 /// A fault still counts as complete if it ends this much early, because injection takes time.
 const TOLERANCE_NS: u64 = 100_000_000;
@@ -86,7 +86,9 @@ pub(crate) fn notes_on_short_or_ineffective_faults(evidence: &Evidence<'_>) -> V
             "fault {} ({}) was cut short when the workload stopped: it lasted {} of {}",
             fault.id,
             fault.label,
-            format_ns(duration_ns_if_ended_early(evidence, fault)?),
+            format_ns(duration_ns_if_ended_early(evidence, fault, |injection| {
+                injection.held_from_ns
+            })?),
             format_ns(fault.for_ns?),
         ))
     };
@@ -149,8 +151,8 @@ fn describe_unmet_condition(evidence: &Evidence<'_>, fault: &FaultObligation) ->
 }
 
 fn describe_too_short(evidence: &Evidence<'_>, fault: &FaultObligation) -> Option<String> {
-    let lasted =
-        duration_ns_if_ended_early(evidence, fault).filter(|&ns| ns < fault.effective_ns)?;
+    let lasted = duration_ns_if_ended_early(evidence, fault, |injection| injection.begin_ns)
+        .filter(|&ns| ns < fault.effective_ns)?;
     Some(format!(
         "({}) lasted {} and needs {} to take effect: raise or remove `time-limit`",
         fault.label,
@@ -193,7 +195,11 @@ fn describe_incomplete_occurrences(
 
 /// How long a verified fault had lasted when the workload stopped; `None` if it lasted as long as
 /// planned, or if an event was to end it.
-fn duration_ns_if_ended_early(evidence: &Evidence<'_>, fault: &FaultObligation) -> Option<u64> {
+fn duration_ns_if_ended_early(
+    evidence: &Evidence<'_>,
+    fault: &FaultObligation,
+    start_ns: fn(&Injection<'_>) -> u64,
+) -> Option<u64> {
     let injection = evidence
         .injection(fault)
         .filter(|injection| injection.verified && !injection.is_ended_by_event)?;
@@ -204,7 +210,7 @@ fn duration_ns_if_ended_early(evidence: &Evidence<'_>, fault: &FaultObligation) 
         return None;
     }
     let until_ns = evidence.stopped_ns.min(injection.end_ns);
-    let lasted = until_ns.saturating_sub(injection.begin_ns);
+    let lasted = until_ns.saturating_sub(start_ns(&injection));
     let is_complete = |for_ns: u64| lasted >= for_ns - TOLERANCE_NS.min(for_ns / 10);
     (!fault.for_ns.is_some_and(is_complete)).then_some(lasted)
 }

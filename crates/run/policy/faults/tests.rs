@@ -144,6 +144,21 @@ fn failed_occurrences_are_a_blind_spot_unless_the_nemesis_reports_a_miss() {
 }
 
 #[test]
+fn a_slow_shutdown_does_not_hide_that_the_time_limit_cut_the_fault_short() {
+    // The second fault is signalled at 1 s, its processes are gone at 7 s, and the workload stops at 10 s.
+    let slow = json!({ "programs": "ended", "since_ns": SECOND });
+    let run = Run {
+        planned: 2,
+        injected: &[(1, json!({})), (2, slow)],
+        lasted_ms: 7000,
+        ..Run::default()
+    };
+    let (unmet, notes) = run.judge();
+    assert_eq!(unmet, "");
+    assert!(notes.starts_with("fault 2 (kill) was cut short"), "{notes}");
+}
+
+#[test]
 fn an_early_restart_by_kubernetes_is_a_blind_spot() {
     let judge = |fields: Value, lasted_ms| {
         let run = Run {
