@@ -68,6 +68,8 @@ use testing::script;
 use verdict::{actors, gravity, ident, shrink, ties, words};
 
 pub use ::linearizable;
+#[doc(hidden)]
+pub use analysis::damaged_nodes::DamagedNodes;
 pub use analysis::groups::SERVED_BY_GROUP;
 pub use analysis::leaders;
 #[doc(hidden)]

@@ -134,7 +134,7 @@ pub(crate) fn lost_elements(history: &History) -> Option<Losses> {
     is_certain.then(|| Losses {
         checked: history.ops_of(&["add"]).filter(|op| op.is_ok()).count() as u64,
         count: found.lost,
-        times: found.lost_times,
+        replies: found.lost_replies,
     })
 }
 
@@ -262,8 +262,8 @@ struct LossFindings<'h> {
     /// The anomaly to report: the one with the earliest read, then the earliest write.
     first: Option<Loss<'h>>,
     lost: u64,
-    /// When each lost element of a set was acknowledged.
-    lost_times: Vec<u64>,
+    /// The index of the event that acknowledged each lost element of a set.
+    lost_replies: Vec<usize>,
     lost_on_a_node: u64,
     unexpected: u64,
     recovered: u64,
@@ -354,9 +354,8 @@ fn check_sets<'h>(history: &'h History, reads: &[(Op<'h>, usize)], found: &mut L
     }
     for (element, (missing, due)) in missing.into_iter().enumerate() {
         if missing > 0 && missing == due {
-            let write = history.event(sets[element].acknowledged as usize);
             found.lost += 1;
-            found.lost_times.push(write.time());
+            found.lost_replies.push(sets[element].acknowledged as usize);
         }
         found.lost_on_a_node += u64::from(missing > 0 && missing < due);
     }

@@ -34,6 +34,16 @@ pub enum Capability {
 }
 
 impl Capability {
+    /// The capabilities that a fault with these parameters requires.
+    #[doc(hidden)]
+    pub fn needed_by(fault: &dyn Fault, params: &Params) -> Vec<Capability> {
+        let mut needed = Capability::needed_for(fault.effect(params));
+        if fault.silences_nodes(params) {
+            needed.push(Capability::Cut);
+        }
+        needed
+    }
+
     /// The capabilities that an effect requires.
     pub fn needed_for(effect: Effect) -> Vec<Capability> {
         match effect {
@@ -160,7 +170,7 @@ pub fn refuse(
             lack,
         })
     };
-    let needed = Capability::needed_for(fault.effect(params));
+    let needed = Capability::needed_by(fault, params);
     needed.into_iter().filter_map(refused).collect()
 }
 

@@ -50,10 +50,13 @@ impl Contact {
                 fact: "calls",
                 unit: "disk calls",
                 remedy: match impairment {
-                    Impairment::Full { overwrites: false } => {
+                    Impairment::Full { overwrites: false }
+                    | Impairment::NearlyFull { overwrites: false } => {
                         "set `overwrites = true` if the system preallocates its files, or raise `for`"
                     }
-                    Impairment::Full { .. } => "use a workload that writes, or raise `for`",
+                    Impairment::Full { .. } | Impairment::NearlyFull { .. } => {
+                        "use a workload that writes, or raise `for`"
+                    }
                     _ => {
                         "set `operations` to calls that the system makes, such as \"write\", or raise `for`"
                     }

@@ -101,6 +101,12 @@ pub trait Fault: Send + Sync {
         false
     }
 
+    /// Whether the fault cuts the links of its nodes, besides its effect on their processes.
+    #[doc(hidden)]
+    fn silences_nodes(&self, _params: &Params) -> bool {
+        false
+    }
+
     /// Whether the fault destroys data that a server has synced to disk.
     fn damages_data(&self) -> bool {
         false

@@ -47,6 +47,7 @@ mod routes;
 mod run;
 mod scripted;
 mod shapes;
+mod silence;
 mod spec;
 mod strike;
 mod target;

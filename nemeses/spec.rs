@@ -12,6 +12,7 @@ use crate::effect::Effect;
 use crate::error::Error;
 use crate::fault::{Fault, Injection};
 use crate::links;
+use crate::silence;
 use crate::strike::Strike;
 use crate::target::TargetKind;
 
@@ -175,6 +176,10 @@ impl Fault for FaultSpec {
 
     fn stops_agent(&self) -> bool {
         self.service_state() == Some(ServiceState::Suspended)
+    }
+
+    fn silences_nodes(&self, params: &Params) -> bool {
+        matches!(self.mechanism, Mechanism::Nodes { .. }) && silence::is_silent(params)
     }
 
     fn damages_data(&self) -> bool {

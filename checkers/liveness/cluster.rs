@@ -22,6 +22,8 @@ pub(crate) struct Episode {
     pub(crate) to: u64,
     pub(crate) fault: Option<u64>,
     pub(crate) effect: Effect,
+    /// Whether its nodes drop all packets, so that requests to a killed server hang.
+    pub(crate) is_silent: bool,
 }
 
 impl Episode {
@@ -139,6 +141,7 @@ impl<'h> Cluster<'h> {
                     to: startup.ready_at(server, kill.to),
                     fault: kill.fault,
                     effect: Effect::on(Kind::Starting, [server]),
+                    is_silent: false,
                 });
             }
         }
@@ -256,6 +259,7 @@ fn episodes_of(fault: Fault<'_>, begin: u64) -> impl Iterator<Item = Episode> {
         },
         fault: fault.id(),
         effect,
+        is_silent: fault.event().is_silent(),
     })
 }
 
@@ -268,6 +272,7 @@ fn downtime(exit: EventRef<'_>) -> Option<Episode> {
         to: start.map_or(u64::MAX, EventRef::time),
         fault: None,
         effect: Effect::on(Kind::Killed, [exit.node()?]),
+        is_silent: false,
     })
 }
 
@@ -297,6 +302,9 @@ fn periods<'h>(history: &'h History, episodes: &[Episode], nodes: &[&str]) -> Ve
         let mut conditions = Conditions::new(timeouts);
         for &at in &active {
             conditions.add(episodes[at].fault, &episodes[at].effect);
+        }
+        for &at in active.iter().filter(|&&at| episodes[at].is_silent) {
+            conditions.silence(&episodes[at].effect.nodes);
         }
         let system_fault = active.iter().copied().rfind(|&at| {
             episodes[at].effect.kind != Kind::Damaged && episodes[at].effect.is_among(nodes)

@@ -2,12 +2,14 @@
 //!
 //! `checkers::impact` adds the lost and stale writes, and combines the workloads of a run.
 
+mod clients;
+mod fault_set;
 mod figures;
 mod leaders;
+mod lost;
 mod outages;
 mod pace;
 
-use analysis::faults::{Fault, faults};
 use analysis::groups::GroupNames;
 use analysis::host::runnable::RunnableTime;
 use analysis::host_problems::workload_end_time;
@@ -15,11 +17,13 @@ use analysis::spans::covered_ns;
 use history::{History, Meaning, Rule};
 use verdict::words::ms;
 
-pub use self::figures::{Cause, Impact, Outage, Resumed};
+use self::clients::Clients;
+use self::fault_set::{FaultSet, fault_sets};
+pub use self::figures::{Cause, Impact, Outage, Resumed, Slowdown};
 use self::leaders::Leadership;
-use self::outages::Outages;
+use self::outages::{Outages, is_observed};
 use crate::cluster::Cluster;
-use crate::params::{EVENT_SOURCES, SECOND};
+use crate::params::SECOND;
 use crate::requests::Requests;
 use crate::timeline::Timeline;
 use crate::units::{Scope, Unit};
@@ -28,43 +32,6 @@ use crate::writes::WriteClassifier;
 
 /// A host that held the nodes up for longer than this may have changed a figure.
 const HOST_DELAY_MAX: u64 = SECOND / 10;
-
-/// Faults that overlap. Whatever happens until the next such set begins is attributed to them.
-struct FaultSet<'h> {
-    faults: Vec<Fault<'h>>,
-    from: u64,
-    healed: u64,
-    until: u64,
-}
-
-fn fault_sets(history: &History) -> Vec<FaultSet<'_>> {
-    let mut all = faults(history);
-    all.retain(Fault::was_attempted);
-    all.sort_by_key(|it| it.begin_time());
-    let mut sets: Vec<FaultSet<'_>> = Vec::new();
-    for fault in all {
-        if let Some(last) = sets.last_mut() {
-            if fault.begin_time() <= last.healed {
-                last.healed = last.healed.max(fault.end_time());
-                last.faults.push(fault);
-                continue;
-            }
-            last.until = fault.begin_time();
-        }
-        sets.push(FaultSet {
-            faults: vec![fault],
-            from: fault.begin_time(),
-            healed: fault.end_time().max(fault.begin_time()),
-            until: u64::MAX,
-        });
-    }
-    sets
-}
-
-/// Whether the operations are those of an application that schism only observed.
-fn is_observed(history: &History) -> bool {
-    history.header.params.contains_key(EVENT_SOURCES)
-}
 
 /// When the workload stopped. An application does not stop then, and may resume only afterwards.
 fn end_of_writes(history: &History) -> u64 {
@@ -93,7 +60,14 @@ pub fn withdraw_continued_service(impact: &mut Impact) {
 }
 
 /// The impact of each set of overlapping faults on one workload, without lost and stale writes.
-pub fn measure<'h>(history: &'h History) -> Vec<Impact> {
+pub fn measure(history: &History) -> Vec<Impact> {
+    measure_without(history, &[])
+}
+
+/// Like [`measure`], as if the writes had been refused whose replies are the events `lost`. Those
+/// indices must be sorted.
+#[doc(hidden)]
+pub fn measure_without<'h>(history: &'h History, lost: &[usize]) -> Vec<Impact> {
     let sets = fault_sets(history);
     let Some(first) = sets.first() else {
         return Vec::new();
@@ -101,7 +75,8 @@ pub fn measure<'h>(history: &'h History) -> Vec<Impact> {
     let now = end_of_writes(history);
     let cluster = Cluster::of(history);
     let timelines = Timeline::of_groups(&cluster);
-    let requests = Requests::of(history, &Timeline::combined(&timelines), first.from, now);
+    let mut requests = Requests::of(history, &Timeline::combined(&timelines), first.from, now);
+    let losses = lost::LostWrites::refuse(&mut requests.all, lost);
     // A follower without a leader can still answer "empty" or "mismatch", which writes nothing, and
     // a client may deliver a message whose removal failed.
     let attempts = requests.all.iter().filter(|it| {
@@ -113,7 +88,10 @@ pub fn measure<'h>(history: &'h History) -> Vec<Impact> {
     let names = GroupNames::of(history);
     let leadership = Leadership::of(&cluster, &timelines, &writes, &names);
     let outages = |unit: &Unit<'_, 'h>| {
-        let probed = unit.with_probes(history);
+        let mut probed = unit.with_probes(history);
+        if let Some(probed) = &mut probed {
+            losses.fail_probes(&mut probed.probes);
+        }
         Outages::of(&leadership, probed.as_ref().unwrap_or(unit), &sets, now)
     };
     let of_system = outages(&writes);
@@ -140,6 +118,10 @@ pub fn measure<'h>(history: &'h History) -> Vec<Impact> {
         let own = own.filter(|it| names.group_of(it.op) == Some(name));
         outages(&Unit::of_writes("write", Scope::Group(name), own))
     }));
+    let clients = history
+        .header
+        .follows(Rule::SURVIVING_WRITES)
+        .then(|| Clients::of(&requests.all, &writes, first.from, outages));
     let host = RunnableTime::of(history);
     let measure_set = |set: &FaultSet<'_>| {
         let mut impact = leadership.during(set);
@@ -155,6 +137,10 @@ pub fn measure<'h>(history: &'h History) -> Vec<Impact> {
         impact.worst_group = in_groups.max_by_key(|it| (it.resumed, it.ms));
         if needs_evidence && (is_resource_unseen || impact.outage.is_none()) {
             withdraw_continued_service(&mut impact);
+        }
+        if let Some(clients) = &clients {
+            impact.worst_clients = clients.worst_outage(set, &impact);
+            impact.slowdown = clients.slowdown(set);
         }
         let outage_ms = impact.worst_outage().map_or(0, |it| it.ms);
         let resumed = set.from.saturating_add(outage_ms.saturating_mul(1_000_000));

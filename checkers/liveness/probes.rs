@@ -65,7 +65,11 @@ impl<'h> Probe<'h> {
     /// The probes within a scope, in order of their start.
     pub(crate) fn all(history: &'h History, scope: Scope<'_>) -> Vec<Probe<'h>> {
         let mut all = Vec::from_iter(history.harness_events().filter_map(Probe::of));
-        all.retain(|it| !matches!(scope, Scope::Group(name) if it.group != Some(name)));
+        all.retain(|probe| match scope {
+            Scope::Group(name) => probe.group == Some(name),
+            Scope::Server(name) => probe.server == name,
+            _ => true,
+        });
         all.sort_by_key(|it| it.start);
         all
     }

@@ -5,6 +5,7 @@
 //! 200-300 A put r {"token":1} -> fail stale-token      a failed one
 //! 400-500 A release L null -> info timeout             an indeterminate one
 //! 600- A read x                                        one without a response
+//! 650-660 A add s 1 -> 1 @>n2                          only its response names a node
 //! 700 A lost L                                         an unsolicited event
 //! 800 observer leader - {"leader":"n1","term":5} @n1   an observation, about a node
 //! ```
@@ -46,8 +47,15 @@ pub fn history(workload: &str, script: &str) -> History {
 
 fn parse_line(line: &str, events: &mut Vec<Event>) {
     let (line, node) = match line.rsplit_once(" @") {
-        Some((line, node)) => (line, Some(node.to_owned())),
+        Some((line, node)) => (line, Some(node)),
         None => (line, None),
+    };
+    let node_of = |kind: Kind| {
+        let node = node?;
+        match node.strip_prefix('>') {
+            Some(responder) => (kind != Kind::Invoke).then_some(responder),
+            None => Some(node),
+        }
     };
     let (asked, answer) = match line.split_once(" -> ") {
         Some((asked, answer)) => (asked, Some(answer.trim())),
@@ -64,7 +72,7 @@ fn parse_line(line: &str, events: &mut Vec<Event>) {
         process: process
             .parse()
             .map_or_else(|_| Process::Name(process.to_owned()), Process::Number),
-        node: node.clone(),
+        node: node_of(kind).map(str::to_owned),
         kind,
         f: f.to_owned(),
         key: (key != "-").then(|| Value::from(key)),

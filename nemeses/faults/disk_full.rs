@@ -17,11 +17,18 @@ pub(super) static FAULT: FaultSpec = FaultSpec {
     name: "disk-full",
     about: "fails allocations in the data directory with ENOSPC",
     evidence: EVIDENCE,
-    params: &[Param {
-        name: "overwrites",
-        kind: ParamKind::Bool(false),
-        about: "also fail writes to allocated space, as a copy-on-write file system does; this affects preallocated logs such as etcd's",
-    }],
+    params: &[
+        Param {
+            name: "overwrites",
+            kind: ParamKind::Bool(false),
+            about: "also fail writes to allocated space, as a copy-on-write file system does; this affects preallocated logs such as etcd's",
+        },
+        Param {
+            name: "nearly",
+            kind: ParamKind::Bool(false),
+            about: "spare files under 16 KiB, so that a server can write its pid file and restart, but cannot extend its log",
+        },
+    ],
     default_target: "leader",
     random_targets: &["leader", "one", "minority"],
     random_params: &[r#"{"overwrites":true}"#],
@@ -31,7 +38,12 @@ pub(super) static FAULT: FaultSpec = FaultSpec {
         lead: None,
         action: |params| {
             let overwrites = params.bool("overwrites");
-            Ok(Action::Disk(Disk::Impair(Impairment::Full { overwrites })))
+            let impairment = if params.bool("nearly") {
+                Impairment::NearlyFull { overwrites }
+            } else {
+                Impairment::Full { overwrites }
+            };
+            Ok(Action::Disk(Disk::Impair(impairment)))
         },
     },
 };

@@ -9,6 +9,7 @@ use crate::effect::{ANY_EXIT, Effect};
 use crate::installed::SIGKILL;
 use crate::pods;
 use crate::processes::{COMMAND, PROCESS, ServiceTermination};
+use crate::silence::{SILENT, SilentHost};
 use crate::spec::{FaultSpec, Mechanism};
 
 const RESTART: Param = Param {
@@ -21,19 +22,34 @@ const RESTART: Param = Param {
 const EVIDENCE: &str = "\
 schism verifies that the processes are gone, and that nothing else respawns them. On
 [Kubernetes](kubernetes.md#faults), the fault lasts until the kubelet restarts the container,
-whatever `for` says.";
+whatever `for` says.
+
+A crashed process resets its connections, so its peers notice at once. A host that fails sends nothing,
+and they need their timeouts: `silent` cuts all links of the nodes before the kill, verifies them like a
+[partition](#cut), and restores them before the restart. It is unavailable with `--attach`.";
 
 pub(super) static FAULT: FaultSpec = FaultSpec {
     name: "kill",
     about: "kills all processes of a service or client with SIGKILL, and restarts it later",
     evidence: EVIDENCE,
-    params: &[PROCESS, COMMAND, RESTART],
+    params: &[PROCESS, COMMAND, RESTART, SILENT],
     default_target: "leader",
     random_targets: &["leader", "one", "minority", "all"],
     random_params: &[],
     requirements: &[],
     mechanism: Mechanism::Nodes {
-        check: |_| Ok(()),
+        check: |params| {
+            let is_partial = [PROCESS, COMMAND]
+                .iter()
+                .any(|param| !params.text(param.name).is_empty());
+            if params.bool(SILENT.name) && is_partial {
+                return Err(
+                    "`silent` stops a whole node, so it excludes `process` and `command`"
+                        .to_owned(),
+                );
+            }
+            Ok(())
+        },
         effect: |params| {
             Effect::Ended {
                 // A service may exit in any orderly way when one of its programs is killed.
@@ -49,7 +65,14 @@ pub(super) static FAULT: FaultSpec = FaultSpec {
                 return pods::terminate(strike, None);
             }
             let restarted = strike.params().bool(RESTART.name);
-            ServiceTermination::new(strike, restarted).into_injection(SIGKILL, Duration::ZERO)
+            let is_silent = strike.params().bool(SILENT.name);
+            let kill =
+                ServiceTermination::new(strike, restarted).into_injection(SIGKILL, Duration::ZERO);
+            if is_silent {
+                Box::new(SilentHost::around(kill))
+            } else {
+                kill
+            }
         },
     },
 };

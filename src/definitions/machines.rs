@@ -86,7 +86,7 @@ pub fn nodes_needing_namespaces(cell: &Cell) -> Vec<String> {
     let assigned = hosts_of(cell);
     let roster = cell.roster_with_spares();
     let has_link_faults = cell.possible_faults().any(|(fault, params)| {
-        let needed = Capability::needed_for(fault.effect(&params));
+        let needed = Capability::needed_by(fault, &params);
         needed.iter().any(|one| LINK_CAPABILITIES.contains(one))
     });
     if !has_link_faults && roster.others.iter().all(|name| name == VAULT) {

@@ -114,7 +114,7 @@ async fn faults_unsupported_over_ssh(suite: &Suite) -> Vec<Warning> {
     let needs_more = |cell: &Cell| {
         let agents = [Capability::Freeze, Capability::Kill, Capability::Restart];
         cell.possible_faults().any(|(fault, params)| {
-            let needed = Capability::needed_for(fault.effect(&params));
+            let needed = Capability::needed_by(fault, &params);
             needed.iter().any(|needed| !agents.contains(needed))
         })
     };
@@ -188,7 +188,7 @@ fn shared_clock_errors(cell: &Cell) -> Vec<Warning> {
 async fn faults_unsupported_locally(suite: &Suite) -> Vec<Warning> {
     let needs_clock = |cell: &Cell| {
         cell.possible_faults().any(|(fault, params)| {
-            let needed = Capability::needed_for(fault.effect(&params));
+            let needed = Capability::needed_by(fault, &params);
             needed.contains(&Capability::Clock) || needed.contains(&Capability::MachineClock)
         })
     };

@@ -18,6 +18,13 @@ pub struct Impact {
     pub outage: Option<Outage>,
     /// The longest time without a write in one consensus group, if the system has several.
     pub worst_group: Option<Outage>,
+    /// The longest time without a write for one client, or for the clients of one healthy server, if
+    /// that was much longer than `outage`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub worst_clients: Option<Outage>,
+    /// The latency of writes, if the faults raised it a lot.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub slowdown: Option<Slowdown>,
     /// Whether another server took over during the fault; `None` unless the fault removed a leader and
     /// left a quorum.
     pub failover: Option<bool>,
@@ -27,6 +34,12 @@ pub struct Impact {
     pub elections: Option<u64>,
     /// The acknowledged writes that were lost.
     pub lost_writes: Option<u64>,
+    /// The length of the time in which the lost writes were acknowledged, if it is known which they were.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub lost_ms: Option<u64>,
+    /// When the first of them was acknowledged, since the start of the run.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub first_lost_ms: Option<u64>,
     /// How many acknowledged writes of the whole run were checked for loss.
     pub checked_writes: Option<u64>,
     /// The time during which two servers accepted writes as leaders.
@@ -52,6 +65,17 @@ pub struct Cause {
     pub leader: Option<String>,
 }
 
+/// The median latency of the acknowledged writes.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct Slowdown {
+    /// Before the first fault of the run.
+    pub usual_ms: u64,
+    /// While the faults were in place.
+    pub ms: u64,
+}
+
 /// The time between two consecutive writes.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -60,6 +84,9 @@ pub struct Outage {
     /// The consensus group; `None` for the whole system.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub group: Option<String>,
+    /// The server whose clients waited, if the outage is theirs.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub server: Option<String>,
     /// Its length. If writes never resumed, this is the time until the clients stopped.
     pub ms: u64,
     /// By how much the system's real outage may have been shorter, because no fresh write was sent.

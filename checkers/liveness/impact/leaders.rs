@@ -6,10 +6,12 @@ use analysis::faults::Fault;
 use analysis::groups::GroupNames;
 use analysis::leaders::{Claim, Leaders, claims};
 use analysis::spans::{Spans, covered_ns, join};
+use history::Rule;
 use quorum::{Cause as Impairment, Leader};
 use verdict::words::ms;
 
-use super::{Cause, FaultSet, Impact};
+use super::fault_set::FaultSet;
+use super::figures::{Cause, Impact};
 use crate::cluster::Cluster;
 use crate::params::SECOND;
 use crate::probes::Probe;
@@ -104,11 +106,27 @@ impl<'a, 'h> Leadership<'a, 'h> {
         Impact {
             faults: set.faults.iter().map(|it| self.cause(it)).collect(),
             new_leader_ms: successions.max().map(ms),
-            failover: removals.map(|it| it.replaced.is_some()).min(),
+            failover: removals
+                .filter(|removal| !self.is_taken_over(removal))
+                .map(|it| it.replaced.is_some())
+                .min(),
             elections: self.elections.as_ref().map(count),
             two_leaders_ms: rivalry.map(|it| ms(time_in(&it.accepted))),
             ..Impact::default()
         }
+    }
+
+    /// Whether another fault kept the leader away when this one was repaired.
+    fn is_taken_over(&self, removal: &Removal<'_>) -> bool {
+        self.cluster
+            .history
+            .header
+            .follows(Rule::SUCCESSIVE_REMOVALS)
+            && self.removals.iter().any(|other| {
+                (other.group, other.leader) == (removal.group, removal.leader)
+                    && other.from <= removal.to
+                    && removal.to < other.to
+            })
     }
 
     fn cause(&self, fault: &Fault<'_>) -> Cause {

@@ -6,10 +6,11 @@ use history::{History, Meaning, Rule};
 use rustc_hash::FxHashSet;
 use verdict::words::ms;
 
+use super::fault_set::FaultSet;
+use super::figures::{Cause, Outage, Resumed};
 use super::leaders::Leadership;
 use super::pace::Pace;
-use super::{Cause, FaultSet, Outage, Resumed, is_observed};
-use crate::params::SECOND;
+use crate::params::{EVENT_SOURCES, SECOND};
 use crate::probes::{self, Probe};
 use crate::removals::repair_time;
 use crate::requests::{Reply, Request};
@@ -148,6 +149,11 @@ impl Outages {
         let limit = self.usual.max(SECOND).max((set.healed - set.from) / 2);
         (longest <= limit).then_some(longest)
     }
+}
+
+/// Whether the operations are those of an application that schism only observed.
+pub(super) fn is_observed(history: &History) -> bool {
+    history.header.params.contains_key(EVENT_SOURCES)
 }
 
 /// The times of those services that changed something. The refusal of a lock that is held did not.

@@ -224,6 +224,48 @@ fn a_fault_lasts_until_the_failover_or_the_bound_decides() {
 }
 
 #[test]
+fn the_kill_of_a_leader_that_is_cut_off_awaits_the_failover() {
+    let effect = json!({"kind": "cut", "links": [["n1", "n2"], ["n1", "n3"]]});
+    let lag = [(1700, "begin"), (2400, "end")].map(|(at, phase)| {
+        let fault = json!({"id": 2, "phase": phase, "target": "n1-n2,n1-n3", "effects": [effect]});
+        format!("{at} nemesis cut - {fault}\n")
+    });
+    let until = |end| Run { end, ..FAILOVER }.simulate(&lag.concat()).0;
+    assert!(failover::is_undecided(&until(3000), 1));
+    assert!(!failover::is_undecided(&until(4000), 1));
+    assert_eq!(measure(&until(15_000))[0].failover, Some(true));
+}
+
+/// The only client chooses its server, and its write to the follower n3 hangs for 5 s.
+#[test]
+fn a_write_may_hang_at_a_silent_server_but_not_at_one_that_refuses_it() {
+    let verdict = |is_silent: bool| {
+        let mut lines = vec![HEADER.to_owned()];
+        let effect = json!({"kind": "killed", "nodes": ["n3"]});
+        for (at, phase) in [(2000, "begin"), (20_000, "end")] {
+            let fault = json!({"id": 1, "phase": phase, "target": "n3", "effects": [effect], "silent": is_silent});
+            lines.push(format!("{at} nemesis kill - {fault}"));
+        }
+        for at in (0..24_000).step_by(100) {
+            for server in ["n1", "n2"] {
+                lines.push(format!(
+                    r#"{at} observer leader - {{"leader":"n1","term":1}} @{server}"#
+                ));
+            }
+            match at {
+                ..2100 => lines.push(format!("{at}-{} 0 add - {at} -> 1", at + 2)),
+                2100 => lines.push(format!("{at}-7099 0 add - {at} -> info timeout")),
+                7200.. => lines.push(format!("{at}-{} 9 add - {at} -> 1", at + 2)),
+                _ => {}
+            }
+        }
+        run_checker("availability", &script::history("set", &lines.join("\n"))).verdict
+    };
+    assert_eq!(verdict(false), Verdict::Invalid);
+    assert_eq!(verdict(true), Verdict::Valid);
+}
+
+#[test]
 fn an_isolated_leader_that_is_never_replaced_is_no_pass() {
     let run = Run {
         kills: false,
@@ -247,6 +289,105 @@ fn two_leaders_and_their_lost_writes_are_measured() {
         "{impact:?}"
     );
     assert_eq!(impact.lost_writes, Some(117));
+}
+
+#[test]
+fn a_write_that_is_lost_later_was_no_service() {
+    for probes in [false, true] {
+        let isolated = Run {
+            kills: false,
+            election: Some(6000),
+            probes,
+            ..FAILOVER
+        };
+        let kept = isolated.impact();
+        assert_eq!(kept.outage.unwrap().resumed, Resumed::Uninterrupted);
+        assert_eq!(kept.lost_ms, None);
+        let lost = Run {
+            replicated: FAULT,
+            ..isolated
+        }
+        .impact();
+        let outage = lost.outage.unwrap();
+        assert!(outage.ms.abs_diff(4000) < 300, "{outage:?}");
+        assert!(outage.precision_ms < 500, "{outage:?}");
+        assert_eq!(outage.resumed, Resumed::DuringFault);
+        assert!(lost.lost_ms.unwrap().abs_diff(7000) < 100);
+        assert!(lost.first_lost_ms.unwrap().abs_diff(FAULT) < 60);
+    }
+}
+
+#[test]
+fn writes_from_before_a_fault_count_as_loss_and_not_as_outage() {
+    let impact = Run {
+        replicated: 500,
+        ..FAILOVER
+    }
+    .impact();
+    assert!(impact.lost_ms.unwrap().abs_diff(1500) < 60, "{impact:?}");
+    assert_eq!(impact.outage, FAILOVER.impact().outage);
+    assert_eq!(impact.worst_clients, None, "n1 was killed");
+}
+
+#[test]
+fn the_clients_of_one_server_and_slow_writes_are_shown() {
+    // The link between n1 and n3 is cut from 2 s to 9 s.
+    let impact = |reply_of_n3: &str, latency: u64| {
+        let effect = json!({"kind": "cut", "links": [["n1", "n3"], ["n3", "n1"]]});
+        let mut lines = vec![HEADER.to_owned()];
+        for (at, phase) in [(2000, "begin"), (9000, "end")] {
+            let fault = json!({"id": 1, "phase": phase, "target": "n1-n3", "effects": [effect]});
+            lines.push(format!("{at} nemesis cut - {fault}"));
+        }
+        for at in (0..12_000).step_by(50) {
+            let server = at / 50 % 3 + 1;
+            let is_faulty = (2000..9000).contains(&at);
+            let reply = if is_faulty && server == 3 {
+                reply_of_n3
+            } else {
+                "1"
+            };
+            let end = at + if is_faulty { latency } else { 2 };
+            lines.push(format!("{at}-{end} {at} add - {at} -> {reply} @n{server}"));
+        }
+        measure(&script::history("set", &lines.join("\n"))).remove(0)
+    };
+    let healthy = impact("1", 2);
+    assert_eq!((healthy.worst_clients, healthy.slowdown), (None, None));
+    let stalled = impact("fail unavailable", 2);
+    assert_eq!(stalled.outage.unwrap().resumed, Resumed::Uninterrupted);
+    let worst = stalled.worst_clients.unwrap();
+    assert_eq!(worst.server.as_deref(), Some("n3"));
+    assert!(worst.ms.abs_diff(7000) < 300, "{worst:?}");
+    let slowdown = impact("1", 200).slowdown.unwrap();
+    assert_eq!((slowdown.usual_ms, slowdown.ms), (2, 200));
+}
+
+#[test]
+fn a_client_that_stays_with_a_lost_leader_is_shown() {
+    let impact = |stays_until: u64| {
+        let effect = json!({"kind": "killed", "nodes": ["n1"]});
+        let mut lines = vec![HEADER.to_owned()];
+        for (at, phase) in [(2000, "begin"), (9000, "end")] {
+            let fault = json!({"id": 1, "phase": phase, "target": "n1", "effects": [effect]});
+            lines.push(format!("{at} nemesis kill - {fault}"));
+        }
+        for at in (0..12_000).step_by(50) {
+            let thread = at / 50 % 3;
+            let resumes = if thread == 0 { stays_until } else { 3000 };
+            let reply = match at {
+                ..2000 => "1 @>n1",
+                _ if at < resumes => "fail unavailable",
+                _ => "1 @>n2",
+            };
+            lines.push(format!("{at}-{} {thread} add - {at} -> {reply}", at + 2));
+        }
+        measure(&script::history("set", &lines.join("\n"))).remove(0)
+    };
+    assert_eq!(impact(3500).worst_clients, None);
+    let worst = impact(10_000).worst_clients.unwrap();
+    assert_eq!((worst.server, worst.resumed), (None, Resumed::AfterRepair));
+    assert!(worst.ms.abs_diff(8000) < 200, "{}", worst.ms);
 }
 
 #[test]

@@ -92,6 +92,12 @@ impl<'h> FaultEvent<'h> {
         self.0.get("instant").and_then(ValueRef::as_bool) == Some(true)
     }
 
+    /// Whether the fault's nodes also drop all packets, like hosts that have failed.
+    #[doc(hidden)]
+    pub fn is_silent(self) -> bool {
+        self.0.get("silent").and_then(ValueRef::as_bool) == Some(true)
+    }
+
     /// Whether the event belongs to one occurrence of a periodic fault.
     pub fn is_periodic(self) -> bool {
         self.0.get("occurrence").is_some()

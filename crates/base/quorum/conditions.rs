@@ -149,6 +149,12 @@ impl Conditions {
         self.node(node).is_none_or(|it| it.cause != Cause::Down)
     }
 
+    /// Records that these nodes do not even refuse a connection, although they were killed.
+    #[doc(hidden)]
+    pub fn silence(&mut self, nodes: &[String]) {
+        self.killed.retain(|node| !nodes.contains(node));
+    }
+
     /// Whether a node refuses connections at once, unlike a paused one.
     pub fn is_killed(&self, node: &str) -> bool {
         self.killed.contains(node)

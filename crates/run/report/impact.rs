@@ -150,13 +150,42 @@ fn describe_outages(impact: &Impact) -> Option<String> {
     }
 }
 
-/// The lost writes: `0 of 640`.
+/// The lost writes: `0 of 640`, or `60 of 640 (1.2 s)` with the time in which they were acknowledged.
 pub fn loss_text(impact: &Impact) -> Option<String> {
-    let lost = format_thousands(impact.lost_writes?);
-    Some(match impact.checked_writes {
-        Some(checked) => format!("{lost} of {}", format_thousands(checked)),
-        None => lost,
-    })
+    let mut text = format_thousands(impact.lost_writes?);
+    if let Some(checked) = impact.checked_writes {
+        text += &format!(" of {}", format_thousands(checked));
+    }
+    if let Some(ms) = impact.lost_ms {
+        text += &format!(" ({})", format_time(ms));
+    }
+    Some(text)
+}
+
+/// What the outage does not show: single clients that waited longer, and slow writes.
+#[doc(hidden)]
+pub fn hidden_costs(impact: &Impact) -> Vec<String> {
+    let mut costs = Vec::new();
+    if let Some(outage) = &impact.worst_clients {
+        let clients = match &outage.server {
+            Some(server) => format!("the clients of {server}"),
+            None => "one client".to_owned(),
+        };
+        let time = match outage.resumed {
+            // The workload may end before a server that still takes writes is demoted.
+            Resumed::Never => format!("at least {}", format_time(outage.ms)),
+            _ => outage_text(outage),
+        };
+        costs.push(format!("{clients} waited for {time}"));
+    }
+    if let Some(slowdown) = impact.slowdown {
+        costs.push(format!(
+            "writes took {} instead of {}",
+            format_time(slowdown.ms),
+            format_time(slowdown.usual_ms)
+        ));
+    }
+    costs
 }
 
 /// What the faults cost: `writes stopped for 1.2 s, 0 of 640 lost, 1 election`. It leaves out what
@@ -173,7 +202,8 @@ pub fn cost(impact: &Impact) -> String {
         (impact.stale_writes).map(|stale| format!("{} accepted", plural(stale, "stale write"))),
         if_any(impact.elections).map(|elections| plural(elections, "election")),
     ];
-    match Vec::from_iter(parts.into_iter().flatten()).join(", ") {
+    let parts = parts.into_iter().flatten().chain(hidden_costs(impact));
+    match Vec::from_iter(parts).join(", ") {
         cost if cost.is_empty() => format!("the effect on writes was {NOT_MEASURED}"),
         cost if impact.busy_host => format!("{cost} ({BUSY_HOST})"),
         cost => cost,

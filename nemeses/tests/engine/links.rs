@@ -40,6 +40,29 @@ async fn a_link_fault_is_verified_only_if_it_has_an_effect() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_silent_kill_cuts_every_link_of_its_node_and_verifies_that() {
+    let silent_kill = || raw_fault("1s", "kill", "n1", "4s", json!({ "silent": true }));
+    let cluster = FakeCluster::new(2, 1);
+    let fixture = Fixture::new(&cluster, [silent_kill()]);
+    assert_verified_and_healed(&fixture.run().await);
+    fixture.assert_restored();
+    assert_eq!(
+        cluster.calls(),
+        [
+            "apply n1>n2 n1>c1 n2>n1 c1>n1",
+            "kill n1",
+            "apply ",
+            "restart n1"
+        ]
+    );
+
+    let leaky = FakeCluster::new(2, 1);
+    leaky.set_misbehavior(|misbehavior| misbehavior.ignores_matrix = true);
+    let finished = Fixture::new(&leaky, [silent_kill()]).run().await;
+    assert_unverified(outcome(&finished, 1), "still passed");
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_fault_that_affects_other_ports_is_not_verified() {
     for (fault, _) in FAULTS {
         let broken =

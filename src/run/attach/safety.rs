@@ -313,6 +313,7 @@ fn fault_rejections(
             (Permission::OptIn(_), Effect::Degraded { exits: [_, ..] }) => format!("`{name}` makes services exit without stopping their supervisor: use `kill` or `restart`"),
             (Permission::OptIn(why), _) if allowed.iter().all(|one| one.get_ref() != name) => format!("`{name}` {why}: if that is acceptable, add it to `allow-faults` in the attach file"),
             _ if name == "kill" && cell.system.fault(name).is_none() && !params.text("command").is_empty() => "`kill` cannot keep one program of an attached service down: remove `command`".to_owned(),
+            _ if fault.silences_nodes(&params) => format!("`{name}` cannot silence an attached host: remove `silent`, or use `partition`"),
             (_, effect) if effect.stays() && file.kubernetes().is_some() => "the kubelet restarts a killed server: remove `restart = false`".to_owned(),
             _ => continue,
         });

@@ -57,6 +57,8 @@ impl RecoveryPhase {
         let experiment = Experiment::start(run);
         let mut examiner = Examiner::start(&run.cell);
         let mut unwritten_rounds = 0;
+        let election_timeout = run.cell.system_timing().election_timeout;
+        let rivals_until_ns = clock.now() + checkers::rival_leaders_limit(election_timeout);
         loop {
             tokio::time::sleep(FLUSH_WITHIN).await;
             let now_ns = clock.now();
@@ -84,7 +86,10 @@ impl RecoveryPhase {
                     )
                 }
             };
-            if !is_open || !experiment.pause(took).await {
+            // A former leader loses every write that it takes, so an impact must see it step down.
+            let awaits_step_down =
+                run.cell.sends_probes && leaders.has_rival_leaders() && now_ns < rivals_until_ns;
+            if !(is_open || awaits_step_down) || !experiment.pause(took).await {
                 self.window = Some(window);
                 self.was_led = is_led && !self.is_stuck;
                 return;

@@ -50,6 +50,11 @@ pub enum Impairment {
         /// Whether overwriting allocates space, as on a copy-on-write file system.
         overwrites: bool,
     },
+    /// Like [`Impairment::Full`], but small files can still be created and written.
+    NearlyFull {
+        /// Whether overwriting a large file allocates space.
+        overwrites: bool,
+    },
     /// Like [`Impairment::Error`], and a failed sync marks its writes as clean, as Linux does.
     Discard {
         /// The affected calls.

@@ -88,7 +88,7 @@ impl PassthroughFs {
             &files,
             move |state, gate| {
                 let created = state.and_then(|LayerState { inodes, rules, .. }| {
-                    rules.inject_error(Caller::of_thread(thread), CallKind::Allocate)?;
+                    rules.inject_error(Caller::of_thread(thread), CallKind::NEW_ENTRY)?;
                     let path = inodes.child_path(parent, &name)?;
                     create(&path)?;
                     if (uid, gid) != (geteuid().as_raw(), getegid().as_raw()) {
@@ -487,12 +487,18 @@ impl Filesystem for PassthroughFs {
         mode: i32,
         reply: ReplyEmpty,
     ) {
-        let call =
-            match self.with_inodes(|inodes| Ok(inodes.get(ino)?.classify_write(offset + len))) {
-                Ok(_) if mode & libc::FALLOC_FL_PUNCH_HOLE != 0 => CallKind::Overwrite,
-                Ok(call) => call,
-                Err(error) => return reply.error(error.into()),
-            };
+        let call = match self
+            .with_inodes(|inodes| Ok(inodes.get(ino)?.classify_write(offset + len)))
+        {
+            Ok(CallKind::Write { file_bytes, .. }) if mode & libc::FALLOC_FL_PUNCH_HOLE != 0 => {
+                CallKind::Write {
+                    allocates: false,
+                    file_bytes,
+                }
+            }
+            Ok(call) => call,
+            Err(error) => return reply.error(error.into()),
+        };
         let (thread, caller) = (Some(request.pid()), Caller::of_handle(handle));
         self.submit_call(thread, caller, call, move |inodes| {
             let done = inodes.and_then(|inodes| inodes.get(ino)?.allocate(offset, len, mode));

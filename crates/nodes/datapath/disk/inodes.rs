@@ -66,9 +66,11 @@ impl Inode {
 
     /// Classifies a write up to `end` as an overwrite or an allocation. Holes count as allocated.
     pub fn classify_write(&self, end: u64) -> CallKind {
-        match self.file.metadata() {
-            Ok(file) if end <= file.len().max(file.blocks() * 512) => CallKind::Overwrite,
-            _ => CallKind::Allocate,
+        let metadata = self.file.metadata();
+        let (length, blocks) = metadata.map_or((0, 0), |file| (file.len(), file.blocks()));
+        CallKind::Write {
+            allocates: end > length.max(blocks * 512),
+            file_bytes: end.max(length),
         }
     }
 

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use nix::fcntl::{PosixFadviseAdvice, posix_fadvise};
 
+use super::rules::LARGE_FILE_BYTES;
 use crate::actions::disk::Impairment;
 use crate::clock::monotonic_ns;
 use crate::error::Refusal;
@@ -47,10 +48,24 @@ impl ProbeFile {
         file.read_exact_at(&mut [0; SYNCED.len()], 0)
     }
 
+    fn write_large(&self) -> io::Result<()> {
+        let file = File::create_new(&self.0)?;
+        fs::remove_file(&self.0)?;
+        file.write_all_at(SYNCED, LARGE_FILE_BYTES)?;
+        file.sync_data()
+    }
+
     /// Performs probe I/O and describes the impairment's effect. Fails if there was none.
     pub fn verify_impairment(&self, impairment: Impairment) -> Result<String, Refusal> {
         let start_ns = monotonic_ns();
-        let result = self.write_sync_read();
+        let result = match impairment {
+            Impairment::NearlyFull { .. } => {
+                self.write_sync_read()
+                    .map_err(Refusal::io("write a small probe file"))?;
+                self.write_large()
+            }
+            _ => self.write_sync_read(),
+        };
         let took = Duration::from_nanos(monotonic_ns() - start_ns);
         let errno = result.as_ref().err().and_then(io::Error::raw_os_error);
         let affected = match impairment {
@@ -58,7 +73,7 @@ impl ProbeFile {
                 result.is_ok() && took >= cap_probe_delay(wanted)
             }
             Impairment::Error { .. } | Impairment::Discard { .. } => errno == Some(libc::EIO),
-            Impairment::Full { .. } => errno == Some(libc::ENOSPC),
+            Impairment::Full { .. } | Impairment::NearlyFull { .. } => errno == Some(libc::ENOSPC),
         };
         let observed = match result {
             Ok(()) => format!("I/O on a probe file took {} ms", took.as_millis()),

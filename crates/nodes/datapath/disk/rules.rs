@@ -21,6 +21,10 @@ use crate::tree;
 /// How often waiting threads are checked for signals.
 const POLL_NS: u64 = 20_000_000;
 
+/// A nearly full disk has no room for a file of this length. Pid files, settings and PostgreSQL's
+/// control file are shorter, and logs soon longer.
+pub const LARGE_FILE_BYTES: u64 = 16 << 10;
+
 /// The process that opened a file, encoded in the file handle.
 #[derive(Clone, Copy, PartialEq)]
 pub enum Caller {
@@ -59,17 +63,32 @@ impl Caller {
 #[derive(Clone, Copy, PartialEq)]
 pub enum CallKind {
     Read,
-    Overwrite,
-    /// A write that needs new space, or a new directory entry.
-    Allocate,
+    /// A write, or a new directory entry.
+    Write {
+        /// Whether it needs new space.
+        allocates: bool,
+        /// The length of the file afterwards.
+        file_bytes: u64,
+    },
     Sync,
 }
 
 impl CallKind {
+    pub const NEW_ENTRY: CallKind = CallKind::Write {
+        allocates: true,
+        file_bytes: 0,
+    };
+
+    /// Whether the call needs space, in a file of at least this length.
+    fn needs_space(self, overwrites_allocate: bool, file_bytes_min: u64) -> bool {
+        matches!(self, CallKind::Write { allocates, file_bytes }
+            if (allocates || overwrites_allocate) && file_bytes >= file_bytes_min)
+    }
+
     fn is_selected_by(self, operations: Operations) -> bool {
         match operations {
             Operations::Sync => self == CallKind::Sync,
-            Operations::Write => matches!(self, CallKind::Overwrite | CallKind::Allocate),
+            Operations::Write => matches!(self, CallKind::Write { .. }),
             Operations::Read => self == CallKind::Read,
             Operations::All => true,
         }
@@ -149,8 +168,12 @@ impl ImpairmentRules {
     }
 
     pub fn is_disk_full(&mut self, caller: Caller) -> bool {
-        self.rules_for(caller)
-            .any(|(_, rule)| matches!(rule.impairment, Impairment::Full { .. }))
+        self.rules_for(caller).any(|(_, rule)| {
+            matches!(
+                rule.impairment,
+                Impairment::Full { .. } | Impairment::NearlyFull { .. }
+            )
+        })
     }
 
     /// Whether a sync that fails marks the writes as clean.
@@ -180,9 +203,9 @@ impl ImpairmentRules {
                 {
                     libc::EIO
                 }
-                Impairment::Full { overwrites }
-                    if call == CallKind::Allocate
-                        || (overwrites && call == CallKind::Overwrite) =>
+                Impairment::Full { overwrites } if call.needs_space(overwrites, 0) => libc::ENOSPC,
+                Impairment::NearlyFull { overwrites }
+                    if call.needs_space(overwrites, LARGE_FILE_BYTES) =>
                 {
                     libc::ENOSPC
                 }

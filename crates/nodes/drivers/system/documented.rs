@@ -8,6 +8,12 @@ use super::System;
 use super::schema::Documented;
 
 impl Documented {
+    fn allows_loss(&self, lost_ns: u64) -> bool {
+        self.loss_max.as_ref().is_none_or(|text| {
+            params::parse_duration(text.get_ref()).is_ok_and(|most_ns| lost_ns <= most_ns)
+        })
+    }
+
     fn covers(&self, fingerprint: &str, faults: &[&str], params: &Params) -> bool {
         let rest = fingerprint.strip_prefix(self.fingerprint.get_ref().as_str());
         let has_happened = |fault: &Spanned<String>| faults.contains(&fault.get_ref().as_str());
@@ -33,8 +39,22 @@ impl System {
         faults: &[&str],
         params: &Params,
     ) -> Option<String> {
+        self.documented_loss(fingerprint, faults, params, 0)
+    }
+
+    /// Like [`System::documented_behaviour_with`], for a run that lost the writes of `lost_ns` nanoseconds.
+    #[doc(hidden)]
+    pub fn documented_loss(
+        &self,
+        fingerprint: &str,
+        faults: &[&str],
+        params: &Params,
+        lost_ns: u64,
+    ) -> Option<String> {
         let mut entries = self.documented.iter();
-        let entry = entries.find(|it| it.covers(fingerprint, faults, params))?;
+        let entry = entries.find(|entry| {
+            entry.covers(fingerprint, faults, params) && entry.allows_loss(lost_ns)
+        })?;
         Some(format!(
             "{} {}",
             entry.about.get_ref().trim(),
@@ -75,6 +95,10 @@ impl System {
                 return Err(
                     self.error_at(url.span(), "expected the documentation's URL: https://...")
                 );
+            }
+            if let Some(text) = &entry.loss_max {
+                params::parse_duration(text.get_ref())
+                    .map_err(|error| self.error_at(text.span(), error.to_string()))?;
             }
             if let Some(params) = &entry.params {
                 let given = params.get_ref().iter();
@@ -138,10 +162,22 @@ mod tests {
     }
 
     #[test]
+    fn an_entry_covers_a_loss_up_to_its_limit() {
+        let system = parse_definition(&format!("{LIBRARY}max-loss = '2s'")).unwrap();
+        let covers = |seconds: u64| {
+            let lost_ns = seconds * params::SECOND;
+            system.documented_loss("loss-notice", &["cut"], system.defaults(), lost_ns)
+        };
+        assert!(covers(2).is_some());
+        assert_eq!(covers(3), None);
+    }
+
+    #[test]
     fn an_invalid_entry_is_refused_at_its_line() {
         for (from, to, line, expected) in [
             ("loss-notice", "", 4, "a fingerprint"),
             ("faults = ['cut']", "params = { hertz = 1 }", 5, "hertz"),
+            ("faults = ['cut']", "max-loss = 'long'", 5, "long"),
             ("https://", "", 7, "URL"),
         ] {
             let error = parse_definition(&LIBRARY.replace(from, to)).unwrap_err();

@@ -134,6 +134,8 @@ pub(super) struct Documented {
     #[serde(default)]
     pub(super) faults: Vec<Spanned<String>>,
     pub(super) params: Option<Spanned<Params>>,
+    #[serde(rename = "max-loss")]
+    pub(super) loss_max: Option<Spanned<String>>,
     pub(super) about: Spanned<String>,
     pub(super) url: Spanned<String>,
 }
