@@ -8,6 +8,7 @@ use std::path::Path;
 use report::result::Exit;
 use report::results::{short_id, wall_clock};
 
+use self::input::Input;
 use super::cli::AssessArgs;
 use super::explore::probe;
 use super::{
@@ -16,6 +17,7 @@ use super::{
 use crate::base::error::{Failure, error_text};
 use crate::base::interrupt;
 use crate::definitions::configuration::patch::check_destination;
+use crate::definitions::configuration::{Note, NoteKind};
 use crate::definitions::events::{Event, Topology, events};
 use crate::definitions::suite::Suite;
 use crate::run::preflight;
@@ -28,6 +30,9 @@ use crate::strategies::assess::scheduler::{self, Extras};
 use crate::strategies::assess::subject::{Modification, Subject};
 use crate::strategies::summary;
 
+const ATTACHED_LOSS: &str = "A lost server or zone was only a killed process, which resets its connections. \
+    A host that fails is silent, and may take as long to replace as a frozen leader.";
+
 pub async fn assess(args: AssessArgs) -> CommandResult {
     let within = args
         .within
@@ -39,13 +44,14 @@ pub async fn assess(args: AssessArgs) -> CommandResult {
             .map_err(|error| usage_error(format_args!("--patch: {}", error_text(error))))?;
     }
     let interrupt = interrupt::listen();
-    let (subject, input) = input::prepare(&args).await?;
+    let (subject, mut input) = input::prepare(&args).await?;
+    let events = select_events(&args, &subject, &mut input)?;
     let system = &subject.base.system;
     let new = Assessment {
         schema: Assessment::SCHEMA,
         id: short_id(),
         system: system.name().to_owned(),
-        events: plan_events(&args, &subject, &input.members).await?,
+        events: plan_events(&args, &subject, events).await?,
         members: input.members,
         options: flags(&args),
         definition: format!("{} {}", system.folder().digest(), input.installed_version),
@@ -57,6 +63,7 @@ pub async fn assess(args: AssessArgs) -> CommandResult {
         known: load_known(args.known.as_deref(), &subject.base)?,
         notes: input.notes,
         withholds_values: true,
+        counts_warnings: true,
         unfinished: Some("no run has finished".to_owned()),
         ..Assessment::default()
     };
@@ -95,23 +102,27 @@ pub async fn assess(args: AssessArgs) -> CommandResult {
     ))
 }
 
-/// The selected events, each with the reason why it cannot be tried, if there is one.
-async fn plan_events(
+/// The events that the arguments select, after one without faults.
+fn select_events(
     args: &AssessArgs,
     subject: &Subject,
-    members: &[String],
-) -> Result<Vec<EventResult>, Exit> {
+    input: &mut Input,
+) -> Result<Vec<Event>, Exit> {
     let base = &subject.base;
     // With `--rtt` alone, each server is a zone of its own.
     let zones = base
         .cluster
         .zones
         .nodes
-        .keys()
+        .iter()
         .filter(|_| args.rtt.is_none() || !args.zones.is_empty());
     let topology = Topology {
-        members: members.to_vec(),
-        zones: zones.cloned().collect(),
+        members: input.members.clone(),
+        kinds: input.kinds.clone(),
+        zones: zones
+            .map(|(name, nodes)| (name.clone(), nodes.clone()))
+            .collect(),
+        shares_events: args.event.is_empty(),
         upgrade: args
             .upgrade
             .as_ref()
@@ -137,6 +148,25 @@ async fn plan_events(
             ..Event::default()
         },
     );
+    if args.attach.is_some() {
+        let mut has_changed = false;
+        for event in &mut all {
+            has_changed |= event.remove_silence();
+        }
+        if has_changed {
+            input.notes.push(Note::new(NoteKind::Limit, ATTACHED_LOSS));
+        }
+    }
+    Ok(all)
+}
+
+/// The events, each with the reason why it cannot be tried, if there is one.
+async fn plan_events(
+    args: &AssessArgs,
+    subject: &Subject,
+    all: Vec<Event>,
+) -> Result<Vec<EventResult>, Exit> {
+    let base = &subject.base;
     let mut suite = Suite::default();
     let mut results = Vec::new();
     for (index, event) in all.into_iter().enumerate() {
@@ -191,7 +221,7 @@ fn flags(args: &AssessArgs) -> Vec<String> {
         written_flags("zones", zones),
         written_flags("rtt", &args.rtt),
         written_flags("max-outage", &args.max_outage),
-        written_flags("max-loss", args.max_loss),
+        written_flags("max-loss", &args.max_loss),
         written_flags("event", &args.event),
         written_flags("server-version", &args.server_version),
         written_flags("upgrade", &args.upgrade),

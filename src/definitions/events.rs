@@ -1,11 +1,14 @@
 //! The ordinary failures of `nemeses/events.toml`, fitted to a cluster.
 
+mod victims;
+
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use systems::System;
 use toml::{Table, Value};
 
+use self::victims::Victim;
 use super::functions::missing_required_functions;
 use super::services::STATUS;
 
@@ -23,9 +26,18 @@ pub struct Event {
     pub title: String,
     pub writes: Writes,
     pub each: Option<Each>,
+    /// Whether the fault may end before a failover could.
+    #[serde(rename = "brief", skip_serializing_if = "std::ops::Not::not")]
+    pub is_brief: bool,
+    /// The names under which a system may define the event's fault.
+    #[serde(rename = "own-fault", skip_serializing_if = "Vec::is_empty")]
+    pub own_fault: Vec<String>,
     /// The fewest servers.
     pub servers: usize,
     pub faults: Vec<Table>,
+    /// Another target of the first fault, with which the event is tried too.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub second_target: Option<String>,
 }
 
 /// What writes are expected to do during an event.
@@ -52,7 +64,12 @@ pub enum Each {
 pub struct Topology {
     /// What the user calls `n1`, `n2` and so on.
     pub members: Vec<String>,
-    pub zones: Vec<String>,
+    /// For each member, the index of the first one with the same settings; empty if that is not known.
+    pub kinds: Vec<usize>,
+    /// The nodes of each zone.
+    pub zones: Vec<(String, Vec<String>)>,
+    /// Whether one event stands for all servers, or zones, with the same settings.
+    pub shares_events: bool,
     /// `SYSTEM@VERSION`.
     pub upgrade: Option<String>,
 }
@@ -69,24 +86,28 @@ pub fn events(system: &System, topology: &Topology) -> Vec<Event> {
     let catalogue: Catalogue = toml::from_str(CATALOGUE).expect("a test parses it");
     let mut all = Vec::new();
     for event in catalogue.event {
-        let names = match event.each {
-            None => vec![String::new()],
-            Some(Each::Server) => server_names(topology.members.len()),
-            Some(Each::Zone) => topology.zones.clone(),
-            Some(Each::Role) => system.roles().iter().map(|it| it.name.clone()).collect(),
-            Some(Each::Upgrade) => Vec::from_iter(topology.upgrade.clone()),
+        let victims = match event.each {
+            None => {
+                let mut names = event.own_fault.iter();
+                let defined = names.find(|name| system.fault(name).is_some());
+                vec![defined.map(|name| Victim::named(name)).unwrap_or_default()]
+            }
+            Some(Each::Server) => victims::servers(topology),
+            Some(Each::Zone) => victims::zones(topology),
+            Some(Each::Role) => {
+                let roles = system.roles().iter();
+                roles.map(|role| Victim::named(&role.name)).collect()
+            }
+            Some(Each::Upgrade) => Vec::from_iter(topology.upgrade.as_deref().map(Victim::named)),
         };
-        let labels = match event.each {
-            Some(Each::Server) => &topology.members,
-            _ => &names,
-        };
-        for (name, label) in names.iter().zip(labels) {
+        for victim in victims {
             let mut event = event.clone();
-            event.id = event.id.replace("{}", name);
-            event.title = event
-                .title
-                .replace("{}", label.strip_prefix("server.").unwrap_or(label));
-            event.faults.iter_mut().for_each(|it| fill_in(it, name));
+            event.id = event.id.replace("{}", &victim.name);
+            event.title = event.title.replace("{}", &victim.label);
+            for fault in &mut event.faults {
+                fill_in(fault, &victim.target);
+            }
+            event.second_target = victim.second_target;
             all.push(event);
         }
     }
@@ -109,7 +130,35 @@ impl Event {
             .faults
             .iter()
             .filter_map(|it| it.get("target")?.as_str());
-        targets.any(|it| ["leader", "follower", "partial"].contains(&it))
+        targets.any(|target| {
+            let first_word = target.split(['-', '\'']).next().unwrap_or_default();
+            ["leader", "follower", "partial"].contains(&first_word)
+        })
+    }
+
+    /// With how many different targets the event is tried.
+    pub fn target_count(&self) -> usize {
+        1 + usize::from(self.second_target.is_some())
+    }
+
+    /// The event with the first of those targets, or with the second.
+    pub fn with_target(&self, index: usize) -> Event {
+        let mut event = self.clone();
+        if let Some(target) = self.second_target.as_deref().filter(|_| index > 0) {
+            event.faults[0].insert("target".to_owned(), target.into());
+        }
+        event
+    }
+
+    /// Makes each lost host a killed process, and returns whether the event had one.
+    pub fn remove_silence(&mut self) -> bool {
+        let mut was_silent = false;
+        for fault in &mut self.faults {
+            if let Some(Value::Table(params)) = fault.get_mut("params") {
+                was_silent |= params.remove("silent").is_some();
+            }
+        }
+        was_silent
     }
 }
 

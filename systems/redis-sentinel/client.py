@@ -25,11 +25,19 @@ NEXT_SENTINEL_AFTER_S = 0.2
 PASSWORDS = {kind: os.environ.get(f"{kind.upper()}_PASSWORD") for kind in ("redis", "sentinel")}
 # For "redis" and "sentinel", the nodes that run one, each with the options of its `Connection`. By default all run both.
 SERVERS = json.loads(os.environ.get("REDIS_SERVERS") or "{}")
+# Whether writers turn to any sentinel, and every second one keeps its connection, as redis-py does with its defaults.
+KEEPS_CONNECTIONS = os.environ.get("KEEP_CONNECTIONS") == "yes" and not WAIT
+FIRST_PROBE_KEY = 2_100_000_000
 Reply = dict[str, typing.Any]
 
 
 def prefixed(key: str) -> str:
     return schism.hello.get("params", {}).get("key_prefix", "") + key
+
+
+def is_like_default_driver(op: schism.Op) -> bool:
+    """A probe must reach the server that it names, so it never is."""
+    return KEEPS_CONNECTIONS and not (op.key.isdigit() and int(op.key) >= FIRST_PROBE_KEY)
 
 
 def starting_with(prefix: str) -> str:
@@ -94,6 +102,48 @@ class ReusingPool(redis.ConnectionPool):
             self._idle.setdefault((connection.host, connection.port), []).append(connection)
 
 
+class KeptConnection:
+    """A connection as redis-py has it by default: it has no timeout, and asks a sentinel again only once it has been closed
+    or its server is read-only. It therefore goes on writing to a former primary that wakes up."""
+
+    def __init__(self, connection: Connection, node: typing.Optional[str]) -> None:
+        connection.connect()
+        self.node, self.is_open = node, True
+        self._connection, self._awaits_reply = connection, False
+
+    def finish_earlier_call(self, op: schism.Op) -> None:
+        try:
+            if self._awaits_reply:
+                self._read(op)
+        except TimeoutError:
+            raise schism.Fail("client-blocked: the connection still waits for an earlier reply") from None
+        except redis.RedisError:
+            pass  # that call's outcome has been reported as unknown
+
+    def call(self, op: schism.Op, *command: object) -> None:
+        self._awaits_reply = True
+        try:
+            self._connection.send_command(*command)
+        except redis.RedisError:
+            self._close()
+            raise
+        self._read(op)
+
+    def _read(self, op: schism.Op) -> None:
+        try:
+            if not self._connection.can_read(op.timeout):
+                raise TimeoutError("no reply")
+            self._awaits_reply = False
+            self._connection.read_response()
+        except (redis.ConnectionError, redis.TimeoutError, redis.ReadOnlyError):
+            self._close()
+            raise
+
+    def _close(self) -> None:
+        self._connection.disconnect()
+        self.is_open = False
+
+
 class Client:
     _name = os.environ.get("PRIMARY_NAME")
 
@@ -104,6 +154,8 @@ class Client:
             kind: {node: {"port": port, "password": PASSWORDS[kind]} for node in nodes} for kind, port in ports.items()
         }
         self._skipped = 0  # how far after `op.node` the sentinel is that answered last
+        self._keeps_connection: typing.Optional[bool] = None
+        self._kept: typing.Optional[KeptConnection] = None
 
     def _connect(self, op: schism.Op, kind: str, node: typing.Optional[str], **address: object) -> redis.Redis:
         options = self._servers[kind].get(node) or self._servers[kind]["n1"]
@@ -137,7 +189,7 @@ class Client:
     def _find_primary(self, op: schism.Op) -> tuple[str, int]:
         """Asks the next sentinel too if one fails or is silent, because waiting for it could outlast a lease.
         Earlier requests stay open, so that the client still works when all links are slow."""
-        if op.is_addressed:
+        if op.is_addressed and not (op.f == "add" and is_like_default_driver(op)):
             return self._ask_sentinel(op, op.node)
         nodes = list(self._servers["sentinel"])
         unasked = list(range(self._skipped, self._skipped + len(nodes)))
@@ -172,6 +224,21 @@ class Client:
             op.served_by(self._node_at(host))
         return answer
 
+    def _do_on_kept_connection(self, op: schism.Op, *command: object) -> None:
+        op.served_by()
+        if self._kept and self._kept.is_open:
+            self._kept.finish_earlier_call(op)
+        if not (self._kept and self._kept.is_open):
+            try:
+                host, port = self._find_primary(op)
+                node = self._node_at(host)
+                options = self._connect(op, "redis", node, host=host, port=port).connection_pool.connection_kwargs
+                self._kept = KeptConnection(Connection(**options), node)
+            except redis.RedisError as error:
+                raise schism.Fail(f"unreachable: {error}") from error
+        self._kept.call(op, *command)
+        op.served_by(self._kept.node)
+
     def _own(self, op, *command):
         if not self._do(op, "EVAL", IF, 1, prefixed(op.key), self._ids[op.key], *command):
             raise schism.Fail("not-held")
@@ -188,7 +255,10 @@ class Client:
         self._own(op, "del")
 
     def add(self, op):
-        self._do(op, "SADD", prefixed(op.key), op.value)
+        if self._keeps_connection is None:
+            self._keeps_connection = is_like_default_driver(op) and op.process // len(self._hosts) % 2 == 1
+        do = self._do_on_kept_connection if self._keeps_connection else self._do
+        do(op, "SADD", prefixed(op.key), op.value)
         return op.value
 
     def final_read(self, op):

@@ -46,6 +46,7 @@ fn bad_arguments_are_refused_before_any_run() {
         ("conclave --zones 3", "--zones"),
         ("conclave --zones 2,1 --servers 5", "--zones"),
         ("conclave --max-outage 3", "--max-outage"),
+        ("conclave --max-loss few", "--max-loss"),
         ("conclave --event flood", "leader-crash"),
         (
             "etcd.env --backend docker",

@@ -27,6 +27,7 @@ pub struct Input {
     image: Option<String>,
     configuration: Option<Configuration>,
     pub members: Vec<String>,
+    pub kinds: Vec<usize>,
     pub notes: Vec<Note>,
     pub installed_version: String,
 }
@@ -68,6 +69,7 @@ fn read_input(args: &AssessArgs, layout: &Layout, scratch: &Path) -> Result<Inpu
             .map_err(harness_error)?,
             configuration: Some(configuration),
             members: copy.members,
+            kinds: copy.kinds,
             notes: copy.notes,
             ..Input::default()
         });
@@ -122,8 +124,20 @@ fn layout_of(args: &AssessArgs, zones: &[usize]) -> Result<Layout, Exit> {
     })
 }
 
-pub async fn prepare(args: &AssessArgs) -> Result<(Subject, Input), Exit> {
+fn targets_of(args: &AssessArgs) -> Result<Targets, Exit> {
     let outage_max = parse_duration_flag("--max-outage", args.max_outage.as_deref())?;
+    let loss = args.max_loss.as_deref();
+    let lost_writes_max = loss.and_then(|text| text.parse().ok());
+    let loss_max = parse_duration_flag("--max-loss", loss.filter(|_| lost_writes_max.is_none()))?;
+    Ok(Targets {
+        outage_ms_max: outage_max.map(|it| it.as_millis() as u64),
+        lost_writes_max,
+        lost_ms_max: loss_max.map(|it| it.as_millis() as u64),
+    })
+}
+
+pub async fn prepare(args: &AssessArgs) -> Result<(Subject, Input), Exit> {
+    let targets = targets_of(args)?;
     let zones = Vec::from_iter(args.zones.iter().copied().map(usize::from));
     let layout = layout_of(args, &zones)?;
     let scratch = TempDir::new().map_err(harness_error)?;
@@ -194,10 +208,7 @@ pub async fn prepare(args: &AssessArgs) -> Result<(Subject, Input), Exit> {
             .map_or(Ok(Vec::new()), machines::load)
             .map_err(spec_error)?,
         configuration: input.configuration.take(),
-        targets: Targets {
-            outage_ms_max: outage_max.map(|it| it.as_millis() as u64),
-            lost_writes_max: args.max_loss,
-        },
+        targets,
         settings,
         layout,
         zones,

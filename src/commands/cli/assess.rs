@@ -27,9 +27,10 @@ pub struct AssessArgs {
     /// It is a risk if writes stop for longer than this.
     #[arg(long, value_name = "DURATION")]
     pub max_outage: Option<String>,
-    /// It is a risk if an event loses more acknowledged writes than this; about 50 are sent each second.
-    #[arg(long, value_name = "WRITES")]
-    pub max_loss: Option<u64>,
+    /// It is a risk if an event loses the acknowledged writes of a longer time, such as `2s`, or more
+    /// writes than this number.
+    #[arg(long, value_name = "DURATION|WRITES")]
+    pub max_loss: Option<String>,
     /// Also find the longest pause, round trip and disk sync that cause no election.
     #[arg(long)]
     pub margins: bool,

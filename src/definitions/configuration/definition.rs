@@ -18,6 +18,7 @@ pub struct Definition {
     /// The inherited `params` and `ranges` to remove, each with its table.
     removed: Vec<(String, String)>,
     files: Files,
+    kinds: Vec<usize>,
     notes: Vec<Note>,
     withheld: Withheld,
 }
@@ -35,6 +36,7 @@ impl Definition {
             table,
             removed: Vec::new(),
             files: Files::new(),
+            kinds: Vec::new(),
             notes: Vec::new(),
             withheld: Withheld::new(vocabulary.clone()),
         }
@@ -148,6 +150,12 @@ impl Definition {
         self.notes.push(Note::new(kind, text));
     }
 
+    /// Records which members are interchangeable, given what matters about each besides its address.
+    pub fn compare_members<T: PartialEq>(&mut self, members: &[T]) {
+        let first_equal = |member| members.iter().take_while(|other| *other != member).count();
+        self.kinds = members.iter().map(first_equal).collect();
+    }
+
     /// Completes the copy, with one server for each of the user's member names.
     pub fn finish(mut self, members: Vec<String>) -> SystemCopy {
         self.set(&["nodes"], members.len() as i64);
@@ -170,6 +178,7 @@ impl Definition {
         SystemCopy {
             files,
             members,
+            kinds: self.kinds,
             notes: self.notes,
             withheld: self.withheld,
         }

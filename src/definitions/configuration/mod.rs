@@ -9,6 +9,7 @@ mod certificates;
 mod definition;
 mod diff;
 mod edit;
+mod expiry;
 mod hosts;
 mod nested;
 mod passwords;
@@ -91,6 +92,10 @@ impl Configuration {
         parsed
             .notes
             .extend(sources.note_on_unused(&parsed.settings));
+        let now = report::results::wall_clock();
+        parsed
+            .notes
+            .extend(expiry::warnings(product, &sources, &parsed.settings, now));
         Ok(Some(Configuration::new(product, sources, parsed)))
     }
 

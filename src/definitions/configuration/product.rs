@@ -1,9 +1,11 @@
 //! What each product implements so that its configuration can be copied.
 
+use std::collections::BTreeMap;
+
 use params::SpecError;
 
 use super::vocabulary::Vocabulary;
-use super::{Change, Layout, Note, Remedy, Setting, Source, Sources, SystemCopy};
+use super::{Change, Layout, Note, Private, Remedy, Setting, Source, Sources, SystemCopy};
 
 /// The content of a deployment's files.
 #[derive(Debug, Clone, Default)]
@@ -47,6 +49,15 @@ pub trait Product: Sync {
 
     /// Whether the setting has a default, and is no address, path, name or credential.
     fn is_resettable(&self, setting: &Setting) -> bool;
+
+    /// The values of the resettable settings, by which two members differ in more than their address.
+    fn tuning(&self, settings: &[Setting]) -> BTreeMap<String, Private> {
+        let mut values = BTreeMap::new();
+        for setting in settings.iter().filter(|it| self.is_resettable(it)) {
+            values.insert(self.shown_key(&setting.key), setting.value.clone());
+        }
+        values
+    }
 
     /// How `source` would write the setting, without indentation. Only diffs use it.
     fn line(&self, setting: &Setting, source: &Source) -> String;

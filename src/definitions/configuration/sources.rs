@@ -316,6 +316,17 @@ impl Sources {
         Ok(found)
     }
 
+    /// The file that a setting names, if it is beside the given files, or else at its absolute path.
+    pub(super) fn named_file(&self, setting: &Setting) -> Option<PathBuf> {
+        let from = self.get(&setting.place.as_ref()?.file)?;
+        let written = Path::new(setting.value.expose());
+        let pattern = glob::Pattern::escape(setting.value.expose());
+        let beside = self.locate(from, &pattern).into_iter().next();
+        beside
+            .or_else(|| written.is_absolute().then(|| written.to_owned()))
+            .filter(|path| path.is_file())
+    }
+
     fn locate(&self, from: &Source, pattern: &str) -> Vec<PathBuf> {
         let parts = Vec::from_iter(
             Path::new(pattern)

@@ -22,6 +22,8 @@ pub struct SystemCopy {
     pub files: Files,
     /// The user's names of `n1`, `n2` and so on.
     pub members: Vec<String>,
+    /// For each member, the index of the first one with the same settings and duties.
+    pub kinds: Vec<usize>,
     pub notes: Vec<Note>,
     pub withheld: Withheld,
 }
@@ -39,6 +41,8 @@ pub enum NoteKind {
     Replaced,
     LeftOut,
     Assumed,
+    /// What the settings allow, where no run reaches it.
+    Limit,
     Warning,
 }
 
@@ -63,6 +67,7 @@ impl fmt::Display for NoteKind {
             NoteKind::Replaced => "Replaced",
             NoteKind::LeftOut => "Left out",
             NoteKind::Assumed => "Assumed",
+            NoteKind::Limit => "Limit",
             NoteKind::Warning => "Warning",
         })
     }

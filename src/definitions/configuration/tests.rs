@@ -2,6 +2,7 @@
 
 mod canaries;
 mod patches;
+mod warnings;
 
 use std::fs;
 use std::path::Path;

@@ -268,6 +268,8 @@ impl Adviser<'_> {
         while subject.targets.count_measured(&self.result.event, &runs) < times
             && !removed(&runs).is_empty()
         {
+            let event = subject.targets.repeated_event(self.result, runs.len());
+            let cell = subject.cell(&event, &candidate.change)?;
             runs.push(self.experiments.run(&cell, &name, runs.len()).await?);
         }
         let removed = removed(&runs);

@@ -33,7 +33,7 @@ pub fn outages(all: &Assessment) -> Markup {
                 @let y: u64 = row * ROW;
                 text x=(LABELS - 10) y=(y + 16) text-anchor="end" { (result.event.title) }
                 rect x=(LABELS) y=(y + 4) width=(width(ms).max(1)) height="16" style={ "fill: var(--" (wording::sign(all, result)[1]) ")" } {}
-                text x=(LABELS + BARS + 10) y=(y + 16) { (wording::outage(&result.runs)) }
+                text x=(LABELS + BARS + 10) y=(y + 16) { (wording::outage(result)) }
                 @if let Some(ms) = target.filter(|_| result.event.writes != Writes::Stop) {
                     rect x=(LABELS + width(ms)) y=(y) width="2" height=(ROW) {}
                 }

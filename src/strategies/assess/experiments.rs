@@ -34,7 +34,8 @@ impl Experiments<'_> {
 
     /// Adds a run of the unchanged cluster.
     pub async fn repeat(self, result: &mut EventResult) -> anyhow::Result<()> {
-        let cell = self.subject.cell(&result.event, &Modification::default())?;
+        let event = self.subject.targets.next_event(result);
+        let cell = self.subject.cell(&event, &Modification::default())?;
         result
             .runs
             .push(self.run(&cell, &result.event.id, result.runs.len()).await?);

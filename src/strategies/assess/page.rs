@@ -21,6 +21,9 @@ use crate::strategies::sweep::text::wording::WRITTEN_BY;
 pub(super) const RULES: &str = "It is a risk if acknowledged writes are lost, two leaders accept writes, the cluster does not \
     recover, or writes do not resume while one server or zone is down.";
 
+const WARNING_RULE: &str = "The sign ! is a warning: the event is no risk, but it lost writes, stopped them until \
+    the repair, or left a server down.";
+
 /// The events of the table. The run without faults is among them only if it went wrong.
 pub(super) fn shown(all: &Assessment) -> impl Iterator<Item = &EventResult> {
     all.events.iter().filter(|it| match all.status(it) {
@@ -74,8 +77,9 @@ fn table_of(facts: Vec<Fact>) -> Block {
 }
 
 fn remarks(all: &Assessment) -> Vec<Fact> {
-    let warnings = all.notes.iter().filter(|it| it.kind == NoteKind::Warning);
-    warnings
+    let notes = all.notes.iter();
+    notes
+        .filter(|it| matches!(it.kind, NoteKind::Limit | NoteKind::Warning))
         .map(|it| (it.kind.to_string(), it.text.clone()))
         .chain(wording::remarks(all))
         .collect()
@@ -92,6 +96,7 @@ fn blocks(all: &Assessment) -> Vec<Block> {
         cells[0] = vec![Span::Verdict(style, sign.to_owned())];
         cells[0]
             .extend(wording::evidence(all, result).map(|it| link(&result.event.title, &it.dir)));
+        cells[0].extend(wording::details(result).into_iter().map(Span::Below));
         cells.to_vec()
     });
     let mut rules = line(RULES);
@@ -107,6 +112,15 @@ fn blocks(all: &Assessment) -> Vec<Block> {
             report::plural(it, "write")
         ))
     }));
+    if let Some(ms) = all.targets.lost_ms_max {
+        let time = report::impact::format_time(ms);
+        rules.push(Span::Text(format!(
+            "An event may lose the writes of {time}."
+        )));
+    }
+    if all.counts_warnings {
+        rules.push(Span::Text(WARNING_RULE.to_owned()));
+    }
     let mut blocks = vec![
         Block::Table(column_titles(&wording::COLUMNS), rows.collect()),
         Block::Text(rules),
@@ -152,10 +166,16 @@ pub fn pages(all: &Assessment) -> [String; 2] {
             vec![table_of(notes)],
         )
     });
+    let has_only_warnings = all.exit() == Exit::Passed && wording::count_warnings(all) > 0;
     let document = Document {
-        style: style_of(all.exit()),
+        style: if has_only_warnings {
+            "warn"
+        } else {
+            style_of(all.exit())
+        },
         headline: match all.exit() {
             Exit::Violation => "AT RISK",
+            Exit::Passed if has_only_warnings => "no new risk, but warnings",
             Exit::Passed => "no new risk",
             _ => "inconclusive",
         },
@@ -183,13 +203,12 @@ pub fn write_reports(dir: &Path, all: &Assessment) {
 
 pub fn print(dir: &Path, all: &Assessment) {
     let mut text = format!("\n{}: {}\n\n", wording::subject(all), wording::totals(all));
-    let rows = shown(all).map(|it| wording::row(all, it));
-    text.extend(
-        [wording::COLUMNS.map(str::to_owned)]
-            .into_iter()
-            .chain(rows)
-            .map(|it| wording::line(all, it) + "\n"),
-    );
+    text += &wording::line(all, wording::COLUMNS.map(str::to_owned));
+    text += "\n";
+    for result in shown(all) {
+        text += &wording::lines(all, result);
+        text += "\n";
+    }
     for (result, title) in at_risk(all) {
         let facts = labelled_lines(&wording::facts_of_risk(all, result));
         let listings = listings(all, result);

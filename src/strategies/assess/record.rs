@@ -44,6 +44,9 @@ pub struct Assessment {
     /// may have any text.
     #[serde(default)]
     pub withholds_values: bool,
+    /// Whether its pages mark and count warnings. Those of 0.5.0 do not, and `verify` renders them again.
+    #[serde(default)]
+    pub counts_warnings: bool,
     /// The first has no fault, and shows whether the cluster works at all.
     pub events: Vec<EventResult>,
     pub margins: Vec<Margin>,
@@ -53,6 +56,9 @@ pub struct Assessment {
 pub struct Targets {
     pub outage_ms_max: Option<u64>,
     pub lost_writes_max: Option<u64>,
+    /// The longest time whose acknowledged writes an event may lose.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lost_ms_max: Option<u64>,
 }
 
 #[derive(Clone, Default, Serialize, Deserialize)]

@@ -6,7 +6,7 @@ use checkers::impact::{Outage, Resumed};
 use report::result::{Exit, Known, Outcome};
 
 use super::record::{Assessment, EventResult, Targets, TriedChange};
-use super::sample::Sample;
+use super::sample::{LOSS, Sample};
 use crate::definitions::configuration::Risk;
 use crate::definitions::events::{Event, Writes};
 
@@ -16,8 +16,6 @@ pub const RUNS: usize = 3;
 const NEAR: f64 = 0.6;
 /// A busy host may lengthen an outage by this much.
 const BUSY_SLACK_MS: u64 = 1000;
-/// The properties whose violation the count of lost writes measures.
-const LOSS: [&str; 3] = ["lost-writes", "total-queue", "message-log"];
 
 /// How strongly one run shows a risk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -63,9 +61,6 @@ impl Targets {
     fn signs(self, event: &Event, run: &Sample) -> BTreeMap<Risk, Sign> {
         let impact = run.impact.clone().unwrap_or_default();
         let lost = impact.lost_writes.unwrap_or(0);
-        let allowed = self
-            .lost_writes_max
-            .unwrap_or(run.documented_loss().map_or(0, |_| u64::MAX));
         let mut signs = BTreeMap::from_iter(self.sign_of_outage(event, run));
         let has_failed_start = run.failed_start.is_some() && event.faults.is_empty();
         signs.extend(has_failed_start.then_some((Risk::NoStart, Sign::Certain)));
@@ -73,7 +68,9 @@ impl Targets {
             run.has_failed_recovery
                 .then(|| (Risk::NoRecovery, run.sign_of_stall())),
         );
-        signs.extend((lost > allowed).then_some((Risk::LostWrites, Sign::Certain)));
+        if let Some(sign) = self.sign_of_loss(run) {
+            signs.insert(Risk::LostWrites, sign);
+        }
         signs
             .extend((impact.two_leaders_ms > Some(0)).then_some((Risk::TwoLeaders, Sign::Certain)));
         let has_resumed = run.outage().is_some_and(|it| it.resumed != Resumed::Never);
@@ -91,6 +88,23 @@ impl Targets {
             signs.insert(risk, Sign::Certain);
         }
         signs
+    }
+
+    fn sign_of_loss(self, run: &Sample) -> Option<Sign> {
+        let impact = run.impact.as_ref()?;
+        let lost = impact.lost_writes.filter(|&count| count > 0)?;
+        let is_too_much = if let Some(most) = self.lost_writes_max {
+            lost > most
+        } else if let Some(most_ms) = self.lost_ms_max {
+            // The checkers of queues and logs count lost messages, but do not say which they were.
+            let Some(lost_ms) = impact.lost_ms else {
+                return Some(Sign::Doubtful);
+            };
+            lost_ms > most_ms
+        } else {
+            run.documented_loss().is_none()
+        };
+        is_too_much.then_some(Sign::Certain)
     }
 
     fn sign_of_outage(self, event: &Event, run: &Sample) -> Option<(Risk, Sign)> {
@@ -113,7 +127,10 @@ impl Targets {
             }
             (Resumed::Never, _) => Some((Risk::NoRecovery, run.sign_of_stall())),
             (Resumed::Uninterrupted, _) | (_, Writes::Stop) => None,
-            (Resumed::AfterRepair, Writes::Resume) => Some((Risk::NoService, sign)),
+            // Writes that resume while a later fault remains did not need its repair.
+            (Resumed::AfterRepair, Writes::Resume) if outage.repaired.is_none() => {
+                Some((Risk::NoService, sign))
+            }
             _ if least_ms > self.outage_ms_max? => Some((Risk::LongOutage, sign)),
             _ => (outage.ms > self.outage_ms_max?).then_some((Risk::LongOutage, Sign::Doubtful)),
         }
@@ -154,7 +171,7 @@ impl Targets {
     fn is_measured(self, event: &Event, run: &Sample) -> bool {
         let needs_outage = self.outage_ms_max.is_some() || event.writes == Writes::Resume;
         let lacks_outage = needs_outage && run.outage().is_none();
-        let lacks_loss = self.lost_writes_max.is_some()
+        let lacks_loss = (self.lost_writes_max.is_some() || self.lost_ms_max.is_some())
             && run
                 .impact
                 .as_ref()
@@ -162,26 +179,56 @@ impl Targets {
         run.has_verdict() && (event.faults.is_empty() || !lacks_outage && !lacks_loss)
     }
 
+    fn is_near(self, event: &Event, run: &Sample) -> bool {
+        let Some(impact) = &run.impact else {
+            return false;
+        };
+        let outage = run.outage().filter(|_| event.writes != Writes::Stop);
+        let figures = [
+            (outage.map(|outage| outage.ms), self.outage_ms_max),
+            (impact.lost_writes, self.lost_writes_max),
+            (impact.lost_ms, self.lost_ms_max),
+        ];
+        figures.into_iter().any(|pair| match pair {
+            (Some(figure), Some(target)) => figure as f64 > NEAR * target as f64,
+            _ => false,
+        })
+    }
+
     pub fn needs_another_run(self, event: &Event, runs: &[Sample]) -> bool {
-        let is_near = |figure: Option<u64>, target: Option<u64>| {
-            figure
-                .zip(target)
-                .is_some_and(|it| it.0 as f64 > NEAR * it.1 as f64)
-        };
-        let is_near = |run: &Sample| {
-            event.writes != Writes::Stop
-                && is_near(run.outage().map(|it| it.ms), self.outage_ms_max)
-                || is_near(
-                    run.impact.as_ref().and_then(|it| it.lost_writes),
-                    self.lost_writes_max,
-                )
-        };
+        if runs.len() < event.target_count() {
+            return true;
+        }
         runs.len() < RUNS
             && match self.status(event, runs) {
                 Status::Undecided => true,
-                Status::Met => runs.iter().any(is_near),
+                Status::Met => runs.iter().any(|run| self.is_near(event, run)),
                 Status::AtRisk(_) | Status::NotTried => false,
             }
+    }
+
+    /// The event as its next run without a change has it. The first runs try each of its targets once.
+    pub fn next_event(self, result: &EventResult) -> Event {
+        match result.runs.len().checked_sub(result.event.target_count()) {
+            Some(repeats) => self.repeated_event(result, repeats),
+            None => result.event.with_target(result.runs.len()),
+        }
+    }
+
+    /// The event for the run that follows `earlier` repetitions, or runs with a change. Those take turns
+    /// among the targets that went worst, because a run with a harmless target would confirm any change.
+    pub fn repeated_event(self, result: &EventResult, earlier: usize) -> Event {
+        let event = &result.event;
+        let concern = |run: &Sample| {
+            let is_unclear = !self.is_measured(event, run) || self.is_near(event, run);
+            let has_sign = !self.signs(event, run).is_empty();
+            (has_sign, has_sign || is_unclear)
+        };
+        let concerns = Vec::from_iter(result.runs.iter().take(event.target_count()).map(concern));
+        let worst = concerns.iter().max();
+        let targets =
+            Vec::from_iter((0..concerns.len()).filter(|&at| Some(&concerns[at]) == worst));
+        event.with_target(targets.into_iter().cycle().nth(earlier).unwrap_or(0))
     }
 
     /// The risks of an event that no run with a change shows. There are none if the change brings a
@@ -318,7 +365,8 @@ mod tests {
             "outcome": if has("lost") { "violation" } else if has("open") { "inconclusive" } else { "passed" },
             "violations": Vec::from_iter(has("lost").then_some(loss)),
             "impact": {
-                "outage": { "resumed": words[0], "ms": words[1].parse::<u64>().unwrap() },
+                "outage": { "resumed": words[0], "ms": words[1].parse::<u64>().unwrap(), "repaired": has("earlier").then(|| json!({})) },
+                "lost_ms": has("timed").then_some(1500),
                 "lost_writes": 5 * u64::from(has("lost")), "two_leaders_ms": u64::from(has("two")), "busy_host": has("busy"),
             },
         });
@@ -344,6 +392,7 @@ mod tests {
         let strict = Targets {
             outage_ms_max: Some(3000),
             lost_writes_max: Some(0),
+            lost_ms_max: None,
         };
         let lenient = Targets {
             lost_writes_max: Some(5),
@@ -364,6 +413,13 @@ mod tests {
                 Resume,
                 "after-repair 9000 busy, after-repair 9000 busy",
                 risk(Risk::NoService),
+            ),
+            (none, Resume, "after-repair 9000 earlier", Status::Met),
+            (
+                strict,
+                Resume,
+                "after-repair 9000 earlier",
+                risk(Risk::LongOutage),
             ),
             (none, MeetTarget, "after-repair 9000", Status::Met),
             (
@@ -442,6 +498,60 @@ mod tests {
         let near = result(Resume, "during-fault 2500");
         assert!(strict.needs_another_run(&near.event, &near.runs));
         assert!(!none.needs_another_run(&near.event, &near.runs));
+    }
+
+    #[test]
+    fn a_loss_is_compared_with_a_duration() {
+        for (most_ms, words, expected) in [
+            (2000, "lost timed", Status::Met),
+            (
+                1000,
+                "lost timed documented",
+                Status::AtRisk([Risk::LostWrites].into()),
+            ),
+            (2000, "lost", Status::Undecided),
+        ] {
+            let targets = Targets {
+                lost_ms_max: Some(most_ms),
+                ..Targets::default()
+            };
+            let it = result(Writes::Stop, &format!("during-fault 1 {words}"));
+            assert_eq!(targets.status(&it.event, &it.runs), expected, "{words}");
+        }
+    }
+
+    #[test]
+    fn each_target_is_tried_and_those_with_a_risk_are_repeated() {
+        let targets = Targets::default();
+        let with_runs = |runs: &str| {
+            let mut it = result(Writes::Resume, runs);
+            it.event.faults[0].insert("target".to_owned(), "leader".into());
+            it.event.second_target = Some("follower".to_owned());
+            it
+        };
+        let target = |event: Event| event.faults[0]["target"].as_str().unwrap().to_owned();
+        let first = with_runs("after-repair 9000");
+        assert!(targets.needs_another_run(&first.event, &first.runs));
+        assert_eq!(target(targets.next_event(&first)), "follower");
+        for (runs, expected) in [
+            ("after-repair 9000, during-fault 1", ["leader", "leader"]),
+            (
+                "during-fault 1, during-fault 1 lost",
+                ["follower", "follower"],
+            ),
+            (
+                "during-fault 1, during-fault 1 open",
+                ["follower", "follower"],
+            ),
+            (
+                "after-repair 9000, during-fault 1 lost",
+                ["leader", "follower"],
+            ),
+        ] {
+            let it = with_runs(runs);
+            let repeated = [0, 1].map(|earlier| target(targets.repeated_event(&it, earlier)));
+            assert_eq!(repeated, expected, "{runs}");
+        }
     }
 
     #[test]

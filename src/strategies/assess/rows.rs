@@ -30,7 +30,8 @@ impl Assessment {
             .chain([(&"risk", wording::describe_risks(&risks))]);
         let texts = texts
             .filter(|it| !it.1.is_empty())
-            .map(|(title, text)| format!("{title}: {text}"));
+            .map(|(title, text)| format!("{title}: {text}"))
+            .chain(wording::details(result));
         let run = wording::evidence(self, result);
         Some(Row {
             name: result.event.id.clone(),

@@ -9,6 +9,13 @@ use systems::System;
 use crate::strategies::explore::effects::has_misplaced_fault;
 use crate::strategies::explore::set_aside::LEADER_CHANGE;
 
+/// The properties whose violation the count of lost writes measures.
+pub(super) const LOSS: [&str; 3] = ["lost-writes", "total-queue", "message-log"];
+/// What an entry of `[[documented]]` calls a server's refusal to run on damaged data.
+const REFUSED_START: &str = "refused-start";
+/// A healthy replica has every write that is older than this, even at the longest `--rtt`.
+const REPLICATION_MS_MAX: u64 = 600;
+
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Sample {
     /// The run's directory, relative to the assessment.
@@ -24,6 +31,15 @@ pub struct Sample {
     pub had_leader: bool,
     /// Whether the system did not use what the fault affected, such as its disk.
     pub was_untouched: bool,
+    /// Whether a server refused to run on the data that a fault left it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub refusal: Option<Refusal>,
+}
+
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct Refusal {
+    /// What the system's definition tells the operator to do.
+    pub procedure: Option<String>,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -41,36 +57,43 @@ impl Sample {
             .first()
             .copied()
             .cloned();
-        let mut causes = Vec::from_iter(result.faults.iter().map(|it| it.fault.as_str()));
-        causes.extend(
-            impact
-                .as_ref()
-                .and_then(|it| it.new_leader_ms)
-                .map(|_| LEADER_CHANGE),
-        );
-        let violations = result
-            .properties
-            .iter()
-            .filter(|it| it.is_violated())
-            .map(|it| {
-                let fingerprint = it.fingerprint.as_ref().unwrap_or(&it.name);
-                Violation {
-                    property: it.name.clone(),
-                    fingerprint: fingerprint.clone(),
-                    documented: system.documented_behaviour_with(
-                        fingerprint,
-                        &causes,
-                        &result.system.params,
-                    ),
-                }
+        let faults = Vec::from_iter(result.faults.iter().map(|it| it.fault.as_str()));
+        let mut violations = Vec::new();
+        for property in result.properties.iter().filter(|it| it.is_violated()) {
+            let fingerprint = property.fingerprint.as_ref().unwrap_or(&property.name);
+            let loss = impact.as_ref().filter(|_| LOSS.contains(&&*property.name));
+            let lost_ms = loss.and_then(|it| it.lost_ms).unwrap_or(0);
+            let mut causes = faults.clone();
+            let has_new_leader = impact.as_ref().is_some_and(|it| it.new_leader_ms.is_some());
+            if has_new_leader && !loss.is_some_and(has_lost_replicated_writes) {
+                causes.push(LEADER_CHANGE);
+            }
+            violations.push(Violation {
+                property: property.name.clone(),
+                fingerprint: fingerprint.clone(),
+                documented: system.documented_loss(
+                    fingerprint,
+                    &causes,
+                    &result.system.params,
+                    lost_ms.saturating_mul(params::MS),
+                ),
             });
+        }
+        let refusal = history.is_some_and(has_restored_data).then(|| Refusal {
+            procedure: system.documented_behaviour_with(
+                REFUSED_START,
+                &faults,
+                &result.system.params,
+            ),
+        });
         let start = result.harness.iter().filter(|it| it.name == "system");
         Sample {
             dir: dir.to_owned(),
             outcome: result.outcome,
             sentence: result.sentence.clone(),
             version: result.system.version.clone(),
-            violations: violations.collect(),
+            violations,
+            refusal,
             impact,
             failed_start: start.filter_map(|it| it.error.clone()).next(),
             has_failed_recovery: history.is_some_and(policy::has_failed_recovery),
@@ -84,4 +107,21 @@ impl Sample {
     pub fn has_verdict(&self) -> bool {
         matches!(self.outcome, Outcome::Passed | Outcome::Violation)
     }
+}
+
+/// A change of leader explains only the loss of writes that were still on their way to the replicas.
+fn has_lost_replicated_writes(impact: &Impact) -> bool {
+    impact
+        .first_lost_ms
+        .is_some_and(|first_ms| first_ms + REPLICATION_MS_MAX < impact.begin_ms)
+}
+
+/// Healing puts a server's data back only if the server has exited on the damaged data.
+fn has_restored_data(history: &History) -> bool {
+    let damaged = checkers::DamagedNodes::of(history);
+    history.header.nodes.iter().any(|node| {
+        damaged
+            .damage_periods(node)
+            .any(|damage| damage.restored_ns.is_some())
+    })
 }

@@ -184,10 +184,7 @@ impl<'r> Strategy<'r> for Scheduler<'r> {
             Done::Event(index, result) => {
                 self.busy.remove(&index);
                 if !self.needs_run(&result) {
-                    say(&wording::line(
-                        self.assessment,
-                        wording::row(self.assessment, &result),
-                    ));
+                    say(&wording::lines(self.assessment, &result));
                 }
                 self.assessment.events[index] = result;
                 self.learn_from_first_run();

@@ -108,6 +108,12 @@ impl Subject {
         if self.base.cluster.nodes < event.servers {
             bail!("it needs {} servers", event.servers);
         }
+        let is_undefined = |name: &String| self.base.system.fault(name).is_none();
+        if let [name, ..] = &event.own_fault[..]
+            && event.own_fault.iter().all(is_undefined)
+        {
+            bail!("the system defines no fault `{name}`");
+        }
         let mut table = self.modified_settings(change)?;
         table.insert("id".to_owned(), event.id.as_str().into());
         table.insert("faults".to_owned(), event.faults.clone().into());
@@ -115,6 +121,7 @@ impl Subject {
         // An outage until the repair must be able to exceed its target.
         if let (Some(target_ms), [fault]) = (self.targets.outage_ms_max, &cell.nemesis.faults[..])
             && event.writes == Writes::MeetTarget
+            && !event.is_brief
             && let Some(for_ns) = fault.for_ns.filter(|&ns| ns > SECOND)
         {
             table["faults"][0]["for"] =

@@ -3,16 +3,21 @@
 use std::collections::BTreeSet;
 
 use checkers::impact::Resumed;
-use report::impact::{NOT_MEASURED, format_time, is_imprecise, loss_text};
+use report::impact::{NOT_MEASURED, format_time, hidden_costs, is_imprecise, loss_text};
 use report::plural;
 use report::published::document::Fact;
+use report::result::Exit;
 
 use super::record::{Assessment, EventResult, Margin, TriedChange};
 use super::risks::{Status, fingerprint};
 use super::sample::Sample;
-use crate::definitions::configuration::Risk;
+use crate::definitions::configuration::{NoteKind, Risk};
 
 const BRIEF_MS: u64 = 2000;
+/// The sign of an event that meets the targets, but has a cost that its team must know.
+const WARNING: &str = "!";
+const NOT_TESTED: &str =
+    "load, limits on memory, large data, and your own clients with their retries";
 pub const COLUMNS: [&str; 4] = ["event", "writes stop", "lost", "change"];
 
 pub fn describe_risks(risks: &BTreeSet<Risk>) -> String {
@@ -30,21 +35,44 @@ pub fn describe_risks(risks: &BTreeSet<Risk>) -> String {
 
 /// Whether writes stopped until a repair that took a while. After a brief fault, the time says more,
 /// and so it does if writes resumed while another fault was still in place.
-fn awaited_repair(run: &Sample) -> bool {
-    let length_ms = run
-        .impact
-        .as_ref()
-        .and_then(|it| it.end_ms?.checked_sub(it.begin_ms));
-    length_ms > Some(BRIEF_MS)
-        && run
-            .outage()
-            .is_some_and(|it| it.resumed == Resumed::AfterRepair && it.repaired.is_none())
+fn awaited_repair(result: &EventResult) -> bool {
+    let has_waited = |run: &Sample| {
+        let length_ms = run
+            .impact
+            .as_ref()
+            .and_then(|it| it.end_ms?.checked_sub(it.begin_ms));
+        length_ms > Some(BRIEF_MS)
+            && run
+                .outage()
+                .is_some_and(|it| it.resumed == Resumed::AfterRepair && it.repaired.is_none())
+    };
+    !result.event.is_brief && result.runs.iter().any(has_waited)
+}
+
+/// Whether a run lost writes, stopped them until the repair, or left a server down without a known procedure.
+fn deserves_warning(result: &EventResult) -> bool {
+    let mut impacts = result.runs.iter().filter_map(|run| run.impact.as_ref());
+    let mut refusals = result.runs.iter().filter_map(|run| run.refusal.as_ref());
+    awaited_repair(result)
+        || impacts.any(|impact| impact.lost_writes > Some(0))
+        || refusals.any(|refusal| refusal.procedure.is_none())
+}
+
+/// The events with a warning, and the warnings about the files.
+pub fn count_warnings(all: &Assessment) -> usize {
+    if !all.counts_warnings {
+        return 0;
+    }
+    let events = all.events.iter().filter(|it| sign(all, it)[0] == WARNING);
+    let notes = all.notes.iter().filter(|it| it.kind == NoteKind::Warning);
+    events.count() + notes.count()
 }
 
 /// The sign of an event, and its CSS class.
 pub fn sign(all: &Assessment, result: &EventResult) -> [&'static str; 2] {
     match all.status(result) {
-        Status::Met if result.runs.iter().any(awaited_repair) => ["✓", "expected"],
+        Status::Met if all.counts_warnings && deserves_warning(result) => [WARNING, "warn"],
+        Status::Met if awaited_repair(result) => ["✓", "expected"],
         Status::Met => ["✓", "good"],
         Status::AtRisk(_) if all.unexplained_start().is_some() => ["?", "warn"],
         Status::AtRisk(_) if all.has_new_risk(result) => ["✗", "bad"],
@@ -54,8 +82,8 @@ pub fn sign(all: &Assessment, result: &EventResult) -> [&'static str; 2] {
     }
 }
 
-pub fn outage(runs: &[Sample]) -> String {
-    let outages = || runs.iter().filter_map(Sample::outage);
+pub fn outage(result: &EventResult) -> String {
+    let outages = || result.runs.iter().filter_map(Sample::outage);
     let least = outages()
         .map(|it| {
             it.ms
@@ -67,7 +95,7 @@ pub fn outage(runs: &[Sample]) -> String {
     match outages().map(|it| it.resumed).max() {
         None => NOT_MEASURED.to_owned(),
         Some(Resumed::Uninterrupted) => "no".to_owned(),
-        Some(Resumed::AfterRepair) if runs.iter().any(awaited_repair) => "until repair".to_owned(),
+        Some(Resumed::AfterRepair) if awaited_repair(result) => "until repair".to_owned(),
         Some(Resumed::Never) => "never resume".to_owned(),
         _ if least == most => most,
         _ => format!("{} to {most}", least.trim_end_matches(" s")),
@@ -127,8 +155,39 @@ pub fn row(all: &Assessment, result: &EventResult) -> [String; 4] {
     let title = format!("{} {}", sign(all, result)[0], result.event.title);
     match result.event.faults.is_empty() {
         true => [title, String::new(), String::new(), change],
-        false => [title, outage(&result.runs), loss(&result.runs), change],
+        false => [title, outage(result), loss(&result.runs), change],
     }
+}
+
+/// What the columns of an event's row do not show.
+pub fn details(result: &EventResult) -> Vec<String> {
+    let mut details = Vec::new();
+    let impacts = || result.runs.iter().filter_map(|run| run.impact.as_ref());
+    let with_healthy_leader =
+        || impacts().filter(|impact| impact.faults.iter().all(|fault| fault.leader.is_none()));
+    if with_healthy_leader().any(|impact| impact.new_leader_ms.is_some()) {
+        details.push("a healthy leader was replaced".to_owned());
+    } else if with_healthy_leader().any(|impact| impact.elections > Some(0)) {
+        details.push("a healthy leader was deposed, and elected again".to_owned());
+    }
+    let worst = impacts().max_by_key(|impact| {
+        let wait_ms = impact.worst_clients.as_ref().map(|outage| outage.ms);
+        (wait_ms, impact.slowdown.map(|slowdown| slowdown.ms))
+    });
+    details.extend(worst.map(hidden_costs).unwrap_or_default());
+    if result.runs.iter().any(|run| run.refusal.is_some()) {
+        details.push("the server refused to run until its data was put back".to_owned());
+    }
+    details
+}
+
+/// An event's row of the terminal's table, with a line for each of its details.
+pub fn lines(all: &Assessment, result: &EventResult) -> String {
+    let mut text = line(all, row(all, result));
+    for detail in details(result) {
+        text += &format!("\n    {detail}");
+    }
+    text
 }
 
 /// A row of the terminal's table.
@@ -141,7 +200,7 @@ pub fn line(all: &Assessment, row: [String; 4]) -> String {
         .unwrap_or(0)
         + 2;
     let [title, outage, loss, change] = row;
-    format!("{title:width$}  {outage:14}  {loss:12}  {change}")
+    format!("{title:width$}  {outage:14}  {loss:19}  {change}")
         .trim_end()
         .to_owned()
 }
@@ -244,7 +303,7 @@ pub fn margins(all: &Assessment) -> Vec<Fact> {
         .events
         .iter()
         .find(|it| it.event.id == "leader-crash" && !facts.is_empty());
-    facts.extend(crash.map(|it| fact("failover after a crash", outage(&it.runs))));
+    facts.extend(crash.map(|it| fact("failover after a crash", outage(it))));
     facts
 }
 
@@ -270,6 +329,11 @@ pub fn remarks(all: &Assessment) -> Vec<Fact> {
         };
         facts.extend(why.map(|why| fact(label, format!("{}: {why}", result.event.title))));
     }
+    let runs = all.events.iter().flat_map(|result| &result.runs);
+    let procedures = runs.filter_map(|run| run.refusal.as_ref()?.procedure.as_ref());
+    for procedure in BTreeSet::from_iter(procedures) {
+        facts.push(fact("documented refusal", procedure));
+    }
     let impacts = Vec::from_iter(
         all.events
             .iter()
@@ -280,6 +344,9 @@ pub fn remarks(all: &Assessment) -> Vec<Fact> {
     if busy > 0 {
         let runs = plural(impacts.len() as u64, "run");
         facts.push(fact("busy host", format!("{busy} of {runs} had to wait for this host, which may lengthen outages; `--jobs 1` loads it least")));
+    }
+    if all.exit() == Exit::Passed {
+        facts.push(fact("not tested", NOT_TESTED));
     }
     facts
 }
@@ -315,6 +382,10 @@ pub fn totals(all: &Assessment) -> String {
         plural(count("✗") as u64, "risk"),
         plural(tried.count() as u64, "event")
     );
+    let warnings = count_warnings(all);
+    if warnings > 0 {
+        text += &format!(", {}", plural(warnings as u64, "warning"));
+    }
     for (sign, what) in [("~", "known"), ("?", "undecided"), ("·", "not tried")] {
         text.extend((count(sign) > 0).then(|| format!(", {} {what}", count(sign))));
     }
@@ -340,12 +411,47 @@ mod tests {
     }
 
     #[test]
+    fn a_loss_or_a_stop_until_the_repair_is_never_a_plain_tick() {
+        let quiet = || run(700, json!({"fault": "kill", "target": "n1"}));
+        let mut lossy = quiet();
+        lossy.impact.as_mut().unwrap().lost_writes = Some(3);
+        let mut all = Assessment {
+            counts_warnings: true,
+            ..Assessment::default()
+        };
+        all.targets.lost_writes_max = Some(10);
+        for sample in [quiet(), quiet(), lossy, run(4500, Value::Null)] {
+            all.events.push(EventResult {
+                runs: vec![sample],
+                ..EventResult::default()
+            });
+        }
+        let signs =
+            |all: &Assessment| String::from_iter(all.events.iter().map(|it| sign(all, it)[0]));
+        assert_eq!(signs(&all), "✓✓!!");
+        assert_eq!(totals(&all), "0 risks in 3 events, 2 warnings");
+        assert_eq!(remarks(&all).last().unwrap().0, "not tested");
+        all.counts_warnings = false;
+        assert_eq!(signs(&all), "✓✓✓✓", "a page of 0.5.0 keeps its signs");
+    }
+
+    #[test]
     fn writes_that_resume_while_a_fault_remains_get_a_time() {
         let restart = || json!({"fault": "kill", "target": "n1"});
+        let outage = |runs: &[Sample]| {
+            outage(&EventResult {
+                runs: runs.to_vec(),
+                ..EventResult::default()
+            })
+        };
         assert_eq!(outage(&[run(1500, restart())]), "1.5 s");
         let both = [run(700, restart()), run(1500, restart())];
         assert_eq!(outage(&both), "0.7 to 1.5 s");
         let one_waits = [run(700, restart()), run(4500, Value::Null)];
         assert_eq!(outage(&one_waits), "until repair");
+        let mut brief = EventResult::default();
+        brief.event.is_brief = true;
+        brief.runs.push(run(4500, Value::Null));
+        assert_eq!(super::outage(&brief), "4.5 s");
     }
 }

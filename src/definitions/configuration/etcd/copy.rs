@@ -11,11 +11,12 @@ use super::super::certificates::CIPHER_SUITE;
 use super::super::definition::Definition;
 use super::super::hosts::{self, Address};
 use super::super::passwords::Passwords;
+use super::super::product::Product;
 use super::super::vocabulary::Vocabulary;
 use super::super::{Layout, NoteKind, Setting, SystemCopy, certificates, shell, template};
 use super::member::{IMAGE, Member, Syntax, flag_name};
 use super::membership::Membership;
-use super::{remedies, written_key};
+use super::{Etcd, remedies, written_key};
 
 const BASE: &str = r#"
 data = "data"
@@ -62,8 +63,10 @@ pub fn build(
     let mut endpoints = Vec::new();
     let mut peer_ports = BTreeSet::new();
     let mut uses_tls = false;
+    let mut tunings = Vec::new();
     for node in 0..names.len() {
         let mut member = membership.settings_of(node, &mut definition)?;
+        tunings.push(Etcd.tuning(&member.settings));
         replace_directories(&mut member, &mut definition);
         admit_clients(&mut member, &mut definition);
         member.settings = kept_settings(&member, &mut passwords, &mut definition)?;
@@ -82,6 +85,7 @@ pub fn build(
             .retain(|setting| Syntax::of(&setting.key) == Syntax::Yaml);
         documents.push(definition.yaml(&member.settings));
     }
+    definition.compare_members(&tunings);
     definition.set(&["start"], template::per_node(&starts));
     if documents.iter().any(|document| !document.is_empty()) {
         definition.set(&["files", "etcd.yml"], template::per_node(&documents));
@@ -115,6 +119,7 @@ pub fn build(
         false => definition.set(&["port"], ports),
     }
     definition.set(&["extra-ports"], Vec::from_iter(peer_ports));
+    add_switchover(&mut definition, &endpoints[0]);
     let timeout = members
         .iter()
         .map(Member::election_timeout_ms)
@@ -130,6 +135,19 @@ pub fn build(
         definition.note(NoteKind::Warning, warning);
     }
     Ok(definition.finish(names))
+}
+
+fn add_switchover(definition: &mut Definition, endpoint: &Address) {
+    let options = if endpoint.scheme.as_deref() == Some("https") {
+        "https://{{ip}}:{{port}} --cacert tls/ca.pem --cert tls/cert.pem --key tls/key.pem"
+    } else {
+        "http://{{ip}}:{{port}}"
+    };
+    definition.merge(include_str!("switchover.toml"));
+    definition.set(
+        &["files", "etcdctl.sh"],
+        format!("exec etcdctl --endpoints {options} \"$@\"\n"),
+    );
 }
 
 fn version_in(text: &str) -> Option<String> {

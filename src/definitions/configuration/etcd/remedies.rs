@@ -10,6 +10,7 @@ use super::member::Member;
 
 /// etcd refuses a longer election timeout.
 pub const ELECTION_TIMEOUT_MS_MAX: u64 = 50_000;
+const RETENTION: &str = "auto-compaction-retention";
 const DEFAULT_QUOTA_BYTES: u64 = 2 << 30;
 
 /// The switches that must be off, each with its risks and the cost of removing it.
@@ -186,6 +187,18 @@ fn timeouts(members: &[Member], layout: &Layout) -> Vec<Remedy> {
     remedies
 }
 
+/// The API server of Kubernetes compacts its etcd itself.
+fn keeps_all_history(member: &Member) -> bool {
+    let is_of_kubernetes = member.settings.iter().any(|setting| {
+        ["/etc/kubernetes/", "k8s.io/", "k8s.gcr.io/"]
+            .iter()
+            .any(|part| setting.value.contains(part))
+    });
+    let retention = member.value(RETENTION).unwrap_or_default();
+    let is_off = !retention.contains(|digit| ('1'..='9').contains(&digit));
+    is_off && !is_of_kubernetes
+}
+
 pub fn warnings(members: &[Member], layout: &Layout) -> Vec<String> {
     let mut warnings = Vec::new();
     let shortest = shortest_timeout_ms(layout);
@@ -209,6 +222,9 @@ pub fn warnings(members: &[Member], layout: &Layout) -> Vec<String> {
                 "The members have different cluster tokens, so they do not form one cluster."
                     .to_owned(),
             );
+        }
+        if keeps_all_history(member) {
+            warnings.push(format!("Nothing in these files compacts the history, so the database grows until its quota stops all writes. Set {}, such as to 1h, unless a client compacts it.", member.key(RETENTION)));
         }
         if lacks_pre_vote(member, layout) {
             warnings.push(format!("Pre-vote is off, so a member that returns from a partition deposes a healthy leader. Set {} to true.", member.key("pre-vote")));

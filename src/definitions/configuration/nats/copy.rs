@@ -8,9 +8,10 @@ use serde_json::json;
 
 use super::members::Members;
 use super::server::{self, Server};
-use super::{access, can_sync, keys, syntax};
+use super::{Nats, access, can_sync, keys, syntax};
 use crate::definitions::configuration::definition::Definition;
 use crate::definitions::configuration::passwords::Passwords;
+use crate::definitions::configuration::product::Product;
 use crate::definitions::configuration::vocabulary::Vocabulary;
 use crate::definitions::configuration::{
     Layout, NoteKind, SystemCopy, certificates, hosts, template,
@@ -74,6 +75,8 @@ pub fn build(
             .iter()
             .map(|member| files[member.file.unwrap_or(0)].clone()),
     );
+    let tunings = servers.iter().map(|server| Nats.tuning(&server.settings));
+    definition.compare_members(&Vec::from_iter(tunings));
     require_jetstream(&mut servers, &mut definition)?;
     let account = access::account(&files[0])?;
     let mut passwords = Passwords::default();
@@ -128,7 +131,14 @@ pub fn build(
     definition.merge("data = 'data'\nprobe = 'write'\nstatus = false\nmembership = false");
     definition.remove_inherited("params", &["bin", "election-timeout"]);
     definition.remove_inherited("ranges", &[]);
-    definition.remove_inherited("faults", &[]);
+    // The command of the built-in switchover can neither log in nor use TLS.
+    let is_open = |entry: &serde_json::Value| entry["login"] == json!({}) && entry["tls"].is_null();
+    let kept: &[&str] = if entries.iter().all(is_open) {
+        &["step-down"]
+    } else {
+        &[]
+    };
+    definition.remove_inherited("faults", kept);
     if !can_sync(layout) {
         if let Some(sync) = files
             .iter()

@@ -6,12 +6,13 @@ use params::SpecError;
 
 use super::super::definition::Definition;
 use super::super::passwords::Passwords;
+use super::super::product::Product;
 use super::super::vocabulary::Vocabulary;
 use super::super::{Layout, NoteKind, Setting, SystemCopy, certificates, setting, template};
 use super::dcs::Dcs;
 use super::member_file::Writer;
 use super::members::{self, Member};
-use super::{Dynamic, boolean, is_on, remedies};
+use super::{Dynamic, Patroni, boolean, is_on, remedies};
 
 pub fn build(
     settings: &[Setting],
@@ -29,6 +30,11 @@ pub fn build(
     for member in &members {
         definition.allow(&member.name);
     }
+    let mut compared = Vec::new();
+    for (node, member) in members.iter().enumerate() {
+        compared.push((Patroni.tuning(&member.settings), dcs.runs_on(node)));
+    }
+    definition.compare_members(&compared);
     dcs.define(&mut definition, layout);
     define_members(&mut definition, &members, &dynamic, &dcs)?;
 
@@ -146,6 +152,12 @@ fn warn(definition: &mut Definition, settings: &[Setting], members: &[Member], d
             "loop_wait + 2 * retry_timeout is {}, which exceeds ttl ({}), so a primary may outlast its lease. Patroni 3.2 and later shorten the two instead.",
             dynamic.safe_ttl_s(),
             dynamic.ttl_s
+        ));
+    }
+    if !is_on(&dynamic.settings, "failsafe_mode") {
+        warn(format!(
+            "A healthy primary is demoted if the DCS does not answer for retry_timeout ({} s). Set failsafe_mode to true to keep it.",
+            dynamic.retry_timeout_s
         ));
     }
     for (_, it) in remedies::without_effect(settings, dynamic) {

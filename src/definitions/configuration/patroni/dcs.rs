@@ -111,6 +111,11 @@ impl Dcs {
         })
     }
 
+    /// Whether this member's host also runs a server of the DCS.
+    pub fn runs_on(&self, member: usize) -> bool {
+        self.servers.contains(&Server::Shared(member))
+    }
+
     fn is_etcd(&self) -> bool {
         matches!(self.kind, Some("etcd" | "etcd3"))
     }

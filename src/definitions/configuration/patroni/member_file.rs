@@ -25,7 +25,7 @@ const FIXED: [(&str, &str); 5] = [
     ("postgresql.data_dir", "data/postgresql"),
     ("postgresql.pgpass", "/tmp/pgpass"),
     ("postgresql.parameters.unix_socket_directories", "/tmp"),
-    ("postgresql.parameters.dynamic_shared_memory_type", "mmap"),
+    ("postgresql.parameters.dynamic_shared_memory_type", "posix"),
     ("watchdog.mode", "off"),
 ];
 

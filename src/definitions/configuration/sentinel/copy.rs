@@ -3,10 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::super::definition::Definition;
+use super::super::product::Product;
 use super::super::vocabulary::Vocabulary;
 use super::super::{Layout, NoteKind, SystemCopy, certificates, template};
+use super::Sentinel;
 use super::directive::Program;
-use super::render::{Rendered, Renderer};
+use super::render::{Access, Rendered, Renderer};
 use super::topology::{Server, Topology};
 
 const SERVICES: [(Program, &str); 2] = [(Program::Redis, "redis"), (Program::Sentinel, "sentinel")];
@@ -16,7 +18,9 @@ pub fn build(topology: &Topology<'_>, layout: &Layout, vocabulary: &Vocabulary) 
         Definition::extending("redis-sentinel", layout.version.as_deref(), vocabulary);
     add_services(&mut definition, topology);
     add_ports(&mut definition, topology);
+    compare_members(&mut definition, topology);
     definition.environment("primary-name", topology.group());
+    definition.environment("keep-connections", "yes");
 
     let down_after_ms = topology.down_after_ms();
     definition.set(
@@ -45,9 +49,21 @@ pub fn build(topology: &Topology<'_>, layout: &Layout, vocabulary: &Vocabulary) 
     }
     definition.note(
         NoteKind::Assumed,
-        "Clients ask a sentinel for the primary before each write, and do not use WAIT.",
+        "Half of the clients ask a sentinel for the primary before each write. The others keep their connection without a timeout, as redis-py does by default. None uses WAIT.",
     );
     definition.finish(topology.members())
+}
+
+fn compare_members(definition: &mut Definition, topology: &Topology<'_>) {
+    let tuning = |server: Server<'_>| {
+        let lines = server.file.directives.iter();
+        Sentinel.tuning(&Vec::from_iter(lines.map(|line| line.setting.clone())))
+    };
+    let mut members = Vec::new();
+    for node in &topology.nodes {
+        members.push(SERVICES.map(|(program, _)| node.server(program).map(tuning)));
+    }
+    definition.compare_members(&members);
 }
 
 fn add_services(definition: &mut Definition, topology: &Topology<'_>) {
@@ -105,12 +121,33 @@ fn add_services(definition: &mut Definition, topology: &Topology<'_>) {
             );
         }
     }
+    if let Some((node, sentinel)) = access.get("sentinel").and_then(BTreeMap::first_key_value) {
+        add_switchover(definition, node, sentinel);
+    }
     definition.environment("redis-servers", &serde_json::json!(access).to_string());
     for ((kind, text), names) in renderer.notes {
         definition.note(
             kind,
             format!("{text}: {}.", Vec::from_iter(names).join(", ")),
         );
+    }
+}
+
+fn add_switchover(definition: &mut Definition, node: &str, sentinel: &Access) {
+    let command = sentinel.sentinel_command();
+    let primary = format!("{command} get-master-addr-by-name \"$PRIMARY_NAME\" | xargs");
+    let inject = format!(
+        "set -e\n{primary} >former-primary\n{command} failover \"$PRIMARY_NAME\" | grep -x OK\n"
+    );
+    let verify =
+        format!("until {primary} | grep . | grep -vxFf former-primary; do sleep 0.1; done\n");
+    for (key, value) in [
+        ("target", node),
+        ("effect", "degraded"),
+        ("inject", &inject),
+        ("verify", &verify),
+    ] {
+        definition.set(&["faults", "switchover", key], value);
     }
 }
 

@@ -396,8 +396,9 @@ impl Remedies<'_> {
         // Replicas acknowledge once a second, and the primary counts their lag in whole seconds, so
         // it may write for 2 s longer than the limit. Sentinel must not replace it earlier.
         let down_after_s = self.topology.down_after_ms() / 1000;
-        let safe_lag_s = down_after_s.saturating_sub(2).clamp(2, 10);
-        let lag_s = file.value("min-replicas-max-lag").parse().unwrap_or(10);
+        // Whatever it writes alone is lost, so the limit is the shortest that a healthy replica meets.
+        let safe_lag_s = 2;
+        let lag_s: u64 = file.value("min-replicas-max-lag").parse().unwrap_or(10);
         let mut settings = Vec::new();
         if required < servers / 2 {
             settings.push((

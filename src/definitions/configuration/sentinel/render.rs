@@ -104,6 +104,27 @@ pub struct Access {
     commands: BTreeMap<String, String>,
 }
 
+impl Access {
+    /// The template of a command line that sends `SENTINEL` to this sentinel, without its arguments.
+    pub fn sentinel_command(&self) -> String {
+        let mut line = format!("redis-cli -h {{{{ip}}}} -p {}", self.port);
+        if self.tls {
+            line += " --tls --cacert sentinel-tls/ca.pem --cert sentinel-tls/cert.pem --key sentinel-tls/key.pem";
+        }
+        if let Some(username) = self.username {
+            line += &format!(" --user {username}");
+        }
+        if let Some(password) = &self.password {
+            line += &format!(" --no-auth-warning --pass {}", template::word(password));
+        }
+        let name = self
+            .commands
+            .get("SENTINEL")
+            .map_or("SENTINEL", String::as_str);
+        format!("{line} {}", template::word(name))
+    }
+}
+
 #[derive(Default)]
 pub struct Rendered {
     pub configuration: String,

@@ -8,10 +8,11 @@ use params::SpecError;
 use super::ensemble::{self, Ensemble, Node};
 use super::server::{Listener, Server};
 use super::treatment::{self, Treatment};
-use super::{jaas, jvm, properties, warnings};
+use super::{ZooKeeper, jaas, jvm, properties, warnings};
 use crate::definitions::configuration::certificates::CIPHER_SUITE;
 use crate::definitions::configuration::definition::Definition;
 use crate::definitions::configuration::passwords::Passwords;
+use crate::definitions::configuration::product::Product;
 use crate::definitions::configuration::vocabulary::Vocabulary;
 use crate::definitions::configuration::{
     Change, Layout, NoteKind, Setting, SystemCopy, certificates, hosts, setting, shell, template,
@@ -54,6 +55,7 @@ pub fn build(
         has_certificates: false,
     };
     let names = builder.add_members(&ensemble);
+    builder.compare_members(&ensemble, &nodes);
     builder.add_timeouts(&ensemble);
     builder.add_clients(&mut nodes)?;
     for node in &mut nodes {
@@ -64,6 +66,9 @@ pub fn build(
     builder.add_notes();
     for text in warnings::list(&ensemble, settings) {
         builder.definition.note(NoteKind::Warning, text);
+    }
+    if let Some(text) = warnings::data_limit(&ensemble) {
+        builder.definition.note(NoteKind::Limit, text);
     }
     Ok(builder.definition.finish(names))
 }
@@ -135,6 +140,22 @@ impl Builder {
             );
         }
         ensemble.members.iter().map(Server::key).collect()
+    }
+
+    fn compare_members(&mut self, ensemble: &Ensemble, nodes: &[Node]) {
+        // Groups and weights make each server's vote a different one.
+        let has_hierarchy = ensemble
+            .views
+            .iter()
+            .any(|view| view.hierarchy().next().is_some());
+        let mut members = Vec::new();
+        for node in nodes {
+            let member = ensemble.members.iter().find(|member| member.id == node.id);
+            let votes = member.map(|member| ensemble.votes(member));
+            let own_vote = has_hierarchy.then_some(node.id);
+            members.push((votes, own_vote, ZooKeeper.tuning(&node.settings)));
+        }
+        self.definition.compare_members(&members);
     }
 
     fn add_timeouts(&mut self, ensemble: &Ensemble) {

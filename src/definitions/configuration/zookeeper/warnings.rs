@@ -7,6 +7,9 @@ use super::ensemble::{Ensemble, View, is_local};
 use super::jaas;
 use crate::definitions::configuration::{Setting, hosts, setting};
 
+/// A snapshot is also serialized and loaded, so it moves more slowly than the network could.
+const STATED_MEGABITS_PER_SECOND: u64 = 100;
+
 pub fn list(ensemble: &Ensemble, settings: &[Setting]) -> Vec<String> {
     let mut warnings = Vec::new();
     let servers = ensemble.members.len();
@@ -33,9 +36,27 @@ pub fn list(ensemble: &Ensemble, settings: &[Setting]) -> Vec<String> {
     for view in &ensemble.views {
         warnings.extend(about_members(ensemble, view));
         warnings.extend(view.settings.iter().filter_map(about_setting));
+        let hours = setting::value(&view.settings, "autopurge.purgeInterval").unwrap_or("0");
+        if hours.parse::<i64>().is_ok_and(|hours| hours <= 0) {
+            warnings.push("Nothing in these files purges snapshots and transaction logs, so they grow until the disk is full. Set autopurge.purgeInterval, such as to 1, unless a job runs zkCleanup.sh.".to_owned());
+        }
     }
     warnings.extend(about_learner(settings));
     warnings
+}
+
+/// How much data a follower can receive before its leader gives up on it.
+pub fn data_limit(ensemble: &Ensemble) -> Option<String> {
+    let limits = ensemble.views.iter();
+    let limit_ms = limits.map(|view| view.tick_ms * view.init_limit).min()?;
+    if ensemble.members.len() < 2 || limit_ms == 0 {
+        return None;
+    }
+    let megabytes = limit_ms.saturating_mul(STATED_MEGABITS_PER_SECOND) / 8000;
+    Some(format!(
+        "A follower that lags must receive all data within initLimit, which is {}: at most {megabytes} MB at {STATED_MEGABITS_PER_SECOND} Mbit/s. With more, it never joins, and the loss of the leader may stop the ensemble.",
+        params::exact_ns(limit_ms.saturating_mul(params::MS)),
+    ))
 }
 
 fn about_members(ensemble: &Ensemble, view: &View) -> Vec<String> {

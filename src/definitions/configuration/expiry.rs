@@ -1,0 +1,68 @@
+//! Warns about named certificates that expire soon. The copy has generated ones, so no run shows that.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::Path;
+
+use chrono::{DateTime, NaiveDateTime, TimeDelta, Utc};
+
+use super::product::Product;
+use super::{Note, NoteKind, Setting, Sources};
+
+const SOON: TimeDelta = TimeDelta::days(30);
+/// A larger file is a system's bundle of authorities, in which an expired one does no harm.
+const CHAIN_BYTES_MAX: u64 = 32 << 10;
+/// The endings of the keys that name a certificate, an authority or a store, in lower case and without `-` and `_`.
+const KEY_ENDINGS: &[&str] = &["certfile", "cafile", "cert", "store.location"];
+
+pub(super) fn warnings(
+    product: &dyn Product,
+    sources: &Sources,
+    settings: &[Setting],
+    now: DateTime<Utc>,
+) -> Vec<Note> {
+    let mut seen = BTreeSet::new();
+    let mut notes = Vec::new();
+    for setting in settings {
+        let key = product.shown_key(&setting.key);
+        let plain_key = key.to_lowercase().replace(['-', '_'], "");
+        if !KEY_ENDINGS.iter().any(|end| plain_key.ends_with(end)) {
+            continue;
+        }
+        let (Some(path), Some(place)) = (sources.named_file(setting), &setting.place) else {
+            continue;
+        };
+        if !seen.insert(path.clone()) {
+            continue;
+        }
+        if let Some(expiry) = expiry_of(&path).filter(|&expiry| expiry < now + SOON) {
+            let verb = if expiry < now { "expired" } else { "expires" };
+            let text = format!(
+                "The certificate of {key} ({place}) {verb} on {}. Renew it: connections that are open go on, but no new one succeeds after that.",
+                expiry.format("%Y-%m-%d")
+            );
+            notes.push(Note::new(NoteKind::Warning, text));
+        }
+    }
+    notes
+}
+
+/// The end of the validity of a file's first certificate. A copy with TLS needs `openssl` anyway.
+#[expect(
+    clippy::disallowed_methods,
+    reason = "runs on the controller's host, outside any node"
+)]
+fn expiry_of(path: &Path) -> Option<DateTime<Utc>> {
+    if fs::metadata(path).ok()?.len() > CHAIN_BYTES_MAX {
+        return None;
+    }
+    // On standard input, no name of a file can be taken for an option or a URI.
+    let output = std::process::Command::new("openssl")
+        .args(["x509", "-noout", "-enddate"])
+        .stdin(fs::File::open(path).ok()?)
+        .output()
+        .ok()?;
+    let text = String::from_utf8(output.stdout).ok()?;
+    let expiry = NaiveDateTime::parse_from_str(text.trim(), "notAfter=%b %e %H:%M:%S %Y GMT");
+    Some(expiry.ok()?.and_utc())
+}
