@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::BuildHasher;
 
-use history::{Access, History, Op, Operations, Outcome, ValueRef};
+use history::{Access, History, Op, Operations, Outcome, Rule, ValueRef};
 use rustc_hash::{FxBuildHasher, FxHashSet};
 
 use crate::final_state::FinalStateAt;
@@ -115,7 +115,14 @@ pub fn missing_data(history: &History) -> Option<Suspicion> {
         _ if is_behind || has_short_log => (Symptom::Behind, experiment.bounds.stuck_ns),
         Some(ns) if differs && !by_key.any(|all| has_hole(history, all)) => (Symptom::Behind, ns),
         _ => {
-            let is_skipped = !differs && reads.iter().any(|it| has_inner_hole(history, it));
+            let has_skipped = |read: &Op<'_>| {
+                if history.header.follows(Rule::EMPTIED_SETS) {
+                    has_hole(history, std::slice::from_ref(read))
+                } else {
+                    has_inner_hole(history, read)
+                }
+            };
+            let is_skipped = !differs && reads.iter().any(has_skipped);
             let own_ns = experiment.bounds.skipped_ns.filter(|_| is_skipped);
             (
                 Symptom::MissingData,
@@ -173,8 +180,7 @@ fn digest_of(value: ValueRef<'_>) -> u64 {
     }
 }
 
-/// Whether a read has a hole, and also the first element of its set. A server that has yet to load its
-/// data would lack that one.
+/// Whether a read has a hole, and also the first element of its set.
 fn has_inner_hole(history: &History, read: &Op<'_>) -> bool {
     let mut adds = history.ops_of(&["add"]);
     let first = adds.find(|add| add.is_ok() && add.key_id() == read.key_id());

@@ -37,6 +37,10 @@ pub struct Unready {
     #[doc(hidden)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub logged: Option<String>,
+    /// Whether that error says that the server cannot rejoin by itself.
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub logs_stuck: bool,
 }
 
 impl Unready {
@@ -49,6 +53,7 @@ impl Unready {
             exits: 0,
             catching_up: false,
             logged: None,
+            logs_stuck: false,
         }
     }
 }
@@ -141,18 +146,30 @@ pub fn unready_servers(history: &History, final_state: FinalStateAt) -> Vec<Susp
             Symptom::CrashLoop if !is_looping => suspicion,
             _ => {
                 let advance = own.iter().find(|it| it.1.iter().any(|one| one.catching_up));
-                let since = match advance.filter(|_| !is_looping) {
+                let mut since = match advance.filter(|_| !is_looping) {
                     Some(round) => (round.0, "the server last advances"),
                     None => (*first, "the first failed check after healing"),
                 };
-                let ns = experiment
-                    .runnable
-                    .unstarved_between(since.0.time(), last.time());
+                let runnable_since = |event: EventRef<'_>| {
+                    let runnable = &experiment.runnable;
+                    runnable.unstarved_between(event.time(), last.time())
+                };
+                let mut bound_ns = bounds.start_ns;
+                let logs_stuck = |one: &&Unready| one.logs_stuck && !one.catching_up;
+                let stuck_rounds = own.iter().take_while(|it| it.1.iter().any(logs_stuck));
+                if let (Some(round), Some(logged_ns)) = (stuck_rounds.last(), bounds.logged_ns)
+                    && runnable_since(round.0) >= logged_ns
+                    && runnable_since(since.0) < bound_ns
+                {
+                    since = (round.0, "the server logs that it cannot rejoin");
+                    bound_ns = logged_ns;
+                }
+                let ns = runnable_since(since.0);
                 let story = story_of([since, (*last, "every check since then has failed")]);
                 // More time is poor advice for a server that keeps failing.
                 let mut decided = match errors.is_empty() {
-                    true => experiment.decide(suspicion, ns, bounds.start_ns, story),
-                    false => suspicion.decide(ns, bounds.start_ns, story),
+                    true => experiment.decide(suspicion, ns, bound_ns, story),
+                    false => suspicion.decide(ns, bound_ns, story),
                 };
                 if let Some(violation) = &mut decided.violation {
                     violation.summary += &errors;

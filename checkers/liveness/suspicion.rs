@@ -30,10 +30,14 @@ pub struct Bounds {
     #[doc(hidden)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub spread_ns: Option<u64>,
-    /// For a write that every server lacks, although all have earlier and later ones; by default `settle_ns`.
+    /// For a write that every server lacks, although all have later ones; by default `settle_ns`.
     #[doc(hidden)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub skipped_ns: Option<u64>,
+    /// For a server that keeps logging that it cannot rejoin; by default `start_ns`.
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub logged_ns: Option<u64>,
 }
 
 impl Bounds {

@@ -323,7 +323,10 @@ pub fn system() -> Value {
             string(),
         ),
         ("probe", json!({ "enum": ["write", "add"] })),
-        ("functions logs restart packages bad-log", strings()),
+        (
+            "functions logs restart packages bad-log stuck-log",
+            strings(),
+        ),
         ("files secrets environment milestones", entries(string())),
         ("scenarios affects", entries(of("object"))),
         (

@@ -51,6 +51,9 @@ pub(super) fn history_header(
             json!(ns / 1_000_000),
         );
     }
+    if let Some(interval) = super::observe::slow_poll_interval(cell) {
+        set("status_interval_ms", json!(interval.as_millis() as u64));
+    }
     if let Some(ns) = cell.declared_recovery_ns() {
         set("recovery_time_ms", json!(ns / 1_000_000));
     }

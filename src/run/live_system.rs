@@ -178,6 +178,7 @@ impl LiveSystem {
         if observer.lock().await.supports_status() {
             self.state().watches.spawn(observe::poll_leader(
                 observer,
+                observe::slow_poll_interval(&self.cell),
                 self.clock,
                 self.sink.clone(),
             ));

@@ -23,10 +23,14 @@ use self::report::StatusReport;
 use super::client_session::{CallError, ClientSession, Request, Response};
 use super::clients::ClientError;
 use super::observations::observer_event;
+use crate::definitions::events::SLOW_ELECTION_NS;
 use crate::definitions::services::STATUS;
+use crate::definitions::suite::Cell;
 
 /// The interval at which each node is polled.
-pub const SAMPLE_EVERY: Duration = Duration::from_millis(100);
+const SAMPLE_EVERY: Duration = Duration::from_millis(100);
+/// A failover of several seconds needs less precision, and polls would cost a third of its run's CPU time.
+const SLOW_SAMPLE_EVERY: Duration = Duration::from_millis(300);
 const RESPONSE_WITHIN: Duration = Duration::from_millis(500);
 /// The service name of the client process on a server node.
 pub const OBSERVER: &str = "observer";
@@ -200,15 +204,23 @@ impl Observer {
     }
 }
 
+/// The interval of a cell's polls, if it is longer than usual.
+pub fn slow_poll_interval(cell: &Cell) -> Option<Duration> {
+    let is_slow = cell.system_timing().election_timeout >= Some(SLOW_ELECTION_NS);
+    (is_slow && cell.sends_probes).then_some(SLOW_SAMPLE_EVERY)
+}
+
 /// Polls one server until the task is aborted, and records every response.
 pub async fn poll_leader(
     observer: Arc<tokio::sync::Mutex<Observer>>,
+    slow_interval: Option<Duration>,
     clock: Clock,
     sink: mpsc::UnboundedSender<Event>,
 ) {
     let name = observer.lock().await.node().name().to_owned();
     // All servers are polled at the same times, so the controller wakes once for them.
-    let mut ticks = tokio::time::interval_at(clock.instant(0).into(), SAMPLE_EVERY);
+    let every = slow_interval.unwrap_or(SAMPLE_EVERY);
+    let mut ticks = tokio::time::interval_at(clock.instant(0).into(), every);
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Skip);
     let mut groups = BTreeSet::new();
     loop {

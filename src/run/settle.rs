@@ -295,7 +295,7 @@ mod tests {
     }
 
     #[test]
-    fn a_write_between_two_that_all_servers_have_is_lost_before_settle_ends() {
+    fn a_write_before_one_that_all_servers_have_is_lost_before_settle_ends() {
         let is_lost = |first: &str, second: &str| {
             let text = format!(
                 r#"0-1 A add - 1 -> 1
@@ -307,13 +307,14 @@ mod tests {
                 7-8 B final-read - null -> {second} @n2
                 20-20 B final-read - null -> {second} @n2"#
             );
-            let history = testing::script::history("set", &text);
+            let mut history = testing::script::history("set", &text);
+            history.header = history.header.clone().with_rules();
             let found = suspect_final_reads(&history, &["lost-writes"]);
             found[0].violation.is_some()
         };
         assert!(is_lost("[1,3]", "[1,3]"));
         assert!(!is_lost("[1,2,3]", "[1,3]"));
-        assert!(!is_lost("[3]", "[3]"));
+        assert!(is_lost("[3]", "[3]"));
         assert!(!is_lost("[1]", "[1]"));
     }
 

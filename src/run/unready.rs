@@ -7,7 +7,8 @@ use std::time::Duration;
 use checkers::suspicions::{Symptom, Unready};
 use futures_util::future::join_all;
 use history::clock::Clock;
-use regex::Regex;
+use params::SECOND;
+use regex::{Regex, RegexSet};
 use systems::protocol::REPLICA_STATE;
 
 use super::deploy::{Observers, log_file};
@@ -17,6 +18,10 @@ use crate::definitions::suite::Cell;
 
 /// How often servers are examined within the time that they get to become ready.
 const ROUNDS: u64 = 10;
+/// A system with a `stuck-log` is examined at least this often, because such a line shortens the wait.
+const STUCK_LOG_EVERY_NS: u64 = 6 * SECOND;
+/// A server that has not repeated such a line for this long may be under repair.
+const STUCK_LOG_VALID_NS: u64 = 15 * SECOND;
 const STATUS_WITHIN: Duration = Duration::from_millis(500);
 const LOG_LINES: usize = 1000;
 const REPEATS_MIN: usize = 3;
@@ -30,6 +35,9 @@ pub(super) struct Examiner<'c> {
     positions: Positions,
     /// The end of each server's logs in the last round.
     logs: BTreeMap<String, String>,
+    stuck_log: RegexSet,
+    /// Each server's last line that matches `stuck_log`, and the time since it was found.
+    stuck_lines: BTreeMap<String, (String, Clock)>,
 }
 
 type Positions = BTreeMap<(Option<String>, String), u64>;
@@ -41,17 +49,32 @@ impl Examiner<'_> {
             clock: Clock::start(),
             positions: Positions::new(),
             logs: BTreeMap::new(),
+            stuck_log: RegexSet::new(cell.system.stuck_log()).expect("the system has checked them"),
+            stuck_lines: BTreeMap::new(),
         }
     }
 
     /// Adds to the reasons whether their servers are catching up, and which error they keep logging.
     pub(super) async fn examine(&mut self, observers: &Observers, reasons: &mut [Unready]) {
-        let is_unready = |it: &Unready| it.symptom == Symptom::NotReady;
-        if self.clock.now() < self.cell.recovery_bounds().start_ns / ROUNDS
-            || !reasons.iter().any(is_unready)
-        {
-            return;
+        let mut every_ns = self.cell.recovery_bounds().start_ns / ROUNDS;
+        if !self.stuck_log.is_empty() {
+            every_ns = every_ns.min(STUCK_LOG_EVERY_NS);
         }
+        if self.clock.now() >= every_ns && reasons.iter().any(is_unready) {
+            self.read_servers(observers, reasons).await;
+        }
+        for reason in reasons.iter_mut().filter(|reason| is_unready(reason)) {
+            let found = reason.node.as_ref().and_then(|it| self.stuck_lines.get(it));
+            if let Some((line, age)) = found
+                && age.now() < STUCK_LOG_VALID_NS
+            {
+                reason.logged = Some(systems::secrets::excerpt(line, QUOTE_CHARS));
+                reason.logs_stuck = true;
+            }
+        }
+    }
+
+    async fn read_servers(&mut self, observers: &Observers, reasons: &mut [Unready]) {
         let answers = observers.iter().map(|observer| async move {
             let mut locked = observer.lock().await;
             let node = locked.node().clone();
@@ -97,10 +120,20 @@ impl Examiner<'_> {
                 .and_then(|earlier| repeated_error(earlier, &log));
             reason.logged = error.map(|it| systems::secrets::excerpt(it, QUOTE_CHARS));
             reason.catching_up = catching_up;
+            if let Some(line) = log.lines().rfind(|line| self.stuck_log.is_match(line))
+                && self.stuck_lines.get(&name).is_none_or(|old| old.0 != line)
+            {
+                let found = (line.to_owned(), Clock::start());
+                self.stuck_lines.insert(name.clone(), found);
+            }
             self.logs.insert(name, log);
         }
         self.clock = Clock::start();
     }
+}
+
+fn is_unready(reason: &Unready) -> bool {
+    reason.symptom == Symptom::NotReady
 }
 
 /// Whether a replica has advanced, but not to where another one was in the last round. One that merely

@@ -28,6 +28,8 @@ SERVERS = json.loads(os.environ.get("REDIS_SERVERS") or "{}")
 # Whether writers turn to any sentinel, and every second one keeps its connection, as redis-py does with its defaults.
 KEEPS_CONNECTIONS = os.environ.get("KEEP_CONNECTIONS") == "yes" and not WAIT
 FIRST_PROBE_KEY = 2_100_000_000
+# The pool starts a thread only if none is idle. It has room for every worker's request to every sentinel.
+SENTINEL_THREADS = futures.ThreadPoolExecutor(2048)
 Reply = dict[str, typing.Any]
 
 
@@ -207,19 +209,15 @@ class Client:
         nodes = list(self._servers["sentinel"])
         unasked = list(range(self._skipped, self._skipped + len(nodes)))
         pending = {}
-        pool = futures.ThreadPoolExecutor(len(nodes))
-        try:
-            while True:
-                if unasked:
-                    skipped = unasked.pop(0)
-                    node = nodes[(nodes.index(self._sentinel_for(op.node)) + skipped) % len(nodes)]
-                    pending[pool.submit(self._ask_sentinel, op, node)] = skipped
-                for call in futures.wait(pending, NEXT_SENTINEL_AFTER_S, futures.FIRST_COMPLETED).done:
-                    self._skipped = pending.pop(call)
-                    if call.exception() is None or not (pending or unasked):
-                        return call.result()
-        finally:
-            pool.shutdown(wait=False)
+        while True:
+            if unasked:
+                skipped = unasked.pop(0)
+                node = nodes[(nodes.index(self._sentinel_for(op.node)) + skipped) % len(nodes)]
+                pending[SENTINEL_THREADS.submit(self._ask_sentinel, op, node)] = skipped
+            for call in futures.wait(pending, NEXT_SENTINEL_AFTER_S, futures.FIRST_COMPLETED).done:
+                self._skipped = pending.pop(call)
+                if call.exception() is None or not (pending or unasked):
+                    return call.result()
 
     def _do(self, op, *command):
         """Asks a sentinel for the primary each time. What fails before that answers has sent nothing."""
@@ -338,9 +336,15 @@ class Client:
         if not agree:
             yield "its Redis and its sentinel name different primaries"
 
+    def _replication(self, op: schism.Op) -> Reply:
+        """Parsing all of INFO for every poll would cost more CPU time than the servers need."""
+        with self._connect(op, "redis", op.node).client() as server:
+            own = server.info("replication")
+            return own if "master_host" in own else {**own, **server.info("server")}
+
     def status(self, op: schism.Op) -> Reply:
         """Whom its Redis follows. A node is ready when its sentinel says the same and knows all others."""
-        own = self._connect(op, "redis", op.node).info() if op.node in self._servers["redis"] else {}
+        own = self._replication(op) if op.node in self._servers["redis"] else {}
         seen = self._primary_seen_by(op, op.node) if op.node in self._servers["sentinel"] else {}
         problem = next(self._problems(op, own, seen), None)
         if problem and op.value:

@@ -152,7 +152,7 @@ fn a_mistake_in_the_definition_ends_the_search_before_its_first_trial() {
     let dir = dir.path();
     assert_exits(0, dir, &["init", "db", "--from", "conclave"]);
     let definition = read(dir.join("db/system.toml"));
-    let broken = definition.replacen("exec {{schism}}", "exec no-such-server", 1);
+    let broken = definition.replacen("exec {{schism | quote}}", "exec no-such-server", 1);
     write(dir, "db/system.toml", broken);
     let out = assert_exits(4, dir, &["explore", "db", "--within", "1h"]);
     assert_contains(&out.stderr, &["a first run", "no-such-server"]);
@@ -248,15 +248,13 @@ fn a_trial_that_hangs_when_the_time_is_up_still_counts() {
     assert_exits(0, dir, &["init", "db", "--from", "conclave"]);
     let definition = read(dir.join("db/system.toml"));
     // The server never serves again after a restart.
-    let stuck = "[ -e started ] && exec sleep 1000\ntouch started\nexec {{schism}}";
+    let stuck = "[ -e started ] && exec sleep 1000\ntouch started\nexec {{schism | quote}}";
     write(
         dir,
         "db/system.toml",
-        definition.replacen("exec {{schism}}", stuck, 1).replacen(
-            "[params]\n",
-            "[params]\nrecovery-time = '5s'\n",
-            1,
-        ),
+        definition
+            .replacen("exec {{schism | quote}}", stuck, 1)
+            .replacen("[params]\n", "[params]\nrecovery-time = '5s'\n", 1),
     );
     let line = "explore db --workload set --workload-param rate=50 --nodes 1 --fault kill --seed 1 \
         --jobs 1 --within 1s";

@@ -125,7 +125,7 @@ fn a_node_failure_is_reported_with_its_log() {
     for (file, from, to, expected_text) in [
         (
             "system.toml",
-            "exec {{schism}}",
+            "exec {{schism | quote}}",
             "echo no disk >&2; exit 7; exec",
             "no disk",
         ),
@@ -137,7 +137,7 @@ fn a_node_failure_is_reported_with_its_log() {
         ),
         (
             "system.toml",
-            "exec {{schism}}",
+            "exec {{schism | quote}}",
             "sleep 60; exec",
             "not ready within 12s",
         ),
@@ -203,8 +203,8 @@ fn secrets_are_masked_in_all_results_and_output() {
     );
     replace_in_file(
         &description,
-        "exec {{schism}}",
-        "echo \"user admin, $ADMIN_PASSWORD\" | tee note.log\nexec {{schism}}",
+        "exec {{schism | quote}}",
+        "echo \"user admin, $ADMIN_PASSWORD\" | tee note.log\nexec {{schism | quote}}",
     );
     let client = dir.path().join("db/client.py");
     replace_in_file(

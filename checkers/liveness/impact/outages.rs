@@ -77,6 +77,12 @@ impl Outages {
                 .collect(),
             probes,
             vacancies: leadership.vacancies(unit.scope),
+            status_interval: history
+                .header
+                .params
+                .get("status_interval_ms")
+                .and_then(|ms| ms.as_u64())
+                .map_or(STATUS_INTERVAL, |ms| ms.saturating_mul(SECOND / 1000)),
             usual: mean.saturating_mul(USUAL_PAUSE_FACTOR).max(PROMPT),
         };
         Outages {
@@ -243,6 +249,7 @@ struct Gaps<'a, 'h> {
     waiting: Vec<&'a Request<'h>>,
     probes: &'a [Probe<'h>],
     vacancies: Spans,
+    status_interval: u64,
     usual: u64,
 }
 
@@ -321,7 +328,7 @@ impl Gaps<'_, '_> {
         let vacancies = within(&self.vacancies, from, to);
         let signs = (requests.map(|it| it.start))
             .chain(probes.map(|it| it.start))
-            .chain(vacancies.map(|it| it.1.saturating_sub(STATUS_INTERVAL)));
+            .chain(vacancies.map(|it| it.1.saturating_sub(self.status_interval)));
         Some((first, signs.max().unwrap_or(first).clamp(first, to)))
     }
 }

@@ -104,6 +104,23 @@ fn catching_up_earns_time_and_a_repeated_error_is_quoted() {
 }
 
 #[test]
+fn a_server_that_keeps_logging_that_it_cannot_rejoin_gets_less_time() {
+    let is_stuck = |logs_stuck: fn(u64) -> bool| {
+        let rounds = each_second(10..40, |ms| {
+            let reason = json!([{"symptom": "not-ready", "node": "n2", "why": "", "logs_stuck": logs_stuck(ms)}]);
+            format!("{ms} observer readiness - {reason}")
+        });
+        let run = RUN.replace(r#""start_ns""#, r#""logged_ns":20000000000,"start_ns""#);
+        let history = script::history("", &format!("{run}\n{rounds}"));
+        unready_servers(&history)[0].violation.is_some()
+    };
+    assert!(is_stuck(|ms| ms > 15_000));
+    assert!(!is_stuck(|ms| ms > 25_000));
+    assert!(!is_stuck(|ms| ms < 38_000));
+    assert!(!is_stuck(|ms| ms != 25_000));
+}
+
+#[test]
 fn a_crash_loop_needs_new_exits_and_an_unreadable_status_proves_nothing() {
     let state = |symptom, exits| {
         let found = unready_servers(&run_of(&[&unready(90, symptom, exits)])).remove(0);

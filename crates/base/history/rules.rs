@@ -82,5 +82,6 @@ rules! {
     9 SUCCESSIVE_REMOVALS    "Stopping a leader that is already cut off must lead to a failover too."
     9 APPLIED_TERMS          "An impact counts a leader's re-election also if servers report only the applied term."
     9 BRIEF_PAUSES           "A brief pause at the end of a long fault did not wait for its repair."
+    9 EMPTIED_SETS           "Servers that agree on later writes have also lost a set's first ones."
     9 SURVIVING_WRITES       "A write that is later lost was no service, and an impact shows the worst clients."
 }

@@ -156,7 +156,7 @@ pub fn write(dir: &Path, language: &Language) -> Result<Vec<PathBuf>, (PathBuf, 
             language.software()
         );
         // The version is now that of the build.
-        definition = (definition.replacen("version = \"{{schism}} --version\"\n", "", 1))
+        definition = (definition.replacen("version = \"{{schism | quote}} --version\"\n", "", 1))
             .replacen("[params]", &table, 1);
     }
     let suite = substitute(include_str!("../../../clients/scaffold/suite.toml"));

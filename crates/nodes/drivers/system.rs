@@ -96,6 +96,7 @@ pub struct System {
     from: Option<String>,
     version: Option<Spanned<String>>,
     bad_log: Vec<String>,
+    stuck_log: Vec<String>,
     milestones: BTreeMap<String, String>,
     secret_lines: BTreeMap<String, String>,
     environment_lines: BTreeMap<String, String>,
@@ -271,6 +272,12 @@ impl System {
     /// language runtimes.
     pub fn own_bad_log(&self) -> &[String] {
         self.bad_log.get(CRASH_PATTERNS.len()..).unwrap_or_default()
+    }
+
+    /// Regular expressions for the lines with which a server says that it cannot rejoin by itself.
+    #[doc(hidden)]
+    pub fn stuck_log(&self) -> &[String] {
+        &self.stuck_log
     }
 
     /// Whether this is a copy of configuration files whose servers get placeholders in place of its

@@ -47,14 +47,21 @@ impl Cell {
         let timer_ns = lease_ns.max(self.workload_declaration().op_timeout_min_ns);
         bounds.settle_ns = self.times.settle.max(declared_ns.unwrap_or(0));
         // Long election timeouts make the default long, but they delay no write that the servers have passed over.
-        bounds.skipped_ns =
-            Some(STUCK_NS).filter(|&ns| self.schedule.derives_settle && ns < bounds.settle_ns);
+        let transfer_ns = self.cluster.volume.transfer_ns();
+        bounds.skipped_ns = Some(STUCK_NS + transfer_ns)
+            .filter(|&ns| self.schedule.derives_settle && ns < bounds.settle_ns);
         let stuck_ns = self.times.settle.max(declared_ns.unwrap_or(STUCK_NS));
         bounds.stuck_ns = stuck_ns.max(self.retransmission_ns()) + timer_ns;
         bounds.spread_ns = Some(bounds.stuck_ns);
         bounds.start_ns = bounds.stuck_ns.max(
             declared_ns.unwrap_or(RESTART_NS.max(RESTART_FACTOR * self.schedule.first_start_ns)),
         );
+        // Such a server has reached the others, so it waits for no election or connection. A manager may
+        // still repair it in one of its next loops, which are shorter than the election timeout.
+        if self.schedule.derives_settle && !self.system.stuck_log().is_empty() {
+            let election_ns = self.system_timing().election_timeout.unwrap_or(0);
+            bounds.logged_ns = Some(STUCK_NS + election_ns / 2 + transfer_ns);
+        }
         bounds
     }
 

@@ -1,5 +1,6 @@
 //! The strategy of an assessment: a run without faults, then the events, their remedies and the margins.
 
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::path::Path;
 
@@ -8,10 +9,11 @@ use report::result::Outcome;
 
 use super::experiments::{Experiments, Stopped};
 use super::record::{Assessment, Delay, EventResult, Margin};
-use super::risks::Status;
-use super::subject::Subject;
+use super::risks::{RUNS, Status};
+use super::subject::{Modification, Subject};
 use super::{page, wording};
 use crate::definitions::configuration::Risk;
+use crate::definitions::events::Event;
 use crate::runner::progress::{format_minutes, say};
 use crate::runner::{AtDeadline, Runner, Strategy, Task, store};
 
@@ -31,6 +33,8 @@ struct Scheduler<'r> {
     experiments: Experiments<'r>,
     assessment: &'r mut Assessment,
     extras: Extras,
+    /// The indices of the events with faults, the slowest first, so that no long run begins last.
+    order: Vec<usize>,
     /// The indices of the events that have a task in progress.
     busy: BTreeSet<usize>,
     delays: Vec<Delay>,
@@ -69,6 +73,7 @@ pub async fn run(
             dir,
         },
         earlier_ms: assessment.spent_ms,
+        order: slowest_first(subject, &assessment.events),
         assessment,
         extras,
         busy: BTreeSet::new(),
@@ -82,6 +87,21 @@ pub async fn run(
     let saved = scheduler.save();
     scheduler.write_reports();
     result.and(saved)
+}
+
+fn slowest_first(subject: &Subject, events: &[EventResult]) -> Vec<usize> {
+    let planned_ns = |event: &Event| {
+        let runs = if event.varies() {
+            RUNS
+        } else {
+            event.target_count()
+        };
+        let cell = subject.cell(event, &Modification::default());
+        cell.map_or(0, |cell| cell.times.time_limit * runs as u64)
+    };
+    let mut order = Vec::from_iter(1..events.len());
+    order.sort_by_cached_key(|&at| Reverse(planned_ns(&events[at].event)));
+    order
 }
 
 /// `None` if the assessment stopped first.
@@ -109,12 +129,11 @@ impl Scheduler<'_> {
 
     fn next_event(&self) -> Option<usize> {
         let events = &self.assessment.events;
-        let count = if self.does_cluster_work() {
-            events.len()
-        } else {
-            1
-        };
-        let mut free = (0..count).filter(|at| !self.busy.contains(at));
+        let mut order = vec![0];
+        if self.does_cluster_work() {
+            order.extend(&self.order);
+        }
+        let mut free = order.into_iter().filter(|at| !self.busy.contains(at));
         let needs_advice = |it: &EventResult| {
             self.extras.tries_remedies && it.changes.is_none() && self.assessment.has_new_risk(it)
         };

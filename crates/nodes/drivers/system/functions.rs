@@ -27,7 +27,10 @@ impl System {
         if let Some(declared) = &self.functions {
             return Some(declared.get_ref().clone());
         }
-        let name = self.client.get_ref().strip_prefix("{{schism}} client ")?;
+        let (executable, name) = self.client.get_ref().split_once(" client ")?;
+        if !["{{schism}}", "{{schism | quote}}"].contains(&executable) {
+            return None;
+        }
         let program = PROGRAMS.iter().find(|program| program.name == name)?;
         Some(program.can.iter().map(|&f| f.to_owned()).collect())
     }

@@ -16,7 +16,7 @@ use super::{CRASH_PATTERNS, System, layout, logs, parameters, roles, services};
 use crate::folder::{DEFINITION_FILE, Folder, FolderError};
 
 /// The client command of a system without a client. It supports no function.
-const NO_CLIENT: &str = "{{schism}} client none";
+const NO_CLIENT: &str = "{{schism | quote}} client none";
 
 impl System {
     /// Loads the system in a directory.
@@ -134,7 +134,7 @@ impl System {
                 .map_err(|error| at(pattern.span(), error.to_string()))?;
             bad_log.push(pattern.into_inner());
         }
-        for pattern in raw.milestones.values() {
+        for pattern in raw.milestones.values().chain(&raw.stuck_log) {
             let regex = regex::Regex::new(pattern.get_ref())
                 .map_err(|error| at(pattern.span(), error.to_string()))?;
             if regex.is_match("") {
@@ -201,6 +201,7 @@ impl System {
             from: raw.from,
             version: raw.version,
             bad_log,
+            stuck_log: raw.stuck_log.into_iter().map(Spanned::into_inner).collect(),
             milestones: commands(raw.milestones),
             secret_lines: commands(raw.secrets),
             environment_lines: commands(raw.environment),

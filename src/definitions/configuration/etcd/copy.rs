@@ -100,7 +100,10 @@ pub fn build(
             .help("pass the files of one kind of member"));
     }
     if uses_tls && endpoints[0].scheme.as_deref() == Some("https") {
-        definition.set(&["client"], certificates::client("{{schism}} client etcd"));
+        definition.set(
+            &["client"],
+            certificates::client("{{schism | quote}} client etcd"),
+        );
         definition.set(&["status"], false);
         definition.set(&["probe"], "write");
     }
