@@ -128,7 +128,7 @@ fn select_events(
         .zones
         .nodes
         .iter()
-        .filter(|_| args.rtt.is_none() || !args.zones.is_empty());
+        .filter(|_| args.rtt.is_none() || !subject.zones.is_empty());
     let topology = Topology {
         members: input.members.clone(),
         kinds: input.kinds.clone(),

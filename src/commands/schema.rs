@@ -276,7 +276,7 @@ pub fn system() -> Value {
         "install",
         "## `[software]`",
         &[
-            ("version build", string()),
+            ("version build archive checksums", string()),
             (
                 "maven conda pypi npm debian go sha256 replaced-by",
                 strings(),
@@ -319,7 +319,7 @@ pub fn system() -> Value {
     let keys = [
         ("extends extend", name_like(systems::names())),
         (
-            "client status start after-start diagnose from version data withheld",
+            "client status start after-start diagnose settings from version data withheld",
             string(),
         ),
         ("probe", json!({ "enum": ["write", "add"] })),

@@ -4,6 +4,7 @@
 //! complete once its list of digests exists. Anything else in its place is what an interrupted
 //! attempt left, and is removed by the next.
 
+mod archive;
 mod debian;
 mod diff;
 mod digests;
@@ -150,6 +151,10 @@ fn install_from(
         if !packages.is_empty() {
             digests.extend(fetch(workspace, packages)?);
         }
+    }
+    if let Some(url) = &source.archive {
+        let checksums = source.checksums.as_deref();
+        digests.extend(archive::unpack(workspace, url, checksums, &source.sha256)?);
     }
     let is_absent = |pinned: &&String| !digests.values().any(|it| it.eq_ignore_ascii_case(pinned));
     if let Some(pinned) = source.sha256.iter().find(is_absent) {

@@ -116,7 +116,7 @@ pub(super) fn conclude(
         harness,
         faults: collected.faults,
         nodes: facts.nodes,
-        environment: describe_environment(run, collected.host_health, facts.image),
+        environment: describe_environment(run, collected.host_health, facts.environment),
         argv: std::env::args().collect(),
         // The report may be read elsewhere, so it names no directory of this host.
         replay: "schism run plan.toml".to_owned(),

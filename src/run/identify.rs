@@ -9,7 +9,7 @@ use cluster::{Cluster, ContainerLauncher, Image};
 use report::result::NodeInfo;
 
 use super::context::RunContext;
-use super::deploy;
+use super::deploy::{self, NodeDefinition};
 use super::journal::Journal;
 use crate::attached::script::run_script;
 use crate::run::backend::client_uses_host_programs;
@@ -35,8 +35,8 @@ pub(super) struct SystemFacts {
     pub version: String,
     /// The digests of the system's executables, by file name.
     pub programs: BTreeMap<String, String>,
-    /// Properties of the container image, by name.
-    pub image: BTreeMap<String, String>,
+    /// Properties of the container image, and the servers' settings, by name.
+    pub environment: BTreeMap<String, String>,
 }
 
 impl Default for SystemFacts {
@@ -45,7 +45,7 @@ impl Default for SystemFacts {
             nodes: Vec::new(),
             version: "unknown".to_owned(),
             programs: BTreeMap::new(),
-            image: BTreeMap::new(),
+            environment: BTreeMap::new(),
         }
     }
 }
@@ -88,7 +88,7 @@ impl SystemFacts {
             ("image-user", user),
             ("client-runtime", runtime),
         ];
-        self.image = facts
+        self.environment = facts
             .map(|(name, value)| (name.to_owned(), value.to_owned()))
             .into();
         for role in run.cell.system.roles() {
@@ -96,7 +96,8 @@ impl SystemFacts {
                 && let Some((image, _)) = cluster.container(&role.nodes[0])
             {
                 let value = format!("{} ({})", image.name, image.id);
-                self.image.insert(format!("image-of-{}", role.name), value);
+                self.environment
+                    .insert(format!("image-of-{}", role.name), value);
             }
         }
         let digest = image.id.trim_start_matches("sha256:").to_owned();
@@ -126,6 +127,30 @@ impl SystemFacts {
             self.version = version;
         }
         self.programs.extend(parse_digests(programs));
+    }
+
+    /// Runs the hook `settings` on each server. A server that cannot tell them prints nothing.
+    pub async fn read_settings(
+        &mut self,
+        run: &RunContext,
+        cluster: &Cluster,
+    ) -> anyhow::Result<()> {
+        let Some(hook) = run.cell.system.settings_hook() else {
+            return Ok(());
+        };
+        let secrets = run.cell.system.secrets();
+        for node in run.layout.server_nodes(cluster) {
+            let definition = NodeDefinition::at_run_start(&run.cell, cluster, node)?;
+            let script = definition.render_hook(hook, None)?;
+            let command = deploy::shell_command(&script, secrets, WITHIN);
+            let printed = secrets.hide(node.run(command).await?.stdout);
+            if !printed.is_empty() {
+                let name = format!("settings-of-{}", node.name());
+                self.environment
+                    .insert(name, Vec::from_iter(printed.lines()).join(", "));
+            }
+        }
+        Ok(())
     }
 }
 

@@ -109,6 +109,9 @@ pub(super) async fn start(
                 .system
                 .check_version(&cell.system_params, &facts.version);
             checked.map_err(|why| Abort::Failed("system", why))?;
+            if cell.nemesis.faults.is_empty() {
+                facts.read_settings(run, cluster).await.map_err(&failure)?;
+            }
         }
     }
     // A selected commit has no order.

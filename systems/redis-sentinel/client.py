@@ -173,8 +173,9 @@ class Client:
         self._kept: typing.Optional[KeptConnection] = None
 
     def _connect(self, op: schism.Op, kind: str, node: typing.Optional[str], **address: object) -> redis.Redis:
-        options = self._servers[kind].get(node) or self._servers[kind]["n1"]
-        options = {**options, "host": self._hosts.get(node), "socket_timeout": op.timeout, "retry": ONCE, **address}
+        options = self._servers[kind].get(node) or next(iter(self._servers[kind].values()))
+        # A sentinel on a node of a role is known only by its host name.
+        options = {**options, "host": self._hosts.get(node, node), "socket_timeout": op.timeout, "retry": ONCE, **address}
         # With a new connection, a request to an unreachable server is known to have had no effect.
         pool = ReusingPool if SERVERS else redis.ConnectionPool
         return redis.Redis(connection_pool=pool(Connection, **options))
@@ -312,7 +313,7 @@ class Client:
             }
         except redis.RedisError:
             return []
-        return [node for node in ids if node != op.node and ids[node] == ids[op.node]]
+        return [node for node in ids if node != op.node and ids[node] == ids.get(op.node)]
 
     def _problems(self, op: schism.Op, own: Reply, seen: Reply) -> typing.Iterator[str]:
         """Why the node is not ready. Sentinels may know too many servers, such as a replaced pod at its old address."""
@@ -345,7 +346,10 @@ class Client:
     def status(self, op: schism.Op) -> Reply:
         """Whom its Redis follows. A node is ready when its sentinel says the same and knows all others."""
         own = self._replication(op) if op.node in self._servers["redis"] else {}
-        seen = self._primary_seen_by(op, op.node) if op.node in self._servers["sentinel"] else {}
+        has_sentinel = op.node in self._servers["sentinel"]
+        # Sentinels on nodes of their own count only for readiness, because a partition may hide them.
+        asks_other = op.value and self._hosts.keys().isdisjoint(self._servers["sentinel"])
+        seen = self._primary_seen_by(op, op.node) if has_sentinel or asks_other else {}
         problem = next(self._problems(op, own, seen), None)
         if problem and op.value:
             raise schism.Fail(f"unavailable: {problem}")

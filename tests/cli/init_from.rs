@@ -118,7 +118,7 @@ fn the_redis_primary_becomes_n1_and_its_config_file_is_copied() {
         &summary,
         &[
             "n1 = redis, n2 = replica, n3 = replica\n",
-            "sentinel: the whole",
+            "sentinel = sentinel",
         ],
     );
     assert_contains(&run_start_script(dir, 1), &["[--save][]"]);

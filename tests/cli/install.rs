@@ -1,6 +1,8 @@
 //! `schism install`, with a stand-in for Maven that serves versions 1.0 and 2.0 of one program.
 
 use std::fs;
+use std::io::{BufRead, BufReader, Write};
+use std::net::TcpListener;
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -333,4 +335,67 @@ fn a_failed_build_names_the_go_version_that_its_modules_need() {
         let said = exits(2, &dir, "install db").stderr;
         assert_eq!(said.contains("need Go 1.24 or later"), is_too_old, "{said}");
     }
+}
+
+/// Serves the files of a directory until the test ends, and returns its URL.
+fn serve(dir: &Path) -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    let dir = dir.to_owned();
+    std::thread::spawn(move || {
+        for mut stream in listener.incoming().flatten() {
+            let lines = BufReader::new(&stream).lines().map_while(Result::ok);
+            let request = Vec::from_iter(lines.take_while(|line| !line.is_empty()));
+            let path = request[0].split(' ').nth(1).unwrap();
+            let reply = match fs::read(dir.join(&path[1..])) {
+                Ok(content) => [b"HTTP/1.0 200 OK\r\n\r\n".to_vec(), content].concat(),
+                Err(_) => b"HTTP/1.0 404 Not Found\r\n\r\n".to_vec(),
+            };
+            stream.write_all(&reply).unwrap();
+        }
+    });
+    url
+}
+
+#[test]
+fn a_release_archive_is_installed_only_if_its_makers_list_its_digest() {
+    let dir = tempfile::tempdir().unwrap();
+    write_executable(dir.path(), "site/db-release/db-server", "#!/bin/sh\n");
+    let publish = "for arch in amd64 arm64; do tar -czf db-1.0-$arch.tar.gz db-release; echo changed >db-2.0-$arch.tar.gz; done
+        sha256sum db-1.0-* >SUMS; sha256sum db-1.0-* | sed s/1.0-a/2.0-a/ >>SUMS";
+    let site = dir.path().join("site");
+    assert_eq!(
+        run_to_exit(&mut program_command(&site, "sh", &["-ec", publish])).code,
+        0
+    );
+    let url = serve(&site);
+    let system = format!(
+        "port = 1\nclient = 'c'\nstart = 'db-server'\n[software]\narchive = '{url}/db-{{{{version}}}}-{{{{arch}}}}.tar.gz'\n"
+    );
+    write(&dir, "db/system.toml", &system);
+    assert_contains(
+        &exits(2, &dir, "install ./db@1.0").stderr,
+        &["nothing verifies"],
+    );
+    write(
+        &dir,
+        "db/system.toml",
+        format!("{system}checksums = '{url}/SUMS'\n"),
+    );
+    let install = |version| {
+        let mut command = schism_in(&dir, &format!("install ./db@{version}"));
+        run_to_exit(command.env("no_proxy", "127.0.0.1"))
+    };
+    let programs = || {
+        let found = ["-L", "cache", "-path", "*/bin/db-server", "-type", "f"];
+        run_to_exit(&mut program_command(&dir, "find", &found)).stdout
+    };
+    for (version, reason) in [("2.0", "its checksums do not list"), ("3.0", "404")] {
+        let out = install(version);
+        assert_ne!(out.code, 0);
+        assert_contains(&out.stderr, &[reason]);
+    }
+    assert_eq!(programs(), "");
+    assert_eq!(install("1.0").code, 0);
+    assert_contains(&programs(), &["/db/1.0-"]);
 }

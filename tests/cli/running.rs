@@ -2,15 +2,20 @@
 
 use std::fs;
 
+use regex::Regex;
 use tempfile::TempDir;
 
 use crate::assertions::{assert_contains, assert_exits, split_args, wait_until};
 use crate::files::read;
 use crate::machines::SshHosts;
-use crate::support::{ProcessOutput, run_to_exit};
+use crate::support::{ProcessOutput, program_command, run_to_exit};
 
 const HOSTS: &str = "ssh://eve@10.77.0.2 ssh://eve@10.77.0.3 ssh://eve@10.77.0.4";
 const PASSWORD: &str = "canary-password";
+/// Records what a host's later logins do to files and processes.
+const TRACE_LOGINS: &str = r#"sshd=$(for pid in $(ip netns pids m2); do grep -qx sshd /proc/$pid/comm && echo $pid; done | sort -n | head -n 1)
+setsid strace -f -o /run/trace -e trace=%file,kill,tkill,tgkill -e signal=none -p "$sshd" </dev/null >/dev/null 2>&1 &
+while grep -q 'TracerPid:.0$' /proc/$sshd/status; do sleep 0.1; done"#;
 
 struct Original {
     lab: SshHosts,
@@ -48,26 +53,63 @@ impl Original {
 
     /// The definition of a copy, which has no password and lacks nothing.
     fn copy(&self) -> String {
+        self.lab.exec(2, TRACE_LOGINS);
         let out = self.schism(&format!("init copy --from {HOSTS}"));
         assert_eq!(out.code, 0, "{}", out.stderr);
+        self.assert_logins_only_read();
         let definition = read(self.dir.path().join("copy/system.toml"));
         assert!(!definition.contains(PASSWORD), "{definition}");
         assert!(!definition.contains("no pass:"), "{definition}");
         definition
     }
 
-    fn assert_copy_fails_over(&self) {
+    fn assert_logins_only_read(&self) {
+        let trace = self.lab.exec(2, "cat /run/trace");
+        assert_contains(&trace, &["/environ"]);
+        let changes = Regex::new(r"O_WRONLY|O_RDWR|O_CREAT|^\d+ +(unlink|rename|mkdir|mknod|link|symlink|f?ch(mod|own)|truncate|utime|t?g?kill)").unwrap();
+        // sshd adjusts its own process, and scripts discard output.
+        let is_own = Regex::new(r#""/dev/(null|tty)"|"/proc/self/"#).unwrap();
+        for line in trace.lines() {
+            assert!(!changes.is_match(line) || is_own.is_match(line), "{line}");
+        }
+    }
+
+    /// `reported` has settings as the copy's first server prints them.
+    fn assert_copy_fails_over(&self, reported: &[&str]) {
         let out = self.schism(&format!(
             "assess {HOSTS} --event leader-crash --no-remedies"
         ));
         let output = out.stdout + &out.stderr;
         assert!(out.code <= 1, "{output}");
         assert_contains(&output, &["only read", "the leader crashes"]);
+        assert!(!output.contains("no pass"), "{output}");
+        let results = self.dir.path().join("results");
+        let system = fs::read_dir(results)
+            .unwrap()
+            .flatten()
+            .find(|entry| entry.path().join("latest").exists());
+        let result = read(
+            system
+                .unwrap()
+                .path()
+                .join("latest/runs/start-1/result.json"),
+        );
+        let result: serde_json::Value = serde_json::from_str(&result).unwrap();
+        assert_contains(
+            &result["environment"]["settings-of-n1"].to_string(),
+            reported,
+        );
+        let leaks = run_to_exit(&mut program_command(
+            &self.dir,
+            "grep",
+            &["-rl", PASSWORD, "."],
+        ));
+        assert_eq!(leaks.stdout, "");
     }
 }
 
 #[test]
-#[ignore = "needs root, sshd, nftables and etcd: ./test all"]
+#[ignore = "needs root, sshd, nftables, strace and etcd: ./test all"]
 fn etcd_has_its_flags_variables_and_current_members() {
     let etcd = Original::start("etcd");
     etcd.wait_for("etcdctl --endpoints $ip:2379 endpoint health", "is healthy");
@@ -76,7 +118,7 @@ fn etcd_has_its_flags_variables_and_current_members() {
     let pids = || etcd.lab.exec(2, "pgrep -x etcd");
     let before = pids();
     assert_contains(&etcd.copy(), &["nodes = 3", "1700", "170", "learner"]);
-    etcd.assert_copy_fails_over();
+    etcd.assert_copy_fails_over(&["heartbeat-interval 170ms"]);
     assert_eq!(pids(), before);
 
     let out = etcd.schism("init other --from ssh://eve@10.77.0.2 ssh://eve@10.77.0.5");
@@ -91,7 +133,7 @@ fn etcd_has_its_flags_variables_and_current_members() {
 }
 
 #[test]
-#[ignore = "needs root, sshd, nftables and Redis: ./test nightly backends"]
+#[ignore = "needs root, sshd, nftables, strace and Redis: ./test nightly backends"]
 fn sentinel_has_its_flags_and_what_was_set_at_run_time() {
     let redis = Original::start("sentinel");
     let set = format!("redis-cli -a {PASSWORD} config set min-replicas-to-write 1");
@@ -108,20 +150,70 @@ fn sentinel_has_its_flags_and_what_was_set_at_run_time() {
         "down-after-milliseconds cart 1700",
     ];
     assert_contains(&redis.copy(), &settings);
-    redis.assert_copy_fails_over();
+    redis.assert_copy_fails_over(&["min-replicas-to-write 1", "down-after-milliseconds 1700"]);
 }
 
 #[test]
-#[ignore = "needs root, sshd, nftables and NATS: ./test nightly backends"]
+#[ignore = "needs root, sshd, nftables, strace and NATS: ./test nightly backends"]
 fn nats_has_its_flags_and_variables() {
     let nats = Original::start("nats");
     nats.wait_for("curl -s $ip:8222/jsz", "\"cluster_size\": 3");
     assert_contains(&nats.copy(), &["nodes = 3", "7s"]);
-    nats.assert_copy_fails_over();
+    nats.assert_copy_fails_over(&["ping_interval 7000000000ns"]);
 }
 
 #[test]
-#[ignore = "needs root, sshd, nftables and ZooKeeper: ./test nightly backends"]
+#[ignore = "needs root, sshd, nftables and NATS: ./test nightly backends"]
+fn nats_that_cannot_tell_its_streams_gets_no_pass() {
+    let nats = Original::start("nats-unmonitored");
+    nats.wait_for("cat /run/db/${ip##*.}.log", "Server is ready");
+    let out = nats.schism(&format!("init copy --from {HOSTS}"));
+    assert_contains(&(out.stdout + &out.stderr), &["no pass:", "http_port"]);
+}
+
+#[test]
+#[ignore = "needs root, Docker, etcd and Redis: ./test nightly backends"]
+fn containers_are_copied_and_a_compose_file_keeps_its_sentinels() {
+    let dir = tempfile::tempdir().unwrap();
+    let tests = concat!(env!("CARGO_MANIFEST_DIR"), "/tests");
+    let (daemon, script) = (
+        format!("{tests}/with-docker.sh"),
+        format!("{tests}/cli/running-in-docker.sh"),
+    );
+    // The daemon's networks must not touch this host's.
+    let mut command = program_command(
+        &dir,
+        "unshare",
+        &["--net", &daemon, &script, env!("CARGO_BIN_EXE_schism")],
+    );
+    let out = run_to_exit(command.env("DOCKER_HOST", "unix:///nonexistent"));
+    assert_eq!(out.code, 0, "{}{}", out.stdout, out.stderr);
+    let printed = |name: &str| read(dir.path().join(name));
+    assert_eq!(printed("changes-before"), printed("changes-after"));
+    assert_contains(
+        &printed("kv.log"),
+        &[
+            "✓ the leader crashes",
+            "learner",
+            "heartbeat-interval 170ms",
+        ],
+    );
+    let expected = [
+        "the leader crashes",
+        "min-replicas-to-write 1",
+        "down-after-milliseconds 1700",
+    ];
+    assert_contains(&printed("shop.log"), &expected);
+    assert_contains(&printed("images.log"), &["the leader crashes", "sentinel3"]);
+    assert!(
+        !printed("images.log").contains("until repair"),
+        "{}",
+        printed("images.log")
+    );
+}
+
+#[test]
+#[ignore = "needs root, sshd, nftables, strace and ZooKeeper: ./test nightly backends"]
 fn zookeeper_keeps_the_timeouts_with_which_it_started() {
     let zookeeper = Original::start("zookeeper");
     let status = "bash -c 'exec 3<>/dev/tcp/127.0.0.1/2181; echo srvr >&3; cat <&3'";
@@ -129,11 +221,11 @@ fn zookeeper_keeps_the_timeouts_with_which_it_started() {
     let edit = "sed -i s/1700/9000/ /run/db/*/zoo.cfg";
     zookeeper.lab.exec(2, edit);
     assert_contains(&zookeeper.copy(), &["nodes = 3", "1700", "forceSync=no"]);
-    zookeeper.assert_copy_fails_over();
+    zookeeper.assert_copy_fails_over(&["tickTime 1700"]);
 }
 
 #[test]
-#[ignore = "needs root, sshd, nftables and Patroni: ./test nightly backends"]
+#[ignore = "needs root, sshd, nftables, strace and Patroni: ./test nightly backends"]
 fn patroni_has_its_dynamic_configuration_and_its_store() {
     let patroni = Original::start("patroni");
     patroni.wait_for("curl -s $ip:8008/patroni", "\"running\"");
@@ -141,7 +233,7 @@ fn patroni_has_its_dynamic_configuration_and_its_store() {
     patroni.wait_for(change, "23");
     patroni.wait_for("curl -s $ip:8008/config", "23");
     assert_contains(&patroni.copy(), &["nodes = 3", "ttl: 23", "1700"]);
-    patroni.assert_copy_fails_over();
+    patroni.assert_copy_fails_over(&["ttl 23", "loop_wait 3"]);
 }
 
 #[test]

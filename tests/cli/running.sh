@@ -1,11 +1,19 @@
 #!/bin/sh
-# Starts a member of a cluster on one of the hosts 2 to 4 of `machines.sh`, as the user eve. Usage: running.sh PRODUCT
+# Starts a member of a cluster on one of the hosts of `machines.sh`, as the user eve. Usage: running.sh PRODUCT [LAST]
+# The cluster has the hosts from 2 to LAST, which is 4 by default.
 # The settings come from flags, variables and generated files, so only the processes tell them.
 set -eu
 ip=$(ip -4 -o addr show eth0 | sed 's/.* inet \([0-9.]*\).*/\1/')
 id=${ip##*.}
 mkdir -p "/run/db/$id"
 cd "/run/db/$id"
+
+last=${2:-4}
+
+# Joins the copies of a text for each host, in which `#` is the host's number.
+for_hosts() {
+    seq 2 "$last" | xargs -I '#' echo "$1" | paste -s -d "${2:-,}" -
+}
 
 start() {
     chown -R eve .
@@ -16,7 +24,7 @@ start_etcd() {
     start env ETCD_ELECTION_TIMEOUT=1700 etcd --name "infra$id" --data-dir data --heartbeat-interval 170 \
         --listen-peer-urls "http://$ip:2380" --initial-advertise-peer-urls "http://$ip:2380" \
         --listen-client-urls "http://$ip:2379" --advertise-client-urls "http://$ip:2379" \
-        --initial-cluster infra2=http://10.77.0.2:2380,infra3=http://10.77.0.3:2380,infra4=http://10.77.0.4:2380
+        --initial-cluster "$(for_hosts 'infra#=http://10.77.0.#:2380')"
 }
 
 case $1 in
@@ -28,25 +36,28 @@ sentinel)
     start redis-server redis.conf --appendonly yes
     start redis-sentinel sentinel.conf
     ;;
-nats)
+nats*)
     cat >nats.conf <<END
 server_name: bus$id
 ping_interval: \$PING
 jetstream { store_dir: "$PWD/data" }
 END
-    start env PING=7s nats-server -c nats.conf -m 8222 --cluster_name bus --cluster "nats://$ip:6222" \
-        --routes nats://10.77.0.2:6222,nats://10.77.0.3:6222,nats://10.77.0.4:6222
+    monitor=8222
+    [ "$1" != nats-unmonitored ] || monitor=
+    start env PING=7s nats-server -c nats.conf ${monitor:+-m "$monitor"} --cluster_name bus --cluster "nats://$ip:6222" \
+        --routes "$(for_hosts 'nats://10.77.0.#:6222')"
     ;;
 zookeeper)
     echo "$id" >myid
     printf '%s\n' tickTime=1700 initLimit=10 syncLimit=5 "dataDir=$PWD" clientPort=2181 admin.enableServer=false \
-        '4lw.commands.whitelist=*' server.2=10.77.0.2:2888:3888 server.3=10.77.0.3:2888:3888 server.4=10.77.0.4:2888:3888 >zoo.cfg
+        '4lw.commands.whitelist=*' >zoo.cfg
+    for_hosts 'server.#=10.77.0.#:2888:3888' '\n' >>zoo.cfg
     start java -Xmx128m -Dzookeeper.forceSync=no -cp /usr/share/java/zookeeper.jar org.apache.zookeeper.server.quorum.QuorumPeerMain zoo.cfg
     ;;
 patroni)
     cat >patroni.yml <<END
 scope: orders
-etcd3: {hosts: "10.77.0.2:2379,10.77.0.3:2379,10.77.0.4:2379"}
+etcd3: {hosts: "$(for_hosts '10.77.0.#:2379')"}
 restapi: {listen: "$ip:8008", connect_address: "$ip:8008"}
 bootstrap: {dcs: {ttl: 30, postgresql: {use_pg_rewind: true}}, initdb: [data-checksums]}
 postgresql:

@@ -78,6 +78,7 @@ pub struct System {
     roles: Vec<Role>,
     setup: Option<Setup>,
     diagnose: Option<schema::Hook>,
+    settings: Option<schema::Hook>,
     events: Option<Spanned<EventSource>>,
     deployment: OnceLock<instance::Deployment>,
     /// All secrets, including those that the `setup` hook generates; set once that hook has run.

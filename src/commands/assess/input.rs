@@ -14,7 +14,7 @@ use crate::commands::explore::probe;
 use crate::commands::prepare::{SuiteSelection, assign_and_check_backends};
 use crate::commands::{harness_error, parse_duration_flag, parse_params, spec_error, usage_error};
 use crate::definitions::configuration::{
-    Configuration, Layout, Note, NoteKind, is_address, unresolved_in,
+    Configuration, ExpectedSettings, Layout, Note, NoteKind, is_address, unresolved_in,
 };
 use crate::definitions::events::{SupportingService, measuring_settings, server_names};
 use crate::definitions::suite::{Volume, parse_size, parse_speed};
@@ -31,6 +31,7 @@ pub struct Input {
     system: String,
     image: Option<String>,
     configuration: Option<Configuration>,
+    expected: ExpectedSettings,
     pub members: Vec<String>,
     pub kinds: Vec<usize>,
     pub colocated: Option<SupportingService>,
@@ -97,6 +98,7 @@ fn read_input(args: &AssessArgs, layout: &Layout, scratch: &Path) -> Result<Inpu
             kinds: copy.kinds,
             colocated: copy.colocated,
             notes: copy.notes,
+            expected: copy.expected,
             ..Input::default()
         });
     }
@@ -177,7 +179,7 @@ fn targets_of(args: &AssessArgs) -> Result<Targets, Exit> {
 
 pub async fn prepare(args: &AssessArgs) -> Result<(Subject, Input), Exit> {
     let targets = targets_of(args)?;
-    let zones = Vec::from_iter(args.zones.iter().copied().map(usize::from));
+    let mut zones = Vec::from_iter(args.zones.iter().copied().map(usize::from));
     let layout = layout_of(args, &zones)?;
     let scratch = TempDir::new().map_err(harness_error)?;
     let mut input = read_input(args, &layout, scratch.path())?;
@@ -185,6 +187,13 @@ pub async fn prepare(args: &AssessArgs) -> Result<(Subject, Input), Exit> {
         return Err(usage_error(
             "--patch edits the configuration files of servers: name those files, or remove `--patch`",
         ));
+    }
+    // Zones take the servers in their order, so only equal servers can be placed by their labels.
+    if let Some(configuration) = &input.configuration
+        && zones.is_empty()
+        && input.kinds.iter().all(|&kind| kind == 0)
+    {
+        zones = configuration.zone_sizes(input.members.len());
     }
     let nodes = Some(input.members.len())
         .filter(|&it| it > 0)
@@ -255,6 +264,7 @@ pub async fn prepare(args: &AssessArgs) -> Result<(Subject, Input), Exit> {
             .map_or(Ok(Vec::new()), machines::load)
             .map_err(spec_error)?,
         configuration: input.configuration.take(),
+        expected: std::mem::take(&mut input.expected),
         targets,
         settings,
         layout,

@@ -3,6 +3,7 @@
 use systems::roles::{SERVERS, is_role_name};
 
 use super::product::KnownProduct;
+use super::sentinels;
 use super::service::Service;
 
 /// Services that run the same command in the same image.
@@ -55,6 +56,9 @@ impl ServiceGroup {
     /// The port to probe for readiness, if it is known and the same on all nodes of the group.
     pub(super) fn readiness_port(&self) -> Option<u16> {
         let port_of = |service: &Service| {
+            if sentinels::is_sentinel(service) {
+                return Some(sentinels::port(service));
+            }
             self.product
                 .map(|product| product.client_port(service))
                 .or(service.port)

@@ -13,6 +13,7 @@ mod references;
 mod render;
 mod script;
 mod select;
+mod sentinels;
 mod service;
 mod sidecars;
 mod text;
@@ -119,8 +120,17 @@ fn convert_compose_text(
         omissions: Omissions::default(),
     };
     let mut groups = project.select_groups(&root, wanted)?;
+    let has_sentinels = !sentinels::of(&groups).is_empty();
     if let Some(product) = groups[0].product {
         product.adapt_to_built_in_client(&mut groups[0].services, &mut project.omissions);
+    }
+    if has_sentinels {
+        // The client of `redis` would not follow a failover.
+        groups[0].product = product::KnownProduct::from_image_name("redis-sentinel");
+        project
+            .omissions
+            .0
+            .retain(|(what, _)| what != product::USES_ONLY_PRIMARY);
     }
     group::assign_role_and_node_names(&mut groups);
     let hosts = hosts::rename_hosts(&mut groups);

@@ -23,6 +23,9 @@ pub(super) struct KnownProduct {
     replica: Option<&'static str>,
 }
 
+pub(super) const USES_ONLY_PRIMARY: &str =
+    "it uses only n1, the primary; for failover see the systems `redis-sentinel` and `patroni`";
+
 const REDIS_PORT: &str = r"(?:--port |^port |^(?:redis|valkey)_port_number=)(\d+)";
 const REDIS_UNSUPPORTED: &str = r"(requirepass|(?:redis|valkey)_password|tls.port)";
 const POSTGRES_PORT: &str = r"(?:\s-p |^pgport=|\s-c port=|^postgresql_port_number=)(\d+)";
@@ -79,7 +82,7 @@ const PRODUCTS: &[KnownProduct] = &[
 ];
 
 /// The first capture group of a pattern in a service's settings, matched case-insensitively.
-fn find_setting_by_regex(service: &Service, pattern: &str) -> Option<String> {
+pub(super) fn find_setting_by_regex(service: &Service, pattern: &str) -> Option<String> {
     let pattern = Regex::new(&format!("(?im){pattern}")).expect("a valid pattern");
     Some(pattern.captures(&service.settings)?[1].to_owned())
 }
@@ -196,7 +199,7 @@ impl KnownProduct {
         if let Some(replica) = self.replica.filter(|_| services.len() > 1) {
             services
                 .sort_by_cached_key(|service| find_setting_by_regex(service, replica).is_some());
-            omissions.add("client", "it uses only n1, the primary; for failover see the systems `redis-sentinel` and `patroni`");
+            omissions.add("client", USES_ONLY_PRIMARY);
         }
     }
 

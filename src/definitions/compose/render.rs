@@ -13,6 +13,7 @@ use super::product::KnownProduct;
 use super::project::Omissions;
 use super::references::{REFERENCE_MARK, VariableReferences, is_credential};
 use super::script::StartScripts;
+use super::sentinels;
 use super::service::{IS_PLAIN_TEXT, Service};
 use super::text::WORD;
 use crate::definitions::configuration::withheld::{self, Withheld};
@@ -77,7 +78,11 @@ pub(super) fn render_conversion(
     system += &render_table("software", client.software);
     let params = render_table("params", client.params);
     system += &params;
-    if let Some(ms) = product.and_then(|product| product.election_timeout_ms(&servers[0])) {
+    let election_timeout_ms = match sentinels::of(groups).first() {
+        Some(sentinel) => Some(sentinels::down_after_ms(sentinel)),
+        None => product.and_then(|product| product.election_timeout_ms(&servers[0])),
+    };
+    if let Some(ms) = election_timeout_ms {
         if params.is_empty() {
             system += "\n[params]\n";
         }
@@ -167,7 +172,7 @@ fn render_services(groups: &[ServiceGroup], scripts: &mut StartScripts<'_>) -> S
         let mut keys = Table::new();
         keys.insert("nodes".to_owned(), (group.services.len() as i64).into());
         keys.insert("image".to_owned(), group.services[0].image.as_str().into());
-        if !is_needed {
+        if !is_needed && !sentinels::is_sentinel(&group.services[0]) {
             keys.insert("quorum".to_owned(), 0.into());
         }
         if let Some(port) = group
@@ -214,6 +219,12 @@ fn render_secrets_and_environment(
         };
         table.insert(name.to_lowercase(), reference.command.as_str().into());
         omissions.add(&reference.variable, what);
+    }
+    let sentinels = sentinels::of(groups);
+    if !sentinels.is_empty() {
+        let servers = sentinels::servers_for_client(&groups[0].services, &sentinels);
+        let command = format!("printf %s {}", params::shell::quote(&servers));
+        environment.insert("redis-servers".to_owned(), command.into());
     }
     render_table("secrets", secrets) + &render_table("environment", environment)
 }

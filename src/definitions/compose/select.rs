@@ -6,24 +6,17 @@ use super::error::{ComposeError, FLATTEN};
 use super::group::ServiceGroup;
 use super::product::KnownProduct;
 use super::project::Project;
+use super::sentinels::is_sentinel;
 use super::service::{Service, repository_or_build_context};
 use super::sidecars::is_sidecar;
 use super::text::WORD;
 use super::yaml::Node;
 
-/// Words in the names of services that are not servers: one-off jobs, tools, and Sentinels, which
-/// would fail over without the client's knowledge.
+/// Words in the names of services that are not servers: one-off jobs and tools.
 const HELPER_WORDS: &[&str] = &[
-    "init", "setup", "creator", "cli", "client", "backup", "migrate", "sentinel",
+    "init", "setup", "creator", "cli", "client", "backup", "migrate",
 ];
-const HELPER_PROGRAMS: &[&str] = &[
-    "etcdctl",
-    "redis-cli",
-    "zkCli.sh",
-    "mongosh",
-    "redis-sentinel",
-    "--sentinel",
-];
+const HELPER_PROGRAMS: &[&str] = &["etcdctl", "redis-cli", "zkCli.sh", "mongosh"];
 const SCRIPT_ENDINGS: &[&str] = &[".py", ".js", ".rb", ".sh", ".jar"];
 
 type NamedService = (String, Node);
@@ -77,10 +70,15 @@ impl Project<'_> {
             .map(|service| &service.name)
             .collect();
         for entry in all.iter().filter(|(name, _)| !chosen.contains(name)) {
-            self.omissions.add(&entry.0, match is_helper_service(&entry.0, &entry.1, all) {
-                true => "the whole service: it looks like a job, a tool or a Sentinel; a job belongs in `setup`",
-                false => "the whole service: the servers of --service do not use it",
-            });
+            self.omissions.add(
+                &entry.0,
+                match is_helper_service(&entry.0, &entry.1, all) {
+                    true => {
+                        "the whole service: it looks like a job or a tool; a job belongs in `setup`"
+                    }
+                    false => "the whole service: the servers of --service do not use it",
+                },
+            );
         }
         Ok(groups)
     }
@@ -142,7 +140,9 @@ fn add_to_groups(groups: &mut Vec<ServiceGroup>, replicas: Vec<Service>) {
         let has_one_primary = group.product.is_some_and(KnownProduct::has_one_primary);
         other.origin == service.origin
             && is_sidecar(other) == is_sidecar(service)
+            && is_sentinel(other) == is_sentinel(service)
             && (has_one_primary
+                || is_sentinel(service)
                 || identifying_command_words(other) == identifying_command_words(service))
     };
     match groups.iter_mut().find(is_alike) {
@@ -196,6 +196,7 @@ fn guess_server_group(groups: &[ServiceGroup]) -> Option<usize> {
         let size = group.services.len();
         (
             serves(group),
+            !is_sentinel(&group.services[0]),
             size,
             is_unused && size > 1,
             group.product.is_some(),

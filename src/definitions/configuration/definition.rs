@@ -6,7 +6,7 @@ use toml::{Table, Value};
 
 use super::vocabulary::Vocabulary;
 use super::withheld::{self, Withheld};
-use super::{Note, NoteKind, Setting, SystemCopy, nested, template};
+use super::{ExpectedSettings, Note, NoteKind, Setting, SystemCopy, nested, template};
 
 const DEFINITION: &str = "system.toml";
 
@@ -20,6 +20,7 @@ pub struct Definition {
     files: Files,
     kinds: Vec<usize>,
     notes: Vec<Note>,
+    expected: ExpectedSettings,
     withheld: Withheld,
 }
 
@@ -38,6 +39,7 @@ impl Definition {
             files: Files::new(),
             kinds: Vec::new(),
             notes: Vec::new(),
+            expected: ExpectedSettings::default(),
             withheld: Withheld::new(vocabulary.clone()),
         }
     }
@@ -151,9 +153,19 @@ impl Definition {
         self.kinds = members.iter().map(first_equal).collect();
     }
 
+    /// Records the user's settings of the next node, before they are rewritten, and the template of a script
+    /// that prints the effective ones as lines `KEY VALUE`.
+    pub fn expect_settings(&mut self, script: &str, settings: Vec<Setting>) {
+        self.expected.add_node(script, settings);
+    }
+
     /// Completes the copy, with one server for each of the user's member names.
     pub fn finish(mut self, members: Vec<String>) -> SystemCopy {
         self.set(&["nodes"], members.len() as i64);
+        self.expected.except(&self.notes);
+        if let Some(hook) = self.expected.hook() {
+            self.set(&["settings"], hook);
+        }
         // A `client` of its own drops the inherited list, which the generated suite needs.
         if let Some(functions) = systems::find(self.base).and_then(|base| base.functions()) {
             self.table.entry("functions").or_insert(functions.into());
@@ -176,6 +188,7 @@ impl Definition {
             kinds: self.kinds,
             colocated: None,
             notes: self.notes,
+            expected: self.expected,
             withheld: self.withheld,
         }
     }

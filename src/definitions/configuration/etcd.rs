@@ -13,8 +13,11 @@ mod running;
 #[cfg(test)]
 mod tests;
 
+use std::sync::LazyLock;
+
 use params::SpecError;
 
+use super::key_table::KeyTable;
 use super::member::{self as given, Configured};
 use super::product::{Collected, Product};
 use super::reader::Reader;
@@ -96,22 +99,14 @@ impl Product for Etcd {
         remedies::list(&Member::all(members), layout)
     }
 
-    fn is_resettable(&self, setting: &Setting) -> bool {
-        const IDENTITY: &[&str] = &[
-            "name",
-            "dir",
-            "urls",
-            "file",
-            "tls",
-            "cert",
-            "allowed",
-            "discovery",
-            "log",
-            "logger",
-        ];
-        let name = flag_name(&setting.key);
-        !name.starts_with("initial-cluster")
-            && !name.split('-').any(|word| IDENTITY.contains(&word))
+    fn keys(&self) -> &'static KeyTable {
+        static KEYS: LazyLock<KeyTable> =
+            LazyLock::new(|| KeyTable::parse(include_str!("etcd/keys.toml")));
+        &KEYS
+    }
+
+    fn name_in_table(&self, key: &str) -> String {
+        flag_name(key)
     }
 
     fn line(&self, setting: &Setting, source: &Source) -> String {

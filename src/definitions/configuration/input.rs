@@ -11,7 +11,7 @@ use super::member::{Configured, Member};
 use super::product::{Collected, Product};
 use super::products::{PRODUCTS, product_of};
 use super::program::Program;
-use super::reader::Reader;
+use super::reader::{COPY_RUNNING, Reader};
 use super::setting::{self, Setting};
 use super::shell::Shell;
 use super::source::{Source, path_error};
@@ -68,15 +68,30 @@ pub fn read_files(paths: &[PathBuf]) -> Result<Option<Deployment>, SpecError> {
         return reading.finish(product, &Input::Listed(listed)).map(Some);
     }
     reading.notes.clear();
+    let manifest = files.iter().find(|file| manifests::has_pods(file)).cloned();
     files.retain(|file| !compose::is_compose_file(file) && !manifests::has_pods(file));
     let files = reading.with_written_files(files);
     let recognizes = |product: &&&dyn Product| files.iter().any(|file| product.recognizes(file));
     let Some(&product) = PRODUCTS.iter().find(recognizes) else {
-        return indirect::refuse(reading.sources.given()).map(|()| None);
+        indirect::refuse(reading.sources.given())?;
+        return manifest.map_or(Ok(None), |file| Err(without_server(&file)));
     };
     indirect::refuse_named(reading.sources.given())?;
     let files = without_templates(files, product)?;
     reading.finish(product, &Input::Collected(files)).map(Some)
+}
+
+fn without_server(manifest: &Source) -> SpecError {
+    if !manifest.text.contains("apiVersion") {
+        return manifest
+            .error(0, "this manifest has no `apiVersion`")
+            .help("add it, or correct its spelling");
+    }
+    let message =
+        "found no container that starts etcd, ZooKeeper, Patroni, Redis with Sentinel or NATS";
+    manifest.error(0, message).help(format!(
+        "also pass the manifests of any sentinels. If a program of the image starts the server, {COPY_RUNNING}"
+    ))
 }
 
 pub fn read_running(addresses: &[String]) -> Result<Deployment, SpecError> {
@@ -243,6 +258,7 @@ impl Reading {
             configured.name = reader.main_file.unwrap_or_default();
         }
         configured.version = reader.version.or(configured.version);
+        configured.fork = reader.fork;
         configured.reported = reader.reported;
         if configured.settings.len() > SETTINGS_MAX {
             let message = format!("a server has more than {SETTINGS_MAX} settings");
@@ -295,7 +311,7 @@ impl Reading {
             self.note(
                 NoteKind::Limit,
                 format!(
-                    "The hosts have zones: {}. The copy has only those of `--zones`.",
+                    "The hosts have zones: {}. An assessment takes them over only if all servers have the same settings; otherwise pass `--zones`.",
                     zones.join(", ")
                 ),
             );

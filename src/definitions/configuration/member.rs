@@ -11,6 +11,7 @@ use super::program::Program;
 use super::running::Running;
 use super::setting::Setting;
 use super::source::Source;
+use super::version::Fork;
 
 /// A machine, a container or a pod.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -124,6 +125,7 @@ pub struct Configured {
     pub name: String,
     pub image: Option<Private>,
     pub version: Option<String>,
+    pub fork: Option<&'static Fork>,
     pub settings: Vec<Setting>,
     pub reported: Reported,
 }
@@ -145,6 +147,7 @@ impl Configured {
             name: member.host.names.first().cloned().unwrap_or_default(),
             image: member.image.clone(),
             version: member.version.clone(),
+            fork: None,
             settings,
             reported: Reported::default(),
         }

@@ -11,11 +11,13 @@ mod containers;
 mod definition;
 mod diff;
 mod edit;
+mod effective;
 mod expiry;
 mod files;
 mod hosts;
 mod indirect;
 mod input;
+mod key_table;
 mod limits;
 mod live;
 mod member;
@@ -28,6 +30,7 @@ mod products;
 mod program;
 mod reader;
 mod remedy;
+mod rewriter;
 mod running;
 mod saved;
 mod setting;
@@ -52,12 +55,14 @@ mod patroni;
 mod sentinel;
 mod zookeeper;
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::path::PathBuf;
 
 use params::SpecError;
 
 pub use diff::ShownChange;
+pub use effective::ExpectedSettings;
 use input::Deployment;
 pub use live::{commands as commands_that_read, is_address};
 use member::Configured;
@@ -147,6 +152,23 @@ impl Configuration {
         self.product.name()
     }
 
+    /// The number of hosts in each zone, the largest first. It is empty unless each of the copy's `servers` has
+    /// a zone, and the loss of a zone differs from that of one server and of all.
+    pub fn zone_sizes(&self, servers: usize) -> Vec<usize> {
+        let mut hosts = BTreeMap::<&String, BTreeSet<&String>>::new();
+        for member in self.own_members() {
+            if let Some(zone) = &member.host.zone {
+                hosts.entry(zone).or_default().insert(&member.name);
+            }
+        }
+        let mut sizes = Vec::from_iter(hosts.values().map(BTreeSet::len));
+        sizes.sort_unstable_by(|one, other| other.cmp(one));
+        if sizes.iter().sum::<usize>() != servers || sizes.len() < 2 || sizes[0] == 1 {
+            sizes.clear();
+        }
+        sizes
+    }
+
     /// The copy with these changes. The same arguments give the same bytes.
     pub fn copy(&self, layout: &Layout, changes: &[Change]) -> Result<SystemCopy, SpecError> {
         let members = self.changed(changes);
@@ -183,7 +205,6 @@ impl Configuration {
             let reset = Change::remove(&setting.key);
             if setting.place.is_some()
                 && self.product.is_resettable(setting)
-                && !passwords::is_secret(&setting.key, setting.value.expose())
                 && !resets.contains(&reset)
             {
                 resets.push(reset);

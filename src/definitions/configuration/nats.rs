@@ -17,8 +17,11 @@ mod syntax;
 #[cfg(test)]
 mod tests;
 
+use std::sync::LazyLock;
+
 use params::SpecError;
 
+use super::key_table::{KeyTable, Kind};
 use super::member::{Configured, Member};
 use super::product::{Collected, Product};
 use super::reader::Reader;
@@ -91,13 +94,21 @@ impl Product for Nats {
         all
     }
 
-    fn is_resettable(&self, setting: &Setting) -> bool {
-        let mut enclosing =
-            std::iter::successors(Some(&*setting.key), |key| Some(keys::parent(key)))
-                .take_while(|key| !key.is_empty());
-        !server::is_block(setting)
-            && !keys::is_identity(&setting.key)
-            && enclosing.all(|key| copy::reason_to_leave_out(key).is_none())
+    fn keys(&self) -> &'static KeyTable {
+        static KEYS: LazyLock<KeyTable> =
+            LazyLock::new(|| KeyTable::parse(include_str!("nats/keys.toml")));
+        &KEYS
+    }
+
+    fn name_of_whole_setting(&self, setting: &Setting) -> Option<String> {
+        let mut block = keys::parent(&setting.key);
+        while !block.is_empty() {
+            if matches!(self.keys().kind(block, ""), Kind::LeftOut(_)) {
+                return None;
+            }
+            block = keys::parent(block);
+        }
+        (!server::is_block(setting)).then(|| setting.key.clone())
     }
 
     fn line(&self, setting: &Setting, _: &Source) -> String {

@@ -18,8 +18,11 @@ mod stand_in;
 #[cfg(test)]
 mod tests;
 
+use std::sync::LazyLock;
+
 use params::SpecError;
 
+use super::key_table::KeyTable;
 use super::member::{Configured, Member};
 use super::product::{Collected, Product};
 use super::program::Program;
@@ -99,7 +102,17 @@ impl Product for Patroni {
         remedies::all(members, layout)
     }
 
-    fn is_resettable(&self, setting: &Setting) -> bool {
+    fn keys(&self) -> &'static KeyTable {
+        static KEYS: LazyLock<KeyTable> =
+            LazyLock::new(|| KeyTable::parse(include_str!("patroni/keys.toml")));
+        &KEYS
+    }
+
+    fn name_in_table(&self, key: &str) -> String {
+        names(key).join(".")
+    }
+
+    fn name_of_whole_setting(&self, setting: &Setting) -> Option<String> {
         let within = |parent| setting.key.strip_prefix(&format!("{parent}."));
         let key = match (
             within(STORED).or(within(INITIAL)),
@@ -108,9 +121,10 @@ impl Product for Patroni {
             (Some(key), _) => key.to_owned(),
             (_, Some(name)) => format!("{PARAMETERS}.{name}"),
             _ if setting.is_under("tags") || setting.is_under("postgresql") => setting.key.clone(),
-            _ => return false,
+            _ => return None,
         };
-        member_file::is_tunable(&Setting::new(key, setting.value.expose()))
+        let is_item_of_list = key.contains('[');
+        (!is_item_of_list).then(|| self.name_in_table(&key))
     }
 
     fn line(&self, setting: &Setting, _: &Source) -> String {

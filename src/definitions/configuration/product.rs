@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 
 use params::SpecError;
 
+use super::key_table::{KeyTable, Kind};
 use super::member::{Configured, Member};
+use super::passwords;
 use super::private::Private;
 use super::program::Program;
 use super::reader::Reader;
@@ -69,8 +71,27 @@ pub trait Product: Sync {
     /// The remedies, the likeliest first. The caller drops those that change nothing.
     fn remedies(&self, members: &[Configured], layout: &Layout) -> Vec<Remedy>;
 
+    /// Its `keys.toml`.
+    fn keys(&self) -> &'static KeyTable;
+
+    /// The name under which [`Product::keys`] lists a key, whichever way it is spelled.
+    fn name_in_table(&self, key: &str) -> String {
+        key.to_owned()
+    }
+
+    /// The name under which [`Product::keys`] says whether a setting has a default. `None` if the
+    /// setting is only a part of another.
+    fn name_of_whole_setting(&self, setting: &Setting) -> Option<String> {
+        Some(self.name_in_table(&setting.key))
+    }
+
     /// Whether the setting has a default, and is no address, path, name or credential.
-    fn is_resettable(&self, setting: &Setting) -> bool;
+    fn is_resettable(&self, setting: &Setting) -> bool {
+        let value = setting.value.expose();
+        let name = self.name_of_whole_setting(setting);
+        name.is_some_and(|name| *self.keys().kind(&name, value) == Kind::Tunable)
+            && !passwords::is_secret(&setting.key, value)
+    }
 
     /// The values of the resettable settings, by which two members differ in more than their address.
     fn tuning(&self, settings: &[Setting]) -> BTreeMap<String, Private> {

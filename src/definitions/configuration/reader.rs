@@ -11,6 +11,7 @@ use super::source::Source;
 use super::sources::Sources;
 use super::system_copy::{Note, NoteKind};
 use super::unknown;
+use super::version::Fork;
 
 /// The remedy for whatever only a running server knows.
 pub const COPY_RUNNING: &str = "copy the running cluster instead, with `schism assess ssh://HOST1 ssh://HOST2 ...`, `docker://PROJECT` or `k8s://NAMESPACE/statefulset/NAME`";
@@ -25,6 +26,7 @@ pub struct Reader<'a> {
     pub opened: Vec<PathBuf>,
     /// The version that a running server reports.
     pub version: Option<String>,
+    pub fork: Option<&'static Fork>,
     pub reported: Reported,
     /// Whether the member has no part in the copy.
     pub is_left_out: bool,
@@ -43,6 +45,7 @@ impl<'a> Reader<'a> {
             main_file: None,
             opened: Vec::new(),
             version: None,
+            fork: None,
             reported: Reported::default(),
             is_left_out: false,
         }
@@ -157,11 +160,14 @@ impl<'a> Reader<'a> {
         file.check_rendered()?;
         for (line, text) in file.lines() {
             if let Some(part) = unknown::first(text) {
-                let part = unknown::shown("", part);
-                let message = format!(
-                    "a script writes {} with `{part}`, which only the running server knows",
-                    file.name()
-                );
+                let how = if part == unknown::CONDITIONAL {
+                    "under a condition".to_owned()
+                } else {
+                    format!("with `{}`,", unknown::shown("", part))
+                };
+                let name = file.name();
+                let message =
+                    format!("a script writes {name} {how} which only the running server knows");
                 return Err(file.error(line, message).help(COPY_RUNNING));
             }
         }

@@ -13,8 +13,11 @@ mod tests;
 mod topology;
 mod words;
 
+use std::sync::LazyLock;
+
 use params::SpecError;
 
+use super::key_table::KeyTable;
 use super::member::{Configured, Member};
 use super::product::{Collected, Product};
 use super::program::Program;
@@ -55,6 +58,7 @@ impl Product for Sentinel {
         let files = File::all(members);
         Ok(copy::build(
             &Topology::new(&files, layout)?,
+            members.iter().find_map(|member| member.fork),
             layout,
             vocabulary,
         ))
@@ -102,8 +106,14 @@ impl Product for Sentinel {
             .unwrap_or_default()
     }
 
-    fn is_resettable(&self, setting: &Setting) -> bool {
-        render::is_tunable(&Directive::new(setting))
+    fn keys(&self) -> &'static KeyTable {
+        static KEYS: LazyLock<KeyTable> =
+            LazyLock::new(|| KeyTable::parse(include_str!("sentinel/keys.toml")));
+        &KEYS
+    }
+
+    fn name_in_table(&self, key: &str) -> String {
+        Directive::new(&Setting::new(key, "")).name
     }
 
     fn line(&self, setting: &Setting, _: &Source) -> String {

@@ -7,6 +7,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use systems::init::Files;
 
+use super::effective::ExpectedSettings;
 use super::withheld::Withheld;
 use crate::definitions::events::SupportingService;
 use crate::definitions::suite::Volume;
@@ -33,6 +34,7 @@ pub struct SystemCopy {
     /// A supporting service that runs on the members' hosts.
     pub colocated: Option<SupportingService>,
     pub notes: Vec<Note>,
+    pub expected: ExpectedSettings,
     pub withheld: Withheld,
 }
 

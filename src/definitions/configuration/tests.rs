@@ -342,6 +342,10 @@ impl Product for Verbatim {
         Vec::new()
     }
 
+    fn keys(&self) -> &'static super::key_table::KeyTable {
+        super::etcd::Etcd.keys()
+    }
+
     fn is_resettable(&self, _: &Setting) -> bool {
         true
     }

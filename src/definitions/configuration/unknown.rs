@@ -9,6 +9,9 @@ use super::setting::Setting;
 /// These private-use characters surround an unknown part, which is `$NAME` or `$(...)`.
 const MARKS: [char; 2] = ['\u{f8f1}', '\u{f8f2}'];
 
+/// The unknown part of text that depends on an unknown condition.
+pub const CONDITIONAL: &str = "if";
+
 pub fn mark(what: &str) -> String {
     format!("{}{what}{}", MARKS[0], MARKS[1])
 }

@@ -1,11 +1,45 @@
 //! Chooses the version that a copy runs, and says where it is not that of the deployment.
 
-use systems::software::{version_param, versions_agree};
+use systems::software::{split_version, version_param, versions_agree, without_fork};
 
 use super::Configuration;
 use super::system_copy::{Layout, Note, NoteKind};
 
+/// Another maker's server that reads the product's files. Its versions begin with its name.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Fork {
+    pub name: &'static str,
+    pub program: &'static str,
+    /// What a host that has no version is told to install.
+    usual_version: &'static str,
+}
+
+pub static VALKEY: Fork = Fork {
+    name: "valkey",
+    program: "valkey-server",
+    usual_version: "valkey-9",
+};
+
+impl Fork {
+    fn is_on_path(&self) -> bool {
+        let path = std::env::var_os("PATH").unwrap_or_default();
+        std::env::split_paths(&path).any(|dir| dir.join(self.program).is_file())
+    }
+}
+
 impl Configuration {
+    fn fork(&self) -> Option<&'static Fork> {
+        self.own_members().iter().find_map(|member| member.fork)
+    }
+
+    /// A version as `schism install` takes it.
+    fn installable(&self, version: &str) -> String {
+        match self.fork() {
+            Some(fork) => format!("{}-{}", fork.name, without_fork(version)),
+            None => version.to_owned(),
+        }
+    }
+
     fn named_versions(&self) -> Vec<&str> {
         let mut versions = Vec::from_iter(
             self.own_members()
@@ -23,12 +57,15 @@ impl Configuration {
         self.named_versions()
             .into_iter()
             .find(is_exact)
-            .map(str::to_owned)
+            .map(|version| self.installable(version))
     }
 
     pub(super) fn with_version(&self, layout: &Layout) -> Layout {
+        let wanted = layout.version.as_deref();
         Layout {
-            version: layout.version.clone().or(self.version.clone()),
+            version: wanted
+                .map(|version| self.installable(version))
+                .or(self.version.clone()),
             ..layout.clone()
         }
     }
@@ -41,6 +78,16 @@ impl Configuration {
                 system.installation(&system.defaults().merged(&version_param(version)));
             !installation.is_ok_and(|found| found.is_some_and(|found| found.is_installed()))
         });
+        // The host's server of the product itself would be no copy of a fork.
+        if let Some(fork) = self.fork()
+            && self.version.is_none()
+            && !fork.is_on_path()
+        {
+            let labels = system.installations().into_iter().map(|found| found.label);
+            let versions = labels.filter_map(|label| Some(split_version(&label).1?.to_owned()));
+            let installed = versions.filter(|it| it.starts_with(fork.name)).max();
+            self.version = Some(installed.unwrap_or(fork.usual_version.to_owned()));
+        }
     }
 
     /// The warning for a copy whose servers report `version`, if the deployment has another.
@@ -49,11 +96,11 @@ impl Configuration {
             .named_versions()
             .into_iter()
             .find(|named| !versions_agree(named, version))?;
-        let product = self.product();
+        let release = format!("{}@{}", self.product(), self.installable(named));
         Some(Note::new(
             NoteKind::Warning,
             format!(
-                "The deployment has version {named}, but the copy ran {version}. To test yours, run `schism install {product}@VERSION` with it or the nearest release, and pass that as `--server-version`."
+                "The deployment has version {named}, but the copy ran {version}. To test yours, run `schism install {release}`. If that fails, install the nearest release, and pass it as `--server-version`."
             ),
         ))
     }
@@ -61,20 +108,26 @@ impl Configuration {
     pub(super) fn note_on_images(&self, layout: &Layout) -> Vec<Note> {
         let server = match &layout.version {
             Some(version) => format!("{} {version}", self.product()),
-            None => format!("The installed {}", self.product()),
+            None => {
+                let name = self.fork().map_or(self.product(), |fork| fork.name);
+                format!("The installed {name}")
+            }
         };
         let images = self
             .own_members()
             .iter()
             .filter_map(|member| member.image.as_ref());
         let note = |image: &super::Private| {
-            let name = self
-                .vocabulary
-                .show(image.expose().rsplit('/').next().unwrap_or_default());
+            let name = image.expose().rsplit('/').next().unwrap_or_default();
+            let image = if self.vocabulary.is_harmless(name) {
+                format!("the image {name}")
+            } else {
+                "the image".to_owned()
+            };
             Note::new(
                 NoteKind::Replaced,
                 format!(
-                    "{server} runs in place of the image {name}, without the container's limits and probes."
+                    "{server} runs in place of {image}, without the container's limits and probes."
                 ),
             )
         };

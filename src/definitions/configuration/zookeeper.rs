@@ -17,18 +17,19 @@ mod running;
 mod server;
 #[cfg(test)]
 mod tests;
-mod treatment;
 mod warnings;
+
+use std::sync::LazyLock;
 
 use params::SpecError;
 
+use super::key_table::KeyTable;
 use super::member::{Configured, Member};
 use super::product::{Collected, Product};
 use super::reader::Reader;
 use super::store::{self, Store};
 use super::vocabulary::Vocabulary;
 use super::{Layout, Private, Remedy, Setting, Source, SystemCopy, setting, unknown};
-use treatment::Treatment;
 
 pub struct ZooKeeper;
 
@@ -118,21 +119,14 @@ impl Product for ZooKeeper {
         remedies::list(members, layout)
     }
 
-    fn is_resettable(&self, setting: &Setting) -> bool {
-        const ESSENTIAL: &[&str] = &[
-            "initLimit",
-            "syncLimit",
-            "myid",
-            "data",
-            "dynamicConfigFile",
-            "clientPort",
-            "secureClientPort",
-            jaas::PREFIX,
-        ];
-        let key = setting.key.as_str();
-        !ensemble::is_membership(key)
-            && !ESSENTIAL.iter().any(|start| key.starts_with(start))
-            && treatment::of(key, setting.value.expose()) == Treatment::Keep
+    fn keys(&self) -> &'static KeyTable {
+        static KEYS: LazyLock<KeyTable> =
+            LazyLock::new(|| KeyTable::parse(include_str!("zookeeper/keys.toml")));
+        &KEYS
+    }
+
+    fn name_in_table(&self, key: &str) -> String {
+        key.strip_prefix("-Dzookeeper.").unwrap_or(key).to_owned()
     }
 
     fn line(&self, setting: &Setting, _: &Source) -> String {

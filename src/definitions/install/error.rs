@@ -21,6 +21,10 @@ pub enum InstallError {
     NotInDebian { package: String, known: String },
     #[error("no downloaded package has the digest {0}, which `sha256` requires")]
     Digest(String),
+    #[error(
+        "{name} has the digest {digest}, which its checksums do not list: try again, or report it to its makers"
+    )]
+    Checksum { name: String, digest: String },
     #[error("patches/{name}.patch does not apply: {why}")]
     Patch { name: String, why: PatchError },
     #[error("{}: {}", .0.display(), .1)]

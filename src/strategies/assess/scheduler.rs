@@ -6,6 +6,7 @@ use std::path::Path;
 
 use futures_util::FutureExt;
 use report::result::Outcome;
+use report::results::read_result;
 
 use super::experiments::{Experiments, Stopped};
 use super::record::{Assessment, Delay, EventResult, Margin};
@@ -142,17 +143,27 @@ impl Scheduler<'_> {
             .or_else(|| free.find(|&at| needs_advice(&events[at])))
     }
 
-    /// Takes the version from the run without faults, and leaves out what needs a leader if it had none.
-    fn learn_from_first_run(&mut self) {
+    /// Takes the version from the run without faults, compares its settings, and leaves out what needs a leader
+    /// if it had none.
+    fn learn_from_first_run(&mut self) -> anyhow::Result<()> {
         let Some(run) = self.assessment.events[0]
             .runs
             .iter()
             .find(|it| it.has_verdict())
             .cloned()
         else {
-            return;
+            return Ok(());
         };
         self.assessment.version = run.version;
+        if let Some(result) = read_result(&self.experiments.dir.join(&run.dir))? {
+            let expected = &self.experiments.subject.expected;
+            for note in expected.differences(&result.environment) {
+                if !self.assessment.notes.contains(&note) {
+                    say(&note.to_string());
+                    self.assessment.notes.push(note);
+                }
+            }
+        }
         if !run.had_leader && !self.experiments.subject.base.is_observed() {
             for result in self
                 .assessment
@@ -163,6 +174,7 @@ impl Scheduler<'_> {
                 result.obstacle = Some("the system reports no leader".to_owned());
             }
         }
+        Ok(())
     }
 }
 
@@ -206,7 +218,9 @@ impl<'r> Strategy<'r> for Scheduler<'r> {
                     say(&wording::lines(self.assessment, &result));
                 }
                 self.assessment.events[index] = result;
-                self.learn_from_first_run();
+                if index == 0 {
+                    self.learn_from_first_run()?;
+                }
             }
         }
         Ok(())

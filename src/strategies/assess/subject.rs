@@ -13,7 +13,7 @@ use toml::Table;
 
 use super::record::Targets;
 use crate::definitions::configuration::withheld::Withheld;
-use crate::definitions::configuration::{Change, Configuration, Layout};
+use crate::definitions::configuration::{Change, Configuration, ExpectedSettings, Layout};
 use crate::definitions::events::{Event, Writes, server_names};
 use crate::definitions::machines;
 use crate::definitions::suite::{self, Cell};
@@ -29,6 +29,7 @@ pub struct Subject {
     /// The keys that all cells share.
     pub settings: Table,
     pub configuration: Option<Configuration>,
+    pub expected: ExpectedSettings,
     pub layout: Layout,
     /// The number of servers in each zone.
     pub zones: Vec<usize>,

@@ -1,4 +1,4 @@
-//! The hooks of `system.toml`: `setup`, `diagnose`, `[events]`, `[faults.NAME]` and `[membership]`.
+//! The hooks of `system.toml`: `setup`, `diagnose`, `settings`, `[events]`, `[faults.NAME]` and `[membership]`.
 
 use std::path::{Component, Path};
 
@@ -67,6 +67,12 @@ impl System {
         self.diagnose.as_ref()
     }
 
+    /// The hook that prints a server's effective settings, if any.
+    #[doc(hidden)]
+    pub fn settings_hook(&self) -> Option<&Hook> {
+        self.settings.as_ref()
+    }
+
     /// The source of observed operations, if any.
     pub fn events(&self) -> Option<&EventSource> {
         self.events.as_ref().map(Spanned::get_ref)
@@ -91,6 +97,7 @@ impl System {
             .filter(move |(_, on)| self.is_on(on, node))
             .map(|(hook, _)| hook)
             .chain(&self.diagnose)
+            .chain(&self.settings)
     }
 
     /// The membership hooks, if any.
@@ -144,6 +151,7 @@ impl System {
         faults
             .chain(membership)
             .chain(&self.diagnose)
+            .chain(&self.settings)
             .chain(self.lifecycle_hooks().map(|(hook, _)| hook))
             .map(|hook| hook.0.get_ref().as_str())
     }

@@ -139,7 +139,7 @@ impl System {
                 .map_err(|error| at(pattern.span(), error.to_string()))?;
             if regex.is_match("") {
                 let error = at(pattern.span(), "this pattern matches every line".to_owned());
-                return Err(error.help("use words from the log line that marks the milestone"));
+                return Err(error.help("use words from the log line that you mean"));
             }
         }
         for (secret, line) in raw.secrets.iter().chain(&raw.environment) {
@@ -181,6 +181,7 @@ impl System {
             services,
             roles,
             diagnose: raw.diagnose,
+            settings: raw.settings,
             setup: raw
                 .setup
                 .map(|setup| Shorthand::expand_to_full_form(setup, Setup::from_script)),

@@ -29,6 +29,7 @@ pub(super) struct RawDefinition {
     pub(super) restart: Option<Spanned<Vec<String>>>,
     pub(super) after_start: Option<Hook>,
     pub(super) diagnose: Option<Hook>,
+    pub(super) settings: Option<Hook>,
     pub(super) setup: Option<Spanned<Shorthand<String, Setup>>>,
     pub(super) events: Option<Spanned<EventSource>>,
     pub(super) roles: Option<RawRoles>,
@@ -121,6 +122,8 @@ pub(super) struct RawSoftware {
     pub(super) debian: Vec<Spanned<String>>,
     #[serde(default)]
     pub(super) go: Vec<Spanned<String>>,
+    pub(super) archive: Option<Spanned<String>>,
+    pub(super) checksums: Option<Spanned<String>>,
     #[serde(default)]
     pub(super) sha256: Vec<String>,
     pub(super) build: Option<Spanned<String>>,

@@ -49,6 +49,14 @@ pub struct Source {
     pub debian: Vec<String>,
     /// `MODULE@VERSION`.
     pub go: Vec<String>,
+    /// The URL of a release archive. Like `checksums`, it does not count for the key if it is absent.
+    #[doc(hidden)]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub archive: Option<String>,
+    /// The URL of a list that has the archive's digest, as `sha256sum` prints it.
+    #[doc(hidden)]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub checksums: Option<String>,
     /// Digests that must be among those of the downloaded packages.
     pub sha256: Vec<String>,
     /// A shell script that builds the client in a copy of the system's directory.
@@ -83,6 +91,7 @@ impl Source {
         ]
         .into_iter()
         .flatten()
+        .chain(&self.archive)
     }
 }
 
@@ -158,6 +167,20 @@ fn check_version_syntax(version: &str) -> Result<(), InvalidVersion> {
         false => Err(InvalidVersion {
             version: version.to_owned(),
         }),
+    }
+}
+
+/// A version without the name of a fork that it begins with: `9.1` for `valkey-9.1`.
+#[doc(hidden)]
+pub fn without_fork(version: &str) -> &str {
+    match version.split_once('-') {
+        Some((name, rest))
+            if name.chars().all(|c| c.is_ascii_lowercase())
+                && rest.starts_with(|c: char| c.is_ascii_digit()) =>
+        {
+            rest
+        }
+        _ => version,
     }
 }
 
@@ -283,7 +306,11 @@ impl System {
     /// The two versions, with a remedy.
     pub fn check_version(&self, params: &Params, reported: &str) -> Result<(), String> {
         match self.selected_version(params) {
-            Some(wanted) if self.version.is_some() && !versions_agree(wanted, reported) => {
+            Some(wanted)
+                if self.version.is_some()
+                    && !versions_agree(wanted, reported)
+                    && !versions_agree(without_fork(wanted), reported) =>
+            {
                 Err(format!(
                     "version {wanted} is selected, but the system reports {reported}: if a parameter \
                      such as `bin` names another program, remove it or set `version = \"\"`"
@@ -329,6 +356,7 @@ impl System {
                 &raw.go,
             ];
             let only_builds = lists.iter().all(|list| list.is_empty())
+                && raw.archive.is_none()
                 && (source.build.as_ref()).is_some_and(|script| !script.trim().is_empty());
             if only_builds || source.packages().next().is_some() {
                 sources.push(source);
@@ -359,7 +387,12 @@ impl System {
 
     fn installation_key(&self, version: &str, sources: &[Source], patches: &[Patch]) -> String {
         let mut hash = Sha256::new();
-        hash.update(serde_json::to_vec(sources).unwrap_or_default());
+        // An archive is one more place to get the same release, so it keeps earlier installations valid.
+        let mut counted = Vec::from_iter(sources.iter().filter(|it| it.archive.is_none()));
+        if counted.is_empty() {
+            counted.extend(sources);
+        }
+        hash.update(serde_json::to_vec(&counted).unwrap_or_default());
         if sources.iter().any(|source| source.build.is_some()) {
             let ignores_patches =
                 !self.patches.is_empty() && !self.builds_from_patch_files(sources);
@@ -425,7 +458,8 @@ impl System {
         };
         let params = version_param(version);
         let render = |text: &Spanned<String>| {
-            template::render(text.get_ref(), context, &params, BTreeMap::new())
+            let names = BTreeMap::from([("arch".to_owned(), release_architecture().into())]);
+            template::render(text.get_ref(), context, &params, names)
                 .map_err(|error| self.error_at(text.span(), error.message))
         };
         let render_all = |entries: &[Spanned<String>], is_valid: fn(&str) -> bool, form: &str| {
@@ -443,7 +477,20 @@ impl System {
             }
             Ok(packages)
         };
+        let render_url = |entry: &Option<Spanned<String>>| {
+            let is_url = |text: &str| text.starts_with("https://") || text.starts_with("http://");
+            render_all(entry.as_slice(), is_url, "an HTTP or HTTPS URL").map(|mut all| all.pop())
+        };
+        if let Some(archive) = &raw.archive
+            && raw.checksums.is_none()
+            && raw.sha256.is_empty()
+        {
+            let error = self.error_at(archive.span(), "nothing verifies this archive");
+            return Err(error.help("add `checksums` or `sha256`"));
+        }
         Ok(Source {
+            archive: render_url(&raw.archive)?,
+            checksums: render_url(&raw.checksums)?,
             maven: render_all(&raw.maven, is_maven_entry, "GROUP:ARTIFACT:VERSION")?,
             conda: render_all(&raw.conda, |_| true, "PACKAGE=VERSION")?,
             pypi: render_all(&raw.pypi, |_| true, "PACKAGE==VERSION")?,
@@ -518,6 +565,15 @@ impl System {
              [ ! -f \"$SOFTWARE/{DIGESTS}\" ] || break; done; \
              [ -n \"$SOFTWARE\" ] || {{ echo {message} >&2; exit 127; }}; {ENVIRONMENT}\n{command}"
         ))
+    }
+}
+
+/// This host's architecture, as the names of release archives have it.
+fn release_architecture() -> &'static str {
+    match std::env::consts::ARCH {
+        "x86_64" => "amd64",
+        "aarch64" => "arm64",
+        other => other,
     }
 }
 

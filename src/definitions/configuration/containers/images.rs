@@ -3,6 +3,7 @@
 
 use regex::Regex;
 
+use super::version_in_tag;
 use crate::definitions::configuration::files::Files;
 use crate::definitions::configuration::program::Program;
 use crate::definitions::configuration::setting::Setting;
@@ -19,7 +20,7 @@ pub struct Image {
     dir: &'static str,
     /// The paths and texts of files in the image.
     files: &'static [(&'static str, &'static str)],
-    /// The image's own variables, as `NAME=VALUE` with spaces between them.
+    /// The image's own variables, as `NAME=VALUE` with spaces between them. `<version>` is that of its tag.
     environment: &'static str,
     /// A pattern for the variables that the real entry point may turn into settings.
     variables: &'static str,
@@ -92,7 +93,7 @@ const IMAGES: &[Image] = &[
         entrypoint: &["/docker-entrypoint.sh"],
         command: &["zkServer.sh", "start-foreground"],
         files: &[("/docker-entrypoint.sh", include_str!("images/zookeeper.sh"))],
-        environment: "ZOO_CONF_DIR=/conf ZOOCFGDIR=/conf ZOO_DATA_DIR=/data ZOO_DATA_LOG_DIR=/datalog",
+        environment: "ZOO_CONF_DIR=/conf ZOOCFGDIR=/conf ZOO_DATA_DIR=/data ZOO_DATA_LOG_DIR=/datalog ZOO_IMAGE_VERSION=<version>",
         ..PLAIN
     },
     Image {
@@ -209,7 +210,9 @@ impl Image {
     }
 
     pub fn defaults(&self, reference: &Setting) -> Vec<Setting> {
-        let assignments = self.environment.split_whitespace();
+        let version = version_in_tag(reference.value.expose()).unwrap_or_default();
+        let environment = self.environment.replace("<version>", &version);
+        let assignments = environment.split_whitespace();
         assignments
             .filter_map(|text| reference.with_value(text).as_assignment())
             .collect()

@@ -115,3 +115,44 @@ fn what_another_tool_must_render_is_refused_with_the_next_command() {
         assert!(error.help.as_ref().unwrap().contains(command), "{name}");
     }
 }
+
+/// The copy of a Compose file with three services, in whose text `#` is each one's number.
+fn copy_of_three(service: &str) -> Result<String, String> {
+    let services =
+        ["1", "2", "3"].map(|number| format!("  s#: {{{service}}}\n").replace('#', number));
+    let compose = format!("services:\n{}", services.concat());
+    let copy = Configuration::from_texts(&[("compose.yml", &compose)])
+        .and_then(|found| found.copy(&Layout::default(), &[]));
+    copy.map(|copy| copy.files[0].1.clone())
+        .map_err(|error| error.message)
+}
+
+#[test]
+fn a_copy_gets_nothing_without_which_the_original_does_not_work() {
+    let servers = "environment: {ZOO_MY_ID: #, ZOO_SERVERS: 'server.1=s1:2888:3888 server.2=s2:2888:3888 server.3=s3:2888:3888'}";
+    let zookeeper = |tag| copy_of_three(&format!("image: 'zookeeper:{tag}', {servers}"));
+    assert!(zookeeper("3.4.14").unwrap().contains("clientPort=2181"));
+    assert!(
+        zookeeper("latest")
+            .unwrap_err()
+            .contains("no port for clients")
+    );
+    let routes = "--cluster nats://0.0.0.0:6222 --routes nats://s1:6222";
+    let nats = |flags| copy_of_three(&format!("image: nats, command: '{routes} {flags}'"));
+    assert!(nats("-js").unwrap_err().contains("no name"));
+    // Here JetStream is the copy's own addition.
+    assert!(nats("").unwrap().contains("name: copy"));
+}
+
+#[test]
+fn a_manifest_without_a_server_is_not_taken_for_a_compose_file() {
+    let pod = "kind: Pod\nmetadata: {name: zk}\nspec:\n  containers: [{name: zk, image: own, command: [start-zookeeper]}]\n";
+    for (first_line, message) in [
+        ("apiVersion: v1", "found no container"),
+        ("ApiVersion: v1", "no `apiVersion`"),
+    ] {
+        let error =
+            Configuration::from_texts(&[("zk.yaml", &format!("{first_line}\n{pod}"))]).unwrap_err();
+        assert!(error.message.contains(message), "{error}");
+    }
+}

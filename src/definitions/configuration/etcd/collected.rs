@@ -411,7 +411,8 @@ fn members_of(followed: &mut Followed) -> Result<Vec<Member>, SpecError> {
         members[0].arguments.extend(flags);
         return Ok(members);
     }
-    if let Some(last) = commands.last().filter(|_| flags.is_empty()) {
+    let last = commands.iter().rfind(|command| !command.is_substituted);
+    if let Some(last) = last.filter(|_| flags.is_empty()) {
         let place = last.words[0].place.clone().unwrap_or_default();
         followed.notes.push(Note::new(NoteKind::Unresolved, format!("No command in the files starts etcd itself, and that of {place} may add flags. Also pass the script that starts it.")));
     }

@@ -10,8 +10,8 @@ use regex::Regex;
 use super::super::certificates::CIPHER_SUITE;
 use super::super::definition::Definition;
 use super::super::hosts::{self, Address};
-use super::super::passwords::Passwords;
 use super::super::product::Product;
+use super::super::rewriter::Rewriter;
 use super::super::vocabulary::Vocabulary;
 use super::super::{Layout, NoteKind, Setting, SystemCopy, certificates, template, unknown};
 use super::member::{Member, Syntax, flag_name};
@@ -31,6 +31,10 @@ const AUTO_TLS: &str = "[ -e tls/peer ] || { ln -s . tls/peer; ln -s . tls/clien
 [ -e data/etcd/fixtures ] || { mkdir -p -m 700 data/etcd; ln -s ../../tls data/etcd/fixtures; }
 ";
 
+/// etcd 3.4 logs a line for each setting, and later versions one JSON object.
+const PRINT_SETTINGS: &str = r#"sed -n 's/.*etcdserver: heartbeat = /heartbeat-interval /p; s/.*etcdserver: election = /election-timeout /p; s/.*etcdserver: snapshot count = /snapshot-count /p' ./*.log
+grep -h 'starting an etcd server' ./*.log | tr -d '"}' | tr ,: '\n '"#;
+
 pub fn build(
     members: &[Member],
     layout: &Layout,
@@ -48,7 +52,7 @@ pub fn build(
     for name in &names {
         definition.allow(name);
     }
-    let mut passwords = Passwords::default();
+    let mut rewriter = Rewriter::new(&Etcd);
     let mut starts = Vec::new();
     let mut documents = Vec::new();
     let mut endpoints = Vec::new();
@@ -58,9 +62,10 @@ pub fn build(
     for node in 0..names.len() {
         let mut member = membership.settings_of(node, &mut definition)?;
         tunings.push(Etcd.tuning(&member.settings));
+        definition.expect_settings(PRINT_SETTINGS, logged_settings(&member));
         replace_directories(&mut member, &mut definition);
         admit_clients(&mut member, &mut definition);
-        member.settings = kept_settings(&member, &mut passwords, &mut definition)?;
+        member.settings = kept_settings(&member, &mut rewriter, &mut definition)?;
         endpoints.extend(client_endpoint(&member)?);
         peer_ports.extend(
             member
@@ -76,6 +81,7 @@ pub fn build(
             .retain(|setting| Syntax::of(&setting.key) == Syntax::Yaml);
         documents.push(definition.yaml(&member.settings));
     }
+    rewriter.add_notes(&mut definition);
     definition.compare_members(&tunings);
     definition.set(&["start"], template::per_node(&starts));
     if documents.iter().any(|document| !document.is_empty()) {
@@ -231,74 +237,47 @@ fn admit_clients(member: &mut Member, definition: &mut Definition) {
     }
 }
 
-fn reason_to_leave_out(name: &str, value: &str) -> Option<&'static str> {
-    Some(match name {
-        "log-outputs" | "log-output" | "enable-log-rotation" | "log-rotation-config-json" => {
-            "the test collects the log from standard error"
-        }
-        "host-whitelist" if value != "*" => "the nodes have other names",
-        "auth-token" if value != "simple" => "the copy has no users",
-        // The gateway connects to its own server, and etcd applies this check to that certificate too.
-        "client-cert-allowed-hostname" | "allowed-hostname" | "allowed-cn" => {
-            "etcd's JSON gateway, which the test's clients use, does not work with it"
-        }
-        _ if name.ends_with("crl-file") => "no generated certificate is revoked",
-        _ if name.contains("distributed-tracing") => "the copy cannot reach the collector",
-        _ => return None,
-    })
-}
-
 /// The settings that are in effect, without the user's files and secrets.
 fn kept_settings(
     member: &Member,
-    passwords: &mut Passwords,
+    rewriter: &mut Rewriter,
     definition: &mut Definition,
 ) -> Result<Vec<Setting>, SpecError> {
     let mut seen = BTreeSet::new();
     let mut kept = Vec::new();
     for setting in member.settings.iter().rev() {
         let key = setting.key.as_str();
-        let name = flag_name(key);
         if !seen.insert(key) || (setting.value.is_empty() && Syntax::of(key) == Syntax::Variable) {
             continue;
         }
-        if let Some(reason) = reason_to_leave_out(&name, setting.value.expose()) {
-            definition.note(
-                NoteKind::LeftOut,
-                format!(
-                    "{}, because {reason}.",
-                    key.split('[').next().unwrap_or(key)
-                ),
-            );
+        let Some(mut setting) = rewriter.rewrite(setting, "tls") else {
             continue;
+        };
+        if flag_name(key).ends_with("allowed-hostname")
+            && !matches!(setting.value.expose(), "" | "[]" | "localhost")
+        {
+            setting.value = "localhost".into();
+            definition.note(NoteKind::Replaced, format!("{key} has a generated value."));
         }
-        let value = match &*name {
-            _ if matches!(setting.value.expose(), "" | "[]") => setting.value.expose().to_owned(),
-            "auth-token" | "initial-cluster" => setting.value.expose().to_owned(),
-            _ if name.ends_with("cert-file") => "tls/cert.pem".to_owned(),
-            _ if name.ends_with("key-file") => "tls/key.pem".to_owned(),
-            _ if name.ends_with("ca-file") => "tls/ca.pem".to_owned(),
-            _ => {
-                let value = match name.ends_with("allowed-hostname") {
-                    true => "localhost".to_owned(),
-                    false => passwords.replace_if_secret(key, setting.value.expose()),
-                };
-                if setting.value != value {
-                    definition.note(NoteKind::Replaced, format!("{key} has a generated value."));
-                }
-                value
-            }
-        };
-        let setting = Setting {
-            key: key.to_owned(),
-            value: value.into(),
-            ..setting.clone()
-        };
         unknown::refuse(&setting)?;
         kept.push(setting);
     }
     kept.reverse();
     Ok(kept)
+}
+
+/// The settings that a server logs when it starts.
+fn logged_settings(member: &Member) -> Vec<Setting> {
+    let logged = [
+        "heartbeat-interval",
+        "election-timeout",
+        "initial-election-tick-advance",
+        "snapshot-count",
+        "max-request-bytes",
+        "pre-vote",
+    ];
+    let given = |name| Some(Setting::new(name, member.value(name)?));
+    logged.into_iter().filter_map(given).collect()
 }
 
 /// The listener at which the test's clients find the JSON gateway.

@@ -237,3 +237,17 @@ fn the_script_that_a_unit_starts_adds_its_flags() {
     .unwrap();
     assert!(starts(&configuration, &[])[2].contains("--unsafe-no-fsync=true"));
 }
+
+#[test]
+fn a_command_whose_output_is_a_value_starts_no_server() {
+    let has_no_pass = |line: &str| {
+        let text = format!("ETCD_NAME=a\nETCD_DATA_DIR=/var/lib/etcd\n{line}\n");
+        let configuration = Configuration::from_texts(&[("etcd.env", &text)]).unwrap();
+        let notes = configuration.copy(&Layout::default(), &[]).unwrap().notes;
+        notes
+            .iter()
+            .any(|note| note.to_string().contains("no pass"))
+    };
+    assert!(!has_no_pass("GOMAXPROCS=$(nproc)"));
+    assert!(has_no_pass("start-store"));
+}

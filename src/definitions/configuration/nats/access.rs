@@ -4,12 +4,12 @@ use params::SpecError;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Value, json};
 
-use super::keys;
 use super::load::UNKNOWN;
 use super::server::{Server, is_block};
 use crate::definitions::configuration::definition::Definition;
 use crate::definitions::configuration::hosts::Address;
 use crate::definitions::configuration::passwords::Passwords;
+use crate::definitions::configuration::rewriter::Rewriter;
 use crate::definitions::configuration::{NoteKind, nested};
 
 /// A name in every generated certificate, which `verify_and_map` takes for the user.
@@ -84,7 +84,7 @@ fn with_generated_login(route: &str, passwords: &mut Passwords) -> String {
 
 pub fn replace_passwords(
     server: &mut Server,
-    passwords: &mut Passwords,
+    rewriter: &mut Rewriter,
     definition: &mut Definition,
 ) {
     for (key, value) in ROUTE_LOGIN
@@ -104,22 +104,16 @@ pub fn replace_passwords(
         .iter_mut()
         .filter(|setting| !is_block(setting))
     {
-        let original = setting.value.expose();
-        // The client is told its user's name, so that is generated like a password.
-        let value = if keys::is_secret(&setting.key) || keys::is_user(&setting.key) {
-            passwords.replace(original)
-        } else if setting.is_under("cluster.routes") {
-            with_generated_login(original, passwords)
+        let value = if setting.is_under("cluster.routes") {
+            with_generated_login(setting.value.expose(), &mut rewriter.passwords).into()
+        } else if let Some(copied) = rewriter.rewrite(setting, "tls") {
+            copied.value
         } else {
-            passwords.replace_if_secret("", original)
+            continue;
         };
         if setting.value != value {
-            setting.value = value.into();
+            setting.value = value;
             setting.quoted = true;
-            definition.note(
-                NoteKind::Replaced,
-                "User names, passwords, tokens and encryption keys are generated. Equal ones stay equal.",
-            );
         }
     }
 }

@@ -1,20 +1,18 @@
 //! Builds the system directory: each server's file, and the settings of the client.
 
-use std::sync::LazyLock;
-
 use params::SpecError;
-use regex::Regex;
 use serde_json::json;
 
 use super::members::Members;
 use super::server::{self, Server};
-use super::{Nats, access, can_sync, keys, syntax};
+use super::{Nats, access, can_sync, syntax};
 use crate::definitions::configuration::definition::Definition;
-use crate::definitions::configuration::passwords::Passwords;
+use crate::definitions::configuration::key_table::Kind;
 use crate::definitions::configuration::product::Product;
+use crate::definitions::configuration::rewriter::Rewriter;
 use crate::definitions::configuration::vocabulary::Vocabulary;
 use crate::definitions::configuration::{
-    Layout, NoteKind, SystemCopy, certificates, hosts, template,
+    Layout, NoteKind, SystemCopy, certificates, hosts, setting, template,
 };
 
 const LISTENERS: [&str; 6] = [
@@ -41,25 +39,17 @@ about = "JetStream acknowledges a write before it syncs it, and only NATS 2.10 a
 url = "https://docs.nats.io/nats-concepts/jetstream#syncing-data-to-disk"
 "#;
 
-/// Why the copy goes without a setting, if it does.
-pub fn reason_to_leave_out(key: &str) -> Option<&'static str> {
-    static REASONS: LazyLock<Vec<(Regex, &str)>> = LazyLock::new(|| {
-        [
-            ("log_file|syslog|remote_syslog|trace|trace_verbose|pid_file|ports_file_dir|prof_port", "schism watches the process and keeps its log"),
-            ("leafnodes.remotes", "the hub is not part of the copy, which runs JetStream on its own"),
-            ("gateway.gateways", "the other clusters are not part of the copy. In your deployment they also vote on JetStream's metadata"),
-            ("operator|resolver(_tls|_preload|_pinned_accounts)?|default_sentinel|websocket.jwt_cookie", "only your operator can sign a user. The test uses the global account, without the limits in your JWTs"),
-            ("authorization.(auth_callout|proxy_required)|proxy_protocol", "that service is not part of the copy"),
-            ("ocsp|ocsp_cache|<any>tls.(ocsp_peer|pinned_certs|verify_cert_and_check_known_urls)", "the certificates are generated"),
-            ("jetstream.tpm", "the copy has no devices"),
-            ("tls.connection_rate_limit|no_header_support", "the test's client connects for each request, and sends headers"),
-        ].map(|(keys, reason)| (keys::pattern(keys), reason)).into()
-    });
-    REASONS
-        .iter()
-        .find(|(keys, _)| keys.is_match(key))
-        .map(|(_, reason)| *reason)
-}
+const PRINT_SETTINGS: &str = r#"/usr/bin/python3 - <<'END'
+import http.client, json
+connection = http.client.HTTPConnection("{{ip}}", 8222, timeout=5)
+connection.request("GET", "/varz")
+reported = json.load(connection.getresponse())
+store = reported["jetstream"].get("config", {})
+reported["jetstream.max_memory_store"], reported["jetstream.max_file_store"] = store.get("max_memory"), store.get("max_storage")
+reported["jetstream.sync_interval"] = store.get("sync_interval")
+for name, value in reported.items():
+    print(name, f"{value}ns" if name.endswith(("_interval", "_deadline")) else value)
+END"#;
 
 pub fn build(
     files: &[Server],
@@ -77,15 +67,21 @@ pub fn build(
     );
     let tunings = servers.iter().map(|server| Nats.tuning(&server.settings));
     definition.compare_members(&Vec::from_iter(tunings));
+    if members.are_listed() {
+        check_names(&servers)?;
+    }
     require_jetstream(&mut servers, &mut definition)?;
     let account = access::account(&files[0])?;
-    let mut passwords = Passwords::default();
+    let mut rewriter = Rewriter::new(&Nats);
     let mut uses_tls = false;
     let mut entries = Vec::new();
     let mut ports = Vec::new();
     for (node, server) in servers.iter_mut().enumerate() {
-        leave_out(server, &mut definition);
-        access::replace_passwords(server, &mut passwords, &mut definition);
+        let mut tunable = server.settings.clone();
+        tunable.retain(|setting| Nats.is_resettable(setting));
+        definition.expect_settings(PRINT_SETTINGS, tunable);
+        leave_out(server, &mut rewriter);
+        access::replace_passwords(server, &mut rewriter, &mut definition);
         uses_tls |= access::replace_certificates(server);
         let login = access::admit_client(server, account.as_deref(), &mut definition);
         entries.push(json!({ "login": login, "tls": access::client_handshake(server) }));
@@ -97,6 +93,7 @@ pub fn build(
         true => definition.set(&["port"], ports[0]),
         false => definition.set(&["port"], ports),
     }
+    rewriter.add_notes(&mut definition);
     for member in &members.list {
         definition.allow(&member.name);
     }
@@ -183,6 +180,20 @@ fn describe_members(members: &Members, definition: &mut Definition) {
     }
 }
 
+/// An input that lists its hosts also has their command lines, so no flag can supply a missing name.
+fn check_names(servers: &[Server]) -> Result<(), SpecError> {
+    for server in servers {
+        if server.has_jetstream() && server.has("cluster") && !server.has("server_name") {
+            return Err(setting::file_error(
+                &server.settings,
+                "a server has no name, so it cannot start in a JetStream cluster",
+            )
+            .help("give each server `--name` or `server_name`, and the cluster `--cluster_name` or `cluster.name`"));
+        }
+    }
+    Ok(())
+}
+
 fn require_jetstream(servers: &mut [Server], definition: &mut Definition) -> Result<(), SpecError> {
     if servers.iter().any(Server::has_jetstream) {
         return Ok(());
@@ -194,36 +205,36 @@ fn require_jetstream(servers: &mut [Server], definition: &mut Definition) -> Res
                 .help("enable it, or pass the file of a server that runs it"));
         }
         server.set("jetstream", "{}");
+        if server.has("cluster") && !server.has("cluster.name") && !server.has("gateway.name") {
+            server.set("cluster.name", "copy");
+            definition.note(
+                NoteKind::Replaced,
+                "The cluster has a name, which JetStream needs.",
+            );
+        }
     }
     definition.note(NoteKind::Assumed, "The servers start with `-js`, because no file enables JetStream. Without it, NATS stores no message, and these results do not apply.");
     Ok(())
 }
 
-fn leave_out(server: &mut Server, definition: &mut Definition) {
+fn leave_out(server: &mut Server, rewriter: &mut Rewriter) {
     if server.has("operator") {
         // The operator defined the system account, which leaf nodes and gateways need.
         server.set("accounts.SYS", "{}");
         server.set("system_account", "SYS");
     }
-    let mut left_out = Vec::from_iter(server.settings.iter().filter_map(|setting| {
+    for setting in server.settings.clone() {
         let is_tight = setting.key.ends_with("max_connections")
             && server
                 .number(&setting.key)
                 .is_some_and(|limit| (1..CONNECTIONS_NEEDED).contains(&limit));
-        let reason = reason_to_leave_out(&setting.key)
-            .or(is_tight.then_some("the test's client connects for each request"))?;
-        Some((reason, setting.key.clone()))
-    }));
-    left_out.sort();
-    for group in left_out.chunk_by(|one, other| one.0 == other.0) {
-        let keys = Vec::from_iter(group.iter().map(|(_, key)| key.as_str()));
-        definition.note(
-            NoteKind::LeftOut,
-            format!("`{}`, because {}.", keys.join("`, `"), group[0].0),
-        );
-        for key in keys {
-            server.remove(key);
-        }
+        let reason = match rewriter.kind(&setting) {
+            Kind::LeftOut(reason) => reason,
+            _ if is_tight => "the test's client connects for each request",
+            _ => continue,
+        };
+        rewriter.leave_out(&setting.key, reason);
+        server.remove(&setting.key);
     }
 }
 

@@ -4,18 +4,10 @@ use std::sync::LazyLock;
 
 use regex::Regex;
 
+use super::Nats;
+use crate::definitions::configuration::key_table::{Kind, pattern};
+use crate::definitions::configuration::product::Product;
 use crate::definitions::configuration::{nested, passwords};
-
-/// A regular expression for whole keys, in which `.` is a dot, `<name>` is any name, and `<i>` is
-/// any index.
-pub fn pattern(keys: &str) -> Regex {
-    let keys = keys
-        .replace('.', r"\.")
-        .replace("<name>", r"(?:[^.\[\\]|\\.)+")
-        .replace("<i>", r"\[[0-9]+\]")
-        .replace("<any>", "(?s:.*)");
-    Regex::new(&format!("^(?:{keys})$")).expect("a valid pattern")
-}
 
 /// The blocks, the usual name, and the other names of each key that the importer reads.
 const ALIASES: &[(&str, &str, &str)] = &[
@@ -117,28 +109,8 @@ pub fn is_secret(key: &str) -> bool {
     !key.contains("mappings.") && (passwords::is_secret_key(key) || KEYS.is_match(key))
 }
 
-pub fn is_user(key: &str) -> bool {
-    static KEYS: LazyLock<Regex> =
-        LazyLock::new(|| pattern("<any>(authorization|users<i>).user|<any>no_auth_user"));
-    KEYS.is_match(key)
-}
-
 /// Whether the copy does not depend on the value, so that it may come from an unknown variable.
 pub fn is_replaced(key: &str) -> bool {
-    static KEYS: LazyLock<Regex> = LazyLock::new(|| {
-        pattern(
-            "server_name|server_tags<any>|(cluster|gateway).name|jetstream.domain|<any>(advertise|host|_dir|(cert|key|ca|log|pid)_file|user)|(leafnodes.remotes|gateway.gateways|resolver)<any>|https?(_port)?",
-        )
-    });
-    is_secret(key) || KEYS.is_match(key)
-}
-
-/// Whether the key is about addresses, paths, names or access, and so has no default to try.
-pub fn is_identity(key: &str) -> bool {
-    static KEYS: LazyLock<Regex> = LazyLock::new(|| {
-        pattern(
-            "jetstream(.enabled)?|system_account|accounts.<name>.(jetstream|nkey)|<any>(listen|port|no_tls)|<any>(routes|users|permissions|imports|exports|mappings)<any>",
-        )
-    });
-    (is_replaced(key) && !key.ends_with("no_advertise")) || KEYS.is_match(key)
+    let kind = Nats.keys().kind(key, "");
+    is_secret(key) || matches!(kind, Kind::Mapped | Kind::Secret | Kind::LeftOut(_))
 }

@@ -1,14 +1,17 @@
 //! Assembles the system of a copy, and says how it differs from the deployment.
 
 use std::collections::BTreeMap;
+use std::sync::LazyLock;
 
 use params::SpecError;
+use regex::Regex;
 
 use super::super::definition::Definition;
+use super::super::key_table::pattern;
 use super::super::member::Configured;
-use super::super::passwords::Passwords;
 use super::super::product::Product;
 use super::super::program::Program;
+use super::super::rewriter::Rewriter;
 use super::super::vocabulary::Vocabulary;
 use super::super::{
     Layout, NoteKind, Setting, SystemCopy, certificates, etcd, setting, template, zookeeper,
@@ -16,7 +19,14 @@ use super::super::{
 use super::dcs::Dcs;
 use super::member_file::Writer;
 use super::members::{self, Member};
-use super::{Dynamic, INITIAL, PARAMETERS, Patroni, boolean, files, is_on, remedies, section};
+use super::{
+    Dynamic, INITIAL, PARAMETERS, Patroni, boolean, files, is_on, names, remedies, section,
+};
+
+/// PostgreSQL prints a value twice, because a file may have it with or without its unit.
+const PRINT_SETTINGS: &str = r#"{{schism | quote}} isolate --user postgres -- sh show-config.sh patronictl | tr -d :
+psql -XAt -F ' ' -h {{ip}} -p {{port}} -U schism -d postgres \
+    -c 'select name, setting from pg_settings union select name, current_setting(name) from pg_settings'"#;
 
 pub fn build(
     all: &[Configured],
@@ -48,6 +58,7 @@ pub fn build(
     let mut compared = Vec::new();
     for (node, member) in members.iter().enumerate() {
         compared.push((Patroni.tuning(&member.settings), dcs.runs_on(node)));
+        definition.expect_settings(PRINT_SETTINGS, reported_settings(member, &dynamic));
     }
     definition.compare_members(&compared);
     dcs.define(&mut definition, layout);
@@ -98,25 +109,19 @@ fn define_members(
         dynamic,
         dcs,
         definition,
-        passwords: Passwords::default(),
+        rewriter: Rewriter::new(&Patroni),
         certificates: BTreeMap::new(),
-        omissions: BTreeMap::new(),
     };
     let files = (0..members.len())
         .map(|own| writer.write(own))
         .collect::<Result<Vec<_>, _>>()?;
     let Writer {
         certificates: needed,
-        omissions,
+        rewriter,
         ..
     } = writer;
     definition.set(&["files", "patroni.yml"], template::per_node(&files));
-    for (reason, keys) in omissions {
-        definition.note(
-            NoteKind::LeftOut,
-            format!("{reason}: {}.", Vec::from_iter(keys).join(", ")),
-        );
-    }
+    rewriter.add_notes(definition);
     if !needed.is_empty() {
         certificates::add_to(definition);
         definition.note(NoteKind::Replaced, "Certificates and keys are generated.");
@@ -136,6 +141,27 @@ fn define_members(
         false => definition.set(&["port"], ports),
     }
     Ok(())
+}
+
+/// The dynamic configuration and PostgreSQL's parameters, by the names under which a member reports them.
+fn reported_settings(member: &Member, dynamic: &Dynamic) -> Vec<Setting> {
+    // Patroni overrides or raises the first ones, and the others are octal or belong to a connection.
+    static ADJUSTED: LazyLock<Regex> = LazyLock::new(|| {
+        pattern(concat!(
+            "port|hot_standby|wal_log_hints|wal_keep_<any>|track_commit_timestamp",
+            "|max_(connections|wal_senders|replication_slots|worker_processes|locks_per_transaction|prepared_transactions)",
+            "|unix_socket_permissions|log_file_mode|tcp_<any>",
+        ))
+    });
+    let mut reported = dynamic.settings.clone();
+    reported.retain(|setting| names(&setting.key).len() == 1);
+    let parameters = section(&remedies::effective(member, dynamic), PARAMETERS);
+    reported.extend(
+        parameters
+            .into_iter()
+            .filter(|parameter| !ADJUSTED.is_match(&parameter.key)),
+    );
+    reported
 }
 
 /// How many synchronous standbys a healthy cluster has, whichever member leads.
@@ -158,7 +184,7 @@ fn synchronous_standbys(members: &[Member], dynamic: &Dynamic) -> usize {
 }
 
 fn describe(definition: &mut Definition, members: &[Member]) {
-    definition.note(NoteKind::Replaced, "Addresses and passwords are the copy's own, and PostgreSQL is the installed version. Clients use an added role, schism, with a pg_hba rule of its own.");
+    definition.note(NoteKind::Replaced, "Addresses are the copy's own, and PostgreSQL is the installed version. Clients use an added role, schism, with a pg_hba rule of its own.");
     definition.note(NoteKind::Assumed, "Half of the clients try each server with a timeout. The others use libpq's list of hosts with its defaults, so they wait for a frozen or lost primary; connect_timeout, tcp_user_timeout and a deadline for each query prevent that.");
     let may_have_watchdog = |it: &Member| {
         setting::value(&it.settings, "watchdog.mode").and_then(boolean) != Some(false)

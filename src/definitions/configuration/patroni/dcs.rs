@@ -302,8 +302,12 @@ impl Dcs {
             None => "It has sound settings and checks no password. If the DCS is etcd or ZooKeeper, pass its files too.".to_owned(),
             Some(store) => {
                 let keys = Vec::from_iter(store.tuning.iter().map(|setting| setting.key.as_str()));
-                let keys = if keys.is_empty() { "no setting".to_owned() } else { keys.join(", ") };
-                format!("It is the installed version, and checks no password. All its servers take {keys} from the first one's files. Assess those alone for the safety of its data.")
+                let tuning = if keys.is_empty() {
+                    "Its files have no tuning to take over.".to_owned()
+                } else {
+                    format!("All its servers take {} from the first one's files.", keys.join(", "))
+                };
+                format!("It is the installed version, and checks no password. {tuning} Assess those files alone for the safety of its data.")
             }
         };
         definition.note(

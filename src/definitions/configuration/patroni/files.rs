@@ -259,7 +259,10 @@ pub fn read(reader: &mut Reader<'_>) -> Result<Vec<Setting>, SpecError> {
             .iter()
             .any(|key| it.is_under(key))
     });
-    check_rendered(&settings)?;
+    // A server that is known to read this very file takes such a value literally.
+    if !reader.member.files.are_complete() {
+        check_rendered(&settings)?;
+    }
     let data_dir = setting::value(&settings, "postgresql.data_dir").unwrap_or_default();
     let member = reader.member;
     let mut dynamic = member

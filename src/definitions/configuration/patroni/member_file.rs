@@ -1,24 +1,19 @@
 //! Decides what becomes of each setting, and writes the `patroni.yml` of each member of the copy.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use params::SpecError;
 
 use super::super::definition::Definition;
-use super::super::passwords::Passwords;
+use super::super::key_table::Kind;
+use super::super::rewriter::Rewriter;
 use super::super::{NoteKind, Setting, hosts, setting, template};
 use super::dcs::{self, Dcs};
 use super::members::{Member, addresses};
 use super::{
-    AUTO_FILE, BASE_FILE, Dynamic, HBA_FILE, INITIAL, PARAMETERS, STORED, access, is_on, items,
-    names, nest, section, string,
+    AUTO_FILE, BASE_FILE, Dynamic, INITIAL, PARAMETERS, STORED, access, is_on, items, nest,
+    section, string,
 };
-
-const CODE: &str = "Commands, libraries and what they need are never used";
-const PATHS: &str = "The copy has its own paths, logs and locale";
-const MEMORY: &str = "All members share one host, so memory has its default sizes";
-const KEYS: &str = "Options of your keys and credentials do not fit the generated ones";
-const OTHER_CLUSTERS: &str = "The copy is a primary cluster on its own";
 
 /// What every copy needs in order to run on a node.
 const FIXED: [(&str, &str); 5] = [
@@ -29,137 +24,10 @@ const FIXED: [(&str, &str); 5] = [
     ("watchdog.mode", "off"),
 ];
 
-#[derive(PartialEq)]
-enum Treatment {
-    Keep,
-    /// The copy derives its own value.
-    Rewrite,
-    /// With the reason.
-    LeaveOut(&'static str),
-    /// It names this generated file.
-    Certificate(&'static str),
-}
-
-/// `key` is relative to a member's file or to the dynamic configuration.
-fn treatment(setting: &Setting) -> Treatment {
-    use Treatment::{Certificate, Keep, LeaveOut, Rewrite};
-    let names = names(&setting.key);
-    match Vec::from_iter(names.iter().map(String::as_str))[..] {
-        ["tags", ..] => Keep,
-        ["watchdog" | STORED | HBA_FILE | BASE_FILE | AUTO_FILE, ..]
-        | ["bootstrap", "dcs" | "pg_hba", ..]
-        | [
-            "postgresql" | "restapi",
-            "name" | "listen" | "connect_address" | "pg_hba" | "allowlist",
-            ..,
-        ] => Rewrite,
-        ["standby_cluster" | "citus", ..] | ["postgresql", "proxy_address"] => {
-            LeaveOut(OTHER_CLUSTERS)
-        }
-        ["postgresql", "parameters" | "recovery_conf", name] => parameter(name),
-        ["bootstrap", "initdb", ..] | ["postgresql", "basebackup", ..] => {
-            tool_option(names.get(2), setting.value.expose())
-        }
-        ["bootstrap", _, ..]
-        | [
-            "postgresql",
-            "callbacks"
-            | "pre_promote"
-            | "before_stop"
-            | "bin_name"
-            | "create_replica_method"
-            | "create_replica_methods",
-            ..,
-        ]
-        | [.., "command"] => LeaveOut(CODE),
-        ["log", "dir"]
-        | [
-            "postgresql",
-            "data_dir" | "bin_dir" | "config_dir" | "config_base_name" | "pgpass" | "custom_conf",
-        ] => LeaveOut(PATHS),
-        [
-            ..,
-            "keyfile_password" | "sslpassword" | "sslcrl" | "sslcrldir" | "ciphers" | "gssencmode"
-            | "krbsrvname",
-        ]
-        | ["restapi", "http_extra_headers" | "https_extra_headers", ..] => LeaveOut(KEYS),
-        _ if setting.value.is_empty() => Keep,
-        [.., "cacert" | "cafile" | "sslrootcert"] => Certificate("ca.pem"),
-        [.., "cert" | "certfile" | "sslcert"] => Certificate("cert.pem"),
-        [.., "key" | "keyfile" | "sslkey"] => Certificate("key.pem"),
-        _ => Keep,
-    }
-}
-
-fn parameter(name: &str) -> Treatment {
-    let ends = |endings: &[&str]| endings.iter().any(|it| name.ends_with(it));
-    Treatment::LeaveOut(match name {
-        "ssl_cert_file" | "ssl_key_file" | "ssl_ca_file" => return Treatment::Rewrite,
-        "ssl_ciphers" | "ssl_ecdh_curve" => KEYS,
-        "primary_conninfo" => OTHER_CLUSTERS,
-        "shared_buffers" | "wal_buffers" | "huge_pages" | "min_dynamic_shared_memory" => MEMORY,
-        "logging_collector" | "log_destination" | "log_filename" | "unix_socket_group" => PATHS,
-        _ if ends(&[
-            "_command",
-            "_library",
-            "_libraries",
-            "_library_path",
-            "jit_provider",
-        ]) =>
-        {
-            CODE
-        }
-        _ if ends(&[
-            "_file",
-            "_dir",
-            "_directory",
-            "_directories",
-            "_tablespace",
-            "_tablespaces",
-        ]) =>
-        {
-            PATHS
-        }
-        _ if name.starts_with("lc_") || name.starts_with("include") => PATHS,
-        _ => return Treatment::Keep,
-    })
-}
-
-/// Whether a shell takes the text literally. Patroni passes the options of `initdb` through one.
+/// Whether a shell takes the text literally. Patroni passes the superuser's name through one.
 fn is_shell_word(text: &str) -> bool {
     text.chars()
         .all(|c| c.is_alphanumeric() || "_-.=@".contains(c))
-}
-
-/// An option of `initdb` or `pg_basebackup`, as `name: value` or as a single word.
-fn tool_option(name: Option<&String>, value: &str) -> Treatment {
-    let option = name.map_or(value.to_owned(), |name| format!("{name}={value}"));
-    if [
-        "waldir",
-        "xlogdir",
-        "locale",
-        "lc-",
-        "icu-",
-        "builtin-locale",
-        "tablespace",
-    ]
-    .iter()
-    .any(|it| option.starts_with(it))
-    {
-        Treatment::LeaveOut(PATHS)
-    } else if is_shell_word(&option) {
-        Treatment::Keep
-    } else {
-        Treatment::LeaveOut(CODE)
-    }
-}
-
-/// Whether the copy keeps the setting, and works without it.
-pub fn is_tunable(setting: &Setting) -> bool {
-    let is_in_group = names(&setting.key).len() > 2
-        && !setting.is_under(PARAMETERS)
-        && !setting.is_under("postgresql.recovery_conf");
-    treatment(setting) == Treatment::Keep && !is_in_group && !setting.key.contains('[')
 }
 
 pub struct Writer<'a> {
@@ -167,11 +35,9 @@ pub struct Writer<'a> {
     pub dynamic: &'a Dynamic,
     pub dcs: &'a Dcs,
     pub definition: &'a mut Definition,
-    pub passwords: Passwords,
+    pub rewriter: Rewriter,
     /// The directories of the certificates that the files name, each with its common name.
     pub certificates: BTreeMap<String, String>,
-    /// The keys that were left out, by reason.
-    pub omissions: BTreeMap<&'static str, BTreeSet<String>>,
 }
 
 impl Writer<'_> {
@@ -240,55 +106,49 @@ impl Writer<'_> {
         );
         let mut kept = Vec::new();
         for setting in settings {
-            let group = with_code.iter().find(|parent| setting.is_under(parent));
-            let value =
-                match group.map_or_else(|| treatment(setting), |_| Treatment::LeaveOut(CODE)) {
-                    Treatment::Rewrite => continue,
-                    Treatment::LeaveOut(reason) => {
-                        let names = names(group.unwrap_or(&&*setting.key));
-                        let is_implied =
-                            |it: &&String| matches!(it.as_str(), "postgresql" | "parameters");
-                        let short =
-                            Vec::from_iter(names.iter().skip_while(is_implied).take(3).cloned());
-                        self.omissions
-                            .entry(reason)
-                            .or_default()
-                            .insert(short.join("."));
-                        continue;
-                    }
-                    Treatment::Certificate(file) => {
-                        let kinds = ["superuser", "replication", "rewind"];
-                        let kind = kinds.into_iter().find(|kind| {
-                            setting.is_under(&format!("postgresql.authentication.{kind}"))
-                        });
-                        self.certificate(kind.map(|kind| (kind, member.user(kind))), file)
-                    }
-                    Treatment::Keep => match setting.value.expose().split_once(':') {
-                        Some((user, password)) if setting.key.ends_with(".auth") => {
-                            format!("{user}:{}", self.passwords.replace(password))
-                        }
-                        _ => self
-                            .passwords
-                            .replace_if_secret(&setting.key, setting.value.expose()),
-                    },
-                };
+            if let Some(group) = with_code.iter().find(|parent| setting.is_under(parent)) {
+                self.rewriter
+                    .leave_out(group, "the copy runs no commands or libraries of yours");
+                continue;
+            }
+            let mut dir = String::new();
+            if matches!(self.rewriter.kind(setting), Kind::Certificate(_))
+                && !setting.value.is_empty()
+            {
+                let kinds = ["superuser", "replication", "rewind"];
+                let kind = kinds
+                    .into_iter()
+                    .find(|kind| setting.is_under(&format!("postgresql.authentication.{kind}")));
+                dir = self.certificate_dir(kind.map(|kind| (kind, member.user(kind))));
+            }
+            let Some(mut copied) = self.rewriter.rewrite(setting, &dir) else {
+                continue;
+            };
+            if let Some((user, password)) = setting.value.expose().split_once(':')
+                && setting.key.ends_with(".auth")
+            {
+                let password = self.rewriter.passwords.replace(password);
+                copied.value = format!("{user}:{password}").into();
+            }
             // An empty section must not erase what another file has put there.
-            if !matches!(&*value, "" | "{}") || setting.quoted {
-                kept.push(Setting {
-                    value: value.into(),
-                    ..setting.clone()
-                });
+            if !matches!(copied.value.expose(), "" | "{}") || setting.quoted {
+                kept.push(copied);
             }
         }
         kept
     }
 
-    /// The path of a generated file: the node's, or that of a kind of user with this name.
-    fn certificate(&mut self, user: Option<(&str, &str)>, file: &str) -> String {
+    /// The directory of generated files: the node's, or that of a kind of user with this name.
+    fn certificate_dir(&mut self, user: Option<(&str, &str)>) -> String {
         let (kind, name) = user.unwrap_or(("node", ""));
         self.certificates
             .insert(format!("tls-{kind}"), name.to_owned());
-        format!("{}/tls-{kind}/{file}", template::variable("dir"))
+        format!("{}/tls-{kind}", template::variable("dir"))
+    }
+
+    /// The path of one of the node's generated files.
+    fn certificate(&mut self, file: &str) -> String {
+        format!("{}/{file}", self.certificate_dir(None))
     }
 
     /// Adds what deployments often pass in the environment.
@@ -392,7 +252,7 @@ impl Writer<'_> {
             for part in ["cert", "key", "ca"] {
                 file.push(string(
                     format!("{ssl}_{part}_file"),
-                    self.certificate(None, &format!("{part}.pem")),
+                    self.certificate(&format!("{part}.pem")),
                 ));
             }
         }
@@ -400,7 +260,7 @@ impl Writer<'_> {
             if let Some(user) = it.key.strip_suffix(".sslmode") {
                 file.push(string(
                     format!("{user}.sslrootcert"),
-                    self.certificate(None, "ca.pem"),
+                    self.certificate("ca.pem"),
                 ));
             }
         }
@@ -411,8 +271,8 @@ impl Writer<'_> {
             ("etcd3.cert", "etcd3.key"),
         ] {
             if !items(file, certificate).is_empty() {
-                file.push(string(key, self.certificate(None, "key.pem")));
-                file.push(string("ctl.cacert", self.certificate(None, "ca.pem")));
+                file.push(string(key, self.certificate("key.pem")));
+                file.push(string("ctl.cacert", self.certificate("ca.pem")));
             }
         }
     }

@@ -4,17 +4,23 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::super::definition::Definition;
 use super::super::product::Product;
+use super::super::version::Fork;
 use super::super::vocabulary::Vocabulary;
-use super::super::{Layout, NoteKind, SystemCopy, certificates, template};
+use super::super::{Layout, NoteKind, Setting, SystemCopy, certificates, template};
 use super::directive::Program;
-use super::render::{Rendered, Renderer};
+use super::render::{Access, Rendered, Renderer};
 use super::topology::{Server, Topology};
 use super::{Sentinel, procedures, words};
 use crate::definitions::suite::Volume;
 
 const SERVICES: [(Program, &str); 2] = [(Program::Redis, "redis"), (Program::Sentinel, "sentinel")];
 
-pub fn build(topology: &Topology<'_>, layout: &Layout, vocabulary: &Vocabulary) -> SystemCopy {
+pub fn build(
+    topology: &Topology<'_>,
+    fork: Option<&Fork>,
+    layout: &Layout,
+    vocabulary: &Vocabulary,
+) -> SystemCopy {
     let mut definition =
         Definition::extending("redis-sentinel", layout.version.as_deref(), vocabulary);
     add_services(&mut definition, topology);
@@ -32,6 +38,9 @@ pub fn build(topology: &Topology<'_>, layout: &Layout, vocabulary: &Vocabulary) 
     let recovery_ms = 30_000 + down_after_ms + 2 * topology.failover_timeout_ms();
     definition.set(&["params", "recovery-time"], format!("{recovery_ms}ms"));
 
+    if let Some(fork) = fork {
+        definition.set(&["params", "bin"], fork.program);
+    }
     definition.remove_inherited("params", &["bin", "wait"]);
     for table in ["ranges", "faults", "files"] {
         definition.remove_inherited(table, &[]);
@@ -58,6 +67,10 @@ pub fn build(topology: &Topology<'_>, layout: &Layout, vocabulary: &Vocabulary) 
         definition.note(NoteKind::Warning, format!("{} has no masterauth, although Redis needs a password. That server cannot replicate from another, as it must after a failover.", file.name()));
     }
     let sentinels = topology.servers(Program::Sentinel);
+    if topology.quorum() > sentinels.len() {
+        let (quorum, count) = (topology.quorum(), sentinels.len());
+        definition.note(NoteKind::Warning, format!("The quorum is {quorum}, but there are only {count} sentinels, so they never fail over. If you have more, also pass their files."));
+    }
     let borrows_id = |server: &&Server<'_>| {
         !server.owns_file && server.id.is_none() && !server.file.value("sentinel myid").is_empty()
     };
@@ -140,6 +153,19 @@ fn add_services(definition: &mut Definition, topology: &Topology<'_>) {
     if let Some(sentinels) = access.get("sentinel") {
         procedures::add(definition, sentinels);
     }
+    for (at, node) in topology.nodes.iter().enumerate() {
+        let mut script = String::new();
+        let mut expected = Vec::new();
+        for (program, service) in SERVICES {
+            if let Some(server) = node.server(program) {
+                let access = &access[service][&format!("n{}", at + 1)];
+                script += &print_settings(program, access);
+                expected.extend(reported_settings(server, topology.group()));
+            }
+        }
+        definition.expect_settings(&script, expected);
+    }
+    renderer.rewriter.add_notes(definition);
     definition.environment("redis-servers", &serde_json::json!(access).to_string());
     for ((kind, text), names) in renderer.notes {
         definition.note(
@@ -147,6 +173,38 @@ fn add_services(definition: &mut Definition, topology: &Topology<'_>) {
             format!("{text}: {}.", Vec::from_iter(names).join(", ")),
         );
     }
+}
+
+fn print_settings(program: Program, access: &Access) -> String {
+    let request = match program {
+        Program::Redis => access.command("redis", "{{ip}}", "CONFIG") + " GET '*'",
+        Program::Sentinel => access.sentinel_command("{{ip}}") + " master \"$PRIMARY_NAME\"",
+    };
+    request + " | paste -d ' ' - -\n"
+}
+
+/// The settings by the names under which the server reports them.
+fn reported_settings(server: Server<'_>, group: &str) -> Vec<Setting> {
+    let mut reported = Vec::new();
+    for directive in &server.file.directives {
+        let name = directive.name.as_str();
+        let is_tunable = Sentinel.is_resettable(&directive.setting);
+        let (name, value) = match (server.file.program, &directive.args[..]) {
+            // Redis lowers `maxclients` to what the host's limit of open files allows.
+            (Program::Redis, [value]) if is_tunable && name != "maxclients" => (name, value),
+            (Program::Sentinel, [of, _, _, quorum])
+                if of == group && name == "sentinel monitor" =>
+            {
+                ("quorum", quorum)
+            }
+            (Program::Sentinel, [of, value]) if of == group && is_tunable => {
+                (name.trim_start_matches("sentinel "), value)
+            }
+            _ => continue,
+        };
+        reported.push(Setting::new(name, value.as_str()));
+    }
+    reported
 }
 
 /// Both programs keep their state in their configuration file, so it belongs below `data`.

@@ -11,7 +11,8 @@ use super::super::member::{self, Member};
 use super::super::product::Collected;
 use super::super::program::Program;
 use super::super::reader::Reader;
-use super::super::{NoteKind, Setting, Source, limits, template, unit, unknown};
+use super::super::version::VALKEY;
+use super::super::{Setting, Source, limits, template, unit, unknown};
 use super::directive::{Directive, IN_ACL_FILE};
 use super::words;
 
@@ -147,13 +148,12 @@ pub fn settings(reader: &mut Reader<'_>) -> Result<Vec<Setting>, SpecError> {
         }
     }
     settings.extend(read(reader, &Source::from_lines(&lines))?);
-    if member.launcher().starts_with("valkey")
-        || reader
-            .main_file
-            .as_ref()
-            .is_some_and(|name| name.starts_with("valkey"))
-    {
-        reader.note(NoteKind::Warning, "The copy runs Redis in place of Valkey. To test Valkey, install it and pass `--system-param bin=valkey-server`.");
+    let main_file = reader.main_file.as_deref().unwrap_or_default();
+    let image = member.image.as_ref().map_or("", |image| image.expose());
+    let image = image.rsplit('/').next().unwrap_or_default();
+    let names = [member.launcher(), main_file, image];
+    if names.iter().any(|name| name.starts_with(VALKEY.name)) {
+        reader.fork = Some(&VALKEY);
     }
     Ok(settings)
 }

@@ -7,11 +7,12 @@ use sha2::{Digest, Sha256};
 
 use super::super::definition::Definition;
 use super::super::hosts::{self, Hosts};
-use super::super::passwords::Passwords;
+use super::super::key_table::Kind;
+use super::super::rewriter::Rewriter;
 use super::super::{NoteKind, template};
 use super::directive::{Directive, File, Key, Program};
 use super::topology::{Server, Topology};
-use super::words;
+use super::{Sentinel, words};
 
 /// The client's user and password in a deployment with ACLs, whose own users may reach only the keys
 /// of their applications.
@@ -19,66 +20,8 @@ const CLIENT_USER: &str = "schism-client";
 /// If one of these is disabled, it gets a name that only the client knows.
 const CLIENT_COMMANDS: [&str; 5] = ["EVAL", "INFO", "SADD", "SCAN", "SMEMBERS"];
 
-const MODULE_PREFIXES: [&str; 5] = ["search-", "ts-", "bf-", "cf-", "json-"];
-
 /// A node keeps its IP address, so the sentinel of a replaced host gets a new address by a port that is this much higher.
 pub const MOVED_BY: u16 = 1000;
-
-/// Why a directive is not copied.
-fn reason_to_leave_out(name: &str) -> Option<&'static str> {
-    Some(match name {
-        "loadmodule" | "sentinel notification-script" | "sentinel client-reconfig-script" => {
-            "Modules and scripts"
-        }
-        // The modules that come with Redis 8 have settings without a dot.
-        _ if name.contains('.')
-            || MODULE_PREFIXES
-                .iter()
-                .any(|prefix| name.starts_with(prefix)) =>
-        {
-            "Modules and scripts"
-        }
-        "daemonize" | "supervised" | "pidfile" | "logfile" | "oom-score-adj" | "io-threads"
-        | "socket-mark-id" => "Settings for the host's processes and logs",
-        _ if name.starts_with("syslog-")
-            || name.starts_with("unixsocket")
-            || name.ends_with("cpulist") =>
-        {
-            "Settings for the host's processes and logs"
-        }
-        "replica-announce-port" | "sentinel announce-port" => "Translated ports",
-        "tls-dh-params-file" | "tls-ciphers" | "tls-key-file-pass" | "tls-client-key-file-pass" => {
-            "Settings that depend on the original keys"
-        }
-        _ => return None,
-    })
-}
-
-/// Whether a directive is copied, and is no address, path, name, credential or recorded state.
-pub fn is_tunable(directive: &Directive) -> bool {
-    const FIXED: [&str; 17] = [
-        "bind",
-        "-addr",
-        "port",
-        "-ip",
-        "hostnames",
-        "dir",
-        "file",
-        "name",
-        "include",
-        "user",
-        "pass",
-        "auth",
-        "myid",
-        "epoch",
-        "replicaof",
-        "protected-mode",
-        "tls-replication",
-    ];
-    reason_to_leave_out(&directive.name).is_none()
-        && directive.address().is_none()
-        && !FIXED.iter().any(|end| directive.name.ends_with(end))
-}
 
 /// What the copy stores for an argument. A rule of an ACL keeps its sign, so that it is valid with a
 /// placeholder too.
@@ -121,9 +64,16 @@ pub struct Access {
 impl Access {
     /// The template of a command line that sends `SENTINEL` to this sentinel, without its arguments.
     pub fn sentinel_command(&self, host: &str) -> String {
+        self.command("sentinel", host, "SENTINEL")
+    }
+
+    /// The same for any command and service.
+    pub fn command(&self, service: &str, host: &str, command: &str) -> String {
         let mut line = format!("redis-cli -h {host} -p {}", self.port);
         if self.tls {
-            line += " --tls --cacert sentinel-tls/ca.pem --cert sentinel-tls/cert.pem --key sentinel-tls/key.pem";
+            let dir = format!("{service}-tls");
+            line +=
+                &format!(" --tls --cacert {dir}/ca.pem --cert {dir}/cert.pem --key {dir}/key.pem");
         }
         if let Some(username) = self.username {
             line += &format!(" --user {username}");
@@ -131,10 +81,7 @@ impl Access {
         if let Some(password) = &self.password {
             line += &format!(" --no-auth-warning --pass {}", template::word(password));
         }
-        let name = self
-            .commands
-            .get("SENTINEL")
-            .map_or("SENTINEL", String::as_str);
+        let name = self.commands.get(command).map_or(command, String::as_str);
         format!("{line} {}", template::word(name))
     }
 }
@@ -148,7 +95,7 @@ pub struct Rendered {
 
 pub struct Renderer<'a> {
     topology: &'a Topology<'a>,
-    passwords: Passwords,
+    pub rewriter: Rewriter,
     absent: Hosts,
     /// The names to which each note applies.
     pub notes: BTreeMap<(NoteKind, &'static str), BTreeSet<String>>,
@@ -158,7 +105,7 @@ impl<'a> Renderer<'a> {
     pub fn new(topology: &'a Topology<'a>) -> Renderer<'a> {
         Renderer {
             topology,
-            passwords: Passwords::default(),
+            rewriter: Rewriter::new(&Sentinel),
             absent: Hosts::default(),
             notes: BTreeMap::new(),
         }
@@ -275,9 +222,11 @@ impl<'a> Renderer<'a> {
             self.note(NoteKind::LeftOut, "Other monitored groups", group);
             return true;
         }
-        reason_to_leave_out(&directive.name)
-            .inspect(|reason| self.note(NoteKind::LeftOut, reason, &directive.name))
-            .is_some()
+        let Kind::LeftOut(reason) = self.rewriter.kind(&directive.setting) else {
+            return false;
+        };
+        self.rewriter.leave_out(&directive.name, reason);
+        true
     }
 
     /// Returns `None` for a line that [`Renderer::render`] writes itself, or that is not needed.
@@ -290,20 +239,12 @@ impl<'a> Renderer<'a> {
     ) -> Option<Vec<String>> {
         const ADDRESSES: &str = "Addresses and host names, by the nodes' addresses";
         const PATHS: &str = "Paths, by paths in the node's directory";
-        let certificate = |name: &str| {
-            (
-                "Certificates, by generated ones",
-                Some(vec![format!("../../{service}-tls/{name}.pem")]),
-            )
-        };
+        let kind = self.rewriter.kind(&directive.setting);
         let (note, args) = match &*directive.name {
             "include" | "sentinel myid" => return None,
             _ if directive.args == [""] => return Some(directive.args.clone()),
             "dir" => (PATHS, None),
             "aclfile" => (PATHS, Some(vec![format!("../../{service}.acl")])),
-            "tls-cert-file" | "tls-client-cert-file" => certificate("cert"),
-            "tls-key-file" | "tls-client-key-file" => certificate("key"),
-            "tls-ca-cert-file" | "tls-ca-cert-dir" => certificate("ca"),
             "replicaof" => (ADDRESSES, None),
             "bind" | "bind-source-addr" => (ADDRESSES, Some(self.listeners(directive))),
             "replica-announce-ip" | "sentinel announce-ip" => (
@@ -312,11 +253,12 @@ impl<'a> Renderer<'a> {
             ),
             _ if directive.address().is_some() => (ADDRESSES, self.peer(node, server, directive)),
             _ => {
-                return Some(
-                    (0..directive.args.len())
-                        .map(|at| self.argument(directive, at))
-                        .collect(),
-                );
+                let Kind::Certificate(file) = kind else {
+                    let indices = 0..directive.args.len();
+                    return Some(indices.map(|at| self.argument(directive, at)).collect());
+                };
+                let path = format!("../../{service}-tls/{file}");
+                ("Certificates, by generated ones", Some(vec![path]))
             }
         };
         self.note(NoteKind::Replaced, note, &directive.name);
@@ -325,7 +267,7 @@ impl<'a> Renderer<'a> {
 
     /// Passwords are told apart by their digests, because an ACL may have only the digest.
     fn password(&mut self, password: &str) -> String {
-        self.passwords.replace(&sha256(password))
+        self.rewriter.passwords.replace(&sha256(password))
     }
 
     fn argument(&mut self, directive: &Directive, index: usize) -> String {
@@ -344,15 +286,12 @@ impl<'a> Renderer<'a> {
         if !directive.is_secret(index) {
             return arg.to_owned();
         }
-        self.note(
-            NoteKind::Replaced,
-            "Passwords and secret command names, by generated ones",
-            &directive.name,
-        );
         match &*directive.name {
             "user" => match arg.split_at(1) {
                 (sign @ (">" | "<"), password) => format!("{sign}{}", self.password(password)),
-                (sign, digest) => format!("{sign}{}", sha256(&self.passwords.replace(digest))),
+                (sign, digest) => {
+                    format!("{sign}{}", sha256(&self.rewriter.passwords.replace(digest)))
+                }
             },
             "rename-command" | "sentinel rename-command" => self.password(&arg.to_lowercase()),
             _ => self.password(arg),

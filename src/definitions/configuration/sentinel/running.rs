@@ -11,6 +11,7 @@ use super::super::member::Configured;
 use super::super::program::Program;
 use super::super::reader::Reader;
 use super::super::running::{Endpoint, Running};
+use super::super::version::VALKEY;
 use super::super::{NoteKind, Setting, Source};
 use super::directive::{Directive, File};
 use super::{parse, words};
@@ -162,10 +163,9 @@ pub fn settings(server: &dyn Running, reader: &mut Reader<'_>) -> Result<Vec<Set
             .error(format!("the server on port {} does not answer INFO", connection.endpoint.port))
             .help("set REDISCLI_AUTH to the password of its user `default`, or pass the servers' files instead"));
     };
-    reader.version = info
-        .get("redis_version")
-        .filter(|_| !info.contains_key("valkey_version"))
-        .cloned();
+    let valkey_version = info.get("valkey_version");
+    reader.fork = valkey_version.map(|_| &VALKEY);
+    reader.version = valkey_version.or(info.get("redis_version")).cloned();
     let mut settings = Vec::new();
     if let Some(path) = info.get("config_file").filter(|path| !path.is_empty()) {
         let file = reader.open(&member.arguments[0].with_value(path))?;

@@ -277,3 +277,25 @@ fn bad_input_gets_its_line_and_no_secret() {
         );
     }
 }
+
+#[test]
+fn valkey_runs_as_valkey() {
+    let files = [("valkey.conf", REDIS), ("sentinel.conf", SENTINEL)];
+    let layout = Layout {
+        version: Some("9.1".to_owned()),
+        ..Layout::default()
+    };
+    let copy = Configuration::from_texts(&files)
+        .unwrap()
+        .copy(&layout, &[]);
+    let system: toml::Table = copy.unwrap().files[0].1.parse().unwrap();
+    assert_eq!(system["params"]["bin"].as_str(), Some("valkey-server"));
+    assert_eq!(system["software"]["version"].as_str(), Some("valkey-9.1"));
+    let built_in = systems::find("redis-sentinel").unwrap();
+    let params = built_in
+        .defaults()
+        .merged(&systems::software::version_param("valkey-9.1"));
+    let installation = built_in.installation(&params).unwrap().unwrap();
+    assert_eq!(installation.sources[0].conda, ["valkey-server=9.1"]);
+    assert!(built_in.check_version(&params, "9.1.0").is_ok());
+}

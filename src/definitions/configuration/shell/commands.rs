@@ -300,6 +300,7 @@ impl Shell<'_> {
             environment: self.environment(),
             dir: self.files.dir.clone(),
             is_certain: self.doubts == 0,
+            is_substituted: false,
         });
         Ok(self.presumes_success.then_some(true))
     }

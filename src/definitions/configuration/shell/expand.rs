@@ -177,7 +177,11 @@ impl Shell<'_> {
                     fields.push_value(&value, is_quoted);
                 }
                 Part::Substitution(list) => {
+                    let earlier = self.invocations.len();
                     let lines = self.capture(list)?;
+                    for invocation in &mut self.invocations[earlier..] {
+                        invocation.is_substituted = true;
+                    }
                     let lines = Vec::from_iter(lines.iter().map(|line| line.value.expose()));
                     fields.push_value(lines.join("\n").trim_end_matches('\n'), is_quoted);
                 }

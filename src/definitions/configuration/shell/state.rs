@@ -30,6 +30,8 @@ pub struct Invocation {
     pub dir: std::path::PathBuf,
     /// False if it depends on a condition that only the operator's host knows.
     pub is_certain: bool,
+    /// Whether only its output is used, as in `$(nproc)`.
+    pub is_substituted: bool,
 }
 
 /// Why the following commands are skipped.
@@ -128,7 +130,7 @@ impl<'a> Shell<'a> {
 
     pub(super) fn assign(&mut self, mut variable: Setting) {
         if self.doubts > 0 {
-            variable.value = unknown::mark("if").into();
+            variable.value = unknown::mark(unknown::CONDITIONAL).into();
         }
         if self.scope.exports_all {
             self.scope.exported.insert(variable.key.clone());
@@ -188,7 +190,7 @@ impl<'a> Shell<'a> {
             return Ok(());
         }
         if self.doubts > 0 {
-            lines.push(path.with_value(unknown::mark("if")));
+            lines.push(path.with_value(unknown::mark(unknown::CONDITIONAL)));
         }
         if appends {
             match self.read_file(path)? {

@@ -1,19 +1,18 @@
 //! Writes the system definition of an ensemble's copy.
 
-use std::collections::BTreeMap;
 use std::path::Path;
 
 use params::SpecError;
 
 use super::ensemble::{self, Ensemble, Node};
 use super::server::{Listener, Server};
-use super::treatment::{self, Treatment};
 use super::{ZooKeeper, jaas, jvm, properties, warnings};
 use crate::definitions::configuration::certificates::CIPHER_SUITE;
 use crate::definitions::configuration::definition::Definition;
+use crate::definitions::configuration::key_table::Kind;
 use crate::definitions::configuration::member::Configured;
-use crate::definitions::configuration::passwords::Passwords;
 use crate::definitions::configuration::product::Product;
+use crate::definitions::configuration::rewriter::Rewriter;
 use crate::definitions::configuration::vocabulary::Vocabulary;
 use crate::definitions::configuration::{
     Change, Layout, NoteKind, Setting, SystemCopy, certificates, hosts, setting, template, unknown,
@@ -33,11 +32,11 @@ exec {{schism | quote}} isolate -- java -XmxHEAPm -XX:+UseSerialGC -XX:TieredSto
     -Dorg.slf4j.simpleLogger.log.org.apache.zookeeper.server.NettyServerCnxn=warn \
     -Dzookeeper.admin.enableServer=false"#;
 
+const PRINT_SETTINGS: &str = r"sed -n 's/.* - \([A-Za-z.]*\) set to \([0-9]*\)$/\1 \2/p' ./*.log";
+
 struct Builder {
     definition: Definition,
-    passwords: Passwords,
-    /// The keys that are left out, by reason.
-    left_out: BTreeMap<&'static str, Vec<String>>,
+    rewriter: Rewriter,
     has_certificates: bool,
     heap_megabytes: u64,
 }
@@ -53,8 +52,7 @@ pub fn build(
     check_size(&ensemble, layout)?;
     let mut builder = Builder {
         definition: Definition::extending("zookeeper", layout.version.as_deref(), vocabulary),
-        passwords: Passwords::default(),
-        left_out: BTreeMap::new(),
+        rewriter: Rewriter::new(&ZooKeeper),
         has_certificates: false,
         // A server has its data in the tree, in its cache of recent transactions, and in those that it sends.
         heap_megabytes: 128 + 5 * layout.volume.data_bytes / 1_000_000,
@@ -64,6 +62,9 @@ pub fn build(
     builder.add_timeouts(&ensemble);
     builder.add_clients(&mut nodes)?;
     for node in &mut nodes {
+        builder
+            .definition
+            .expect_settings(PRINT_SETTINGS, logged_settings(node));
         node.settings = builder.adapt(&node.settings)?;
     }
     builder.add_files(&nodes);
@@ -97,6 +98,20 @@ fn check_size(ensemble: &Ensemble, layout: &Layout) -> Result<(), SpecError> {
         )),
         _ => Ok(()),
     }
+}
+
+/// The settings that a server logs when it starts.
+fn logged_settings(node: &Node) -> Vec<Setting> {
+    let logged = [
+        "tickTime",
+        "initLimit",
+        "syncLimit",
+        "minSessionTimeout",
+        "maxSessionTimeout",
+        "autopurge.purgeInterval",
+    ];
+    let given = |key| setting::last(&node.settings, key).cloned();
+    logged.into_iter().filter_map(given).collect()
 }
 
 fn is_loopback(listener: &Listener) -> bool {
@@ -313,69 +328,33 @@ impl Builder {
         let mut adapted = Vec::new();
         for setting in settings {
             let key = setting.key.as_str();
-            let value = match (treatment::of(key, setting.value.expose()), key) {
-                (_, "dataLogDir") if data_dir != Some(Path::new(setting.value.expose())) => {
-                    in_node("data/log")
+            // The server runs in the node's directory, whose path would need quotes in an option.
+            let Some(mut copied) = self.rewriter.rewrite(setting, "tls") else {
+                continue;
+            };
+            if !key.starts_with("data") && key != "dynamicConfigFile" {
+                unknown::refuse(&copied)?;
+            }
+            match key {
+                "dataLogDir" if data_dir != Some(Path::new(setting.value.expose())) => {
+                    copied.value = in_node("data/log").into();
                 }
-                (_, "dataDir" | "dataLogDir") => in_node("data/state"),
-                (_, "dynamicConfigFile") => in_node(DYNAMIC_FILE),
-                (Treatment::Keep, _) => {
-                    unknown::refuse(setting)?;
-                    self.passwords
-                        .replace_if_secret(key, setting.value.expose())
-                }
-                (Treatment::AddCipherSuite, _) => {
-                    unknown::refuse(setting)?;
+                "dataDir" | "dataLogDir" => copied.value = in_node("data/state").into(),
+                "dynamicConfigFile" => copied.value = in_node(DYNAMIC_FILE).into(),
+                _ if key.ends_with(".ciphersuites") => {
                     self.definition.note(
                         NoteKind::Replaced,
                         format!("The cipher suites include {CIPHER_SUITE}, which the generated key needs."),
                     );
-                    format!("{},{CIPHER_SUITE}", setting.value.expose())
+                    copied.value = format!("{},{CIPHER_SUITE}", setting.value.expose()).into();
                 }
-                (Treatment::Generate, _) => {
-                    let Some(store) = key.strip_suffix(".location") else {
-                        continue;
-                    };
-                    self.has_certificates = true;
-                    adapted.push(Setting::new(format!("{store}.type"), "PEM"));
-                    // The server runs in the node's directory, whose path would need quotes in an option.
-                    let file = if store.ends_with("keyStore") {
-                        "store"
-                    } else {
-                        "ca"
-                    };
-                    format!("tls/{file}.pem")
-                }
-                (Treatment::LeaveOut(reason), _) => {
-                    let keys = self.left_out.entry(reason).or_default();
-                    let key = if jvm::is_option(key) {
-                        jvm::shown_option(key)
-                    } else {
-                        key.to_owned()
-                    };
-                    if !keys.contains(&key) {
-                        keys.push(key);
-                    }
-                    continue;
-                }
-            };
-            adapted.push(Setting {
-                value: value.into(),
-                ..setting.clone()
-            });
-        }
-        // Without a store of its own, ZooKeeper relies on the authorities of the operator's JVM.
-        for prefix in ["ssl", "ssl.quorum"] {
-            let has = |store| {
-                properties::effective(settings, &format!("{prefix}.{store}.location")).is_some()
-            };
-            if has("keyStore") && !has("trustStore") {
-                adapted.push(Setting::new(
-                    format!("{prefix}.trustStore.location"),
-                    in_node("tls/ca.pem"),
-                ));
-                self.definition.note(NoteKind::Assumed, format!("The JVM trusts the certificates, since {prefix}.trustStore.location is not set."));
+                _ => {}
             }
+            if let Kind::Certificate(_) = self.rewriter.kind(setting) {
+                self.has_certificates = true;
+                adapted.push(Setting::new(key.replace(".location", ".type"), "PEM"));
+            }
+            adapted.push(copied);
         }
         Ok(adapted)
     }
@@ -434,7 +413,7 @@ impl Builder {
             own_options.push(options);
         }
         let mut start = common + &template::per_node(&own_options);
-        for option in jaas::add_to(&mut self.definition, settings, &mut self.passwords) {
+        for option in jaas::add_to(&mut self.definition, settings, &mut self.rewriter.passwords) {
             start += &format!(" \\\n    {}", template::word(&option));
         }
         start += " \\\n    org.apache.zookeeper.server.quorum.QuorumPeerMain ./zoo.cfg\n";
@@ -449,13 +428,6 @@ impl Builder {
                 "The key stores and trust stores are generated PEM files.",
             );
         }
-        if !self.passwords.is_empty() {
-            self.definition
-                .note(NoteKind::Replaced, "Passwords are generated.");
-        }
-        for (reason, keys) in &self.left_out {
-            self.definition
-                .note(NoteKind::LeftOut, format!("{}: {reason}.", keys.join(", ")));
-        }
+        self.rewriter.add_notes(&mut self.definition);
     }
 }

@@ -4,6 +4,7 @@ use super::ensemble::{Ensemble, View};
 use super::properties;
 use super::server::Server;
 use crate::definitions::configuration::member::Configured;
+use crate::definitions::configuration::product::Product;
 use crate::definitions::configuration::{Change, Layout, Remedy, Risk, Setting, remedy};
 
 const NETTY: &str = "org.apache.zookeeper.server.NettyServerCnxnFactory";
@@ -55,7 +56,7 @@ fn force_sync(view: &View) -> Option<Remedy> {
     let places = view
         .settings
         .iter()
-        .filter(|it| super::treatment::name(&it.key) == "forceSync");
+        .filter(|it| super::ZooKeeper.name_in_table(&it.key) == "forceSync");
     let keys = Vec::from_iter(
         places
             .filter(|it| it.value == "no")

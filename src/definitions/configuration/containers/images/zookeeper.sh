@@ -14,10 +14,10 @@ maxClientCnxns=${ZOO_MAX_CLIENT_CNXNS:-60}
 standaloneEnabled=${ZOO_STANDALONE_ENABLED:-true}
 END
     [ -z "$ZOO_4LW_COMMANDS_WHITELIST" ] || echo "4lw.commands.whitelist=$ZOO_4LW_COMMANDS_WHITELIST" >>"$file"
-    # The images of 3.4 set the port themselves. Later ones expect it after each server.
-    case "$ZOO_SERVERS $ZOO_CFG_EXTRA" in
-        *";"* | *lientPort*) ;;
-        *) echo "clientPort=${ZOO_PORT:-2181}" >>"$file" ;;
+    # The images before 3.5.5 set the port themselves. Later ones expect it after each server.
+    case $ZOO_IMAGE_VERSION in
+        3.[0-4] | 3.[0-4].* | 3.5.[0-4]) echo "clientPort=${ZOO_PORT:-2181}" >>"$file" ;;
+        *) [ -n "$ZOO_SERVERS" ] || echo clientPort=2181 >>"$file" ;;
     esac
     for line in $ZOO_SERVERS $ZOO_CFG_EXTRA; do
         echo "$line" >>"$file"
