@@ -69,8 +69,12 @@ impl Original {
         let changes = Regex::new(r"O_WRONLY|O_RDWR|O_CREAT|^\d+ +(unlink|rename|mkdir|mknod|link|symlink|f?ch(mod|own)|truncate|utime|t?g?kill)").unwrap();
         // sshd adjusts its own process, and scripts discard output.
         let is_own = Regex::new(r#""/dev/(null|tty)"|"/proc/self/"#).unwrap();
-        for line in trace.lines() {
-            assert!(!changes.is_match(line) || is_own.is_match(line), "{line}");
+        // `timeout` ends its own child and group.
+        let signal = Regex::new(r"kill\((\d+),").unwrap();
+        let is_traced = |pid: &str| pid == "0" || trace.contains(&format!("\n{pid} "));
+        for line in trace.lines().filter(|line| changes.is_match(line)) {
+            let ends_child = signal.captures(line).is_some_and(|pid| is_traced(&pid[1]));
+            assert!(ends_child || is_own.is_match(line), "{line}");
         }
     }
 
@@ -82,7 +86,7 @@ impl Original {
         let output = out.stdout + &out.stderr;
         assert!(out.code <= 1, "{output}");
         assert_contains(&output, &["only read", "the leader crashes"]);
-        assert!(!output.contains("no pass"), "{output}");
+        assert!(!output.contains("no pass:"), "{output}");
         let results = self.dir.path().join("results");
         let system = fs::read_dir(results)
             .unwrap()

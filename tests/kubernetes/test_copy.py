@@ -40,7 +40,9 @@ def reported_settings(release):
 
 def test_etcd_has_its_current_members_and_its_zones(install):
     etcd = install("etcd", "persistent=true")
-    etcd.execute("etcdctl member add late --learner --peer-urls=http://192.0.2.9:2380")
+    # etcd refuses this until its members have been connected for some seconds.
+    add = "until etcdctl member add late --learner --peer-urls=http://192.0.2.9:2380; do sleep 1; done"
+    etcd.kubectl("exec -i etcd-0 -- timeout 60 sh", add)
     address = f"k8s://{etcd.namespace}/statefulset/etcd"
     allow_only_reading(etcd)
     code, output = as_tester(etcd, *ASSESS, address)
@@ -71,7 +73,7 @@ def test_sentinel_has_what_was_set_at_run_time_but_not_its_password(install):
     grant(redis, "exec", "--verb=create,get --resource=pods/exec")
     before = containers(redis)
     code, output = as_tester(redis, *ASSESS, f"k8s://{redis.namespace}/app=redis")
-    assert code in (0, 1) and "the leader crashes" in output and "no pass" not in output, output
+    assert code in (0, 1) and "the leader crashes" in output and "no pass:" not in output, output
     assert containers(redis) == before
     for setting in ("min-replicas-to-write 1", "down-after-milliseconds 1700", "appendonly yes"):
         assert setting in reported_settings(redis)

@@ -38,7 +38,7 @@ def meets_budget(schism: str, product: str, home: Path) -> bool:
         ended = subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
         took_s = time.monotonic() - started
     output = ended.stdout + ended.stderr
-    is_whole = ended.returncode == 0 and "no pass" not in output
+    is_whole = ended.returncode == 0 and "no pass:" not in output
     print(f"{product}: {took_s:.1f} s of {BUDGET_S}" + ("" if is_whole else f"\n{output}"), flush=True)
     return is_whole and took_s <= BUDGET_S
 

@@ -114,6 +114,11 @@ fn read_input(args: &AssessArgs, layout: &Layout, scratch: &Path) -> Result<Inpu
     }
     let (converted, withheld) = compose::convert_withholding(&paths[0]).map_err(spec_error)?;
     let product = converted.product.ok_or_else(|| usage_error("schism has no client for these services: write one with `schism init --from`, and assess its directory"))?;
+    if !is_elsewhere {
+        say(&format!(
+            "Docker runs the images of this file, because its servers are {product}. Only etcd, ZooKeeper, Patroni, NATS, and Redis whose sentinels the file starts are copied without it."
+        ));
+    }
     let system =
         write_system(scratch, product, &converted.files, &withheld).map_err(harness_error)?;
     let cell = suite::load(&Path::new(&system).join("suite.toml"))

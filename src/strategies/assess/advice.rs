@@ -238,7 +238,23 @@ impl Experiments<'_> {
                 adopted = (adviser.open.len() < before).then_some(remedy).or(adopted);
             }
         }
-        adviser.reset_fewest(subject.resets()).await?;
+        // A default timeout may be many times the user's, and would lengthen every run of the search.
+        let resets = if adviser.open.is_empty() {
+            Vec::new()
+        } else {
+            subject.resets()
+        };
+        let length_ns = |change: &Modification| {
+            let cell = subject.cell(&adviser.result.event, change);
+            cell.map_or(0, |cell| cell.times.time_limit)
+        };
+        let own_ns = length_ns(&Modification::default());
+        let quick = resets.iter().filter(|reset| length_ns(reset) <= own_ns);
+        let quick = Vec::from_iter(quick.cloned());
+        if quick.len() < resets.len() {
+            adviser.reset_fewest(quick).await?;
+        }
+        adviser.reset_fewest(resets).await?;
         result.changes = Some(adviser.tried);
         Ok(())
     }

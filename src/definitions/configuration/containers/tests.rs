@@ -141,7 +141,26 @@ fn a_copy_gets_nothing_without_which_the_original_does_not_work() {
     let nats = |flags| copy_of_three(&format!("image: nats, command: '{routes} {flags}'"));
     assert!(nats("-js").unwrap_err().contains("no name"));
     // Here JetStream is the copy's own addition.
-    assert!(nats("").unwrap().contains("name: copy"));
+    assert!(nats("").unwrap().contains("name: cluster"));
+}
+
+#[test]
+fn a_seed_server_gets_the_routes_that_the_copys_jetstream_needs() {
+    let service = |name, routes| {
+        format!("  {name}: {{image: nats, command: '--cluster nats://0.0.0.0:6222 {routes}'}}\n")
+    };
+    let compose = format!(
+        "services:\n{}{}",
+        service("seed", ""),
+        service("other", "--routes nats://seed:6222")
+    );
+    let notes = copy(&[("compose.yml", &compose)]).notes;
+    assert!(
+        notes
+            .iter()
+            .any(|note| note.text.contains("seed server has the routes")),
+        "{notes:?}"
+    );
 }
 
 #[test]

@@ -32,7 +32,7 @@ const AUTO_TLS: &str = "[ -e tls/peer ] || { ln -s . tls/peer; ln -s . tls/clien
 ";
 
 /// etcd 3.4 logs a line for each setting, and later versions one JSON object.
-const PRINT_SETTINGS: &str = r#"sed -n 's/.*etcdserver: heartbeat = /heartbeat-interval /p; s/.*etcdserver: election = /election-timeout /p; s/.*etcdserver: snapshot count = /snapshot-count /p' ./*.log
+const PRINT_SETTINGS: &str = r#"sed -n 's/.*: heartbeat = /heartbeat-interval /p; s/.*: election = /election-timeout /p; s/.*: snapshot count = /snapshot-count /p' ./*.log
 grep -h 'starting an etcd server' ./*.log | tr -d '"}' | tr ,: '\n '"#;
 
 pub fn build(

@@ -246,7 +246,7 @@ fn a_command_whose_output_is_a_value_starts_no_server() {
         let notes = configuration.copy(&Layout::default(), &[]).unwrap().notes;
         notes
             .iter()
-            .any(|note| note.to_string().contains("no pass"))
+            .any(|note| note.to_string().contains("no pass:"))
     };
     assert!(!has_no_pass("GOMAXPROCS=$(nproc)"));
     assert!(has_no_pass("start-store"));

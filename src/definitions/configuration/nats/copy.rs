@@ -198,6 +198,9 @@ fn require_jetstream(servers: &mut [Server], definition: &mut Definition) -> Res
     if servers.iter().any(Server::has_jetstream) {
         return Ok(());
     }
+    let routes_of =
+        |server: &Server| Vec::from_iter(server.children("cluster.routes").into_iter().cloned());
+    let routes = servers.iter().map(routes_of).find(|all| !all.is_empty());
     for server in servers {
         if let Some(off) = server.get("jetstream") {
             return Err(off
@@ -206,10 +209,20 @@ fn require_jetstream(servers: &mut [Server], definition: &mut Definition) -> Res
         }
         server.set("jetstream", "{}");
         if server.has("cluster") && !server.has("cluster.name") && !server.has("gateway.name") {
-            server.set("cluster.name", "copy");
+            server.set("cluster.name", "cluster");
+            definition.allow("cluster");
             definition.note(
                 NoteKind::Replaced,
                 "The cluster has a name, which JetStream needs.",
+            );
+        }
+        if let Some(routes) = routes.as_ref().filter(|_| routes_of(server).is_empty()) {
+            for route in routes {
+                server.set(&route.key, route.value.expose()).quoted = true;
+            }
+            definition.note(
+                NoteKind::Replaced,
+                "The seed server has the routes of another, because JetStream needs some.",
             );
         }
     }

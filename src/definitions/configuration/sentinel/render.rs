@@ -156,7 +156,14 @@ impl<'a> Renderer<'a> {
                 self.primary_port(file)
             );
         }
-        if file.program == Program::Redis
+        if self.topology.is_on_loopback && file.is_on("protected-mode") {
+            *text += "protected-mode no\n";
+            self.note(
+                NoteKind::Replaced,
+                "Protected mode is off, because the servers no longer meet on loopback",
+                file.name(),
+            );
+        } else if file.program == Program::Redis
             && file.admits_anonymous_clients()
             && file.value("protected-mode").is_empty()
         {

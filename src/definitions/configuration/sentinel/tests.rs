@@ -299,3 +299,21 @@ fn valkey_runs_as_valkey() {
     assert_eq!(installation.sources[0].conda, ["valkey-server=9.1"]);
     assert!(built_in.check_version(&params, "9.1.0").is_ok());
 }
+
+#[test]
+fn protected_mode_is_turned_off_only_if_the_servers_met_on_loopback() {
+    let server = |port| format!("bind 127.0.0.1\nprotected-mode yes\nport {port}\n");
+    let on_loopback = Configuration::from_texts(&[
+        ("redis-1.conf", &server(7000)),
+        (
+            "redis-2.conf",
+            &(server(7001) + "replicaof 127.0.0.1 7000\n"),
+        ),
+        ("sentinel.conf", "sentinel monitor shop 127.0.0.1 7000 1\n"),
+    ]);
+    let is_off = |found: &Configuration| {
+        file(&copy_of(found), "redis.conf", 1).contains("protected-mode no")
+    };
+    assert!(is_off(&on_loopback.unwrap()));
+    assert!(!is_off(&with("protected-mode yes\n", "")));
+}
