@@ -5,13 +5,13 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::files::Files;
+use super::fork::Fork;
 use super::hosts;
 use super::private::Private;
 use super::program::Program;
 use super::running::Running;
 use super::setting::Setting;
 use super::source::Source;
-use super::version::Fork;
 
 /// A machine, a container or a pod.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

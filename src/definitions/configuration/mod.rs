@@ -14,6 +14,7 @@ mod edit;
 mod effective;
 mod expiry;
 mod files;
+mod fork;
 mod hosts;
 mod indirect;
 mod input;

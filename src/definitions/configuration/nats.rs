@@ -17,8 +17,6 @@ mod syntax;
 #[cfg(test)]
 mod tests;
 
-use std::sync::LazyLock;
-
 use params::SpecError;
 
 use super::key_table::{KeyTable, Kind};
@@ -95,9 +93,7 @@ impl Product for Nats {
     }
 
     fn keys(&self) -> &'static KeyTable {
-        static KEYS: LazyLock<KeyTable> =
-            LazyLock::new(|| KeyTable::parse(include_str!("nats/keys.toml")));
-        &KEYS
+        &keys::TABLE
     }
 
     fn name_of_whole_setting(&self, setting: &Setting) -> Option<String> {

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use params::SpecError;
 
+use super::fork::Fork;
 use super::limits::{FILES_MAX, INCLUDE_DEPTH_MAX};
 use super::member::{Member, Reported};
 use super::setting::Setting;
@@ -11,7 +12,6 @@ use super::source::Source;
 use super::sources::Sources;
 use super::system_copy::{Note, NoteKind};
 use super::unknown;
-use super::version::Fork;
 
 /// The remedy for whatever only a running server knows.
 pub const COPY_RUNNING: &str = "copy the running cluster instead, with `schism assess ssh://HOST1 ssh://HOST2 ...`, `docker://PROJECT` or `k8s://NAMESPACE/statefulset/NAME`";

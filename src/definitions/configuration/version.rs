@@ -3,29 +3,8 @@
 use systems::software::{split_version, version_param, versions_agree, without_fork};
 
 use super::Configuration;
+use super::fork::Fork;
 use super::system_copy::{Layout, Note, NoteKind};
-
-/// Another maker's server that reads the product's files. Its versions begin with its name.
-#[derive(Debug, PartialEq, Eq)]
-pub struct Fork {
-    pub name: &'static str,
-    pub program: &'static str,
-    /// What a host that has no version is told to install.
-    usual_version: &'static str,
-}
-
-pub static VALKEY: Fork = Fork {
-    name: "valkey",
-    program: "valkey-server",
-    usual_version: "valkey-9",
-};
-
-impl Fork {
-    fn is_on_path(&self) -> bool {
-        let path = std::env::var_os("PATH").unwrap_or_default();
-        std::env::split_paths(&path).any(|dir| dir.join(self.program).is_file())
-    }
-}
 
 impl Configuration {
     fn fork(&self) -> Option<&'static Fork> {

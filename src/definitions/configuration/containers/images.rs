@@ -89,6 +89,15 @@ const IMAGES: &[Image] = &[
         ..PLAIN
     },
     Image {
+        repository: "/kubernetes-zookeeper",
+        files: &[(
+            "/usr/bin/start-zookeeper",
+            include_str!("images/kubernetes-zookeeper.sh"),
+        )],
+        has_version_in_tag: false,
+        ..PLAIN
+    },
+    Image {
         repository: "(^|library/|docker\\.io/)zookeeper",
         entrypoint: &["/docker-entrypoint.sh"],
         command: &["zkServer.sh", "start-foreground"],

@@ -141,7 +141,7 @@ fn a_copy_gets_nothing_without_which_the_original_does_not_work() {
     let nats = |flags| copy_of_three(&format!("image: nats, command: '{routes} {flags}'"));
     assert!(nats("-js").unwrap_err().contains("no name"));
     // Here JetStream is the copy's own addition.
-    assert!(nats("").unwrap().contains("name: cluster"));
+    assert!(nats("").unwrap().contains("name: \"cluster\""));
 }
 
 #[test]
@@ -161,6 +161,26 @@ fn a_seed_server_gets_the_routes_that_the_copys_jetstream_needs() {
             .any(|note| note.text.contains("seed server has the routes")),
         "{notes:?}"
     );
+}
+
+#[test]
+fn the_image_of_the_kubernetes_tutorial_takes_its_options() {
+    let manifest = "apiVersion: apps/v1
+kind: StatefulSet
+metadata: {name: zk}
+spec:
+  serviceName: zk-hs
+  replicas: 3
+  template:
+    spec:
+      containers:
+        - name: zk
+          image: registry.k8s.io/kubernetes-zookeeper:1.0-3.4.10
+          command: [sh, -c, start-zookeeper --servers=3 --tick_time=1700 --purge_interval=12]
+";
+    let copy = copy(&[("zk.yaml", manifest)]);
+    assert_has(&copy, &["nodes = 3", "tickTime=1700", "syncLimit=5"]);
+    assert!(!copy.files[0].1.contains("purgeInterval="));
 }
 
 #[test]

@@ -4,10 +4,10 @@ use std::sync::LazyLock;
 
 use regex::Regex;
 
-use super::Nats;
-use crate::definitions::configuration::key_table::{Kind, pattern};
-use crate::definitions::configuration::product::Product;
+use crate::definitions::configuration::key_table::{KeyTable, Kind, pattern};
 use crate::definitions::configuration::{nested, passwords};
+
+pub static TABLE: LazyLock<KeyTable> = LazyLock::new(|| KeyTable::parse(include_str!("keys.toml")));
 
 /// The blocks, the usual name, and the other names of each key that the importer reads.
 const ALIASES: &[(&str, &str, &str)] = &[
@@ -111,6 +111,6 @@ pub fn is_secret(key: &str) -> bool {
 
 /// Whether the copy does not depend on the value, so that it may come from an unknown variable.
 pub fn is_replaced(key: &str) -> bool {
-    let kind = Nats.keys().kind(key, "");
+    let kind = TABLE.kind(key, "");
     is_secret(key) || matches!(kind, Kind::Mapped | Kind::Secret | Kind::LeftOut(_))
 }

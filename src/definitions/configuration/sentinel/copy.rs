@@ -3,8 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::super::definition::Definition;
+use super::super::fork::Fork;
 use super::super::product::Product;
-use super::super::version::Fork;
+use super::super::rewriter::Rewriter;
 use super::super::vocabulary::Vocabulary;
 use super::super::{Layout, NoteKind, Setting, SystemCopy, certificates, template};
 use super::directive::Program;
@@ -111,7 +112,7 @@ fn add_services(definition: &mut Definition, topology: &Topology<'_>) {
         let functions = "acquire renew release add final-read replica-state status delete-prefix check-access fill";
         definition.set(&["functions"], Vec::from_iter(functions.split(' ')));
     }
-    let mut renderer = Renderer::new(topology);
+    let mut renderer = Renderer::new(topology, Rewriter::new(&Sentinel));
     let mut access: BTreeMap<_, BTreeMap<_, _>> = BTreeMap::new();
     for (program, service) in SERVICES {
         let mut scripts = Vec::new();

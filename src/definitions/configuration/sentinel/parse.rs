@@ -7,11 +7,11 @@ use params::SpecError;
 use regex::Regex;
 
 use super::super::files::Files;
+use super::super::fork::VALKEY;
 use super::super::member::{self, Member};
 use super::super::product::Collected;
 use super::super::program::Program;
 use super::super::reader::Reader;
-use super::super::version::VALKEY;
 use super::super::{Setting, Source, limits, template, unit, unknown};
 use super::directive::{Directive, IN_ACL_FILE};
 use super::words;

@@ -12,7 +12,7 @@ use super::super::rewriter::Rewriter;
 use super::super::{NoteKind, template};
 use super::directive::{Directive, File, Key, Program};
 use super::topology::{Server, Topology};
-use super::{Sentinel, words};
+use super::words;
 
 /// The client's user and password in a deployment with ACLs, whose own users may reach only the keys
 /// of their applications.
@@ -102,10 +102,10 @@ pub struct Renderer<'a> {
 }
 
 impl<'a> Renderer<'a> {
-    pub fn new(topology: &'a Topology<'a>) -> Renderer<'a> {
+    pub fn new(topology: &'a Topology<'a>, rewriter: Rewriter) -> Renderer<'a> {
         Renderer {
             topology,
-            rewriter: Rewriter::new(&Sentinel),
+            rewriter,
             absent: Hosts::default(),
             notes: BTreeMap::new(),
         }

@@ -6,12 +6,12 @@ use std::path::Path;
 
 use params::SpecError;
 
+use super::super::fork::VALKEY;
 use super::super::hosts::Address;
 use super::super::member::Configured;
 use super::super::program::Program;
 use super::super::reader::Reader;
 use super::super::running::{Endpoint, Running};
-use super::super::version::VALKEY;
 use super::super::{NoteKind, Setting, Source};
 use super::directive::{Directive, File};
 use super::{parse, words};
