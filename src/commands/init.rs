@@ -65,7 +65,8 @@ fn create_system_dir(args: &InitArgs) -> Result<(), Exit> {
     let Some(source) = sources.first() else {
         return write_scaffold(&dir_for("system"), language.unwrap_or(&LANGUAGES[0]));
     };
-    if let Some(configuration) = read_configuration(sources, args).map_err(super::spec_error)? {
+    if let Some(mut configuration) = read_configuration(sources, args).map_err(super::spec_error)? {
+        configuration.choose_version_of_fork();
         return write_configuration(
             &dir_for(configuration.product()),
             &configuration,

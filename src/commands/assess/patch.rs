@@ -29,6 +29,12 @@ pub fn write(path: &Path, subject: &Subject, assessment: &Assessment) -> anyhow:
         ));
         return Ok(());
     }
+    if patch.is_empty {
+        say(&format!(
+            "{name} is empty, because the files only lead to these settings: make the changes by hand"
+        ));
+        return Ok(());
+    }
     let quoted = |path: &Path| shell::quote(&path.to_string_lossy());
     let command = match &patch.dir {
         Some(dir) => format!(

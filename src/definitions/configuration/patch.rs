@@ -14,6 +14,8 @@ use super::{Change, Configuration};
 pub struct WrittenPatch {
     /// The directory in which it applies, unless that is the current one.
     pub dir: Option<PathBuf>,
+    /// Whether it changes no line.
+    pub is_empty: bool,
     /// The changes that it lacks, because they could not be made in the text.
     pub remarks: Vec<String>,
 }
@@ -67,13 +69,16 @@ impl Configuration {
         };
         let mut patch = new_file_beside(path)?;
         patch.write_all(PATCH_HEADER.as_bytes())?;
+        let mut diffs = Vec::new();
         for (file, real) in files.iter().zip(&real_paths) {
-            patch.write_all(&file_diff(file, real.strip_prefix(dir.unwrap_or(&cwd))?))?;
+            diffs.extend(file_diff(file, real.strip_prefix(dir.unwrap_or(&cwd))?));
         }
+        patch.write_all(&diffs)?;
         patch.persist(path)?;
         let remarks = files.iter().flat_map(|file| file.remarks.lines());
         Ok(WrittenPatch {
             dir: dir.map(Path::to_owned),
+            is_empty: diffs.is_empty(),
             remarks: remarks.map(|line| line.replacen("# ", "", 1)).collect(),
         })
     }

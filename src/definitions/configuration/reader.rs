@@ -160,6 +160,15 @@ impl<'a> Reader<'a> {
         file.check_rendered()?;
         for (line, text) in file.lines() {
             if let Some(part) = unknown::first(text) {
+                if part == unknown::MISSING_ORIGINAL {
+                    let message = format!(
+                        "a script copies {} from a file that was not found",
+                        file.name()
+                    );
+                    return Err(file.error(line, message).help(format!(
+                        "also pass the ConfigMap or the mounted file that has it. If it is part of an image, {COPY_RUNNING}"
+                    )));
+                }
                 let how = if part == unknown::CONDITIONAL {
                     "under a condition".to_owned()
                 } else {

@@ -12,6 +12,9 @@ const MARKS: [char; 2] = ['\u{f8f1}', '\u{f8f2}'];
 /// The unknown part of text that depends on an unknown condition.
 pub const CONDITIONAL: &str = "if";
 
+/// The content of a copy of a file that was not found.
+pub const MISSING_ORIGINAL: &str = "cp";
+
 pub fn mark(what: &str) -> String {
     format!("{}{what}{}", MARKS[0], MARKS[1])
 }

@@ -57,11 +57,16 @@ impl Configuration {
                 system.installation(&system.defaults().merged(&version_param(version)));
             !installation.is_ok_and(|found| found.is_some_and(|found| found.is_installed()))
         });
-        // The host's server of the product itself would be no copy of a fork.
+        self.choose_version_of_fork();
+    }
+
+    /// Selects some version of a fork that the host lacks, because the product's own server would be no copy of it.
+    pub fn choose_version_of_fork(&mut self) {
         if let Some(fork) = self.fork()
             && self.version.is_none()
             && !fork.is_on_path()
         {
+            let system = systems::find(self.product()).expect("a product is a built-in system");
             let labels = system.installations().into_iter().map(|found| found.label);
             let versions = labels.filter_map(|label| Some(split_version(&label).1?.to_owned()));
             let installed = versions.filter(|it| it.starts_with(fork.name)).max();

@@ -43,6 +43,22 @@ pub fn is_compose_file(file: &Source) -> bool {
     is_usual || (has_containers && (file.text.expose().lines().any(is_services) || is_json()))
 }
 
+/// `docker compose up` reads the override beside a file with a usual name, but `docker compose -f` does not.
+fn note_on_override(project: &[&Source]) -> Option<Note> {
+    let [only] = project else {
+        return None;
+    };
+    let mut beside = ["override.yml", "override.yaml"]
+        .into_iter()
+        .map(|ending| only.path.with_extension(ending));
+    let path = beside.find(|path| USUAL_NAMES.contains(&only.name()) && path.is_file())?;
+    let text = format!(
+        "{} was not read. If you start the cluster without `-f`, it applies: name it too.",
+        path.display()
+    );
+    Some(Note::new(NoteKind::Warning, text))
+}
+
 /// The files of each project, in the order in which they override each other.
 fn projects(files: &[Source]) -> Result<Vec<Vec<&Source>>, SpecError> {
     let all = Vec::from_iter(files.iter().filter(|file| is_compose_file(file)));
@@ -78,6 +94,7 @@ pub fn members(
 ) -> Result<Vec<Member>, SpecError> {
     let mut containers = Vec::new();
     for project in projects(files)? {
+        notes.extend(note_on_override(&project));
         containers.extend(Project::read(&project, sources)?.containers(sources, notes)?);
     }
     for (index, container) in containers.iter_mut().enumerate() {

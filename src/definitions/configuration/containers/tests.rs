@@ -184,6 +184,34 @@ spec:
 }
 
 #[test]
+fn a_script_that_copies_a_missing_file_is_told_from_one_that_computes_it() {
+    let error = copy_of_three(
+        "image: nats, entrypoint: [sh, -c, 'cp /mnt/nats.conf /n.conf; nats-server -c /n.conf']",
+    );
+    assert!(
+        error
+            .unwrap_err()
+            .contains("from a file that was not found")
+    );
+}
+
+#[test]
+fn an_override_beside_a_named_compose_file_is_mentioned() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("compose.yml");
+    std::fs::write(&path, "services:\n  bus: {image: nats, command: -js}\n").unwrap();
+    std::fs::write(dir.path().join("compose.override.yml"), "services: {}\n").unwrap();
+    let configuration = Configuration::read(&[path]).unwrap().unwrap();
+    let notes = configuration.copy(&Layout::default(), &[]).unwrap().notes;
+    assert!(
+        notes
+            .iter()
+            .any(|note| note.text.contains("compose.override.yml was not read")),
+        "{notes:?}"
+    );
+}
+
+#[test]
 fn a_manifest_without_a_server_is_not_taken_for_a_compose_file() {
     let pod = "kind: Pod\nmetadata: {name: zk}\nspec:\n  containers: [{name: zk, image: own, command: [start-zookeeper]}]\n";
     for (first_line, message) in [

@@ -57,7 +57,7 @@ pub fn build(
     let is_unlimited =
         |server: &Server<'_>| words::bytes(server.file.value("maxmemory")).unwrap_or(0) == 0;
     if topology.servers(Program::Redis).iter().any(is_unlimited) {
-        definition.note(NoteKind::Warning, "Nothing in these files limits memory, so Redis grows until the kernel kills it. A primary that restarts at once is then not replaced while it loads its data. Set maxmemory, and from Redis 7.0 on also `sentinel master-reboot-down-after-period`.");
+        definition.note(NoteKind::Warning, "Nothing in these files limits the memory of every server, so Redis grows until the kernel kills it. A primary that restarts at once is then not replaced while it loads its data. Set maxmemory, and from Redis 7.0 on also `sentinel master-reboot-down-after-period`.");
     }
     let redis = topology.files(Program::Redis);
     if redis.iter().any(|file| !file.admits_anonymous_clients())

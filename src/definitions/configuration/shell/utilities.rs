@@ -245,7 +245,8 @@ impl Shell<'_> {
                     .unwrap_or_default();
             }
             if found.is_empty() && target_path.extension().is_some() {
-                self.write_file(target, vec![unknown_output(original)], false)?;
+                let content = original.with_value(unknown::mark(unknown::MISSING_ORIGINAL));
+                self.write_file(target, vec![content], false)?;
             }
             for file in found {
                 self.sources.record(&file);
