@@ -56,7 +56,9 @@ pub trait Running: Send + Sync {
 
     /// The JSON at a path of an HTTP server, whatever the status.
     fn get(&self, endpoint: &Endpoint, path: &str) -> Option<Value> {
-        let request = format!("GET {path} HTTP/1.0\r\nHost: {}\r\n\r\n", endpoint.host);
+        // Without a body, etcd's peer port often keeps the connection open for 5 s after its reply.
+        let host = &endpoint.host;
+        let request = format!("GET {path} HTTP/1.0\r\nHost: {host}\r\nContent-Length: 1\r\n\r\n.");
         let reply = String::from_utf8_lossy(&self.ask(endpoint, &request)?).into_owned();
         serde_json::from_str(reply.split_once("\r\n\r\n")?.1).ok()
     }
