@@ -158,7 +158,7 @@ fn read_configuration(
         return Ok(None);
     }
     if compose::runs_images(path, true) {
-        // A conversion would lose the sentinels, and take the servers of Patroni's store for its own.
+        // A conversion supports no password of Redis, and would take the servers of Patroni's store for its own.
         let needs_copy =
             |found: &Configuration| matches!(found.product(), "redis-sentinel" | "patroni");
         let is_plain = args.client.is_none() && args.service.is_empty();
