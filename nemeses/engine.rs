@@ -194,6 +194,12 @@ impl Nemesis {
         })
     }
 
+    /// Whether every fault of the plan has ended, or was skipped.
+    #[doc(hidden)]
+    pub fn is_over(&self) -> bool {
+        self.run.records().faults.iter().all(|record| record.over)
+    }
+
     /// Runs a plan without a workload: like [`Nemesis::run_until`], but it also stops when only
     /// faults without a duration are left.
     pub async fn run(&self, stop: impl Future<Output = ()>) -> NemesisOutcome {

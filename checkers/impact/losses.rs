@@ -54,6 +54,7 @@ impl Losses {
             impact.worst_group = corrected.worst_group;
             impact.worst_clients = corrected.worst_clients;
             impact.busy_host = corrected.busy_host;
+            impact.host_delay_ms = corrected.host_delay_ms;
         }
     }
 

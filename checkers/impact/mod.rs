@@ -102,5 +102,6 @@ fn combine((a, b): (Impact, Impact)) -> Impact {
     both.stale_writes = sum([a.stale_writes, b.stale_writes]);
     both.two_leaders_ms = a.two_leaders_ms.max(b.two_leaders_ms);
     both.busy_host |= b.busy_host;
+    both.host_delay_ms = both.host_delay_ms.max(b.host_delay_ms);
     both
 }

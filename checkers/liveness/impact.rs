@@ -32,6 +32,30 @@ use crate::writes::WriteClassifier;
 
 /// A host that held the nodes up for longer than this may have changed a figure.
 const HOST_DELAY_MAX: u64 = SECOND / 10;
+/// A delay of up to this share of a time is within the usual spread between two runs.
+const HOST_DELAY_PERCENT_MAX: u64 = 5;
+
+/// For how long the host held the nodes up between two times.
+fn host_delay_ns(host: &RunnableTime, from: u64, to: u64) -> u64 {
+    to - from - covered_ns(&host.prompt, from, to)
+}
+
+/// Marks an impact if the host took a noticeable share of its outage, or of the time from `from` to `to`.
+fn note_host_delay(impact: &mut Impact, host: &RunnableTime, from: u64, to: u64) {
+    let is_noticeable = |from: u64, to: u64| {
+        let harmless_ns = HOST_DELAY_MAX.max((to - from) / 100 * HOST_DELAY_PERCENT_MAX);
+        host_delay_ns(host, from, to) > harmless_ns
+    };
+    impact.busy_host = is_noticeable(from, to);
+    if let Some(outage) = impact.worst_outage()
+        && let Some(begin_ms) = outage.begin_ms
+    {
+        let [begin, end] = [begin_ms, begin_ms + outage.ms].map(|at| at.saturating_mul(1_000_000));
+        let delay_ns = host_delay_ns(host, begin, end);
+        impact.busy_host |= is_noticeable(begin, end);
+        impact.host_delay_ms = (delay_ns > 0).then(|| ms(delay_ns));
+    }
+}
 
 /// When the workload stopped. An application does not stop then, and may resume only afterwards.
 fn end_of_writes(history: &History) -> u64 {
@@ -145,7 +169,11 @@ pub fn measure_without<'h>(history: &'h History, lost: &[usize]) -> Vec<Impact> 
         let outage_ms = impact.worst_outage().map_or(0, |it| it.ms);
         let resumed = set.from.saturating_add(outage_ms.saturating_mul(1_000_000));
         let to = set.healed.min(now).max(resumed);
-        impact.busy_host = to - set.from - covered_ns(&host.prompt, set.from, to) > HOST_DELAY_MAX;
+        if history.header.follows(Rule::MATERIAL_DELAYS) {
+            note_host_delay(&mut impact, &host, set.from, to);
+        } else {
+            impact.busy_host = host_delay_ns(&host, set.from, to) > HOST_DELAY_MAX;
+        }
         impact
     };
     sets.iter().map(measure_set).collect()

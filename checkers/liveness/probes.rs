@@ -23,6 +23,12 @@ pub const KEYS: u64 = 16;
 /// Probes that are further apart have been interrupted.
 const SERIES_GAP_MAX: u64 = 4 * INTERVAL_NS;
 
+/// The same for a run whose header has a longer interval.
+fn series_gap_max(history: &History) -> u64 {
+    let interval_ns = history.header.param_ms("probe_interval_ms").unwrap_or(0);
+    SERIES_GAP_MAX.max(interval_ns.saturating_add(interval_ns / 2))
+}
+
 /// Whether probes write this key, which a client may report as a number or as text.
 pub fn is_probe_key(key: ValueRef<'_>) -> bool {
     let number = key.as_u64().or_else(|| key.as_str()?.parse().ok());
@@ -100,17 +106,17 @@ pub(crate) fn services<'h>(
     all.sort_by_key(|it| it.0);
     // The first and the last end of each server's current series of successes.
     let mut series: BTreeMap<&str, (u64, u64)> = BTreeMap::new();
+    let history = unit.requests.first().map(|it| it.op.invoke.history());
+    let gap_max = history.map_or(SERIES_GAP_MAX, series_gap_max);
     let successes = probes.iter().filter(|it| it.error.is_none());
     let counted = successes.filter(|probe| {
         let (since, last) = series.entry(probe.server).or_insert((probe.end, probe.end));
-        if probe.end.saturating_sub(*last) > SERIES_GAP_MAX {
+        if probe.end.saturating_sub(*last) > gap_max {
             *since = probe.end;
         }
         *last = probe.end;
         let (before, after) = all.split_at(all.partition_point(|it| it.0 <= probe.end));
-        let gap_start = before
-            .last()
-            .map_or(0, |it| it.0.saturating_sub(SERIES_GAP_MAX));
+        let gap_start = before.last().map_or(0, |it| it.0.saturating_sub(gap_max));
         let gap_end = after.first().map_or(u64::MAX, |it| it.0);
         let first = (unit.requests).partition_point(|it| it.op.start() <= gap_start.max(*since));
         let mut sent = unit.requests[first..]
@@ -128,7 +134,8 @@ pub(crate) fn services<'h>(
 /// When probes were being sent, and no fault was on a client node or its links.
 pub(crate) fn clear_time(cluster: &Cluster<'_>, probes: &[Probe<'_>]) -> Spans {
     let sent = probes.iter().map(|it| it.start);
-    let sent = sent.map(|at| (at, at.saturating_add(SERIES_GAP_MAX)));
+    let gap_max = series_gap_max(cluster.history);
+    let sent = sent.map(|at| (at, at.saturating_add(gap_max)));
     let on_clients = (cluster.episodes.iter())
         .filter(|it| cluster.clients.iter().any(|node| it.effect.involves(node)));
     let on_clients = join(on_clients.map(|it| (it.from, it.to)).collect());

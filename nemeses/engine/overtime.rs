@@ -14,6 +14,8 @@ use crate::strike::Strike;
 const STEP_NS: u64 = SECOND / 2;
 /// A pause is also this many times as long as the check before it, to spare the nodes' CPU.
 const IDLE_FACTOR: u64 = 3;
+/// After a long wait, a pause is this share of it, because every check reads the whole history.
+const WAIT_DIVISOR: u64 = 30;
 
 impl Nemesis {
     /// By how much the plan has been postponed, in nanoseconds.
@@ -29,13 +31,15 @@ impl Nemesis {
     pub(super) async fn await_failover(&self, strike: &Strike) {
         // This extends a derived time limit.
         self.run.records().get_mut(strike.id()).awaits_condition = true;
-        let mut check_ns = self.run.now();
+        let began_ns = self.run.now();
+        let mut check_ns = began_ns;
         while !strike.wait_until(Some(check_ns)).await {
             if !self.targets.is_failover_undecided(strike.id()).await {
                 return strike.annotate("awaited_failover", true);
             }
             let now_ns = self.run.now();
-            let next_ns = now_ns + STEP_NS.max(IDLE_FACTOR * (now_ns - check_ns));
+            let step_ns = STEP_NS.max((now_ns - began_ns) / WAIT_DIVISOR);
+            let next_ns = now_ns + step_ns.max(IDLE_FACTOR * (now_ns - check_ns));
             let mut overtime = self.overtime();
             overtime.total_ns += next_ns.saturating_sub(overtime.until_ns.max(check_ns));
             overtime.until_ns = overtime.until_ns.max(next_ns);

@@ -25,10 +25,10 @@ use crate::run::preflight;
 use crate::runner::progress::{display_path, say};
 use crate::runner::store::Record;
 use crate::runner::{self, Parallelism, Runner};
-use crate::strategies::assess::page;
 use crate::strategies::assess::record::{Assessment, EventResult};
 use crate::strategies::assess::scheduler::{self, Extras};
 use crate::strategies::assess::subject::{Modification, Subject};
+use crate::strategies::assess::terminal;
 use crate::strategies::summary;
 
 const ATTACHED_LOSS: &str = "A lost server or zone was only a killed process, which resets its connections. \
@@ -77,6 +77,7 @@ pub async fn assess(args: AssessArgs) -> CommandResult {
         .open(&args.results, &new)
         .map_err(Failure::print)?;
     assessment.known = new.known;
+    assessment.counts_warnings = true;
     say(&format!(
         "assessing {}, results in {}",
         new.system,
@@ -86,11 +87,11 @@ pub async fn assess(args: AssessArgs) -> CommandResult {
     for note in new
         .notes
         .iter()
-        .filter(|note| note.kind == NoteKind::Unresolved)
+        .filter(|note| matches!(note.kind, NoteKind::Warning | NoteKind::Unresolved))
     {
         say(&note.to_string());
     }
-    let parallelism = Parallelism::Adaptive.or_fixed(
+    let parallelism = Parallelism::Measuring.or_fixed(
         args.jobs.map(usize::from),
         std::slice::from_ref(&subject.base),
     );
@@ -100,11 +101,11 @@ pub async fn assess(args: AssessArgs) -> CommandResult {
         tries_remedies: !args.no_remedies && args.attach.is_none(),
         finds_margins: args.margins && args.shards.shard.is_none_or(|it| it.has(0)),
     };
-    let result = scheduler::run(&subject, &mut assessment, &dir, extras, &runner).await;
-    page::print(&dir, &assessment);
+    let (changes, result) = scheduler::run(&subject, &mut assessment, &dir, extras, &runner).await;
+    terminal::print(&dir, &assessment);
     let mut errors = Vec::from_iter(result.err());
     if let Some(path) = &args.patch {
-        errors.extend(patch::write(path, &subject, &assessment).err());
+        errors.extend(patch::write(path, &subject, &assessment, &changes).err());
     }
     let failures = errors.into_iter().map(|error| Failure::from(error).print());
     let exit = Exit::worst(failures.chain([assessment.exit()]));
@@ -171,7 +172,7 @@ fn select_events(
         0,
         Event {
             id: "start".to_owned(),
-            title: "nothing fails".to_owned(),
+            title: "without any failure".to_owned(),
             ..Event::default()
         },
     );

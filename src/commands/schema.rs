@@ -324,7 +324,7 @@ pub fn system() -> Value {
         ),
         ("probe", json!({ "enum": ["write", "add"] })),
         (
-            "functions logs restart packages bad-log stuck-log",
+            "functions logs restart packages bad-log stuck-log cause-log",
             strings(),
         ),
         ("files secrets environment milestones", entries(string())),

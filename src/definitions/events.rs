@@ -18,7 +18,9 @@ const CATALOGUE: &str = include_str!("../../nemeses/events.toml");
 /// Those that can count lost writes come first.
 const WORKLOADS: [&str; 5] = ["set", "queue", "message-log", "register", "lock"];
 /// A cluster whose election may take this long gets fewer requests, so that more of its runs fit on a host.
-pub const SLOW_ELECTION_NS: u64 = 8 * params::SECOND;
+const SLOW_ELECTION_NS: u64 = 8 * params::SECOND;
+/// From this length of an election on, a tenth of a second is lost in the spread between two runs.
+const SLOWEST_ELECTION_NS: u64 = 40 * params::SECOND;
 const SLOW_RATE: i64 = 20;
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -93,6 +95,16 @@ pub struct Topology {
     pub colocated: Option<SupportingService>,
     /// How long a server may take to receive all data.
     pub transfer_ns: u64,
+}
+
+/// The interval of probes or polls in a cluster whose failover takes several seconds. It needs less precision,
+/// and they would otherwise cost more CPU time than the servers. `None` for a faster cluster.
+pub fn slow_interval(election_ns: Option<u64>, interval: Duration) -> Option<Duration> {
+    match election_ns? {
+        SLOWEST_ELECTION_NS.. => Some(2 * interval),
+        SLOW_ELECTION_NS.. => Some(interval),
+        _ => None,
+    }
 }
 
 pub fn server_names(count: usize) -> Vec<String> {

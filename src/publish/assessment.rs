@@ -41,6 +41,9 @@ impl Verifiable for Assessment {
             );
             // A later release may word the verdict differently.
             now.sentence.clone_from(&run.stored.sentence);
+            // The history has neither of these.
+            now.has_second_target = recorded.has_second_target;
+            now.logged.clone_from(&recorded.logged);
             let event = self.events.iter().find(|it| it.runs.contains(recorded));
             match now == *recorded && event.is_none_or(|it| it.event.id == run.stored.cell) {
                 true => Ok(()),

@@ -54,6 +54,9 @@ pub(super) fn history_header(
     if let Some(interval) = super::observe::slow_poll_interval(cell) {
         set("status_interval_ms", json!(interval.as_millis() as u64));
     }
+    if let Some(interval) = super::probes::slow_probe_interval(cell) {
+        set("probe_interval_ms", json!(interval.as_millis() as u64));
+    }
     if let Some(ns) = cell.declared_recovery_ns() {
         set("recovery_time_ms", json!(ns / 1_000_000));
     }

@@ -46,13 +46,13 @@ const OVERLAP_BYTES: usize = 4 << 10;
 /// The observer event with the length of each log of a node when the workload begins.
 pub const LOG_LENGTHS: &str = "log-lengths";
 
-/// The events that tell the lines of the startup from those that may mark a milestone.
+/// The events that tell the lines of the startup from those that may mark a milestone or explain a failure.
 pub async fn lengths_before_workload(
     cluster: &Cluster,
     cell: &Cell,
     layout: &Layout,
 ) -> Vec<Event> {
-    if cell.system.milestones().is_empty() {
+    if cell.system.milestones().is_empty() && cell.system.cause_log().is_empty() {
         return Vec::new();
     }
     let mut events = Vec::new();

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use async_trait::async_trait;
 use checkers::account::failover;
@@ -41,6 +41,10 @@ pub struct NemesisTask {
     planned_limit_ns: u64,
     /// Whether the time limit is derived, and so extends while a fault is injected or healed.
     is_elastic: bool,
+    /// How long the workload outlasts the last fault, if that replaces the time limit.
+    tail_ns: Option<u64>,
+    /// The end of that time, once the last fault has ended.
+    end_of_tail_ns: OnceLock<u64>,
     stop: oneshot::Sender<()>,
     task: tokio::task::JoinHandle<(NemesisOutcome, RefusedHeals)>,
 }
@@ -194,6 +198,8 @@ impl NemesisTask {
             built,
             planned_limit_ns: run.cell.times.time_limit,
             is_elastic: run.cell.schedule.derives_time_limit,
+            tail_ns: run.cell.schedule.tail_ns,
+            end_of_tail_ns: OnceLock::new(),
             stop,
             task,
         })
@@ -203,6 +209,12 @@ impl NemesisTask {
     /// still being injected or healed, or waiting for its `until` condition. Any limit moves by the time
     /// that faults have waited for a failover.
     pub fn time_limit(&self, now_ns: u64) -> u64 {
+        if let Some(tail_ns) = self.tail_ns
+            && self.built.nemesis.is_over()
+        {
+            let end_ns = now_ns + tail_ns;
+            return *self.end_of_tail_ns.get_or_init(|| end_ns - end_ns % SECOND);
+        }
         if let overtime_ns @ 1.. = self.built.nemesis.overtime_ns() {
             self.extend_time_limit(self.planned_limit_ns + overtime_ns);
         }

@@ -23,13 +23,12 @@ use self::report::StatusReport;
 use super::client_session::{CallError, ClientSession, Request, Response};
 use super::clients::ClientError;
 use super::observations::observer_event;
-use crate::definitions::events::SLOW_ELECTION_NS;
+use crate::definitions::events::slow_interval;
 use crate::definitions::services::STATUS;
 use crate::definitions::suite::Cell;
 
 /// The interval at which each node is polled.
 const SAMPLE_EVERY: Duration = Duration::from_millis(100);
-/// A failover of several seconds needs less precision, and polls would cost a third of its run's CPU time.
 const SLOW_SAMPLE_EVERY: Duration = Duration::from_millis(300);
 const RESPONSE_WITHIN: Duration = Duration::from_millis(500);
 /// The service name of the client process on a server node.
@@ -206,8 +205,8 @@ impl Observer {
 
 /// The interval of a cell's polls, if it is longer than usual.
 pub fn slow_poll_interval(cell: &Cell) -> Option<Duration> {
-    let is_slow = cell.system_timing().election_timeout >= Some(SLOW_ELECTION_NS);
-    (is_slow && cell.sends_probes).then_some(SLOW_SAMPLE_EVERY)
+    slow_interval(cell.system_timing().election_timeout, SLOW_SAMPLE_EVERY)
+        .filter(|_| cell.sends_probes)
 }
 
 /// Polls one server until the task is aborted, and records every response.

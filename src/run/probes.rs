@@ -25,16 +25,15 @@ use super::context::RunContext;
 use super::deploy;
 use super::observe::FURTHER_OBSERVER;
 use super::system::RunningSystem;
-use crate::definitions::events::SLOW_ELECTION_NS;
+use crate::definitions::events::slow_interval;
 use crate::definitions::services::STATUS;
-use crate::definitions::suite::CellWorkload;
+use crate::definitions::suite::{Cell, CellWorkload};
 
 /// The most writes that may be pending at one server. Each needs a client thread with its connection.
 const PENDING_MAX: usize = 32;
 /// Short enough that a client which honours it never reaches [`PENDING_MAX`].
 const TIMEOUT: Duration = Duration::from_secs(1);
-/// A failover of several seconds needs less precision, and its long run should cost little CPU time.
-const SLOW_INTERVAL_NS: u64 = 125 * params::MS;
+const SLOW_INTERVAL: Duration = Duration::from_millis(125);
 /// The least time between two attempts to connect to a slow server. At the full rate, abandoned TLS
 /// handshakes would keep a busy host overloaded.
 const CONNECT_GAP_NS: u64 = 115 * params::MS;
@@ -55,6 +54,12 @@ pub(super) struct ProbeClient {
     number: u64,
 }
 
+/// The interval of a cell's probes, if it is longer than usual.
+pub(super) fn slow_probe_interval(cell: &Cell) -> Option<Duration> {
+    slow_interval(cell.system_timing().election_timeout, SLOW_INTERVAL)
+        .filter(|_| cell.sends_probes)
+}
+
 /// Starts a client for each server, if the cell probes.
 pub(super) async fn connect(
     run: &RunContext,
@@ -69,10 +74,8 @@ pub(super) async fn connect(
     let params = Params::resolve(workload.params(), []).expect("the defaults are valid");
     let hello = deploy::hello_of(&run.cell, &system.hello, &CellWorkload { workload, params });
     let timeout = Duration::from_nanos(run.cell.times.op_timeout);
-    let interval_ns = match run.cell.system_timing().election_timeout >= Some(SLOW_ELECTION_NS) {
-        true => SLOW_INTERVAL_NS,
-        false => PROBE_INTERVAL_NS,
-    };
+    let interval_ns = slow_probe_interval(&run.cell)
+        .map_or(PROBE_INTERVAL_NS, |interval| interval.as_nanos() as u64);
     let pairs = run
         .layout
         .servers

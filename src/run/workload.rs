@@ -35,6 +35,8 @@ use dispatcher::drive::Driver;
 /// A derived time limit moves with the faults, and so leaves time for a client that starts slowly.
 const FIRST_GRANT_WITHIN: u64 = 2_000_000_000;
 const FIRST_GRANT_WITHIN_DERIVED_LIMIT: u64 = 12_000_000_000;
+/// How soon a run that ends with its faults notices that they are over.
+const FAULTS_CHECKED_EVERY_NS: u64 = 250_000_000;
 
 /// The faults of a run after healing.
 pub(super) struct Healed {
@@ -165,7 +167,11 @@ async fn inject_faults(
         run.cell.times.time_limit = running.time_limit(shared.clock.now());
         run.events
             .emit(CellEvent::TimeLimit(run.cell.times.time_limit));
-        tokio::time::sleep_until(shared.clock.instant(run.cell.times.time_limit).into()).await;
+        let mut wake_ns = run.cell.times.time_limit;
+        if run.cell.schedule.tail_ns.is_some() {
+            wake_ns = wake_ns.min(shared.clock.now() + FAULTS_CHECKED_EVERY_NS);
+        }
+        tokio::time::sleep_until(shared.clock.instant(wake_ns).into()).await;
     }
     if !run
         .cell

@@ -22,6 +22,8 @@ const CLUSTER_EVERY: Duration = Duration::from_millis(1800);
 /// The period over which the load of restarting clusters is averaged, and the load that leaves room for one more.
 const RESTARTING_EVERY: Duration = Duration::from_secs(3);
 const RESTARTING_BUSY_PERCENT_MAX: u64 = 50;
+/// The time between the starts of two clusters whose times are measured.
+const MEASURING_EVERY: Duration = Duration::from_millis(1500);
 const LANE_EVERY: Duration = Duration::from_millis(50);
 /// The mean number of runnable threads for each CPU at which no run starts on shared servers.
 const RUNNABLE_MAX: f64 = 3.0;
@@ -42,6 +44,8 @@ pub enum Parallelism {
     Adaptive,
     /// Clusters that keep restarting their servers. Each start starves a node briefly, so only the mean load counts.
     Restarting,
+    /// Clusters whose times are the result. They mostly wait, so only the load of the CPUs limits them.
+    Measuring,
     /// Like `Adaptive` for runs on shared servers, which are much lighter.
     Shared,
 }
@@ -89,7 +93,7 @@ impl Capacity {
             Parallelism::Fixed(jobs) => [jobs as f64; 2],
             Parallelism::AtMost(jobs) => [by_memory.min(jobs as f64).min(in_quota * quota); 2],
             Parallelism::Adaptive => [at_first, at_most].map(|it| by_memory.min(it * cpus)),
-            Parallelism::Restarting => [by_memory.min(at_most * cpus); 2],
+            Parallelism::Restarting | Parallelism::Measuring => [by_memory.min(at_most * cpus); 2],
             Parallelism::Shared => [f64::INFINITY; 2],
         };
         Capacity {
@@ -123,6 +127,12 @@ impl Capacity {
             Parallelism::Adaptive => {
                 self.sample_load(CLUSTER_EVERY.div_f64(self.cpus), now) == Some(0.0)
                     && self.has_free_memory()
+            }
+            Parallelism::Measuring => {
+                let load = self.sample_load(MEASURING_EVERY, now);
+                // Other programs may keep the host busy, and a run that mostly waits adds little to that.
+                let has_time = |load| load == 0.0 || (running as f64) < self.cpus;
+                load.is_some_and(has_time) && self.has_free_memory()
             }
             Parallelism::Restarting => {
                 let is_idle = self.sample_load(RESTARTING_EVERY, now) == Some(0.0);

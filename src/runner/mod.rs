@@ -10,6 +10,7 @@
 mod capacity;
 mod host;
 pub mod lanes;
+pub mod logs;
 pub mod progress;
 pub mod repetition;
 pub mod shards;

@@ -2,22 +2,33 @@
 //! of an ordinary run, which `risks` compares with the user's targets.
 //!
 //! ```text
-//! subject --> scheduler --> experiments, advice, margins --> record --> risks --> wording --> page
+//! subject --> candidates --> search --> scheduler --> experiments, margins
+//!                              ^                          |
+//!                              +--------- record <--------+
+//!                                           |
+//!                                           +--> risks, significance --> wording, advice --> page, terminal
 //! ```
 //!
-//! An experiment names its runs, and reads those that exist in place of running them. A resumed
-//! assessment therefore repeats its decisions, but none of its runs.
+//! Architecture Invariant: the search is a pure function of the record, which lists the runs that it still
+//! needs. They can therefore execute side by side, and a resumed assessment repeats none of them.
 
 mod advice;
+mod candidates;
+mod causes;
 mod chart;
 pub mod comparison;
 mod experiments;
+mod legacy;
 mod margins;
 pub mod page;
+mod progress;
 pub mod record;
 mod risks;
 mod rows;
 pub mod sample;
 pub mod scheduler;
+mod search;
+mod significance;
 pub mod subject;
+pub mod terminal;
 pub mod wording;

@@ -46,8 +46,12 @@ pub struct Impact {
     pub two_leaders_ms: Option<u64>,
     /// The writes of deposed lock holders that the protected resource accepted.
     pub stale_writes: Option<u64>,
-    /// Whether the host was starved or stalled, which may have lengthened the times.
+    /// Whether the host was starved or stalled, which may have lengthened the times noticeably.
     pub busy_host: bool,
+    /// For how much of the outage it was, if at all.
+    #[doc(hidden)]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub host_delay_ms: Option<u64>,
 }
 
 /// One fault of an [`Impact`].
@@ -91,6 +95,10 @@ pub struct Outage {
     pub ms: u64,
     /// By how much the system's real outage may have been shorter, because no fresh write was sent.
     pub precision_ms: u64,
+    /// When it began, since the start of the run; `None` if writes continued.
+    #[doc(hidden)]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub begin_ms: Option<u64>,
     /// Whether probe writes measured it.
     pub probed: bool,
     /// When writes resumed.

@@ -123,6 +123,10 @@ impl Outages {
         if let Some(longest) = own.max_by_key(|it| (it.is_open, it.to - it.from)) {
             outage.ms = ms(longest.to - longest.from);
             outage.precision_ms = outage.ms - ms(longest.proven.1 - longest.proven.0);
+            let mut headers = set.faults.iter().map(|it| &it.begin.history().header);
+            if headers.any(|header| header.follows(Rule::MATERIAL_DELAYS)) {
+                outage.begin_ms = Some(ms(longest.from));
+            }
             let awaited = longest.awaited_repair(set);
             outage.resumed = match awaited {
                 _ if longest.is_open => Resumed::Never,

@@ -474,6 +474,21 @@ fn a_probe_does_not_hide_that_the_workload_fails() {
 }
 
 #[test]
+fn a_delay_marks_the_figures_only_if_it_is_a_noticeable_share_of_the_outage() {
+    let slow = Run {
+        election: Some(8000),
+        ..FAILOVER
+    };
+    let problem = json!({"why": "stopped", "from_ns": 2200 * MS, "until_ns": 2400 * MS});
+    let marked = [FAILOVER, slow].map(|run| {
+        let (history, _) = run.simulate(&format!("2400 observer host - {problem} @n2"));
+        let impact = measure(&history).remove(0);
+        (impact.busy_host, impact.host_delay_ms)
+    });
+    assert_eq!(marked, [(true, Some(200)), (false, Some(200))]);
+}
+
+#[test]
 fn a_starved_host_marks_the_figures_and_shortens_none() {
     let problem = json!({"why": "stopped", "from_ns": 2200 * MS, "until_ns": 2900 * MS});
     let busy = measure(
@@ -485,6 +500,7 @@ fn a_starved_host_marks_the_figures_and_shortens_none() {
     let idle = FAILOVER.impact();
     assert_eq!((busy.busy_host, idle.busy_host), (true, false));
     assert_eq!(busy.outage, idle.outage);
+    assert!(busy.host_delay_ms >= Some(700) && idle.host_delay_ms.is_none());
 }
 
 #[test]

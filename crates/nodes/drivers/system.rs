@@ -98,6 +98,7 @@ pub struct System {
     version: Option<Spanned<String>>,
     bad_log: Vec<String>,
     stuck_log: Vec<String>,
+    cause_log: Vec<String>,
     milestones: BTreeMap<String, String>,
     secret_lines: BTreeMap<String, String>,
     environment_lines: BTreeMap<String, String>,
@@ -279,6 +280,12 @@ impl System {
     #[doc(hidden)]
     pub fn stuck_log(&self) -> &[String] {
         &self.stuck_log
+    }
+
+    /// Regular expressions for the lines that explain a failure, the most telling first.
+    #[doc(hidden)]
+    pub fn cause_log(&self) -> &[String] {
+        &self.cause_log
     }
 
     /// Whether this is a copy of configuration files whose servers get placeholders in place of its

@@ -271,6 +271,7 @@ pub async fn prepare(args: &AssessArgs) -> Result<(Subject, Input), Exit> {
         configuration: input.configuration.take(),
         expected: std::mem::take(&mut input.expected),
         targets,
+        version: version.clone(),
         settings,
         layout,
         zones,

@@ -47,7 +47,7 @@ pub struct AssessArgs {
     /// Do not look for changes that remove the risks.
     #[arg(long)]
     pub no_remedies: bool,
-    /// Write the confirmed changes to this file, for `git apply` or `patch`. It may show secrets.
+    /// Write the advised set of changes to this file, for `git apply` or `patch`. It may show secrets.
     #[arg(long, value_name = "FILE", conflicts_with = "no_remedies")]
     pub patch: Option<PathBuf>,
     /// Only these events, such as `leader-crash,power-loss`.

@@ -118,6 +118,14 @@ impl DiffWriter<'_> {
             }
             written += new.len();
         }
+        // Without context, `git apply` puts a new line at the end of the file. It refuses a diff with this comment.
+        let mut headers = hunks.lines().filter(|line| line.starts_with("@@"));
+        if headers.any(|header| header.contains(",0 +")) {
+            hunks.insert_str(
+                0,
+                "# This diff has no context. For git apply, use --patch.\n",
+            );
+        }
         hunks += &file.remarks;
         if hunks.is_empty() {
             return hunks;

@@ -1,6 +1,8 @@
 //! What a copy does with each key of a product, which lists that in its `keys.toml`:
 //!
 //! ```toml
+//! safeguards = "append<any>|save"     # a `pattern` of the keys that bear on durability or fencing
+//!
 //! [[keys]]
 //! names = "log_file|<any>syslog"      # a `pattern`
 //! values = "[0-9]+"                   # optional: a regular expression for the whole value
@@ -12,6 +14,9 @@
 
 use regex::Regex;
 use serde::Deserialize;
+
+/// In every product, keys with these words decide who has access.
+const ACCESS_WORDS: &str = "(?i)<any>(auth|ssl|tls|sasl|acl|secur|verif|permission|encrypt|cipher|password|whitelist|allowlist)<any>";
 
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -36,6 +41,7 @@ pub enum Kind {
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct File {
+    safeguards: String,
     keys: Vec<Entry>,
 }
 
@@ -57,6 +63,7 @@ struct Rule {
 
 pub struct KeyTable {
     rules: Vec<Rule>,
+    safeguards: Regex,
 }
 
 fn whole(expression: &str) -> Regex {
@@ -86,7 +93,12 @@ impl KeyTable {
         });
         KeyTable {
             rules: rules.collect(),
+            safeguards: pattern(&format!("{}|{ACCESS_WORDS}", file.safeguards)),
         }
+    }
+
+    pub fn is_safeguard(&self, name: &str) -> bool {
+        self.safeguards.is_match(name)
     }
 
     pub fn kind(&self, name: &str, value: &str) -> &Kind {
@@ -107,7 +119,8 @@ mod tests {
     #[test]
     fn the_first_entry_that_matches_the_whole_name_and_the_value_decides() {
         let table = KeyTable::parse(
-            "keys = [
+            "safeguards = 'fsync'
+            keys = [
                 { names = 'log.<name>', unless = 'off', are = { left-out = 'why' } },
                 { names = 'log<any>', values = '[a-z]+', are = 'essential' },
             ]",
@@ -121,5 +134,7 @@ mod tests {
         ] {
             assert_eq!(*table.kind(name, value), kind, "{name} {value}");
         }
+        let safeguards = ["fsync", "quorum.useTLS", "log.fsync"].map(|it| table.is_safeguard(it));
+        assert_eq!(safeguards, [true, true, false]);
     }
 }

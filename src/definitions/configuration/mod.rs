@@ -70,7 +70,7 @@ use member::Configured;
 pub use private::Private;
 use product::Product;
 use products::{PRODUCTS, product_of};
-pub use remedy::{Remedy, Risk};
+pub use remedy::{Remedy, Risk, Safeguard};
 pub use setting::{Change, Place, Setting};
 use source::Source;
 use sources::Sources;
@@ -199,13 +199,25 @@ impl Configuration {
         remedies
     }
 
-    /// One change for each setting that can go back to its default.
+    /// The deployment after these changes, whose remedies build on them.
+    pub fn with_changes(&self, changes: &[Change]) -> Configuration {
+        let members = self.changed(changes);
+        Configuration {
+            vocabulary: self.vocabulary_of(&members),
+            members,
+            ..self.clone()
+        }
+    }
+
+    /// One change for each setting that can go back to its default. The default of a safeguard may be
+    /// weaker, so only a remedy changes one.
     pub fn resets(&self) -> Vec<Change> {
         let mut resets = Vec::new();
         for setting in input::all_settings(self.own_members()) {
             let reset = Change::remove(&setting.key);
             if setting.place.is_some()
                 && self.product.is_resettable(setting)
+                && !self.product.is_safeguard(setting)
                 && !resets.contains(&reset)
             {
                 resets.push(reset);

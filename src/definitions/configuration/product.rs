@@ -93,6 +93,12 @@ pub trait Product: Sync {
             && !passwords::is_secret(&setting.key, value)
     }
 
+    /// Whether the setting bears on durability, authentication or fencing.
+    fn is_safeguard(&self, setting: &Setting) -> bool {
+        let name = self.name_of_whole_setting(setting);
+        name.is_some_and(|name| self.keys().is_safeguard(&name))
+    }
+
     /// The values of the resettable settings, by which two members differ in more than their address.
     fn tuning(&self, settings: &[Setting]) -> BTreeMap<String, Private> {
         let mut values = BTreeMap::new();

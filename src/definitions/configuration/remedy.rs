@@ -8,6 +8,7 @@
 //! when = { appendonly = ["no", ""] }  # optional: each key has one of its values; "" is unset
 //! set = { appendonly = "yes" }        # optional
 //! remove = ["save"]                   # optional
+//! weakens = "durability"              # optional: a `Safeguard`
 //! ```
 
 use std::collections::BTreeMap;
@@ -30,6 +31,16 @@ pub enum Risk {
     Violation,
 }
 
+/// What advice never gives up. A change that weakens one is only shown as an alternative.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Safeguard {
+    Durability,
+    Authentication,
+    /// The rules on who may lead, and on when a former leader must stop.
+    Fencing,
+}
+
 /// Changes that are worth trying against some risks.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Remedy {
@@ -38,6 +49,7 @@ pub struct Remedy {
     pub about: String,
     pub cost: String,
     pub changes: Vec<Change>,
+    pub weakens: Option<Safeguard>,
 }
 
 #[derive(Deserialize)]
@@ -58,6 +70,7 @@ struct Entry {
     set: BTreeMap<String, String>,
     #[serde(default)]
     remove: Vec<String>,
+    weakens: Option<Safeguard>,
 }
 
 /// The remedies of a `remedies.toml` whose conditions hold. Conditions ignore the case of values.
@@ -85,6 +98,7 @@ pub fn listed(text: &'static str, settings: &[Setting]) -> Vec<Remedy> {
                 about: entry.about,
                 cost: entry.cost,
                 changes: removed.chain(set).collect(),
+                weakens: entry.weakens,
             }
         })
         .collect()

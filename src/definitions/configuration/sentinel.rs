@@ -11,6 +11,7 @@ mod running;
 #[cfg(test)]
 mod tests;
 mod topology;
+mod warnings;
 mod words;
 
 use std::sync::LazyLock;

@@ -2,6 +2,7 @@
 
 mod canaries;
 mod patches;
+mod safeguards;
 mod warnings;
 
 use std::fs;
@@ -449,7 +450,10 @@ fn a_diff_edits_only_the_setting_and_has_only_harmless_lines() {
     ] {
         let dir = tempfile::tempdir().unwrap();
         let path = write(dir.path(), name, text);
-        let header = format!("--- {0}\n+++ {0}\n", path.display());
+        let mut header = format!("--- {0}\n+++ {0}\n", path.display());
+        if hunks.contains(",0 +") {
+            header += "# This diff has no context. For git apply, use --patch.\n";
+        }
         let configuration = verbatim(path);
         assert_eq!(configuration.diff(&[change]), header + hunks);
     }

@@ -9,7 +9,9 @@ use super::Cell;
 /// How long a replica, lock or consumer may be stuck in a system without a `recovery-time`. It
 /// outlasts the usual retry backoffs and session timeouts.
 const STUCK_NS: u64 = 30 * SECOND;
-/// How long such a server may take to become ready again: a minute, or a multiple of its first start.
+/// How long a write may be missing from servers that all have later ones: the `settle` of a fast system.
+const SKIPPED_NS: u64 = 10 * SECOND;
+/// How long a server without a `recovery-time` may take to become ready again: a minute, or a multiple of its first start.
 const RESTART_NS: u64 = 60 * SECOND;
 const RESTART_FACTOR: u64 = 3;
 /// The longest `settle`.
@@ -48,7 +50,7 @@ impl Cell {
         bounds.settle_ns = self.times.settle.max(declared_ns.unwrap_or(0));
         // Long election timeouts make the default long, but they delay no write that the servers have passed over.
         let transfer_ns = self.cluster.volume.transfer_ns();
-        bounds.skipped_ns = Some(STUCK_NS + transfer_ns)
+        bounds.skipped_ns = Some(SKIPPED_NS + transfer_ns)
             .filter(|&ns| self.schedule.derives_settle && ns < bounds.settle_ns);
         let stuck_ns = self.times.settle.max(declared_ns.unwrap_or(STUCK_NS));
         bounds.stuck_ns = stuck_ns.max(self.retransmission_ns()) + timer_ns;

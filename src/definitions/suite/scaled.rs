@@ -80,6 +80,14 @@ impl ScaledDuration {
     }
 }
 
+/// The duration with a fixed length for each of its elections; `None` unless the text is a duration.
+pub fn with_fixed_elections(text: &str, election_ns: u64) -> Option<String> {
+    let mut duration = ScaledDuration::parse(text)?;
+    let elections = std::mem::take(&mut duration.counts[0]);
+    duration.fixed_ns += (elections * (election_ns / MS) as f64).round() as u64 * MS;
+    Some(duration.to_string())
+}
+
 impl fmt::Display for ScaledDuration {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&exact_ns(self.fixed_ns))?;

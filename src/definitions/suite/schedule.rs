@@ -45,6 +45,9 @@ fn generator_of(seed: u64) -> usize {
 pub struct Schedule {
     /// Whether the time limit is derived from the faults.
     pub derives_time_limit: bool,
+    /// Ends the workload this long after the last fault has really ended, in place of the derived
+    /// time limit. A run goes on by itself while the cluster has not recovered.
+    pub(crate) tail_ns: Option<u64>,
     /// Whether `op-timeout` is derived from the faults.
     pub derives_op_timeout: bool,
     pub(super) derives_handovers: bool,

@@ -1,340 +1,401 @@
-//! Looks for a change that removes the risks of an event: first the listed remedies, and then the fewest
-//! of the user's settings that must return to their defaults.
+//! What the terminal and the pages say about risks, and about the set of changes, as plain text.
 
 use std::collections::BTreeSet;
 
-use report::results::digest_of;
-use serde::Deserialize;
-use toml::{Table, Value};
+use report::impact::{NOT_MEASURED, format_time};
+use report::plural;
+use report::published::document::Fact;
+use systems::secrets::excerpt;
 
-use super::experiments::Experiments;
-use super::record::{Advice, EventResult, TriedChange};
-use super::risks::Status;
-use super::subject::{Modification, Subject};
-use crate::definitions::configuration::{Change, Risk};
-use crate::definitions::events::Each;
+use super::candidates::BUG_RISKS;
+use super::record::{AdvisedChange, Assessment, ChangeSet, EventResult, Problem, Variant};
+use super::risks::{RUNS, Status};
+use super::sample::Sample;
+use super::significance::{Effect, Side};
+use super::wording::{self, describe_risks, evidence, fact};
+use crate::definitions::configuration::{Risk, Safeguard};
 
-/// A risk that has not shown twice in this many runs is too rare to confirm a change.
-const BASELINE_RUNS_MAX: usize = 5;
+/// Two runs of one cluster differ too, so an outage is worse only if it grows by this factor and this time.
+const WORSE_FACTOR: f64 = 1.5;
+const WORSE_MS: f64 = 2000.0;
+const TRIED_CHARS: usize = 110;
 
-#[derive(Clone)]
-struct Candidate {
-    about: String,
-    cost: String,
-    change: Modification,
+/// What became of an event's risks with the changes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Fate {
+    Removed,
+    /// They did not show, but that may be chance.
+    NotSeenAgain,
+    Lessened,
+    Remaining,
 }
 
-impl Candidate {
-    fn and(mut self, next: Candidate) -> Candidate {
-        self.about += &format!(", and {}", next.about);
-        self.cost += &format!(" {}", next.cost);
-        self.change
-            .settings
-            .retain(|own| next.change.settings.iter().all(|it| !it.overlaps(own)));
-        self.change.settings.extend(next.change.settings);
-        self.change.params.extend(next.change.params);
-        self
-    }
+/// One event before and after a change.
+pub struct Difference {
+    pub before: EventResult,
+    pub after: EventResult,
+    pub is_worse: bool,
 }
 
-/// An entry of `[[remedies]]` in `system.toml`.
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct ListedRemedy {
-    /// The ids of the only events in which it can help; empty for all.
-    #[serde(default)]
-    events: Vec<String>,
-    risks: Vec<Risk>,
-    about: String,
-    cost: String,
-    params: Table,
-}
+impl Assessment {
+    pub fn change_set_of(&self, result: &EventResult) -> Option<&ChangeSet> {
+        let mut sets = self.change_sets.iter();
+        sets.find(|set| set.events.contains(&result.event.id))
+    }
 
-impl Subject {
-    /// The remedies of the system's definition.
-    pub fn listed_remedies(&self) -> Result<Vec<ListedRemedy>, params::SpecError> {
-        #[derive(Deserialize)]
-        struct Definition {
-            #[serde(default)]
-            remedies: Vec<ListedRemedy>,
+    fn difference(&self, result: &EventResult, before: &Variant, after: &Variant) -> Difference {
+        let [before, after] = [before, after].map(|variant| result.with_variant(variant));
+        let is_worse = !before.runs.is_empty() && self.is_worse(&before, &after);
+        Difference {
+            before,
+            after,
+            is_worse,
         }
-        let (path, text) = self.base.system.definition_text();
-        let located =
-            |it: toml::de::Error| params::SpecError::grammar(path, text, it.span(), it.message());
-        toml::from_str(text)
-            .map(|it: Definition| it.remedies)
-            .map_err(|it| self.base.system.locate_error(located(it)))
     }
 
-    /// The remedies that would change something, each with the risks that it may remove.
-    fn remedies(&self, result: &EventResult) -> Vec<(Vec<Risk>, Candidate)> {
-        let mut all = Vec::from_iter(
-            self.spread_over_zones()
-                .filter(|_| result.event.each == Some(Each::Zone))
-                .map(|it| (vec![Risk::NoService], it)),
-        );
-        let own = Table::try_from(&self.base.system_params).unwrap_or_default();
-        for listed in self.listed_remedies().into_iter().flatten() {
-            let applies = listed.events.is_empty() || listed.events.contains(&result.event.id);
-            let mut params = listed.params.iter();
-            if applies && params.any(|(name, value)| own.get(name) != Some(value)) {
-                let candidate = Candidate {
-                    about: listed.about,
-                    cost: listed.cost,
-                    change: Modification {
-                        params: listed.params,
-                        ..Modification::default()
-                    },
-                };
-                all.push((listed.risks, candidate));
-            }
-        }
-        for it in self
-            .configuration
-            .iter()
-            .flat_map(|it| it.remedies(&self.layout))
-        {
-            let change = Modification {
-                settings: it.changes,
-                ..Modification::default()
-            };
-            all.push((
-                it.risks,
-                Candidate {
-                    about: it.about,
-                    cost: it.cost,
-                    change,
-                },
-            ));
-        }
-        all
-    }
-
-    /// The fewest zones of which none has half of the servers.
-    fn spread_over_zones(&self) -> Option<Candidate> {
-        let servers: usize = self.zones.iter().sum();
-        self.zones.iter().find(|&size| 2 * size >= servers)?;
-        let count =
-            (self.zones.len()..=servers).find(|&count| 2 * servers.div_ceil(count) < servers)?;
-        let zones = Vec::from_iter((0..count).map(|at| (servers - at).div_ceil(count)));
-        let sizes = Vec::from_iter(zones.iter().map(usize::to_string)).join(",");
-        Some(Candidate {
-            about: format!("spread the servers over {count} zones, as {sizes}"),
-            cost: "Every write waits for a round trip to another zone.".to_owned(),
-            change: Modification {
-                zones,
-                ..Modification::default()
-            },
-        })
-    }
-
-    /// One modification for each setting that differs from its default.
-    fn resets(&self) -> Vec<Modification> {
-        let settings = self.configuration.iter().flat_map(|it| it.resets());
-        let settings = settings.map(|it| Modification {
-            settings: vec![it],
-            ..Modification::default()
-        });
-        let own = Table::try_from(&self.base.system_params).unwrap_or_default();
-        let defaults = Table::try_from(self.base.system.defaults()).unwrap_or_default();
-        let differs = |it: &(String, Value)| it.0 != "version" && own.get(&it.0) != Some(&it.1);
-        let params = defaults.into_iter().filter(differs).map(|it| Modification {
-            params: Table::from_iter([it]),
-            ..Modification::default()
-        });
-        settings.chain(params).collect()
-    }
-
-    /// Every change to the files that a candidate may consist of, in a fixed order.
-    pub fn possible_changes(&self) -> Vec<Change> {
-        let Some(configuration) = &self.configuration else {
-            return Vec::new();
+    fn is_worse(&self, before: &EventResult, after: &EventResult) -> bool {
+        let longest_ms = |result: &EventResult| {
+            let outages = result.runs.iter().filter_map(Sample::outage);
+            outages.map(|outage| outage.ms as f64).reduce(f64::max)
         };
-        let remedies = configuration.remedies(&self.layout).into_iter();
-        let listed = remedies.flat_map(|remedy| remedy.changes);
-        listed.chain(configuration.resets()).collect()
+        let has_lost = |result: &EventResult| {
+            let mut impacts = result.runs.iter().flat_map(|run| &run.impact);
+            impacts.any(|impact| impact.lost_writes > Some(0))
+        };
+        let outages = longest_ms(before).zip(longest_ms(after));
+        let mut new_risks = &self.risks(after) - &self.risks(before);
+        // Writes that resume late are better than writes that wait for the repair.
+        if self.risks(before).contains(&Risk::NoService) {
+            new_risks.remove(&Risk::LongOutage);
+        }
+        !new_risks.is_empty()
+            || has_lost(after) && !has_lost(before)
+            || outages.is_some_and(|(before, after)| after > before * WORSE_FACTOR + WORSE_MS)
     }
 
-    fn advice(&self, candidate: &Candidate) -> Advice {
-        let Modification {
-            settings, params, ..
-        } = &candidate.change;
-        let files = self.configuration.as_ref().filter(|_| !settings.is_empty());
-        let possible = self.possible_changes();
-        let number = |change| possible.iter().position(|other| other == change);
-        Advice {
-            changes: files
-                .map(|files| files.describe(settings))
-                .unwrap_or_default(),
-            change_numbers: settings.iter().filter_map(number).collect(),
-            about: candidate.about.clone(),
-            cost: candidate.cost.clone(),
-            places: settings
+    fn count_hits(&self, result: &EventResult, risk: Risk) -> usize {
+        let runs = result.runs.iter();
+        runs.filter(|run| self.targets.shows(&result.event, run, risk))
+            .count()
+    }
+}
+
+impl ChangeSet {
+    fn results<'a>(&self, all: &'a Assessment) -> Vec<&'a EventResult> {
+        self.events.iter().filter_map(|id| all.event(id)).collect()
+    }
+
+    /// The changes that helped in an event, each with its number.
+    pub fn changes_for(&self, result: &EventResult) -> Vec<(usize, &AdvisedChange)> {
+        let is_own = |problem: &Problem| problem.event == result.event.id;
+        let numbered = (1..).zip(&self.changes);
+        Vec::from_iter(numbered.filter(|(_, change)| change.problems.iter().any(is_own)))
+    }
+
+    /// The text of the column `change`, with each change spelled out.
+    pub fn describe_changes_for(&self, all: &Assessment, result: &EventResult) -> String {
+        let changes = self.changes_for(result).into_iter();
+        let titles = Vec::from_iter(changes.map(|(_, change)| title(all, change)));
+        match self.fate(all, result) {
+            _ if !titles.is_empty() => titles.join("; "),
+            Fate::Removed => "the changes together".to_owned(),
+            _ if self.is_complete && all.has_new_risk(result) => "none was found".to_owned(),
+            _ => String::new(),
+        }
+    }
+
+    /// The same, with the numbers of the changes.
+    pub fn number_changes_for(&self, all: &Assessment, result: &EventResult) -> String {
+        let changes = self.changes_for(result);
+        if changes.is_empty() {
+            return self.describe_changes_for(all, result);
+        }
+        Vec::from_iter(changes.iter().map(|(number, _)| number.to_string())).join(", ")
+    }
+
+    fn fate(&self, all: &Assessment, result: &EventResult) -> Fate {
+        let after = result.with_variant(&self.variant(None));
+        let changes = self.changes_for(result);
+        let is_explained = |&risk: &Risk| {
+            let is_it =
+                |problem: &Problem| problem.event == result.event.id && problem.risk == risk;
+            let is_confirmed = changes.iter().any(|(_, change)| is_it(&change.problems[0]));
+            let has_helped = changes
                 .iter()
-                .filter_map(|it| files?.place_of(it))
-                .collect(),
-            diff: files.map_or_else(|| params.to_string(), |it| it.diff(settings)),
+                .any(|(_, change)| change.problems.iter().any(is_it));
+            let runs = result.runs.iter();
+            let mut hits = runs.filter(|run| all.targets.shows(&result.event, run, risk));
+            let target = hits.next().map(Sample::target);
+            let alike = result
+                .runs
+                .iter()
+                .filter(|run| Some(run.target()) == target)
+                .count();
+            let showed_always = all.count_hits(result, risk) >= alike;
+            is_confirmed || showed_always && (has_helped || alike >= RUNS)
+        };
+        match all.status(&after) {
+            Status::Met if all.risks(result).iter().all(is_explained) => Fate::Removed,
+            Status::Met => Fate::NotSeenAgain,
+            Status::AtRisk(_) if !changes.is_empty() => Fate::Lessened,
+            _ => Fate::Remaining,
         }
     }
-}
 
-impl Subject {
-    fn reset_of(&self, parts: &[Modification]) -> Candidate {
-        let change = Modification {
-            settings: parts.iter().flat_map(|it| it.settings.clone()).collect(),
-            params: parts.iter().flat_map(|it| it.params.clone()).collect(),
-            zones: Vec::new(),
-        };
-        let mut names = Vec::new();
-        if let Some(configuration) = &self.configuration {
-            names.extend(
-                change
-                    .settings
-                    .iter()
-                    .map(|reset| configuration.shown_key(reset)),
-            );
+    /// Each event that ran with or without the changes.
+    pub fn differences(&self, all: &Assessment) -> Vec<Difference> {
+        let mut differences = Vec::new();
+        for result in self.results(all) {
+            let difference = all.difference(result, &Variant::default(), &self.variant(None));
+            let is_shown = |side: &EventResult| wording::is_shown(all, side);
+            if is_shown(&difference.before) || is_shown(&difference.after) {
+                differences.push(difference);
+            }
         }
-        names.extend(change.params.keys().cloned());
-        names.dedup();
-        Candidate {
-            about: format!("use the default of {}", names.join(", ")),
-            cost: "Unknown: find out why this was set.".to_owned(),
-            change,
-        }
+        differences
     }
-}
 
-/// The search for one event.
-struct Adviser<'r> {
-    experiments: Experiments<'r>,
-    result: &'r mut EventResult,
-    tried: Vec<TriedChange>,
-    /// The risks that no change has removed yet.
-    open: BTreeSet<Risk>,
-}
-
-impl Experiments<'_> {
-    pub async fn advise(self, result: &mut EventResult) -> anyhow::Result<()> {
-        let subject = self.subject;
-        let Status::AtRisk(open) = subject.targets.status(&result.event, &result.runs) else {
-            return Ok(());
-        };
-        let remedies = subject.remedies(result);
-        let mut adviser = Adviser {
-            experiments: self,
-            result,
-            tried: Vec::new(),
-            open,
-        };
-        // A remedy may work only once another mistake is corrected, so it is tried with those that helped.
-        let mut adopted: Option<Candidate> = None;
-        for (risks, mut remedy) in remedies {
-            if let Some(earlier) = adopted.clone() {
-                remedy = earlier.and(remedy);
-            }
-            if risks.iter().any(|it| adviser.open.contains(it)) && adviser.helps(&remedy).await? {
-                let before = adviser.open.len();
-                adviser.confirm(&remedy).await?;
-                adopted = (adviser.open.len() < before).then_some(remedy).or(adopted);
+    /// The events whose sign an alternative changes, or that it makes worse.
+    pub fn differences_with(&self, all: &Assessment, other: &AdvisedChange) -> Vec<Difference> {
+        let mut differences = Vec::new();
+        for result in self.results(all) {
+            let found = all.difference(result, &self.variant(None), &self.variant(Some(other)));
+            let is_tested = other.problems.iter().any(|it| it.event == result.event.id);
+            let differs = all.risks(&found.before) != all.risks(&found.after);
+            if !found.after.runs.is_empty() && (is_tested || differs || found.is_worse) {
+                differences.push(found);
             }
         }
-        // A default timeout may be many times the user's, and would lengthen every run of the search.
-        let resets = if adviser.open.is_empty() {
-            Vec::new()
+        differences
+    }
+
+    /// The events that have a risk with the changes which they did not show without them.
+    pub fn further_risks(&self, all: &Assessment) -> Vec<EventResult> {
+        let differences = self.differences(all).into_iter();
+        let is_new = |it: &Difference| !all.risks(&it.after).is_subset(&all.risks(&it.before));
+        Vec::from_iter(differences.filter(is_new).map(|it| it.after))
+    }
+
+    /// `3 changes remove 4 of 5 risks. All events ran again with them.`
+    pub fn headline(&self, all: &Assessment) -> String {
+        let count = self.changes.len();
+        let changes = plural(count as u64, "change");
+        let [verb_end, them] = if count == 1 {
+            ["s", "it"]
         } else {
-            subject.resets()
+            ["", "them"]
         };
-        let length_ns = |change: &Modification| {
-            let cell = subject.cell(&adviser.result.event, change);
-            cell.map_or(0, |cell| cell.times.time_limit)
-        };
-        let own_ns = length_ns(&Modification::default());
-        let quick = resets.iter().filter(|reset| length_ns(reset) <= own_ns);
-        let quick = Vec::from_iter(quick.cloned());
-        if quick.len() < resets.len() {
-            adviser.reset_fewest(quick).await?;
+        match (count, self.is_complete) {
+            (0, true) if !self.alternatives.is_empty() => {
+                return "The only changes that help weaken the cluster.".to_owned();
+            }
+            (0, true) => return "No change was found that helps.".to_owned(),
+            (0, false) => return "The search for changes is unfinished.".to_owned(),
+            (_, false) => {
+                return format!("{changes} so far. Not all events have run again with {them}.");
+            }
+            _ => {}
         }
-        adviser.reset_fewest(resets).await?;
-        result.changes = Some(adviser.tried);
-        Ok(())
+        let mut at_risk = self.results(all);
+        at_risk.retain(|result| all.has_new_risk(result));
+        let count_of = |fate| {
+            at_risk
+                .iter()
+                .filter(|it| self.fate(all, it) == fate)
+                .count()
+        };
+        let risks = plural(at_risk.len() as u64, "risk");
+        let mut text = format!(
+            "{changes} remove{verb_end} {} of {risks}",
+            count_of(Fate::Removed)
+        );
+        if let lessened @ 1.. = count_of(Fate::Lessened) {
+            text += &format!(", and lessen{verb_end} {lessened}");
+        }
+        if let unseen @ 1.. = count_of(Fate::NotSeenAgain) {
+            text += &format!("; {unseen} more did not show again, which may be chance");
+        }
+        text += &if self.events.len() < all.events.len() {
+            format!(". Only the events of one shard ran again with {them}")
+        } else {
+            format!(". All events ran again with {them}")
+        };
+        let differences = self.differences(all);
+        let worse = differences.iter().filter(|it| it.is_worse).count();
+        let is_revealed =
+            |it: &&Difference| it.before.runs.is_empty() && all.has_new_risk(&it.after);
+        match (worse, differences.iter().filter(is_revealed).count()) {
+            (0, 0) => text + ", and none got worse.",
+            (_, 0) => text + &format!(", and {worse} got worse."),
+            (_, revealed) => {
+                let risks = plural(revealed as u64, "further risk");
+                text + &format!(", which showed {risks}; {worse} got worse.")
+            }
+        }
     }
 }
 
-impl Adviser<'_> {
-    /// Runs a change up to `times` times, while it removes an open risk, and returns the risks that it does.
-    async fn run(&mut self, candidate: &Candidate, times: usize) -> anyhow::Result<BTreeSet<Risk>> {
-        let subject = self.experiments.subject;
-        let Ok(cell) = subject.cell(&self.result.event, &candidate.change) else {
-            return Ok(BTreeSet::new());
+pub fn title(all: &Assessment, change: &AdvisedChange) -> String {
+    let not = if all.is_confirmed(change) { "" } else { "not " };
+    format!("{} ({not}confirmed)", change.advice.about)
+}
+
+pub fn title_of_alternative(change: &AdvisedChange) -> String {
+    let weakened = match change.weakens {
+        Some(Safeguard::Authentication) => "authentication",
+        Some(Safeguard::Fencing) => "fencing",
+        _ => "durability",
+    };
+    let about = &change.advice.about;
+    format!("Not advised, because it weakens {weakened}: {about}")
+}
+
+/// What a change edits, one line each.
+pub fn edits(change: &AdvisedChange) -> String {
+    let edits = change.advice.changes.iter();
+    let mut text = String::from_iter(edits.map(|edit| format!("{edit}\n")));
+    if !change.advice.options.is_empty() {
+        text += &format!("To assess it: {}\n", change.advice.options.join(" "));
+    }
+    text
+}
+
+pub fn facts_of_change(all: &Assessment, change: &AdvisedChange) -> Vec<Fact> {
+    let mut facts = vec![fact("cost", &change.advice.cost)];
+    let (Some(comparison), Some(problem)) = (all.comparison_of(change), change.problems.first())
+    else {
+        return facts;
+    };
+    let condition = match all.event(&problem.event) {
+        Some(result) if !result.event.faults.is_empty() => format!("If {}", result.event.title),
+        _ => "Without any failure".to_owned(),
+    };
+    let share = |side: &Side| format!("{} of {}", side.hits(), plural(side.runs() as u64, "run"));
+    let mut text = format!(
+        "{condition}, {}: in {} without it, and in {} with it.",
+        describe_risks(&BTreeSet::from([problem.risk])),
+        share(&comparison.without),
+        share(&comparison.with),
+    );
+    if comparison.effect() == Effect::Lessens {
+        let figure = |figure: Option<u64>| match problem.risk {
+            Risk::LostWrites => plural(figure.unwrap_or(0), "write"),
+            _ => format_time(figure.unwrap_or(0)),
         };
-        let advice = subject.advice(candidate);
-        let name = format!(
-            "{}-{:.8}",
-            cell.id,
-            digest_of(
-                format!("{}{}{:?}", advice.about, advice.diff, advice.change_numbers).as_bytes()
-            )
-        );
-        let earlier = self.tried.extract_if(.., |it| it.advice == advice).next();
-        let mut runs = earlier.unwrap_or_default().runs;
-        let removed = |runs: &[_]| &subject.targets.removed_by(self.result, runs) & &self.open;
-        while subject.targets.count_measured(&self.result.event, &runs) < times
-            && !removed(&runs).is_empty()
-        {
-            let event = subject.targets.repeated_event(self.result, runs.len());
-            let cell = subject.cell(&event, &candidate.change)?;
-            runs.push(self.experiments.run(&cell, &name, runs.len()).await?);
-        }
-        let removed = removed(&runs);
-        self.tried.push(TriedChange { advice, runs });
-        Ok(removed)
+        let before = figure(comparison.without.figures().min());
+        let after = figure(comparison.with.figures().max());
+        text += &format!(" It only lessens that, from at least {before} to at most {after}.");
     }
+    facts.push(fact("evidence", text));
+    facts
+}
 
-    async fn helps(&mut self, candidate: &Candidate) -> anyhow::Result<bool> {
-        Ok(!self.run(candidate, 1).await?.is_empty())
-    }
-
-    /// Repeats the event without and with a change that has helped once.
-    async fn confirm(&mut self, candidate: &Candidate) -> anyhow::Result<()> {
-        let targets = self.experiments.subject.targets;
-        let risks = self.run(candidate, 1).await?;
-        let needed = |result: &EventResult| {
-            risks
-                .iter()
-                .filter_map(|&it| targets.runs_to_confirm(result, it))
-                .max()
+/// An event's figures in a few words: `29.7 s, 11.0 s lost`.
+pub fn cost(all: &Assessment, result: &EventResult) -> String {
+    let risks = all.risks(result);
+    if result.runs.is_empty() {
+        return "not tried".to_owned();
+    } else if result.event.faults.is_empty() || risks.contains(&Risk::NoStart) {
+        return match all.status(result) {
+            Status::Met => "it works".to_owned(),
+            _ => describe_risks(&risks),
         };
-        while needed(self.result).is_none() && self.result.runs.len() < BASELINE_RUNS_MAX {
-            self.experiments.repeat(self.result).await?;
-        }
-        let removed = self
-            .run(candidate, needed(self.result).unwrap_or(1))
-            .await?;
-        self.open = &self.open - &removed;
-        Ok(())
     }
+    let mut parts = vec![match wording::outage(result) {
+        outage if outage == "no" => "no outage".to_owned(),
+        outage if outage == NOT_MEASURED => format!("outage {NOT_MEASURED}"),
+        outage => outage,
+    }];
+    let impacts = result.runs.iter().flat_map(|run| &run.impact);
+    let worst = impacts.max_by_key(|impact| impact.lost_writes);
+    match worst.map(|impact| (impact.lost_writes, impact.lost_ms)) {
+        Some((Some(0), _)) => parts.push("nothing lost".to_owned()),
+        Some((Some(_), Some(ms @ 1000..))) => parts.push(format!("{} lost", format_time(ms))),
+        Some((Some(count), _)) => parts.push(format!("{} lost", plural(count, "write"))),
+        _ => {}
+    }
+    for (risk, words) in [
+        (Risk::TwoLeaders, "two leaders"),
+        (Risk::NoRecovery, "no recovery"),
+        (Risk::Violation, "a violation"),
+    ] {
+        if risks.contains(&risk) {
+            parts.push(words.to_owned());
+        }
+    }
+    parts.join(", ")
+}
 
-    /// Resets all settings, and then leaves out ever smaller groups of them while the risk stays away.
-    async fn reset_fewest(&mut self, mut resets: Vec<Modification>) -> anyhow::Result<()> {
-        let subject = self.experiments.subject;
-        if self.open.is_empty()
-            || resets.is_empty()
-            || !self.helps(&subject.reset_of(&resets)).await?
-        {
-            return Ok(());
+/// How often the risks of an event showed, and why.
+pub fn facts_of_runs(all: &Assessment, result: &EventResult) -> Vec<Fact> {
+    let risks = all.risks(result);
+    let runs = plural(result.runs.len() as u64, "run");
+    let mut facts = Vec::new();
+    let counts = BTreeSet::from_iter(risks.iter().map(|&risk| all.count_hits(result, risk)));
+    for &hits in counts.iter().rev() {
+        let mut alike = risks.clone();
+        alike.retain(|&risk| all.count_hits(result, risk) == hits);
+        let mut text = format!("in {hits} of {runs}");
+        if alike != risks {
+            text += &format!(" that {}", describe_risks(&alike));
         }
-        let mut size = resets.len();
-        while size > 1 {
-            size = size.div_ceil(2);
-            let mut start = 0;
-            while start < resets.len() {
-                let rest = [&resets[..start], &resets[resets.len().min(start + size)..]].concat();
-                match !rest.is_empty() && self.helps(&subject.reset_of(&rest)).await? {
-                    true => resets = rest,
-                    false => start += size,
-                }
-            }
-        }
-        self.confirm(&subject.reset_of(&resets)).await
+        facts.push(fact("seen", text));
     }
+    if let Some(run) = evidence(all, result) {
+        if run.outcome != policy::Outcome::Passed {
+            let sentence = run.failed_start.as_ref().unwrap_or(&run.sentence);
+            facts.push(fact("run", sentence.lines().next().unwrap_or_default()));
+        }
+        facts.extend(run.logged.iter().map(|line| fact("logged", line)));
+    }
+    facts.extend(all.known_entry(result).map(|it| fact("known", &it.issue)));
+    facts
+}
+
+/// What the changes did to the risks of an event.
+pub fn facts_of_fate(all: &Assessment, set: &ChangeSet, result: &EventResult) -> Vec<Fact> {
+    let mut facts = Vec::new();
+    let after = result.with_variant(&set.variant(None));
+    let fate = set.fate(all, result);
+    if !set.changes.is_empty() && !after.runs.is_empty() {
+        let runs = plural(after.runs.len() as u64, "run");
+        let mut text = format!("{}, in {runs}", cost(all, &after));
+        match fate {
+            Fate::NotSeenAgain => text += "; the risk is too rare to tell whether they remove it",
+            Fate::Lessened => text += &format!("; still, {}", describe_risks(&all.risks(&after))),
+            Fate::Removed | Fate::Remaining => {}
+        }
+        facts.push(fact("with the changes", text));
+    }
+    if matches!(fate, Fate::Removed | Fate::NotSeenAgain) || !all.has_new_risk(result) {
+        return facts;
+    }
+    let mut tried = Vec::new();
+    for about in result
+        .changes
+        .iter()
+        .flatten()
+        .flat_map(|it| &it.variant.changes)
+    {
+        let is_advised = set.changes.iter().any(|it| it.advice.about == *about);
+        let about = excerpt(about, TRIED_CHARS);
+        if !is_advised && !tried.contains(&about) {
+            tried.push(about);
+        }
+    }
+    if !tried.is_empty() {
+        facts.push(fact("also tried", tried.join("; ")));
+    }
+    let left = all.risks(&after);
+    let has_tried_upgrade = tried.iter().any(|about| about.starts_with("upgrade to"));
+    let is_unexplained = left.contains(&Risk::Violation)
+        || fate == Fate::Remaining && BUG_RISKS.iter().any(|risk| left.contains(risk));
+    if set.is_complete && is_unexplained && !has_tried_upgrade {
+        let system = &all.system;
+        facts.push(fact(
+            "next",
+            format!("a newer server may behave better. After `schism install {system}@VERSION`, `--resume` tries it"),
+        ));
+    }
+    facts
 }

@@ -1,12 +1,13 @@
-//! Runs the cells of an assessment, or reads their runs if an earlier session has made them.
+//! Runs the cells of an assessment, or reads their runs if an earlier command has made them.
 
 use std::path::Path;
 
-use super::record::EventResult;
+use super::causes;
 use super::sample::Sample;
-use super::subject::{Modification, Subject};
+use super::subject::Subject;
 use crate::definitions::suite::Cell;
 use crate::runner::Runner;
+use crate::runner::logs::workload_log_lines;
 
 /// The runner has stopped, or its time is up.
 #[derive(Debug, thiserror::Error)]
@@ -21,24 +22,18 @@ pub(super) struct Experiments<'r> {
 }
 
 impl Experiments<'_> {
-    /// The run of a cell that follows `earlier` runs in the series `name`.
-    pub async fn run(self, cell: &Cell, name: &str, earlier: usize) -> anyhow::Result<Sample> {
-        let place = format!("runs/{name}-{}", earlier + 1);
+    /// The run of a cell whose directory is `place` below that of the assessment.
+    pub async fn run(self, cell: &Cell, place: &str) -> anyhow::Result<Sample> {
         let (result, history) = self
             .runner
-            .read_or_run(cell, self.dir, &place)
+            .read_or_run(cell, self.dir, place)
             .await?
             .ok_or(Stopped)?;
-        Ok(Sample::of(&place, &result, history.as_ref(), &cell.system))
-    }
-
-    /// Adds a run of the unchanged cluster.
-    pub async fn repeat(self, result: &mut EventResult) -> anyhow::Result<()> {
-        let event = self.subject.targets.next_event(result);
-        let cell = self.subject.cell(&event, &Modification::default())?;
-        result
-            .runs
-            .push(self.run(&cell, &result.event.id, result.runs.len()).await?);
-        Ok(())
+        let mut sample = Sample::of(place, &result, history.as_ref(), &cell.system);
+        if let Some(history) = &history {
+            let lines = workload_log_lines(&self.dir.join(place), history);
+            sample.logged = causes::quotes(&cell.system, &lines);
+        }
+        Ok(sample)
     }
 }

@@ -94,7 +94,10 @@ impl Experiments<'_> {
                 .subject
                 .cell(&delay.event(ms), &Modification::default())
             {
-                Ok(cell) => margin.runs.push((ms, self.run(&cell, &cell.id, 0).await?)),
+                Ok(cell) => {
+                    let run = self.run(&cell, &format!("runs/{}-1", cell.id)).await?;
+                    margin.runs.push((ms, run));
+                }
                 Err(why) => margin.obstacle = Some(error_text(why)),
             }
         }

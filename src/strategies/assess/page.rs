@@ -1,19 +1,20 @@
-//! An assessment as one page, and for the terminal.
+//! An assessment as one page.
 
 use std::path::Path;
 
 use report::published::document::{
-    Block, Document, Fact, Span, collapsible_section, column_titles, file_link, labelled_lines,
-    line, style_of,
+    Block, Document, Fact, Span, collapsible_section, column_titles, file_link, line, style_of,
 };
 use report::result::Exit;
 
-use super::record::{Assessment, EventResult, TriedChange};
-use super::risks::Status;
-use super::{chart, wording};
+use super::advice::{self, Difference};
+use super::record::{AdvisedChange, Assessment, ChangeSet, EventResult};
+use super::risks::fingerprint;
+use super::sample::Sample;
+use super::{chart, legacy, wording};
 use crate::base::output;
 use crate::definitions::configuration::{Note, NoteKind};
-use crate::runner::progress::{display_path, format_minutes};
+use crate::runner::progress::format_minutes;
 use crate::strategies::summary;
 use crate::strategies::sweep::store::write_pages;
 use crate::strategies::sweep::text::wording::WRITTEN_BY;
@@ -24,23 +25,16 @@ pub(super) const RULES: &str = "It is a risk if acknowledged writes are lost, tw
 const WARNING_RULE: &str = "The sign ! is a warning: the event is no risk, but it lost writes, stopped them until \
     the repair, or left a server down.";
 
-/// The events of the table. The run without faults is among them only if it went wrong.
+/// The events of the table.
 pub(super) fn shown(all: &Assessment) -> impl Iterator<Item = &EventResult> {
-    all.events.iter().filter(|it| match all.status(it) {
-        Status::NotTried => false,
-        Status::Met => !it.event.faults.is_empty(),
-        _ => !it.runs.is_empty(),
-    })
+    let events = all.events.iter();
+    events.filter(|result| wording::is_shown(all, result))
 }
 
 pub(super) fn at_risk(all: &Assessment) -> impl Iterator<Item = (&EventResult, String)> {
-    let risks = all
-        .events
-        .iter()
-        .map(|it| (it, wording::describe_risks(&all.risks(it))));
-    risks
-        .filter(|it| !it.1.is_empty())
-        .map(|(it, risks)| (it, format!("If {}, {risks}", it.event.title)))
+    let events = all.events.iter();
+    let risky = events.filter(|result| !all.risks(result).is_empty());
+    risky.map(|result| (result, wording::title_of_risk(all, result)))
 }
 
 /// The runs whose reports a published page links to.
@@ -51,24 +45,13 @@ pub fn linked_runs(all: &Assessment) -> Vec<&String> {
         .collect()
 }
 
-/// The servers' logs after a failed start that no change explains, and what each change edits.
-fn listings(all: &Assessment, result: &EventResult) -> Vec<String> {
-    let reason = wording::evidence(all, result).and_then(|it| it.failed_start.clone());
-    let mut listings = Vec::from_iter(reason.filter(|_| all.unexplained_start().is_some()));
-    for TriedChange { advice, .. } in wording::advised(all, result) {
-        // A change of parameters has only a diff, and so has a record of 0.5.0.
-        listings.push(if advice.changes.is_empty() {
-            advice.diff.clone()
-        } else {
-            advice
-                .changes
-                .iter()
-                .map(|change| format!("{change}\n"))
-                .collect()
-        });
-    }
-    listings.retain(|listing| !listing.is_empty());
-    listings
+/// The servers' logs after a failed start that no change explains.
+pub(super) fn logs_of_failed_start<'a>(
+    all: &Assessment,
+    result: &'a EventResult,
+) -> Option<&'a String> {
+    all.unexplained_start()?;
+    wording::evidence(all, result)?.failed_start.as_ref()
 }
 
 fn table_of(facts: Vec<Fact>) -> Block {
@@ -83,7 +66,7 @@ fn is_remark(note: &Note) -> bool {
     )
 }
 
-fn remarks(all: &Assessment) -> Vec<Fact> {
+pub(super) fn remarks(all: &Assessment) -> Vec<Fact> {
     let notes = all.notes.iter();
     notes
         .filter(|it| is_remark(it))
@@ -92,17 +75,126 @@ fn remarks(all: &Assessment) -> Vec<Fact> {
         .collect()
 }
 
-fn blocks(all: &Assessment) -> Vec<Block> {
-    let link = |text: &str, run: &str| match all.is_published {
-        true => Span::Text(text.to_owned()),
-        false => file_link(text, &format!("{run}/report.html")),
+/// A link to the report of a run, unless that is in an archive.
+fn link(all: &Assessment, text: &str, run: &Sample) -> Span {
+    if all.is_published {
+        Span::Text(text.to_owned())
+    } else {
+        file_link(text, &format!("{}/report.html", run.dir))
+    }
+}
+
+fn sign_of(all: &Assessment, result: &EventResult) -> Span {
+    let [sign, style] = wording::sign(all, result);
+    Span::Verdict(style, sign.to_owned())
+}
+
+fn table_of_differences(all: &Assessment, titles: [&str; 2], rows: &[Difference]) -> Block {
+    let cell = |result: &EventResult| {
+        let text = advice::cost(all, result);
+        match wording::evidence(all, result) {
+            Some(run) => vec![sign_of(all, result), link(all, &text, run)],
+            None => line(text),
+        }
     };
+    let mut table = Vec::new();
+    for row in rows {
+        let mut after = cell(&row.after);
+        if row.is_worse {
+            after.push(Span::Verdict("bad", "worse".to_owned()));
+        }
+        table.push(vec![
+            line(&row.before.event.title),
+            cell(&row.before),
+            after,
+        ]);
+    }
+    Block::Table(column_titles(&["event", titles[0], titles[1]]), table)
+}
+
+fn blocks_of_change(all: &Assessment, title: String, change: &AdvisedChange) -> Vec<Block> {
+    let mut blocks = vec![Block::Heading(title)];
+    let edits = advice::edits(change);
+    if !edits.is_empty() {
+        blocks.push(Block::Code(edits));
+    }
+    blocks.push(table_of(advice::facts_of_change(all, change)));
+    blocks
+}
+
+fn blocks_of_set(all: &Assessment, set: &ChangeSet) -> Vec<Block> {
+    let mut blocks = vec![
+        Block::Section("What to change".to_owned()),
+        Block::Text(line(set.headline(all))),
+    ];
+    for (number, change) in (1..).zip(&set.changes) {
+        let title = format!("{number}. {}", advice::title(all, change));
+        blocks.extend(blocks_of_change(all, title, change));
+    }
+    if !set.changes.is_empty() {
+        let titles = ["now", "with the changes"];
+        blocks.push(Block::Heading("Before and after".to_owned()));
+        blocks.push(table_of_differences(all, titles, &set.differences(all)));
+    }
+    for result in set.further_risks(all) {
+        let title = wording::title_of_risk(all, &result);
+        blocks.push(Block::Heading(format!("With the changes: {title}")));
+        blocks.push(table_of(advice::facts_of_runs(all, &result)));
+    }
+    for change in &set.alternatives {
+        let title = advice::title_of_alternative(change);
+        blocks.extend(blocks_of_change(all, title, change));
+        let differences = set.differences_with(all, change);
+        blocks.push(table_of_differences(
+            all,
+            ["without it", "with it"],
+            &differences,
+        ));
+    }
+    blocks
+}
+
+fn facts_of_risk(all: &Assessment, result: &EventResult) -> Vec<Fact> {
+    if all.is_legacy() {
+        return legacy::facts_of_risk(all, result);
+    }
+    let mut facts = advice::facts_of_runs(all, result);
+    let Some(set) = all.change_set_of(result) else {
+        return facts;
+    };
+    let changes = set.changes_for(result);
+    for (number, change) in &changes {
+        let title = advice::title(all, change);
+        facts.push(wording::fact(format!("change {number}"), title));
+    }
+    facts.extend(advice::facts_of_fate(all, set, result));
+    let worse = set.differences(all).into_iter().filter(|row| row.is_worse);
+    let titles = Vec::from_iter(worse.map(|row| row.after.event.title));
+    if !changes.is_empty() && !titles.is_empty() {
+        facts.push(wording::fact("they make worse", titles.join("; ")));
+    }
+    facts
+}
+
+/// The fingerprint of each risk.
+fn names_for_known(all: &Assessment) -> Option<Block> {
+    let mut names = String::new();
+    for result in &all.events {
+        for risk in all.risks(result) {
+            names += &(fingerprint(&result.event, risk) + "\n");
+        }
+    }
+    let title = "The names of these risks, for --known";
+    (!names.is_empty() && !all.is_legacy())
+        .then(|| collapsible_section(title, "names", vec![Block::Code(names)]))
+}
+
+fn blocks(all: &Assessment) -> Vec<Block> {
     let rows = shown(all).map(|result| {
-        let mut cells = wording::row(all, result).map(line);
-        let [sign, style] = wording::sign(all, result);
-        cells[0] = vec![Span::Verdict(style, sign.to_owned())];
-        cells[0]
-            .extend(wording::evidence(all, result).map(|it| link(&result.event.title, &it.dir)));
+        let mut cells = wording::row_with_numbers(all, result).map(line);
+        cells[0] = vec![sign_of(all, result)];
+        let run = wording::evidence(all, result);
+        cells[0].extend(run.map(|run| link(all, &result.event.title, run)));
         cells[0].extend(wording::details(result).into_iter().map(Span::Below));
         cells.to_vec()
     });
@@ -132,19 +224,18 @@ fn blocks(all: &Assessment) -> Vec<Block> {
         Block::Table(column_titles(&wording::COLUMNS), rows.collect()),
         Block::Text(rules),
     ];
+    for set in &all.change_sets {
+        blocks.extend(blocks_of_set(all, set));
+    }
     for (result, title) in at_risk(all) {
-        blocks.extend([
-            Block::Section(title),
-            table_of(wording::facts_of_risk(all, result)),
-        ]);
+        blocks.extend([Block::Section(title), table_of(facts_of_risk(all, result))]);
         let evidence = wording::evidence(all, result)
             .map(|it| file_link("A run that shows it", &format!("{}/report.html", it.dir)));
         blocks.push(Block::Text(Vec::from_iter(evidence)));
-        blocks.extend(listings(all, result).into_iter().map(Block::Code));
-        let runs = wording::advised(all, result)
-            .into_iter()
-            .filter_map(|it| it.runs.last().filter(|_| !all.is_published));
-        blocks.extend(runs.map(|it| Block::Text(vec![link("A run with the change", &it.dir)])));
+        blocks.extend(logs_of_failed_start(all, result).cloned().map(Block::Code));
+        if all.is_legacy() {
+            blocks.extend(legacy::blocks_of_changes(all, result));
+        }
     }
     blocks.extend([
         Block::Section("How long writes stop".to_owned()),
@@ -176,6 +267,10 @@ pub fn pages(all: &Assessment) -> [String; 2] {
         )
     });
     let has_only_warnings = all.exit() == Exit::Passed && wording::count_warnings(all) > 0;
+    let mut sentence = wording::totals(all) + ".";
+    if let [set] = &all.change_sets[..] {
+        sentence += &format!(" {}", set.headline(all));
+    }
     let document = Document {
         style: if has_only_warnings {
             "warn"
@@ -189,10 +284,10 @@ pub fn pages(all: &Assessment) -> [String; 2] {
             _ => "inconclusive",
         },
         subject: format!("assessment of {}", wording::subject(all)),
-        sentence: wording::totals(all) + ".",
+        sentence,
         blocks: blocks(all),
         remarks: remarks(all),
-        appendix: Vec::from_iter(notes),
+        appendix: notes.into_iter().chain(names_for_known(all)).collect(),
         settings: format!(
             "schism assess {}; started {}, took {}.",
             all.options.join(" "),
@@ -208,35 +303,4 @@ pub fn pages(all: &Assessment) -> [String; 2] {
 pub fn write_reports(dir: &Path, all: &Assessment) {
     write_pages(dir, pages(all)).unwrap_or_else(output::warning);
     summary::update(dir, all);
-}
-
-pub fn print(dir: &Path, all: &Assessment) {
-    let mut text = format!("\n{}: {}\n\n", wording::subject(all), wording::totals(all));
-    text += &wording::line(all, wording::COLUMNS.map(str::to_owned));
-    text += "\n";
-    for result in shown(all) {
-        text += &wording::lines(all, result);
-        text += "\n";
-    }
-    for (result, title) in at_risk(all) {
-        let facts = labelled_lines(&wording::facts_of_risk(all, result));
-        let listings = listings(all, result);
-        let lines = facts
-            .lines()
-            .chain(listings.iter().flat_map(|it| it.lines()));
-        text += &format!(
-            "\n{title}.\n{}",
-            String::from_iter(lines.map(|it| format!("  {it}\n")))
-        );
-    }
-    text += &format!(
-        "\n{}",
-        labelled_lines(&[wording::margins(all), remarks(all)].concat())
-    );
-    if !all.notes.is_empty() {
-        text += "The report lists what the tested copy replaced, left out or assumed.\n";
-    }
-    output::line(report::printable(
-        &(text + &display_path(&dir.join("index.html"))),
-    ));
 }

@@ -10,7 +10,7 @@ use report::results::is_suite;
 use serde::{Deserialize, Serialize};
 
 use super::sample::Sample;
-use crate::definitions::configuration::{Note, ShownChange};
+use crate::definitions::configuration::{Note, Risk, Safeguard, ShownChange};
 use crate::definitions::events::Event;
 use crate::runner::store::{Head, Record};
 
@@ -44,12 +44,16 @@ pub struct Assessment {
     /// may have any text.
     #[serde(default)]
     pub withholds_values: bool,
-    /// Whether its pages mark and count warnings. Those of 0.5.0 do not, and `verify` renders them again.
+    /// Whether its pages count warnings, and advise one set of changes. Those of 0.5.0 do not, and
+    /// `verify` renders them again.
     #[serde(default)]
     pub counts_warnings: bool,
     /// The first has no fault, and shows whether the cluster works at all.
     pub events: Vec<EventResult>,
     pub margins: Vec<Margin>,
+    /// The result of the search for changes. Merged shards have one each.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub change_sets: Vec<ChangeSet>,
 }
 
 #[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
@@ -69,14 +73,62 @@ pub struct EventResult {
     /// Whether another shard has it.
     pub is_elsewhere: bool,
     pub runs: Vec<Sample>,
-    /// The changes that were tried against its risks; `None` until that search has ended.
+    /// Its runs with changes; `None` if it has none.
     pub changes: Option<Vec<TriedChange>>,
 }
 
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub struct TriedChange {
+    /// All changes of these runs together.
     pub advice: Advice,
+    #[serde(default)]
+    pub variant: Variant,
     pub runs: Vec<Sample>,
+}
+
+/// How the runs of an event differ from those of the user's cluster.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Variant {
+    /// The instruction of each change, sorted.
+    pub changes: Vec<String>,
+    /// The length of an election by which the faults are timed, if it is not that of these settings. A
+    /// change of the timeouts would otherwise be compared under a shorter or longer fault.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub election_ms: Option<u64>,
+}
+
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub struct ChangeSet {
+    /// The ids of the events that the search covered.
+    pub events: Vec<String>,
+    pub changes: Vec<AdvisedChange>,
+    /// The changes that also help, on top of the set, but are not advised.
+    pub alternatives: Vec<AdvisedChange>,
+    /// Whether the search needs no further run.
+    pub is_complete: bool,
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+pub struct AdvisedChange {
+    pub advice: Advice,
+    pub weakens: Option<Safeguard>,
+    /// What it helped against. It was confirmed against the first.
+    pub problems: Vec<Problem>,
+    /// The runs that were compared for that.
+    pub without: Variant,
+    pub with: Variant,
+    /// How many comparisons could have confirmed a change at that step of the search.
+    pub comparisons: usize,
+}
+
+/// One risk of one event.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Problem {
+    /// The event's id.
+    pub event: String,
+    pub risk: Risk,
+    /// The index of the event's target with which it showed.
+    pub target: usize,
 }
 
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -89,9 +141,9 @@ pub struct Advice {
     pub diff: String,
     #[serde(default)]
     pub changes: Vec<ShownChange>,
-    /// Where its changes are among [`Subject::possible_changes`](super::subject::Subject::possible_changes).
-    #[serde(default)]
-    pub change_numbers: Vec<usize>,
+    /// The options with which an assessment tests the parts that no file holds, such as `--servers 3`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub options: Vec<String>,
 }
 
 #[derive(Clone, Serialize, Deserialize)]
@@ -110,7 +162,72 @@ pub enum Delay {
     DiskSync,
 }
 
+impl Variant {
+    /// These changes, with the faults timed by their own timeouts.
+    pub fn of<'a>(changes: impl IntoIterator<Item = &'a String>) -> Variant {
+        let mut changes = Vec::from_iter(changes.into_iter().cloned());
+        changes.sort();
+        Variant {
+            changes,
+            election_ms: None,
+        }
+    }
+}
+
+impl EventResult {
+    pub fn runs_of(&self, variant: &Variant) -> &[Sample] {
+        if *variant == Variant::default() {
+            return &self.runs;
+        }
+        let mut all = self.changes.iter().flatten();
+        let tried = all.find(|tried| tried.variant == *variant);
+        tried.map_or(&[], |tried| &tried.runs)
+    }
+
+    /// The event as an assessment of the changed cluster would have it.
+    pub fn with_variant(&self, variant: &Variant) -> EventResult {
+        EventResult {
+            event: self.event.clone(),
+            runs: self.runs_of(variant).to_vec(),
+            ..EventResult::default()
+        }
+    }
+
+    /// `advice` describes the variant's changes.
+    pub fn add_run(&mut self, variant: &Variant, advice: impl FnOnce() -> Advice, run: Sample) {
+        if *variant == Variant::default() {
+            return self.runs.push(run);
+        }
+        let all = self.changes.get_or_insert_default();
+        match all.iter_mut().find(|tried| tried.variant == *variant) {
+            Some(tried) => tried.runs.push(run),
+            None => all.push(TriedChange {
+                advice: advice(),
+                variant: variant.clone(),
+                runs: vec![run],
+            }),
+        }
+    }
+}
+
+impl ChangeSet {
+    /// The runs with all of its changes, and with `extra`.
+    pub fn variant(&self, extra: Option<&AdvisedChange>) -> Variant {
+        let all = self.changes.iter().chain(extra);
+        Variant::of(all.map(|change| &change.advice.about))
+    }
+}
+
 impl Assessment {
+    pub fn event(&self, id: &str) -> Option<&EventResult> {
+        self.events.iter().find(|result| result.event.id == id)
+    }
+
+    /// Whether schism 0.5.0 stored it.
+    pub fn is_legacy(&self) -> bool {
+        !self.counts_warnings
+    }
+
     pub fn samples(&self) -> impl Iterator<Item = &Sample> {
         let changes = self
             .events

@@ -5,12 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use checkers::impact::{Outage, Resumed};
 use report::result::{Exit, Known, Outcome};
 
-use super::record::{Assessment, EventResult, Targets, TriedChange};
+use super::record::{Assessment, EventResult, Targets};
 use super::sample::{LOSS, Sample};
 use crate::definitions::configuration::{NoteKind, Risk};
 use crate::definitions::events::{Event, Writes};
 
-/// An event that varies, is near a target or is undecided has this many runs, and so has a change that is confirmed.
+/// An event that varies, is near a target or is undecided has this many runs.
 pub const RUNS: usize = 3;
 /// An outage is near its target if it is longer than this share of it.
 const NEAR: f64 = 0.6;
@@ -19,7 +19,7 @@ const BUSY_SLACK_MS: u64 = 1000;
 
 /// How strongly one run shows a risk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Sign {
+pub(super) enum Sign {
     /// The measurement cannot tell.
     Doubtful,
     /// The host may be the cause, so a second run must agree.
@@ -40,6 +40,10 @@ impl Sample {
         self.impact.as_ref()?.worst_outage()
     }
 
+    pub fn never_resumed(&self) -> bool {
+        self.outage().is_some_and(|it| it.resumed == Resumed::Never)
+    }
+
     /// If a busy host kept the run from a verdict, a second such run proves no more than the first.
     fn sign_of_stall(&self) -> Sign {
         match !self.has_verdict() && self.impact.as_ref().is_none_or(|it| it.busy_host) {
@@ -58,7 +62,7 @@ impl Sample {
 }
 
 impl Targets {
-    fn signs(self, event: &Event, run: &Sample) -> BTreeMap<Risk, Sign> {
+    pub(super) fn signs(self, event: &Event, run: &Sample) -> BTreeMap<Risk, Sign> {
         let impact = run.impact.clone().unwrap_or_default();
         let lost = impact.lost_writes.unwrap_or(0);
         let mut signs = BTreeMap::from_iter(self.sign_of_outage(event, run));
@@ -117,9 +121,12 @@ impl Targets {
         } else {
             Sign::Certain
         };
-        let least_ms = outage
-            .ms
-            .saturating_sub(outage.precision_ms + BUSY_SLACK_MS * u64::from(is_busy));
+        let slack_ms = if is_busy {
+            BUSY_SLACK_MS
+        } else {
+            run.impact.as_ref()?.host_delay_ms.unwrap_or(0)
+        };
+        let least_ms = outage.ms.saturating_sub(outage.precision_ms + slack_ms);
         match (outage.resumed, event.writes) {
             // A pass shows a recovery, so the host may merely have delayed the last writes.
             (Resumed::Never, _) if is_busy && run.outcome == Outcome::Passed => {
@@ -168,7 +175,7 @@ impl Targets {
     }
 
     /// A target that a run could not measure is not met.
-    fn is_measured(self, event: &Event, run: &Sample) -> bool {
+    pub(super) fn is_measured(self, event: &Event, run: &Sample) -> bool {
         let needs_outage = self.outage_ms_max.is_some() || event.writes == Writes::Resume;
         let lacks_outage = needs_outage && run.outage().is_none();
         let lacks_loss = (self.lost_writes_max.is_some() || self.lost_ms_max.is_some())
@@ -195,78 +202,34 @@ impl Targets {
         })
     }
 
-    pub fn needs_another_run(self, event: &Event, runs: &[Sample]) -> bool {
-        if runs.len() < event.target_count() {
-            return true;
+    /// The index of the target of each run that the event still needs, as far as these runs tell. Each
+    /// target is tried once, and repeats go to the one that went worst.
+    pub fn missing_runs(self, event: &Event, runs: &[Sample]) -> Vec<usize> {
+        let is_untried = |target: &usize| runs.iter().all(|run| run.target() != *target);
+        let untried = Vec::from_iter((0..event.target_count()).filter(is_untried));
+        if runs.is_empty() && event.varies() && untried.len() == 1 {
+            return vec![0; RUNS];
+        } else if !untried.is_empty() {
+            return untried;
         }
-        runs.len() < RUNS
-            && match self.status(event, runs) {
-                Status::Undecided => true,
-                Status::Met => event.varies() || runs.iter().any(|run| self.is_near(event, run)),
-                Status::AtRisk(_) | Status::NotTried => false,
+        let left = RUNS.saturating_sub(runs.len());
+        let count = match self.status(event, runs) {
+            Status::Undecided => left.min(1),
+            Status::Met if event.varies() || runs.iter().any(|run| self.is_near(event, run)) => {
+                left
             }
+            _ => 0,
+        };
+        vec![self.worst_target(event, runs); count]
     }
 
-    /// The event as its next run without a change has it. The first runs try each of its targets once.
-    pub fn next_event(self, result: &EventResult) -> Event {
-        match result.runs.len().checked_sub(result.event.target_count()) {
-            Some(repeats) => self.repeated_event(result, repeats),
-            None => result.event.with_target(result.runs.len()),
-        }
-    }
-
-    /// The event for the run that follows `earlier` repetitions, or runs with a change. Those take turns
-    /// among the targets that went worst, because a run with a harmless target would confirm any change.
-    pub fn repeated_event(self, result: &EventResult, earlier: usize) -> Event {
-        let event = &result.event;
-        let concern = |run: &Sample| {
-            let is_unclear = !self.is_measured(event, run) || self.is_near(event, run);
+    pub(super) fn worst_target(self, event: &Event, runs: &[Sample]) -> usize {
+        let concern = |run: &&Sample| {
             let has_sign = !self.signs(event, run).is_empty();
-            (has_sign, has_sign || is_unclear)
+            let is_unclear = !self.is_measured(event, run) || self.is_near(event, run);
+            (has_sign, is_unclear, !run.has_second_target)
         };
-        let concerns = Vec::from_iter(result.runs.iter().take(event.target_count()).map(concern));
-        let worst = concerns.iter().max();
-        let targets =
-            Vec::from_iter((0..concerns.len()).filter(|&at| Some(&concerns[at]) == worst));
-        event.with_target(targets.into_iter().cycle().nth(earlier).unwrap_or(0))
-    }
-
-    /// The risks of an event that no run with a change shows. There are none if the change brings a
-    /// risk of its own, or more than one run has no verdict. Such a run counts neither for nor against it.
-    pub fn removed_by(self, result: &EventResult, changed: &[Sample]) -> BTreeSet<Risk> {
-        let Status::AtRisk(mut risks) = self.status(&result.event, &result.runs) else {
-            return BTreeSet::new();
-        };
-        let left = BTreeSet::from_iter(
-            changed
-                .iter()
-                .flat_map(|it| self.signs(&result.event, it).into_keys()),
-        );
-        let is_sound = left.is_subset(&risks)
-            && self.count_measured(&result.event, changed) + 1 >= changed.len();
-        risks.retain(|it| is_sound && !left.contains(it));
-        risks
-    }
-
-    /// How many runs with a change confirm it: so many that the risk would have shown about three times.
-    /// `None` unless it has shown twice without the change.
-    pub fn runs_to_confirm(self, result: &EventResult, risk: Risk) -> Option<usize> {
-        let hits = result
-            .runs
-            .iter()
-            .filter(|it| self.shows(&result.event, it, risk))
-            .count();
-        (hits > 1).then(|| (RUNS * result.runs.len()).div_ceil(hits))
-    }
-
-    /// The risks whose removal by a change is confirmed.
-    pub fn confirmed(self, result: &EventResult, change: &TriedChange) -> BTreeSet<Risk> {
-        let mut risks = self.removed_by(result, &change.runs);
-        risks.retain(|&it| {
-            self.runs_to_confirm(result, it)
-                .is_some_and(|runs| self.count_measured(&result.event, &change.runs) >= runs)
-        });
-        risks
+        runs.iter().max_by_key(concern).map_or(0, Sample::target)
     }
 }
 
@@ -296,12 +259,13 @@ impl Assessment {
 
     /// An entry of `--known`, if each risk of the event has one.
     pub fn known_entry(&self, result: &EventResult) -> Option<&Known> {
-        let entry = |risk| {
-            self.known
-                .iter()
-                .find(|it| it.fingerprint == fingerprint(&result.event, risk))
-        };
+        let entry = |risk| self.known_risk(&result.event, risk);
         Option::<Vec<_>>::from_iter(self.risks(result).into_iter().map(entry))?.pop()
+    }
+
+    pub fn known_risk(&self, event: &Event, risk: Risk) -> Option<&Known> {
+        let name = fingerprint(event, risk);
+        self.known.iter().find(|known| known.fingerprint == name)
     }
 
     pub fn has_new_risk(&self, result: &EventResult) -> bool {
@@ -311,8 +275,15 @@ impl Assessment {
     /// The reason of a failed start that no change has explained. The copy may be at fault, so it is no risk.
     pub fn unexplained_start(&self) -> Option<&String> {
         let first = &self.events[0];
-        let mut changes = first.changes.iter().flatten();
-        let is_explained = changes.any(|it| !self.targets.confirmed(first, it).is_empty());
+        let is_explained = if self.is_legacy() {
+            let mut changes = first.changes.iter().flatten();
+            changes.any(|change| !self.targets.confirmed(first, change).is_empty())
+        } else {
+            // Nothing else is tried on a cluster that does not start.
+            let sets = self.change_sets.iter();
+            let mut changes = sets.flat_map(|set| set.changes.iter().chain(&set.alternatives));
+            changes.any(|change| self.is_confirmed(change))
+        };
         first
             .runs
             .iter()
@@ -372,7 +343,7 @@ mod tests {
         let loss = json!({ "property": "lost-writes", "fingerprint": "", "documented": has("documented").then_some("") });
         let sample = json!({
             "dir": "runs/a", "sentence": "", "version": "", "had_leader": true, "was_untouched": has("untouched"),
-            "has_failed_recovery": has("stuck"),
+            "has_failed_recovery": has("stuck"), "has_second_target": has("second"),
             "outcome": if has("lost") { "violation" } else if has("open") { "inconclusive" } else { "passed" },
             "violations": Vec::from_iter(has("lost").then_some(loss)),
             "impact": {
@@ -507,11 +478,12 @@ mod tests {
             assert_eq!(targets.status(&it.event, &it.runs), expected, "{runs}");
         }
         let near = result(Resume, "during-fault 2500");
-        assert!(strict.needs_another_run(&near.event, &near.runs));
-        assert!(!none.needs_another_run(&near.event, &near.runs));
+        assert_eq!(strict.missing_runs(&near.event, &near.runs), [0, 0]);
+        assert!(none.missing_runs(&near.event, &near.runs).is_empty());
         let mut racing = near;
         racing.event.varies_in.push("some".to_owned());
-        assert!(none.needs_another_run(&racing.event, &racing.runs));
+        assert_eq!(none.missing_runs(&racing.event, &racing.runs), [0, 0]);
+        assert_eq!(none.missing_runs(&racing.event, &[]), [0, 0, 0]);
     }
 
     #[test]
@@ -535,36 +507,18 @@ mod tests {
     }
 
     #[test]
-    fn each_target_is_tried_and_those_with_a_risk_are_repeated() {
-        let targets = Targets::default();
-        let with_runs = |runs: &str| {
-            let mut it = result(Writes::Resume, runs);
-            it.event.faults[0].insert("target".to_owned(), "leader".into());
-            it.event.second_target = Some("follower".to_owned());
-            it
-        };
-        let target = |event: Event| event.faults[0]["target"].as_str().unwrap().to_owned();
-        let first = with_runs("after-repair 9000");
-        assert!(targets.needs_another_run(&first.event, &first.runs));
-        assert_eq!(target(targets.next_event(&first)), "follower");
+    fn each_target_is_tried_and_the_one_that_went_worst_is_repeated() {
         for (runs, expected) in [
-            ("after-repair 9000, during-fault 1", ["leader", "leader"]),
-            (
-                "during-fault 1, during-fault 1 lost",
-                ["follower", "follower"],
-            ),
-            (
-                "during-fault 1, during-fault 1 open",
-                ["follower", "follower"],
-            ),
-            (
-                "after-repair 9000, during-fault 1 lost",
-                ["leader", "follower"],
-            ),
+            ("after-repair 9000", &[1][..]),
+            ("during-fault 1 second", &[0]),
+            ("during-fault 1, during-fault 1 second", &[]),
+            ("during-fault 1, during-fault 1 open second", &[1]),
+            ("during-fault 1 second, after-repair 9000 busy", &[0]),
         ] {
-            let it = with_runs(runs);
-            let repeated = [0, 1].map(|earlier| target(targets.repeated_event(&it, earlier)));
-            assert_eq!(repeated, expected, "{runs}");
+            let mut it = result(Writes::Resume, runs);
+            it.event.second_target = Some("follower".to_owned());
+            let missing = Targets::default().missing_runs(&it.event, &it.runs);
+            assert_eq!(missing, expected, "{runs}");
         }
     }
 
@@ -580,33 +534,6 @@ mod tests {
                 Targets::default().status(&unseen.event, &unseen.runs),
                 expected
             );
-        }
-    }
-
-    #[test]
-    fn a_change_is_confirmed_only_by_repeated_runs_on_both_sides() {
-        let runs = |words: &str| {
-            Vec::from_iter(words.split(' ').map(|it| format!("during-fault 1 {it}"))).join(", ")
-        };
-        for (without, with, expected) in [
-            ("lost lost", "ok ok ok", true),
-            ("lost", "ok ok ok", false),
-            ("lost lost", "ok ok", false),
-            ("lost lost", "ok ok lost", false),
-            ("lost lost", "ok ok open", false),
-            ("lost lost", "ok open ok ok", true),
-            ("lost lost", "ok open ok open ok", false),
-            ("lost lost", "ok ok two", false),
-            ("lost ok ok lost", "ok ok ok", false),
-            ("lost ok ok lost", "ok ok ok ok ok ok", true),
-        ] {
-            let change = TriedChange {
-                runs: result(Writes::Stop, &runs(with)).runs,
-                ..TriedChange::default()
-            };
-            let confirmed =
-                Targets::default().confirmed(&result(Writes::Stop, &runs(without)), &change);
-            assert_eq!(!confirmed.is_empty(), expected, "{without}; {with}");
         }
     }
 }

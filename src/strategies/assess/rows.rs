@@ -7,7 +7,7 @@ use report::results::short_id;
 
 use super::record::{Assessment, EventResult};
 use super::risks::{Status, fingerprint};
-use super::{page, wording};
+use super::{page, terminal, wording};
 use crate::base::error::Failure;
 use crate::runner::shards::Shards;
 use crate::runner::store::{self, copy_tree};
@@ -79,6 +79,7 @@ impl Summarized for Assessment {
             is_merged: true,
             withholds_values: found.iter().all(|(_, shard)| shard.withholds_values),
             margins: Vec::new(),
+            change_sets: Vec::new(),
             ..found[0].1.clone()
         };
         for result in &mut merged.events {
@@ -107,6 +108,7 @@ impl Summarized for Assessment {
             }
             merged.known.retain(|it| shard.known.contains(it));
             merged.margins.extend(shard.margins);
+            merged.change_sets.extend(shard.change_sets);
             for (all, own) in merged
                 .events
                 .iter_mut()
@@ -122,7 +124,7 @@ impl Summarized for Assessment {
         }
         store::save(&dir, &merged)?;
         page::write_reports(&dir, &merged);
-        page::print(&dir, &merged);
+        terminal::print(&dir, &merged);
         Ok((dir, merged))
     }
 }

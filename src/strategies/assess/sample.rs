@@ -34,6 +34,12 @@ pub struct Sample {
     /// Whether a server refused to run on the data that a fault left it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub refusal: Option<Refusal>,
+    /// Whether the event had its second target.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_second_target: bool,
+    /// The lines with which the servers explained a failure.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub logged: Vec<String>,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -101,7 +107,14 @@ impl Sample {
                 .is_some_and(|it| checkers::leaders::views(it).any(|view| view.is_claim())),
             was_untouched: result.outcome == Outcome::Inconclusive
                 && history.is_some_and(has_misplaced_fault),
+            has_second_target: false,
+            logged: Vec::new(),
         }
+    }
+
+    /// The index of the event's target.
+    pub fn target(&self) -> usize {
+        usize::from(self.has_second_target)
     }
 
     pub fn has_verdict(&self) -> bool {

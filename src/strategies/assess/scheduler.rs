@@ -1,19 +1,23 @@
-//! The strategy of an assessment: a run without faults, then the events, their remedies and the margins.
+//! The strategy of an assessment: starts the runs that the search asks for, and then finds the margins.
 
 use std::cmp::Reverse;
-use std::collections::BTreeSet;
 use std::path::Path;
+use std::time::Duration;
 
 use futures_util::FutureExt;
 use report::result::Outcome;
-use report::results::read_result;
+use report::results::{digest_of, read_result};
 
+use super::candidates::{Candidate, SubjectCatalogue};
 use super::experiments::{Experiments, Stopped};
-use super::record::{Assessment, Delay, EventResult, Margin};
+use super::progress::Progress;
+use super::record::{Assessment, Delay, EventResult, Margin, Variant};
 use super::risks::{RUNS, Status};
-use super::subject::{Modification, Subject};
-use super::{page, wording};
-use crate::definitions::configuration::Risk;
+use super::sample::Sample;
+use super::search::{self, Plan, Series, WantedRun};
+use super::subject::{Modification, Subject, timed_by};
+use super::{page, terminal};
+use crate::definitions::configuration::Change;
 use crate::definitions::events::Event;
 use crate::runner::progress::{format_minutes, say};
 use crate::runner::{AtDeadline, Runner, Strategy, Task, store};
@@ -25,41 +29,50 @@ pub struct Extras {
     pub finds_margins: bool,
 }
 
+/// The result is `None` if the assessment stopped first.
 enum Done {
-    Event(usize, EventResult),
+    Run(String, Option<Box<Sample>>),
     Margin(Option<Margin>),
+}
+
+struct Running {
+    wanted: WantedRun,
+    /// Its directory, relative to the assessment.
+    place: String,
+    started: Duration,
 }
 
 struct Scheduler<'r> {
     experiments: Experiments<'r>,
+    catalogue: SubjectCatalogue<'r>,
     assessment: &'r mut Assessment,
     extras: Extras,
     /// The indices of the events with faults, the slowest first, so that no long run begins last.
     order: Vec<usize>,
-    /// The indices of the events that have a task in progress.
-    busy: BTreeSet<usize>,
+    plan: Plan,
+    running: Vec<Running>,
+    /// The most runs that have executed at once, and the length of each that has ended.
+    width: usize,
+    lengths: Vec<Duration>,
     delays: Vec<Delay>,
     earlier_ms: u64,
 }
 
+/// Returns the edits of the user's files that the assessment advises, beside the first error.
 pub async fn run(
     subject: &Subject,
     assessment: &mut Assessment,
     dir: &Path,
     extras: Extras,
     runner: &Runner,
-) -> anyhow::Result<()> {
+) -> (Vec<Change>, anyhow::Result<()>) {
     assessment.unfinished =
         Some("it is still running, or was killed; `--resume` continues".to_owned());
-    // A failure of the harness gets another run. Those with a verdict are read again.
+    // A failure of the harness gets another run.
     for result in &mut assessment.events {
-        if result
-            .runs
-            .iter()
-            .any(|it| it.outcome == Outcome::HarnessFailed)
-        {
-            result.runs.clear();
-            result.changes = None;
+        let tried = result.changes.iter_mut().flatten();
+        for runs in tried.map(|tried| &mut tried.runs).chain([&mut result.runs]) {
+            runs.retain(|run| run.outcome != Outcome::HarnessFailed);
         }
     }
     let mut delays = Delay::ALL.to_vec();
@@ -73,21 +86,30 @@ pub async fn run(
             subject,
             dir,
         },
+        catalogue: SubjectCatalogue::new(subject),
         earlier_ms: assessment.spent_ms,
         order: slowest_first(subject, &assessment.events),
         assessment,
         extras,
-        busy: BTreeSet::new(),
+        plan: Plan::default(),
+        running: Vec::new(),
+        width: 1,
+        lengths: Vec::new(),
         delays,
     };
+    scheduler.update_plan();
     let result = runner.drive(&mut scheduler).await;
-    let has_more = scheduler.next_event().is_some() || scheduler.assessment.margins.len() < margins;
+    let has_more =
+        !scheduler.plan.wanted.is_empty() || scheduler.assessment.margins.len() < margins;
     let is_cut_short = result.is_err() || has_more && runner.has_cancelled(AtDeadline::Cancel);
     scheduler.assessment.unfinished =
         is_cut_short.then(|| "it was stopped; `--resume` continues".to_owned());
     let saved = scheduler.save();
     scheduler.write_reports();
-    result.and(saved)
+    let mut steps = scheduler.plan.steps;
+    steps.retain(|step| step.is_confirmed);
+    let advised = Candidate::combined(&search::candidates_of(&steps));
+    (advised.change.settings, result.and(saved))
 }
 
 fn slowest_first(subject: &Subject, events: &[EventResult]) -> Vec<usize> {
@@ -112,35 +134,90 @@ fn unless_stopped<T>(result: anyhow::Result<T>) -> anyhow::Result<Option<T>> {
         .or_else(|error| error.downcast::<Stopped>().map(|_| None))
 }
 
+/// What the directories of its runs are called, before their numbers.
+fn name_of(series: &Series) -> String {
+    let mut name = series.event.clone();
+    if series.target > 0 {
+        name += "-other";
+    }
+    if series.variant != Variant::default() {
+        let variant = serde_json::json!(series.variant).to_string();
+        name += &format!("-{:.8}", digest_of(variant.as_bytes()));
+    }
+    name
+}
+
 impl Scheduler<'_> {
-    fn needs_run(&self, result: &EventResult) -> bool {
-        self.assessment.status(result) != Status::NotTried
-            && self
-                .assessment
-                .targets
-                .needs_another_run(&result.event, &result.runs)
-    }
-
-    fn does_cluster_work(&self) -> bool {
-        let first = &self.assessment.events[0];
-        !self.needs_run(first)
-            && first.runs.iter().any(|it| it.has_verdict())
-            && !self.assessment.risks(first).contains(&Risk::NoStart)
-    }
-
-    fn next_event(&self) -> Option<usize> {
-        let events = &self.assessment.events;
-        let mut order = vec![0];
-        if self.does_cluster_work() {
-            order.extend(&self.order);
+    fn update_plan(&mut self) {
+        let tries_remedies = self.extras.tries_remedies;
+        self.plan = search::plan(
+            self.assessment,
+            &self.catalogue,
+            &self.order,
+            tries_remedies,
+        );
+        if tries_remedies {
+            let describe = |candidate: &Candidate| self.experiments.subject.advice(candidate);
+            let set = self.plan.change_set(self.assessment, describe);
+            self.assessment.change_sets = Vec::from_iter(set);
         }
-        let mut free = order.into_iter().filter(|at| !self.busy.contains(at));
-        let needs_advice = |it: &EventResult| {
-            self.extras.tries_remedies && it.changes.is_none() && self.assessment.has_new_risk(it)
+    }
+
+    /// The wanted runs that have not started.
+    fn waiting(&self) -> impl Iterator<Item = &WantedRun> {
+        self.plan.wanted.iter().filter(|wanted| {
+            let running = self.running.iter();
+            wanted.position
+                >= running
+                    .filter(|it| it.wanted.series == wanted.series)
+                    .count()
+        })
+    }
+
+    /// The first directory of the series that no other run has. An earlier command may have left a run there.
+    fn free_place(&self, series: &Series) -> String {
+        let name = name_of(series);
+        let is_free = |place: &String| {
+            self.assessment.samples().all(|run| run.dir != *place)
+                && self.running.iter().all(|run| run.place != *place)
         };
-        free.clone()
-            .find(|&at| self.needs_run(&events[at]))
-            .or_else(|| free.find(|&at| needs_advice(&events[at])))
+        let mut places = (1..=u32::MAX).map(|number| format!("runs/{name}-{number}"));
+        places.find(is_free).expect("there are fewer runs")
+    }
+
+    fn index_of(&self, series: &Series) -> usize {
+        let mut events = self.assessment.events.iter();
+        let index = events.position(|result| result.event.id == series.event);
+        index.expect("the search names only events of the assessment")
+    }
+
+    fn record_run(&mut self, wanted: &WantedRun, mut run: Sample) -> anyhow::Result<()> {
+        let index = self.index_of(&wanted.series);
+        let targets = self.assessment.targets;
+        let result = &mut self.assessment.events[index];
+        let is_row_complete =
+            |result: &EventResult| targets.missing_runs(&result.event, &result.runs).is_empty();
+        let was_complete = is_row_complete(result);
+        run.has_second_target = wanted.series.target > 0;
+        let advice = || {
+            self.experiments
+                .subject
+                .advice(&Candidate::combined(&wanted.set))
+        };
+        result.add_run(&wanted.series.variant, advice, run);
+        let result = &self.assessment.events[index];
+        if !was_complete && is_row_complete(result) {
+            if index == 0 && self.assessment.status(result) == Status::Met {
+                say("The cluster works. Each row below is a failure that it went through.");
+            } else {
+                say(&terminal::row_while_running(self.assessment, result));
+            }
+            if index == 0 {
+                self.learn_from_first_run()?;
+            }
+        }
+        self.update_plan();
+        Ok(())
     }
 
     /// Takes the version from the run without faults, compares its settings, and leaves out what needs a leader
@@ -176,6 +253,18 @@ impl Scheduler<'_> {
         }
         Ok(())
     }
+
+    /// The mean length of the runs with faults, or a guess from the plan until one has ended.
+    fn usual_length(&self) -> Duration {
+        if let [_start, with_faults @ ..] = &self.lengths[..]
+            && !with_faults.is_empty()
+        {
+            return with_faults.iter().sum::<Duration>() / with_faults.len() as u32;
+        }
+        let timing = self.experiments.subject.base.timing();
+        let election = Duration::from_nanos(timing.election_timeout_ns.unwrap_or(0));
+        self.lengths.first().copied().unwrap_or_default() + election
+    }
 }
 
 impl<'r> Strategy<'r> for Scheduler<'r> {
@@ -183,25 +272,33 @@ impl<'r> Strategy<'r> for Scheduler<'r> {
 
     fn next(&mut self) -> anyhow::Result<Option<Task<'r, Done>>> {
         let experiments = self.experiments;
-        let Some(index) = self.next_event() else {
-            let works = self.does_cluster_work();
+        let Some(wanted) = self.waiting().next().cloned() else {
             let margin = |delay| {
                 experiments
                     .margin(delay)
                     .map(|it| unless_stopped(it).map(Done::Margin))
                     .boxed_local()
             };
-            return Ok(self.delays.pop_if(|_| works).map(margin));
+            return Ok(self.delays.pop_if(|_| self.plan.works).map(margin));
         };
-        self.busy.insert(index);
-        let mut result = self.assessment.events[index].clone();
-        let needs_run = self.needs_run(&result);
+        let series = &wanted.series;
+        let result = &self.assessment.events[self.index_of(series)];
+        let mut event = result.event.with_target(series.target);
+        if let Some(election_ms) = series.variant.election_ms {
+            event = timed_by(&event, election_ms);
+        }
+        let change = Candidate::combined(&wanted.set).change;
+        let cell = experiments.subject.cell(&event, &change)?;
+        let place = self.free_place(series);
+        self.running.push(Running {
+            wanted,
+            place: place.clone(),
+            started: experiments.runner.elapsed(),
+        });
+        self.width = self.width.max(self.running.len());
         let task = async move {
-            unless_stopped(match needs_run {
-                true => experiments.repeat(&mut result).await,
-                false => experiments.advise(&mut result).await,
-            })?;
-            Ok(Done::Event(index, result))
+            let run = unless_stopped(experiments.run(&cell, &place).await)?;
+            Ok(Done::Run(place, run.map(Box::new)))
         };
         Ok(Some(task.boxed_local()))
     }
@@ -212,14 +309,12 @@ impl<'r> Strategy<'r> for Scheduler<'r> {
                 self.assessment.margins.extend(margin);
                 self.assessment.margins.sort_by_key(|it| it.delay);
             }
-            Done::Event(index, result) => {
-                self.busy.remove(&index);
-                if !self.needs_run(&result) {
-                    say(&wording::lines(self.assessment, &result));
-                }
-                self.assessment.events[index] = result;
-                if index == 0 {
-                    self.learn_from_first_run()?;
+            Done::Run(place, run) => {
+                let ended = self.running.extract_if(.., |it| it.place == place).next();
+                if let (Some(ended), Some(run)) = (ended, run) {
+                    let length = self.experiments.runner.elapsed() - ended.started;
+                    self.lengths.push(length);
+                    self.record_run(&ended.wanted, *run)?;
                 }
             }
         }
@@ -237,19 +332,24 @@ impl<'r> Strategy<'r> for Scheduler<'r> {
     }
 
     fn status(&self) -> Option<String> {
-        let time = format_minutes(self.experiments.runner.elapsed().as_millis() as u64);
-        Some(
-            match self
-                .assessment
-                .events
-                .iter()
-                .filter(|it| self.needs_run(it))
-                .count()
-            {
-                0 if self.busy.is_empty() => format!("{time} · measuring the margins"),
-                0 => format!("{time} · trying remedies"),
-                left => format!("{time} · {} to go", report::plural(left as u64, "event")),
-            },
-        )
+        let elapsed = self.experiments.runner.elapsed();
+        if self.running.is_empty() {
+            let time = format_minutes(elapsed.as_millis() as u64);
+            let has_margins = self.plan.wanted.is_empty() && self.extras.finds_margins;
+            return has_margins.then(|| format!("{time} · measuring the margins"));
+        }
+        let running = self.running.iter();
+        let progress = Progress {
+            elapsed,
+            stage: self.plan.stage,
+            running: running
+                .map(|run| (&*run.wanted.series.event, elapsed - run.started))
+                .collect(),
+            waiting: self.waiting().count(),
+            usual_length: self.usual_length(),
+            width: self.width,
+            table_runs: self.order.len(),
+        };
+        Some(progress.line())
     }
 }

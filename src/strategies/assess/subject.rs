@@ -3,17 +3,20 @@
 use std::path::Path;
 use std::time::Duration;
 
-use anyhow::{anyhow, bail};
+use anyhow::{anyhow, bail, ensure};
 use cluster::{Backend, Machine};
 use params::{SECOND, exact_ns};
 use report::results::digest_of;
 use systems::init::{self, Files};
+use systems::software::VERSION;
 use tempfile::TempDir;
-use toml::Table;
+use toml::{Table, Value};
 
 use super::record::Targets;
 use crate::definitions::configuration::withheld::Withheld;
-use crate::definitions::configuration::{Change, Configuration, ExpectedSettings, Layout};
+use crate::definitions::configuration::{
+    Change, Configuration, ExpectedSettings, Layout, SystemCopy,
+};
 use crate::definitions::events::{Event, Writes, server_names};
 use crate::definitions::machines;
 use crate::definitions::suite::{self, Cell};
@@ -36,6 +39,8 @@ pub struct Subject {
     pub attacher: Option<Attacher>,
     pub machines: Vec<Machine>,
     pub targets: Targets,
+    /// What the servers report as their version.
+    pub version: String,
     /// Holds the generated system directories. Each run keeps a copy of its own.
     pub scratch: TempDir,
 }
@@ -47,6 +52,47 @@ pub struct Modification {
     pub params: Table,
     /// The number of servers in each zone, unless it is empty.
     pub zones: Vec<usize>,
+    pub servers: Option<usize>,
+    pub version: Option<String>,
+}
+
+impl Modification {
+    /// Adds another, which wins wherever both change the same thing.
+    pub fn add(&mut self, other: &Modification) {
+        self.settings
+            .retain(|own| !other.settings.iter().any(|new| new.overlaps(own)));
+        self.settings.extend(other.settings.iter().cloned());
+        self.params.extend(other.params.clone());
+        if !other.zones.is_empty() {
+            self.zones.clone_from(&other.zones);
+        }
+        self.servers = other.servers.or(self.servers);
+        self.version = other.version.clone().or(self.version.take());
+    }
+
+    /// Whether the other gives one of its settings another value.
+    pub fn contradicts(&self, other: &Modification) -> bool {
+        let has_other_value = |own: &Change| {
+            let mut settings = other.settings.iter();
+            settings.any(|new| new.overlaps(own) && new.value != own.value)
+        };
+        let has_other_param =
+            |(name, value)| other.params.get(name).is_some_and(|new| new != value);
+        self.settings.iter().any(has_other_value) || self.params.iter().any(has_other_param)
+    }
+
+    /// Whether nothing would remain of it after the other.
+    pub fn is_replaced_by(&self, other: &Modification) -> bool {
+        let is_set_again = |own: &Change| other.settings.iter().any(|new| new.overlaps(own));
+        self.settings.iter().all(is_set_again)
+            && self
+                .params
+                .keys()
+                .all(|name| other.params.contains_key(name))
+            && (self.zones.is_empty() || !other.zones.is_empty())
+            && (self.servers.is_none() || other.servers.is_some())
+            && (self.version.is_none() || other.version.is_some())
+    }
 }
 
 /// Writes a system's directory below `scratch`, and returns its path.
@@ -98,10 +144,19 @@ pub fn fit_zones(sizes: &[usize], mut servers: usize) -> Vec<usize> {
     fitted.take_while(|&it| it > 0).collect()
 }
 
-fn end_of_faults_ns(cell: &Cell) -> u64 {
-    let faults = cell.nemesis.faults.iter();
-    let ends = faults.map(|fault| fault.at_ns + fault.for_ns.unwrap_or(0));
-    ends.max().unwrap_or(0)
+/// The event with its faults timed as if an election took this long.
+pub fn timed_by(event: &Event, election_ms: u64) -> Event {
+    let mut event = event.clone();
+    for fault in &mut event.faults {
+        for key in ["at", "delay", "for"] {
+            if let Some(Value::String(text)) = fault.get_mut(key)
+                && let Some(fixed) = suite::with_fixed_elections(text, election_ms * params::MS)
+            {
+                *text = fixed;
+            }
+        }
+    }
+    event
 }
 
 pub fn resolve(table: &Table) -> anyhow::Result<Cell> {
@@ -112,7 +167,8 @@ impl Subject {
     /// # Errors
     /// Why the event cannot be tried on this cluster.
     pub fn cell(&self, event: &Event, change: &Modification) -> anyhow::Result<Cell> {
-        if self.base.cluster.nodes < event.servers {
+        let mut table = self.modified_settings(change)?;
+        if table["nodes"].as_integer() < Some(event.servers as i64) {
             bail!("it needs {} servers", event.servers);
         }
         if let [name, ..] = &event.any_of[..]
@@ -120,7 +176,6 @@ impl Subject {
         {
             bail!("the system defines no fault `{name}`");
         }
-        let mut table = self.modified_settings(change)?;
         table.insert("id".to_owned(), event.id.as_str().into());
         table.insert("faults".to_owned(), event.faults.clone().into());
         let mut cell = resolve(&table)?;
@@ -134,54 +189,78 @@ impl Subject {
                 exact_ns(for_ns.max(target_ms * params::MS + 3 * SECOND)).into();
             cell = resolve(&table)?;
         }
-        // Other cells keep the derived time limit, which follows the actual end of their faults.
-        let mut faults = cell.nemesis.faults.iter();
-        if cell.timing().ttl_ns.is_none()
-            && !cell.is_observed()
-            && faults.all(|it| it.trigger.is_none() && it.overhead_ns() <= SECOND)
-        {
+        // A lease needs the derived time limit, which leaves time for a handover after the faults.
+        if cell.timing().ttl_ns.is_none() && !cell.is_observed() {
             let election_ns = cell.timing().election_timeout_ns.unwrap_or(0);
-            table.insert(
-                "time-limit".to_owned(),
-                exact_ns(end_of_faults_ns(&cell) + TAIL_NS + TAIL_NS.min(election_ns / 4)).into(),
-            );
-            cell = resolve(&table)?;
+            cell.schedule.tail_ns = Some(TAIL_NS + TAIL_NS.min(election_ns / 4));
         }
-        if change.settings.is_empty() {
+        if !self.needs_own_copy(change) {
             cell.system = self.base.system.clone();
         }
         self.place(cell)
     }
 
+    fn needs_own_copy(&self, change: &Modification) -> bool {
+        self.configuration.is_some()
+            && (!change.settings.is_empty() || change.servers.is_some() || change.version.is_some())
+    }
+
+    pub fn modified_layout(&self, change: &Modification) -> Layout {
+        let mut layout = self.layout.clone();
+        layout.servers = change.servers.or(layout.servers);
+        layout.version = change.version.clone().or(layout.version);
+        layout
+    }
+
+    fn modified_copy(
+        &self,
+        configuration: &Configuration,
+        change: &Modification,
+    ) -> anyhow::Result<SystemCopy> {
+        let mut layout = self.modified_layout(change);
+        let mut copy = configuration.copy(&layout, &change.settings);
+        // The change may add a member to a list, which `--servers` then contradicts.
+        if copy.is_err() && change.servers.is_none() && layout.servers.take().is_some() {
+            copy = configuration.copy(&layout, &change.settings);
+        }
+        let copy = copy?;
+        ensure!(
+            change
+                .servers
+                .is_none_or(|count| count == copy.members.len()),
+            "the deployment lists its servers"
+        );
+        Ok(copy)
+    }
+
     fn modified_settings(&self, change: &Modification) -> anyhow::Result<Table> {
         let mut table = self.settings.clone();
-        if let Some(configuration) = self
-            .configuration
-            .as_ref()
-            .filter(|_| !change.settings.is_empty())
-        {
-            let copy = configuration.copy(&self.layout, &change.settings)?;
-            table["system"] = write_system(
-                self.scratch.path(),
-                configuration.product(),
-                &copy.files,
-                &copy.withheld,
-            )?
-            .into();
-            table["nodes"] = (copy.members.len() as i64).into();
-            if let Some(zones) = table.get_mut("zones") {
-                *zones = zones_table(
-                    &fit_zones(&self.zones, copy.members.len()),
-                    self.layout.round_trip,
-                )
-                .into();
+        let mut servers = change.servers.unwrap_or(self.base.cluster.nodes);
+        let mut params = change.params.clone();
+        match &self.configuration {
+            Some(configuration) if self.needs_own_copy(change) => {
+                let copy = self.modified_copy(configuration, change)?;
+                let (scratch, name) = (self.scratch.path(), configuration.product());
+                table["system"] = write_system(scratch, name, &copy.files, &copy.withheld)?.into();
+                servers = copy.members.len();
+            }
+            _ => {
+                if let Some(version) = &change.version {
+                    params.insert(VERSION.to_owned(), version.as_str().into());
+                }
             }
         }
-        if !change.zones.is_empty() {
-            table["zones"] = zones_table(&change.zones, self.layout.round_trip).into();
+        table["nodes"] = (servers as i64).into();
+        if let Some(zones) = table.get_mut("zones") {
+            let sizes = if change.zones.is_empty() {
+                &self.zones
+            } else {
+                &change.zones
+            };
+            *zones = zones_table(&fit_zones(sizes, servers), self.layout.round_trip).into();
         }
-        if let Some(params) = table["system-params"].as_table_mut() {
-            params.extend(change.params.clone());
+        if let Some(own) = table["system-params"].as_table_mut() {
+            own.extend(params);
         }
         Ok(table)
     }
@@ -207,6 +286,18 @@ impl Subject {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn faults_can_be_timed_by_the_election_of_other_settings() {
+        let fault = "at = '3200ms + 0.05 elections'\nfor = '1 election'\ntarget = 'leader'";
+        let event = Event {
+            faults: vec![fault.parse().unwrap()],
+            ..Event::default()
+        };
+        let timed = &timed_by(&event, 60_000).faults[0];
+        let ns = |key: &str| params::parse_duration(timed[key].as_str().unwrap()).unwrap();
+        assert_eq!([ns("at"), ns("for")], [6200 * params::MS, 60 * SECOND]);
+    }
 
     #[test]
     fn zones_follow_a_remedy_that_adds_or_removes_a_server() {

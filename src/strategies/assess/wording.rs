@@ -8,8 +8,9 @@ use report::plural;
 use report::published::document::Fact;
 use report::result::Exit;
 
-use super::record::{Assessment, EventResult, Margin, TriedChange};
-use super::risks::{Status, fingerprint};
+use super::legacy;
+use super::record::{Assessment, EventResult, Margin};
+use super::risks::Status;
 use super::sample::Sample;
 use crate::definitions::configuration::{NoteKind, Risk};
 use crate::definitions::events::{Each, Writes};
@@ -59,7 +60,7 @@ fn deserves_warning(result: &EventResult) -> bool {
 
 /// The events with a warning, and the warnings about the files.
 pub fn count_warnings(all: &Assessment) -> usize {
-    if !all.counts_warnings {
+    if all.is_legacy() {
         return 0;
     }
     let events = all.events.iter().filter(|it| sign(all, it)[0] == WARNING);
@@ -101,7 +102,7 @@ pub fn outage(result: &EventResult) -> String {
     }
 }
 
-fn loss(runs: &[Sample]) -> String {
+pub fn loss(runs: &[Sample]) -> String {
     let worst = runs
         .iter()
         .flat_map(|it| &it.impact)
@@ -112,40 +113,14 @@ fn loss(runs: &[Sample]) -> String {
     }
 }
 
-/// The confirmed changes that no other surpasses, or else the last one that helped in its runs.
-pub fn advised<'a>(all: &Assessment, result: &'a EventResult) -> Vec<&'a TriedChange> {
-    let tried = || result.changes.iter().flatten();
-    let is_best = |change: &&TriedChange| {
-        let own = all.targets.confirmed(result, change);
-        let mut others = tried().map(|it| all.targets.confirmed(result, it));
-        !own.is_empty() && !others.any(|it| it != own && it.is_superset(&own))
-    };
-    let confirmed = Vec::from_iter(tried().filter(is_best));
-    let last = tried()
-        .next_back()
-        .filter(|it| confirmed.is_empty() && !all.targets.removed_by(result, &it.runs).is_empty());
-    confirmed.into_iter().chain(last).collect()
-}
-
-fn describe_change(all: &Assessment, result: &EventResult, change: &TriedChange) -> String {
-    let is_confirmed = !all.targets.confirmed(result, change).is_empty();
-    format!(
-        "{} ({}confirmed)",
-        change.advice.about,
-        if is_confirmed { "" } else { "not " }
-    )
-}
-
 /// The texts of the [`COLUMNS`]; the first begins with the sign.
 pub fn row(all: &Assessment, result: &EventResult) -> [String; 4] {
-    let changes = Vec::from_iter(
-        advised(all, result)
-            .iter()
-            .map(|it| describe_change(all, result, it)),
-    );
     let change = match all.status(result) {
-        Status::AtRisk(_) if !changes.is_empty() => changes.join("; "),
-        Status::AtRisk(_) if result.changes.is_some() => "no setting was found".to_owned(),
+        Status::AtRisk(_) if all.is_legacy() => legacy::change_of(all, result),
+        Status::AtRisk(_) => match all.change_set_of(result) {
+            Some(set) => set.describe_changes_for(all, result),
+            None => String::new(),
+        },
         Status::Met if result.runs.iter().any(|it| it.documented_loss().is_some()) => {
             "none: the loss is documented".to_owned()
         }
@@ -156,6 +131,17 @@ pub fn row(all: &Assessment, result: &EventResult) -> [String; 4] {
         true => [title, String::new(), String::new(), change],
         false => [title, outage(result), loss(&result.runs), change],
     }
+}
+
+/// The same with the numbers of the changes, for a report that states each change once.
+pub fn row_with_numbers(all: &Assessment, result: &EventResult) -> [String; 4] {
+    let mut row = row(all, result);
+    if let Some(set) = all.change_set_of(result)
+        && !all.risks(result).is_empty()
+    {
+        row[3] = set.number_changes_for(all, result);
+    }
+    row
 }
 
 /// What the columns of an event's row do not show.
@@ -189,28 +175,22 @@ pub fn details(result: &EventResult) -> Vec<String> {
     details
 }
 
-/// An event's row of the terminal's table, with a line for each of its details.
-pub fn lines(all: &Assessment, result: &EventResult) -> String {
-    let mut text = line(all, row(all, result));
-    for detail in details(result) {
-        text += &format!("\n    {detail}");
+/// Whether the table has a row for the event. The run without faults has one only if it went wrong.
+pub fn is_shown(all: &Assessment, result: &EventResult) -> bool {
+    match all.status(result) {
+        Status::NotTried => false,
+        Status::Met => !result.event.faults.is_empty(),
+        _ => !result.runs.is_empty(),
     }
-    text
 }
 
-/// A row of the terminal's table.
-pub fn line(all: &Assessment, row: [String; 4]) -> String {
-    let width = all
-        .events
-        .iter()
-        .map(|it| it.event.title.chars().count())
-        .max()
-        .unwrap_or(0)
-        + 2;
-    let [title, outage, loss, change] = row;
-    format!("{title:width$}  {outage:14}  {loss:19}  {change}")
-        .trim_end()
-        .to_owned()
+/// `If the leader crashes, acknowledged writes are lost`.
+pub fn title_of_risk(all: &Assessment, result: &EventResult) -> String {
+    let risks = describe_risks(&all.risks(result));
+    if result.event.faults.is_empty() && !all.is_legacy() {
+        return format!("Without any failure, {risks}");
+    }
+    format!("If {}, {risks}", result.event.title)
 }
 
 /// The run that shows the event's risk, or else its last.
@@ -225,68 +205,8 @@ pub fn evidence<'a>(all: &Assessment, result: &'a EventResult) -> Option<&'a Sam
     result.runs.iter().max_by_key(shown)
 }
 
-fn fact(label: impl ToString, text: impl ToString) -> Fact {
+pub fn fact(label: impl ToString, text: impl ToString) -> Fact {
     (label.to_string(), text.to_string())
-}
-
-pub fn facts_of_risk(all: &Assessment, result: &EventResult) -> Vec<Fact> {
-    let mut facts = Vec::new();
-    for risk in all.risks(result) {
-        let hits = result
-            .runs
-            .iter()
-            .filter(|it| all.targets.shows(&result.event, it, risk))
-            .count();
-        let runs = plural(result.runs.len() as u64, "run");
-        facts.push(fact(
-            "seen",
-            format!("{} in {hits} of {runs}", fingerprint(&result.event, risk)),
-        ));
-    }
-    facts.extend(
-        evidence(all, result)
-            .filter(|it| it.outcome != policy::Outcome::Passed)
-            .map(|it| it.failed_start.as_ref().unwrap_or(&it.sentence))
-            .map(|it| fact("run", it.lines().next().unwrap_or_default())),
-    );
-    facts.extend(all.known_entry(result).map(|it| fact("known", &it.issue)));
-    let advised = advised(all, result);
-    for change in &advised {
-        let left = &all.risks(result) - &all.targets.removed_by(result, &change.runs);
-        let runs = plural(
-            all.targets.count_measured(&result.event, &change.runs) as u64,
-            "run",
-        );
-        facts.push(fact("change", describe_change(all, result, change)));
-        // A record of 0.5.0 has only the places, and no list of changes that names them.
-        if change.advice.changes.is_empty() {
-            facts.extend(change.advice.places.iter().map(|it| fact("where", it)));
-        }
-        facts.push(fact(
-            "with it",
-            match left.is_empty() {
-                true => format!("no risk in {runs}"),
-                false => format!("in {runs}, only this remains: {}", describe_risks(&left)),
-            },
-        ));
-        facts.push(fact("cost", &change.advice.cost));
-    }
-    if advised.is_empty() {
-        facts.extend(
-            result
-                .changes
-                .iter()
-                .flatten()
-                .map(|it| fact("tried", &it.advice.about)),
-        );
-        if result.changes.is_some() && all.risks(result).contains(&Risk::Violation) {
-            facts.push(fact(
-                "next",
-                "this may be a bug of the server: try a newer one with `--server-version`",
-            ));
-        }
-    }
-    facts
 }
 
 pub fn margins(all: &Assessment) -> Vec<Fact> {
@@ -386,7 +306,11 @@ pub fn totals(all: &Assessment) -> String {
     if all.unexplained_start().is_some() {
         return "the cluster did not start, so nothing was tried".to_owned();
     } else if all.risks(&all.events[0]).contains(&Risk::NoStart) {
-        return "the cluster does not start; make the change, and assess it again".to_owned();
+        return if all.is_legacy() {
+            "the cluster does not start; make the change, and assess it again".to_owned()
+        } else {
+            "the cluster does not start".to_owned()
+        };
     }
     let count = |wanted| {
         all.events

@@ -1,17 +1,15 @@
 //! Runs one cell of a search in a scratch directory, and summarizes the run as a [`Trial`].
 
 use std::collections::BTreeSet;
-use std::fs::{self, File};
-use std::io::{BufRead, BufReader, Read, Seek, SeekFrom};
+use std::fs;
 use std::path::{Path, PathBuf};
 
 use checkers::leaders::{self, Leaders};
 use checkers::progress::{self, Window};
 use checkers::{Counterexample, Reason, Subject, Verdict, log_pattern, prose, suspicions};
-use history::{FaultEvent, History, Programs, ValueRef};
+use history::{FaultEvent, History, Programs};
 use params::Params;
 use regex::RegexSet;
-use report::night::folders;
 use report::result::{Outcome, RunResult};
 use report::results::{digest_of, read_result, short_id};
 
@@ -20,7 +18,7 @@ use super::record::{Anomaly, Trial, Violation};
 use super::set_aside::Circumstances;
 use super::space::Space;
 use crate::definitions::suite::Cell;
-use crate::run;
+use crate::runner::logs::{LogLine, workload_log_lines};
 use crate::runner::store::read_history;
 use crate::runner::{AtDeadline, Runner, covered_ns};
 use crate::strategies::power::violation_time_ms;
@@ -30,8 +28,6 @@ pub(super) const SCRATCH: &str = ".running";
 pub const KEPT: &str = "runs";
 /// The checker parameter with which a lock is judged by what its library claims.
 pub(super) const CLAIMS: (&str, &str) = ("evidence", "claims");
-/// Only this much of each log is searched for milestones and new templates.
-const LOG_BYTES_MAX: u64 = 2 << 20;
 /// A log template is this many leading words, which leaves out most names and payloads.
 const TEMPLATE_WORDS: usize = 10;
 
@@ -157,9 +153,8 @@ fn observe(
     let patterns = RegexSet::new(milestones.values()).unwrap_or_default();
     let mut behaviours = BTreeSet::new();
     let names = Vec::from_iter(milestones.keys());
-    for line in history.map_or_else(Vec::new, |it| {
-        workload_log_lines(&scratch.0.join("nodes"), it)
-    }) {
+    let lines = history.map(|history| workload_log_lines(&scratch.0, history));
+    for LogLine { text: line, .. } in lines.unwrap_or_default() {
         let reached = patterns.matches(&line).into_iter();
         trial
             .milestones
@@ -387,48 +382,6 @@ fn template(line: &str) -> String {
     Vec::from_iter(words.split('-').take(TEMPLATE_WORDS)).join("-")
 }
 
-/// The lines that the nodes logged since the workload began. A cluster that forms runs code which is
-/// rare afterwards, such as a replica's full synchronization.
-fn workload_log_lines(nodes: &Path, history: &History) -> Vec<String> {
-    let events = history.events();
-    let lengths =
-        Vec::from_iter(events.filter(|it| it.is_observer() && it.f() == run::LOG_LENGTHS));
-    let mut lines = Vec::new();
-    for node in folders(nodes) {
-        let dir = nodes.join(&node);
-        let lengths = lengths.iter().find(|it| it.node() == Some(&node));
-        let entries = fs::read_dir(&dir).into_iter().flatten().flatten();
-        let names = Vec::from_iter(entries.filter_map(|it| it.file_name().into_string().ok()));
-        for name in names.iter().filter(|name| name.ends_with(".log")) {
-            let is_rotated = names
-                .iter()
-                .any(|it| cluster::rotated_from(it) == Some(name));
-            let start = lengths
-                .and_then(|it| it.value().get(name))
-                .and_then(ValueRef::as_u64);
-            let start = start.filter(|_| !is_rotated).unwrap_or(0);
-            lines.extend(lines_from(&dir.join(name), start).unwrap_or_default());
-        }
-    }
-    lines
-}
-
-/// The lines of a log after an offset, or from its start if it has been truncated.
-fn lines_from(path: &Path, offset: u64) -> std::io::Result<Vec<String>> {
-    let mut log = File::open(path)?;
-    if offset <= log.metadata()?.len() {
-        log.seek(SeekFrom::Start(offset))?;
-    }
-    let lines = BufReader::new(log.take(LOG_BYTES_MAX)).split(b'\n');
-    lines
-        .map(|line| {
-            Ok(String::from_utf8_lossy(&line?)
-                .trim_end_matches('\r')
-                .to_owned())
-        })
-        .collect()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -485,23 +438,5 @@ mod tests {
         });
         assert_eq!([&unserved, &refused], [&excused, &timed_out]);
         assert_eq!(BTreeSet::from([hung, unserved, refused]).len(), 3);
-    }
-
-    #[test]
-    fn the_lines_of_the_startup_are_skipped_unless_the_log_was_replaced() {
-        let dir = tempfile::tempdir().unwrap();
-        fs::create_dir(dir.path().join("n1")).unwrap();
-        let history =
-            testing::script::history("set", r#"0 observer log-lengths - {"db.log":6} @n1"#);
-        let lines_after = |name: &str, text: &[u8]| {
-            fs::write(dir.path().join("n1").join(name), text).unwrap();
-            workload_log_lines(dir.path(), &history)
-        };
-        assert_eq!(lines_after("db.log", b"new\n"), ["new"]);
-        assert_eq!(
-            lines_after("db.log", b"start\n\xff\nload\n"),
-            ["\u{fffd}", "load"]
-        );
-        assert_eq!(lines_after("db.log.1", b"").len(), 3);
     }
 }

@@ -30,7 +30,14 @@ const MERGED_TABLES: &[&str] = &[
     "services",
     "workloads",
 ];
-const JOINED_LISTS: &[&str] = &["bad-log", "documented", "packages", "remedies", "stuck-log"];
+const JOINED_LISTS: &[&str] = &[
+    "bad-log",
+    "cause-log",
+    "documented",
+    "packages",
+    "remedies",
+    "stuck-log",
+];
 /// Keys in which `false` is a value. Elsewhere it removes what would be inherited.
 const WITH_BOOLEANS: &[&str] = &["confined", "params", "ranges"];
 /// The subdirectory in which the base's client runs, if the extension replaces one of its files.

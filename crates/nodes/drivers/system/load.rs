@@ -134,7 +134,8 @@ impl System {
                 .map_err(|error| at(pattern.span(), error.to_string()))?;
             bad_log.push(pattern.into_inner());
         }
-        for pattern in raw.milestones.values().chain(&raw.stuck_log) {
+        let log_patterns = raw.stuck_log.iter().chain(&raw.cause_log);
+        for pattern in raw.milestones.values().chain(log_patterns) {
             let regex = regex::Regex::new(pattern.get_ref())
                 .map_err(|error| at(pattern.span(), error.to_string()))?;
             if regex.is_match("") {
@@ -203,6 +204,7 @@ impl System {
             version: raw.version,
             bad_log,
             stuck_log: raw.stuck_log.into_iter().map(Spanned::into_inner).collect(),
+            cause_log: raw.cause_log.into_iter().map(Spanned::into_inner).collect(),
             milestones: commands(raw.milestones),
             secret_lines: commands(raw.secrets),
             environment_lines: commands(raw.environment),

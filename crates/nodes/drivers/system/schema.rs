@@ -65,6 +65,8 @@ pub(super) struct RawDefinition {
     #[serde(default)]
     pub(super) stuck_log: Vec<Spanned<String>>,
     #[serde(default)]
+    pub(super) cause_log: Vec<Spanned<String>>,
+    #[serde(default)]
     pub(super) milestones: BTreeMap<String, Spanned<String>>,
     #[serde(default)]
     pub(super) secrets: BTreeMap<String, Spanned<String>>,

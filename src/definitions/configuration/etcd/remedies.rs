@@ -1,9 +1,12 @@
 //! What to change in a deployment of etcd, and what to warn about. The remedies are computed,
 //! because each names its setting as the user's file spells it.
 
+use std::collections::BTreeMap;
+
 use super::super::Risk::{
     LongOutage, LostWrites, NoRecovery, NoService, NoStart, TwoLeaders, Violation,
 };
+use super::super::hosts::Address;
 use super::super::{Change, Layout, Remedy, Risk};
 use super::copy;
 use super::member::Member;
@@ -33,6 +36,7 @@ fn remedy(risks: &[Risk], about: String, cost: &str, changes: Vec<Change>) -> Re
         about,
         cost: cost.to_owned(),
         changes,
+        weakens: None,
     }
 }
 
@@ -120,6 +124,7 @@ pub fn list(members: &[Member], layout: &Layout) -> Vec<Remedy> {
             vec![change],
         ));
     }
+    remedies.extend(one_more_member(members));
     remedies.extend(timeouts(members, layout));
     if let Some(member) = find(&|member| lacks_pre_vote(member, layout)) {
         let about = format!("set {} to true", member.key("pre-vote"));
@@ -131,6 +136,33 @@ pub fn list(members: &[Member], layout: &Layout) -> Vec<Remedy> {
         ));
     }
     remedies
+}
+
+/// Makes the number of listed members odd, since an even one tolerates no more failures.
+fn one_more_member(members: &[Member]) -> Option<Remedy> {
+    const CLUSTER: &str = "initial-cluster";
+    let mut changes = Vec::new();
+    for (index, member) in members.iter().enumerate() {
+        let list = member.value(CLUSTER)?.trim_end_matches(',');
+        let mut peers = BTreeMap::new();
+        for entry in list.split(',') {
+            let (name, url) = entry.split_once('=')?;
+            peers.insert(name.trim(), url);
+        }
+        if !peers.len().is_multiple_of(2) {
+            return None;
+        }
+        let mut url = Address::parse(peers.values().next()?)?;
+        "new-host".clone_into(&mut url.host);
+        let change = Change::set(CLUSTER, format!("{list},new-member={url}"));
+        changes.push(change.of_member(index));
+    }
+    Some(remedy(
+        &[NoService],
+        "add a member, so that their number is odd".to_owned(),
+        "It needs another host. A running cluster takes it with `etcdctl member add`.",
+        changes,
+    ))
 }
 
 fn timeouts(members: &[Member], layout: &Layout) -> Vec<Remedy> {
@@ -224,6 +256,12 @@ pub fn warnings(members: &[Member], layout: &Layout) -> Vec<String> {
                 "The members have different cluster tokens, so they do not form one cluster."
                     .to_owned(),
             );
+        }
+        if member.is_on("unsafe-no-fsync") {
+            warnings.push(format!("{} is set, so a power loss takes acknowledged writes, and may damage the data. Remove it.", member.key("unsafe-no-fsync")));
+        }
+        if member.is_on("force-new-cluster") {
+            warnings.push(format!("{} is set, so every restart of this member removes all others from its cluster. Remove it.", member.key("force-new-cluster")));
         }
         if keeps_all_history(member) {
             warnings.push(format!("Nothing in these files compacts the history, so the database grows until its quota stops all writes. Set {}, such as to 1h, unless a client compacts it.", member.key(RETENTION)));

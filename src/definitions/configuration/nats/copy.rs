@@ -148,6 +148,7 @@ pub fn build(
                 .help("name the version that you run with `--server-version`"));
         }
         definition.merge(UNSYNCED_WRITES);
+        definition.note(NoteKind::Warning, "NATS before 2.10 cannot sync each write to its disk. After `schism install nats@2.15.1`, an assessment also tries that upgrade against its risks.");
     }
     Ok(definition.finish(names))
 }
@@ -173,6 +174,16 @@ fn describe_members(members: &Members, definition: &mut Definition) {
         definition.note(
             NoteKind::Assumed,
             "The host of the only route resolves to every server.",
+        );
+    }
+    if members.list.len().is_multiple_of(2) {
+        let count = members.list.len();
+        definition.note(
+            NoteKind::Warning,
+            format!(
+                "JetStream needs a majority, so {count} servers tolerate no more failures than {}.",
+                count - 1
+            ),
         );
     }
     if members.share_host {

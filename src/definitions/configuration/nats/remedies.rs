@@ -25,6 +25,7 @@ pub fn computed(files: &[Server], layout: &Layout) -> Result<Vec<Remedy>, SpecEr
             about: about.to_owned(),
             cost: cost.to_owned(),
             changes,
+            weakens: None,
         });
     };
     if can_sync(layout) {

@@ -224,6 +224,9 @@ fn warn(definition: &mut Definition, settings: &[Setting], members: &[Member], d
             dynamic.retry_timeout_s
         ));
     }
+    if members.len() < 3 && is_on(&dynamic.settings, "synchronous_mode_strict") {
+        warn("In strict synchronous mode, two members stop all writes while either is down. Add a third member.".to_owned());
+    }
     for (_, it) in remedies::without_effect(settings, dynamic) {
         warn(format!(
             "{} has no effect, because the dynamic configuration does not have that value.",

@@ -4,7 +4,7 @@ use super::super::Risk::{
     LongOutage, LostWrites, NoRecovery, NoService, NoStart, TwoLeaders, Violation,
 };
 use super::super::member::Configured;
-use super::super::{Change, Layout, Remedy, Risk, Setting, remedy, setting};
+use super::super::{Change, Layout, Remedy, Risk, Safeguard, Setting, remedy, setting};
 use super::files::DYNAMIC_KEYS;
 use super::members::{self, Member};
 use super::{
@@ -121,6 +121,7 @@ fn set(risks: &[Risk], values: &[(&str, impl ToString)], cost: &str) -> Remedy {
             .iter()
             .map(|(key, value)| Change::set(*key, value.to_string()))
             .collect(),
+        weakens: None,
     }
 }
 
@@ -219,23 +220,29 @@ fn replication(effective: &[Setting], dynamic: &Dynamic) -> Vec<Remedy> {
         .and_then(|it| it.parse::<u64>().ok())
         .is_some_and(|bytes| bytes < DEFAULT_LAG_BYTES)
     {
-        remedies.push(set(
-            &[NoService],
-            &[(lag, DEFAULT_LAG_BYTES)],
-            "A replica that lacks up to 1 MiB of WAL may be promoted.",
-        ));
+        remedies.push(Remedy {
+            weakens: Some(Safeguard::Durability),
+            ..set(
+                &[NoService],
+                &[(lag, DEFAULT_LAG_BYTES)],
+                "A replica that lacks up to 1 MiB of WAL may be promoted.",
+            )
+        });
     }
     let standbys = format!("{PARAMETERS}.synchronous_standby_names");
     if !dynamic.is_synchronous() && !items(effective, &standbys).is_empty() {
         remedies.push(Remedy {
             risks: vec![NoService, LostWrites, NoRecovery],
-            about: "replace synchronous_standby_names by synchronous_mode".to_owned(),
-            cost: "Patroni chooses the standby, and commits without one if none is left."
-                .to_owned(),
+            about:
+                "replace synchronous_standby_names by synchronous_mode and synchronous_mode_strict"
+                    .to_owned(),
+            cost: "Patroni chooses the standby. Writes still stop while there is none.".to_owned(),
             changes: vec![
                 Change::remove(standbys),
                 Change::set("synchronous_mode", "true"),
+                Change::set("synchronous_mode_strict", "true"),
             ],
+            weakens: None,
         });
     }
     if dynamic.is_synchronous() {
@@ -276,6 +283,7 @@ fn admission(members: &[Member], own: &Member, dynamic: &Dynamic) -> Vec<Remedy>
                 .zip(missing)
                 .map(|(index, rule)| Change::set(format!("{list}[{index}]"), rule))
                 .collect(),
+            weakens: None,
         });
     }
     let include = "restapi.allowlist_include_members";

@@ -11,7 +11,7 @@ use super::super::{Layout, NoteKind, Setting, SystemCopy, certificates, template
 use super::directive::Program;
 use super::render::{Access, Rendered, Renderer};
 use super::topology::{Server, Topology};
-use super::{Sentinel, procedures, words};
+use super::{Sentinel, procedures, warnings, words};
 use crate::definitions::suite::Volume;
 
 const SERVICES: [(Program, &str); 2] = [(Program::Redis, "redis"), (Program::Sentinel, "sentinel")];
@@ -54,24 +54,10 @@ pub fn build(
     if let Some(text) = data_limit(topology, layout.volume) {
         definition.note(NoteKind::Limit, text);
     }
-    let is_unlimited =
-        |server: &Server<'_>| words::bytes(server.file.value("maxmemory")).unwrap_or(0) == 0;
-    if topology.servers(Program::Redis).iter().any(is_unlimited) {
-        definition.note(NoteKind::Warning, "Nothing in these files limits the memory of every server, so Redis grows until the kernel kills it. A primary that restarts at once is then not replaced while it loads its data. Set maxmemory, and from Redis 7.0 on also `sentinel master-reboot-down-after-period`.");
-    }
-    let redis = topology.files(Program::Redis);
-    if redis.iter().any(|file| !file.admits_anonymous_clients())
-        && let Some(file) = redis
-            .iter()
-            .find(|file| file.value("masterauth").is_empty())
-    {
-        definition.note(NoteKind::Warning, format!("{} has no masterauth, although Redis needs a password. That server cannot replicate from another, as it must after a failover.", file.name()));
+    for text in warnings::list(topology) {
+        definition.note(NoteKind::Warning, text);
     }
     let sentinels = topology.servers(Program::Sentinel);
-    if topology.quorum() > sentinels.len() {
-        let (quorum, count) = (topology.quorum(), sentinels.len());
-        definition.note(NoteKind::Warning, format!("The quorum is {quorum}, but there are only {count} sentinels, so they never fail over. If you have more, also pass their files."));
-    }
     let borrows_id = |server: &&Server<'_>| {
         !server.owns_file && server.id.is_none() && !server.file.value("sentinel myid").is_empty()
     };

@@ -5,14 +5,14 @@ use std::collections::BTreeSet;
 use super::super::Risk::{
     self, LongOutage, LostWrites, NoRecovery, NoService, NoStart, TwoLeaders,
 };
-use super::super::{Change, Layout, Remedy, Setting, hosts, remedy};
+use super::super::{Change, Layout, Remedy, Safeguard, Setting, hosts, remedy};
 use super::directive::{Directive, File, Key, Program};
 use super::render::is_host_name;
 use super::topology::Topology;
 use super::words;
 
 /// The commands that Sentinel sends to Redis.
-const SENTINEL_COMMANDS: [&str; 10] = [
+pub const SENTINEL_COMMANDS: [&str; 10] = [
     "AUTH",
     "CLIENT",
     "CONFIG",
@@ -56,6 +56,7 @@ pub fn all(topology: &Topology<'_>, layout: &Layout) -> Vec<Remedy> {
         let settings = Vec::from_iter(file.directives.iter().map(unnumbered));
         for fixed in remedy::listed(include_str!("remedies.toml"), &settings) {
             remedies.add(&fixed.risks, &fixed.about, &fixed.cost, fixed.changes);
+            remedies.mark(&fixed.about, fixed.weakens);
         }
         remedies.required_replicas(file);
     }
@@ -81,8 +82,16 @@ impl Remedies<'_> {
                     about: about.to_owned(),
                     cost: cost.to_owned(),
                     changes: vec![change],
+                    weakens: None,
                 }),
             }
+        }
+    }
+
+    /// Notes what the remedy with this instruction weakens.
+    fn mark(&mut self, about: &str, weakens: Option<Safeguard>) {
+        if let Some(remedy) = self.list.iter_mut().find(|remedy| remedy.about == about) {
+            remedy.weakens = weakens;
         }
     }
 
@@ -185,6 +194,7 @@ impl Remedies<'_> {
     fn renamed_commands(&mut self, redis: &[&File], sentinels: &[&File]) {
         let mut steps = Vec::new();
         let mut changes = Vec::new();
+        let mut weakens = None;
         for command in SENTINEL_COMMANDS {
             let names = Vec::from_iter(
                 redis
@@ -197,6 +207,7 @@ impl Remedies<'_> {
                 .any(|other| other.is_empty() || !other.eq_ignore_ascii_case(name))
             {
                 name = command;
+                weakens = Some(Safeguard::Authentication);
                 steps.push(format!("remove rename-command {command}"));
                 changes.push(Change::remove(format!("rename-command {command}")));
             }
@@ -220,12 +231,10 @@ impl Remedies<'_> {
                 changes.push(Change::set(key, words::quote(name)));
             }
         }
-        self.add(
-            BROKEN,
-            &steps.join(", and "),
-            "Whoever can read a sentinel's file can use these commands.",
-            changes,
-        );
+        let about = steps.join(", and ");
+        let cost = "Whoever can read a sentinel's file can use these commands.";
+        self.add(BROKEN, &about, cost, changes);
+        self.mark(&about, weakens);
     }
 
     /// The password and the permissions with which a replica or a sentinel connects to Redis.
@@ -358,12 +367,10 @@ impl Remedies<'_> {
             return;
         }
         if file.is_on("protected-mode") && file.value("requirepass").is_empty() {
-            self.add(
-                BROKEN,
-                "set protected-mode no for Sentinel",
-                "The port needs a firewall.",
-                [file.change("protected-mode", "no")],
-            );
+            let about = "set protected-mode no for Sentinel";
+            let change = file.change("protected-mode", "no");
+            self.add(BROKEN, about, "The port needs a firewall.", [change]);
+            self.mark(about, Some(Safeguard::Authentication));
         }
         if !file.is_on("sentinel resolve-hostnames")
             && !file.resolves_names
@@ -393,6 +400,8 @@ impl Remedies<'_> {
                 spare,
                 "A write may reach fewer replicas before a failover.",
             );
+            let about = format!("set min-replicas-to-write {spare}");
+            self.mark(&about, Some(Safeguard::Durability));
         }
         // Replicas acknowledge once a second, and the primary counts their lag in whole seconds, so
         // it may write for 2 s longer than the limit. Sentinel must not replace it earlier.
@@ -427,6 +436,14 @@ impl Remedies<'_> {
         );
     }
 
+    /// After how long a primary without replicas refuses writes, if it ever does.
+    fn isolated_primary_stops_ms(&self) -> Option<u64> {
+        let primary = self.topology.servers(Program::Redis)[0].file;
+        let required: u64 = primary.value("min-replicas-to-write").parse().unwrap_or(0);
+        let lag_s: u64 = primary.value("min-replicas-max-lag").parse().unwrap_or(10);
+        (required > 0 && lag_s > 0).then(|| lag_s.saturating_add(2).saturating_mul(1000))
+    }
+
     fn timeouts(&mut self, layout: &Layout) {
         let key = format!("sentinel down-after-milliseconds {}", self.group);
         let down_after_ms = self.topology.down_after_ms();
@@ -449,6 +466,12 @@ impl Remedies<'_> {
                 &[LongOutage]
             };
             self.set(risks, &key, ms, "A shorter pause causes a failover. An isolated primary overlaps with its successor unless min-replicas-max-lag is 2 s shorter.");
+            if self
+                .isolated_primary_stops_ms()
+                .is_some_and(|stops_ms| (ms + 1..=down_after_ms).contains(&stops_ms))
+            {
+                self.mark(&format!("set {key} {ms}"), Some(Safeguard::Fencing));
+            }
         }
         let key = format!("sentinel failover-timeout {}", self.group);
         match self.topology.failover_timeout_ms() {

@@ -149,3 +149,68 @@ fn members_are_equal_unless_a_setting_or_a_duty_differs() {
         assert_eq!(copy.kinds, [0, 0, 0], "{product}");
     }
 }
+
+#[test]
+fn mistakes_of_sentinel_need_no_run() {
+    let monitor = "sentinel monitor it a.test 6379";
+    let renames = "2\nsentinel rename-command it CONFIG hidden";
+    for (redis, sentinel, servers, words, expected) in [
+        ("", "1", 2, "add a third sentinel", true),
+        ("", "2", 3, "add a third sentinel", false),
+        ("", "3", 3, "which is all sentinels", true),
+        ("requirepass secret", "2", 3, "has no masterauth", true),
+        (
+            "requirepass secret",
+            "2",
+            3,
+            "no `sentinel auth-pass`",
+            true,
+        ),
+        (
+            "rename-command CONFIG hidden",
+            "2",
+            3,
+            "renames or disables CONFIG",
+            true,
+        ),
+        (
+            "rename-command CONFIG hidden",
+            renames,
+            3,
+            "renames or disables",
+            false,
+        ),
+        (
+            "min-replicas-to-write 2",
+            "2",
+            3,
+            "then refuses writes",
+            true,
+        ),
+        (
+            "min-replicas-to-write 1",
+            "2",
+            3,
+            "then refuses writes",
+            false,
+        ),
+    ] {
+        let files = [
+            (
+                "redis.conf",
+                &*format!("port 6379\nappendonly yes\n{redis}\n"),
+            ),
+            ("sentinel.conf", &*format!("{monitor} {sentinel}\n")),
+        ];
+        let layout = Layout {
+            servers: Some(servers),
+            ..Layout::default()
+        };
+        let copy = Configuration::from_texts(&files)
+            .unwrap()
+            .copy(&layout, &[])
+            .unwrap();
+        let warns = has_note(&copy, NoteKind::Warning, words);
+        assert_eq!(warns, expected, "{redis}; {sentinel}; {words}");
+    }
+}

@@ -48,6 +48,7 @@ fn new(risks: &[Risk], about: impl Into<String>, cost: &str, changes: Vec<Change
         about: about.into(),
         cost: cost.to_owned(),
         changes,
+        weakens: None,
     }
 }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use super::ensemble::{Ensemble, View, is_local};
-use super::jaas;
+use super::{jaas, properties};
 use crate::definitions::configuration::{Setting, hosts, setting};
 
 pub fn list(ensemble: &Ensemble, settings: &[Setting]) -> Vec<String> {
@@ -19,6 +19,11 @@ pub fn list(ensemble: &Ensemble, settings: &[Setting]) -> Vec<String> {
         warnings.push("There is only one server, so nothing takes over when it fails.".to_owned());
     } else if voters < 3 {
         warnings.push(format!("The voters are {voters} of {servers} servers. It takes three to survive the loss of any one."));
+    } else if voters.is_multiple_of(2) {
+        warnings.push(format!(
+            "{voters} voters tolerate no more failures than {}.",
+            voters - 1
+        ));
     }
     let mut by_host = BTreeMap::<_, Vec<_>>::new();
     for member in &ensemble.members {
@@ -33,6 +38,12 @@ pub fn list(ensemble: &Ensemble, settings: &[Setting]) -> Vec<String> {
     for view in &ensemble.views {
         warnings.extend(about_members(ensemble, view));
         warnings.extend(view.settings.iter().filter_map(about_setting));
+        if properties::effective(&view.settings, "forceSync") == Some("no") {
+            warnings.push(
+                "forceSync is off, so a power loss takes acknowledged writes. Remove the setting."
+                    .to_owned(),
+            );
+        }
         let hours = setting::value(&view.settings, "autopurge.purgeInterval").unwrap_or("0");
         if hours.parse::<i64>().is_ok_and(|hours| hours <= 0) {
             warnings.push("Nothing in these files purges snapshots and transaction logs, so they grow until the disk is full. Set autopurge.purgeInterval, such as to 1, unless a job runs zkCleanup.sh.".to_owned());

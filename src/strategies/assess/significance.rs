@@ -1,0 +1,293 @@
+//! Decides whether the runs with a change went better than those without it, or were only lucky.
+//!
+//! If a change does nothing, every way to deal the bad runs out among the two sides is equally likely.
+//! The probability that all of them fall on the side without it is the p-value of Fisher's exact test.
+//! It needs no guess of how often a risk shows: a rarer one simply takes more runs.
+
+use super::record::{AdvisedChange, Assessment, EventResult, Problem, Targets, Variant};
+use super::risks::Sign;
+use super::sample::Sample;
+use crate::definitions::configuration::Risk;
+
+/// The share of assessments that may confirm a useless change. All comparisons of a step share it.
+const FALSE_CONFIRMATIONS_MAX: f64 = 0.05;
+/// A risk that would need more runs than this on one side is too rare to test a change.
+const RUNS_MAX: usize = 20;
+/// A change lessens a risk if its worst figure is at most the best one without it, divided by this.
+const LESSENING_FACTOR: u64 = 2;
+/// The runs of a side are slow if they take this many times as long as those of the other.
+const SLOW_FACTOR: u64 = 2;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Effect {
+    Useless,
+    /// No run with the change has measured the risk yet.
+    Unknown,
+    Lessens,
+    Removes,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Proof {
+    Confirmed,
+    /// It needs about this many further runs without the change, and with it.
+    Needs([usize; 2]),
+    TooRare,
+}
+
+/// One run that measured the risk.
+#[derive(Clone, Copy)]
+struct Observation {
+    has_hit_leader: bool,
+    /// The figure of the risk, such as the lost writes; 0 if the run does not show it.
+    figure: u64,
+}
+
+/// The runs of one side.
+#[derive(Clone, Default)]
+pub struct Side {
+    observations: Vec<Observation>,
+    unmeasured: usize,
+    /// When the faults of its longest run ended.
+    longest_ms: u64,
+}
+
+impl Side {
+    pub fn of(
+        targets: Targets,
+        result: &EventResult,
+        problem: &Problem,
+        variant: &Variant,
+    ) -> Side {
+        let mut side = Side::default();
+        for run in result.runs_of(variant) {
+            if run.target() != problem.target {
+                continue;
+            }
+            let end_ms = run.impact.as_ref().and_then(|impact| impact.end_ms);
+            side.longest_ms = side.longest_ms.max(end_ms.unwrap_or(0));
+            let mut faults = run.impact.iter().flat_map(|impact| &impact.faults);
+            match figure_of(targets, result, run, problem.risk) {
+                Some(figure) => side.observations.push(Observation {
+                    has_hit_leader: faults.any(|fault| fault.leader.is_some()),
+                    figure,
+                }),
+                None => side.unmeasured += 1,
+            }
+        }
+        side
+    }
+
+    pub fn runs(&self) -> usize {
+        self.observations.len()
+    }
+
+    /// The figures of the runs that show the risk.
+    pub fn figures(&self) -> impl Iterator<Item = u64> {
+        let figures = self.observations.iter().map(|run| run.figure);
+        figures.filter(|&figure| figure > 0)
+    }
+
+    pub fn hits(&self) -> usize {
+        self.figures().count()
+    }
+
+    /// The runs without a result may be the bad ones, so there must be few.
+    fn is_reliable(&self) -> bool {
+        self.unmeasured <= 1 + self.runs() / 4
+    }
+
+    /// The number of runs in which the victim had this role, and of those that show the risk.
+    fn count(&self, has_hit_leader: bool) -> (usize, usize) {
+        let all = self.observations.iter();
+        let alike = Vec::from_iter(all.filter(|run| run.has_hit_leader == has_hit_leader));
+        let hits = alike.iter().filter(|run| run.figure > 0).count();
+        (alike.len(), hits)
+    }
+}
+
+/// `None` if the run cannot tell whether the risk is there.
+fn figure_of(targets: Targets, result: &EventResult, run: &Sample, risk: Risk) -> Option<u64> {
+    let signs = targets.signs(&result.event, run);
+    let impact = run.impact.clone().unwrap_or_default();
+    // Writes that never resume are no improvement on writes that resume late.
+    let is_worse = match risk {
+        Risk::LongOutage => signs.contains_key(&Risk::NoService) || run.never_resumed(),
+        Risk::NoService => run.never_resumed(),
+        _ => false,
+    };
+    match signs.get(&risk) {
+        Some(Sign::Doubtful) => None,
+        Some(_) => Some(match risk {
+            Risk::LostWrites => impact.lost_writes.unwrap_or(1),
+            Risk::TwoLeaders => impact.two_leaders_ms.unwrap_or(1).max(1),
+            Risk::LongOutage => run.outage().map_or(1, |outage| outage.ms),
+            _ => 1,
+        }),
+        None if is_worse => Some(u64::MAX),
+        None if risk == Risk::LostWrites && impact.lost_writes.is_none() => None,
+        None => targets.is_measured(&result.event, run).then_some(0),
+    }
+}
+
+/// The probability that none of `with` runs is among `hits` that are drawn from all runs.
+fn probability_of_luck(without: usize, hits: usize, with: usize) -> f64 {
+    let mut probability = 1.0;
+    for drawn in 0..hits {
+        probability *= (without - drawn) as f64 / (without + with - drawn) as f64;
+    }
+    probability
+}
+
+pub struct Comparison {
+    pub without: Side,
+    pub with: Side,
+}
+
+impl Comparison {
+    pub fn effect(&self) -> Effect {
+        let least_without = self.without.figures().min().unwrap_or(0);
+        match self.with.figures().max() {
+            _ if !self.with.is_reliable() => Effect::Useless,
+            None if self.with.runs() == 0 => Effect::Unknown,
+            None => Effect::Removes,
+            Some(most) if most <= least_without / LESSENING_FACTOR => Effect::Lessens,
+            Some(_) => Effect::Useless,
+        }
+    }
+
+    /// Only runs whose victims had the same role are compared, because one that missed the leader
+    /// would confirm any change.
+    fn p_value(&self) -> f64 {
+        let mut p_value = 1.0;
+        for has_hit_leader in [false, true] {
+            let (without, hits) = self.without.count(has_hit_leader);
+            p_value *= probability_of_luck(without, hits, self.with.count(has_hit_leader).0);
+        }
+        p_value
+    }
+
+    /// How far the runs are from proving the effect, if it is one of this many that were looked for.
+    pub fn proof(&self, comparisons: usize) -> Proof {
+        let allowed = FALSE_CONFIRMATIONS_MAX / comparisons.max(1) as f64;
+        // A p-value of exactly the limit must not depend on rounding.
+        let is_enough = |p_value: f64| p_value <= allowed * (1.0 + 1e-9);
+        if is_enough(self.p_value()) {
+            return Proof::Confirmed;
+        }
+        let done = [self.without.runs(), self.with.runs()];
+        if !self.without.is_reliable() || done[0] == 0 {
+            return Proof::TooRare;
+        }
+        // A run that waits for a failover in vain is slow, and many quick runs with the change can replace it.
+        if done[1] > 0 && self.without.longest_ms > SLOW_FACTOR * self.with.longest_ms {
+            let suffices =
+                |&with: &usize| is_enough(probability_of_luck(done[0], self.without.hits(), with));
+            if let Some(with) = (done[1] + 1..=RUNS_MAX).find(suffices) {
+                return Proof::Needs([0, with - done[1]]);
+            }
+        }
+        let [mut without, mut with] = done;
+        while without.min(with) < RUNS_MAX {
+            if without <= with {
+                without += 1;
+            } else {
+                with += 1;
+            }
+            let expected_hits = self.without.hits() * without / done[0];
+            if is_enough(probability_of_luck(without, expected_hits, with)) {
+                return Proof::Needs([without - done[0], with - done[1]]);
+            }
+        }
+        Proof::TooRare
+    }
+}
+
+impl Assessment {
+    /// The runs by which a change was judged.
+    pub(super) fn comparison_of(&self, change: &AdvisedChange) -> Option<Comparison> {
+        let problem = change.problems.first()?;
+        let result = self.event(&problem.event)?;
+        Some(Comparison {
+            without: Side::of(self.targets, result, problem, &change.without),
+            with: Side::of(self.targets, result, problem, &change.with),
+        })
+    }
+
+    pub fn is_confirmed(&self, change: &AdvisedChange) -> bool {
+        self.comparison_of(change).is_some_and(|comparison| {
+            comparison.effect() >= Effect::Lessens
+                && comparison.proof(change.comparisons) == Proof::Confirmed
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Each word is the figure of a run. `f` marks one that hit a follower, and `?` one without a result.
+    fn side(words: &str) -> Side {
+        let mut side = Side::default();
+        for word in words.split_whitespace() {
+            match word.trim_start_matches('f').parse() {
+                Ok(figure) => side.observations.push(Observation {
+                    has_hit_leader: !word.starts_with('f'),
+                    figure,
+                }),
+                Err(_) => side.unmeasured += 1,
+            }
+        }
+        side
+    }
+
+    fn compare(without: &str, with: &str) -> Comparison {
+        Comparison {
+            without: side(without),
+            with: side(with),
+        }
+    }
+
+    #[test]
+    fn the_effect_follows_from_the_worst_run_with_the_change() {
+        for (without, with, effect) in [
+            ("9 9", "0 0", Effect::Removes),
+            ("9 0 12", "4 0", Effect::Lessens),
+            ("9 0 12", "0 5", Effect::Useless),
+            ("1 1", "0 0 1", Effect::Useless),
+            ("9", "?", Effect::Unknown),
+            ("9", "0 ? ?", Effect::Useless),
+        ] {
+            assert_eq!(compare(without, with).effect(), effect, "{without}; {with}");
+        }
+    }
+
+    #[test]
+    fn a_rarer_risk_and_more_comparisons_need_more_runs() {
+        for (without, with, comparisons, proof) in [
+            ("1", "0", 1, Proof::Needs([2, 2])),
+            ("1 1 1", "0 0 0", 1, Proof::Confirmed),
+            ("1 1 1", "0 0 0", 3, Proof::Needs([1, 1])),
+            ("1 0 1 0", "0 0 0", 1, Proof::Needs([4, 5])),
+            ("1 0 0 0", "0 0 0", 3, Proof::TooRare),
+        ] {
+            let found = compare(without, with).proof(comparisons);
+            assert_eq!(found, proof, "{without}; {with}; {comparisons}");
+        }
+    }
+
+    #[test]
+    fn quick_runs_with_the_change_replace_slow_ones_without_it() {
+        let mut comparison = compare("1 1 1", "0");
+        assert_eq!(comparison.proof(10), Proof::Needs([2, 4]));
+        [comparison.without.longest_ms, comparison.with.longest_ms] = [280_000, 90_000];
+        assert_eq!(comparison.proof(10), Proof::Needs([0, 8]));
+    }
+
+    #[test]
+    fn runs_that_missed_the_leader_prove_nothing() {
+        let missed = compare("1 1 1 f0", "f0 f0 f0 f0 f0 f0");
+        assert_ne!(missed.proof(1), Proof::Confirmed);
+        assert_eq!(compare("1 1 1 f0", "0 f0 0 0").proof(1), Proof::Confirmed);
+    }
+}

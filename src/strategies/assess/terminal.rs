@@ -1,0 +1,151 @@
+//! An assessment for the terminal: the table, each risk, and last what to change.
+
+use std::path::Path;
+
+use report::published::document::{Fact, labelled_lines};
+
+use super::advice::{self, Difference};
+use super::record::{AdvisedChange, Assessment, ChangeSet, EventResult};
+use super::{legacy, page, wording};
+use crate::base::output;
+use crate::runner::progress::display_path;
+
+fn line(all: &Assessment, row: [String; 4]) -> String {
+    let lengths = all.events.iter().map(|it| it.event.title.chars().count());
+    let width = lengths.max().unwrap_or(0) + 2;
+    let [title, outage, loss, change] = row;
+    let text = format!("{title:width$}  {outage:14}  {loss:19}  {change}");
+    text.trim_end().to_owned()
+}
+
+/// A row of the table, with a line for each of its details.
+fn row(all: &Assessment, result: &EventResult, cells: [String; 4]) -> String {
+    let mut text = line(all, cells);
+    for detail in wording::details(result) {
+        text += &format!("\n    {detail}");
+    }
+    text
+}
+
+/// The row of an event that has just been decided. The changes against its risks are not known yet.
+pub fn row_while_running(all: &Assessment, result: &EventResult) -> String {
+    if result.runs.iter().any(|run| run.failed_start.is_some()) && result.event.faults.is_empty() {
+        return "The cluster does not start.".to_owned();
+    }
+    let mut cells = wording::row(all, result);
+    if !all.risks(result).is_empty() {
+        cells[3].clear();
+    }
+    row(all, result, cells)
+}
+
+fn paragraph(title: &str, listing: &str, facts: &[Fact]) -> String {
+    let mut text = format!("\n{title}\n");
+    for line in listing.lines().chain(labelled_lines(facts).lines()) {
+        text += &format!("  {line}\n");
+    }
+    text
+}
+
+fn table_of_differences(all: &Assessment, titles: [&str; 2], rows: &[Difference]) -> String {
+    let cell = |result: &EventResult| {
+        if result.runs.is_empty() {
+            return advice::cost(all, result);
+        }
+        format!(
+            "{} {}",
+            wording::sign(all, result)[0],
+            advice::cost(all, result)
+        )
+    };
+    let mut table = vec![["event", titles[0], titles[1]].map(str::to_owned)];
+    for row in rows {
+        let mark = if row.is_worse { "  (worse)" } else { "" };
+        table.push([
+            row.before.event.title.clone(),
+            cell(&row.before),
+            cell(&row.after) + mark,
+        ]);
+    }
+    let [first, second] = [0, 1].map(|column| {
+        let lengths = table.iter().map(|row| row[column].chars().count());
+        lengths.max().unwrap_or(0)
+    });
+    let mut text = "\n".to_owned();
+    for [event, before, after] in table {
+        text += &format!("{event:first$}  {before:second$}  {after}\n");
+    }
+    text
+}
+
+fn risk(all: &Assessment, result: &EventResult, title: &str) -> String {
+    let mut facts = if all.is_legacy() {
+        legacy::facts_of_risk(all, result)
+    } else {
+        advice::facts_of_runs(all, result)
+    };
+    if let Some(set) = all.change_set_of(result) {
+        facts.extend(advice::facts_of_fate(all, set, result));
+    }
+    let logs = page::logs_of_failed_start(all, result);
+    paragraph(
+        &format!("{title}."),
+        logs.map_or("", String::as_str),
+        &facts,
+    )
+}
+
+fn change(all: &Assessment, title: &str, change: &AdvisedChange) -> String {
+    paragraph(
+        title,
+        &advice::edits(change),
+        &advice::facts_of_change(all, change),
+    )
+}
+
+fn change_set(all: &Assessment, set: &ChangeSet) -> String {
+    let mut text = format!("\n{}\n", set.headline(all));
+    for (number, advised) in (1..).zip(&set.changes) {
+        let title = format!("{number}. {}", advice::title(all, advised));
+        text += &change(all, &title, advised);
+    }
+    if !set.changes.is_empty() {
+        text += &table_of_differences(all, ["now", "with the changes"], &set.differences(all));
+    }
+    for result in set.further_risks(all) {
+        let title = format!(
+            "With the changes: {}.",
+            wording::title_of_risk(all, &result)
+        );
+        text += &paragraph(&title, "", &advice::facts_of_runs(all, &result));
+    }
+    for alternative in &set.alternatives {
+        text += &change(all, &advice::title_of_alternative(alternative), alternative);
+        let differences = set.differences_with(all, alternative);
+        text += &table_of_differences(all, ["without it", "with it"], &differences);
+    }
+    text
+}
+
+pub fn print(dir: &Path, all: &Assessment) {
+    let mut text = format!("\n{}: {}\n\n", wording::subject(all), wording::totals(all));
+    text += &line(all, wording::COLUMNS.map(str::to_owned));
+    text += "\n";
+    for result in page::shown(all) {
+        text += &row(all, result, wording::row_with_numbers(all, result));
+        text += "\n";
+    }
+    for (result, title) in page::at_risk(all) {
+        text += &risk(all, result, &title);
+    }
+    for set in &all.change_sets {
+        text += &change_set(all, set);
+    }
+    let facts = [wording::margins(all), page::remarks(all)].concat();
+    text += &format!("\n{}", labelled_lines(&facts));
+    if !all.notes.is_empty() {
+        text += "The report lists what the tested copy replaced, left out or assumed.\n";
+    }
+    text += &display_path(&dir.join("index.html"));
+    output::line(report::printable(&text));
+}
