@@ -3,14 +3,17 @@
 //! If a change does nothing, every way to deal the bad runs out among the two sides is equally likely.
 //! The probability that all of them fall on the side without it is the p-value of Fisher's exact test.
 //! It needs no guess of how often a risk shows: a rarer one simply takes more runs.
+//!
+//! The first bad run does not count, because it is the reason for the test: it would be on that side anyway.
 
 use super::record::{AdvisedChange, Assessment, EventResult, Problem, Targets, Variant};
 use super::risks::Sign;
 use super::sample::Sample;
 use crate::definitions::configuration::Risk;
 
-/// The share of assessments that may confirm a useless change. All comparisons of a step share it.
-const FALSE_CONFIRMATIONS_MAX: f64 = 0.05;
+/// All comparisons of a step share this level. The test is repeated as runs arrive, which gives chance
+/// more tries, so it takes 2% to keep useless changes under 5% of the simulated assessments.
+const SIGNIFICANCE_LEVEL: f64 = 0.02;
 /// A risk that would need more runs than this on one side is too rare to test a change.
 const RUNS_MAX: usize = 20;
 /// A change lessens a risk if its worst figure is at most the best one without it, divided by this.
@@ -97,6 +100,14 @@ impl Side {
         self.unmeasured <= 1 + self.runs() / 4
     }
 
+    fn without_first_hit(&self) -> Side {
+        let mut side = self.clone();
+        if let Some(first) = side.observations.iter().position(|run| run.figure > 0) {
+            side.observations.remove(first);
+        }
+        side
+    }
+
     /// The number of runs in which the victim had this role, and of those that show the risk.
     fn count(&self, has_hit_leader: bool) -> (usize, usize) {
         let all = self.observations.iter();
@@ -159,9 +170,10 @@ impl Comparison {
     /// Only runs whose victims had the same role are compared, because one that missed the leader
     /// would confirm any change.
     fn p_value(&self) -> f64 {
+        let counted = self.without.without_first_hit();
         let mut p_value = 1.0;
         for has_hit_leader in [false, true] {
-            let (without, hits) = self.without.count(has_hit_leader);
+            let (without, hits) = counted.count(has_hit_leader);
             p_value *= probability_of_luck(without, hits, self.with.count(has_hit_leader).0);
         }
         p_value
@@ -169,7 +181,7 @@ impl Comparison {
 
     /// How far the runs are from proving the effect, if it is one of this many that were looked for.
     pub fn proof(&self, comparisons: usize) -> Proof {
-        let allowed = FALSE_CONFIRMATIONS_MAX / comparisons.max(1) as f64;
+        let allowed = SIGNIFICANCE_LEVEL / comparisons.max(1) as f64;
         // A p-value of exactly the limit must not depend on rounding.
         let is_enough = |p_value: f64| p_value <= allowed * (1.0 + 1e-9);
         if is_enough(self.p_value()) {
@@ -179,13 +191,17 @@ impl Comparison {
         if !self.without.is_reliable() || done[0] == 0 {
             return Proof::TooRare;
         }
+        let would_suffice = |without: usize, with: usize| {
+            let expected_hits = self.without.hits() * without / done[0];
+            let counted_hits = expected_hits.saturating_sub(1);
+            is_enough(probability_of_luck(without - 1, counted_hits, with))
+        };
         // A run that waits for a failover in vain is slow, and many quick runs with the change can replace it.
-        if done[1] > 0 && self.without.longest_ms > SLOW_FACTOR * self.with.longest_ms {
-            let suffices =
-                |&with: &usize| is_enough(probability_of_luck(done[0], self.without.hits(), with));
-            if let Some(with) = (done[1] + 1..=RUNS_MAX).find(suffices) {
-                return Proof::Needs([0, with - done[1]]);
-            }
+        if done[1] > 0
+            && self.without.longest_ms > SLOW_FACTOR * self.with.longest_ms
+            && let Some(with) = (done[1] + 1..=RUNS_MAX).find(|&with| would_suffice(done[0], with))
+        {
+            return Proof::Needs([0, with - done[1]]);
         }
         let [mut without, mut with] = done;
         while without.min(with) < RUNS_MAX {
@@ -194,8 +210,7 @@ impl Comparison {
             } else {
                 with += 1;
             }
-            let expected_hits = self.without.hits() * without / done[0];
-            if is_enough(probability_of_luck(without, expected_hits, with)) {
+            if would_suffice(without, with) {
                 return Proof::Needs([without - done[0], with - done[1]]);
             }
         }
@@ -265,10 +280,11 @@ mod tests {
     #[test]
     fn a_rarer_risk_and_more_comparisons_need_more_runs() {
         for (without, with, comparisons, proof) in [
-            ("1", "0", 1, Proof::Needs([2, 2])),
-            ("1 1 1", "0 0 0", 1, Proof::Confirmed),
-            ("1 1 1", "0 0 0", 3, Proof::Needs([1, 1])),
-            ("1 0 1 0", "0 0 0", 1, Proof::Needs([4, 5])),
+            ("1", "0", 1, Proof::Needs([4, 3])),
+            ("1 1 1 1", "0 0 0 0", 1, Proof::Needs([1, 0])),
+            ("1 1 1 1 1", "0 0 0 0", 1, Proof::Confirmed),
+            ("1 1 1 1 1", "0 0 0 0", 3, Proof::Needs([1, 1])),
+            ("1 0 1 0", "0 0 0", 1, Proof::Needs([8, 8])),
             ("1 0 0 0", "0 0 0", 3, Proof::TooRare),
         ] {
             let found = compare(without, with).proof(comparisons);
@@ -278,16 +294,19 @@ mod tests {
 
     #[test]
     fn quick_runs_with_the_change_replace_slow_ones_without_it() {
-        let mut comparison = compare("1 1 1", "0");
-        assert_eq!(comparison.proof(10), Proof::Needs([2, 4]));
+        let mut comparison = compare("1 1 1 1", "0");
+        assert_eq!(comparison.proof(4), Proof::Needs([2, 4]));
         [comparison.without.longest_ms, comparison.with.longest_ms] = [280_000, 90_000];
-        assert_eq!(comparison.proof(10), Proof::Needs([0, 8]));
+        assert_eq!(comparison.proof(4), Proof::Needs([0, 8]));
     }
 
     #[test]
     fn runs_that_missed_the_leader_prove_nothing() {
-        let missed = compare("1 1 1 f0", "f0 f0 f0 f0 f0 f0");
+        let missed = compare("1 1 1 1 1 f0", "f0 f0 f0 f0 f0 f0");
         assert_ne!(missed.proof(1), Proof::Confirmed);
-        assert_eq!(compare("1 1 1 f0", "0 f0 0 0").proof(1), Proof::Confirmed);
+        assert_eq!(
+            compare("1 1 1 1 1 f0", "0 f0 0 0 0").proof(1),
+            Proof::Confirmed
+        );
     }
 }

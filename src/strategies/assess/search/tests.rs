@@ -154,7 +154,7 @@ fn assess(cluster: &Cluster, events: usize, mut run: impl FnMut(&WantedRun) -> C
 }
 
 /// Of the seeded assessments that saw a risk, the percentage that advised a change. Only `cure` has an effect.
-fn percent_advised(cluster: &Cluster, events: usize, risk_percent: u64, cure: &str) -> usize {
+fn percent_advised(cluster: &Cluster, events: usize, risk_percent: u64, cure: &str) -> f64 {
     let (mut at_risk, mut advised) = (0, 0);
     for seed in 0.. {
         let mut dice = Seed::new(seed).dice("runs");
@@ -163,11 +163,11 @@ fn percent_advised(cluster: &Cluster, events: usize, risk_percent: u64, cure: &s
         });
         at_risk += usize::from(finished.plan.has_problems);
         advised += usize::from(!finished.plan.steps.is_empty());
-        if at_risk == 200 {
+        if at_risk == 500 {
             break;
         }
     }
-    (100 * advised).div_ceil(at_risk)
+    100.0 * advised as f64 / at_risk as f64
 }
 
 #[test]
@@ -184,16 +184,21 @@ fn useless_changes_are_confirmed_in_under_five_percent_of_assessments() {
     ] {
         let percent = percent_advised(cluster, events, risk_percent, "none");
         println!("{events} events, a risk in {risk_percent}% of runs: {percent}%");
-        assert!(percent < 5, "{events} events, {risk_percent}%: {percent}%");
+        assert!(
+            percent < 5.0,
+            "{events} events, {risk_percent}%: {percent}%"
+        );
     }
 }
 
 #[test]
-fn a_change_that_removes_a_frequent_risk_is_mostly_confirmed() {
+fn a_change_that_works_is_confirmed_the_more_often_the_more_frequent_its_risk_is() {
     let cluster = Cluster::with_remedies(&["a", "b", "c"]);
-    let percent = percent_advised(&cluster, 1, 70, "b");
-    println!("{percent}%");
-    assert!(percent > 85, "{percent}%");
+    for (risk_percent, least_percent) in [(33, 15.0), (50, 50.0), (70, 85.0)] {
+        let percent = percent_advised(&cluster, 1, risk_percent, "b");
+        println!("a risk in {risk_percent}% of runs: {percent}%");
+        assert!(percent > least_percent, "{risk_percent}%: {percent}%");
+    }
 }
 
 #[test]
