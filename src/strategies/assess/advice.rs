@@ -37,6 +37,11 @@ pub struct Difference {
     pub is_worse: bool,
 }
 
+fn has_lost(result: &EventResult) -> bool {
+    let mut impacts = result.runs.iter().flat_map(|run| &run.impact);
+    impacts.any(|impact| impact.lost_writes > Some(0))
+}
+
 impl Assessment {
     pub fn change_set_of(&self, result: &EventResult) -> Option<&ChangeSet> {
         let mut sets = self.change_sets.iter();
@@ -58,19 +63,20 @@ impl Assessment {
             let outages = result.runs.iter().filter_map(Sample::outage);
             outages.map(|outage| outage.ms as f64).reduce(f64::max)
         };
-        let has_lost = |result: &EventResult| {
-            let mut impacts = result.runs.iter().flat_map(|run| &run.impact);
-            impacts.any(|impact| impact.lost_writes > Some(0))
+        // An outage until the repair is as long as its fault, which follows the timeouts.
+        let is_longer = if wording::awaited_repair(before) {
+            false
+        } else if let (Some(before_ms), Some(after_ms)) = (longest_ms(before), longest_ms(after)) {
+            after_ms > before_ms * WORSE_FACTOR + WORSE_MS
+        } else {
+            false
         };
-        let outages = longest_ms(before).zip(longest_ms(after));
         let mut new_risks = &self.risks(after) - &self.risks(before);
         // Writes that resume late are better than writes that wait for the repair.
         if self.risks(before).contains(&Risk::NoService) {
             new_risks.remove(&Risk::LongOutage);
         }
-        !new_risks.is_empty()
-            || has_lost(after) && !has_lost(before)
-            || outages.is_some_and(|(before, after)| after > before * WORSE_FACTOR + WORSE_MS)
+        !new_risks.is_empty() || has_lost(after) && !has_lost(before) || is_longer
     }
 
     fn count_hits(&self, result: &EventResult, risk: Risk) -> usize {
@@ -98,7 +104,7 @@ impl ChangeSet {
         let titles = Vec::from_iter(changes.map(|(_, change)| title(all, change)));
         match self.fate(all, result) {
             _ if !titles.is_empty() => titles.join("; "),
-            Fate::Removed => "the changes together".to_owned(),
+            Fate::Removed | Fate::Lessened => "the changes together".to_owned(),
             _ if self.is_complete && all.has_new_risk(result) => "none was found".to_owned(),
             _ => String::new(),
         }
@@ -134,9 +140,12 @@ impl ChangeSet {
             let showed_always = all.count_hits(result, risk) >= alike;
             is_confirmed || showed_always && (has_helped || alike >= RUNS)
         };
+        let risks = all.risks(result);
         match all.status(&after) {
-            Status::Met if all.risks(result).iter().all(is_explained) => Fate::Removed,
-            Status::Met => Fate::NotSeenAgain,
+            Status::Met if !risks.iter().all(is_explained) => Fate::NotSeenAgain,
+            // A loss within the target is no risk, but it has not gone away.
+            Status::Met if risks.contains(&Risk::LostWrites) && has_lost(&after) => Fate::Lessened,
+            Status::Met => Fate::Removed,
             Status::AtRisk(_) if !changes.is_empty() => Fate::Lessened,
             _ => Fate::Remaining,
         }
@@ -271,19 +280,26 @@ pub fn facts_of_change(all: &Assessment, change: &AdvisedChange) -> Vec<Fact> {
         _ => "Without any failure".to_owned(),
     };
     let share = |side: &Side| format!("{} of {}", side.hits(), plural(side.runs() as u64, "run"));
+    let (without, with) = (&comparison.without, &comparison.with);
+    let smaller_loss = with.most_lost_writes();
+    let is_loss_lessened = problem.risk == Risk::LostWrites && smaller_loss > 0;
+    let risk = if is_loss_lessened {
+        "too many acknowledged writes are lost".to_owned()
+    } else {
+        describe_risks(&BTreeSet::from([problem.risk]))
+    };
     let mut text = format!(
-        "{condition}, {}: in {} without it, and in {} with it.",
-        describe_risks(&BTreeSet::from([problem.risk])),
-        share(&comparison.without),
-        share(&comparison.with),
+        "{condition}, {risk}: in {} without it, and in {} with it.",
+        share(without),
+        share(with),
     );
-    if comparison.effect() == Effect::Lessens {
-        let figure = |figure: Option<u64>| match problem.risk {
-            Risk::LostWrites => plural(figure.unwrap_or(0), "write"),
-            _ => format_time(figure.unwrap_or(0)),
-        };
-        let before = figure(comparison.without.figures().min());
-        let after = figure(comparison.with.figures().max());
+    let least_without = without.figures().min().unwrap_or(0);
+    if is_loss_lessened {
+        let [before, after] = [least_without, smaller_loss].map(|count| plural(count, "write"));
+        text += &format!(" It only lessens the loss, from at least {before} to at most {after}.");
+    } else if comparison.effect() == Effect::Lessens {
+        let most_with = with.figures().max().unwrap_or(0);
+        let [before, after] = [least_without, most_with].map(format_time);
         text += &format!(" It only lessens that, from at least {before} to at most {after}.");
     }
     facts.push(fact("evidence", text));
@@ -362,12 +378,15 @@ pub fn facts_of_fate(all: &Assessment, set: &ChangeSet, result: &EventResult) ->
         let mut text = format!("{}, in {runs}", cost(all, &after));
         match fate {
             Fate::NotSeenAgain => text += "; the risk is too rare to tell whether they remove it",
+            Fate::Lessened if all.risks(&after).is_empty() => {
+                text += "; that loss is documented or within --max-loss";
+            }
             Fate::Lessened => text += &format!("; still, {}", describe_risks(&all.risks(&after))),
             Fate::Removed | Fate::Remaining => {}
         }
         facts.push(fact("with the changes", text));
     }
-    if matches!(fate, Fate::Removed | Fate::NotSeenAgain) || !all.has_new_risk(result) {
+    if all.status(&after) == Status::Met || !all.has_new_risk(result) {
         return facts;
     }
     let mut tried = Vec::new();

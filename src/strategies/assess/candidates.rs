@@ -12,6 +12,7 @@ use toml::Table;
 use super::record::{Advice, EventResult, Problem, Variant};
 use super::subject::{Modification, Subject};
 use crate::definitions::configuration::{Risk, Safeguard};
+use crate::definitions::events::Event;
 
 /// The risks that no setting may cause, but a bug of the server.
 pub const BUG_RISKS: [Risk; 4] = [
@@ -32,6 +33,8 @@ pub struct Candidate {
     pub events: Vec<String>,
     pub weakens: Option<Safeguard>,
     pub change: Modification,
+    /// Whether it lengthens a timeout, and so every run that waits for one.
+    pub is_slow: bool,
 }
 
 impl Candidate {
@@ -145,6 +148,7 @@ impl Subject {
                         params: listed.params,
                         ..Modification::default()
                     },
+                    is_slow: false,
                 });
             }
         }
@@ -165,6 +169,7 @@ impl Subject {
                         settings: remedy.changes,
                         ..Modification::default()
                     },
+                    is_slow: false,
                 }),
             }
         }
@@ -192,11 +197,11 @@ impl Subject {
             cost: "Every write waits for a round trip to another zone.".to_owned(),
             risks: vec![Risk::NoService],
             events,
-            weakens: None,
             change: Modification {
                 zones,
                 ..Modification::default()
             },
+            ..Candidate::default()
         })
     }
 
@@ -256,6 +261,17 @@ impl Subject {
         })
     }
 
+    /// The time for an election and for a recovery, together.
+    fn waits_ns(&self, change: &Modification) -> Option<u64> {
+        let without_faults = Event {
+            id: "start".to_owned(),
+            ..Event::default()
+        };
+        let cell = self.cell(&without_faults, change).ok()?;
+        let election_ns = cell.timing().election_timeout_ns.unwrap_or(0);
+        Some(election_ns + cell.recovery_bounds().stuck_ns)
+    }
+
     fn resets_after(&self, change: &Modification) -> Vec<Candidate> {
         let mut changes = BTreeMap::<String, Modification>::new();
         if let Some(files) = &self.configuration {
@@ -271,10 +287,14 @@ impl Subject {
                 reset.params.insert(name, value);
             }
         }
+        let own_waits_ns = self.waits_ns(change);
         let mut resets = Vec::new();
         for (name, reset) in changes {
             if !change.contradicts(&reset) {
+                let mut both = change.clone();
+                both.add(&reset);
                 resets.push(Candidate {
+                    is_slow: self.waits_ns(&both) > own_waits_ns,
                     about: format!("use the default of {name}"),
                     cost: "Unknown: find out why this was set.".to_owned(),
                     change: reset,
@@ -323,6 +343,7 @@ fn options_of(change: &Modification) -> Vec<String> {
 pub struct SubjectCatalogue<'s> {
     subject: &'s Subject,
     remedies: RefCell<BTreeMap<Vec<String>, Vec<Candidate>>>,
+    resets: RefCell<BTreeMap<Vec<String>, Vec<Candidate>>>,
     elections_ms: RefCell<BTreeMap<(Vec<String>, String), Option<u64>>>,
 }
 
@@ -331,6 +352,7 @@ impl SubjectCatalogue<'_> {
         SubjectCatalogue {
             subject,
             remedies: RefCell::default(),
+            resets: RefCell::default(),
             elections_ms: RefCell::default(),
         }
     }
@@ -348,7 +370,10 @@ impl Catalogue for SubjectCatalogue<'_> {
     }
 
     fn resets(&self, set: &[Candidate]) -> Vec<Candidate> {
-        self.subject.resets_after(&Candidate::combined(set).change)
+        let compute = || self.subject.resets_after(&Candidate::combined(set).change);
+        let mut known = self.resets.borrow_mut();
+        let resets = known.entry(variant_of(set).changes).or_insert_with(compute);
+        resets.clone()
     }
 
     fn election_ms(&self, set: &[Candidate], result: &EventResult) -> Option<u64> {

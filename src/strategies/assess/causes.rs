@@ -35,10 +35,7 @@ mod tests {
     fn the_most_telling_lines_come_first_and_repeats_count_once() {
         let lines = [
             ("n1", "# +sdown master main 10.0.0.1 6379"),
-            (
-                "n2",
-                "# Next failover delay: I will not start a failover before 12:06",
-            ),
+            ("n2", "* +reboot master main 10.0.0.1 6379"),
             (
                 "n2",
                 "# -failover-abort-not-elected master main 10.0.0.1 6379",
@@ -56,7 +53,7 @@ mod tests {
             quotes(&systems::find("redis-sentinel").unwrap(), &lines),
             [
                 "n3: # -failover-abort-not-elected master main 10.0.0.1 6379",
-                "n2: # Next failover delay: I will not start a failover before 12:06",
+                "n2: * +reboot master main 10.0.0.1 6379",
             ]
         );
     }

@@ -28,12 +28,8 @@ impl Progress<'_> {
         if self.stage == Stage::Changes {
             waiting = waiting.max(self.table_runs);
         }
-        // A run that has outlasted the usual time still needs some.
-        let left = |age| {
-            self.usual_length
-                .saturating_sub(age)
-                .max(self.usual_length / 10)
-        };
+        // A run that outlasts the usual time waits for a bound, which is longer still.
+        let left = |age: Duration| self.usual_length.saturating_sub(age).max(age / 4);
         let rests = Vec::from_iter(self.running.iter().map(|(_, age)| left(*age)));
         let work = rests.iter().sum::<Duration>() + self.usual_length * waiting as u32;
         let longest = if waiting > 0 {
@@ -92,6 +88,9 @@ mod tests {
         assert_eq!(progress.line(), line);
         progress.waiting = 0;
         assert_eq!(progress.time_left(), seconds(40));
+        progress.running[0].1 = seconds(240);
+        assert_eq!(progress.time_left(), seconds(60));
+        progress.running[0].1 = seconds(20);
         progress.stage = Stage::Changes;
         assert_eq!(progress.time_left(), seconds(280));
     }

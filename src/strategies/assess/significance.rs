@@ -44,6 +44,8 @@ struct Observation {
     has_hit_leader: bool,
     /// The figure of the risk, such as the lost writes; 0 if the run does not show it.
     figure: u64,
+    /// These include a loss that is no risk.
+    lost_writes: u64,
 }
 
 /// The runs of one side.
@@ -70,10 +72,12 @@ impl Side {
             let end_ms = run.impact.as_ref().and_then(|impact| impact.end_ms);
             side.longest_ms = side.longest_ms.max(end_ms.unwrap_or(0));
             let mut faults = run.impact.iter().flat_map(|impact| &impact.faults);
+            let lost_writes = run.impact.as_ref().and_then(|impact| impact.lost_writes);
             match figure_of(targets, result, run, problem.risk) {
                 Some(figure) => side.observations.push(Observation {
                     has_hit_leader: faults.any(|fault| fault.leader.is_some()),
                     figure,
+                    lost_writes: lost_writes.unwrap_or(0),
                 }),
                 None => side.unmeasured += 1,
             }
@@ -89,6 +93,11 @@ impl Side {
     pub fn figures(&self) -> impl Iterator<Item = u64> {
         let figures = self.observations.iter().map(|run| run.figure);
         figures.filter(|&figure| figure > 0)
+    }
+
+    pub fn most_lost_writes(&self) -> u64 {
+        let losses = self.observations.iter().map(|run| run.lost_writes);
+        losses.max().unwrap_or(0)
     }
 
     pub fn hits(&self) -> usize {
@@ -249,6 +258,7 @@ mod tests {
                 Ok(figure) => side.observations.push(Observation {
                     has_hit_leader: !word.starts_with('f'),
                     figure,
+                    lost_writes: figure,
                 }),
                 Err(_) => side.unmeasured += 1,
             }

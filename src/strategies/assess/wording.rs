@@ -35,7 +35,7 @@ pub fn describe_risks(risks: &BTreeSet<Risk>) -> String {
 
 /// Whether writes stopped until a repair that took a while. After a brief fault, the time says more,
 /// and so it does if writes resumed while another fault was still in place.
-fn awaited_repair(result: &EventResult) -> bool {
+pub fn awaited_repair(result: &EventResult) -> bool {
     let has_waited = |run: &Sample| {
         let length_ms = run
             .impact

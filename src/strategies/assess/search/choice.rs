@@ -203,9 +203,8 @@ impl Search<'_> {
         let mut resets = self.catalogue.resets(base);
         resets.retain(|reset| election_ms(reset).is_some());
         // A default timeout may be many times the user's, and would lengthen every run of the search.
-        let own_ms = self.catalogue.election_ms(base, result);
         let mut quick_resets = resets.clone();
-        quick_resets.retain(|reset| election_ms(reset) <= own_ms);
+        quick_resets.retain(|reset| !reset.is_slow);
         let mut pools = vec![related, quick_resets, resets];
         pools.retain(|pool| !pool.is_empty());
         pools

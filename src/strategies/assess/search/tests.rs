@@ -5,6 +5,7 @@ use serde_json::json;
 
 use super::*;
 use crate::definitions::events::{Event, Writes};
+use crate::strategies::assess::advice::facts_of_change;
 use crate::strategies::assess::record::Advice;
 use crate::strategies::assess::sample::Sample;
 use crate::strategies::assess::subject::Modification;
@@ -111,13 +112,14 @@ impl Finished {
     }
 }
 
-/// Assesses the events `e1`, `e2` and so on, four runs at a time, with a target of 3 s for outages.
+/// Assesses the events `e1`, `e2` and so on, four runs at a time, with targets of 3 s and 2 lost writes.
 fn assess(cluster: &Cluster, events: usize, mut run: impl FnMut(&WantedRun) -> Costs) -> Finished {
     let mut all = Assessment {
         counts_warnings: true,
         ..Assessment::default()
     };
     all.targets.outage_ms_max = Some(3000);
+    all.targets.lost_writes_max = Some(2);
     for number in 0..=events {
         let event = Event {
             id: format!("e{number}"),
@@ -257,12 +259,29 @@ fn a_change_that_only_lessens_a_risk_says_so_with_both_figures() {
             .starts_with("1 change removes 0 of 1 risk, and lessens 1.")
     );
     let change = &finished.all.change_sets[0].changes[0];
-    let facts = crate::strategies::assess::advice::facts_of_change(&finished.all, change);
+    let facts = facts_of_change(&finished.all, change);
     assert!(
         facts[1]
             .1
             .ends_with("from at least 100 writes to at most 10 writes.")
     );
+}
+
+#[test]
+fn a_loss_that_falls_within_its_target_is_only_lessened() {
+    let cluster = Cluster::with_remedies(&["much"]);
+    let finished = assess(&cluster, 1, |wanted| {
+        lost(if has(&wanted.set, "much") { 2 } else { 100 })
+    });
+    let headline = finished.headline();
+    assert!(
+        headline.contains("0 of 1 risk, and lessens 1"),
+        "{headline}"
+    );
+    let change = &finished.all.change_sets[0].changes[0];
+    let evidence = &facts_of_change(&finished.all, change)[1].1;
+    let lessening = "It only lessens the loss, from at least 100 writes to at most 2 writes.";
+    assert!(evidence.ends_with(lessening), "{evidence}");
 }
 
 #[test]
