@@ -13,9 +13,11 @@ use crate::availability::{PROPERTY, write_bound};
 use crate::demand::Demand;
 use crate::detector::{Bound, Detector, RECOVERY_ELECTIONS};
 use crate::params::SECOND;
+use crate::probes::Probe;
 use crate::reason::Reason;
 use crate::removals::{Removal, removals};
 use crate::requests::{Reply, Request};
+use crate::units::Scope;
 
 /// How long a fault outlasts an exceeded bound, because stalls of the host are recorded with a delay.
 const MARGIN: u64 = SECOND;
@@ -204,6 +206,30 @@ pub fn is_undecided(history: &History, fault: u64) -> bool {
     let detector = Detector::of(history, history.end(), &[]);
     let mut all = evidence(&detector).into_iter();
     all.any(|it| it.removal.fault.id() == Some(fault) && it.is_undecided())
+}
+
+/// For how long a successor of the leader that an active fault has removed has been serving probe writes.
+#[doc(hidden)]
+pub fn successor_service_ns(history: &History, fault: u64) -> u64 {
+    let detector = Detector::of(history, history.end(), &[]);
+    let mut shortest_ns = None;
+    for Evidence { removal, .. } in evidence(&detector) {
+        if removal.fault.id() != Some(fault) {
+            continue;
+        }
+        let mut served = Probe::all(history, removal.group.map_or(Scope::Anywhere, Scope::Group));
+        served.retain(|probe| {
+            probe.error.is_none()
+                && Some(probe.server) != removal.leader
+                && removal.replaced.is_some_and(|at| at <= probe.start)
+        });
+        let service_ns = match (served.first(), served.last()) {
+            (Some(first), Some(last)) => last.start - first.start,
+            _ => 0,
+        };
+        shortest_ns = Some(service_ns.min(shortest_ns.unwrap_or(u64::MAX)));
+    }
+    shortest_ns.unwrap_or(0)
 }
 
 /// Describes a failover for which a run without `availability` waited in vain.

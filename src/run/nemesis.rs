@@ -111,6 +111,7 @@ pub(super) fn build_nemesis(
     let planned = cell.clone();
     let targets = LiveTargets {
         history: run.history_path(),
+        stuck_clients_ns: cell.stuck_clients_ns(),
         processes,
         servers: cell.roster().servers,
         fault_events: fault_events.clone(),
@@ -293,6 +294,7 @@ pub(super) fn to_report_outcome(outcome: nemeses::FaultOutcome) -> FaultOutcome 
 
 struct LiveTargets {
     history: std::path::PathBuf,
+    stuck_clients_ns: Option<u64>,
     fault_events: Arc<Mutex<FaultEvents>>,
     processes: deploy::Programs,
     servers: Vec<String>,
@@ -353,8 +355,13 @@ impl Targets for LiveTargets {
     }
 
     async fn is_failover_undecided(&self, fault: u64) -> bool {
+        let patience_ns = self.stuck_clients_ns;
+        let is_undecided = move |own: &history::History| {
+            failover::is_undecided(own, fault)
+                && patience_ns.is_none_or(|ns| failover::successor_service_ns(own, fault) < ns)
+        };
         let analysis = move |whole: &history::History| {
-            history::each_workload(whole, |_, own| vec![failover::is_undecided(own, fault)])
+            history::each_workload(whole, |_, own| vec![is_undecided(own)])
         };
         let found = analyze_file(self.history.clone(), analysis).await;
         found.is_some_and(|workloads| workloads.contains(&true))

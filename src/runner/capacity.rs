@@ -24,6 +24,10 @@ const RESTARTING_EVERY: Duration = Duration::from_secs(3);
 const RESTARTING_BUSY_PERCENT_MAX: u64 = 50;
 /// The time between the starts of two clusters whose times are measured.
 const MEASURING_EVERY: Duration = Duration::from_millis(1500);
+/// The mean load at which such a cluster still starts, and the weight of a new sample in that mean. Single
+/// samples dip below any limit, and would fill the host until its queues delay the nodes.
+const MEASURING_BUSY_PERCENT_MAX: f64 = 72.0;
+const MEASURING_SMOOTHING: f64 = 0.25;
 const LANE_EVERY: Duration = Duration::from_millis(50);
 /// The mean number of runnable threads for each CPU at which no run starts on shared servers.
 const RUNNABLE_MAX: f64 = 3.0;
@@ -75,6 +79,7 @@ pub(super) struct Capacity {
     sampled: Duration,
     sample: CpuSample,
     runnable_per_cpu: f64,
+    mean_busy_percent: f64,
     credit_s: f64,
     charged: Duration,
 }
@@ -106,6 +111,7 @@ impl Capacity {
             lowered: Duration::ZERO,
             sampled: Duration::ZERO,
             runnable_per_cpu: 0.0,
+            mean_busy_percent: 0.0,
             credit_s: 0.0,
             charged: Duration::ZERO,
         }
@@ -131,7 +137,8 @@ impl Capacity {
             Parallelism::Measuring => {
                 let load = self.sample_load(MEASURING_EVERY, now);
                 // Other programs may keep the host busy, and a run that mostly waits adds little to that.
-                let has_time = |load| load == 0.0 || (running as f64) < self.cpus;
+                let is_calm = self.mean_busy_percent < MEASURING_BUSY_PERCENT_MAX;
+                let has_time = |load| load == 0.0 && is_calm || (running as f64) < self.cpus;
                 load.is_some_and(has_time) && self.has_free_memory()
             }
             Parallelism::Restarting => {
@@ -155,20 +162,22 @@ impl Capacity {
         let before = std::mem::replace(&mut self.sample, self.cgroups.sample_cpus());
         let growth =
             |counter: fn(CpuSample) -> u64| counter(self.sample).saturating_sub(counter(before));
+        let [busy_ticks, total_ticks] = [growth(|it| it.busy_ticks), growth(|it| it.total_ticks)];
+        let throttled = growth(|it| it.throttled);
+        let busy_percent = 100.0 * busy_ticks as f64 / total_ticks.max(1) as f64;
+        self.mean_busy_percent += MEASURING_SMOOTHING * (busy_percent - self.mean_busy_percent);
         let busy_max = match self.parallelism {
             Parallelism::Restarting => RESTARTING_BUSY_PERCENT_MAX,
             _ => BUSY_PERCENT_MAX,
         };
         // A quota is renewed ten times a second, and threads that wait for that do not count as runnable.
-        Some(
-            if growth(|it| it.throttled) as f64 > 2.0 * elapsed.as_secs_f64() {
-                4.0 * RUNNABLE_MAX
-            } else if growth(|it| it.busy_ticks) * 100 > growth(|it| it.total_ticks) * busy_max {
-                self.sample.runnable.max(1) as f64 / self.cpus
-            } else {
-                0.0
-            },
-        )
+        Some(if throttled as f64 > 2.0 * elapsed.as_secs_f64() {
+            4.0 * RUNNABLE_MAX
+        } else if busy_ticks * 100 > total_ticks * busy_max {
+            self.sample.runnable.max(1) as f64 / self.cpus
+        } else {
+            0.0
+        })
     }
 
     /// Notes a run whose nodes were starved.

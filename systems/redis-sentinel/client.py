@@ -95,6 +95,14 @@ class Connection(redis.Connection):
         super().send_command(self._commands.get(args[0], args[0]), *args[1:], **options)
 
 
+class Redis(redis.Redis):
+    """Each request makes new objects, and redis-py 4 copies the parsers of all commands into each: a third of our CPU time."""
+
+    _USED = ("DEL", "EXISTS", "INFO", "PING", "SADD", "SCAN", "SENTINEL MASTER", "SENTINEL MASTERS", "SET", "SMEMBERS")
+    if hasattr(redis.Redis, "RESPONSE_CALLBACKS"):
+        RESPONSE_CALLBACKS = {command: redis.Redis.RESPONSE_CALLBACKS[command] for command in _USED}
+
+
 class ReusingPool(redis.ConnectionPool):
     """Lends the process's idle connections to one operation, with that operation's timeout. A TLS handshake and a login for
     every request would overload the servers."""
@@ -178,7 +186,7 @@ class Client:
         options = {**options, "host": self._hosts.get(node, node), "socket_timeout": op.timeout, "retry": ONCE, **address}
         # With a new connection, a request to an unreachable server is known to have had no effect.
         pool = ReusingPool if SERVERS else redis.ConnectionPool
-        return redis.Redis(connection_pool=pool(Connection, **options))
+        return Redis(connection_pool=pool(Connection, **options))
 
     def _node_at(self, host: str) -> typing.Optional[str]:
         return next((name for name, other in self._hosts.items() if other == host), None)

@@ -224,6 +224,26 @@ fn a_fault_lasts_until_the_failover_or_the_bound_decides() {
 }
 
 #[test]
+fn only_the_probes_at_a_successor_count_as_its_service() {
+    let isolation = Run {
+        kills: false,
+        probes: true,
+        end: 8000,
+        ..FAILOVER
+    };
+    let service_ms = |run: Run| failover::successor_service_ns(&run.simulate("").0, 1) / MS;
+    assert!((4700..=4900).contains(&service_ms(isolation)));
+    for (election, probes) in [(None, true), (isolation.election, false)] {
+        let run = Run {
+            election,
+            probes,
+            ..isolation
+        };
+        assert_eq!(service_ms(run), 0);
+    }
+}
+
+#[test]
 fn the_kill_of_a_leader_that_is_cut_off_awaits_the_failover() {
     let effect = json!({"kind": "cut", "links": [["n1", "n2"], ["n1", "n3"]]});
     let lag = [(1700, "begin"), (2400, "end")].map(|(at, phase)| {

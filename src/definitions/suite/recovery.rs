@@ -41,6 +41,13 @@ impl Cell {
             + self.effective_timing().ttl_ns.unwrap_or(0)
     }
 
+    /// How long a run that only measures an outage waits for clients to find a new leader that serves
+    /// its probes. Other runs wait for the bound of `availability`, because they judge it.
+    pub(crate) fn stuck_clients_ns(&self) -> Option<u64> {
+        self.schedule.tail_ns?;
+        Some(STUCK_NS + self.times.op_timeout)
+    }
+
     pub fn recovery_bounds(&self) -> Bounds {
         let declared_ns = self.declared_recovery_ns();
         let mut bounds = Bounds::default();

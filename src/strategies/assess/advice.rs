@@ -105,6 +105,13 @@ impl ChangeSet {
         match self.fate(all, result) {
             _ if !titles.is_empty() => titles.join("; "),
             Fate::Removed | Fate::Lessened => "the changes together".to_owned(),
+            _ if self
+                .unproven
+                .iter()
+                .any(|change| change.event == result.event.id) =>
+            {
+                "none was confirmed".to_owned()
+            }
             _ if self.is_complete && all.has_new_risk(result) => "none was found".to_owned(),
             _ => String::new(),
         }
@@ -198,6 +205,7 @@ impl ChangeSet {
             (0, true) if !self.alternatives.is_empty() => {
                 return "The only changes that help weaken the cluster.".to_owned();
             }
+            (0, true) if !self.unproven.is_empty() => return "No change was confirmed.".to_owned(),
             (0, true) => return "No change was found that helps.".to_owned(),
             (0, false) => return "The search for changes is unfinished.".to_owned(),
             (_, false) => {
@@ -386,6 +394,16 @@ pub fn facts_of_fate(all: &Assessment, set: &ChangeSet, result: &EventResult) ->
         }
         facts.push(fact("with the changes", text));
     }
+    let mut unproven = set.unproven.clone();
+    unproven.retain(|change| change.event == result.event.id && fate != Fate::Removed);
+    for change in &unproven {
+        let mut text = format!("{}. The risk is too rare to confirm that", change.about);
+        if change.runs > 0 {
+            let runs = plural(change.runs as u64, "run");
+            text += &format!(", although it helped in {} of {runs}", change.runs);
+        }
+        facts.push(fact("may help", text));
+    }
     if all.status(&after) == Status::Met || !all.has_new_risk(result) {
         return facts;
     }
@@ -397,8 +415,9 @@ pub fn facts_of_fate(all: &Assessment, set: &ChangeSet, result: &EventResult) ->
         .flat_map(|it| &it.variant.changes)
     {
         let is_advised = set.changes.iter().any(|it| it.advice.about == *about);
+        let may_help = unproven.iter().any(|change| change.about == *about);
         let about = excerpt(about, TRIED_CHARS);
-        if !is_advised && !tried.contains(&about) {
+        if !is_advised && !may_help && !tried.contains(&about) {
             tried.push(about);
         }
     }

@@ -104,6 +104,9 @@ pub struct ChangeSet {
     pub changes: Vec<AdvisedChange>,
     /// The changes that also help, on top of the set, but are not advised.
     pub alternatives: Vec<AdvisedChange>,
+    /// The usual remedies of risks that showed too seldom to confirm any.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unproven: Vec<UnprovenChange>,
     /// Whether the search needs no further run.
     pub is_complete: bool,
 }
@@ -119,6 +122,15 @@ pub struct AdvisedChange {
     pub with: Variant,
     /// How many comparisons could have confirmed a change at that step of the search.
     pub comparisons: usize,
+}
+
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+pub struct UnprovenChange {
+    /// The event's id.
+    pub event: String,
+    pub about: String,
+    /// The runs with it, of which none was as bad as those without it.
+    pub runs: usize,
 }
 
 /// One risk of one event.

@@ -19,7 +19,9 @@ mod wanted;
 use self::wanted::WantedRuns;
 pub use self::wanted::{Series, WantedRun};
 use super::candidates::{Candidate, Catalogue};
-use super::record::{Advice, AdvisedChange, Assessment, ChangeSet, EventResult, Problem, Variant};
+use super::record::{
+    Advice, AdvisedChange, Assessment, ChangeSet, EventResult, Problem, UnprovenChange, Variant,
+};
 use super::risks::RUNS;
 use super::significance::Effect;
 use crate::definitions::configuration::{Risk, Safeguard};
@@ -60,6 +62,7 @@ pub struct Plan {
     pub has_problems: bool,
     pub steps: Vec<Step>,
     pub alternatives: Vec<Step>,
+    pub unproven: Vec<UnprovenChange>,
 }
 
 impl Plan {
@@ -85,6 +88,7 @@ impl Plan {
             events: own.map(|result| result.event.id.clone()).collect(),
             changes: self.steps.iter().map(advised).collect(),
             alternatives: self.alternatives.iter().map(advised).collect(),
+            unproven: self.unproven.clone(),
             is_complete: self.wanted.is_empty(),
         })
     }
@@ -101,10 +105,13 @@ struct Search<'a> {
     /// because they seldom overturn a choice.
     confirmations: WantedRuns,
     checks: WantedRuns,
+    /// The confirmations that would end last unless they start first.
+    slow_confirmations: WantedRuns,
     /// Whether a further change has helped, so that a table of the present set would be wasted.
     may_grow: bool,
     /// The changes that saved time, but were seen to cost safety.
     demoted: Vec<(String, Safeguard)>,
+    unproven: Vec<UnprovenChange>,
 }
 
 /// `order` has the indices of the events with faults, the slowest first.
@@ -121,8 +128,10 @@ pub fn plan(
         needed: WantedRuns::default(),
         confirmations: WantedRuns::default(),
         checks: WantedRuns::default(),
+        slow_confirmations: WantedRuns::default(),
         may_grow: false,
         demoted: Vec::new(),
+        unproven: Vec::new(),
     };
     search.needed = search.missing_runs(&[], |_| true);
     let mut plan = Plan {
@@ -143,16 +152,23 @@ pub fn plan(
         if !search.is_waiting() {
             plan.alternatives = search.find_alternatives(&set);
         }
+        let mut remedies = search.remedies(&set);
+        remedies.retain(|remedy| remedy.weakens.is_none());
+        plan.unproven = std::mem::take(&mut search.unproven);
+        plan.unproven
+            .retain(|change| remedies.iter().any(|remedy| remedy.about == change.about));
     }
+    let mut trials = search.slow_confirmations;
+    trials.append(search.needed);
+    trials.append(search.confirmations);
     if wanted.is_empty() {
-        plan.stage = if search.is_waiting() || !search.confirmations.is_empty() {
-            Stage::Changes
-        } else {
+        plan.stage = if trials.is_empty() {
             Stage::EventsWithChanges
+        } else {
+            Stage::Changes
         };
     }
-    wanted.append(search.confirmations);
-    wanted.append(search.needed);
+    wanted.append(trials);
     wanted.append(search.checks);
     plan.wanted = wanted.0;
     plan

@@ -188,6 +188,10 @@ impl Comparison {
         p_value
     }
 
+    pub fn is_slow_without(&self) -> bool {
+        self.without.longest_ms > SLOW_FACTOR * self.with.longest_ms
+    }
+
     /// How far the runs are from proving the effect, if it is one of this many that were looked for.
     pub fn proof(&self, comparisons: usize) -> Proof {
         let allowed = SIGNIFICANCE_LEVEL / comparisons.max(1) as f64;
@@ -207,7 +211,7 @@ impl Comparison {
         };
         // A run that waits for a failover in vain is slow, and many quick runs with the change can replace it.
         if done[1] > 0
-            && self.without.longest_ms > SLOW_FACTOR * self.with.longest_ms
+            && self.is_slow_without()
             && let Some(with) = (done[1] + 1..=RUNS_MAX).find(|&with| would_suffice(done[0], with))
         {
             return Proof::Needs([0, with - done[1]]);

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::wanted::{Series, WantedRuns};
 use super::{Search, Step, fits, with_change};
 use crate::strategies::assess::candidates::{Candidate, variant_of};
-use crate::strategies::assess::record::Problem;
+use crate::strategies::assess::record::{Problem, UnprovenChange};
 use crate::strategies::assess::significance::{Comparison, Effect, Proof, Side};
 
 /// Until a risk has shown twice, it may be too rare to go on, so only this many runs of a side start together.
@@ -99,9 +99,12 @@ impl Search<'_> {
             for (index, candidate) in candidates.iter().enumerate() {
                 if candidate.may_help(problem)
                     && let Some(trial) = self.trial_of(base, candidate, problem)
-                    && trial.comparison.proof(comparisons) != Proof::TooRare
                 {
-                    trials.push((index, trial));
+                    if trial.comparison.proof(comparisons) == Proof::TooRare {
+                        self.note_unproven(candidate, &trial);
+                    } else {
+                        trials.push((index, trial));
+                    }
                 }
             }
             let (best, earlier) = best_of(trials);
@@ -116,8 +119,15 @@ impl Search<'_> {
             trial.want(&mut self.needed, [0, 1]);
         }
         let mut steps = Vec::new();
+        let indices = Vec::from_iter(chosen.keys().copied());
         for (index, mut trials) in chosen {
-            let is_confirmed = self.confirm(&mut trials, comparisons);
+            let change = &candidates[index].change;
+            let mut later = indices.iter().filter(|&&other| other > index);
+            let is_replaced = later.any(|&other| {
+                candidates[other].weakens.is_none()
+                    && change.is_replaced_by(&candidates[other].change)
+            });
+            let is_confirmed = !is_replaced && self.confirm(&mut trials, comparisons);
             steps.push(Step {
                 candidate: candidates[index].clone(),
                 base: base.to_vec(),
@@ -128,6 +138,20 @@ impl Search<'_> {
             });
         }
         steps
+    }
+
+    fn note_unproven(&mut self, candidate: &Candidate, trial: &Trial) {
+        let event = &trial.problem.event;
+        let mut known = self.unproven.iter();
+        if trial.comparison.effect() != Effect::Useless
+            && !known.any(|change| change.event == *event && change.about == candidate.about)
+        {
+            self.unproven.push(UnprovenChange {
+                event: event.clone(),
+                about: candidate.about.clone(),
+                runs: trial.comparison.with.runs(),
+            });
+        }
     }
 
     /// Puts first the trial of a change that confirms it, or is likeliest to, and asks for the runs that it lacks.
@@ -142,7 +166,11 @@ impl Search<'_> {
             if best.comparison.without.hits() < 2 {
                 counts = counts.map(|count| count.min(FIRST_BATCH));
             }
-            best.want(&mut self.confirmations, counts);
+            if best.comparison.is_slow_without() {
+                best.want(&mut self.slow_confirmations, counts);
+            } else {
+                best.want(&mut self.confirmations, counts);
+            }
         }
         proof == Proof::Confirmed
     }

@@ -5,7 +5,7 @@ use serde_json::json;
 
 use super::*;
 use crate::definitions::events::{Event, Writes};
-use crate::strategies::assess::advice::facts_of_change;
+use crate::strategies::assess::advice::{facts_of_change, facts_of_fate};
 use crate::strategies::assess::record::Advice;
 use crate::strategies::assess::sample::Sample;
 use crate::strategies::assess::subject::Modification;
@@ -362,4 +362,18 @@ fn a_risk_that_showed_once_does_not_count_as_removed() {
         headline.contains("1 of 2 risks; 1 more did not show again"),
         "{headline}"
     );
+}
+
+#[test]
+fn the_remedy_of_a_rare_risk_is_named_but_not_advised() {
+    let cluster = Cluster::with_remedies(&["a"]);
+    let mut has_shown = false;
+    let finished = assess(&cluster, 1, |_| {
+        lost_unless(std::mem::replace(&mut has_shown, true))
+    });
+    assert_eq!(finished.headline(), "No change was confirmed.");
+    let all = &finished.all;
+    let facts = facts_of_fate(all, &all.change_sets[0], &all.events[1]);
+    assert_eq!(facts[0].0, "may help");
+    assert!(facts[0].1.starts_with("a. The risk is too rare"));
 }
