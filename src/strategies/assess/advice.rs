@@ -397,7 +397,7 @@ pub fn facts_of_fate(all: &Assessment, set: &ChangeSet, result: &EventResult) ->
     let mut unproven = set.unproven.clone();
     unproven.retain(|change| change.event == result.event.id && fate != Fate::Removed);
     for change in &unproven {
-        let mut text = format!("{}. The risk is too rare to confirm that", change.about);
+        let mut text = format!("{}. Confirming that would take too many runs", change.about);
         if change.runs > 0 {
             let runs = plural(change.runs as u64, "run");
             text += &format!(", although it helped in {} of {runs}", change.runs);

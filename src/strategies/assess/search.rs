@@ -105,8 +105,6 @@ struct Search<'a> {
     /// because they seldom overturn a choice.
     confirmations: WantedRuns,
     checks: WantedRuns,
-    /// The confirmations that would end last unless they start first.
-    slow_confirmations: WantedRuns,
     /// Whether a further change has helped, so that a table of the present set would be wasted.
     may_grow: bool,
     /// The changes that saved time, but were seen to cost safety.
@@ -128,7 +126,6 @@ pub fn plan(
         needed: WantedRuns::default(),
         confirmations: WantedRuns::default(),
         checks: WantedRuns::default(),
-        slow_confirmations: WantedRuns::default(),
         may_grow: false,
         demoted: Vec::new(),
         unproven: Vec::new(),
@@ -158,8 +155,7 @@ pub fn plan(
         plan.unproven
             .retain(|change| remedies.iter().any(|remedy| remedy.about == change.about));
     }
-    let mut trials = search.slow_confirmations;
-    trials.append(search.needed);
+    let mut trials = search.needed;
     trials.append(search.confirmations);
     if wanted.is_empty() {
         plan.stage = if trials.is_empty() {

@@ -16,10 +16,14 @@ use crate::definitions::configuration::Risk;
 const SIGNIFICANCE_LEVEL: f64 = 0.02;
 /// A risk that would need more runs than this on one side is too rare to test a change.
 const RUNS_MAX: usize = 20;
+/// All events share this time for runs without a change, so that one slow event does not hold up the others.
+const SHARED_TIME_MS: u64 = 8 * 3_600_000;
+/// However slow its runs are, an event gets enough of them for a risk that always shows.
+const SLOW_RUNS_MAX: usize = 5;
+/// About what a run takes besides its faults.
+const OVERHEAD_MS: u64 = 20_000;
 /// A change lessens a risk if its worst figure is at most the best one without it, divided by this.
 const LESSENING_FACTOR: u64 = 2;
-/// The runs of a side are slow if they take this many times as long as those of the other.
-const SLOW_FACTOR: u64 = 2;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Effect {
@@ -53,24 +57,19 @@ struct Observation {
 pub struct Side {
     observations: Vec<Observation>,
     unmeasured: usize,
-    /// When the faults of its longest run ended.
-    longest_ms: u64,
+    /// The time until the faults ended, in all its runs together.
+    total_ms: u64,
 }
 
 impl Side {
-    pub fn of(
-        targets: Targets,
-        result: &EventResult,
-        problem: &Problem,
-        variant: &Variant,
-    ) -> Side {
+    fn of(targets: Targets, result: &EventResult, problem: &Problem, variant: &Variant) -> Side {
         let mut side = Side::default();
         for run in result.runs_of(variant) {
             if run.target() != problem.target {
                 continue;
             }
             let end_ms = run.impact.as_ref().and_then(|impact| impact.end_ms);
-            side.longest_ms = side.longest_ms.max(end_ms.unwrap_or(0));
+            side.total_ms = side.total_ms.saturating_add(end_ms.unwrap_or(0));
             let mut faults = run.impact.iter().flat_map(|impact| &impact.faults);
             let lost_writes = run.impact.as_ref().and_then(|impact| impact.lost_writes);
             match figure_of(targets, result, run, problem.risk) {
@@ -102,6 +101,11 @@ impl Side {
 
     pub fn hits(&self) -> usize {
         self.figures().count()
+    }
+
+    fn run_ms(&self) -> u64 {
+        let runs = (self.runs() + self.unmeasured).max(1);
+        OVERHEAD_MS.saturating_add(self.total_ms / runs as u64)
     }
 
     /// The runs without a result may be the bad ones, so there must be few.
@@ -162,9 +166,23 @@ fn probability_of_luck(without: usize, hits: usize, with: usize) -> f64 {
 pub struct Comparison {
     pub without: Side,
     pub with: Side,
+    /// How many events the assessment has.
+    events: usize,
 }
 
 impl Comparison {
+    /// `variants` are those without the change and with it.
+    pub fn of(all: &Assessment, problem: &Problem, variants: [&Variant; 2]) -> Option<Comparison> {
+        let result = all.event(&problem.event)?;
+        let [without, with] =
+            variants.map(|variant| Side::of(all.targets, result, problem, variant));
+        Some(Comparison {
+            without,
+            with,
+            events: all.events.len(),
+        })
+    }
+
     pub fn effect(&self) -> Effect {
         let least_without = self.without.figures().min().unwrap_or(0);
         match self.with.figures().max() {
@@ -188,10 +206,6 @@ impl Comparison {
         p_value
     }
 
-    pub fn is_slow_without(&self) -> bool {
-        self.without.longest_ms > SLOW_FACTOR * self.with.longest_ms
-    }
-
     /// How far the runs are from proving the effect, if it is one of this many that were looked for.
     pub fn proof(&self, comparisons: usize) -> Proof {
         let allowed = SIGNIFICANCE_LEVEL / comparisons.max(1) as f64;
@@ -210,36 +224,39 @@ impl Comparison {
             is_enough(probability_of_luck(without - 1, counted_hits, with))
         };
         // A run that waits for a failover in vain is slow, and many quick runs with the change can replace it.
-        if done[1] > 0
-            && self.is_slow_without()
-            && let Some(with) = (done[1] + 1..=RUNS_MAX).find(|&with| would_suffice(done[0], with))
-        {
-            return Proof::Needs([0, with - done[1]]);
-        }
-        let [mut without, mut with] = done;
-        while without.min(with) < RUNS_MAX {
-            if without <= with {
-                without += 1;
-            } else {
-                with += 1;
+        let without_ms = self.without.run_ms();
+        let with_ms = if done[1] > 0 {
+            self.with.run_ms()
+        } else {
+            without_ms
+        };
+        let affordable = (SHARED_TIME_MS / self.events as u64 / without_ms) as usize;
+        let without_max = affordable.clamp(SLOW_RUNS_MAX, RUNS_MAX).max(done[0]);
+        let mut options = Vec::new();
+        let mut with = RUNS_MAX.max(done[1]);
+        for without in done[0]..=without_max {
+            // Runs whose victims had another role are no evidence, so what is done may only seem to suffice.
+            let with_min = done[1] + usize::from(without == done[0]);
+            while with > with_min && would_suffice(without, with - 1) {
+                with -= 1;
             }
-            if would_suffice(without, with) {
-                return Proof::Needs([without - done[0], with - done[1]]);
+            if with >= with_min && would_suffice(without, with) {
+                options.push([without - done[0], with - done[1]]);
             }
         }
-        Proof::TooRare
+        let time_ms = |&[without, with]: &[usize; 2]| {
+            without as u128 * u128::from(without_ms) + with as u128 * u128::from(with_ms)
+        };
+        let quickest = options.into_iter().min_by_key(time_ms);
+        quickest.map_or(Proof::TooRare, Proof::Needs)
     }
 }
 
 impl Assessment {
     /// The runs by which a change was judged.
     pub(super) fn comparison_of(&self, change: &AdvisedChange) -> Option<Comparison> {
-        let problem = change.problems.first()?;
-        let result = self.event(&problem.event)?;
-        Some(Comparison {
-            without: Side::of(self.targets, result, problem, &change.without),
-            with: Side::of(self.targets, result, problem, &change.with),
-        })
+        let variants = [&change.without, &change.with];
+        Comparison::of(self, change.problems.first()?, variants)
     }
 
     pub fn is_confirmed(&self, change: &AdvisedChange) -> bool {
@@ -274,6 +291,7 @@ mod tests {
         Comparison {
             without: side(without),
             with: side(with),
+            events: 20,
         }
     }
 
@@ -309,9 +327,18 @@ mod tests {
     #[test]
     fn quick_runs_with_the_change_replace_slow_ones_without_it() {
         let mut comparison = compare("1 1 1 1", "0");
-        assert_eq!(comparison.proof(4), Proof::Needs([2, 4]));
-        [comparison.without.longest_ms, comparison.with.longest_ms] = [280_000, 90_000];
+        assert_eq!(comparison.proof(4), Proof::Needs([1, 5]));
+        comparison.without.total_ms = 4 * 280_000;
         assert_eq!(comparison.proof(4), Proof::Needs([0, 8]));
+    }
+
+    #[test]
+    fn a_slow_event_gets_more_runs_if_it_is_the_only_one() {
+        let mut comparison = compare("1 0 1", "0");
+        comparison.without.total_ms = 3 * 220_000;
+        assert_eq!(comparison.proof(20), Proof::TooRare);
+        comparison.events = 2;
+        assert!(matches!(comparison.proof(20), Proof::Needs(_)));
     }
 
     #[test]

@@ -10,7 +10,7 @@ use super::wanted::{Series, WantedRuns};
 use super::{Search, Step, fits, with_change};
 use crate::strategies::assess::candidates::{Candidate, variant_of};
 use crate::strategies::assess::record::{Problem, UnprovenChange};
-use crate::strategies::assess::significance::{Comparison, Effect, Proof, Side};
+use crate::strategies::assess::significance::{Comparison, Effect, Proof};
 
 /// Until a risk has shown twice, it may be too rare to go on, so only this many runs of a side start together.
 const FIRST_BATCH: usize = 3;
@@ -56,13 +56,9 @@ impl Search<'_> {
         if self.catalogue.election_ms(&sets[1], result)? != election_ms {
             variants[1].election_ms = Some(election_ms);
         }
-        let side = |variant| Side::of(self.all.targets, result, problem, variant);
         Some(Trial {
             problem: problem.clone(),
-            comparison: Comparison {
-                without: side(&variants[0]),
-                with: side(&variants[1]),
-            },
+            comparison: Comparison::of(self.all, problem, variants.each_ref())?,
             series: variants.map(|variant| Series {
                 event: problem.event.clone(),
                 target: problem.target,
@@ -166,11 +162,7 @@ impl Search<'_> {
             if best.comparison.without.hits() < 2 {
                 counts = counts.map(|count| count.min(FIRST_BATCH));
             }
-            if best.comparison.is_slow_without() {
-                best.want(&mut self.slow_confirmations, counts);
-            } else {
-                best.want(&mut self.confirmations, counts);
-            }
+            best.want(&mut self.confirmations, counts);
         }
         proof == Proof::Confirmed
     }

@@ -375,5 +375,5 @@ fn the_remedy_of_a_rare_risk_is_named_but_not_advised() {
     let all = &finished.all;
     let facts = facts_of_fate(all, &all.change_sets[0], &all.events[1]);
     assert_eq!(facts[0].0, "may help");
-    assert!(facts[0].1.starts_with("a. The risk is too rare"));
+    assert!(facts[0].1.starts_with("a. Confirming that would take"));
 }
