@@ -319,6 +319,8 @@ pub fn cost(all: &Assessment, result: &EventResult) -> String {
     let risks = all.risks(result);
     if result.runs.is_empty() {
         return "not tried".to_owned();
+    } else if all.status(result) == Status::NotTried {
+        return "the fault had no effect".to_owned();
     } else if result.event.faults.is_empty() || risks.contains(&Risk::NoStart) {
         return match all.status(result) {
             Status::Met => "it works".to_owned(),
@@ -361,7 +363,7 @@ pub fn facts_of_runs(all: &Assessment, result: &EventResult) -> Vec<Fact> {
         alike.retain(|&risk| all.count_hits(result, risk) == hits);
         let mut text = format!("in {hits} of {runs}");
         if alike != risks {
-            text += &format!(" that {}", describe_risks(&alike));
+            text += &format!(", {}", describe_risks(&alike));
         }
         facts.push(fact("seen", text));
     }
@@ -385,7 +387,7 @@ pub fn facts_of_fate(all: &Assessment, set: &ChangeSet, result: &EventResult) ->
         let runs = plural(after.runs.len() as u64, "run");
         let mut text = format!("{}, in {runs}", cost(all, &after));
         match fate {
-            Fate::NotSeenAgain => text += "; the risk is too rare to tell whether they remove it",
+            Fate::NotSeenAgain => text += "; that may be chance",
             Fate::Lessened if all.risks(&after).is_empty() => {
                 text += "; that loss is documented or within --max-loss";
             }

@@ -6,6 +6,7 @@ use report::published::document::{Fact, labelled_lines};
 
 use super::advice::{self, Difference};
 use super::record::{AdvisedChange, Assessment, ChangeSet, EventResult};
+use super::risks::Status;
 use super::{legacy, page, wording};
 use crate::base::output;
 use crate::runner::progress::display_path;
@@ -49,7 +50,7 @@ fn paragraph(title: &str, listing: &str, facts: &[Fact]) -> String {
 
 fn table_of_differences(all: &Assessment, titles: [&str; 2], rows: &[Difference]) -> String {
     let cell = |result: &EventResult| {
-        if result.runs.is_empty() {
+        if all.status(result) == Status::NotTried || result.runs.is_empty() {
             return advice::cost(all, result);
         }
         format!(
