@@ -10,6 +10,7 @@ use std::time::Duration;
 use cluster::Backend;
 
 use super::host::{Cgroups, CpuSample, cores};
+use super::load::LoadForecast;
 use crate::definitions::suite::Cell;
 
 /// The clusters for each CPU: within a container's quota, at first, and at most.
@@ -24,10 +25,6 @@ const RESTARTING_EVERY: Duration = Duration::from_secs(3);
 const RESTARTING_BUSY_PERCENT_MAX: u64 = 50;
 /// The time between the starts of two clusters whose times are measured.
 const MEASURING_EVERY: Duration = Duration::from_millis(1500);
-/// The mean load at which such a cluster still starts, and the weight of a new sample in that mean. Single
-/// samples dip below any limit, and would fill the host until its queues delay the nodes.
-const MEASURING_BUSY_PERCENT_MAX: f64 = 72.0;
-const MEASURING_SMOOTHING: f64 = 0.25;
 const LANE_EVERY: Duration = Duration::from_millis(50);
 /// The mean number of runnable threads for each CPU at which no run starts on shared servers.
 const RUNNABLE_MAX: f64 = 3.0;
@@ -79,7 +76,7 @@ pub(super) struct Capacity {
     sampled: Duration,
     sample: CpuSample,
     runnable_per_cpu: f64,
-    mean_busy_percent: f64,
+    forecast: LoadForecast,
     credit_s: f64,
     charged: Duration,
 }
@@ -111,7 +108,7 @@ impl Capacity {
             lowered: Duration::ZERO,
             sampled: Duration::ZERO,
             runnable_per_cpu: 0.0,
-            mean_busy_percent: 0.0,
+            forecast: LoadForecast::default(),
             credit_s: 0.0,
             charged: Duration::ZERO,
         }
@@ -135,11 +132,15 @@ impl Capacity {
                     && self.has_free_memory()
             }
             Parallelism::Measuring => {
-                let load = self.sample_load(MEASURING_EVERY, now);
+                let before = self.sample;
+                let Some(load) = self.sample_load(MEASURING_EVERY, now) else {
+                    return running == 0;
+                };
+                self.forecast
+                    .record(busy_percent(before, self.sample), running);
+                let has_time = load == 0.0 && self.forecast.has_room(running);
                 // Other programs may keep the host busy, and a run that mostly waits adds little to that.
-                let is_calm = self.mean_busy_percent < MEASURING_BUSY_PERCENT_MAX;
-                let has_time = |load| load == 0.0 && is_calm || (running as f64) < self.cpus;
-                load.is_some_and(has_time) && self.has_free_memory()
+                (has_time || (running as f64) < self.cpus) && self.has_free_memory()
             }
             Parallelism::Restarting => {
                 let is_idle = self.sample_load(RESTARTING_EVERY, now) == Some(0.0);
@@ -162,22 +163,20 @@ impl Capacity {
         let before = std::mem::replace(&mut self.sample, self.cgroups.sample_cpus());
         let growth =
             |counter: fn(CpuSample) -> u64| counter(self.sample).saturating_sub(counter(before));
-        let [busy_ticks, total_ticks] = [growth(|it| it.busy_ticks), growth(|it| it.total_ticks)];
-        let throttled = growth(|it| it.throttled);
-        let busy_percent = 100.0 * busy_ticks as f64 / total_ticks.max(1) as f64;
-        self.mean_busy_percent += MEASURING_SMOOTHING * (busy_percent - self.mean_busy_percent);
         let busy_max = match self.parallelism {
             Parallelism::Restarting => RESTARTING_BUSY_PERCENT_MAX,
             _ => BUSY_PERCENT_MAX,
         };
         // A quota is renewed ten times a second, and threads that wait for that do not count as runnable.
-        Some(if throttled as f64 > 2.0 * elapsed.as_secs_f64() {
-            4.0 * RUNNABLE_MAX
-        } else if busy_ticks * 100 > total_ticks * busy_max {
-            self.sample.runnable.max(1) as f64 / self.cpus
-        } else {
-            0.0
-        })
+        Some(
+            if growth(|it| it.throttled) as f64 > 2.0 * elapsed.as_secs_f64() {
+                4.0 * RUNNABLE_MAX
+            } else if growth(|it| it.busy_ticks) * 100 > growth(|it| it.total_ticks) * busy_max {
+                self.sample.runnable.max(1) as f64 / self.cpus
+            } else {
+                0.0
+            },
+        )
     }
 
     /// Notes a run whose nodes were starved.
@@ -202,6 +201,12 @@ impl Capacity {
         self.charged = now;
         self.credit_s >= 0.0 || self.parallelism != Parallelism::Adaptive
     }
+}
+
+fn busy_percent(before: CpuSample, after: CpuSample) -> f64 {
+    let busy_ticks = after.busy_ticks.saturating_sub(before.busy_ticks);
+    let total_ticks = after.total_ticks.saturating_sub(before.total_ticks);
+    100.0 * busy_ticks as f64 / total_ticks.max(1) as f64
 }
 
 #[cfg(test)]

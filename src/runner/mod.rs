@@ -10,6 +10,7 @@
 mod capacity;
 mod host;
 pub mod lanes;
+mod load;
 pub mod logs;
 pub mod progress;
 pub mod repetition;

@@ -186,7 +186,7 @@ impl Subject {
             (self.zones.len()..=servers).find(|&count| 2 * servers.div_ceil(count) < servers)?;
         let zones = Vec::from_iter((0..count).map(|at| (servers - at).div_ceil(count)));
         let mut events = vec!["zone-leader".to_owned()];
-        for (name, _) in &self.base.cluster.zones.nodes {
+        for name in self.base.cluster.zones.nodes.keys() {
             events.push(format!("zone-{name}"));
         }
         Some(Candidate {
@@ -339,12 +339,15 @@ fn options_of(change: &Modification) -> Vec<String> {
     options
 }
 
+/// The instructions of a set of changes, and the id of an event.
+type SetAndEvent = (Vec<String>, String);
+
 /// The catalogue of a subject. It keeps its answers, because the search asks again after every run.
 pub struct SubjectCatalogue<'s> {
     subject: &'s Subject,
     remedies: RefCell<BTreeMap<Vec<String>, Vec<Candidate>>>,
     resets: RefCell<BTreeMap<Vec<String>, Vec<Candidate>>>,
-    elections_ms: RefCell<BTreeMap<(Vec<String>, String), Option<u64>>>,
+    elections_ms: RefCell<BTreeMap<SetAndEvent, Option<u64>>>,
 }
 
 impl SubjectCatalogue<'_> {

@@ -168,10 +168,10 @@ fn facts_of_risk(all: &Assessment, result: &EventResult) -> Vec<Fact> {
         facts.push(wording::fact(format!("change {number}"), title));
     }
     facts.extend(advice::facts_of_fate(all, set, result));
-    let worse = set.differences(all).into_iter().filter(|row| row.is_worse);
-    let titles = Vec::from_iter(worse.map(|row| row.after.event.title));
+    let further = set.further_risks(all).into_iter();
+    let titles = Vec::from_iter(further.map(|other| other.event.title));
     if !changes.is_empty() && !titles.is_empty() {
-        facts.push(wording::fact("they make worse", titles.join("; ")));
+        facts.push(wording::fact("they add a risk if", titles.join("; ")));
     }
     facts
 }

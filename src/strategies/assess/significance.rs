@@ -312,11 +312,11 @@ mod tests {
     #[test]
     fn a_rarer_risk_and_more_comparisons_need_more_runs() {
         for (without, with, comparisons, proof) in [
-            ("1", "0", 1, Proof::Needs([4, 3])),
-            ("1 1 1 1", "0 0 0 0", 1, Proof::Needs([1, 0])),
+            ("1", "0", 1, Proof::Needs([3, 4])),
+            ("1 1 1 1", "0 0 0 0", 1, Proof::Needs([0, 1])),
             ("1 1 1 1 1", "0 0 0 0", 1, Proof::Confirmed),
-            ("1 1 1 1 1", "0 0 0 0", 3, Proof::Needs([1, 1])),
-            ("1 0 1 0", "0 0 0", 1, Proof::Needs([8, 8])),
+            ("1 1 1 1 1", "0 0 0 0", 3, Proof::Needs([0, 2])),
+            ("1 0 1 0", "0 0 0", 1, Proof::Needs([6, 10])),
             ("1 0 0 0", "0 0 0", 3, Proof::TooRare),
         ] {
             let found = compare(without, with).proof(comparisons);

@@ -4,6 +4,7 @@ use random::Seed;
 use serde_json::json;
 
 use super::*;
+use crate::base::output;
 use crate::definitions::events::{Event, Writes};
 use crate::strategies::assess::advice::{facts_of_change, facts_of_fate};
 use crate::strategies::assess::record::Advice;
@@ -185,7 +186,9 @@ fn useless_changes_are_confirmed_in_under_five_percent_of_assessments() {
         (&with_resets, 1, 33),
     ] {
         let percent = percent_advised(cluster, events, risk_percent, "none");
-        println!("{events} events, a risk in {risk_percent}% of runs: {percent}%");
+        output::line(format!(
+            "{events} events, a risk in {risk_percent}% of runs: {percent}%"
+        ));
         assert!(
             percent < 5.0,
             "{events} events, {risk_percent}%: {percent}%"
@@ -198,7 +201,7 @@ fn a_change_that_works_is_confirmed_the_more_often_the_more_frequent_its_risk_is
     let cluster = Cluster::with_remedies(&["a", "b", "c"]);
     for (risk_percent, least_percent) in [(33, 15.0), (50, 50.0), (70, 85.0)] {
         let percent = percent_advised(&cluster, 1, risk_percent, "b");
-        println!("a risk in {risk_percent}% of runs: {percent}%");
+        output::line(format!("a risk in {risk_percent}% of runs: {percent}%"));
         assert!(percent > least_percent, "{risk_percent}%: {percent}%");
     }
 }
