@@ -69,8 +69,9 @@ async fn fill(
     let total_bytes = run.cell.cluster.volume.data_bytes;
     let within = Duration::from_nanos(run.cell.times.start_within);
     let mut servers = run.layout.servers.clone();
-    for number in 0..total_bytes.div_ceil(PIECE_BYTES) {
-        let stored_bytes = number * PIECE_BYTES;
+    // The last piece is empty, which tells the client that the data is complete.
+    for number in 0..=total_bytes.div_ceil(PIECE_BYTES) {
+        let stored_bytes = total_bytes.min(number * PIECE_BYTES);
         let bytes = PIECE_BYTES.min(total_bytes - stored_bytes);
         if let Err(error) = store_piece(&mut session, &mut servers, number, bytes, within).await {
             let megabytes = stored_bytes / 1_000_000;

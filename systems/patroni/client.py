@@ -151,6 +151,9 @@ class Client:
         try:
             self._ask(op, "create table if not exists filling (k text primary key, v bytea)")
             self._ask(op, "insert into filling values (%s, %s) on conflict do nothing", op.key, os.urandom(op.value))
+            if op.value == 0:
+                # A base backup waits for a spread checkpoint, which would take minutes with this much new data.
+                self._ask(op, "checkpoint" if USER == "postgres" else "select checkpoint_now()")
         except errors.ReadOnlySqlTransaction:
             raise schism.Fail("not-leader") from None
 
