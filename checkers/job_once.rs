@@ -48,38 +48,43 @@ Then n1 and n2 both run the job `j` for 12:00.",
 };
 
 fn check(history: &History, _budget: &Budget) -> Findings {
-    let mut first_run: FxHashMap<(u32, Ident), Op<'_>> = FxHashMap::default();
-    let mut duplicate: Option<(Op<'_>, Op<'_>)> = None;
-    let (mut tried, mut runs, mut repeated, mut unanswered) = (0, 0, 0, 0);
+    let (mut tried, mut runs, mut named, mut unanswered) = (0, 0, 0, 0);
     for op in history.ops_of(&["run"]) {
         tried += 1;
         unanswered += u64::from(op.outcome() == Outcome::Info);
-        if !op.is_ok() {
-            continue;
-        }
-        runs += 1;
+        runs += u64::from(op.is_ok());
+        named += u64::from(op.is_ok() && firing_time(op).is_some());
+    }
+    if tried == 0 {
+        return not_applicable("no job was run");
+    }
+    let repeated = repeated_runs(history);
+    let result = match repeated.first() {
+        None => Findings::valid(),
+        Some(&[first, second]) => explain_duplicate_run(history, first, second),
+    };
+    result
+        .count("runs", runs)
+        .count("firings", named - repeated.len() as u64)
+        .count("repeated", repeated.len() as u64)
+        .count("unanswered", unanswered)
+}
+
+/// Each run of a firing that had run before, after that first run.
+pub(crate) fn repeated_runs(history: &History) -> Vec<[Op<'_>; 2]> {
+    let mut first_run: FxHashMap<(u32, Ident), Op<'_>> = FxHashMap::default();
+    let mut repeated = Vec::new();
+    for op in history.ops_of(&["run"]).filter(|op| op.is_ok()) {
         let Some(firing_time) = firing_time(op) else {
             continue;
         };
         let firing = (op.key_id().unwrap_or(NONE), Ident::of(firing_time));
         let first = *first_run.entry(firing).or_insert(op);
         if first.invoke.index() != op.invoke.index() {
-            repeated += 1;
-            duplicate.get_or_insert((first, op));
+            repeated.push([first, op]);
         }
     }
-    if tried == 0 {
-        return not_applicable("no job was run");
-    }
-    let result = match duplicate {
-        None => Findings::valid(),
-        Some((first, second)) => explain_duplicate_run(history, first, second),
-    };
-    result
-        .count("runs", runs)
-        .count("firings", first_run.len() as u64)
-        .count("repeated", repeated)
-        .count("unanswered", unanswered)
+    repeated
 }
 
 /// The firing time of a run: its argument, or else its result.

@@ -108,7 +108,7 @@ pub use verdict::{
 pub mod account {
     pub use liveness::availability::NOTE;
     pub use liveness::failover;
-    pub use liveness::params::{ELECTION_TIMEOUT_MIN, ROLE_QUORUMS};
+    pub use liveness::params::{ELECTION_TIMEOUT_MIN, ROLE_QUORUMS, WORK_INTERVAL};
     pub use liveness::{Account, Excuse, Part, Reason};
 
     pub use crate::recovery::rules::{

@@ -28,6 +28,7 @@ use crate::{
 };
 use analysis::holds::{self, Hold, Holds};
 use analysis::unknown::not_applicable;
+use liveness::params::WORK_INTERVAL;
 
 const STALE: ViolationKind = ViolationKind::new("stale", "Stale");
 const TOKEN_REUSED: ViolationKind = ViolationKind::new("fencing-token", "Fencing token");
@@ -210,7 +211,12 @@ fn check_fencing(history: &History, only: Option<Anomaly<'_>>) -> (Findings, Vec
         )
     });
     disorder.retain(|(_, second)| requires_order(second.key, ids.grants_owner_ids(second.key)));
+    // A log line shows only roughly when its work was done, so every failover has such a write.
+    let is_logged = history.header.params.contains_key(WORK_INTERVAL);
     let describe_suspect = || {
+        if is_logged {
+            return None;
+        }
         let possibly_stale_writes = undecided::possibly_stale_writes(history, &writes, &sequences);
         let first = possibly_stale_writes
             .iter()

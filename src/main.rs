@@ -107,9 +107,10 @@ fn main() -> ExitCode {
         Command::Isolate {
             user,
             read,
+            shared,
             command,
         } => {
-            let Err(error) = run::isolate::exec(&user, &read, &command);
+            let Err(error) = run::isolate::exec(&user, &read, &shared, &command);
             output::error(base::error::error_text(error));
             return base::error::FAILED.into();
         }

@@ -203,7 +203,7 @@ impl<'h> Fault<'h> {
     }
 
     /// The ends of each link that the fault targets.
-    fn links(&self) -> Vec<(&'h str, &'h str)> {
+    pub fn links(&self) -> Vec<(&'h str, &'h str)> {
         let Some(effects) = self.recorded_effects().and_then(ValueRef::as_list) else {
             return self
                 .targets()

@@ -3,15 +3,20 @@
 //! The impact is a pure function of the history, and never changes a verdict. The crate `liveness`
 //! measures outages and leaders. This module adds the writes that checkers find lost or stale.
 
+mod application;
 mod losses;
 
 use history::{History, Meaning, Rule};
+#[doc(hidden)]
+pub use liveness::impact::ApplicationImpact;
 pub use liveness::impact::{Cause, Impact, Outage, Resumed, Slowdown};
 use liveness::impact::{has_writes, withdraw_continued_service};
 pub use liveness::probes::{
     FIRST_KEY as FIRST_PROBE_KEY, INTERVAL_NS as PROBE_INTERVAL_NS, KEYS as PROBE_KEYS, Probe,
 };
 
+#[doc(hidden)]
+pub use self::application::{ApplicationWork, Work};
 pub(crate) use self::losses::Losses;
 use crate::words::ms;
 use crate::{Budget, Verdict, lost_writes, stale_writes};
@@ -61,6 +66,9 @@ fn measure_workload(history: &History) -> Vec<Impact> {
                 *count += 1;
             }
         }
+    }
+    if let Some(work) = ApplicationWork::of(history) {
+        work.add_to(history, &mut impacts);
     }
     impacts
 }

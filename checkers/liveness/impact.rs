@@ -19,9 +19,10 @@ use verdict::words::ms;
 
 use self::clients::Clients;
 use self::fault_set::{FaultSet, fault_sets};
-pub use self::figures::{Cause, Impact, Outage, Resumed, Slowdown};
+pub use self::figures::{ApplicationImpact, Cause, Impact, Outage, Resumed, Slowdown};
 use self::leaders::Leadership;
-use self::outages::{Outages, is_observed};
+use self::outages::Outages;
+pub use self::outages::{application_work, is_observed};
 use crate::cluster::Cluster;
 use crate::params::SECOND;
 use crate::requests::Requests;
@@ -146,6 +147,7 @@ pub fn measure_without<'h>(history: &'h History, lost: &[usize]) -> Vec<Impact> 
         .header
         .follows(Rule::SURVIVING_WRITES)
         .then(|| Clients::of(&requests.all, &writes, first.from, outages));
+    let of_application = Outages::of_application(history, first.from, now);
     let host = RunnableTime::of(history);
     let measure_set = |set: &FaultSet<'_>| {
         let mut impact = leadership.during(set);
@@ -162,7 +164,9 @@ pub fn measure_without<'h>(history: &'h History, lost: &[usize]) -> Vec<Impact> 
         if needs_evidence && (is_resource_unseen || impact.outage.is_none()) {
             withdraw_continued_service(&mut impact);
         }
-        if let Some(clients) = &clients {
+        if let Some(outages) = &of_application {
+            impact.outage = outages.during(set, &impact.faults);
+        } else if let Some(clients) = &clients {
             impact.worst_clients = clients.worst_outage(set, &impact);
             impact.slowdown = clients.slowdown(set);
         }

@@ -17,3 +17,6 @@ pub const REDIRECTS: &str = "redirects";
 pub const ROLE_QUORUMS: &str = "role_quorums";
 /// The nodes whose events were observed, in a run that sent no requests of its own.
 pub const EVENT_SOURCES: &str = "sources";
+/// The longest time between two units of an application's work before the first fault. Only a history
+/// that was read from log lines has it.
+pub const WORK_INTERVAL: &str = "work_interval_ms";

@@ -8,7 +8,7 @@ tools=$PWD/../target/client-lints
 rm -rf "$tools/sources"
 mkdir -p "$tools/sources"
 
-unformatted=$(gofmt -l . ../examples)
+unformatted=$(gofmt -l . ../examples ../tests/programs)
 [ -z "$unformatted" ] || { echo "run gofmt -w on: $unformatted" && exit 1; }
 javac -J-XX:TieredStopAtLevel=1 -Xlint:all -Werror -d "$tools/classes" java/src/main/java/schism/*.java scaffold/*.java tests/fixtures/*.java
 
@@ -17,6 +17,8 @@ npm install --prefix "$tools" --silent --no-audit --ignore-scripts typescript@5.
 PATH=$tools/node_modules/.bin:$PATH
 cp -r node "$tools/sources/schism"
 cp scaffold/*.js tests/fixtures/*.mjs "$tools/sources"
+mkdir "$tools/sources/tests"
+cp ../tests/programs/*.js "$tools/sources/tests"
 for file in ../examples/*/*.js ../systems/libraries/*/*.js ../findings/*/*/*.js; do
     cp "$file" "$tools/sources/$(tr / - <<<"${file#../}")"
 done

@@ -2,6 +2,7 @@
 
 mod input;
 mod patch;
+mod program;
 
 use std::path::Path;
 
@@ -17,15 +18,16 @@ use super::{
 };
 use crate::base::error::{Failure, error_text};
 use crate::base::{interrupt, output};
+use crate::definitions::application::Program;
 use crate::definitions::configuration::patch::check_destination;
 use crate::definitions::configuration::{Note, NoteKind, commands_that_read};
-use crate::definitions::events::{Event, Topology, events};
+use crate::definitions::events::{Event, Topology, events, replicas};
 use crate::definitions::suite::Suite;
 use crate::run::preflight;
 use crate::runner::progress::{display_path, say};
 use crate::runner::store::Record;
 use crate::runner::{self, Parallelism, Runner};
-use crate::strategies::assess::record::{Assessment, EventResult};
+use crate::strategies::assess::record::{Application, Assessment, EventResult};
 use crate::strategies::assess::scheduler::{self, Extras};
 use crate::strategies::assess::subject::{Modification, Subject};
 use crate::strategies::assess::terminal;
@@ -50,16 +52,28 @@ pub async fn assess(args: AssessArgs) -> CommandResult {
     }
     let interrupt = interrupt::listen();
     let (subject, mut input) = input::prepare(&args).await?;
-    let events = select_events(&args, &subject, &mut input)?;
+    let application = application_of(&subject, &input);
+    let events = select_events(&args, &subject, &mut input, application.as_ref())?;
     let system = &subject.base.system;
+    let mut definition = format!("{} {}", system.folder().digest(), input.installed_version);
+    definition.extend(
+        input
+            .program
+            .as_ref()
+            .map(|program| format!(" {}", program.digest_of_files())),
+    );
     let new = Assessment {
         schema: Assessment::SCHEMA,
         id: short_id(),
-        system: system.name().to_owned(),
+        system: input
+            .program
+            .as_ref()
+            .map_or(system.name().to_owned(), Program::system_name),
         events: plan_events(&args, &subject, events).await?,
         members: input.members,
         options: flags(&args),
-        definition: format!("{} {}", system.folder().digest(), input.installed_version),
+        definition,
+        application,
         version: input.installed_version,
         run_id: args.shards.run_id.clone(),
         shard: args.shards.shard,
@@ -97,8 +111,8 @@ pub async fn assess(args: AssessArgs) -> CommandResult {
     );
     let runner = Runner::new(parallelism, within, &interrupt);
     let extras = Extras {
-        // schism cannot change the settings of services that it did not start.
-        tries_remedies: !args.no_remedies && args.attach.is_none(),
+        // schism cannot change a program, or the settings of services that it did not start.
+        tries_remedies: !args.no_remedies && args.attach.is_none() && new.application.is_none(),
         finds_margins: args.margins && args.shards.shard.is_none_or(|it| it.has(0)),
     };
     let (changes, result) = scheduler::run(&subject, &mut assessment, &dir, extras, &runner).await;
@@ -116,11 +130,36 @@ pub async fn assess(args: AssessArgs) -> CommandResult {
     ))
 }
 
+fn application_of(subject: &Subject, input: &Input) -> Option<Application> {
+    let system = &subject.base.system;
+    system.events()?;
+    let base = system.base().and_then(|base| Path::new(base).file_name());
+    let cluster = match (&input.cluster, base) {
+        (Some(name), _) => name.clone(),
+        (None, Some(base)) => base.display().to_string(),
+        _ => "the cluster".to_owned(),
+    };
+    Some(Application {
+        name: input
+            .program
+            .as_ref()
+            .map_or(system.name().to_owned(), Program::name),
+        copies: replicas(system, subject.base.cluster.nodes).len(),
+        cluster: cluster
+            .split('@')
+            .next()
+            .unwrap_or_default()
+            .trim_end_matches("-lease")
+            .to_owned(),
+    })
+}
+
 /// The events that the arguments select, after one without faults.
 fn select_events(
     args: &AssessArgs,
     subject: &Subject,
     input: &mut Input,
+    application: Option<&Application>,
 ) -> Result<Vec<Event>, Exit> {
     let base = &subject.base;
     // With `--rtt` alone, each server is a zone of its own.
@@ -132,7 +171,12 @@ fn select_events(
         .filter(|_| args.rtt.is_none() || !subject.zones.is_empty());
     let topology = Topology {
         members: input.members.clone(),
-        kinds: input.kinds.clone(),
+        // An application may depend on the first server of its list, so each is hit by name.
+        kinds: if application.is_some() {
+            Vec::new()
+        } else {
+            input.kinds.clone()
+        },
         zones: zones
             .map(|(name, nodes)| (name.clone(), nodes.clone()))
             .collect(),
@@ -143,6 +187,7 @@ fn select_events(
             .map(|it| format!("{}@{it}", base.system.name())),
         colocated: input.colocated.clone(),
         transfer_ns: base.cluster.volume.transfer_ns(),
+        cluster: application.map(|it| it.cluster.clone()).unwrap_or_default(),
     };
     let mut all = events(&base.system, &topology);
     if let Some(id) = args
@@ -167,7 +212,8 @@ fn select_events(
             "--event: there is no `{id}`; choose from {ids}"
         )));
     }
-    all.retain(|it| args.event.is_empty() || args.event.contains(&it.id));
+    // The other events of an application are timed by its lease.
+    all.retain(|it| args.event.is_empty() || args.event.contains(&it.id) || it.measures_lease);
     all.insert(
         0,
         Event {
@@ -208,10 +254,12 @@ async fn plan_events(
         {
             probe(base, &params).await?;
         }
+        let is_in_every_shard = index == 0 || event.measures_lease;
         results.push(EventResult {
             event,
             obstacle: cell.map(|it| suite.cells.push(it)).err().map(error_text),
-            is_elsewhere: index > 0 && args.shards.shard.is_some_and(|it| !it.has(index - 1)),
+            is_elsewhere: !is_in_every_shard
+                && args.shards.shard.is_some_and(|it| !it.has(index - 1)),
             ..EventResult::default()
         });
     }
@@ -245,6 +293,9 @@ fn flags(args: &AssessArgs) -> Vec<String> {
         .reduce(|all, next| format!("{all},{next}"));
     let flags = [
         args.system.iter().map(name).collect(),
+        written_flags("app", &args.program.app),
+        written_flags("leads", &args.program.leads),
+        written_flags("works", &args.program.works),
         written_flags("servers", args.nodes),
         written_flags("zones", zones),
         written_flags("rtt", &args.rtt),

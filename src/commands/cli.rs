@@ -5,6 +5,7 @@ mod cluster;
 mod exact;
 mod explore;
 mod help;
+mod program;
 mod sweep;
 
 use std::path::PathBuf;
@@ -17,6 +18,7 @@ pub use self::assess::AssessArgs;
 pub use self::cluster::{BackendArgs, CellArgs, ControlArgs, ExecArgs, UpArgs};
 pub use self::exact::{CaptureArgs, ReplayArgs};
 pub use self::explore::ExploreArgs;
+pub use self::program::ProgramArgs;
 pub use self::sweep::SweepArgs;
 use crate::check::custom::Permission;
 use crate::commands::completion;
@@ -166,6 +168,9 @@ pub enum Command {
         /// A further file or directory that the server may read.
         #[arg(long, value_name = "PATH")]
         read: Vec<PathBuf>,
+        /// Run in DIR, whose place a scratch directory with copies of its small entries takes.
+        #[arg(long, num_args = 2, value_names = ["DIR", "SCRATCH"])]
+        shared: Vec<PathBuf>,
         /// The program and its arguments.
         #[arg(last = true, required = true)]
         command: Vec<std::ffi::OsString>,
@@ -640,6 +645,8 @@ pub struct InitArgs {
     /// languages can implement the protocol directly.
     #[arg(long, value_name = "LANGUAGE")]
     pub client: Option<String>,
+    #[command(flatten)]
+    pub program: ProgramArgs,
 }
 
 /// Arguments of `schism image`.

@@ -1,6 +1,8 @@
 //! `schism init`: creates a system definition and a suite from a scaffold, a built-in system, a
 //! Compose file or the configuration files of a deployment.
 
+mod program;
+
 use std::os::unix::fs::FileTypeExt as _;
 use std::path::{Path, PathBuf};
 
@@ -12,11 +14,13 @@ use super::usage_error;
 use crate::base::error::error_text;
 use crate::base::output;
 use crate::commands::cli::InitArgs;
+use crate::definitions::application::Program;
 use crate::definitions::configuration::{Configuration, Layout, is_address, unresolved_file};
 use crate::definitions::suite::{self, built_in};
 use crate::definitions::{compose, events};
 
 const SUITE: &str = "suite.toml";
+const NEEDS_CLUSTER: &str = "--app needs a cluster that runs on this host: pass --from with its configuration files, or a built-in system such as `redis`";
 /// The suites of built-in systems that have no built-in suite of the same name.
 const OTHER_SUITES: &[(&str, &str)] = &[("id-service", include_str!("../../suites/lessons.toml"))];
 const LIBRARY_SUITE: (&str, &str) = (".", include_str!("../../systems/libraries/suite.toml"));
@@ -61,8 +65,17 @@ pub fn print_withheld(files: &[PathBuf], servers: Option<usize>) -> Exit {
 fn create_system_dir(args: &InitArgs) -> Result<(), Exit> {
     let language = args.client.as_deref().map(find_language).transpose()?;
     let (dir, sources) = dir_and_sources(args);
-    let dir_for = |system: &str| dir.clone().unwrap_or_else(|| format!("my-{system}").into());
+    let program = args.program.program().map_err(usage_error)?;
+    let dir_for = |system: &str| {
+        let name = program
+            .as_ref()
+            .map_or(system.to_owned(), Program::system_name);
+        dir.clone().unwrap_or_else(|| format!("my-{name}").into())
+    };
     let Some(source) = sources.first() else {
+        if program.is_some() {
+            return Err(usage_error(NEEDS_CLUSTER));
+        }
         return write_scaffold(&dir_for("system"), language.unwrap_or(&LANGUAGES[0]));
     };
     if let Some(mut configuration) = read_configuration(sources, args).map_err(super::spec_error)? {
@@ -72,6 +85,7 @@ fn create_system_dir(args: &InitArgs) -> Result<(), Exit> {
             &configuration,
             sources,
             args,
+            program.as_ref(),
         );
     }
     if sources.len() > 1 || (built_in_system(source).is_none() && is_not_compose(Path::new(source)))
@@ -93,6 +107,9 @@ fn create_system_dir(args: &InitArgs) -> Result<(), Exit> {
                 "--client and --service do not apply to a copy of a built-in system",
             ));
         }
+        if let Some(program) = &program {
+            return program::write_beside_built_in(&dir_for(name), program, &system, source);
+        }
         let copy = match version {
             Some(version) => system.at_version(version).map(|_| format!(".@{version}")),
             None => Ok(".".to_owned()),
@@ -106,6 +123,9 @@ fn create_system_dir(args: &InitArgs) -> Result<(), Exit> {
             "--from: {}",
             params::Error::unknown("system", source, known)
         )));
+    }
+    if program.is_some() {
+        return Err(usage_error(NEEDS_CLUSTER));
     }
     let converted =
         compose::convert(Path::new(source), &args.service, language).map_err(super::spec_error)?;
@@ -157,7 +177,7 @@ fn read_configuration(
     if built_in_system(source).is_some() && !path.is_dir() {
         return Ok(None);
     }
-    if compose::runs_images(path, true) {
+    if compose::runs_images(path, args.program.app.is_none()) {
         // A conversion supports no password of Redis, and would take the servers of Patroni's store for its own.
         let needs_copy =
             |found: &Configuration| matches!(found.product(), "redis-sentinel" | "patroni");
@@ -185,6 +205,7 @@ fn write_configuration(
     configuration: &Configuration,
     sources: &[String],
     args: &InitArgs,
+    program: Option<&Program>,
 ) -> Result<(), Exit> {
     if args.client.is_some() || !args.service.is_empty() {
         return Err(usage_error(
@@ -222,7 +243,12 @@ fn write_configuration(
     let script = copy.withheld.script_that_reads(&originals, &layout);
     copy.files.extend(script.map_err(usage_error)?);
     copy.files.extend(unresolved_file(&copy.notes));
-    validate_and_write_files(dir, copy.files, ".", &summary)
+    match program {
+        Some(program) => {
+            program::write_beside_copy(dir, program, configuration.product(), copy.files, &summary)
+        }
+        None => validate_and_write_files(dir, copy.files, ".", &summary),
+    }
 }
 
 fn report_file_error(path: &Path, error: &std::io::Error) -> Exit {

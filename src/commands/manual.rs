@@ -6,8 +6,13 @@ use std::collections::BTreeMap;
 use crate::definitions::suite;
 
 /// Each kind of user, with a first command and the topic to read.
-pub const WAYS_IN: [[&str; 3]; 3] = [
+pub const WAYS_IN: [[&str; 3]; 4] = [
     ["I run a cluster", "schism assess CONFIGURATION", "assess"],
+    [
+        "My service elects a leader",
+        "schism assess CLUSTER --app",
+        "applications",
+    ],
     ["I build one", "schism init DIRECTORY", "tutorial"],
     [
         "I use a lock library",
@@ -91,7 +96,7 @@ pub static PAGES: &[Page] = pages! {
         "inconclusive": "read and repair an inconclusive run",
         "exact": "replay a failure exactly, and look inside it",
         "explore": "search a system for bugs, without a suite",
-        "applications": "test an unmodified application that elects a leader",
+        "applications": "learn what failures cost your own service, which elects a leader",
         "own-workloads": "define operations, generators and models",
         "own-tests": "run your tests under faults, inject faults from them, or script a cell",
         "custom-checkers": "check a property of your own",
@@ -129,6 +134,7 @@ pub static PAGES: &[Page] = pages! {
         "systems": "built-in systems, and how to define your own"
             => systems::docs::markdown,
         "client-protocol": "how to write a client in any language",
+        "events": "how schism reads what an application does",
         "histories": "which files `schism check` reads"
             => history::docs::markdown,
         "formats": "file formats and their versions",

@@ -313,13 +313,13 @@ pub fn system() -> Value {
         ],
     );
     let events = [
-        ("follow run service time-zone", string()),
+        ("follow run service time-zone works leads", string()),
         ("on ignore", names()),
     ];
     let keys = [
         ("extends extend", name_like(systems::names())),
         (
-            "client status start after-start diagnose settings from version data withheld",
+            "client status start after-start diagnose settings from version data withheld connection",
             string(),
         ),
         ("probe", json!({ "enum": ["write", "add"] })),
@@ -349,7 +349,7 @@ pub fn system() -> Value {
         ("faults", entries(fault)),
         ("workloads", entries(workload)),
         ("software", software),
-        ("events", table("applications", "[events]", &events)),
+        ("events", table("events", "[events]", &events)),
         (
             "membership",
             table(

@@ -1,5 +1,6 @@
 //! The ordinary failures of `nemeses/events.toml`, fitted to a cluster.
 
+mod application;
 mod services;
 mod victims;
 
@@ -9,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use systems::System;
 use toml::{Table, Value};
 
+pub use self::application::{cluster_target, replicas};
 pub use self::services::SupportingService;
 use self::victims::Victim;
 use super::functions::missing_required_functions;
@@ -43,6 +45,17 @@ pub struct Event {
     pub varies_in: Vec<String>,
     #[serde(rename = "needs-data", skip_serializing_if = "std::ops::Not::not")]
     pub needs_data: bool,
+    /// Whether only an assessment of an application has it.
+    #[serde(rename = "of-application", skip_serializing_if = "std::ops::Not::not")]
+    pub of_application: bool,
+    /// The title of a cluster's event in such an assessment, which leaves out the events that have none.
+    #[serde(rename = "beside-application", skip_serializing)]
+    pub title_beside_application: Option<String>,
+    #[serde(rename = "measures-lease", skip_serializing_if = "std::ops::Not::not")]
+    pub measures_lease: bool,
+    /// What usually keeps an application from having two leaders in this event.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub fix: Option<String>,
     /// The fewest servers.
     pub servers: usize,
     pub faults: Vec<Table>,
@@ -95,6 +108,8 @@ pub struct Topology {
     pub colocated: Option<SupportingService>,
     /// How long a server may take to receive all data.
     pub transfer_ns: u64,
+    /// What an application's user calls the cluster.
+    pub cluster: String,
 }
 
 /// The interval of probes or polls in a cluster whose failover takes several seconds. It needs less precision,
@@ -126,6 +141,15 @@ pub fn events(system: &System, topology: &Topology) -> Vec<Event> {
         if event.needs_data && topology.transfer_ns == 0 {
             continue;
         }
+        if system.events().is_some() {
+            match application::fit(event, system, topology) {
+                Some(fitted) => event = fitted,
+                None => continue,
+            }
+        } else if event.of_application {
+            continue;
+        }
+        event.title_beside_application = None;
         event.varies_in.retain(|name| name == system.name());
         for fault in &mut event.faults {
             fill_in(fault, " + {transfer}", &transfer);
@@ -251,8 +275,8 @@ pub fn measuring_settings(system: &System, functions: &[String]) -> Table {
     if start_s > 60 {
         table.insert("start-within".to_owned(), format!("{start_s}s").into());
     }
-    if let Some(workload) = usable.find(|it| missing_required_functions(functions, *it).is_empty())
-    {
+    let workload = usable.find(|it| missing_required_functions(functions, *it).is_empty());
+    if let Some(workload) = workload.filter(|_| system.events().is_none()) {
         table.insert("workload".to_owned(), workload.name().into());
         table.insert("probe".to_owned(), system.probe_function().is_some().into());
         if workload.name() == WORKLOADS[0] && election_timeout >= Some(SLOW_ELECTION_NS) {
@@ -267,6 +291,7 @@ pub fn measuring_settings(system: &System, functions: &[String]) -> Table {
 pub fn suite_text(system: &System, key: &str) -> Option<String> {
     let functions = system
         .functions()
+        .filter(|_| system.events().is_none())
         .filter(|all| all.iter().any(|it| it == STATUS))?;
     system.probe_function()?;
     system.timing(system.defaults()).election_timeout?;

@@ -8,6 +8,7 @@ mod node;
 mod privileges;
 mod root;
 mod visible;
+mod workspace;
 
 use std::convert::Infallible;
 use std::ffi::OsString;
@@ -22,20 +23,30 @@ use nix::sched::{CloneFlags, unshare};
 
 use crate::base::error::error_text;
 use visible::Visible;
+use workspace::Workspace;
 
 const HOME: &str = "/tmp";
 
 /// Executes `command` as `user`, who may also read the paths `read`. It returns only to refuse.
-pub fn exec(user: &str, read: &[PathBuf], command: &[OsString]) -> Result<Infallible> {
+///
+/// `shared` is empty for a server. For a user's program, it has the program's directory, and the scratch
+/// directory that takes its place.
+pub fn exec(
+    user: &str,
+    read: &[PathBuf],
+    shared: &[PathBuf],
+    command: &[OsString],
+) -> Result<Infallible> {
     let (program, args) = command.split_first().context("name a program after `--`")?;
     let program = Path::new(program);
-    isolate(user, read, command)
+    let home = isolate(user, read, shared, command)
         .with_context(|| format!("refusing to start `{}`", program.display()))?;
     #[expect(clippy::disallowed_methods, reason = "it replaces this process")]
     let error = Command::new(program)
         .args(args)
         .envs([("USER", user), ("LOGNAME", user)])
-        .envs([("HOME", HOME), ("TMPDIR", HOME)])
+        .env("HOME", home)
+        .env("TMPDIR", HOME)
         .exec();
     Err(anyhow!(
         "cannot execute `{}`: {error}; install it, or pass the directory of its installation with `--read`",
@@ -43,7 +54,13 @@ pub fn exec(user: &str, read: &[PathBuf], command: &[OsString]) -> Result<Infall
     ))
 }
 
-fn isolate(user: &str, read: &[PathBuf], command: &[OsString]) -> Result<()> {
+/// Returns the home directory.
+fn isolate(
+    user: &str,
+    read: &[PathBuf],
+    shared: &[PathBuf],
+    command: &[OsString],
+) -> Result<PathBuf> {
     let is_allowed = |it: char| it.is_ascii_alphanumeric() || "_-.".contains(it);
     ensure!(
         !user.is_empty() && user.chars().all(is_allowed),
@@ -51,13 +68,17 @@ fn isolate(user: &str, read: &[PathBuf], command: &[OsString]) -> Result<()> {
     );
     let dir = std::env::current_dir().context("cannot read the working directory")?;
     node::require(&dir)?;
-    let visible = Visible::find(command, read)?;
+    let mut visible = Visible::find(command, read)?;
+    if let [original, scratch] = shared {
+        visible.add_for_program(command, Workspace::open(original, scratch)?);
+    }
     enter(user, &visible, &dir).map_err(|error| {
         anyhow!(
             "{}; use the local backend on Linux 5.12 or later, with user namespaces and overlayfs enabled",
             error_text(error)
         )
-    })
+    })?;
+    Ok(visible.home.unwrap_or_else(|| HOME.into()))
 }
 
 fn enter(user: &str, visible: &Visible, dir: &Path) -> Result<()> {

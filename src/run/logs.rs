@@ -130,7 +130,10 @@ pub async fn scan(
             .await
             .map_err(error_in(node.name()))?;
         for file in files.into_iter().filter(|file| !ours.contains(file)) {
-            let expected = expected_errors.byte_ranges_in_log(node.name(), &file);
+            let mut expected = expected_errors.byte_ranges_in_log(node.name(), &file);
+            if may_panic_in(definition, node.name(), &file) {
+                expected.push((0..u64::MAX, ExpectedKind::MemoryErrors));
+            }
             let read = scan_log(node, &file, patterns, definition, &expected);
             match tokio::time::timeout(READ_WITHIN, read).await {
                 Ok(Ok(log)) => {
@@ -154,6 +157,16 @@ pub async fn scan(
     result
 }
 
+/// Whether a log is the output of an application that is restarted however it exits. Such a program may
+/// panic on purpose when it has lost its lease.
+fn may_panic_in(system: &System, node: &str, file: &str) -> bool {
+    system.services_on(node).any(|(name, service)| {
+        service.may_always_exit()
+            && system.is_output_matched(node, name)
+            && deploy::log_file(name) == file
+    })
+}
+
 /// Scans one log. Within the `expected` byte ranges, matches of the error patterns that a fault
 /// explains are counted separately.
 async fn scan_log<'p>(
@@ -175,7 +188,7 @@ async fn scan_log<'p>(
             .iter()
             .flat_map(|(range, _)| [range.start, range.end]);
         if let Some(next) = bounds.filter(|&bound| bound > offset).min() {
-            chunk.truncate((next - offset) as usize);
+            chunk.truncate(usize::try_from(next - offset).unwrap_or(usize::MAX));
         }
         let current = expected.iter().filter(|(range, _)| range.contains(&offset));
         let excuse = current.map(|(_, excuse)| *excuse).max();

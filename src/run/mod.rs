@@ -82,6 +82,7 @@ pub use journal::Abort;
 use journal::{Journal, abort_in_stage};
 pub use keep_up::keep_up;
 pub use logs::LOG_LENGTHS;
+pub use observed::LAST_LINE;
 use recording::Recording;
 use shared::Lane;
 use testbed::Testbed;

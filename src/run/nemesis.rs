@@ -1,6 +1,8 @@
 //! Runs the nemesis concurrently with the workload: supplies its cluster, targets and ledger, and
 //! converts its reports into history events and fault outcomes.
 
+mod application;
+
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -17,6 +19,7 @@ use policy::{Observation, RefusedHeal};
 use report::result::FaultOutcome;
 use tokio::sync::oneshot;
 
+use self::application::ApplicationTargets;
 use super::context::RunContext;
 use super::deploy;
 use super::error::error_in;
@@ -24,7 +27,6 @@ use super::experiment::analyze_file;
 use super::fault_events::FaultEvents;
 use super::live_system::LiveHistory;
 use super::observations::cluster_event;
-use super::observed::ObservedLog;
 use super::recording::SharedState;
 use crate::definitions::services::service_names;
 use crate::definitions::suite::VAULT;
@@ -117,7 +119,10 @@ pub(super) fn build_nemesis(
         fault_events: fault_events.clone(),
         leaders: state.leaders.clone(),
         holder: state.holders.clone(),
-        application: shared.application.clone(),
+        application: shared
+            .application
+            .clone()
+            .map(|log| ApplicationTargets::new(log, cell, shared.cluster, &time_limit, run_clock)),
         script: cell.is_scripted().then(|| shared.sink.clone()),
     };
     let supervisor = system.supervisor().clone();
@@ -300,7 +305,7 @@ struct LiveTargets {
     servers: Vec<String>,
     leaders: LeaderTracker,
     holder: HolderTracker,
-    application: Option<ObservedLog>,
+    application: Option<ApplicationTargets>,
     /// Tells a script of a fault at once. It might end before the fault has been verified.
     script: Option<tokio::sync::mpsc::UnboundedSender<history::Event>>,
 }
@@ -309,7 +314,7 @@ struct LiveTargets {
 impl Targets for LiveTargets {
     async fn leader(&self) -> Option<String> {
         match &self.application {
-            Some(application) if !self.leaders.has_ever_had_leader() => application.holder(),
+            Some(application) if !self.leaders.has_ever_had_leader() => application.log.holder(),
             _ => self.leaders.leader(),
         }
     }
@@ -319,16 +324,17 @@ impl Targets for LiveTargets {
     }
 
     async fn holder(&self) -> Option<String> {
-        self.application
-            .as_ref()
-            .map_or_else(|| self.holder.holder(), ObservedLog::holder)
+        match &self.application {
+            Some(application) => application.log.holder(),
+            None => self.holder.holder(),
+        }
     }
 
     fn waiters(&self) -> Vec<String> {
         let Some(application) = &self.application else {
             return self.holder.waiters();
         };
-        let holder = application.holder();
+        let holder = application.log.holder();
         let others = self.servers.iter();
         let others = others.filter(|&node| holder.as_ref().is_some_and(|holder| holder != node));
         others.cloned().collect()
@@ -336,25 +342,20 @@ impl Targets for LiveTargets {
 
     async fn holder_at_write(&self, effect: Effect) -> Option<String> {
         match &self.application {
-            Some(application) => {
-                application.next_active_holder().await?;
-                if effect == Effect::Frozen {
-                    application.wait_until_renewal_due().await;
-                }
-                application.holder()
-            }
+            Some(application) => application.holder_at_write(effect).await,
             None => self.holder.holder_at_next_write(effect).await,
         }
     }
 
     async fn advance_pause(&self, node: &str) -> Option<std::time::Duration> {
-        self.application
-            .as_ref()?
-            .run_time_until_next_pause(node)
-            .await
+        self.application.as_ref()?.advance_pause(node).await
     }
 
     async fn is_failover_undecided(&self, fault: u64) -> bool {
+        let application = self.application.as_ref();
+        if application.is_some_and(|application| application.is_failover_undecided(fault)) {
+            return true;
+        }
         let service_ns = self.stuck_clients_ns.unwrap_or(u64::MAX);
         let is_undecided =
             move |own: &history::History| failover::is_undecided_within(own, fault, service_ns);
@@ -366,6 +367,13 @@ impl Targets for LiveTargets {
     }
 
     fn chosen(&self, fault: u64, processes: &[(String, String)]) {
+        if let Some(aim) = self
+            .application
+            .as_ref()
+            .and_then(ApplicationTargets::take_aim)
+        {
+            self.annotate(fault, "aimed", aim.into());
+        }
         let mut events = lock_fault_events(&self.fault_events);
         events.victims.insert(fault, processes.to_vec());
         if let Some(sink) = &self.script {

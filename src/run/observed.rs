@@ -4,14 +4,18 @@
 //! memory, where the nemesis finds the holder, and merged into the history when the run ends.
 
 mod aim;
+mod aim_by_lines;
 mod departures;
+mod first_lines;
 mod followed;
 mod grants;
 mod lease;
 mod line;
 mod log;
+mod matched;
 mod merge;
 mod source;
+mod terms;
 mod timestamp;
 
 use std::sync::Arc;
@@ -31,6 +35,7 @@ use crate::attached::kubernetes::LivePods;
 use crate::definitions::suite::Cell;
 pub use log::ObservedLog;
 use log::POLL;
+pub use merge::LAST_LINE;
 pub(super) use merge::merge_observed;
 use source::EventReader;
 
@@ -84,6 +89,9 @@ impl ObservedApplication {
                 stop.subscribe(),
             ));
         }
+        if events.works.is_some() {
+            first_lines::wait_for_rhythm(cell, events, cluster, exits, &log).await?;
+        }
         let needs_work = cell.is_asserted("stale-writes") || cell.is_asserted("job-once");
         let deadline = Instant::now() + Duration::from_nanos(cell.times.start_within);
         let lacks_lease = || has_lease && log.ttl_ns().is_none();
@@ -126,8 +134,10 @@ impl ObservedApplication {
     /// Gives a deposed lock holder time to write after the last fault, and returns the time then.
     pub async fn await_deposed_holder(&self, cell: &Cell, healed_ms: Option<u64>) -> i64 {
         if let Some(healed_ms) = healed_ms.filter(|_| self.log.ensure_no_error().is_ok()) {
+            // Its first line after a pause proves nothing, so it gets time for two.
+            let two_lines_ns = 2 * self.log.work_interval().as_nanos() as u64;
             self.log
-                .sleep_until(healed_ms * 1_000_000 + cell.post_heal_ns())
+                .sleep_until(healed_ms * 1_000_000 + cell.post_heal_ns().max(two_lines_ns))
                 .await;
         }
         self.log.now_ns()
@@ -145,9 +155,10 @@ impl ObservedApplication {
             .log
             .last_protected_work_ns()
             .filter(|&ns| ns < since_ns);
+        let interval_ms = WORK_INTERVAL_MS.max(2 * self.log.work_interval().as_millis() as i64);
         Ok(last_ns.map(|last_ns| {
             let symptom = match first_fault_ms
-                .is_some_and(|ms| last_ns / 1_000_000 + WORK_INTERVAL_MS >= ms.cast_signed())
+                .is_some_and(|ms| last_ns / 1_000_000 + interval_ms >= ms.cast_signed())
             {
                 true => Symptom::NoWork,
                 false => Symptom::Unobserved,
@@ -155,7 +166,10 @@ impl ObservedApplication {
             Unready::new(
                 symptom,
                 None,
-                format!("no more work was reported ({SILENCE_HINT})"),
+                match self.log.state().lines[..] {
+                    [] => format!("no more work was reported ({SILENCE_HINT})"),
+                    _ => "no more lines matched `works`".to_owned(),
+                },
             )
         }))
     }

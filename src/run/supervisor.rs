@@ -9,6 +9,7 @@ use std::time::Duration;
 use checkers::suspicions::{Symptom, Unready};
 use cluster::Node;
 use systems::System;
+use systems::services::ANY_EXIT;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until};
 
@@ -27,6 +28,14 @@ const LOOP_EXITS: usize = 3;
 const ATTEMPT_WITHIN: Duration = Duration::from_secs(60);
 /// How long a restart waits for `after-start`, which may need another fault to be healed first.
 const HOOK_WITHIN: Duration = Duration::from_secs(10);
+/// The environment of a service whose output patterns match. Each line must come at once, and plain.
+const UNBUFFERED_OUTPUT: [(&str, &str); 5] = [
+    (cluster::ServiceSpec::USES_TERMINAL, "1"),
+    ("PYTHONUNBUFFERED", "1"),
+    ("TERM", "dumb"),
+    ("NO_COLOR", "1"),
+    ("COLUMNS", "500"),
+];
 
 /// How one service on one node is started and restarted.
 #[derive(Clone)]
@@ -40,6 +49,12 @@ pub struct ServicePolicy {
 }
 
 impl ServicePolicy {
+    /// A kill is left to the fault that caused it, and otherwise remains a crash.
+    fn expects_exit(&self, how: &str) -> bool {
+        let mut expected = self.expected_exits.iter();
+        expected.any(|exit| exit == how || exit == ANY_EXIT && how != "signal 9")
+    }
+
     fn purpose(&self) -> Purpose {
         let system = &self.system;
         let node = self.node.name();
@@ -161,6 +176,13 @@ impl Supervisor {
             .collect()
     }
 
+    /// Whether a service of this node has exited again and again.
+    pub fn is_looping(&self, node: &str) -> bool {
+        let state = self.state();
+        let mut counts = state.expected.exit_counts();
+        counts.any(|(key, count)| key.0 == node && count >= LOOP_EXITS)
+    }
+
     /// One sentence for each service that may be in a restart loop.
     pub fn restart_loop_notes(&self) -> Vec<String> {
         let state = self.state();
@@ -191,9 +213,7 @@ impl Supervisor {
         let key = service_key(node, service);
         let mut state = self.state();
         let policy = state.policies.get(&key);
-        let Some(policy) =
-            policy.filter(|policy| policy.expected_exits.iter().any(|exit| exit == how))
-        else {
+        let Some(policy) = policy.filter(|policy| policy.expects_exit(how)) else {
             return false;
         };
         let node = policy.node.clone();
@@ -263,6 +283,10 @@ impl Supervisor {
                 cluster::ServiceSpec::STOPS_CHILDREN.to_owned(),
                 "1".to_owned(),
             ));
+        }
+        if policy.system.is_output_matched(&key.0, &key.1) {
+            let variables = UNBUFFERED_OUTPUT.map(|(name, value)| (name.into(), value.into()));
+            spec.env.extend(variables);
         }
         if policy.system.has_assertions() {
             spec.env

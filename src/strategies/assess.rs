@@ -13,6 +13,7 @@
 //! needs. They can therefore execute side by side, and a resumed assessment repeats none of them.
 
 mod advice;
+mod application;
 mod candidates;
 mod causes;
 mod chart;

@@ -115,7 +115,13 @@ const CHECKS: &[(&str, Check)] = &[
         let hooks = [1, 2, 3].map(|number| run.read(&format!("nodes/cache{number}/hook.log")));
         assert_eq!(hooks.concat(), "started with ****************\n".repeat(5));
     }),
-    ("inconclusive/no-failover", |run| {
+    ("passed/kept-leader", |run| {
+        assert!(
+            run.read("result.json")
+                .contains("the application kept its leader")
+        );
+    }),
+    ("inconclusive/idle-links", |run| {
         let faults = run.fault_begin_values();
         assert_eq!(faults[0]["majority"], true);
         assert_eq!(faults[1]["majority"], false);

@@ -3,6 +3,7 @@
 mod adhoc;
 mod assertions;
 mod assess;
+mod assess_program;
 #[cfg(feature = "ssh")]
 mod attach;
 mod bad_input;

@@ -52,6 +52,28 @@ pub struct Impact {
     #[doc(hidden)]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub host_delay_ms: Option<u64>,
+    /// What the faults did to an observed application. The figures about leaders above are the servers'.
+    #[doc(hidden)]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub application: Option<ApplicationImpact>,
+}
+
+/// The figures about the replicas of an observed application.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct ApplicationImpact {
+    /// Whether a fault hit the replica that was working.
+    pub hit_leader: bool,
+    /// The time until another replica worked; `None` if none did.
+    pub takeover_ms: Option<u64>,
+    /// How often a replica began to lead; `None` if the replicas share the work anyway.
+    pub elections: Option<u64>,
+    /// For how long a former leader worked beside its successor.
+    pub two_leaders_ms: Option<u64>,
+    /// The units of work that were done again.
+    pub done_twice: Option<u64>,
 }
 
 /// One fault of an [`Impact`].

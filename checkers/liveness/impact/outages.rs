@@ -2,7 +2,7 @@
 
 use analysis::faults::Fault;
 use analysis::spans::{Spans, within};
-use history::{History, Meaning, Rule};
+use history::{EventRef, History, Kind, Meaning, Rule};
 use rustc_hash::FxHashSet;
 use verdict::words::ms;
 
@@ -10,7 +10,7 @@ use super::fault_set::FaultSet;
 use super::figures::{Cause, Outage, Resumed};
 use super::leaders::Leadership;
 use super::pace::Pace;
-use crate::params::{EVENT_SOURCES, SECOND};
+use crate::params::{EVENT_SOURCES, SECOND, WORK_INTERVAL};
 use crate::probes::{self, Probe};
 use crate::removals::repair_time;
 use crate::requests::{Reply, Request};
@@ -24,6 +24,8 @@ const PROMPT: u64 = SECOND / 4;
 const USUAL_PAUSE_FACTOR: u64 = 12;
 /// A new leader may have been in office for this long before a status showed it.
 const STATUS_INTERVAL: u64 = SECOND / 10;
+/// Fewer pauses before the first fault do not show how often an application works.
+const CALM_PAUSES_MIN: usize = 3;
 
 /// A gap between two writes in which clients waited.
 struct Interruption {
@@ -43,7 +45,7 @@ pub(super) struct Outages {
     /// The longest pause that the rate of writes explains.
     usual: u64,
     interruptions: Vec<Interruption>,
-    /// `None` in a history from before [`Rule::OBSERVED_SERVICE`].
+    /// `None` in a history from before [`Rule::OBSERVED_SERVICE`], and for an application with a rhythm.
     pace: Option<Pace>,
 }
 
@@ -67,11 +69,10 @@ impl Outages {
         let pace = history.header.follows(Rule::OBSERVED_SERVICE).then(|| {
             let writes = acknowledged(unit, &services);
             let faulty = sets.iter().map(|set| (set.from, set.healed)).collect();
-            Pace::of(writes, faulty, is_observed(history), now)
+            Pace::of(writes, &faulty, is_observed(history), now)
         });
         let gaps = Gaps {
             unit,
-            pace: pace.as_ref(),
             waiting: (unit.requests.iter().copied())
                 .filter(|it| !it.is_served() || it.end - it.start > PROMPT)
                 .collect(),
@@ -96,6 +97,47 @@ impl Outages {
             served: services.into_iter().map(|it| it.0).collect(),
             pace,
         }
+    }
+
+    /// The gaps in the work of an observed application, which reports no request that waits. Work was due
+    /// when it kept silent for much longer than before the faults. `None` if it had no such rhythm.
+    pub(super) fn of_application(history: &History, first_fault: u64, now: u64) -> Option<Outages> {
+        if !is_observed(history) || !history.header.follows(Rule::OBSERVED_SERVICE) {
+            return None;
+        }
+        let served = Vec::from_iter(application_work(history).map(|event| event.time()));
+        let early = &served[..served.partition_point(|&at| at < first_fault)];
+        // Whatever it did before the run began is recorded at time zero.
+        let mut pauses = Vec::from_iter(early.windows(2).map(|pair| pair[1] - pair[0]));
+        pauses.retain(|&pause| pause > 0);
+        let interval = match history.header.param_u64(WORK_INTERVAL) {
+            Some(ms) => ms.saturating_mul(SECOND / 1000),
+            None if pauses.len() >= CALM_PAUSES_MIN => pauses.into_iter().max()?,
+            None => return None,
+        };
+        // A job that misses one turn is silent for two intervals.
+        let usual = interval.saturating_add(interval / 2).saturating_add(PROMPT);
+        let mut interruptions = Vec::new();
+        for (index, &from) in served.iter().enumerate() {
+            let next = served.get(index + 1).copied();
+            let to = next.unwrap_or(now);
+            if to > first_fault && to.saturating_sub(from) > usual {
+                interruptions.push(Interruption {
+                    from,
+                    to,
+                    proven: (from + interval, to),
+                    is_open: next.is_none(),
+                });
+            }
+        }
+        Some(Outages {
+            group: None,
+            probed: false,
+            served,
+            usual,
+            interruptions,
+            pace: None,
+        })
     }
 
     /// The same writes, if a failed attempt does not show that one was due.
@@ -142,14 +184,14 @@ impl Outages {
             Some(pace) => {
                 pace.longest_ordinary_pause((set.from, set.healed), set.until, self.usual)?
             }
-            None => self.longest_pause_by_earlier_rules(set)?,
+            None => self.longest_pause_during(set)?,
         });
         outage.precision_ms = outage.ms;
         Some(outage)
     }
 
-    /// Published reports have this figure, although it may overlook a long silence.
-    fn longest_pause_by_earlier_rules(&self, set: &FaultSet<'_>) -> Option<u64> {
+    /// This may overlook a long silence, unless every such silence is an interruption. Published reports have it too.
+    fn longest_pause_during(&self, set: &FaultSet<'_>) -> Option<u64> {
         let first = self.served.partition_point(|&at| at < set.from);
         let end = set.healed.max(set.from.saturating_add(self.usual));
         let during = &self.served[first.saturating_sub(1)..];
@@ -162,8 +204,15 @@ impl Outages {
 }
 
 /// Whether the operations are those of an application that schism only observed.
-pub(super) fn is_observed(history: &History) -> bool {
+pub fn is_observed(history: &History) -> bool {
     history.header.params.contains_key(EVENT_SOURCES)
+}
+
+/// The successful writes and jobs of an observed application, in order.
+pub fn application_work(history: &History) -> impl Iterator<Item = EventRef<'_>> {
+    let is_work = |event: &EventRef<'_>| event.meaning() == Meaning::Guarded || event.f() == "run";
+    let successes = history.events().filter(|event| event.kind() == Kind::Ok);
+    successes.filter(is_work)
 }
 
 /// The times of those services that changed something. The refusal of a lock that is held did not.
@@ -248,7 +297,6 @@ fn has_effect_until(fault: &Fault<'_>, time: u64) -> bool {
 /// What is known about the time between the writes of a unit.
 struct Gaps<'a, 'h> {
     unit: &'a Unit<'a, 'h>,
-    pace: Option<&'a Pace>,
     /// The requests that were not served promptly, in order of invocation.
     waiting: Vec<&'a Request<'h>>,
     probes: &'a [Probe<'h>],
@@ -278,15 +326,6 @@ impl Gaps<'_, '_> {
                 continue;
             }
             let is_open = at == services.len();
-            if let Some(due) = self.pace.and_then(|pace| pace.missed_write(from, to)) {
-                found.push(Interruption {
-                    from,
-                    to,
-                    proven: (due, to),
-                    is_open,
-                });
-                continue;
-            }
             pending.extend(std::iter::from_fn(|| {
                 later.next_if(|it| it.op.start() < to)
             }));

@@ -1,6 +1,6 @@
-//! Whether the acknowledged writes alone show that service continued, or that it stopped.
+//! Whether the acknowledged writes alone show that service continued.
 //!
-//! The absence of failures shows neither: a client may be idle or blocked, and an application that is
+//! The absence of failures does not: a client may be idle or blocked, and an application that is
 //! only observed reports no failures at all.
 
 use analysis::spans::{Spans, covered_ns};
@@ -11,16 +11,10 @@ use crate::params::SECOND;
 const BRIEF: u64 = SECOND / 4;
 /// Writes continued if no pause exceeds this multiple of the longest one without a fault.
 const CONTINUED_FACTOR: u64 = 2;
-/// An application stopped if a pause exceeds this multiple.
-const STOPPED_FACTOR: u64 = 3;
-/// Fewer pauses without a fault do not show how often an application writes.
-const CALM_PAUSES_MIN: usize = 3;
 
 pub(super) struct Pace {
     /// When writes were acknowledged, in order.
     writes: Vec<u64>,
-    /// When faults were in place.
-    faulty: Spans,
     /// The pauses between two writes that met no fault, from the shortest to the longest.
     calm_pauses: Vec<u64>,
     /// Whether the writes are those of an application that schism only observes.
@@ -29,18 +23,17 @@ pub(super) struct Pace {
 }
 
 impl Pace {
-    pub(super) fn of(writes: Vec<u64>, faulty: Spans, is_observed: bool, now: u64) -> Pace {
+    pub(super) fn of(writes: Vec<u64>, faulty: &Spans, is_observed: bool, now: u64) -> Pace {
         let mut calm_pauses = Vec::new();
         for pair in writes.windows(2) {
             // Whatever an application did before the run began is recorded at time zero.
-            if pair[0] < pair[1] && covered_ns(&faulty, pair[0], pair[1]) == 0 {
+            if pair[0] < pair[1] && covered_ns(faulty, pair[0], pair[1]) == 0 {
                 calm_pauses.push(pair[1] - pair[0]);
             }
         }
         calm_pauses.sort_unstable();
         Pace {
             writes,
-            faulty,
             calm_pauses,
             is_observed,
             now,
@@ -49,16 +42,6 @@ impl Pace {
 
     fn longest_calm_pause(&self) -> u64 {
         self.calm_pauses.last().copied().unwrap_or(0)
-    }
-
-    /// When an application's next write was due, if a fault kept it silent for far longer than usual.
-    pub(super) fn missed_write(&self, from: u64, to: u64) -> Option<u64> {
-        let usual = self.longest_calm_pause();
-        let has_rhythm = self.is_observed && self.calm_pauses.len() >= CALM_PAUSES_MIN;
-        let has_started = self.writes.first().is_some_and(|&first| first <= from);
-        let is_long = to - from > usual.saturating_mul(STOPPED_FACTOR).max(SECOND);
-        let meets_fault = covered_ns(&self.faulty, from, to) > 0;
-        (has_rhythm && has_started && is_long && meets_fault).then(|| from + usual)
     }
 
     /// The longest pause under a fault, if it is short enough to say that writes continued.

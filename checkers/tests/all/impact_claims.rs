@@ -97,7 +97,10 @@ fn an_application_may_resume_after_the_time_limit() {
 #[test]
 fn an_application_that_stops_after_the_repair_did_not_continue() {
     let writes = repeated("A put r 1 -> 1", 500, 23_000..END + 1);
-    assert_eq!(resumed("observed", &[OBSERVED, &writes]), None);
+    assert_eq!(
+        resumed("observed", &[OBSERVED, &writes]),
+        Some(Resumed::Never)
+    );
 }
 
 #[test]

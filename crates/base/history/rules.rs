@@ -84,5 +84,6 @@ rules! {
     9 BRIEF_PAUSES           "A brief pause at the end of a long fault did not wait for its repair."
     9 EMPTIED_SETS           "Servers that agree on later writes have also lost a set's first ones."
     9 SURVIVING_WRITES       "A write that is later lost was no service, and an impact shows the worst clients."
+    9 KEPT_LEADERS           "An application passes if it keeps its leader through faults that owe no takeover."
     9 MATERIAL_DELAYS        "A host is busy only if it delayed the nodes by a noticeable share of a figure."
 }

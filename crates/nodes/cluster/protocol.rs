@@ -40,6 +40,10 @@ impl ServiceSpec {
     /// With this variable in `env`, SIGTERM goes only to the main process, unless that is still `sh`.
     #[doc(hidden)]
     pub const STOPS_CHILDREN: &str = "SCHISM_STOPS_CHILDREN";
+
+    /// With this variable in `env`, the output goes to its log through a terminal, so that it is not buffered.
+    #[doc(hidden)]
+    pub const USES_TERMINAL: &str = "SCHISM_USES_TERMINAL";
 }
 
 /// A shell script to run in a node's directory. It stops at the first failing command.

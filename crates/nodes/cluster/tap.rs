@@ -38,6 +38,15 @@ impl Tap {
         self.call(TapRequest::Act(Box::new(call.clone()))).await
     }
 
+    /// Delivers the replies that are held, and returns when the node's next one is held in their place.
+    pub async fn hold_next_reply(&self) -> Result<(), Error> {
+        self.call(TapRequest::HoldNextReply).await
+    }
+
+    pub async fn pass_replies(&self) -> Result<(), Error> {
+        self.call(TapRequest::PassReplies).await
+    }
+
     async fn call<T: DeserializeOwned>(&self, request: TapRequest) -> Result<T, Error> {
         let request = SwitchRequest::Tap {
             node: self.node,

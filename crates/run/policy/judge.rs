@@ -94,7 +94,8 @@ pub fn judge(
             });
             let blind_spots = blind_spots
                 .into_iter()
-                .chain(command::blind_spots(evidence));
+                .chain(command::blind_spots(evidence))
+                .chain(crate::observed::blind_spot(evidence));
             coverage = blind_spots.fold(coverage, Checked::blind_spot);
             let mut unmet = unmet_obligations(evidence, &properties);
             if unmet.is_empty()

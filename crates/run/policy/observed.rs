@@ -1,5 +1,5 @@
-//! Checks the obligations of a run that observes an application: its work failed over and continued
-//! after the faults, a deposed lock holder reported its actions, and a pause occurred just before a
+//! Checks the obligations of a run that observes an application: its work failed over where that was due, and
+//! continued after the faults, a deposed lock holder reported its actions, and a pause occurred just before a
 //! write.
 
 use history::{
@@ -22,15 +22,13 @@ pub(crate) fn is_run_of_observed_application(history: &History) -> bool {
 
 pub(crate) fn unmet_obligations(evidence: &Evidence<'_>) -> Vec<String> {
     let work = application_work_events(evidence.history);
-    let author = |event| (evidence.thread_of(event), fencing_token(event));
+    let has_one_holder = has_one_holder(evidence, &work);
     let reason = if is_scenario_missed(evidence, Scenario::Takeover, had_failover_during_fault) {
         "no other node took over the work during the fault on the holder: make `for` outlast the \
          application's lease and startup, and give it work throughout the run"
-    } else if evidence.obligations.handover
-        && work
-            .windows(2)
-            .all(|pair| author(pair[0]) == author(pair[1]))
-    {
+    } else if has_one_holder && evidence.history.header.follows(Rule::KEPT_LEADERS) {
+        return Vec::new();
+    } else if evidence.obligations.handover && has_one_holder {
         "one holder did all the work, so no failover was tested: the cell needs a fault with \
          `target = \"holder\"` that outlasts the lease"
     } else if evidence.obligations.handover && each_key_has_one_token(&work) {
@@ -52,6 +50,24 @@ pub(crate) fn unmet_obligations(evidence: &Evidence<'_>) -> Vec<String> {
     vec![reason.to_owned()]
 }
 
+fn has_one_holder(evidence: &Evidence<'_>, work: &[EventRef<'_>]) -> bool {
+    // A job has no token, so only writes are compared by theirs.
+    let mut tokens = Vec::from_iter(work.iter().filter_map(|&event| fencing_token(event)));
+    tokens.dedup();
+    let mut pairs = work.windows(2);
+    tokens.len() <= 1
+        && pairs.all(|pair| evidence.thread_of(pair[0]) == evidence.thread_of(pair[1]))
+}
+
+/// Says so if the application kept its leader, because such a pass shows nothing about a failover.
+pub(crate) fn blind_spot(evidence: &Evidence<'_>) -> Option<String> {
+    let history = evidence.history;
+    let is_kept = is_run_of_observed_application(history)
+        && history.header.follows(Rule::KEPT_LEADERS)
+        && has_one_holder(evidence, &application_work_events(history));
+    is_kept.then(|| "the application kept its leader, so no failover was tested".to_owned())
+}
+
 fn is_write_or_job_execution(event: EventRef<'_>) -> bool {
     event.meaning() == Meaning::Guarded || event.f() == "run"
 }
@@ -71,6 +87,10 @@ fn begin_event_of_process_fault<'h>(
 /// writes may be missing. Holders observed through another node's event source are exempt.
 fn find_silent_deposed_holder<'h>(evidence: &Evidence<'h>) -> Option<&'h str> {
     let params = &evidence.history.header.params;
+    // The log that patterns match has no buffer, and no line for a lost lock.
+    if params.contains_key(checkers::account::WORK_INTERVAL) {
+        return None;
+    }
     let sources = params.get(EVENT_SOURCES)?.as_array()?;
     let faults = evidence.obligations.faults.iter();
     let mut survived = faults

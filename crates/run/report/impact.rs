@@ -202,7 +202,17 @@ pub fn cost(impact: &Impact) -> String {
         (impact.stale_writes).map(|stale| format!("{} accepted", plural(stale, "stale write"))),
         if_any(impact.elections).map(|elections| plural(elections, "election")),
     ];
-    let parts = parts.into_iter().flatten().chain(hidden_costs(impact));
+    let application = impact.application.unwrap_or_default();
+    let of_application = [
+        if_any(application.two_leaders_ms)
+            .map(|ms| format!("two replicas worked for {}", format_time(ms))),
+        if_any(application.done_twice).map(|units| format!("{} done twice", plural(units, "unit"))),
+    ];
+    let parts = parts
+        .into_iter()
+        .chain(of_application)
+        .flatten()
+        .chain(hidden_costs(impact));
     match Vec::from_iter(parts).join(", ") {
         cost if cost.is_empty() => format!("the effect on writes was {NOT_MEASURED}"),
         cost if impact.busy_host => format!("{cost} ({BUSY_HOST})"),
@@ -237,13 +247,23 @@ pub fn figures(impact: &Impact) -> [String; 6] {
         (Some(whole), Some(group)) => Some(format!("{group}; all groups at once: {whole}")),
         (whole, group) => whole.or(group),
     };
-    let new_leader = match (impact.failover, impact.new_leader_ms) {
+    // The reader of an application's run wants to know about its leaders, not those of the servers.
+    let (failover, new_leader_ms, elections, two_leaders_ms) = match impact.application {
+        Some(own) => (None, own.takeover_ms, own.elections, own.two_leaders_ms),
+        None => (
+            impact.failover,
+            impact.new_leader_ms,
+            impact.elections,
+            impact.two_leaders_ms,
+        ),
+    };
+    let new_leader = match (failover, new_leader_ms) {
         (Some(false), _) => Some("no failover was seen".to_owned()),
         (_, Some(ms)) => Some(marked(format!("after {}", format_time(ms)))),
         (Some(true), None) => None,
-        (None, None) => impact.elections.map(|_| "none".to_owned()),
+        (None, None) => elections.map(|_| "none".to_owned()),
     };
-    let two_leaders = impact.two_leaders_ms.map(|ms| match ms {
+    let two_leaders = two_leaders_ms.map(|ms| match ms {
         0 => "never".to_owned(),
         ms => marked(format_time(ms)),
     });
@@ -251,7 +271,7 @@ pub fn figures(impact: &Impact) -> [String; 6] {
         outage.map(marked),
         loss_text(impact),
         new_leader,
-        impact.elections.map(format_thousands),
+        elections.map(format_thousands),
         two_leaders,
         impact.stale_writes.map(format_thousands),
     ]

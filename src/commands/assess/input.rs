@@ -8,11 +8,13 @@ use systems::protocol::FILL;
 use tempfile::TempDir;
 use toml::Table;
 
+use super::program;
 use crate::commands::adhoc::{suite_for_cluster, system_key};
 use crate::commands::cli::AssessArgs;
 use crate::commands::explore::probe;
 use crate::commands::prepare::{SuiteSelection, assign_and_check_backends};
 use crate::commands::{harness_error, parse_duration_flag, parse_params, spec_error, usage_error};
+use crate::definitions::application::Program;
 use crate::definitions::configuration::{
     Configuration, ExpectedSettings, Layout, Note, NoteKind, is_address, unresolved_in,
 };
@@ -28,8 +30,8 @@ use crate::strategies::assess::subject::{Subject, fit_zones, resolve, write_syst
 #[derive(Default)]
 pub struct Input {
     /// A built-in name or a directory, with any version.
-    system: String,
-    image: Option<String>,
+    pub(super) system: String,
+    pub(super) image: Option<String>,
     configuration: Option<Configuration>,
     expected: ExpectedSettings,
     pub members: Vec<String>,
@@ -37,6 +39,9 @@ pub struct Input {
     pub colocated: Option<SupportingService>,
     pub notes: Vec<Note>,
     pub installed_version: String,
+    pub program: Option<Program>,
+    /// The name of the system beside which that program runs.
+    pub cluster: Option<String>,
 }
 
 fn read_input(args: &AssessArgs, layout: &Layout, scratch: &Path) -> Result<Input, Exit> {
@@ -183,6 +188,10 @@ fn targets_of(args: &AssessArgs) -> Result<Targets, Exit> {
 }
 
 pub async fn prepare(args: &AssessArgs) -> Result<(Subject, Input), Exit> {
+    let program = args.program.program().map_err(usage_error)?;
+    if program.is_some() {
+        program::check_arguments(args)?;
+    }
     let targets = targets_of(args)?;
     let mut zones = Vec::from_iter(args.zones.iter().copied().map(usize::from));
     let layout = layout_of(args, &zones)?;
@@ -199,6 +208,10 @@ pub async fn prepare(args: &AssessArgs) -> Result<(Subject, Input), Exit> {
         && input.kinds.iter().all(|&kind| kind == 0)
     {
         zones = configuration.zone_sizes(input.members.len());
+    }
+    if let Some(program) = program {
+        program::add_to(&mut input, &program, scratch.path())?;
+        input.program = Some(program);
     }
     let nodes = Some(input.members.len())
         .filter(|&it| it > 0)
@@ -225,11 +238,7 @@ pub async fn prepare(args: &AssessArgs) -> Result<(Subject, Input), Exit> {
         attach::stated_params(it, &plain.system)
     })?;
     let params = params.merged(&parse_params(&args.system_param, "--system-param")?);
-    let mut settings = if plain.is_observed() {
-        Table::new()
-    } else {
-        measuring_settings(&plain.system, &functions)
-    };
+    let mut settings = measuring_settings(&plain.system, &functions);
     settings.extend([
         ("id".to_owned(), "assess".into()),
         (

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use clap::Args;
 
 use super::cluster::BackendArgs;
+use super::program::ProgramArgs;
 use crate::runner::shards::ShardArgs;
 
 /// Arguments of `schism assess`.
@@ -16,6 +17,8 @@ pub struct AssessArgs {
     /// k8s://NAMESPACE/statefulset/NAME; or a system.
     #[arg(required = true, value_name = "FILE")]
     pub system: Vec<String>,
+    #[command(flatten)]
+    pub program: ProgramArgs,
     /// Only print the commands that would read a running cluster.
     #[arg(long)]
     pub dry_run: bool,
@@ -34,14 +37,15 @@ pub struct AssessArgs {
     /// The bits per second between any two servers, such as `100Mbit`.
     #[arg(long, value_name = "SPEED")]
     pub bandwidth: Option<String>,
-    /// It is a risk if writes stop for longer than this.
+    /// It is a risk if writes, or the work of your service, stop for longer than this.
     #[arg(long, value_name = "DURATION")]
     pub max_outage: Option<String>,
     /// It is a risk if an event loses the acknowledged writes of a longer time, such as `2s`, or more
     /// writes than this number.
     #[arg(long, value_name = "DURATION|WRITES")]
     pub max_loss: Option<String>,
-    /// Also find the longest pause, round trip and disk sync that cause no election.
+    /// Also find the longest pause, round trip and disk sync that cause no election. With --app, find the
+    /// longest pause and outage of the cluster that your leader survives.
     #[arg(long)]
     pub margins: bool,
     /// Do not look for changes that remove the risks.

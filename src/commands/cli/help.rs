@@ -51,7 +51,7 @@ pub(super) fn template(root: &Command) -> String {
     let mut template = "{about-with-newline}\n{usage-heading} {usage}\n\n".to_owned();
     template += &format!("{style}Where to begin:{style:#}\n");
     for [who, command, topic] in WAYS_IN {
-        template += &format!("  {who:22}{command:31}(schism docs {topic})\n");
+        template += &format!("  {who:28}{command:30}(schism docs {topic})\n");
     }
     template.push('\n');
     for (heading, names) in GROUPS {

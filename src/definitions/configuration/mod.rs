@@ -74,7 +74,9 @@ pub use remedy::{Remedy, Risk, Safeguard};
 pub use setting::{Change, Place, Setting};
 use source::Source;
 use sources::Sources;
-pub use system_copy::{Layout, Note, NoteKind, SystemCopy, unresolved_file, unresolved_in};
+pub use system_copy::{
+    Layout, Note, NoteKind, SystemCopy, UNRESOLVED_FILE, unresolved_file, unresolved_in,
+};
 use vocabulary::Vocabulary;
 use withheld::Withheld;
 

@@ -23,6 +23,8 @@ use super::{Change, Setting, setting};
 pub enum Risk {
     LostWrites,
     TwoLeaders,
+    /// An application does a unit of work again.
+    DoneTwice,
     NoRecovery,
     /// Writes stop until the repair.
     NoService,

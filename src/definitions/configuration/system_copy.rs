@@ -12,7 +12,7 @@ use super::withheld::Withheld;
 use crate::definitions::events::SupportingService;
 use crate::definitions::suite::Volume;
 
-const UNRESOLVED_FILE: &str = "unresolved.txt";
+pub const UNRESOLVED_FILE: &str = "unresolved.txt";
 
 /// What the user said about the deployment, beyond its files.
 #[derive(Debug, Clone, Default)]

@@ -23,7 +23,8 @@ pub(super) fn all(
 ) -> Vec<SupportingService> {
     let mut services = Vec::from_iter(colocated.cloned());
     for role in system.roles() {
-        if services.iter().all(|service| service.name != role.name) {
+        let is_application = system.application_role() == Some(&role.name);
+        if !is_application && services.iter().all(|service| service.name != role.name) {
             services.push(SupportingService {
                 name: role.name.clone(),
                 nodes: role.nodes.clone(),
@@ -53,7 +54,7 @@ impl SupportingService {
     }
 
     /// schism does not know which node leads a service, but that node has its turn too.
-    fn turns(&self, fault: &Table, kind: InTurn) -> Vec<Table> {
+    pub(super) fn turns(&self, fault: &Table, kind: InTurn) -> Vec<Table> {
         let mut turns = Vec::new();
         let mut at = "2s".to_owned();
         for (index, node) in self.nodes.iter().enumerate() {

@@ -73,6 +73,8 @@ impl Cell {
                 fault.effect(&params),
                 ClockMoved { .. } | MachineClockMoved { .. }
             );
+            // The lines that patterns match are timed by the controller.
+            let moves_clock = moves_clock && self.system.matched_log().is_none();
             if (moves_clock && (on_servers || sources.len() > 1 || sources.iter().any(targets)))
                 || (changes_members && on_servers)
             {

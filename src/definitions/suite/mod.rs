@@ -73,7 +73,7 @@ pub use phases::{Action, Step};
 pub use plan_file::suite_of_one_cell;
 pub use policy::Expect;
 use raw::RawSuite;
-pub use scaled::with_fixed_elections;
+pub use scaled::with_fixed_unit;
 pub use schedule::Profiling;
 pub use schedule::{WARM_UP_NS, fresh_seed};
 pub use user_workloads::{

@@ -80,11 +80,12 @@ impl ScaledDuration {
     }
 }
 
-/// The duration with a fixed length for each of its elections; `None` unless the text is a duration.
-pub fn with_fixed_elections(text: &str, election_ns: u64) -> Option<String> {
+/// The duration with a fixed length for one of the [`UNITS`]; `None` unless the text is a duration.
+pub fn with_fixed_unit(text: &str, unit: &str, unit_ns: u64) -> Option<String> {
     let mut duration = ScaledDuration::parse(text)?;
-    let elections = std::mem::take(&mut duration.counts[0]);
-    duration.fixed_ns += (elections * (election_ns / MS) as f64).round() as u64 * MS;
+    let index = UNITS.iter().position(|&other| other == unit)?;
+    let count = std::mem::take(&mut duration.counts[index]);
+    duration.fixed_ns += (count * (unit_ns / MS) as f64).round() as u64 * MS;
     Some(duration.to_string())
 }
 

@@ -97,7 +97,21 @@ impl Startup<'_> {
             ensure_no_exits(cluster, exits).await?;
             tokio::time::sleep(POLL).await;
         }
+        for node in layout.service_nodes(cluster) {
+            for (name, _) in cell.system.services_on(node.name()) {
+                if self.awaits_servers(node.name(), name) && !cell.is_attached(node.name()) {
+                    let started = exits.supervisor().start(node.name(), name).await;
+                    started.map_err(service_error(node, name))?;
+                }
+            }
+        }
         Ok(observers)
+    }
+
+    /// An application beside the servers starts when they are ready, so that its log begins without their errors.
+    fn awaits_servers(&self, node: &str, service: &str) -> bool {
+        let system = &self.cell.system;
+        system.is_output_matched(node, service) && system.role_of(node).is_some()
     }
 
     /// Starts all services, and runs the `setup` and `after-start` hooks.
@@ -198,7 +212,7 @@ impl Startup<'_> {
         for NodeDefinition { node, system, .. } in stage {
             let services: Vec<_> = system.services_on(node.name()).collect();
             for (name, service) in services {
-                if service.after_setup == after_setup {
+                if service.after_setup == after_setup && !self.awaits_servers(node.name(), name) {
                     let started = self.exits.supervisor().start(node.name(), name).await;
                     started.map_err(service_error(node, name))?;
                 }

@@ -32,14 +32,21 @@ const LINKS: [(&str, &str); 4] = [
 ];
 const NONE: Option<&str> = None;
 
-/// Replaces the root of this mount namespace. Of the host's files, only `dir` stays writable.
+/// Replaces the root of this mount namespace. Of the host's files, only `dir` and a scratch directory stay writable.
 pub(super) fn enter(user: &str, visible: &Visible, dir: &Path) -> Result<()> {
     let cannot_mount = |path: &Path| format!("cannot mount {}", path.display());
     let mounts = fs::read("/proc/self/mountinfo").context("cannot list the mounts")?;
     let mounts = mount_points(&String::from_utf8_lossy(&mounts));
-    create(user).context("cannot create a root directory")?;
+    create(user, visible.home.as_deref()).context("cannot create a root directory")?;
     for path in visible.outermost().filter(|it| !it.starts_with(dir)) {
         show(path, &mounts).with_context(|| cannot_mount(path))?;
+    }
+    if let Some(workspace) = &visible.workspace {
+        let original = &workspace.original;
+        bind_at(&workspace.scratch, original).with_context(|| cannot_mount(original))?;
+        for path in workspace.read_only.iter().filter(|path| path.exists()) {
+            show(path, &mounts).with_context(|| cannot_mount(path))?;
+        }
     }
     let kernel = KERNEL.split_whitespace().map(Path::new);
     for path in kernel.filter(|it| it.exists()) {
@@ -49,16 +56,18 @@ pub(super) fn enter(user: &str, visible: &Visible, dir: &Path) -> Result<()> {
     switch(visible, dir).context("cannot change the root directory")
 }
 
-fn create(user: &str) -> Result<()> {
+fn create(user: &str, home: Option<&Path>) -> Result<()> {
     mount(NONE, "/", NONE, MsFlags::MS_PRIVATE | MsFlags::MS_REC, NONE)?;
-    for dir in ["/"].into_iter().chain(PRIVATE).map(staged) {
+    let private = ["/"].into_iter().chain(PRIVATE).map(Path::new).chain(home);
+    for dir in private.map(staged) {
         fs::create_dir_all(&dir)?;
         let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV;
         mount(Some("tmpfs"), &dir, Some("tmpfs"), flags, Some("mode=755"))?;
     }
     fs::create_dir_all(staged(EMPTY))?;
     fs::create_dir(staged("/etc"))?;
-    let account = format!("{user}:x:{ID}:{ID}::{HOME}:/bin/sh\n");
+    let home = home.unwrap_or(Path::new(HOME)).display();
+    let account = format!("{user}:x:{ID}:{ID}::{home}:/bin/sh\n");
     fs::write(staged("/etc/passwd"), account)?;
     fs::write(staged("/etc/group"), format!("{user}:x:{ID}:\n"))?;
     let sources = "passwd: files\ngroup: files\nhosts: files dns\n";
@@ -70,7 +79,8 @@ fn switch(visible: &Visible, dir: &Path) -> Result<()> {
     set_current_dir(STAGE)?;
     pivot_root(".", ".")?;
     umount2(".", MntFlags::MNT_DETACH)?;
-    set_current_dir(dir)?;
+    let workspace = visible.workspace.as_ref();
+    set_current_dir(workspace.map_or(dir, |workspace| &workspace.original))?;
     // Before the pivot, a path through one of these links would have led to the host.
     let devices = LINKS.map(|(link, target)| (link.into(), target.into()));
     for (link, target) in visible.links.clone().into_iter().chain(devices) {
@@ -90,7 +100,10 @@ fn show(path: &Path, mounts: &[PathBuf]) -> Result<()> {
     if kind.is_file() {
         bind_read_only(path)?;
     } else if kind.is_symlink() {
-        symlink(path.read_link()?, target)?;
+        // A shared scratch directory has it from an earlier start.
+        if !target.is_symlink() {
+            symlink(path.read_link()?, target)?;
+        }
     } else if kind.is_dir() {
         fs::create_dir_all(&target)?;
         // An overlay cannot span mounts.
@@ -114,7 +127,11 @@ fn show(path: &Path, mounts: &[PathBuf]) -> Result<()> {
 
 /// Binds a path with the mounts below it, such as the disk layer.
 fn bind(path: &Path) -> Result<()> {
-    let target = staged(path);
+    bind_at(path, path)
+}
+
+fn bind_at(path: &Path, target: &Path) -> Result<()> {
+    let target = staged(target);
     if path.is_dir() {
         fs::create_dir_all(&target)?;
     } else if !target.exists() {

@@ -8,6 +8,8 @@ use std::path::{self, Path, PathBuf};
 use anyhow::{Result, ensure};
 use nix::unistd::{AccessFlags, access};
 
+use super::workspace::Workspace;
+
 const PREFIXES: [&str; 3] = ["/", "/usr", "/usr/local"];
 /// This omits `etc` and `var`, where a server of the host keeps its secrets and data.
 const IN_PREFIX: &str = "bin sbin lib lib32 lib64 libexec";
@@ -24,6 +26,9 @@ pub(super) struct Visible {
     paths: BTreeSet<PathBuf>,
     /// The canonical path of each path that leads through a symbolic link.
     pub links: BTreeMap<PathBuf, PathBuf>,
+    pub workspace: Option<Workspace>,
+    /// The user's home, if it is to stay at its path. It is empty but for the visible paths.
+    pub home: Option<PathBuf>,
 }
 
 impl Visible {
@@ -60,6 +65,63 @@ impl Visible {
             visible.add(path);
         }
         Ok(visible)
+    }
+
+    /// Adds what a user's program may need beyond a server: the installations on the `PATH`, such as a
+    /// version manager's, the user's own libraries, and the paths in its command.
+    pub fn add_for_program(&mut self, command: &[OsString], workspace: Workspace) {
+        let home = env::var_os("HOME").and_then(|home| Path::new(&home).canonicalize().ok());
+        self.home = home.filter(|home| home.parent().is_some());
+        if let Some(home) = self.home.clone() {
+            self.add(&home.join(".local/lib"));
+        }
+        let mut paths = Vec::from_iter(env::split_paths(&env::var_os("PATH").unwrap_or_default()));
+        for argument in command {
+            let argument = argument.to_string_lossy();
+            let words = argument.split(|c: char| c.is_whitespace() || "=:,;'\"()*".contains(c));
+            paths.extend(words.filter(|word| word.contains('/')).map(PathBuf::from));
+        }
+        let entries = entries(&workspace.original);
+        paths.extend(entries.filter(|entry| entry.is_symlink()));
+        for path in paths {
+            let path = workspace.original.join(path);
+            let Some(parent) = path.parent().filter(|_| path.exists()) else {
+                continue;
+            };
+            // A script imports the files beside it, and a `bin` has its libraries beside it.
+            self.add_unless_general(&path);
+            self.add_unless_general(parent);
+            // The interpreter of a virtual environment is a link to another installation.
+            for python in [path.join("python3"), parent.join("python3")] {
+                self.add_program(&python);
+            }
+        }
+        // The scratch directory has these.
+        self.paths
+            .retain(|path| !path.starts_with(&workspace.original));
+        self.workspace = Some(workspace);
+    }
+
+    /// Adds a path, unless it has much more than one program's files, or belongs to the kernel.
+    fn add_unless_general(&mut self, path: &Path) {
+        let Ok(canonical) = path.canonicalize() else {
+            return;
+        };
+        let is_general = canonical.components().count() <= 2
+            || PREFIXES.iter().any(|prefix| canonical == Path::new(prefix))
+            || self
+                .home
+                .as_ref()
+                .is_some_and(|home| home.starts_with(&canonical))
+            || ["/dev", "/proc", "/sys"]
+                .iter()
+                .any(|dir| path.starts_with(dir))
+            || ["passwd", "group", "nsswitch.conf", "host.conf"]
+                .iter()
+                .any(|name| canonical == Path::new("/etc").join(name));
+        if !is_general {
+            self.add(path);
+        }
     }
 
     /// The canonical paths, without those that another one contains.

@@ -1,6 +1,6 @@
 //! Reads the lines of a log file on a node.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::bail;
 use bytes::Bytes;
@@ -21,10 +21,17 @@ pub(super) struct FollowedFile {
     latest_generation: u64,
     stop: watch::Receiver<bool>,
     is_finished: bool,
+    /// When the file was last asked for all of its content, and the time before that.
+    read_ns: [i64; 2],
+    bytes_read: usize,
+    /// The lengths at which the file ended within a line, and on a multiple of a buffer's size.
+    cut_blocks: BTreeSet<usize>,
 }
 
 /// The size of a full read. A shorter read has reached the current end of the file.
 const FULL_READ_BYTES: usize = 1 << 20;
+/// The usual sizes of output buffers are multiples of this.
+const BLOCK_BYTES: usize = 1024;
 
 impl FollowedFile {
     pub fn new(
@@ -41,7 +48,20 @@ impl FollowedFile {
             latest_generation: 0,
             stop,
             is_finished: false,
+            read_ns: [0; 2],
+            bytes_read: 0,
+            cut_blocks: BTreeSet::new(),
         }
+    }
+
+    /// A time before which the latest lines had not been written.
+    pub fn unwritten_until_ns(&self) -> i64 {
+        self.read_ns[1]
+    }
+
+    /// Whether the writer keeps its lines in a buffer, and writes only full blocks. One such block may be chance.
+    pub fn is_block_buffered(&self) -> bool {
+        self.cut_blocks.len() > 1
     }
 
     /// The next complete lines; `None` when the run is over and all have been read.
@@ -54,7 +74,16 @@ impl FollowedFile {
                 return self.read_remaining().await.map(Some);
             }
             let (generation, bytes) = self.read_new_bytes().await?;
+            if bytes.len() < FULL_READ_BYTES {
+                self.read_ns = [asked_ns, self.read_ns[0]];
+            }
+            self.bytes_read += bytes.len();
             if bytes.is_empty() {
+                // A program that writes a line in pieces is seldom between two of them for long.
+                let is_within_line = self.partial.values().any(|line| !line.is_empty());
+                if is_within_line && self.bytes_read.is_multiple_of(BLOCK_BYTES) {
+                    self.cut_blocks.insert(self.bytes_read);
+                }
                 let node = self.node.name().to_owned();
                 self.log.state().read_until_ns.insert(node, asked_ns);
                 let _ = timeout(2 * POLL, self.log.refresh.notified()).await;

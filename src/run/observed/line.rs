@@ -1,4 +1,4 @@
-//! Parses one line of an event source. `docs/guides/applications.md` specifies the format.
+//! Parses one line of an event source. `docs/reference/events.md` specifies the format.
 
 use std::collections::BTreeMap;
 

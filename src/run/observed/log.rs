@@ -13,12 +13,17 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 
 use super::aim::PauseTimer;
+use super::aim_by_lines::LineAim;
 use super::line::{Function, Operation};
+use super::matched::{MatchedLine, work_interval_ns};
+use super::terms;
 use dispatcher::state::RunState;
 
 pub(super) const POLL: Duration = Duration::from_millis(20);
 /// How long a fault waits for the holder to show that it is working.
 const ACTIVE_WITHIN: Duration = Duration::from_secs(3);
+/// An application still works if its latest work is late by no more than this.
+const RECENT_SLACK: Duration = Duration::from_millis(250);
 
 /// The observed operations, shared by the sources, the nemesis and the run.
 #[derive(Clone)]
@@ -45,6 +50,14 @@ pub(super) struct LogState {
     /// For each followed file, by node, a time up to which it has been read.
     pub read_until_ns: BTreeMap<String, i64>,
     pub aim: PauseTimer,
+    /// The lines that patterns matched. The run's operations are inferred from them at its end.
+    pub lines: Vec<MatchedLine>,
+    /// The latest line of each node's log, if no pattern matched it.
+    pub last_lines: BTreeMap<String, String>,
+    pub line_aim: LineAim,
+    /// The longest time between two of those lines before the history began.
+    pub work_interval_ns: Option<i64>,
+    pub work_by_node: BTreeMap<String, NodeWork>,
     pub error: Option<String>,
     /// Notes for the result of the run.
     pub notes: Vec<String>,
@@ -56,6 +69,12 @@ pub(super) struct LogState {
     holder_work: u64,
     last_protected_work_ns: Option<i64>,
     run: Option<(RunState, Arc<AtomicU64>)>,
+}
+
+#[derive(Default)]
+pub(super) struct NodeWork {
+    pub count: usize,
+    pub last_ns: i64,
 }
 
 impl ObservedLog {
@@ -76,6 +95,7 @@ impl ObservedLog {
         let mut state = self.state();
         state.zero_ns = (clock.instant(0) - self.clock.instant(0)).as_nanos() as i64;
         state.run = Some((run, ok));
+        state.work_interval_ns = work_interval_ns(&state.lines);
     }
 
     /// The node with the latest grant. Without grants, the one with the highest token or the latest work.
@@ -85,6 +105,20 @@ impl ObservedLog {
             .latest_holder_operation()
             .filter(|_| !state.is_released)
             .map(|claim| claim.by.clone())
+    }
+
+    /// The usual time between two lines of work; zero unless patterns match them.
+    pub(super) fn work_interval(&self) -> Duration {
+        Duration::from_nanos(self.state().work_interval_ns.unwrap_or(0).unsigned_abs())
+    }
+
+    /// Whether a node other than `victim` has worked within the usual time.
+    pub fn is_working_without(&self, victim: Option<&str>) -> bool {
+        let recent = self.work_interval() + RECENT_SLACK;
+        let since_ns = self.now_ns() - recent.as_nanos() as i64;
+        let state = self.state();
+        let mut nodes = state.work_by_node.iter();
+        nodes.any(|(node, work)| Some(node.as_str()) != victim && work.last_ns >= since_ns)
     }
 
     /// Waits briefly for the lock holder to report work, so that a fault does not target a former
@@ -164,6 +198,23 @@ impl ObservedLog {
         Ok(())
     }
 
+    /// Keeps a line. Until the run ends, the holder is whoever worked last.
+    pub(super) fn add_line(&self, line: MatchedLine) {
+        let mut state = self.state();
+        if line.is_work() {
+            let op = terms::operation(
+                Function::Put,
+                &line,
+                line.earliest_ns,
+                None,
+                serde_json::Value::Null,
+            );
+            state.observe(&op, self.now_ns());
+            state.operations.push(op);
+        }
+        state.lines.push(line);
+    }
+
     pub(super) fn state(&self) -> MutexGuard<'_, LogState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -219,6 +270,9 @@ impl LogState {
         }
         self.is_released |= is_holder && matches!(op.f, Function::Release | Function::Lost);
         if op.f.is_protected_work() {
+            let work = self.work_by_node.entry(op.by.clone()).or_default();
+            work.count += 1;
+            work.last_ns = work.last_ns.max(op.end_ns);
             self.holder_work += u64::from(is_holder || claims);
             self.last_protected_work_ns = self.last_protected_work_ns.max(Some(op.end_ns));
         }

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::fs::File;
 use std::io;
 
+use checkers::account::WORK_INTERVAL;
 use history::{Event, EventRef, Header, HistoryWriter, Kind, Lease, Process};
 use serde_json::{Map, Value, json};
 
@@ -11,12 +12,19 @@ use super::ObservedLog;
 use super::departures::{self, HolderNode};
 use super::grants::{inherit_tokens_and_ttls, mark_writes_without_grant};
 use super::line::{Function, GrantEvidence, Operation};
+use super::terms;
 use crate::definitions::suite::{Cell, Expect};
 use crate::run::context::RunContext;
 use crate::run::error::error_in;
+use crate::run::observations::observer_event;
 
+/// The observer event with the last line of a matched log, unless a pattern matched that. It may say why the
+/// work stopped. The log itself may end with a dump of the stacks.
+pub const LAST_LINE: &str = "last-line";
 /// How long a successor's grant may be reported before the release that allowed it.
 const RELEASE_DELAY_NS: i64 = 250_000_000;
+const SHARED_WORK: &str = "several replicas work even without a fault, so two leaders would not show: name the unit of \
+    work with a group in `works`, or match the one line with which a leader begins in `leads`";
 
 /// Replaces the history with one that includes the observed operations.
 pub fn merge_observed(
@@ -34,6 +42,19 @@ pub fn merge_observed(
     let mut state = log.state();
     notes.append(&mut state.notes);
     let mut operations = std::mem::take(&mut state.operations);
+    let mut header = recorded.header.clone();
+    let mut shows_two_leaders = true;
+    if cell.system.matched_log().is_some() {
+        let faults = recorded.faults();
+        let first_fault_ns = faults.iter().map(|fault| fault.begin.time()).min();
+        let first_fault_ns = first_fault_ns.map_or(i64::MAX, |ns| state.zero_ns + ns.cast_signed());
+        let terms = terms::infer(&state.lines, first_fault_ns);
+        let interval_ms = terms.interval_ns.unsigned_abs().div_ceil(1_000_000);
+        header
+            .params
+            .insert(WORK_INTERVAL.to_owned(), interval_ms.into());
+        (operations, shows_two_leaders) = (terms.operations, terms.shows_two_leaders);
+    }
     let source = cell.system.events();
     let sources = source.map(|source| cell.nodes_for_placement(&source.on));
     mark_writes_without_grant(
@@ -43,7 +64,6 @@ pub fn merge_observed(
     let inherited = inherit_tokens_and_ttls(&mut operations);
     let mut actors = state.nodes.clone();
     actors.retain(|node| operations.iter().any(|op| op.by == *node));
-    let mut header = recorded.header.clone();
     let clients: Map<String, Value> = (0..)
         .zip(&actors)
         .map(|(thread, node): (u32, _)| (thread.to_string(), json!(node)))
@@ -52,12 +72,15 @@ pub fn merge_observed(
     params.insert("threads".to_owned(), actors.len().into());
     params.insert("clients".to_owned(), clients.into());
     params.insert(policy::EVENT_SOURCES.to_owned(), json!(sources));
-    if log.sources > 1 {
+    if log.sources > 1 && cell.system.matched_log().is_none() {
         // Logs commonly have millisecond timestamps.
         let error_ms = 1 + state.clock_error_ns.div_ceil(1_000_000);
         params.entry("clock_error_ms").or_insert(error_ms.into());
     }
-    drop_inapplicable_checkers(cell, &operations, &mut header);
+    drop_inapplicable_checkers(cell, &operations, shows_two_leaders, &mut header);
+    if !shows_two_leaders && operations.iter().all(|op| op.f != Function::Run) {
+        state.error.get_or_insert_with(|| SHARED_WORK.to_owned());
+    }
     let is_end = |event: &EventRef<'_>| event.is_observer() && event.f() == "end";
     let mut events: Vec<Event> = recorded
         .events()
@@ -72,6 +95,11 @@ pub fn merge_observed(
     let losses = departures::implied_lock_losses(&mut events, &observed, &actors);
     events.extend(observed.into_iter().chain(losses));
     events.sort_by_key(|event| event.time);
+    for (node, text) in &state.last_lines {
+        let mut event = observer_event(LAST_LINE, node, text.as_str().into());
+        event.time = events.last().map_or(0, |last| last.time);
+        events.push(event);
+    }
     // Without its end marker, a history that may lack events cannot pass.
     if state.error.is_none() && inherited.is_ok() && !is_truncated {
         events.push(Event::end(events.last().map_or(0, |event| event.time)));
@@ -86,6 +114,9 @@ pub fn merge_observed(
         std::fs::rename(partial, &path)
     };
     write().map_err(failed)?;
+    if state.error.as_deref() == Some(SHARED_WORK) {
+        anyhow::bail!(SHARED_WORK);
+    }
     inherited
 }
 
@@ -111,12 +142,19 @@ fn describe_holder_node<'a>(cell: &'a Cell, node: &'a str) -> HolderNode<'a> {
 }
 
 /// Drops the default checkers for operations that the application does not report.
-fn drop_inapplicable_checkers(cell: &mut Cell, operations: &[Operation], header: &mut Header) {
+fn drop_inapplicable_checkers(
+    cell: &mut Cell,
+    operations: &[Operation],
+    shows_two_leaders: bool,
+    header: &mut Header,
+) {
     let has = |f| operations.iter().any(|op| op.f == f);
     let has_leases = operations.iter().any(|op| op.ttl_ms.is_some());
     let has_grants = (operations.iter()).any(|op| op.f == Function::Acquire && op.kind == Kind::Ok);
     // An expected stale write implies a holder that outstayed its lease.
     let expects_violation = (cell.checks.expect.iter()).any(|it| !it.violations().is_empty());
+    // The grants of a matched log are inferred from its work, so they add nothing to it.
+    let has_grants = has_grants && cell.system.matched_log().is_none();
     let has_unknown_leases =
         has_grants && !has_leases && cell.checks.asserts_all && !expects_violation;
     if has_unknown_leases {
@@ -124,7 +162,10 @@ fn drop_inapplicable_checkers(cell: &mut Cell, operations: &[Operation], header:
         header.params.insert("leases".to_owned(), "unknown".into());
     }
     let applicable = [
-        ("stale-writes", has(Function::Put) || has(Function::Act)),
+        (
+            "stale-writes",
+            shows_two_leaders && (has(Function::Put) || has(Function::Act)),
+        ),
         ("mutual-exclusion", has_leases || has_unknown_leases),
         ("job-once", has(Function::Run)),
     ];

@@ -14,6 +14,7 @@ use tokio::time::sleep;
 use super::followed::FollowedFile;
 use super::line::{self, SourceContext};
 use super::log::{ObservedLog, POLL};
+use super::matched::{MatchedLine, Patterns};
 use crate::base::error::error_text;
 use crate::definitions::suite::Cell;
 use crate::run::deploy::{self, EVENTS, NodeDefinition};
@@ -29,6 +30,7 @@ pub(super) struct EventReader {
     node: Node,
     file: Option<String>,
     command: Option<ServiceSpec>,
+    patterns: Option<Patterns>,
     exits: Exits,
     parser: EventParser,
 }
@@ -76,6 +78,7 @@ impl EventReader {
             node,
             file: events.follow.clone(),
             command,
+            patterns: Patterns::of(events),
             exits: exits.clone(),
             parser,
         })
@@ -91,7 +94,10 @@ impl EventReader {
             .map(|path| FollowedFile::new(log, node, path, stop.clone()));
         let result = match (self.command.take(), file) {
             (Some(command), file) => self.read_command_output(&command, file, &stop).await,
-            (None, Some(file)) => self.read_file(file).await,
+            (None, Some(file)) => match self.patterns.take() {
+                Some(patterns) => self.match_file(file, &patterns).await,
+                None => self.read_file(file).await,
+            },
             (None, None) => Ok(()),
         };
         if let Err(error) = result {
@@ -107,6 +113,38 @@ impl EventReader {
     async fn read_file(&mut self, mut file: FollowedFile) -> anyhow::Result<()> {
         while let Some(lines) = file.next().await? {
             self.parser.feed(&lines)?;
+        }
+        Ok(())
+    }
+
+    async fn match_file(&self, mut file: FollowedFile, patterns: &Patterns) -> anyhow::Result<()> {
+        let EventParser { log, ignore, .. } = &self.parser;
+        while let Some(lines) = file.next().await? {
+            if file.is_block_buffered() {
+                bail!(
+                    "the program keeps its output in a buffer, which hides when it worked: flush each line"
+                );
+            }
+            let latest_ns = log.now_ns();
+            let lines = lines.split(|byte| b"\r\n".contains(byte));
+            for line in lines.filter(|line| !line.is_empty() && !ignore.is_match(line)) {
+                let (text, meanings) = patterns.apply(line);
+                let node = self.node.name().to_owned();
+                if !meanings.is_empty() {
+                    log.state().last_lines.remove(&node);
+                } else if !text.is_empty() {
+                    log.state().last_lines.insert(node, text.clone());
+                }
+                for meaning in meanings {
+                    log.add_line(MatchedLine {
+                        node: self.node.name().to_owned(),
+                        meaning,
+                        text: text.clone(),
+                        earliest_ns: file.unwritten_until_ns(),
+                        latest_ns,
+                    });
+                }
+            }
         }
         Ok(())
     }
@@ -213,7 +251,7 @@ impl EventParser {
         });
         result.with_context(|| {
             format!(
-                "line {} is malformed (see `schism docs applications`)",
+                "line {} is malformed (see `schism docs events`)",
                 self.count
             )
         })

@@ -309,7 +309,7 @@ pub fn facts_of_change(all: &Assessment, change: &AdvisedChange) -> Vec<Fact> {
     let risk = if is_loss_lessened {
         "too many acknowledged writes are lost".to_owned()
     } else {
-        describe_risks(&BTreeSet::from([problem.risk]))
+        describe_risks(all, &BTreeSet::from([problem.risk]))
     };
     let mut text = format!(
         "{condition}, {risk}: in {} without it, and in {} with it.",
@@ -349,7 +349,7 @@ pub fn cost(all: &Assessment, result: &EventResult) -> String {
     } else if result.event.faults.is_empty() || risks.contains(&Risk::NoStart) {
         return match all.status(result) {
             Status::Met => "it works".to_owned(),
-            _ => describe_risks(&risks),
+            _ => describe_risks(all, &risks),
         };
     }
     let mut parts = vec![match wording::outage(result) {
@@ -397,11 +397,19 @@ pub fn facts_of_runs(all: &Assessment, result: &EventResult) -> Vec<Fact> {
         alike.retain(|&risk| all.count_hits(result, risk) == hits);
         let mut text = format!("in {hits} of {runs}");
         if alike != risks {
-            text += &format!(", {}", describe_risks(&alike));
+            text += &format!(", {}", describe_risks(all, &alike));
         }
         facts.push(fact("seen", text));
     }
-    if let Some(run) = evidence(all, result) {
+    if all.application.is_some() {
+        facts.extend(super::application::fixes(all, result));
+        // Other risks have the program's own lines.
+        let run = evidence(all, result).filter(|run| {
+            risks.contains(&Risk::Violation)
+                || risks.contains(&Risk::NoRecovery) && !run.never_resumed()
+        });
+        facts.extend(run.map(|run| fact("run", run.sentence.lines().next().unwrap_or_default())));
+    } else if let Some(run) = evidence(all, result) {
         if run.outcome != policy::Outcome::Passed {
             let sentence = run.failed_start.as_ref().unwrap_or(&run.sentence);
             facts.push(fact("run", sentence.lines().next().unwrap_or_default()));
@@ -428,7 +436,9 @@ pub fn facts_of_fate(all: &Assessment, set: &ChangeSet, result: &EventResult) ->
             Fate::Lessened if all.risks(&after).is_empty() => {
                 text += "; that loss is documented or within --max-loss";
             }
-            Fate::Lessened => text += &format!("; still, {}", describe_risks(&all.risks(&after))),
+            Fate::Lessened => {
+                text += &format!("; still, {}", describe_risks(all, &all.risks(&after)))
+            }
             Fate::Removed | Fate::Remaining => {}
         }
         facts.push(fact("with the changes", text));

@@ -2,9 +2,9 @@
 
 use std::path::Path;
 
-use super::causes;
 use super::sample::Sample;
 use super::subject::Subject;
+use super::{application, causes};
 use crate::definitions::events::Writes;
 use crate::definitions::suite::Cell;
 use crate::runner::Runner;
@@ -31,6 +31,12 @@ impl Experiments<'_> {
             .await?
             .ok_or(Stopped)?;
         let mut sample = Sample::of(place, &result, history.as_ref(), &cell.system, Some(writes));
+        if sample.is_of_application {
+            if let Some(history) = &history {
+                sample.logged = application::quotes(history, &sample);
+            }
+            return Ok(sample);
+        }
         if let Some(error) = &sample.failed_start {
             sample.logged = causes::quotes_of_failed_start(error);
         }

@@ -136,7 +136,10 @@ pub fn facts_of_risk(all: &Assessment, result: &EventResult) -> Vec<Fact> {
             "with it",
             match left.is_empty() {
                 true => format!("no risk in {runs}"),
-                false => format!("in {runs}, only this remains: {}", describe_risks(&left)),
+                false => format!(
+                    "in {runs}, only this remains: {}",
+                    describe_risks(all, &left)
+                ),
             },
         ));
         facts.push(fact("cost", &change.advice.cost));

@@ -1,47 +1,79 @@
-//! Searches for the longest pause, round trip and disk sync that cause no election.
+//! Searches for the longest pause, round trip and disk sync that cause no election, or the longest
+//! pause and outage of the cluster that the leader of an application survives.
+
+use toml::Table;
 
 use super::experiments::Experiments;
 use super::record::{Delay, Margin};
+use super::sample::Sample;
 use super::subject::Modification;
 use crate::base::error::error_text;
-use crate::definitions::events::{Event, Writes};
+use crate::definitions::events::{Event, Writes, cluster_target};
+use crate::definitions::suite::WARM_UP_NS;
 
 const RUNS_MAX: usize = 6;
 /// The fault `latency` takes from 20 ms to 10 s in each direction.
 const DELAY_MS_MIN: u64 = 40;
 const ROUND_TRIP_MS_MAX: u64 = 20_000;
+/// A leader survives least just before a renewal, so a run repeats the delay at other times since the last one.
+const GAPS_IN_PERCENT_OF_LEASE: [u64; 3] = [75, 85, 95];
 
 impl Delay {
-    pub const ALL: [Delay; 3] = [Delay::Pause, Delay::RoundTrip, Delay::DiskSync];
+    pub const OF_CLUSTER: [Delay; 3] = [Delay::Pause, Delay::RoundTrip, Delay::DiskSync];
+    pub const OF_APPLICATION: [Delay; 2] = [Delay::ApplicationPause, Delay::ClusterOutage];
 
     pub fn title(self) -> &'static str {
         match self {
             Delay::Pause => "pause of the leader",
             Delay::RoundTrip => "added round trip",
             Delay::DiskSync => "disk sync",
+            Delay::ApplicationPause => "pause of your leader",
+            Delay::ClusterOutage => "outage of the cluster",
         }
     }
 
-    fn event(self, ms: u64) -> Event {
-        let lasts = format!("for = '{}ms + 1 election'", 3000 + 2 * ms);
-        let fault = match self {
-            Delay::Pause => format!("fault = 'pause'\nfor = '{ms}ms'"),
-            Delay::RoundTrip => {
-                format!("fault = 'latency'\nparams.delay = '{}ms'\n{lasts}", ms / 2)
-            }
-            Delay::DiskSync => format!("fault = 'disk-slow'\nparams.delay = '{ms}ms'\n{lasts}"),
+    /// `cluster` is the target that selects the whole cluster beside an application.
+    fn event(self, ms: u64, lease_ms: u64, cluster: &str) -> Event {
+        let lasts = format!("{}ms + 1 election", 3000 + 2 * ms);
+        let (fault, target, length, delay_ms) = match self {
+            Delay::Pause => ("pause", "leader", format!("{ms}ms"), None),
+            Delay::RoundTrip => ("latency", "leader", lasts, Some(ms / 2)),
+            Delay::DiskSync => ("disk-slow", "leader", lasts, Some(ms)),
+            Delay::ApplicationPause => ("pause", "holder", format!("{ms}ms"), None),
+            Delay::ClusterOutage => ("pause", cluster, format!("{ms}ms"), None),
         };
-        Event {
+        let mut table = Table::new();
+        table.insert("fault".to_owned(), fault.into());
+        table.insert("target".to_owned(), target.into());
+        table.insert("for".to_owned(), length.into());
+        if let Some(delay_ms) = delay_ms {
+            let params = Table::from_iter([("delay".to_owned(), format!("{delay_ms}ms").into())]);
+            table.insert("params".to_owned(), params.into());
+        }
+        let mut event = Event {
             id: format!("{}-{ms}ms", self.title().replace(' ', "-")),
             writes: Writes::Stop,
             servers: 2,
-            faults: vec![
-                format!("{fault}\ntarget = 'leader'")
-                    .parse()
-                    .expect("it is TOML"),
-            ],
+            faults: vec![table.clone()],
             ..Event::default()
+        };
+        if Delay::OF_APPLICATION.contains(&self) {
+            event.servers = 0;
+            let mut at_ms = WARM_UP_NS / params::MS;
+            for percent in GAPS_IN_PERCENT_OF_LEASE {
+                at_ms += ms + lease_ms * percent / 100;
+                table.insert("at".to_owned(), format!("{at_ms}ms").into());
+                event.faults.push(table.clone());
+            }
         }
+        event
+    }
+}
+
+fn elections_of(run: &Sample) -> Option<u64> {
+    match run.application() {
+        Some(figures) => figures.elections,
+        None => run.impact.as_ref()?.elections,
     }
 }
 
@@ -51,7 +83,7 @@ impl Margin {
         let elections = self
             .runs
             .iter()
-            .filter_map(|(ms, run)| Some((*ms, run.impact.as_ref()?.elections?, run)));
+            .filter_map(|(ms, run)| Some((*ms, elections_of(run)?, run)));
         let quiet = elections
             .clone()
             .filter(|it| it.1 == 0 && it.2.has_verdict());
@@ -63,14 +95,17 @@ impl Margin {
 }
 
 impl Experiments<'_> {
-    /// Bisects around the election timeout, and goes no further than four times that.
-    pub async fn margin(self, delay: Delay) -> anyhow::Result<Margin> {
-        let timeout_ms = self
-            .subject
-            .base
-            .timing()
-            .election_timeout_ns_min
-            .map_or(1000, |ns| ns / params::MS);
+    /// Bisects around the election timeout, or half of an application's lease, and goes no further than four times that.
+    pub async fn margin(self, delay: Delay, lease_ms: u64) -> anyhow::Result<Margin> {
+        let base = &self.subject.base;
+        let timeout_ms = if base.is_observed() {
+            lease_ms / 2
+        } else {
+            base.timing()
+                .election_timeout_ns_min
+                .map_or(1000, |ns| ns / params::MS)
+        };
+        let cluster = cluster_target(&base.system).unwrap_or_default();
         let most_ms = match delay {
             Delay::RoundTrip => ROUND_TRIP_MS_MAX.min(4 * timeout_ms),
             _ => 4 * timeout_ms,
@@ -90,7 +125,7 @@ impl Experiments<'_> {
             if margin.runs.iter().any(|it| it.0 == ms) {
                 break;
             }
-            let event = delay.event(ms);
+            let event = delay.event(ms, lease_ms, &cluster);
             match self.subject.cell(&event, &Modification::default()) {
                 Ok(cell) => {
                     let place = format!("runs/{}-1", cell.id);

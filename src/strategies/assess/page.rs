@@ -22,6 +22,9 @@ use crate::strategies::sweep::text::wording::WRITTEN_BY;
 pub(super) const RULES: &str = "It is a risk if acknowledged writes are lost, two leaders accept writes, the cluster does not \
     recover, or writes do not resume while one server or zone is down.";
 
+const RULES_OF_APPLICATION: &str = "It is a risk if two copies work as leaders, work is done twice, or it does not resume. \
+    The sign ! is a warning: the event is no risk, but work stopped until the repair.";
+
 const WARNING_RULE: &str = "The sign ! is a warning: the event is no risk, but it lost writes, stopped them until \
     the repair, or left a server down.";
 
@@ -45,13 +48,13 @@ pub fn linked_runs(all: &Assessment) -> Vec<&String> {
         .collect()
 }
 
-/// The servers' logs after a failed start that no change explains.
-pub(super) fn logs_of_failed_start<'a>(
-    all: &Assessment,
-    result: &'a EventResult,
-) -> Option<&'a String> {
-    all.unexplained_start()?;
-    wording::evidence(all, result)?.failed_start.as_ref()
+/// The logs after a failed start that no change explains, or the lines of an application that show its risk.
+pub(super) fn quoted_logs(all: &Assessment, result: &EventResult) -> Option<String> {
+    let run = wording::evidence(all, result)?;
+    if all.unexplained_start().is_some() {
+        return run.failed_start.clone();
+    }
+    (run.is_of_application && !run.logged.is_empty()).then(|| run.logged.join("\n"))
 }
 
 fn table_of(facts: Vec<Fact>) -> Block {
@@ -59,7 +62,7 @@ fn table_of(facts: Vec<Fact>) -> Block {
     Block::Table(column_titles(&["", ""]), rows.collect())
 }
 
-fn is_remark(note: &Note) -> bool {
+pub(super) fn is_remark(note: &Note) -> bool {
     matches!(
         note.kind,
         NoteKind::Limit | NoteKind::Warning | NoteKind::Unresolved
@@ -198,10 +201,16 @@ fn blocks(all: &Assessment) -> Vec<Block> {
         cells[0].extend(wording::details(result).into_iter().map(Span::Below));
         cells.to_vec()
     });
-    let mut rules = line(RULES);
+    let is_application = all.application.is_some();
+    let mut rules = line(if is_application {
+        RULES_OF_APPLICATION
+    } else {
+        RULES
+    });
+    let subject = if is_application { "Work" } else { "Writes" };
     rules.extend(all.targets.outage_ms_max.map(|ms| {
         Span::Text(format!(
-            "Writes may stop for {}.",
+            "{subject} may stop for {}.",
             report::impact::format_time(ms)
         ))
     }));
@@ -217,11 +226,11 @@ fn blocks(all: &Assessment) -> Vec<Block> {
             "An event may lose the writes of {time}."
         )));
     }
-    if all.counts_warnings {
+    if all.counts_warnings && !is_application {
         rules.push(Span::Text(WARNING_RULE.to_owned()));
     }
     let mut blocks = vec![
-        Block::Table(column_titles(&wording::COLUMNS), rows.collect()),
+        Block::Table(column_titles(&wording::columns(all)), rows.collect()),
         Block::Text(rules),
     ];
     for set in &all.change_sets {
@@ -232,13 +241,13 @@ fn blocks(all: &Assessment) -> Vec<Block> {
         let evidence = wording::evidence(all, result)
             .map(|it| file_link("A run that shows it", &format!("{}/report.html", it.dir)));
         blocks.push(Block::Text(Vec::from_iter(evidence)));
-        blocks.extend(logs_of_failed_start(all, result).cloned().map(Block::Code));
+        blocks.extend(quoted_logs(all, result).map(Block::Code));
         if all.is_legacy() {
             blocks.extend(legacy::blocks_of_changes(all, result));
         }
     }
     blocks.extend([
-        Block::Section("How long writes stop".to_owned()),
+        Block::Section(format!("How long {}", wording::columns(all)[1])),
         Block::Figure(chart::outages(all), String::new()),
     ]);
     if !all.margins.is_empty() {

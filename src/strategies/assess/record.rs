@@ -24,6 +24,9 @@ pub struct Assessment {
     pub version: String,
     /// What the user calls `n1`, `n2` and so on.
     pub members: Vec<String>,
+    /// The observed application, if that is assessed in place of the servers.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub application: Option<Application>,
     pub options: Vec<String>,
     /// The digest of the system's files, and its installed version.
     pub definition: String,
@@ -54,6 +57,14 @@ pub struct Assessment {
     /// The result of the search for changes. Merged shards have one each.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub change_sets: Vec<ChangeSet>,
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub struct Application {
+    pub name: String,
+    pub copies: usize,
+    /// The name of the cluster through which it elects its leader.
+    pub cluster: String,
 }
 
 #[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
@@ -175,6 +186,10 @@ pub enum Delay {
     Pause,
     RoundTrip,
     DiskSync,
+    /// A pause of an application's leader.
+    ApplicationPause,
+    /// A pause of all servers beside an application.
+    ClusterOutage,
 }
 
 impl Variant {

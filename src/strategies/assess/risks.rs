@@ -87,6 +87,8 @@ impl Targets {
                 "availability" | "server-recovery" => Risk::NoRecovery,
                 "crash" if run.has_failed_recovery => Risk::NoRecovery,
                 "split-brain" => Risk::TwoLeaders,
+                "stale-writes" | "mutual-exclusion" if run.is_of_application => Risk::TwoLeaders,
+                "job-once" if run.is_of_application => Risk::DoneTwice,
                 _ => Risk::Violation,
             };
             signs.insert(risk, Sign::Certain);

@@ -24,10 +24,10 @@ impl Assessment {
             _ => Outcome::KnownViolation,
         };
         let risks = self.risks(result);
-        let texts = wording::COLUMNS
-            .iter()
+        let texts = wording::columns(self)
+            .into_iter()
             .zip(wording::row(self, result))
-            .chain([(&"risk", wording::describe_risks(&risks))]);
+            .chain([("risk", wording::describe_risks(self, &risks))]);
         let texts = texts
             .filter(|it| !it.1.is_empty())
             .map(|(title, text)| format!("{title}: {text}"))

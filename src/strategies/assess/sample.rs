@@ -7,6 +7,7 @@ use report::result::{Outcome, RunResult};
 use serde::{Deserialize, Serialize};
 use systems::System;
 
+use super::application::combined_figures;
 use crate::definitions::events::Writes;
 use crate::strategies::explore::effects::has_misplaced_fault;
 use crate::strategies::explore::set_aside::LEADER_CHANGE;
@@ -41,7 +42,10 @@ pub struct Sample {
     /// Whether the event had its second target.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_second_target: bool,
-    /// The lines with which the servers explained a failure.
+    /// Whether its operations are the work of an observed application.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_of_application: bool,
+    /// The lines with which the servers explained a failure, or those of an application that show one.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub logged: Vec<String>,
 }
@@ -70,10 +74,19 @@ impl Sample {
         writes: Option<Writes>,
     ) -> Sample {
         let impacts = history.map(checkers::impact::measure).unwrap_or_default();
-        let impact = match writes {
+        let is_of_application = writes.is_some() && system.events().is_some();
+        let application = combined_figures(&impacts);
+        let mut impact = match writes {
+            // Every fault on an application's leader must lead to a takeover.
+            Some(_) if application.is_some_and(|it| it.hit_leader) => {
+                worst_impact(impacts, Writes::MeetTarget)
+            }
             Some(writes) => worst_impact(impacts, writes),
             None => worst_first(&impacts).first().copied().cloned(),
         };
+        if let Some(impact) = &mut impact {
+            impact.application = application;
+        }
         let faults = Vec::from_iter(result.faults.iter().map(|it| it.fault.as_str()));
         let mut violations = Vec::new();
         for property in result.properties.iter().filter(|it| it.is_violated()) {
@@ -103,7 +116,12 @@ impl Sample {
                 &result.system.params,
             ),
         });
-        let start = result.harness.iter().filter(|it| it.name == "system");
+        // The history of an application begins when it works.
+        let has_not_worked = is_of_application && history.is_none();
+        let start = result
+            .harness
+            .iter()
+            .filter(|it| it.name == "system" || has_not_worked && it.name == "events");
         Sample {
             dir: dir.to_owned(),
             outcome: result.outcome,
@@ -119,6 +137,7 @@ impl Sample {
             was_untouched: result.outcome == Outcome::Inconclusive
                 && history.is_some_and(has_misplaced_fault),
             has_second_target: false,
+            is_of_application,
             logged: Vec::new(),
         }
     }

@@ -75,7 +75,10 @@ pub async fn run(
             runs.retain(|run| run.outcome != Outcome::HarnessFailed);
         }
     }
-    let mut delays = Delay::ALL.to_vec();
+    let mut delays = match assessment.application {
+        Some(_) => Delay::OF_APPLICATION.to_vec(),
+        None => Delay::OF_CLUSTER.to_vec(),
+    };
     delays.retain(|it| {
         extras.finds_margins && assessment.margins.iter().all(|done| done.delay != *it)
     });
@@ -208,7 +211,14 @@ impl Scheduler<'_> {
         let result = &self.assessment.events[index];
         if !was_complete && is_row_complete(result) {
             if index == 0 && self.assessment.status(result) == Status::Met {
-                say("The cluster works. Each row below is a failure that it went through.");
+                let name = self
+                    .assessment
+                    .application
+                    .as_ref()
+                    .map_or("The cluster", |it| &it.name);
+                say(&format!(
+                    "{name} works. Each row below is a failure that it went through."
+                ));
             } else {
                 say(&terminal::row_while_running(self.assessment, result));
             }
@@ -241,7 +251,7 @@ impl Scheduler<'_> {
                 }
             }
         }
-        if !run.had_leader && !self.experiments.subject.base.is_observed() {
+        if !run.had_leader {
             for result in self
                 .assessment
                 .events
@@ -272,10 +282,14 @@ impl<'r> Strategy<'r> for Scheduler<'r> {
 
     fn next(&mut self) -> anyhow::Result<Option<Task<'r, Done>>> {
         let experiments = self.experiments;
+        let lease_ms = self.assessment.lease_ms();
         let Some(wanted) = self.waiting().next().cloned() else {
+            let Some(lease_ms) = lease_ms else {
+                return Ok(None);
+            };
             let margin = |delay| {
                 experiments
-                    .margin(delay)
+                    .margin(delay, lease_ms)
                     .map(|it| unless_stopped(it).map(Done::Margin))
                     .boxed_local()
             };
@@ -285,9 +299,15 @@ impl<'r> Strategy<'r> for Scheduler<'r> {
         let result = &self.assessment.events[self.index_of(series)];
         let mut event = result.event.with_target(series.target);
         if let Some(election_ms) = series.variant.election_ms {
-            event = timed_by(&event, election_ms);
+            event = timed_by(&event, "election", election_ms);
         }
-        let change = Candidate::combined(&wanted.set).change;
+        let mut change = Candidate::combined(&wanted.set).change;
+        // Each run of the measuring event waits equally long, so that a slow takeover is not cut short.
+        change.lease_ms = lease_ms.filter(|_| {
+            self.assessment.application.is_some()
+                && !event.measures_lease
+                && !event.faults.is_empty()
+        });
         let cell = experiments.subject.cell(&event, &change)?;
         let place = self.free_place(series);
         self.running.push(Running {

@@ -12,6 +12,7 @@ use systems::software::VERSION;
 use tempfile::TempDir;
 use toml::{Table, Value};
 
+use super::application::ASSUMED_LEASE_MS;
 use super::record::Targets;
 use crate::definitions::configuration::withheld::Withheld;
 use crate::definitions::configuration::{
@@ -54,6 +55,8 @@ pub struct Modification {
     pub zones: Vec<usize>,
     pub servers: Option<usize>,
     pub version: Option<String>,
+    /// The measured lease of an application.
+    pub lease_ms: Option<u64>,
 }
 
 impl Modification {
@@ -148,13 +151,13 @@ pub fn fit_zones(sizes: &[usize], mut servers: usize) -> Vec<usize> {
     fitted.take_while(|&it| it > 0).collect()
 }
 
-/// The event with its faults timed as if an election took this long.
-pub fn timed_by(event: &Event, election_ms: u64) -> Event {
+/// The event with its faults timed as if a `unit`, such as an election, took this long.
+pub fn timed_by(event: &Event, unit: &str, unit_ms: u64) -> Event {
     let mut event = event.clone();
     for fault in &mut event.faults {
         for key in ["at", "delay", "for"] {
             if let Some(Value::String(text)) = fault.get_mut(key)
-                && let Some(fixed) = suite::with_fixed_elections(text, election_ms * params::MS)
+                && let Some(fixed) = suite::with_fixed_unit(text, unit, unit_ms * params::MS)
             {
                 *text = fixed;
             }
@@ -181,7 +184,11 @@ impl Subject {
             bail!("the system defines no fault `{name}`");
         }
         table.insert("id".to_owned(), event.id.as_str().into());
-        table.insert("faults".to_owned(), event.faults.clone().into());
+        let lease_ms = change.lease_ms.unwrap_or(ASSUMED_LEASE_MS);
+        table.insert(
+            "faults".to_owned(),
+            timed_by(event, "lease", lease_ms).faults.into(),
+        );
         let mut cell = resolve(&table)?;
         // An outage until the repair must be able to exceed its target.
         if let (Some(target_ms), [fault]) = (self.targets.outage_ms_max, &cell.nemesis.faults[..])
@@ -193,8 +200,11 @@ impl Subject {
                 exact_ns(for_ns.max(target_ms * params::MS + 3 * SECOND)).into();
             cell = resolve(&table)?;
         }
-        // A lease needs the derived time limit, which leaves time for a handover after the faults.
-        if cell.timing().ttl_ns.is_none() && !cell.is_observed() {
+        if cell.is_observed() {
+            // An application may notice only at its next renewal that it has lost its lease.
+            cell.schedule.tail_ns = Some(change.lease_ms.unwrap_or(0) * params::MS + 2 * SECOND);
+        } else if cell.timing().ttl_ns.is_none() {
+            // A lease needs the derived time limit, which leaves time for a handover after the faults.
             let election_ns = cell.timing().election_timeout_ns.unwrap_or(0);
             cell.schedule.tail_ns = Some(TAIL_NS + TAIL_NS.min(election_ns / 4));
         }
@@ -254,6 +264,11 @@ impl Subject {
                 }
             }
         }
+        // If a template reads the parameter, it sets the application's lease, and must stay as it is.
+        let (only_declared, _) = self.base.system.declared_and_unused_parameters(false);
+        if let Some(ms) = change.lease_ms.filter(|_| only_declared.contains(&"lease")) {
+            params.insert("lease".to_owned(), exact_ns(ms * params::MS).into());
+        }
         table["nodes"] = (servers as i64).into();
         if let Some(zones) = table.get_mut("zones") {
             let sizes = if change.zones.is_empty() {
@@ -298,7 +313,7 @@ mod tests {
             faults: vec![fault.parse().unwrap()],
             ..Event::default()
         };
-        let timed = &timed_by(&event, 60_000).faults[0];
+        let timed = &timed_by(&event, "election", 60_000).faults[0];
         let ns = |key: &str| params::parse_duration(timed[key].as_str().unwrap()).unwrap();
         assert_eq!([ns("at"), ns("for")], [6200 * params::MS, 60 * SECOND]);
     }

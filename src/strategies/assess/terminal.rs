@@ -31,10 +31,15 @@ fn row(all: &Assessment, result: &EventResult, cells: [String; 4]) -> String {
 /// The row of an event that has just been decided. The changes against its risks are not known yet.
 pub fn row_while_running(all: &Assessment, result: &EventResult) -> String {
     if result.runs.iter().any(|run| run.failed_start.is_some()) && result.event.faults.is_empty() {
-        return "The cluster does not start.".to_owned();
+        let subject = if all.application.is_some() {
+            "The service does not work."
+        } else {
+            "The cluster does not start."
+        };
+        return subject.to_owned();
     }
     let mut cells = wording::row(all, result);
-    if !all.risks(result).is_empty() {
+    if !all.risks(result).is_empty() && all.application.is_none() {
         cells[3].clear();
     }
     row(all, result, cells)
@@ -88,12 +93,8 @@ fn risk(all: &Assessment, result: &EventResult, title: &str) -> String {
     if let Some(set) = all.change_set_of(result) {
         facts.extend(advice::facts_of_fate(all, set, result));
     }
-    let logs = page::logs_of_failed_start(all, result);
-    paragraph(
-        &format!("{title}."),
-        logs.map_or("", String::as_str),
-        &facts,
-    )
+    let logs = page::quoted_logs(all, result).unwrap_or_default();
+    paragraph(&format!("{title}."), &logs, &facts)
 }
 
 fn change(all: &Assessment, title: &str, change: &AdvisedChange) -> String {
@@ -134,7 +135,7 @@ fn change_set(all: &Assessment, set: &ChangeSet) -> String {
 
 pub fn print(dir: &Path, all: &Assessment) {
     let mut text = format!("\n{}: {}\n\n", wording::subject(all), wording::totals(all));
-    text += &line(all, wording::COLUMNS.map(str::to_owned));
+    text += &line(all, wording::columns(all).map(str::to_owned));
     text += "\n";
     for result in page::shown(all) {
         text += &row(all, result, wording::row_with_numbers(all, result));
@@ -148,7 +149,7 @@ pub fn print(dir: &Path, all: &Assessment) {
     }
     let facts = [wording::margins(all), page::remarks(all)].concat();
     text += &format!("\n{}", labelled_lines(&facts));
-    if !all.notes.is_empty() {
+    if all.notes.iter().any(|note| !page::is_remark(note)) {
         text += "The report lists what the tested copy replaced, left out or assumed.\n";
     }
     text += &display_path(&dir.join("index.html"));

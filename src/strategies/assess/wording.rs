@@ -9,7 +9,7 @@ use report::published::document::Fact;
 use report::result::Exit;
 
 use super::legacy;
-use super::record::{Assessment, EventResult, Margin};
+use super::record::{Application, Assessment, EventResult, Margin};
 use super::risks::Status;
 use super::sample::{Sample, has_awaited_repair};
 use crate::definitions::configuration::{NoteKind, Risk};
@@ -17,10 +17,25 @@ use crate::definitions::events::{Each, Writes};
 
 /// The sign of an event that meets the targets, but has a cost that its team must know.
 const WARNING: &str = "!";
-pub const COLUMNS: [&str; 4] = ["event", "writes stop", "lost", "change"];
 
-pub fn describe_risks(risks: &BTreeSet<Risk>) -> String {
+/// The titles of the table.
+pub fn columns(all: &Assessment) -> [&'static str; 4] {
+    match all.application {
+        Some(_) => ["if", "work stops", "two leaders", "done twice"],
+        None => ["event", "writes stop", "lost", "change"],
+    }
+}
+
+pub fn describe_risks(all: &Assessment, risks: &BTreeSet<Risk>) -> String {
+    let is_application = all.application.is_some();
     let describe = |risk: &Risk| match risk {
+        Risk::TwoLeaders if is_application => "two copies work as leaders",
+        Risk::NoRecovery if is_application => "the service does not recover after the repair",
+        Risk::NoService if is_application => "work stops until the repair",
+        Risk::LongOutage if is_application => "work stops for longer than the target",
+        Risk::NoStart if is_application => "the service does not work",
+        Risk::Violation if is_application => "the cluster breaks a guarantee",
+        Risk::DoneTwice => "work is done twice",
         Risk::LostWrites => "acknowledged writes are lost",
         Risk::TwoLeaders => "two leaders accept writes",
         Risk::NoRecovery => "the cluster does not fully recover in time",
@@ -41,7 +56,10 @@ pub fn awaited_repair(result: &EventResult) -> bool {
 fn deserves_warning(result: &EventResult) -> bool {
     let mut impacts = result.runs.iter().filter_map(|run| run.impact.as_ref());
     let mut refusals = result.runs.iter().filter_map(|run| run.refusal.as_ref());
-    awaited_repair(result)
+    // No application can work without its cluster.
+    let is_expected =
+        result.event.writes == Writes::Stop && result.runs.iter().any(|run| run.is_of_application);
+    awaited_repair(result) && !is_expected
         || impacts.any(|impact| impact.lost_writes > Some(0))
         || refusals.any(|refusal| refusal.procedure.is_none())
 }
@@ -101,7 +119,24 @@ pub fn loss(runs: &[Sample]) -> String {
     }
 }
 
-/// The texts of the [`COLUMNS`]; the first begins with the sign.
+/// For how long an application had two leaders, and how much of its work was done twice.
+fn harm_to_application(all: &Assessment, result: &EventResult) -> [String; 2] {
+    let figures = || result.runs.iter().filter_map(Sample::application);
+    let two_leaders = match figures().filter_map(|it| it.two_leaders_ms).max() {
+        // An overlap of two grants has no work that would give it a length.
+        None | Some(0) if all.risks(result).contains(&Risk::TwoLeaders) => "yes".to_owned(),
+        None => NOT_MEASURED.to_owned(),
+        Some(0) => "no".to_owned(),
+        Some(ms) => format_time(ms),
+    };
+    let done_twice = figures().filter_map(|it| it.done_twice).max();
+    [
+        two_leaders,
+        done_twice.map_or(NOT_MEASURED.to_owned(), |units| units.to_string()),
+    ]
+}
+
+/// The texts of the [`columns`]; the first begins with the sign.
 pub fn row(all: &Assessment, result: &EventResult) -> [String; 4] {
     let change = match all.status(result) {
         Status::AtRisk(_) if all.is_legacy() => legacy::change_of(all, result),
@@ -115,9 +150,13 @@ pub fn row(all: &Assessment, result: &EventResult) -> [String; 4] {
         _ => String::new(),
     };
     let title = format!("{} {}", sign(all, result)[0], result.event.title);
-    match result.event.faults.is_empty() {
-        true => [title, String::new(), String::new(), change],
-        false => [title, outage(result), loss(&result.runs), change],
+    if result.event.faults.is_empty() {
+        [title, String::new(), String::new(), change]
+    } else if all.application.is_some() {
+        let [two_leaders, done_twice] = harm_to_application(all, result);
+        [title, outage(result), two_leaders, done_twice]
+    } else {
+        [title, outage(result), loss(&result.runs), change]
     }
 }
 
@@ -135,6 +174,27 @@ pub fn row_with_numbers(all: &Assessment, result: &EventResult) -> [String; 4] {
 /// What the columns of an event's row do not show.
 pub fn details(result: &EventResult) -> Vec<String> {
     let mut details = Vec::new();
+    if result.runs.iter().any(|run| run.is_of_application) {
+        let mut figures = result.runs.iter().filter_map(Sample::application);
+        // Nothing is needless where the cluster was gone.
+        if figures.any(|it| !it.hit_leader && it.elections > Some(0))
+            && result.event.writes != Writes::Stop
+            && !awaited_repair(result)
+        {
+            details.push("a needless failover: your leader was healthy".to_owned());
+        }
+        let impacts = result.runs.iter().filter_map(|run| run.impact.as_ref());
+        let delays_ms = impacts
+            .filter(|impact| has_awaited_repair(impact))
+            .filter_map(|impact| {
+                let outage = impact.outage.as_ref()?;
+                (outage.begin_ms? + outage.ms).checked_sub(impact.end_ms?)
+            });
+        if let Some(ms) = delays_ms.max().filter(|_| awaited_repair(result)) {
+            details.push(format!("work resumed {} after the repair", format_time(ms)));
+        }
+        return details;
+    }
     let impacts = || result.runs.iter().filter_map(|run| run.impact.as_ref());
     // A supporting service may run on the leader's host.
     let spares_leader =
@@ -174,7 +234,7 @@ pub fn is_shown(all: &Assessment, result: &EventResult) -> bool {
 
 /// `If the leader crashes, acknowledged writes are lost`.
 pub fn title_of_risk(all: &Assessment, result: &EventResult) -> String {
-    let risks = describe_risks(&all.risks(result));
+    let risks = describe_risks(all, &all.risks(result));
     if result.event.faults.is_empty() && !all.is_legacy() {
         return format!("Without any failure, {risks}");
     }
@@ -198,7 +258,15 @@ pub fn fact(label: impl ToString, text: impl ToString) -> Fact {
 }
 
 pub fn margins(all: &Assessment) -> Vec<Fact> {
+    let is_application = all.application.is_some();
     let describe = |margin: &Margin| match margin.bounds_ms().map(|it| it.map(format_time)) {
+        [Some(quiet), Some(elected)] if is_application => {
+            format!("your leader survives {quiet}, but not {elected}")
+        }
+        [Some(quiet), None] if is_application => format!("your leader survives at least {quiet}"),
+        [None, Some(elected)] if is_application => {
+            format!("your leader does not survive {elected}")
+        }
         [Some(quiet), Some(elected)] => format!("no election at {quiet}, and one at {elected}"),
         [Some(quiet), None] => format!("no election up to {quiet}"),
         [None, Some(elected)] => format!("an election already at {elected}"),
@@ -215,11 +283,29 @@ pub fn margins(all: &Assessment) -> Vec<Fact> {
             .iter()
             .map(|it| fact(it.delay.title(), describe(it))),
     );
-    let crash = all
-        .events
-        .iter()
-        .find(|it| it.event.id == "leader-crash" && !facts.is_empty());
-    facts.extend(crash.map(|it| fact("failover after a crash", outage(it))));
+    if facts.is_empty() {
+        return facts;
+    }
+    let crash = all.event("leader-crash");
+    if let Some(application) = &all.application {
+        facts.extend(
+            all.lease_event()
+                .map(|it| fact("failover of your service", outage(it))),
+        );
+        let impacts = crash
+            .into_iter()
+            .flat_map(|it| &it.runs)
+            .flat_map(|run| &run.impact);
+        let election_ms = impacts.filter_map(|impact| impact.new_leader_ms).max();
+        facts.extend(election_ms.map(|ms| {
+            fact(
+                format!("election of {}", application.cluster),
+                format_time(ms),
+            )
+        }));
+    } else {
+        facts.extend(crash.map(|it| fact("failover after a crash", outage(it))));
+    }
     facts
 }
 
@@ -261,7 +347,12 @@ pub fn remarks(all: &Assessment) -> Vec<Fact> {
         let runs = plural(impacts.len() as u64, "run");
         facts.push(fact("busy host", format!("{busy} of {runs} had to wait for this host, which may lengthen outages; `--jobs 1` loads it least")));
     }
-    if all.exit() == Exit::Passed {
+    if all.exit() == Exit::Passed && all.application.is_some() {
+        facts.push(fact(
+            "not tested",
+            "load, failures of the service's other stores, and work that its log does not show",
+        ));
+    } else if all.exit() == Exit::Passed {
         let has_data = all
             .options
             .iter()
@@ -279,8 +370,19 @@ pub fn remarks(all: &Assessment) -> Vec<Fact> {
     facts
 }
 
-/// `etcd 3.4.23, 3 servers`.
+/// `etcd 3.4.23, 3 servers`, or `invoicer.py, 2 copies on etcd 3.4.23`.
 pub fn subject(all: &Assessment) -> String {
+    if let Some(Application {
+        name,
+        copies,
+        cluster,
+    }) = &all.application
+    {
+        let version = all.version.trim_start_matches("unknown");
+        return format!("{name}, {copies} copies on {cluster} {version}")
+            .trim_end()
+            .to_owned();
+    }
     let name = format!("{} {}", all.system, all.version);
     format!(
         "{}, {}",
@@ -291,7 +393,9 @@ pub fn subject(all: &Assessment) -> String {
 
 /// `2 risks in 14 events`.
 pub fn totals(all: &Assessment) -> String {
-    if all.unexplained_start().is_some() {
+    if all.unexplained_start().is_some() && all.application.is_some() {
+        return "the service did not work, so nothing was tried".to_owned();
+    } else if all.unexplained_start().is_some() {
         return "the cluster did not start, so nothing was tried".to_owned();
     } else if all.risks(&all.events[0]).contains(&Risk::NoStart) {
         return if all.is_legacy() {

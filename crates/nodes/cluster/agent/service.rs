@@ -2,6 +2,7 @@
 //! process trees and `freeze.rs` pauses them.
 
 mod command;
+mod terminal;
 
 use std::collections::HashMap;
 use std::fs::{File, OpenOptions};
@@ -441,12 +442,17 @@ fn launch_service(
             .map_err(Refusal::io("prepare the event source"))?;
     }
     files::create_parents(log)?;
-    let log: OwnedFd = OpenOptions::new()
+    let log = OpenOptions::new()
         .append(true)
         .create(true)
         .open(log)
-        .map_err(Refusal::io(format!("open the log of `{}`", spec.name)))?
-        .into();
+        .map_err(Refusal::io(format!("open the log of `{}`", spec.name)))?;
+    let mut names = spec.env.iter().map(|(name, _)| name);
+    let log: OwnedFd = if names.any(|name| name == ServiceSpec::USES_TERMINAL) {
+        terminal::leading_to(log).map_err(Refusal::io("open a pseudoterminal"))?
+    } else {
+        log.into()
+    };
     let pipe =
         || pipe2(OFlag::O_CLOEXEC).map_err(|error| Refusal::io("create a pipe")(error.into()));
     let (stdin, stdout, ends) = if piped {

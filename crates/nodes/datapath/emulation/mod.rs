@@ -6,6 +6,7 @@
 //! stations.rs   which nodes receive a frame
 //! link.rs       the policies and queues of one link
 //! tap.rs        a client's messages, and faults on one of them
+//! gate.rs       holds the next reply to a node
 //! limits.rs     nodes that accept no new connections
 //! control.rs    control channel and event loop
 //! protocol.rs   requests from the controller
@@ -18,6 +19,7 @@
 pub mod addresses;
 pub mod attach;
 pub mod control;
+mod gate;
 mod limits;
 mod link;
 pub mod netlink;

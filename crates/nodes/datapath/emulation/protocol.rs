@@ -29,6 +29,10 @@ pub enum TapRequest {
     TakeMessages,
     /// Runs a stage of a step trigger, a message fault or a connection limit, and returns its report.
     Act(Box<crate::actions::ActionCall>),
+    /// Delivers the held replies, and is answered when the next one is held.
+    HoldNextReply,
+    /// Delivers the held replies, and holds no more.
+    PassReplies,
 }
 
 /// The first request to a standalone switch: the existing nodes to connect. The response follows

@@ -28,6 +28,7 @@ use nix::sys::timerfd::{ClockId, Expiration, TimerFd, TimerFlags, TimerSetTimeFl
 use nix::unistd::{read, write};
 use random::Seed;
 
+use super::gate::Gate;
 use super::limits::{Admission, Limits};
 use super::link::{Delivery, ETHERNET_HEAD_BYTES, Link, Schedule, is_probe, transport_ports};
 use super::protocol::TapRequest;
@@ -64,6 +65,7 @@ pub struct Switch {
     stations: MacTable,
     limits: Limits,
     taps: Vec<Option<Box<Tap>>>,
+    gates: Vec<Gate>,
     /// The responses to tap requests that the event loop has yet to send.
     pub(super) responses: Vec<Response>,
     counters: LinkCounters,
@@ -92,6 +94,7 @@ impl Switch {
             stations: MacTable::default(),
             limits: Limits::default(),
             taps: (0..n).map(|_| None).collect(),
+            gates: (0..n).map(|_| Gate::default()).collect(),
             responses: Vec::new(),
             held: BinaryHeap::new(),
             sequence: 0,
@@ -205,6 +208,7 @@ impl Switch {
             }
             if !self.offer_to_tap(from, to, Direction::Request, frame)
                 && !self.offer_to_tap(to, from, Direction::Reply, frame)
+                && !self.gates[to].take_frame(from, frame, &mut self.responses)
             {
                 self.send(from, to, frame);
             }
@@ -234,10 +238,24 @@ impl Switch {
             let report = self.limits.run_stage(node, limit, call);
             return self.responses.push((id, Ok(serde_json::json!(report))));
         }
-        self.taps[node]
-            .get_or_insert_default()
-            .handle(id, request, monotonic_ns());
-        self.flush_tap(node);
+        match request {
+            TapRequest::HoldNextReply => self.open_gate(node, Some(id)),
+            TapRequest::PassReplies => {
+                self.open_gate(node, None);
+                self.responses.push((id, Ok(serde_json::Value::Null)));
+            }
+            request => {
+                let tap = self.taps[node].get_or_insert_default();
+                tap.handle(id, request, monotonic_ns());
+                self.flush_tap(node);
+            }
+        }
+    }
+
+    fn open_gate(&mut self, node: usize, next: Option<u64>) {
+        for (from, frame) in self.gates[node].open(next, &mut self.responses) {
+            self.send(from, node, &frame);
+        }
     }
 
     fn flush_tap(&mut self, node: usize) {

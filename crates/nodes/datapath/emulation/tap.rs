@@ -212,6 +212,8 @@ impl Tap {
                     .for_each(|flow| flow.last_data = None);
                 Ok(Value::Null)
             }
+            // The switch gives these to the node's gate instead.
+            TapRequest::HoldNextReply | TapRequest::PassReplies => Ok(Value::Null),
             TapRequest::TakeMessages => Ok(json!(std::mem::take(&mut self.transcript).finish())),
             TapRequest::Act(call) => {
                 if let (Action::StepTrigger(trigger), Stage::Arm) = (&call.action, call.stage) {

@@ -78,6 +78,32 @@ impl System {
         self.events.as_ref().map(Spanned::get_ref)
     }
 
+    /// The source of observed operations, if it is a log that patterns match.
+    #[doc(hidden)]
+    pub fn matched_log(&self) -> Option<&EventSource> {
+        self.events().filter(|source| source.works.is_some())
+    }
+
+    /// Whether that log is the output of this service on this node.
+    #[doc(hidden)]
+    pub fn is_output_matched(&self, node: &str, service: &str) -> bool {
+        self.matched_log().is_some_and(|source| {
+            let followed = source.follow.as_deref().unwrap_or_default();
+            self.is_on(&source.on, node) && followed.strip_suffix(".log") == Some(service)
+        })
+    }
+
+    /// The role whose nodes run the observed application. Without a client, no status tells the servers
+    /// apart from it, so they are its replicas.
+    #[doc(hidden)]
+    pub fn application_role(&self) -> Option<&str> {
+        let source = self.events()?;
+        if source.works.is_none() && self.client.get_ref() == super::load::NO_CLIENT {
+            return Some(super::roles::SERVERS);
+        }
+        source.on.roles().first().map(String::as_str)
+    }
+
     /// The hooks that run in every test, each with its nodes.
     pub(super) fn lifecycle_hooks(&self) -> impl Iterator<Item = (&Hook, &Placement)> {
         let after_start = self
@@ -183,6 +209,14 @@ impl System {
                 source.span(),
                 "`service` must name an entry of `[services]`",
             ));
+        }
+        let events = source.get_ref();
+        if events.leads.is_some() && events.works.is_none() {
+            return Err(self.error_at(source.span(), "`leads` needs `works`"));
+        }
+        if events.works.is_some() && (events.follow.is_none() || events.run.is_some()) {
+            let error = self.error_at(source.span(), "`works` matches the lines of `follow`");
+            return Err(error.help("set `follow`, such as to \"app.log\", and remove `run`"));
         }
         match &source.get_ref().follow {
             None if source.get_ref().run.is_none() => {

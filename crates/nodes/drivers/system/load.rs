@@ -16,7 +16,7 @@ use super::{CRASH_PATTERNS, System, layout, logs, parameters, roles, services};
 use crate::folder::{DEFINITION_FILE, Folder, FolderError};
 
 /// The client command of a system without a client. It supports no function.
-const NO_CLIENT: &str = "{{schism | quote}} client none";
+pub(super) const NO_CLIENT: &str = "{{schism | quote}} client none";
 
 impl System {
     /// Loads the system in a directory.

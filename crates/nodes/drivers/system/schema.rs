@@ -5,6 +5,7 @@ use std::num::NonZeroU16;
 use std::time::Duration;
 
 use params::Params;
+use regex::Regex;
 use regex::bytes::RegexSet;
 use serde::{Deserialize, Deserializer, de};
 use toml::Spanned;
@@ -82,11 +83,13 @@ pub(super) struct RawDefinition {
     /// Merging removes this key. It is declared for the suggestion of a misspelt one.
     #[serde(default, rename = "extends")]
     _extends: de::IgnoredAny,
-    /// The controller reads these tables from [`super::System::definition_text`].
+    /// The controller reads these keys from [`super::System::definition_text`].
     #[serde(default, rename = "scenarios")]
     _scenarios: de::IgnoredAny,
     #[serde(default, rename = "workloads")]
     _workloads: de::IgnoredAny,
+    #[serde(default, rename = "connection")]
+    _connection: Option<String>,
     #[serde(default, rename = "zones")]
     _zones: de::IgnoredAny,
     #[serde(default, rename = "affects")]
@@ -181,7 +184,17 @@ impl ServiceDefinition {
     pub fn expected_exits(&self) -> &[String] {
         self.restart.as_ref().map_or(&[], |exits| exits.get_ref())
     }
+
+    /// Whether the service is restarted however it exits.
+    #[doc(hidden)]
+    pub fn may_always_exit(&self) -> bool {
+        self.expected_exits().iter().any(|exit| exit == ANY_EXIT)
+    }
 }
+
+/// The entry of `restart` for every exit that no SIGKILL caused.
+#[doc(hidden)]
+pub const ANY_EXIT: &str = "any";
 
 /// The role name of the server nodes `n1`, `n2`, ...
 pub const SERVERS: &str = "servers";
@@ -255,7 +268,8 @@ impl Setup {
     }
 }
 
-/// Where the operations of an unmodified application are observed, as JSON lines.
+/// Where the operations of an unmodified application are observed: as JSON lines, or as the lines of
+/// its log that match patterns.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
@@ -276,6 +290,21 @@ pub struct EventSource {
     /// Matches the lines that are not events.
     #[serde(default, deserialize_with = "deserialize_patterns")]
     pub ignore: RegexSet,
+    /// Matches the line of one unit of work. Its groups name the unit.
+    #[doc(hidden)]
+    #[serde(default, deserialize_with = "deserialize_pattern")]
+    pub works: Option<Regex>,
+    /// Matches the line with which a replica says that it has become the leader.
+    #[doc(hidden)]
+    #[serde(default, deserialize_with = "deserialize_pattern")]
+    pub leads: Option<Regex>,
+}
+
+fn deserialize_pattern<'de, D: Deserializer<'de>>(
+    deserializer: D,
+) -> Result<Option<Regex>, D::Error> {
+    let pattern = Regex::new(&String::deserialize(deserializer)?).map_err(de::Error::custom)?;
+    Ok(Some(pattern))
 }
 
 fn deserialize_patterns<'de, D: Deserializer<'de>>(deserializer: D) -> Result<RegexSet, D::Error> {

@@ -7,7 +7,7 @@ use toml::Spanned;
 
 use super::System;
 use super::schema::RawDefinition;
-pub use super::schema::ServiceDefinition;
+pub use super::schema::{ANY_EXIT, ServiceDefinition};
 use super::shorthand::Shorthand;
 
 /// The names of the harness's own programs on server nodes, whose exits and logs are ignored.
@@ -86,10 +86,10 @@ pub(super) fn take_service_definitions(
             && let Some(exit) = exits
                 .get_ref()
                 .iter()
-                .find(|exit| !is_valid_exit_description(exit))
+                .find(|exit| *exit != ANY_EXIT && !is_valid_exit_description(exit))
         {
             return Err(at(exits.span(), format!("`{exit}` is not an exit"))
-                .help("write \"exit status 1\" or \"signal 15\""));
+                .help("write \"exit status 1\", \"signal 15\" or \"any\""));
         }
     }
     Ok(services)

@@ -28,6 +28,8 @@ impl<'a> Search<'a> {
         self.all.targets.missing_runs(&start.event, runs).is_empty()
             && runs.iter().any(|run| run.has_verdict())
             && !self.risks_of(start, variant).contains(&Risk::NoStart)
+            // Every event would only repeat what is wrong with such an application.
+            && (self.all.application.is_none() || self.risks_of(start, variant).is_empty())
     }
 
     /// The events of the table, the slowest first. The one without faults is tried with changes only if it went wrong.
@@ -38,7 +40,14 @@ impl<'a> Search<'a> {
             events.push(start);
         }
         if events.is_empty() || self.works(&variant_of(set)) {
-            events.extend(&self.events);
+            match self
+                .all
+                .lease_event()
+                .filter(|_| self.all.lease_ms().is_none())
+            {
+                Some(first) => events.push(first),
+                None => events.extend(&self.events),
+            }
         }
         events
     }

@@ -1,0 +1,130 @@
+//! How the nemesis aims at the leader of an observed application, and waits for its successor.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use cluster::{Cluster, Tap};
+use history::clock::Clock;
+use nemeses::Effect;
+use params::SECOND;
+
+use crate::definitions::suite::Cell;
+use crate::run::observed::ObservedLog;
+
+/// A fault waits this long for the application to work, and two leases more.
+const FAILOVER_WAIT_NS: u64 = 10 * SECOND;
+
+pub(super) struct ApplicationTargets {
+    pub log: ObservedLog,
+    /// Whether its events are lines that patterns match, which include no renewals.
+    is_matched: bool,
+    /// A pause that is shorter than the lease costs most just before a renewal, so it must not follow one.
+    aims_pauses: bool,
+    /// For each fault of the plan, whether it hits the holder.
+    hits_holder: Vec<bool>,
+    taps: BTreeMap<String, Tap>,
+    wait_ns_max: u64,
+    time_limit: Option<Arc<AtomicU64>>,
+    clock: Clock,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    /// The holder that the latest fault on one has hit.
+    victim: Option<String>,
+    /// Where its pause was placed.
+    aim: Option<String>,
+    /// When each fault began to wait for a failover.
+    waiting_since_ns: BTreeMap<u64, u64>,
+}
+
+impl ApplicationTargets {
+    pub fn new(
+        log: ObservedLog,
+        cell: &Cell,
+        cluster: &Cluster,
+        time_limit: &Arc<AtomicU64>,
+        clock: Clock,
+    ) -> ApplicationTargets {
+        let roster = cell.roster();
+        let faults = &cell.nemesis.faults;
+        let lease_ns = cell.effective_timing().ttl_ns.unwrap_or(0);
+        let mut taps = BTreeMap::new();
+        for node in cluster.nodes() {
+            if let Ok(tap) = cluster.network().tap(node.index()) {
+                taps.insert(node.name().to_owned(), tap);
+            }
+        }
+        let mut pauses = faults
+            .iter()
+            .filter(|fault| fault.effect() == Effect::Frozen);
+        ApplicationTargets {
+            log,
+            is_matched: cell.system.matched_log().is_some(),
+            aims_pauses: pauses
+                .any(|pause| pause.awaits_failover || pause.for_ns.is_none_or(|ns| ns > lease_ns)),
+            hits_holder: faults
+                .iter()
+                .map(|fault| fault.needs_holder(&roster))
+                .collect(),
+            taps,
+            wait_ns_max: FAILOVER_WAIT_NS + 2 * lease_ns,
+            time_limit: cell.schedule.derives_time_limit.then(|| time_limit.clone()),
+            clock,
+            state: Mutex::default(),
+        }
+    }
+
+    /// Waits for the best moment to hit the holder, and returns it.
+    pub async fn holder_at_write(&self, effect: Effect) -> Option<String> {
+        let is_pause = effect == Effect::Frozen;
+        let mut holder = self.log.holder();
+        if !self.is_matched {
+            self.log.next_active_holder().await?;
+            if is_pause {
+                self.log.wait_until_renewal_due().await;
+            }
+            holder = self.log.holder();
+        } else if let Some(node) = holder.as_ref().filter(|_| is_pause && self.aims_pauses) {
+            if let Some(limit) = &self.time_limit {
+                let until_ns =
+                    self.clock.now() + self.log.aiming_time_max().as_nanos() as u64 + SECOND;
+                limit.fetch_max(until_ns.next_multiple_of(SECOND), Ordering::Relaxed);
+            }
+            let aim = self
+                .log
+                .wait_for_check_of_lease(node, self.taps.get(node).cloned())
+                .await;
+            self.state().aim = aim;
+        }
+        self.state().victim.clone_from(&holder);
+        holder
+    }
+
+    /// Where the pause that has just been aimed is placed.
+    pub fn take_aim(&self) -> Option<String> {
+        self.state().aim.take()
+    }
+
+    pub async fn advance_pause(&self, node: &str) -> Option<Duration> {
+        self.log.release_reply();
+        self.log.run_time_until_next_pause(node).await
+    }
+
+    /// Whether the application may still resume its work during this fault, and has not.
+    pub fn is_failover_undecided(&self, fault: u64) -> bool {
+        let now_ns = self.clock.now();
+        let mut state = self.state();
+        let since_ns = *state.waiting_since_ns.entry(fault).or_insert(now_ns);
+        let hits_holder = self.hits_holder.get(fault as usize - 1) == Some(&true);
+        let victim = state.victim.as_deref().filter(|_| hits_holder);
+        now_ns - since_ns < self.wait_ns_max && !self.log.is_working_without(victim)
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

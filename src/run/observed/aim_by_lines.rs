@@ -1,0 +1,164 @@
+//! Times the pause of a leader that reports no renewals, so that it falls between the check of its lease
+//! and its work.
+//!
+//! If the check asks a server, the reply is the last one before a line of work, or one of the last few.
+//! The switch holds that reply until the leader is paused, so it wakes up to an answer that is out of
+//! date. If the check is local, the pause comes just before the next line is due. The pauses of a run
+//! try these places in turn.
+
+use std::time::Duration;
+
+use cluster::Tap;
+use tokio::time::{Instant, sleep, sleep_until, timeout_at};
+
+use super::log::ObservedLog;
+
+const PLACES: [Place; 4] = [
+    Place::Reply { later_replies: 0 },
+    Place::BeforeLine(Duration::from_millis(25)),
+    Place::Reply { later_replies: 1 },
+    Place::Reply { later_replies: 2 },
+];
+/// What takes the place of a reply that the application does not have, by its `later_replies`.
+const LEADS_WITHOUT_REPLY: [Duration; 3] = [
+    Duration::from_millis(50),
+    Duration::from_millis(10),
+    Duration::from_millis(150),
+];
+/// A renewal may be rarer than the work, so the search for its reply takes at least this long.
+const SEARCH_MIN: Duration = Duration::from_secs(6);
+/// The agent needs this long to copy a line to the log.
+const LINE_DELAY: Duration = Duration::from_millis(2);
+/// A reply is held for no longer, in case the pause is not injected.
+const HOLD_MAX: Duration = Duration::from_secs(1);
+
+#[derive(Debug, Clone, Copy)]
+enum Place {
+    /// A reply, with the number of others that come between it and the work.
+    Reply { later_replies: usize },
+    /// This long before the next line.
+    BeforeLine(Duration),
+}
+
+#[derive(Default)]
+pub(super) struct LineAim {
+    pauses: usize,
+    /// How many replies came before the latest work that had any; 0 if a search saw none.
+    replies_per_work: Option<usize>,
+    held: Option<HeldReplies>,
+}
+
+/// Delivers the replies of a node when it is dropped.
+struct HeldReplies(Tap);
+
+impl Drop for HeldReplies {
+    fn drop(&mut self) {
+        let tap = self.0.clone();
+        if let Ok(runtime) = tokio::runtime::Handle::try_current() {
+            // The switch is gone only during teardown.
+            runtime.spawn(async move { tap.pass_replies().await });
+        }
+    }
+}
+
+impl ObservedLog {
+    /// The longest time that [`ObservedLog::wait_for_check_of_lease`] takes.
+    pub fn aiming_time_max(&self) -> Duration {
+        2 * self.search_time()
+    }
+
+    fn search_time(&self) -> Duration {
+        SEARCH_MIN.max(self.work_interval() * 7 / 2)
+    }
+
+    /// Returns when the node is to be paused, and says where that is; `None` if it did not work meanwhile.
+    /// Only the emulated network has a `tap`.
+    pub async fn wait_for_check_of_lease(&self, node: &str, tap: Option<Tap>) -> Option<String> {
+        let place = {
+            let aim = &mut self.state().line_aim;
+            aim.pauses += 1;
+            PLACES[(aim.pauses - 1) % PLACES.len()]
+        };
+        let lead = match place {
+            Place::BeforeLine(lead) => lead,
+            Place::Reply { later_replies } => {
+                if let Some(tap) = tap
+                    && self.hold_reply(node, tap, later_replies).await.is_some()
+                {
+                    return Some(format!("at reply {} before its work", later_replies + 1));
+                }
+                LEADS_WITHOUT_REPLY[later_replies]
+            }
+        };
+        let deadline = Instant::now() + self.search_time();
+        timeout_at(deadline, self.wait_until_line_is_due(node, lead))
+            .await
+            .ok()?;
+        Some(format!("{} ms before its work", lead.as_millis()))
+    }
+
+    /// Lets the paused node receive the reply that was held for it.
+    pub fn release_reply(&self) {
+        self.state().line_aim.held = None;
+    }
+
+    /// Holds each reply briefly, to count those between two lines, until the chosen one is held.
+    async fn hold_reply(&self, node: &str, tap: Tap, later_replies: usize) -> Option<()> {
+        let deadline = Instant::now() + self.search_time();
+        let held = HeldReplies(tap);
+        let mut lines = self.count_work_of(node);
+        // The replies since the latest line; `None` until one has been seen.
+        let mut replies: Option<usize> = None;
+        loop {
+            let known = self.state().line_aim.replies_per_work;
+            if known.is_some_and(|count| count <= later_replies) {
+                return None;
+            }
+            let Ok(Ok(())) = timeout_at(deadline, held.0.hold_next_reply()).await else {
+                self.state().line_aim.replies_per_work.get_or_insert(0);
+                return None;
+            };
+            sleep(LINE_DELAY).await;
+            self.wait_for_sources_to_catch_up(Duration::ZERO).await;
+            let now_lines = self.count_work_of(node);
+            let aim = &mut self.state().line_aim;
+            if now_lines > lines {
+                aim.replies_per_work = replies.or(aim.replies_per_work);
+                (lines, replies) = (now_lines, Some(0));
+            }
+            replies = replies.map(|count| count + 1);
+            if replies.is_some()
+                && replies.map(|count| count + later_replies) == aim.replies_per_work
+            {
+                aim.held = Some(held);
+                let log = self.clone();
+                tokio::spawn(async move {
+                    sleep(HOLD_MAX).await;
+                    log.release_reply();
+                });
+                return Some(());
+            }
+        }
+    }
+
+    /// Measures the time between two lines closely, and waits for all but `lead` of the next one.
+    async fn wait_until_line_is_due(&self, node: &str, lead: Duration) {
+        let mut times = [Instant::now(); 2];
+        for time in &mut times {
+            let lines = self.count_work_of(node);
+            while self.count_work_of(node) == lines {
+                self.wait_for_sources_to_catch_up(LINE_DELAY).await;
+            }
+            *time = Instant::now();
+        }
+        let interval = times[1] - times[0];
+        sleep_until(times[1] + interval - lead.min(interval / 2)).await;
+    }
+
+    fn count_work_of(&self, node: &str) -> usize {
+        self.state()
+            .work_by_node
+            .get(node)
+            .map_or(0, |work| work.count)
+    }
+}
