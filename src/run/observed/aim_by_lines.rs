@@ -29,6 +29,8 @@ const LEADS_WITHOUT_REPLY: [Duration; 3] = [
 const SEARCH_MIN: Duration = Duration::from_secs(6);
 /// The agent needs this long to copy a line to the log.
 const LINE_DELAY: Duration = Duration::from_millis(2);
+/// A line that may have waited longer to be read, as on a busy host, would spoil the aim.
+const READ_DELAY_MAX: Duration = Duration::from_millis(20);
 /// A reply is held for no longer, in case the pause is not injected.
 const HOLD_MAX: Duration = Duration::from_secs(1);
 
@@ -46,6 +48,13 @@ pub(super) struct LineAim {
     /// How many replies came before the latest work that had any; 0 if a search saw none.
     replies_per_work: Option<usize>,
     held: Option<HeldReplies>,
+}
+
+/// When a line of work was read, and whether that is also when it was written.
+#[derive(Clone, Copy)]
+struct LineTime {
+    read: Instant,
+    is_prompt: bool,
 }
 
 /// Delivers the replies of a node when it is dropped.
@@ -74,6 +83,7 @@ impl ObservedLog {
     /// Returns when the node is to be paused, and says where that is; `None` if it did not work meanwhile.
     /// Only the emulated network has a `tap`.
     pub async fn wait_for_check_of_lease(&self, node: &str, tap: Option<Tap>) -> Option<String> {
+        let deadline = Instant::now() + self.aiming_time_max();
         let place = {
             let aim = &mut self.state().line_aim;
             aim.pauses += 1;
@@ -90,8 +100,7 @@ impl ObservedLog {
                 LEADS_WITHOUT_REPLY[later_replies]
             }
         };
-        let deadline = Instant::now() + self.search_time();
-        timeout_at(deadline, self.wait_until_line_is_due(node, lead))
+        timeout_at(deadline, self.wait_until_line_is_due(node, lead, deadline))
             .await
             .ok()?;
         Some(format!("{} ms before its work", lead.as_millis()))
@@ -141,18 +150,36 @@ impl ObservedLog {
         }
     }
 
-    /// Measures the time between two lines closely, and waits for all but `lead` of the next one.
-    async fn wait_until_line_is_due(&self, node: &str, lead: Duration) {
-        let mut times = [Instant::now(); 2];
-        for time in &mut times {
-            let lines = self.count_work_of(node);
-            while self.count_work_of(node) == lines {
-                self.wait_for_sources_to_catch_up(LINE_DELAY).await;
+    /// Measures the time between two lines closely, and waits for all but `lead` of the next one. If either
+    /// was read late, later lines take their place for as long as `deadline` allows.
+    async fn wait_until_line_is_due(&self, node: &str, lead: Duration, deadline: Instant) {
+        let mut previous = self.wait_for_line(node).await;
+        loop {
+            let latest = self.wait_for_line(node).await;
+            let interval = latest.read - previous.read;
+            let has_time_for_another =
+                latest.read + 3 * interval.max(self.work_interval()) < deadline;
+            if (previous.is_prompt && latest.is_prompt) || !has_time_for_another {
+                return sleep_until(latest.read + interval - lead.min(interval / 2)).await;
             }
-            *time = Instant::now();
+            previous = latest;
         }
-        let interval = times[1] - times[0];
-        sleep_until(times[1] + interval - lead.min(interval / 2)).await;
+    }
+
+    async fn wait_for_line(&self, node: &str) -> LineTime {
+        let lines = self.count_work_of(node);
+        let mut absent_at = Instant::now();
+        loop {
+            let asked_at = Instant::now();
+            self.wait_for_sources_to_catch_up(LINE_DELAY).await;
+            if self.count_work_of(node) > lines {
+                return LineTime {
+                    read: Instant::now(),
+                    is_prompt: absent_at.elapsed() <= READ_DELAY_MAX,
+                };
+            }
+            absent_at = asked_at;
+        }
     }
 
     fn count_work_of(&self, node: &str) -> usize {
