@@ -76,14 +76,15 @@ class Manual(unittest.TestCase):
         bugs = [library.replace("etcd-election", "etcd-mutex") for library, _, kind, _ in rows if kind.endswith("bug")]
         new = sum(kind == "new bug" for _, _, kind, _ in rows)
         searched = sum(origin.startswith(("`sweep`", "`explore`")) for *_, origin in rows)
-        for name in ("README.md", "findings/README.md"):
+        claims = [
+            f"{len(bugs)} bugs in {len(set(bugs))} lock libraries",
+            f"{new} of them with no earlier report",
+            f"{len(rows) - len(bugs)} weaknesses",
+            f"first showed {searched} of these {len(rows)} findings",
+        ]
+        for name, stated in (("README.md", claims[:1]), ("findings/README.md", claims)):
             text = " ".join((ROOT / name).read_text().split())
-            for claim in (
-                f"{len(bugs)} bugs in {len(set(bugs))} lock libraries",
-                f"{new} of them with no earlier report",
-                f"{len(rows) - len(bugs)} weaknesses",
-                f"first showed {searched} of these {len(rows)} findings",
-            ):
+            for claim in stated:
                 self.assertTrue(re.search(rf"\b{claim}", text), f"{name} lacks: {claim}")
 
 

@@ -6,6 +6,7 @@ mod program;
 
 use std::path::Path;
 
+use report::regressions;
 use report::result::Exit;
 use report::results::{short_id, wall_clock};
 
@@ -23,7 +24,7 @@ use crate::definitions::configuration::patch::check_destination;
 use crate::definitions::configuration::{Note, NoteKind, commands_that_read};
 use crate::definitions::events::{Event, Topology, events, replicas};
 use crate::definitions::suite::Suite;
-use crate::run::preflight;
+use crate::run::{environment, preflight};
 use crate::runner::progress::{display_path, say};
 use crate::runner::store::Record;
 use crate::runner::{self, Parallelism, Runner};
@@ -78,6 +79,7 @@ pub async fn assess(args: AssessArgs) -> CommandResult {
         run_id: args.shards.run_id.clone(),
         shard: args.shards.shard,
         started: wall_clock(),
+        host: describe_host(),
         targets: subject.targets,
         known: load_known(args.known.as_deref(), &subject.base)?,
         notes: input.notes,
@@ -90,6 +92,9 @@ pub async fn assess(args: AssessArgs) -> CommandResult {
         .shards
         .open(&args.results, &new)
         .map_err(Failure::print)?;
+    if args.fail_on_regression {
+        regressions::Record::enable_failing(&dir).map_err(harness_error)?;
+    }
     assessment.known = new.known;
     assessment.counts_warnings = true;
     say(&format!(
@@ -128,6 +133,12 @@ pub async fn assess(args: AssessArgs) -> CommandResult {
         &assessment,
         runner::exit_code(exit, &interrupt),
     ))
+}
+
+fn describe_host() -> String {
+    let mut facts = environment::describe();
+    let shown = ["processors", "memory", "os"].map(|name| facts.remove(name));
+    Vec::from_iter(shown.into_iter().flatten()).join("; ")
 }
 
 fn application_of(subject: &Subject, input: &Input) -> Option<Application> {

@@ -2,13 +2,15 @@
 //! only on the exit codes of its shards and of `schism merge`, so any other scheduler can do the
 //! same (`docs/guides/nights.md`).
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
 
 use clap::CommandFactory;
 use clap::parser::ValueSource;
-use params::shell;
+use params::{Params, shell};
 use report::result::Exit;
+use systems::System;
 
 use super::adhoc::suite_for_cluster;
 use super::{CommandResult, usage_error};
@@ -37,6 +39,58 @@ struct Work {
     options: Vec<String>,
     /// How long each shard runs, if that is known.
     duration: Option<Duration>,
+    software: Software,
+}
+
+/// What a fresh host needs besides schism.
+#[derive(Default)]
+struct Software {
+    /// Debian packages.
+    packages: BTreeSet<String>,
+    /// The arguments of `schism install`.
+    installations: BTreeSet<String>,
+}
+
+impl Software {
+    /// `name` is what `schism install` calls the system with these parameters.
+    fn add(&mut self, system: &System, params: &Params, name: &str) {
+        self.packages.extend(system.packages().iter().cloned());
+        if system
+            .installation(params)
+            .is_ok_and(|found| found.is_some())
+        {
+            self.installations.insert(name.to_owned());
+        }
+    }
+
+    /// The lines of a step's script.
+    fn commands(&self) -> String {
+        let words = |all: &BTreeSet<String>| {
+            Vec::from_iter(all.iter().map(|word| github_word(word))).join(" ")
+        };
+        let mut lines = Vec::new();
+        if !self.packages.is_empty() {
+            lines.push("sudo apt-get update".to_owned());
+            let packages = words(&self.packages);
+            lines.push(format!(
+                "sudo apt-get install --yes --no-install-recommends {packages}"
+            ));
+        }
+        if !self.installations.is_empty() {
+            lines.push(format!("schism install {}", words(&self.installations)));
+        }
+        lines.push(
+            "# Install anything else that your clients or your service need here.".to_owned(),
+        );
+        lines.join("\n          ")
+    }
+}
+
+/// GitHub evaluates `${{` in a script too. A word that has it is in single quotes.
+fn github_word(word: &str) -> String {
+    shell::quote(word)
+        .replace("${{", "$''{{")
+        .replace(char::is_control, " ")
 }
 
 fn suite_work(spec: &Path, shards: usize) -> Result<Work, Exit> {
@@ -57,7 +111,12 @@ fn suite_work(spec: &Path, shards: usize) -> Result<Work, Exit> {
             "the suite path must be valid UTF-8 without control characters",
         ));
     };
+    let mut software = Software::default();
+    for cell in &suite.cells {
+        software.add(&cell.system, &cell.system_params, spec);
+    }
     Ok(Work {
+        software,
         name: suite.name,
         kind: "suite",
         command: "run",
@@ -111,25 +170,25 @@ fn strategy_work(words: &[String], shards: usize) -> Result<Work, Exit> {
         .unwrap_or_default()
         .cloned()
         .collect();
-    let name = match Configuration::read(&Vec::from_iter(
-        args.get_many::<String>("system")
-            .unwrap_or_default()
-            .map(Into::into),
-    )) {
-        Ok(Some(files)) if command == "assess" => files.product().to_owned(),
+    let paths = args.get_many::<String>("system").unwrap_or_default();
+    let mut software = Software::default();
+    let mut name = match Configuration::read(&Vec::from_iter(paths.map(Into::into))) {
+        Ok(Some(files)) if command == "assess" => {
+            let product = systems::find(files.product()).expect("a product is a built-in system");
+            software.add(&product, &product.defaults(), files.product());
+            files.product().to_owned()
+        }
         _ => {
-            let suite = suite_for_cluster(
-                kind.command,
-                system,
-                args.get_one("nodes").copied(),
-                &params,
-            );
-            suite.map_err(super::spec_error)?.cells[0]
-                .system
-                .name()
-                .to_owned()
+            let nodes = args.get_one("nodes").copied();
+            let suite = suite_for_cluster(kind.command, system, nodes, &params);
+            let cell = suite.map_err(super::spec_error)?.cells.remove(0);
+            software.add(&cell.system, &cell.system_params, system);
+            cell.system.name().to_owned()
         }
     };
+    if command == "assess" && is_given("app") {
+        name += "-app";
+    }
     let sweeps_servers = command == "sweep" && args.get_flag("servers");
     let prefix = if sweeps_servers {
         ServerSweep::COMMAND
@@ -143,6 +202,7 @@ fn strategy_work(words: &[String], shards: usize) -> Result<Work, Exit> {
         subject: system.clone(),
         options: options.to_vec(),
         duration,
+        software,
     })
 }
 
@@ -159,13 +219,10 @@ pub fn render(args: &RenderArgs) -> CommandResult {
         );
     }
     let spec = &work.subject;
-    let options = work.options.iter();
-    let options = options.map(|word| format!(" {}", shell::quote(word)));
-    let options = match args.scheduler {
-        Scheduler::Slurm => options.collect(),
-        // GitHub evaluates `${{` in a script too. A word that has it is in single quotes.
-        Scheduler::Github => String::from_iter(options).replace("${{", "$''{{"),
-    };
+    let options = String::from_iter(work.options.iter().map(|word| match args.scheduler {
+        Scheduler::Slurm => format!(" {}", shell::quote(word)),
+        Scheduler::Github => format!(" {}", github_word(word)),
+    }));
     let plain = |c: &char| c.is_ascii_alphanumeric() || "-_.".contains(*c);
     let job: String = "night-"
         .chars()
@@ -181,6 +238,7 @@ pub fn render(args: &RenderArgs) -> CommandResult {
         ("@KIND@", work.kind.to_owned()),
         ("@COMMAND@", work.command.to_owned()),
         ("@OPTIONS@", options),
+        ("@SOFTWARE@", work.software.commands()),
         ("@JOB@", job.clone()),
         ("@FILE@", format!("{job}.sh")),
         ("@SHARDS@", args.shards.to_string()),

@@ -60,7 +60,7 @@ pub fn trends(args: &TrendsArgs) -> Exit {
 }
 
 fn print_impact(args: &TrendsArgs) -> Exit {
-    let mut impact = ImpactTrends::measure(&args.suite, args.last);
+    let mut impact = ImpactTrends::measure_with(&args.suite, args.last, kinds::read_any);
     let accepted = args.accept.then(|| impact.accept());
     for line in terminal::lines(&impact) {
         output::line(printable(&line));
@@ -108,6 +108,9 @@ pub fn compare(args: &CompareArgs) -> Exit {
     let impact = compare::impact(&a, &b);
     if !impact.is_empty() {
         super::print_table(&["fault", "median and range", "first", "second"], impact);
+    }
+    for change in compare::shared_changes(&a, &b, [&args.a, &args.b]) {
+        output::line(printable(&format!("changed: {change}")));
     }
     // Counts fit side by side only for a single cell.
     if let ([a], [b]) = (a.runs.as_slice(), b.runs.as_slice()) {

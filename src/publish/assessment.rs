@@ -12,10 +12,10 @@ use super::recheck::{Rechecked, mismatch};
 use super::verifier::{Verifiable, Verifier};
 use crate::base::error::Failure;
 use crate::runner::store;
-use crate::strategies::assess::page::{linked_runs, pages};
+use crate::strategies::assess::page::{linked_runs, published_pages};
 use crate::strategies::assess::record::Assessment;
 use crate::strategies::assess::sample::Sample;
-use crate::strategies::sweep::store::write_pages;
+use crate::strategies::pages::{About, write_pages};
 
 impl Verifiable for Assessment {
     const IS_ARCHIVED: bool = true;
@@ -60,12 +60,14 @@ impl Verifiable for Assessment {
     }
 
     fn check_pages(&self, evidence: &Evidence, _: Vec<PublishedRun>, verifier: &mut Verifier) {
-        verifier.compare_pages(&evidence.dir, pages(self));
+        let about = verifier.read_about(&evidence.dir);
+        verifier.compare_pages(&evidence.dir, published_pages(self, &about));
     }
 }
 
 impl Publishable for Assessment {
     const CONTENT: &str = "logs, your settings and host names,";
+    const TAKES_ABOUT: bool = true;
 
     /// Such an assessment cannot be cleaned: its runs need the copy, and without the original files
     /// nothing tells which of its values the servers logged.
@@ -81,7 +83,7 @@ impl Publishable for Assessment {
     }
 
     fn has_new_findings(&self) -> bool {
-        self.events.iter().any(|it| self.has_new_risk(it))
+        self.events.iter().any(|it| self.may_show_bug_of_server(it))
     }
 
     fn write_record(&mut self, dir: &Path) -> anyhow::Result<Option<String>> {
@@ -94,6 +96,7 @@ impl Publishable for Assessment {
     }
 
     fn write_pages(&self, evidence: &Evidence) -> anyhow::Result<()> {
-        Ok(write_pages(&evidence.dir, pages(self))?)
+        let about = About::read(&evidence.dir)?;
+        Ok(write_pages(&evidence.dir, published_pages(self, &about))?)
     }
 }

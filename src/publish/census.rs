@@ -20,26 +20,26 @@ use super::verifier::Verifier;
 use crate::base::error::{Failure, error_text};
 use crate::strategies::assess::comparison;
 use crate::strategies::assess::record::Assessment;
+use crate::strategies::pages::{About, write_pages};
 use crate::strategies::sweep::page::census;
 use crate::strategies::sweep::record::Sweep;
-use crate::strategies::sweep::store;
 
 pub const CENSUS: &str = "census.json";
 
 /// A record of which a census may have several.
 pub(super) trait Comparable: Publishable + Clone {
-    fn pages(named: &[(String, Self)]) -> [String; 2];
+    fn pages(named: &[(String, Self)], about: &About) -> [String; 2];
 }
 
 impl Comparable for Sweep {
-    fn pages(named: &[(String, Sweep)]) -> [String; 2] {
+    fn pages(named: &[(String, Sweep)], _: &About) -> [String; 2] {
         [census::as_html(named), census::as_markdown(named)]
     }
 }
 
 impl Comparable for Assessment {
-    fn pages(named: &[(String, Assessment)]) -> [String; 2] {
-        comparison::pages(named)
+    fn pages(named: &[(String, Assessment)], about: &About) -> [String; 2] {
+        comparison::pages(named, about)
     }
 }
 
@@ -74,7 +74,8 @@ pub(super) async fn verify<R: Comparable>(
         }
     }
     verifier.prefix.clear();
-    verifier.compare_pages(dir, R::pages(&records));
+    let about = verifier.read_about(dir);
+    verifier.compare_pages(dir, R::pages(&records, &about));
     for name in folders(dir).iter().filter(|it| !names.contains(it)) {
         let has = |file| dir.join(name).join(file).is_file();
         if has(R::FILES[0]) || has(CENSUS) {
@@ -93,7 +94,7 @@ pub(super) async fn publish<R: Comparable>(
     if let [(dir, only)] = &records[..] {
         return publisher::publish(dir, only.clone(), options).await;
     }
-    let mut publisher = Publisher::new("census", options)?;
+    let mut publisher = Publisher::new::<R>("census", options)?;
     let mut names = Vec::new();
     let mut copies = Vec::new();
     for (dir, record) in records {
@@ -107,7 +108,8 @@ pub(super) async fn publish<R: Comparable>(
     }
     let text = serde_json::to_string_pretty(&BTreeMap::from([(field::<R>(), names)]))? + "\n";
     fs::write(publisher.staged.path().join(CENSUS), text)?;
-    store::write_pages(publisher.staged.path(), R::pages(&copies))?;
+    let about = About::read(publisher.staged.path())?;
+    write_pages(publisher.staged.path(), R::pages(&copies, &about))?;
     publisher.deliver(R::CONTENT)
 }
 

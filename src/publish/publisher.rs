@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, anyhow};
 use report::night::folders;
-use report::published::{EVIDENCE, RUNS, SYSTEM_SOURCE};
+use report::published::{ABOUT, EVIDENCE, MANIFEST, RUNS, SUMS, SYSTEM_SOURCE, replace_files};
 use report::result::Exit;
 use report::results::PUBLISHED;
 use tempfile::TempDir;
@@ -21,6 +21,7 @@ use crate::base::sharing::payloads;
 use crate::base::sharing::runs::{self, Changes};
 use crate::check::custom::Permission;
 use crate::runner::store::{self, Record, copy_tree};
+use crate::strategies::pages::About;
 
 pub struct Options {
     pub out: Option<PathBuf>,
@@ -40,6 +41,10 @@ impl Options {
 pub(super) trait Publishable: Record + Verifiable {
     /// What its published runs include besides the system's files.
     const CONTENT: &str;
+
+    /// Whether its pages show the `about.toml` of the report's directory. Only such a report can be
+    /// published again in place, which an author does after each edit.
+    const TAKES_ABOUT: bool = false;
 
     /// Refuses a record that an earlier release may have stored with a secret in it.
     fn check_harmless(&self) -> Result<(), Failure> {
@@ -121,7 +126,7 @@ pub(super) async fn publish<R: Publishable>(
     record: R,
     options: &Options,
 ) -> Result<PathBuf, Failure> {
-    let mut publisher = Publisher::new(&format!("{}-{}", R::NOUN, record.head().id), options)?;
+    let mut publisher = Publisher::new::<R>(&format!("{}-{}", R::NOUN, record.head().id), options)?;
     publisher.add(dir, record, "").await?;
     publisher.deliver(R::CONTENT)
 }
@@ -129,22 +134,39 @@ pub(super) async fn publish<R: Publishable>(
 pub(super) struct Publisher {
     pub staged: TempDir,
     out: PathBuf,
+    is_replaceable: bool,
     changes: Changes,
     verifier: Verifier,
 }
 
 impl Publisher {
-    pub fn new(default_name: &str, options: &Options) -> Result<Publisher, Failure> {
+    pub fn new<R: Publishable>(
+        default_name: &str,
+        options: &Options,
+    ) -> Result<Publisher, Failure> {
         let out = options.destination(default_name);
-        if out.read_dir().is_ok_and(|mut it| it.next().is_some()) {
+        let staged = TempDir::new()?;
+        let mut entries = out.read_dir().into_iter().flatten().flatten();
+        let is_free = if R::TAKES_ABOUT {
+            let is_earlier_report = out.join(SUMS).is_file() && !out.join(MANIFEST).exists();
+            is_earlier_report || entries.all(|entry| entry.file_name() == ABOUT)
+        } else {
+            entries.next().is_none()
+        };
+        if !is_free {
             return Err(Failure::usage(anyhow!(
                 "{} is not empty: choose another directory with --out",
                 out.display()
             )));
         }
+        if out.join(ABOUT).is_file() {
+            About::read(&out).map_err(Failure::usage)?;
+            fs::copy(out.join(ABOUT), staged.path().join(ABOUT))?;
+        }
         Ok(Publisher {
-            staged: TempDir::new()?,
+            staged,
             out,
+            is_replaceable: R::TAKES_ABOUT,
             changes: Changes::default(),
             verifier: Verifier::new(options.permission),
         })
@@ -205,7 +227,11 @@ impl Publisher {
                 "nothing was published, because the runs do not confirm their record\nhint: restore those runs, or run them again",
             ));
         }
-        copy_tree(self.staged.path(), &self.out).context(self.out.display().to_string())?;
+        if !self.is_replaceable {
+            copy_tree(self.staged.path(), &self.out).context(self.out.display().to_string())?;
+        } else if let Some(file) = replace_files(&self.out, self.staged.path())? {
+            return Err(not_written_by_schism(&file));
+        }
         if self.changes.without_payloads > 0 {
             output::eprintln(payloads::NOTICE);
         }
@@ -224,6 +250,13 @@ impl Publisher {
         ));
         Ok(self.out)
     }
+}
+
+pub(super) fn not_written_by_schism(file: &Path) -> Failure {
+    Failure::usage(anyhow!(
+        "{}: schism did not write this file, or it was edited: move it away, or choose another directory with --out",
+        file.display()
+    ))
 }
 
 /// The paths of this host that the runs below `dir` may name. Each shard and each resumed session

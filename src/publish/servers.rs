@@ -12,10 +12,10 @@ use super::verifier::{Verifiable, Verifier};
 use crate::base::error::Failure;
 use crate::runner::store;
 use crate::strategies::explore::space::table_of_plan;
+use crate::strategies::pages::write_pages;
 use crate::strategies::servers::measure::Stored;
 use crate::strategies::servers::page::pages;
 use crate::strategies::servers::record::{SERVERS, ServerSweep};
-use crate::strategies::sweep::store::write_pages;
 
 impl Verifiable for ServerSweep {
     const IS_ARCHIVED: bool = true;

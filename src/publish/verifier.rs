@@ -18,8 +18,7 @@ use crate::base::error::{Failure, error_text};
 use crate::base::output;
 use crate::check::custom::Permission;
 use crate::runner::store::{self, Record};
-use crate::strategies::sweep::store::PAGES;
-use crate::strategies::sweep::text::wording::WRITTEN_BY;
+use crate::strategies::pages::{About, PAGES, WRITTEN_BY};
 
 /// What precedes the version in [`WRITTEN_BY`].
 const BEFORE_VERSION: &str = "Written by schism ";
@@ -192,6 +191,14 @@ impl Verifier {
                 self.report(run, mismatch(why));
             }
         }
+    }
+
+    /// The author's text in `dir`. It is reported and left out if it cannot be read.
+    pub fn read_about(&mut self, dir: &Path) -> About {
+        About::read(dir).unwrap_or_else(|why| {
+            self.report(report::published::ABOUT, mismatch(why));
+            About::default()
+        })
     }
 
     /// Compares the [`PAGES`] in `dir` with those that this version renders.

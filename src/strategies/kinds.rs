@@ -81,6 +81,11 @@ pub fn read(dir: &Path, read_suite_run: fn(&Path) -> Option<Night>) -> Result<Ni
     }
 }
 
+/// The summary of a record or a suite run, if it can be read.
+pub fn read_any(dir: &Path) -> Option<Night> {
+    read(dir, Night::read).ok()
+}
+
 /// The latest summaries below a directory, without unmerged shards.
 pub fn trends(parent: &Path, nights_max: usize) -> Trends {
     let is_whole = |it: &Night| it.planned.shard.is_none();

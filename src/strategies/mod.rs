@@ -5,6 +5,7 @@ pub mod assess;
 pub mod batch;
 pub mod explore;
 pub mod kinds;
+pub mod pages;
 pub mod power;
 pub mod rows;
 pub mod servers;

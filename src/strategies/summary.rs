@@ -9,6 +9,7 @@ use report::result::{Exit, Outcome, RunResult};
 use report::results::{Error, LATEST, link_latest, write_whole};
 use report::trends::{NIGHTS_SHOWN, Trends};
 
+use super::kinds;
 use super::rows::{Summarized, summarize};
 use crate::base::output;
 use crate::run::events::{CellEvent, Event, Reporter};
@@ -57,17 +58,28 @@ pub fn update<R: Summarized>(dir: &Path, record: &R) {
     }
 }
 
+/// Compares the impact in the rows of a record with that in the earlier records beside it.
+pub fn impact_trends<R: Summarized>(dir: &Path, record: &R) -> ImpactTrends {
+    let night = summarize(dir, record, record.verdict().0);
+    ImpactTrends::until_with(dir, &night, kinds::read_any)
+}
+
 /// Writes the summary with the command's exit code, which a signal or a failure may have changed, and
-/// annotates the verdict and the violations. Returns `exit`.
+/// annotates the verdict and the violations. Returns that code, unless a regression makes it worse.
 pub fn conclude<R: Summarized>(dir: &Path, record: &R, exit: Exit) -> Exit {
     let night = summarize(dir, record, exit);
-    write_for_programs(dir, &night, &Record::default(), exit);
+    let impact = impact_trends(dir, record);
+    impact.store_latest().unwrap_or_else(output::warning);
+    let regressions = impact.latest();
+    let exit = regressions.worsen(exit);
+    write_for_programs(dir, &night, &regressions, exit);
     if let Some(github) = GithubErrors::if_in_github_actions() {
         for (at, row) in night.runs.iter().enumerate() {
             if at == 0 || row.result.outcome == Outcome::Violation {
                 github.report_run(&row.result);
             }
         }
+        github.report_end(&night, &regressions);
     }
     exit
 }

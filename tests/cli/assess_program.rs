@@ -46,7 +46,7 @@ fn a_frozen_leader_is_quoted_and_its_assessment_can_be_published() {
     assert_contains(&history, &[r#""aimed":"at reply 1 before its work""#]);
     assert_exit_and_output(
         dir.path(),
-        "publish results/assess-numberer --disclose --out site",
+        "publish results/assess-numberer --out site",
         0,
         "",
     );
@@ -118,6 +118,20 @@ fn a_saved_system_finds_copies_that_elect_no_leader() {
     );
     let risk = "Without any failure, two copies work as leaders";
     assert_exit_and_output(dir.path(), "assess saved", 1, risk);
+}
+
+#[test]
+fn copies_that_work_side_by_side_without_a_claim_get_a_warning() {
+    let dir = tempfile::tempdir().unwrap();
+    let command = "while sleep 0.1; do echo worked; done";
+    let arguments = [
+        "assess", "conclave", "--event", "app-loss", "--app", command, "--works", "worked",
+    ];
+    let out = assert_exits(0, dir.path(), &arguments);
+    assert_contains(
+        &out.stdout,
+        &["1 warning", "two leaders cannot be measured"],
+    );
 }
 
 #[test]

@@ -158,6 +158,19 @@ fn slurm_runs_a_suite_and_requeues_a_failed_shard() {
 }
 
 #[test]
+fn a_github_job_installs_the_server_and_keeps_earlier_nights() {
+    let dir = tempfile::tempdir().unwrap();
+    let line = "render github --shards 1 -- assess etcd@3.5";
+    let out = assert_exits(0, &dir, &Vec::from_iter(line.split(' ')));
+    let steps = [
+        "etcd-client etcd-server",
+        "schism install etcd@3.5",
+        "actions/cache/restore",
+    ];
+    assert_contains(&out.stdout, &steps);
+}
+
+#[test]
 fn a_search_that_outlasts_a_github_job_gets_a_warning() {
     let dir = tempfile::tempdir().unwrap();
     for (within, is_too_long) in [("5h30m", false), ("6h", true)] {
@@ -201,5 +214,5 @@ night = yaml.load(open("night.yml"), Loader)
 schema = json.load(open("schema.json"))
 jsonschema.validators.validator_for(schema)(schema).validate(night)
 shard = night["jobs"]["shard"]
-print(shard["strategy"]["matrix"]["shard"], *[s["env"]["SUITE"] for s in shard["steps"] if "env" in s])
+print(shard["strategy"]["matrix"]["shard"], *[s["env"]["SUITE"] for s in shard["steps"] if "SUITE" in s.get("env", {})])
 "#;

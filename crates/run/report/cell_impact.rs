@@ -329,7 +329,8 @@ pub fn describe_repeated(night: &Night) -> Vec<(String, Vec<String>)> {
 
 /// Measures the runs of earlier releases, which stored no impact, from their histories below `dir`.
 pub fn measure_old_runs(night: &mut Night, dir: &Path) {
-    for run in night.runs.iter_mut().chain(&mut night.attempts) {
+    let runs = night.runs.iter_mut().chain(&mut night.attempts);
+    for run in runs.filter(|run| !run.is_row()) {
         crate::results::fill_impact(&mut run.result, &dir.join(&run.dir));
     }
 }

@@ -9,7 +9,7 @@ use regex::Regex;
 use toml::Value;
 
 use crate::inventory::files_below;
-use crate::night::read_file;
+use crate::night::{RESULT, read_file};
 use crate::result::RunResult;
 use crate::settings::{self, ParameterUse};
 use crate::trends::versions;
@@ -23,8 +23,42 @@ const LINE_CHARS_MAX: usize = 80;
 /// The content of files, by the name that a report gives them.
 type Files = BTreeMap<String, Vec<u8>>;
 
+/// The setting of a summary's row that stands for all of its files and programs.
+const INPUTS: &str = "digest-of-inputs";
+
 /// Describes each change from the first run to the second. Files are compared if `dirs` is given.
 pub(crate) fn between(runs: [&RunResult; 2], dirs: Option<[PathBuf; 2]>) -> Vec<String> {
+    let [old, new] = runs;
+    let mut settings = settings::describe_changes(&old.plan, &new.plan, &ParameterUse::of(new));
+    // A row of a summary records less of its setup than the run that it names.
+    let of_rows = dirs
+        .as_ref()
+        .filter(|_| old.backend.is_empty() && new.backend.is_empty());
+    let named = of_rows.map(|dirs| dirs.each_ref().map(|dir| read_run(dir)));
+    let runs = match &named {
+        Some([Some(old), Some(new)]) => [old, new],
+        _ => runs,
+    };
+    let mut changes = changes_of_system(runs, dirs);
+    if !changes.is_empty() {
+        settings.retain(|change| !change.starts_with(INPUTS));
+    }
+    changes.extend(settings);
+    for fact in ["processors", "kernel", "os"] {
+        if let [Some(before), Some(after)] = runs.map(|run| run.environment.get(fact))
+            && before != after
+        {
+            changes.push(format!("the host's {fact}: {before} → {after}"));
+        }
+    }
+    changes
+}
+
+fn read_run(dir: &Path) -> Option<RunResult> {
+    RunResult::from_json(&read_file(&dir.join(RESULT)).ok()??).ok()
+}
+
+fn changes_of_system(runs: [&RunResult; 2], dirs: Option<[PathBuf; 2]>) -> Vec<String> {
     let [old, new] = runs;
     let mut changes = Vec::new();
     if versions(old) != versions(new) {
@@ -42,18 +76,6 @@ pub(crate) fn between(runs: [&RunResult; 2], dirs: Option<[PathBuf; 2]>) -> Vec<
             {
                 changes.extend(describe_files(&before, &after));
             }
-        }
-    }
-    changes.extend(settings::describe_changes(
-        &old.plan,
-        &new.plan,
-        &ParameterUse::of(new),
-    ));
-    for fact in ["processors", "kernel", "os"] {
-        if let [Some(before), Some(after)] = runs.map(|run| run.environment.get(fact))
-            && before != after
-        {
-            changes.push(format!("the host's {fact}: {before} → {after}"));
         }
     }
     changes
@@ -159,7 +181,10 @@ fn own_lines<'a>(text: &'a str, other: &str) -> BTreeMap<usize, &'a str> {
 fn describe_lines(name: &str, old: &str, new: &str) -> Vec<String> {
     let removed = own_lines(old, new);
     let added = own_lines(new, old);
-    let numbers = BTreeSet::from_iter(removed.keys().chain(added.keys()));
+    let mut numbers = BTreeSet::from_iter(removed.keys().chain(added.keys()));
+    // A setting that each server has is named once.
+    let mut seen = BTreeSet::new();
+    numbers.retain(|number| seen.insert([removed.get(*number), added.get(*number)]));
     let describe = |number: &&usize| {
         let sides = [&removed, &added].map(|lines| lines.get(*number).map(|line| line.trim()));
         let change = match sides {
@@ -221,6 +246,7 @@ mod tests {
     fn changed_lines_are_named_but_credentials_are_not_quoted() {
         for (old, new, expected) in [
             ("a\nt=1\nb", "a\nt=3\nb", "line 2: t=1 → t=3"),
+            ("t=1\nb\nt=1", "t=3\nb\nt=3", "line 1: t=1 → t=3"),
             ("a\nb", "a\nsync no\nb", "line 2: added sync no"),
             ("[a]\nx\n[b]\nx", "[a]\n[b]\nx", "line 2: removed x"),
             (

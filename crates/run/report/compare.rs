@@ -27,6 +27,23 @@ pub fn cells_with_files(a: &Night, b: &Night, dirs: Option<[&Path; 2]>) -> Vec<V
     rows.into_iter().map(|(_, cell_row)| cell_row).collect()
 }
 
+/// What differs between the setups of two searches, sweeps or assessments, which all of their rows share.
+#[doc(hidden)]
+pub fn shared_changes(a: &Night, b: &Night, dirs: [&Path; 2]) -> Vec<String> {
+    let rows = pairs(a, b)
+        .into_iter()
+        .filter_map(|(_, sides)| match sides {
+            [Some(old), Some(new)] if old.is_row() => Some([old, new]),
+            _ => None,
+        });
+    // The verdict names no run, and only a run has the system's files.
+    let Some([old, new]) = rows.min_by_key(|sides| sides.iter().any(|row| row.dir == ".")) else {
+        return Vec::new();
+    };
+    let dirs = [dirs[0].join(&old.dir), dirs[1].join(&new.dir)];
+    changes::between([&old.result, &new.result], Some(dirs))
+}
+
 /// The runs to compare, with the title of their row.
 fn pairs<'a>(a: &'a Night, b: &'a Night) -> Vec<(String, [Option<&'a Run>; 2])> {
     if let ([a], [b]) = (a.runs.as_slice(), b.runs.as_slice())
@@ -93,7 +110,9 @@ fn cell_comparison_row(
         [Some(a), Some(b)] => {
             let dirs = dirs.map(|dirs| [dirs[0].join(&a.dir), dirs[1].join(&b.dir)]);
             let mut all = describe_violations(&a.result, &b.result);
-            all.extend(changes::between([&a.result, &b.result], dirs));
+            if !a.is_row() || dirs.is_none() {
+                all.extend(changes::between([&a.result, &b.result], dirs));
+            }
             all.join("\n")
         }
         _ => String::new(),

@@ -42,6 +42,8 @@ use std::path::{Path, PathBuf};
 use checkers::Verdict;
 
 pub use facts::{About, Claim, Facts, Finding, Setting};
+#[doc(hidden)]
+pub use files::replace_files;
 pub use files::{FileStatus, compare_sums, foreign_file, forget_others, keep, kept, write_sums};
 pub use layout::{ABOUT, CLAIMS, EVIDENCE, HISTORY, PAGES, RUNS, SUMS, SYSTEM_SOURCE, history_of};
 #[doc(hidden)]

@@ -3,7 +3,8 @@
 //! The marks are computed from the run files each time. `rule.rs` decides them, `record.rs` stores
 //! those that a suite run ended with, and `page.rs` and `terminal.rs` plot them.
 
-pub(crate) mod page;
+#[doc(hidden)]
+pub mod page;
 mod record;
 pub(crate) mod rule;
 pub mod terminal;
@@ -18,6 +19,9 @@ use crate::results::Error;
 use crate::trends::NIGHTS_SHOWN;
 pub use record::{Finding, Record, Regression};
 use rule::{Detector, Sample};
+
+/// Reads the summary in a directory: that of a suite run, or the rows of another strategy.
+type ReadNight = fn(&Path) -> Option<Night>;
 
 /// One fault of one cell, over the suite runs.
 #[derive(Debug)]
@@ -43,12 +47,18 @@ pub struct ImpactTrends {
 impl ImpactTrends {
     /// Reads the latest suite runs in a suite's results directory.
     pub fn read(suite: &Path, shown: usize) -> ImpactTrends {
-        ImpactTrends::of(suite, read_nights(suite, shown, None), shown)
+        ImpactTrends::of(suite, read_nights(suite, shown, None, Night::read), shown)
     }
 
     /// Like [`ImpactTrends::read`], but also reads the histories of runs that stored no impact.
     pub fn measure(suite: &Path, shown: usize) -> ImpactTrends {
-        let mut nights = read_nights(suite, shown, None);
+        ImpactTrends::measure_with(suite, shown, Night::read)
+    }
+
+    /// Like [`ImpactTrends::measure`], for any strategy.
+    #[doc(hidden)]
+    pub fn measure_with(suite: &Path, shown: usize, read: ReadNight) -> ImpactTrends {
+        let mut nights = read_nights(suite, shown, None, read);
         for night in &mut nights {
             cell_impact::measure_old_runs(night, &suite.join(&night.name));
         }
@@ -57,11 +67,17 @@ impl ImpactTrends {
 
     /// Reads the suite runs up to the one in `dir`. A shard has none: its merge is compared instead.
     pub fn until(dir: &Path, night: &Night) -> ImpactTrends {
+        ImpactTrends::until_with(dir, night, Night::read)
+    }
+
+    /// Like [`ImpactTrends::until`], for any strategy.
+    #[doc(hidden)]
+    pub fn until_with(dir: &Path, night: &Night, read: ReadNight) -> ImpactTrends {
         if night.planned.shard.is_some() {
             return ImpactTrends::default();
         }
         let suite = dir.parent().unwrap_or(dir);
-        let mut nights = read_nights(suite, NIGHTS_SHOWN, Some(night));
+        let mut nights = read_nights(suite, NIGHTS_SHOWN, Some(night), read);
         nights.push(night.clone());
         ImpactTrends::of(suite, nights, NIGHTS_SHOWN)
     }
@@ -307,7 +323,7 @@ fn series_of(nights: &[Night]) -> Vec<Series> {
 }
 
 /// Reads the suite runs to show and those that they are compared with, however old these are.
-fn read_nights(suite: &Path, shown: usize, before: Option<&Night>) -> Vec<Night> {
+fn read_nights(suite: &Path, shown: usize, before: Option<&Night>, read: ReadNight) -> Vec<Night> {
     let recent = shown.max(NIGHTS_SHOWN).saturating_add(rule::NIGHTS_MAX);
     let mut cited = BTreeSet::new();
     let mut nights: Vec<Night> = Vec::new();
@@ -326,7 +342,7 @@ fn read_nights(suite: &Path, shown: usize, before: Option<&Night>) -> Vec<Night>
             night.planned.shard.is_none()
                 && before.is_none_or(|end| night.planned.started < end.planned.started)
         };
-        if let Some(night) = Night::read(&dir).filter(is_wanted) {
+        if let Some(night) = read(&dir).filter(is_wanted) {
             nights.push(night);
             if is_recent {
                 cited.extend(

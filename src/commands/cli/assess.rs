@@ -69,6 +69,9 @@ pub struct AssessArgs {
     /// A file of `[[known]]` risks, which are reported but do not fail the assessment.
     #[arg(long, value_name = "FILE")]
     pub known: Option<PathBuf>,
+    /// Exit with 1 if an event costs clearly more than in the earlier assessments in the results directory.
+    #[arg(long)]
+    pub fail_on_regression: bool,
     /// The time after which no further run starts; `--resume` continues the assessment.
     #[arg(long, value_name = "DURATION")]
     pub within: Option<String>,

@@ -1,7 +1,7 @@
 # Runs the @KIND@ @NAME@ nightly in @SHARDS@ shards. Save this file in .github/workflows/.
 #
-# Validated against the workflow schema, but never run. `schism` must be on the runners' PATH:
-# install it at the marked steps.
+# Set the repository variable SCHISM_URL to the URL of a release's archive, unless `schism` is on the
+# runners' PATH. The steps are tested on Debian, but were never run on GitHub.
 name: "@JOB@"
 
 on:
@@ -22,7 +22,16 @@ jobs:
         shard: [@NUMBERS@]
     steps:
       - uses: actions/checkout@v4
-      # Install schism here.
+      - name: Install schism
+        env:
+          SCHISM_URL: ${{ vars.SCHISM_URL }}
+        run: |
+          command -v schism && exit
+          curl -fsSL --output "$RUNNER_TEMP/schism.tar.gz" "${SCHISM_URL:?set this repository variable to the URL of a schism archive}"
+          sudo tar -xzf "$RUNNER_TEMP/schism.tar.gz" -C /usr/local/bin --strip-components=1 --wildcards --no-wildcards-match-slash '*/schism'
+      - name: Install the servers
+        run: |
+          @SOFTWARE@
       - name: Allow unprivileged user namespaces
         run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
       - name: Run the shard; retry only harness failures
@@ -49,7 +58,19 @@ jobs:
     if: ${{ !cancelled() }}
     runs-on: ubuntu-latest
     steps:
-      # Install schism here, too.
+      - name: Install schism
+        env:
+          SCHISM_URL: ${{ vars.SCHISM_URL }}
+        run: |
+          command -v schism && exit
+          curl -fsSL --output "$RUNNER_TEMP/schism.tar.gz" "${SCHISM_URL:?set this repository variable to the URL of a schism archive}"
+          sudo tar -xzf "$RUNNER_TEMP/schism.tar.gz" -C /usr/local/bin --strip-components=1 --wildcards --no-wildcards-match-slash '*/schism'
+      - name: Restore the earlier nights, with which this one is compared
+        uses: actions/cache/restore@v4
+        with:
+          path: results
+          key: @JOB@/${{ github.run_id }}-${{ github.run_attempt }}
+          restore-keys: @JOB@/
       - uses: actions/download-artifact@v4
         with:
           pattern: shard-*
@@ -59,7 +80,13 @@ jobs:
           code=0
           schism merge shards --run-id "$GITHUB_RUN_ID" --results results || code=$?
           cat results/*/latest/summary.md >> "$GITHUB_STEP_SUMMARY" || true
+          schism prune results --keep 14 --all-kinds || true
           exit "$code"
+      - uses: actions/cache/save@v4
+        if: always()
+        with:
+          path: results
+          key: @JOB@/${{ github.run_id }}-${{ github.run_attempt }}
       - uses: actions/upload-artifact@v4
         if: always()
         with:

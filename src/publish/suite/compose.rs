@@ -22,6 +22,7 @@ use crate::base::output;
 use crate::base::sharing::payloads;
 use crate::publish::evidence;
 use crate::publish::publisher::Options;
+use crate::publish::publisher::not_written_by_schism;
 use crate::publish::recheck::{Rechecked, in_parallel, recheck, unconfirmed};
 
 /// Runs with their directories.
@@ -69,10 +70,7 @@ pub async fn publish(dirs: &[PathBuf], options: &Options) -> Result<PathBuf, Fai
     let staged = scratch.path().join("evidence");
     stage_evidence(&mut report, &found, &histories, &staged, options)?;
     if let Some(file) = report.write_with_archive(&out, &staged, &evidence::pack(&staged)?)? {
-        return Err(Failure::usage(anyhow!(
-            "{}: schism did not write this file, or it was edited: move it away, or choose another directory with --out",
-            file.display()
-        )));
+        return Err(not_written_by_schism(&file));
     }
     output::eprintln(plural(report.runs.len() as u64, "run"));
     Ok(out)

@@ -17,6 +17,7 @@ use crate::base::error::Failure;
 use crate::base::sharing::runs::copy_files;
 use crate::publish::evidence::Evidence;
 use crate::publish::publisher::{Copier, Publishable};
+use crate::strategies::pages::write_pages;
 use crate::strategies::sweep::record::{CaseRun, Status, Sweep};
 use crate::strategies::sweep::store::{self, SWEEP};
 use crate::strategies::sweep::text::runs::Runs;
@@ -55,7 +56,7 @@ impl Publishable for Sweep {
 
     fn write_pages(&self, evidence: &Evidence) -> anyhow::Result<()> {
         let pages = store::pages(self, Runs::Archived(evidence.root()));
-        Ok(store::write_pages(&evidence.dir, pages)?)
+        Ok(write_pages(&evidence.dir, pages)?)
     }
 }
 

@@ -202,7 +202,7 @@ async fn a_killed_sweep_verifies_unless_it_omits_a_violation() {
     let out = results.path().join("out");
     sweep.unfinished = Some("killed".to_owned());
     store::save(&dir, &sweep).unwrap();
-    for page in store::PAGES {
+    for page in crate::strategies::pages::PAGES {
         fs::remove_file(dir.join(page)).unwrap();
     }
     fs::create_dir(dir.join("runs/L2")).unwrap();

@@ -31,6 +31,8 @@ const SEARCH_MIN: Duration = Duration::from_secs(6);
 const LINE_DELAY: Duration = Duration::from_millis(2);
 /// A line that may have waited longer to be read, as on a busy host, would spoil the aim.
 const READ_DELAY_MAX: Duration = Duration::from_millis(20);
+/// The time from an earlier reply to the work is long enough to be hit without holding anything.
+const REPLY_TO_WORK_NS_MAX: i64 = 400_000_000;
 /// A reply is held for no longer, in case the pause is not injected.
 const HOLD_MAX: Duration = Duration::from_secs(1);
 
@@ -45,8 +47,10 @@ enum Place {
 #[derive(Default)]
 pub(super) struct LineAim {
     pauses: usize,
-    /// How many replies came before the latest work that had any; 0 if a search saw none.
+    /// How many replies came before the latest work that had any.
     replies_per_work: Option<usize>,
+    /// How many of those came shortly before it; 0 if a search saw none.
+    near_replies: Option<usize>,
     held: Option<HeldReplies>,
 }
 
@@ -116,28 +120,40 @@ impl ObservedLog {
         let deadline = Instant::now() + self.search_time();
         let held = HeldReplies(tap);
         let mut lines = self.count_work_of(node);
-        // The replies since the latest line; `None` until one has been seen.
-        let mut replies: Option<usize> = None;
+        // When the replies since the latest line came; `None` until a line has been seen.
+        let mut replies_ns: Option<Vec<i64>> = None;
         loop {
-            let known = self.state().line_aim.replies_per_work;
+            let known = self.state().line_aim.near_replies;
             if known.is_some_and(|count| count <= later_replies) {
                 return None;
             }
             let Ok(Ok(())) = timeout_at(deadline, held.0.hold_next_reply()).await else {
-                self.state().line_aim.replies_per_work.get_or_insert(0);
+                self.state().line_aim.near_replies.get_or_insert(0);
                 return None;
             };
             sleep(LINE_DELAY).await;
             self.wait_for_sources_to_catch_up(Duration::ZERO).await;
             let now_lines = self.count_work_of(node);
-            let aim = &mut self.state().line_aim;
+            let mut state = self.state();
+            let line_ns = state.work_by_node.get(node).map_or(0, |work| work.last_ns);
+            let aim = &mut state.line_aim;
             if now_lines > lines {
-                aim.replies_per_work = replies.or(aim.replies_per_work);
-                (lines, replies) = (now_lines, Some(0));
+                // Only the time of the last line is known, and the first may have been much earlier.
+                let has_several_lines = now_lines > lines + 1;
+                lines = now_lines;
+                if let Some(times) = replies_ns.replace(Vec::new()) {
+                    let is_near =
+                        |ns: &&i64| has_several_lines || line_ns - **ns <= REPLY_TO_WORK_NS_MAX;
+                    aim.near_replies = Some(times.iter().filter(is_near).count());
+                    aim.replies_per_work = Some(times.len());
+                }
             }
-            replies = replies.map(|count| count + 1);
-            if replies.is_some()
-                && replies.map(|count| count + later_replies) == aim.replies_per_work
+            let Some(times) = &mut replies_ns else {
+                continue;
+            };
+            times.push(self.now_ns());
+            if aim.near_replies > Some(later_replies)
+                && aim.replies_per_work == Some(times.len() + later_replies)
             {
                 aim.held = Some(held);
                 let log = self.clone();

@@ -1,5 +1,6 @@
 //! Waits until a program whose log patterns match has begun to work, or explains why it has not.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::bail;
@@ -13,7 +14,10 @@ use crate::definitions::suite::Cell;
 use crate::run::deploy::{self, LOG_HEADING};
 use crate::run::exits::Exits;
 
+const READ_LINES: usize = 500;
 const OUTPUT_LINES: usize = 20;
+const NO_OUTPUT: &str = "No copy has written to its standard output or error. If it has a buffer, flush each line. \
+    If it logs to a file, give each copy its own, and print that with `tail -F`";
 /// A program may claim the lead only after its first work, but not much later.
 const CLAIM_WITHIN: Duration = Duration::from_secs(5);
 const ADDRESS_HINT: &str = "It can reach only the servers of the test, and write only in its own directory and /tmp: \
@@ -47,7 +51,7 @@ pub(super) async fn wait_for_rhythm(
             return Ok(());
         } else if has_rhythm {
             if rhythm_since.get_or_insert_with(Instant::now).elapsed() > CLAIM_WITHIN {
-                break "the program works, but no line matches `leads`: correct that pattern, or remove it".to_owned();
+                break "lines match `works`, but none matches `leads`: correct that pattern, or remove it".to_owned();
             }
         } else if last_work.0.is_none()
             && nodes.iter().all(|node| exits.supervisor().is_looping(node))
@@ -61,7 +65,7 @@ pub(super) async fn wait_for_rhythm(
                     "the program has stopped working: a line must match `works` at least every {limit}"
                 ),
                 None => format!(
-                    "no line matched `works` within {limit}: correct that pattern, or give the program work. {ADDRESS_HINT}"
+                    "no line matched `works` within {limit}: compare that pattern with the output below, or give the program work. {ADDRESS_HINT}"
                 ),
             };
         }
@@ -70,15 +74,37 @@ pub(super) async fn wait_for_rhythm(
     let file = source.follow.as_deref().unwrap_or_default();
     let mut outputs = String::new();
     for node in nodes.iter().filter_map(|name| cluster.node(name)) {
-        let tail = node.tail(file, OUTPUT_LINES).await.unwrap_or_default();
-        let name = node.name();
-        if tail.trim().is_empty() {
-            outputs += &format!(
-                "\n{name} has written nothing to {file}; if it has a buffer, flush each line"
-            );
-        } else if !outputs.contains(tail.trim_end()) {
-            outputs += &format!("\n{name}, {LOG_HEADING}\n{}", tail.trim_end());
+        let tail = distinct_lines(&node.tail(file, READ_LINES).await.unwrap_or_default());
+        if !outputs.contains(&tail) {
+            outputs += &format!("\n{}, {LOG_HEADING}\n{tail}", node.name());
         }
     }
+    if outputs.is_empty() {
+        outputs = format!("\n{NO_OUTPUT}");
+    }
     bail!("{problem}{outputs}")
+}
+
+/// The last lines, of which only one stands for those that differ in nothing but their numbers.
+fn distinct_lines(text: &str) -> String {
+    let mut shapes = BTreeSet::new();
+    let is_new =
+        |line: &&str| !line.trim().is_empty() && shapes.insert(line.replace(char::is_numeric, ""));
+    let mut lines = Vec::from_iter(text.lines().rev().filter(is_new).take(OUTPUT_LINES));
+    lines.reverse();
+    lines.join("\n")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn repeated_lines_do_not_crowd_out_a_rare_one() {
+        let work = String::from_iter((1..=100).map(|number| format!("job {number}\n")));
+        assert_eq!(
+            distinct_lines(&format!("elected\n{work}")),
+            "elected\njob 100"
+        );
+    }
 }

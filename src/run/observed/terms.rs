@@ -15,6 +15,13 @@ const MS: i64 = 1_000_000;
 /// A line may report work that was done this much earlier, as in a batch or from another thread. So may all
 /// lines of this time after a silence report work from before it.
 const REPORT_DELAY_NS: i64 = 500 * MS;
+/// A log that comes in bursts may have been queued for this many of its usual silences: one to fill the queue,
+/// and as long to print it, on each side of a pause.
+const QUEUED_SILENCES: i64 = 4;
+/// A silence is usual if a run has this many of them, which its faults alone do not cause.
+const USUAL_SILENCES_MIN: usize = 4;
+/// The lines come in bursts if the usual silence is this many times their median distance.
+const BURST_RATIO: i64 = 8;
 /// The least time over which the paces of two replicas are compared.
 const PACE_WINDOW_NS: i64 = 1000 * MS;
 /// Two replicas that each keep this share of the usual pace do not take turns under one lock.
@@ -93,10 +100,38 @@ impl Replica<'_> {
     }
 
     /// The earliest time at which the work of a line may have been done.
-    fn begin_of(&self, line: &MatchedLine) -> Option<i64> {
-        let earlier = self.count_until(line.earliest_ns - REPORT_DELAY_NS);
+    fn begin_of(&self, line: &MatchedLine, delay_ns: i64) -> Option<i64> {
+        let earlier = self.count_until(line.earliest_ns - delay_ns);
         Some(self.work[earlier.checked_sub(1)?].earliest_ns)
     }
+}
+
+/// How much older than its line a unit of work may be. The first `calm` lines precede the first fault.
+fn report_delay_ns(lines: &[&MatchedLine], calm: usize) -> i64 {
+    let silence = |first: &MatchedLine, next: &MatchedLine| next.earliest_ns - first.latest_ns;
+    let silences = sorted_distances(lines, silence);
+    let repeated_ns = silences.iter().rev().nth(USUAL_SILENCES_MIN - 1).copied();
+    let before_fault_ns = sorted_distances(&lines[..calm], silence).pop();
+    let usual_ns = repeated_ns.max(before_fault_ns).unwrap_or(0);
+    let distances = sorted_distances(lines, |first, next| next.latest_ns - first.latest_ns);
+    match distances.get(distances.len() / 2) {
+        Some(median_ns) if usual_ns >= BURST_RATIO * median_ns => {
+            REPORT_DELAY_NS.max(QUEUED_SILENCES * usual_ns)
+        }
+        _ => REPORT_DELAY_NS,
+    }
+}
+
+/// The distances between the lines of work that one replica printed in a row.
+fn sorted_distances(
+    lines: &[&MatchedLine],
+    distance: impl Fn(&MatchedLine, &MatchedLine) -> i64,
+) -> Vec<i64> {
+    let work = Vec::from_iter(lines.iter().filter(|line| line.is_work()));
+    let pairs = work.windows(2).filter(|pair| pair[0].node == pair[1].node);
+    let mut distances = Vec::from_iter(pairs.map(|pair| distance(pair[0], pair[1])));
+    distances.sort_unstable();
+    distances
 }
 
 pub(super) fn infer(lines: &[MatchedLine], first_fault_ns: i64) -> Terms {
@@ -104,6 +139,7 @@ pub(super) fn infer(lines: &[MatchedLine], first_fault_ns: i64) -> Terms {
     lines.sort_by_key(|line| line.latest_ns);
     let calm = lines.partition_point(|line| line.latest_ns < first_fault_ns);
     let baseline = Baseline::of(&lines[..calm]);
+    let delay_ns = report_delay_ns(&lines, calm);
     let mut replicas: BTreeMap<&str, Replica<'_>> = BTreeMap::new();
     for &line in &lines {
         let replica = replicas.entry(&line.node).or_default();
@@ -122,8 +158,8 @@ pub(super) fn infer(lines: &[MatchedLine], first_fault_ns: i64) -> Terms {
         };
         let own = &replicas[node];
         let begin_ns = own
-            .begin_of(line)
-            .unwrap_or(own.work[0].earliest_ns - REPORT_DELAY_NS);
+            .begin_of(line, delay_ns)
+            .unwrap_or(own.work[0].earliest_ns - delay_ns);
         let keeps_term = match (own.deposed_ns, terms.last()) {
             _ if own.has_new_claim => false,
             (Some(deposed_ns), Some(latest)) => {
@@ -268,6 +304,21 @@ mod tests {
             assert!(!has_stale_write(&[&before, &successor, &late, &claimed]));
             assert!(!has_stale_write(&[&before, &successor, &late]));
         }
+    }
+
+    #[test]
+    fn the_backlog_of_a_queued_log_proves_nothing() {
+        // The queue is printed for a second, and then fills for a second.
+        let bursts = |node, times: Range<i64>| {
+            let starts = times.step_by(2000);
+            Vec::from_iter(starts.flat_map(|ms| work(node, ms..ms + 1000, 30)))
+        };
+        let [before, successor] = [bursts("a", -2000..3000), bursts("b", 7000..30_000)];
+        let claimed = claims(&[("a", -2010), ("b", 6990)]);
+        let backlog = bursts("a", 9100..13_000);
+        assert!(!has_stale_write(&[&before, &successor, &backlog, &claimed]));
+        let stale = bursts("a", 9100..19_000);
+        assert!(has_stale_write(&[&before, &successor, &stale, &claimed]));
     }
 
     #[test]

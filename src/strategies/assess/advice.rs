@@ -391,6 +391,10 @@ pub fn facts_of_runs(all: &Assessment, result: &EventResult) -> Vec<Fact> {
     let risks = all.risks(result);
     let runs = plural(result.runs.len() as u64, "run");
     let mut facts = Vec::new();
+    let others = BTreeSet::from_iter(risks.iter().copied().skip(1));
+    if !others.is_empty() {
+        facts.push(fact("also", describe_risks(all, &others)));
+    }
     let counts = BTreeSet::from_iter(risks.iter().map(|&risk| all.count_hits(result, risk)));
     for &hits in counts.iter().rev() {
         let mut alike = risks.clone();

@@ -18,13 +18,20 @@ pub const ASSUMED_LEASE_MS: u64 = 10_000;
 const QUOTE_CHARS: usize = 200;
 
 const FENCING: &str = "Make the store check a fencing token: schism docs fencing";
-const IDEMPOTENCE: &str = "Make the work idempotent, or record it in the same transaction that does it. If the group of \
-    --works is no name of one unit, remove the group";
+const IDEMPOTENCE: &str =
+    "Make the work idempotent, or record it in the same transaction that does it";
+const ELECTION: &str = "Check that all copies compete for the same lock, and that the group of --works never repeats \
+    for different work. If both copies print one log file, give each its own, such as $SCHISM_COPY.log";
 const CAMPAIGN: &str = "Give each request to the cluster a timeout, try its other servers, and campaign again after \
     any error or lost lease, or else exit";
 const SHORTER_LEASE: &str = "Shorten the lease, and release it in a graceful stop. `--margins` shows what a short lease survives";
 const LONGER_LEASE: &str = "Lengthen the lease, and retry a failed renewal until it ends, so that the leader outlasts \
     the cluster's own election";
+
+const SHARED_WORK: &str = "Both copies work even without a failure, so two leaders cannot be measured. If only one \
+    may work, its election is broken. To check that, give --leads a line that a copy prints once when it is elected";
+const UNNAMED_WORK: &str =
+    "Work that is done twice shows only if a group in --works names each unit, as in 'job (\\d+)'";
 
 impl Sample {
     pub fn application(&self) -> Option<ApplicationImpact> {
@@ -37,6 +44,17 @@ impl Assessment {
     pub fn lease_event(&self) -> Option<&EventResult> {
         let mut events = self.events.iter();
         events.find(|result| result.event.measures_lease && result.obstacle.is_none())
+    }
+
+    /// Whether its runs measured an application, but none of them could measure this figure.
+    fn lacks_figure(&self, figure: impl Fn(ApplicationImpact) -> Option<u64>) -> bool {
+        let mut figures = self.samples().filter_map(Sample::application).peekable();
+        figures.peek().is_some() && figures.all(|it| figure(it).is_none())
+    }
+
+    /// Whether the copies of its application work side by side anyway, and claim no lead.
+    pub fn hides_two_leaders(&self) -> bool {
+        self.lacks_figure(|figures| figures.two_leaders_ms)
     }
 
     /// The length of the first takeover, in whole seconds. `None` until its event has run.
@@ -56,6 +74,18 @@ impl Assessment {
                 .map_or(ASSUMED_LEASE_MS, |ms| ms.max(1).next_multiple_of(1000)),
         )
     }
+}
+
+/// Why a column says that nothing was measured.
+pub fn blind_spots(all: &Assessment) -> Vec<Fact> {
+    let mut facts = Vec::new();
+    if all.hides_two_leaders() {
+        facts.push(fact("warning", SHARED_WORK));
+    }
+    if all.lacks_figure(|figures| figures.done_twice) {
+        facts.push(fact("not measured", UNNAMED_WORK));
+    }
+    facts
 }
 
 /// The figures of all faults of a run together.
@@ -180,6 +210,7 @@ pub fn fixes(all: &Assessment, result: &EventResult) -> Vec<Fact> {
     if risks.contains(&Risk::TwoLeaders) || risks.contains(&Risk::DoneTwice) {
         fixes.push(match &event.fix {
             Some(fix) => fix.as_str(),
+            None if event.faults.is_empty() => ELECTION,
             None if risks.contains(&Risk::TwoLeaders) => FENCING,
             None => IDEMPOTENCE,
         });

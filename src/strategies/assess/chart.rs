@@ -13,7 +13,8 @@ const LABELS: u64 = 270;
 const BARS: u64 = 380;
 const ROW: u64 = 24;
 
-pub fn outages(all: &Assessment) -> Markup {
+/// Each event with its longest outage, in milliseconds.
+fn bars(all: &Assessment) -> Vec<(&EventResult, u64)> {
     let longest = |it: &EventResult| {
         it.runs
             .iter()
@@ -21,7 +22,38 @@ pub fn outages(all: &Assessment) -> Markup {
             .map(|it| it.ms)
             .max()
     };
-    let bars = Vec::from_iter(all.events.iter().filter_map(|it| Some((it, longest(it)?))));
+    Vec::from_iter(all.events.iter().filter_map(|it| Some((it, longest(it)?))))
+}
+
+/// On a narrow screen, each bar goes below its label.
+pub fn outages(all: &Assessment) -> Markup {
+    if all.is_legacy() {
+        return legacy_outages(all);
+    }
+    let bars = bars(all);
+    let target = all.targets.outage_ms_max;
+    let scale = bars.iter().map(|it| it.1).chain(target).fold(1, u64::max);
+    let percent = |ms: u64| ms.saturating_mul(100) / scale;
+    html! {
+        @if let Some(ms) = target { p.muted { "The line is the target of " (format_time(ms)) "." } }
+        @for (result, ms) in bars.into_iter().filter(|it| !it.0.event.faults.is_empty()) {
+            div.outage {
+                span { (result.event.title) }
+                span.track {
+                    b style={ "width: " (percent(ms)) "%; background: var(--" (wording::sign(all, result)[1]) ")" } {}
+                    @if let Some(ms) = target.filter(|_| result.event.writes != Writes::Stop) {
+                        i style={ "left: " (percent(ms)) "%" } {}
+                    }
+                }
+                span { (wording::outage(result)) }
+            }
+        }
+    }
+}
+
+/// The drawing of 0.5.0, whose numbers `verify` compares.
+fn legacy_outages(all: &Assessment) -> Markup {
+    let bars = bars(all);
     let target = all.targets.outage_ms_max;
     let scale = bars.iter().map(|it| it.1).chain(target).fold(1, u64::max);
     let width = |ms: u64| ms.saturating_mul(BARS) / scale;

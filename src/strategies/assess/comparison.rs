@@ -4,25 +4,27 @@ use report::plural;
 use report::published::document::{Block, Document, Line, Span, file_link, line, style_of};
 use report::result::Exit;
 
-use super::page::{RULES, at_risk, shown};
+use super::page::{RULES, at_risk, shown, table_of};
 use super::record::Assessment;
-use super::wording;
-use crate::strategies::sweep::text::wording::WRITTEN_BY;
+use super::{cells, method, wording};
+use crate::strategies::pages::{About, WRITTEN_BY};
 
 fn cost(all: &Assessment, event: &str) -> Line {
     let Some(result) = shown(all).find(|it| it.event.title == event) else {
         return line("not tried");
     };
-    let [sign, style] = wording::sign(all, result);
-    let [_, outage, loss, _] = wording::row(all, result);
-    vec![
-        Span::Verdict(style, format!("{sign} {outage}")),
-        Span::Below(format!("lost: {loss}")),
-    ]
+    cells::summary(all, result)
+}
+
+/// How an assessment was made.
+fn table_of_method(all: &Assessment) -> Block {
+    let mut facts = method::facts(all).split_off(1);
+    facts.push(wording::fact("not tested", wording::untested(all)));
+    table_of(facts)
 }
 
 /// The HTML page and the Markdown page of assessments, each with the name of its directory.
-pub fn pages(named: &[(String, Assessment)]) -> [String; 2] {
+pub fn pages(named: &[(String, Assessment)], about: &About) -> [String; 2] {
     let assessments = || named.iter().map(|it| &it.1);
     let mut events = Vec::new();
     for result in assessments().flat_map(shown) {
@@ -30,7 +32,9 @@ pub fn pages(named: &[(String, Assessment)]) -> [String; 2] {
             events.push(&result.event.title);
         }
     }
-    let titles = ["writes stop if".to_owned()]
+    let is_legacy = assessments().all(Assessment::is_legacy);
+    let first_title = if is_legacy { "writes stop if" } else { "if" };
+    let titles = [first_title.to_owned()]
         .into_iter()
         .chain(named.iter().map(|it| it.0.clone()));
     let rows = events.iter().map(|&event| {
@@ -45,7 +49,7 @@ pub fn pages(named: &[(String, Assessment)]) -> [String; 2] {
     ];
     for (name, all) in named {
         let risks = at_risk(all).map(|(result, title)| match wording::row(all, result) {
-            [.., change] if change.is_empty() => line(title + "."),
+            [.., change] if change.is_empty() || all.application.is_some() => line(title + "."),
             [.., change] => line(format!("{title}. Change: {change}.")),
         });
         blocks.extend([
@@ -56,11 +60,21 @@ pub fn pages(named: &[(String, Assessment)]) -> [String; 2] {
             ]),
             Block::List(risks.collect()),
         ]);
+        if !all.is_legacy() {
+            blocks.push(table_of_method(all));
+        }
+    }
+    if let Some((name, all)) = named.first().filter(|_| !is_legacy) {
+        blocks.extend([
+            Block::Section("Method".to_owned()),
+            Block::Text(line(method::METHOD)),
+        ]);
+        blocks.extend(method::commands(all, &format!("{name}/")));
     }
     let count = assessments()
         .filter(|it| it.exit() == Exit::Violation)
         .count();
-    let document = Document {
+    let mut document = Document {
         style: style_of(Exit::worst(assessments().map(Assessment::exit))),
         headline: "What failures cost",
         subject: plural(named.len() as u64, "assessment"),
@@ -72,5 +86,6 @@ pub fn pages(named: &[(String, Assessment)]) -> [String; 2] {
         footer: line(WRITTEN_BY),
         ..Document::default()
     };
+    about.add_to(&mut document);
     [document.as_html(), document.as_markdown()]
 }

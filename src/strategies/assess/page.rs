@@ -5,25 +5,26 @@ use std::path::Path;
 use report::published::document::{
     Block, Document, Fact, Span, collapsible_section, column_titles, file_link, line, style_of,
 };
+use report::regressions::{self, ImpactTrends};
 use report::result::Exit;
 
 use super::advice::{self, Difference};
 use super::record::{AdvisedChange, Assessment, ChangeSet, EventResult};
 use super::risks::fingerprint;
 use super::sample::Sample;
-use super::{chart, legacy, wording};
+use super::{cells, chart, legacy, method, timeline, wording};
 use crate::base::output;
 use crate::definitions::configuration::{Note, NoteKind};
 use crate::runner::progress::format_minutes;
+use crate::strategies::pages::{About, WRITTEN_BY, write_pages};
 use crate::strategies::summary;
-use crate::strategies::sweep::store::write_pages;
-use crate::strategies::sweep::text::wording::WRITTEN_BY;
 
 pub(super) const RULES: &str = "It is a risk if acknowledged writes are lost, two leaders accept writes, the cluster does not \
     recover, or writes do not resume while one server or zone is down.";
 
 const RULES_OF_APPLICATION: &str = "It is a risk if two copies work as leaders, work is done twice, or it does not resume. \
-    The sign ! is a warning: the event is no risk, but work stopped until the repair.";
+    The sign ! is a warning: the event is no risk, but work stopped until the repair. A blue ✓ marks an event \
+    in which the cluster was down, so that work had to stop.";
 
 const WARNING_RULE: &str = "The sign ! is a warning: the event is no risk, but it lost writes, stopped them until \
     the repair, or left a server down.";
@@ -57,7 +58,7 @@ pub(super) fn quoted_logs(all: &Assessment, result: &EventResult) -> Option<Stri
     (run.is_of_application && !run.logged.is_empty()).then(|| run.logged.join("\n"))
 }
 
-fn table_of(facts: Vec<Fact>) -> Block {
+pub(super) fn table_of(facts: Vec<Fact>) -> Block {
     let rows = facts.into_iter().map(|it| vec![line(it.0), line(it.1)]);
     Block::Table(column_titles(&["", ""]), rows.collect())
 }
@@ -192,14 +193,20 @@ fn names_for_known(all: &Assessment) -> Option<Block> {
         .then(|| collapsible_section(title, "names", vec![Block::Code(names)]))
 }
 
+/// An application's own lines take the place of a timeline.
+fn timeline_of(all: &Assessment, result: &EventResult) -> Option<Block> {
+    let is_wanted =
+        !all.is_legacy() && all.application.is_none() && !result.event.faults.is_empty();
+    let run = wording::evidence(all, result).filter(|_| is_wanted)?;
+    Some(Block::Counterexample(timeline::lines(run.impact.as_ref()?)))
+}
+
 fn blocks(all: &Assessment) -> Vec<Block> {
     let rows = shown(all).map(|result| {
-        let mut cells = wording::row_with_numbers(all, result).map(line);
-        cells[0] = vec![sign_of(all, result)];
+        let mut title = vec![sign_of(all, result)];
         let run = wording::evidence(all, result);
-        cells[0].extend(run.map(|run| link(all, &result.event.title, run)));
-        cells[0].extend(wording::details(result).into_iter().map(Span::Below));
-        cells.to_vec()
+        title.extend(run.map(|run| link(all, &result.event.title, run)));
+        cells::row(all, result, title)
     });
     let is_application = all.application.is_some();
     let mut rules = line(if is_application {
@@ -237,7 +244,9 @@ fn blocks(all: &Assessment) -> Vec<Block> {
         blocks.extend(blocks_of_set(all, set));
     }
     for (result, title) in at_risk(all) {
-        blocks.extend([Block::Section(title), table_of(facts_of_risk(all, result))]);
+        blocks.push(Block::Section(title));
+        blocks.extend(timeline_of(all, result));
+        blocks.push(table_of(facts_of_risk(all, result)));
         let evidence = wording::evidence(all, result)
             .map(|it| file_link("A run that shows it", &format!("{}/report.html", it.dir)));
         blocks.push(Block::Text(Vec::from_iter(evidence)));
@@ -259,8 +268,7 @@ fn blocks(all: &Assessment) -> Vec<Block> {
     blocks
 }
 
-/// The HTML page and the Markdown page.
-pub fn pages(all: &Assessment) -> [String; 2] {
+fn document(all: &Assessment) -> Document {
     // The pages of 0.5.0 have their warnings here too.
     let notes = Vec::from_iter(
         all.notes
@@ -280,7 +288,7 @@ pub fn pages(all: &Assessment) -> [String; 2] {
     if let [set] = &all.change_sets[..] {
         sentence += &format!(" {}", set.headline(all));
     }
-    let document = Document {
+    let mut document = Document {
         style: if has_only_warnings {
             "warn"
         } else {
@@ -306,10 +314,70 @@ pub fn pages(all: &Assessment) -> [String; 2] {
         footer: line(WRITTEN_BY),
         ..Document::default()
     };
+    if !all.is_legacy() && !document.remarks.is_empty() {
+        let remarks = table_of(std::mem::take(&mut document.remarks));
+        let section = Block::Section("Warnings and limits".to_owned());
+        document.blocks.extend([section, remarks]);
+    }
+    document
+}
+
+/// The HTML page and the Markdown page that `verify` expects beside the record.
+pub fn published_pages(all: &Assessment, about: &About) -> [String; 2] {
+    let mut document = document(all);
+    if all.is_published && !all.is_legacy() {
+        document.blocks.extend([
+            Block::Section("Method".to_owned()),
+            Block::Text(line(method::METHOD)),
+            table_of(method::facts(all)),
+        ]);
+        document.blocks.extend(method::commands(all, ""));
+    }
+    about.add_to(&mut document);
     [document.as_html(), document.as_markdown()]
 }
 
+/// The comparison with earlier assessments, once all runs have ended.
+pub(super) fn impact_trends(dir: &Path, all: &Assessment) -> ImpactTrends {
+    if all.unfinished.is_some() {
+        return ImpactTrends::default();
+    }
+    summary::impact_trends(dir, all)
+}
+
+fn add_regressions(document: &mut Document, all: &Assessment, trends: &ImpactTrends) {
+    let record = trends.latest();
+    let exit = record.worsen(all.exit());
+    if all.exit() == Exit::Passed && record.marked().next().is_some() {
+        document.headline = "no new risk, but a regression";
+        document.style = if exit == Exit::Passed {
+            "warn"
+        } else {
+            style_of(exit)
+        };
+    } else if exit != all.exit() {
+        document.headline = if exit == Exit::Violation {
+            "REGRESSION"
+        } else {
+            "inconclusive"
+        };
+        document.style = style_of(exit);
+    }
+    let findings = record.findings();
+    let text = String::from_iter(findings.iter().map(|finding| format!("{finding}\n")));
+    // The table of events and its rules stay first.
+    document
+        .blocks
+        .insert(2, Block::Figure(regressions::page::findings(trends), text));
+    let plots = regressions::page::plots(trends, "../");
+    document
+        .appendix
+        .insert(0, Block::Figure(plots, String::new()));
+}
+
 pub fn write_reports(dir: &Path, all: &Assessment) {
-    write_pages(dir, pages(all)).unwrap_or_else(output::warning);
+    let mut document = document(all);
+    add_regressions(&mut document, all, &impact_trends(dir, all));
+    write_pages(dir, [document.as_html(), document.as_markdown()]).unwrap_or_else(output::warning);
     summary::update(dir, all);
 }

@@ -54,7 +54,9 @@ impl Progress<'_> {
         let elapsed = format_minutes(self.elapsed.as_millis() as u64);
         let left = format_minutes(self.time_left().as_secs().next_multiple_of(10) * 1000);
         match self.stage {
-            Stage::Events if names == ["start"] => format!("{elapsed} · starting the cluster"),
+            Stage::Events if names == ["start"] => {
+                format!("{elapsed} · starting, and waiting for the first writes")
+            }
             Stage::Events => {
                 format!("{elapsed} · about {left} until the table · running {running}")
             }

@@ -38,6 +38,9 @@ pub struct Assessment {
     pub is_published: bool,
     pub started: DateTime<Utc>,
     pub spent_ms: u64,
+    /// The processors, memory and operating system of the controller.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub host: String,
     pub unfinished: Option<String>,
     pub targets: Targets,
     pub known: Vec<Known>,

@@ -281,6 +281,15 @@ impl Assessment {
         !self.risks(result).is_empty() && self.known_entry(result).is_none()
     }
 
+    /// A missed target and the risks of the user's own service are no secret of a server's maintainers.
+    pub fn may_show_bug_of_server(&self, result: &EventResult) -> bool {
+        let is_of_server = |risk: Risk| match self.application {
+            Some(_) => risk == Risk::Violation,
+            None => risk != Risk::LongOutage,
+        };
+        self.has_new_risk(result) && self.risks(result).into_iter().any(is_of_server)
+    }
+
     /// The reason of a failed start that no change has explained. The copy may be at fault, so it is no risk.
     pub fn unexplained_start(&self) -> Option<&String> {
         let first = &self.events[0];

@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
+use report::regressions;
 use report::result::{Exit, Outcome};
 use report::results::short_id;
 
@@ -90,6 +91,9 @@ impl Summarized for Assessment {
         }
         let dir = store::create(results, &merged)?;
         for (number, (from, mut shard)) in (1..).zip(found) {
+            if regressions::Record::is_failing_enabled(&from) {
+                regressions::Record::enable_failing(&dir)?;
+            }
             let of_events = shard.events.iter_mut().flat_map(|it| {
                 it.runs
                     .iter_mut()

@@ -147,6 +147,13 @@ pub fn print(dir: &Path, all: &Assessment) {
     for set in &all.change_sets {
         text += &change_set(all, set);
     }
+    let regressions = page::impact_trends(dir, all).latest();
+    for finding in regressions.findings() {
+        text += &format!("\n{finding}\n");
+    }
+    for warning in &regressions.warnings {
+        text += &format!("warning: {warning}\n");
+    }
     let facts = [wording::margins(all), page::remarks(all)].concat();
     text += &format!("\n{}", labelled_lines(&facts));
     if all.notes.iter().any(|note| !page::is_remark(note)) {

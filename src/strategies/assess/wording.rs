@@ -16,7 +16,7 @@ use crate::definitions::configuration::{NoteKind, Risk};
 use crate::definitions::events::{Each, Writes};
 
 /// The sign of an event that meets the targets, but has a cost that its team must know.
-const WARNING: &str = "!";
+pub const WARNING: &str = "!";
 
 /// The titles of the table.
 pub fn columns(all: &Assessment) -> [&'static str; 4] {
@@ -71,7 +71,7 @@ pub fn count_warnings(all: &Assessment) -> usize {
     }
     let events = all.events.iter().filter(|it| sign(all, it)[0] == WARNING);
     let notes = all.notes.iter().filter(|it| it.kind == NoteKind::Warning);
-    events.count() + notes.count()
+    events.count() + notes.count() + usize::from(all.hides_two_leaders())
 }
 
 /// The sign of an event, and its CSS class.
@@ -232,9 +232,13 @@ pub fn is_shown(all: &Assessment, result: &EventResult) -> bool {
     }
 }
 
-/// `If the leader crashes, acknowledged writes are lost`.
+/// `If the leader crashes, acknowledged writes are lost`. It names only the event's worst risk.
 pub fn title_of_risk(all: &Assessment, result: &EventResult) -> String {
-    let risks = describe_risks(all, &all.risks(result));
+    let mut risks = all.risks(result);
+    if !all.is_legacy() {
+        risks = risks.into_iter().take(1).collect();
+    }
+    let risks = describe_risks(all, &risks);
     if result.event.faults.is_empty() && !all.is_legacy() {
         return format!("Without any failure, {risks}");
     }
@@ -312,6 +316,7 @@ pub fn margins(all: &Assessment) -> Vec<Fact> {
 /// What qualifies the table: events without a verdict, and violations that are no risk.
 pub fn remarks(all: &Assessment) -> Vec<Fact> {
     let mut facts = Vec::from_iter(all.unfinished.iter().map(|it| fact("unfinished", it)));
+    facts.extend(super::application::blind_spots(all));
     for result in all.events.iter().filter(|it| !it.is_elsewhere) {
         let runs = || result.runs.iter();
         let documented = runs()
@@ -345,29 +350,31 @@ pub fn remarks(all: &Assessment) -> Vec<Fact> {
     let busy = impacts.iter().filter(|it| it.busy_host).count();
     if busy > 0 {
         let runs = plural(impacts.len() as u64, "run");
-        facts.push(fact("busy host", format!("{busy} of {runs} had to wait for this host, which may lengthen outages; `--jobs 1` loads it least")));
+        facts.push(fact("busy host", format!("{busy} of {runs} had to wait for this host, which may lengthen outages; --jobs 1 loads it least")));
     }
-    if all.exit() == Exit::Passed && all.application.is_some() {
-        facts.push(fact(
-            "not tested",
-            "load, failures of the service's other stores, and work that its log does not show",
-        ));
-    } else if all.exit() == Exit::Passed {
-        let has_data = all
-            .options
-            .iter()
-            .any(|option| option.starts_with("--data"));
-        let data = if has_data {
-            ""
-        } else {
-            "large data (`--data`), "
-        };
-        let untested = format!(
-            "load, limits on memory, {data}and your own clients. One without a deadline or keepalive waits for a lost server until it returns"
-        );
-        facts.push(fact("not tested", untested));
+    if all.exit() == Exit::Passed || all.is_published && !all.is_legacy() {
+        facts.push(fact("not tested", untested(all)));
     }
     facts
+}
+
+pub fn untested(all: &Assessment) -> String {
+    if all.application.is_some() {
+        return "load, failures of the service's other stores, and work that its log does not show"
+            .to_owned();
+    }
+    let has_data = all
+        .options
+        .iter()
+        .any(|option| option.starts_with("--data"));
+    let data = if has_data {
+        ""
+    } else {
+        "large data (--data), "
+    };
+    format!(
+        "load, limits on memory, {data}and your own clients. One without a deadline or keepalive waits for a lost server until it returns"
+    )
 }
 
 /// `etcd 3.4.23, 3 servers`, or `invoicer.py, 2 copies on etcd 3.4.23`.

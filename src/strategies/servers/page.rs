@@ -16,9 +16,8 @@ use super::record::{Activity, Kind, ServerSweep};
 use super::status::{Finding, Status};
 use crate::base::output;
 use crate::runner::progress::{display_path, format_minutes};
+use crate::strategies::pages::{WRITTEN_BY, write_pages};
 use crate::strategies::summary;
-use crate::strategies::sweep::store::write_pages;
-use crate::strategies::sweep::text::wording::WRITTEN_BY;
 
 const COLUMNS: [&str; 6] = [
     "activity",

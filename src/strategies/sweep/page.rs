@@ -13,6 +13,7 @@ use super::table::{Entry, LEGEND, Table, WIDTH};
 use super::text::runs::{Runs, replay_command};
 use super::text::wording;
 use crate::runner::progress::display_path;
+use crate::strategies::pages::WRITTEN_BY;
 
 /// The most rows and keys of a finding's timeline as text.
 pub(super) struct Excerpt {
@@ -36,7 +37,7 @@ pub(super) fn document(sweep: &Sweep, runs: Runs<'_>) -> Document {
             file_link("sweep.json", "sweep.json"),
             Span::Text("lists every run, and".to_owned()),
             Span::Code("schism verify".to_owned()),
-            Span::Text(format!("checks them again. {}", wording::WRITTEN_BY)),
+            Span::Text(format!("checks them again. {WRITTEN_BY}")),
         ],
         ..conclusion(sweep)
     }

@@ -12,18 +12,17 @@ use std::io;
 use std::path::Path;
 
 use anyhow::ensure;
-use report::results::{is_suite, write_whole};
+use report::results::is_suite;
 
 use super::columns::COLUMNS;
 use super::page;
 use super::record::{SCHEMA, Sweep};
 use super::text::runs::Runs;
 use crate::runner::store::{self, Head, Record};
+use crate::strategies::pages::write_pages;
 use crate::strategies::summary;
 
 pub const SWEEP: &str = "sweep.json";
-/// The HTML page and the Markdown page.
-pub const PAGES: [&str; 2] = ["index.html", "summary.md"];
 
 impl Record for Sweep {
     const COMMAND: &str = "sweep";
@@ -84,17 +83,10 @@ pub fn write_reports(dir: &Path, sweep: &Sweep) -> io::Result<()> {
     write_pages(dir, pages(sweep, Runs::Beside(dir)))
 }
 
-/// The content of the [`PAGES`].
+/// The HTML page and the Markdown page.
 pub fn pages(sweep: &Sweep, runs: Runs<'_>) -> [String; 2] {
     let document = page::document(sweep, runs);
     [document.as_html(), document.as_markdown()]
-}
-
-pub fn write_pages(dir: &Path, pages: [String; 2]) -> io::Result<()> {
-    let mut pages = PAGES.iter().zip(pages);
-    pages
-        .try_for_each(|(name, page)| write_whole(&dir.join(name), page.as_bytes()))
-        .map_err(io::Error::other)
 }
 
 #[cfg(test)]

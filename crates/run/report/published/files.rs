@@ -100,6 +100,51 @@ impl Report {
     }
 }
 
+/// Copies the files below `staged` into `report`, lists their digests, and removes what remains of an
+/// earlier report. If that would replace a file that schism did not write, or that was edited, returns
+/// its path and writes nothing.
+///
+/// # Errors
+/// If a file cannot be read, written or removed.
+#[doc(hidden)]
+pub fn replace_files(report: &Path, staged: &Path) -> Result<Option<PathBuf>, Error> {
+    let mut names = Vec::new();
+    collect_files(staged, "", &mut names)?;
+    let mut own = unmodified_generated_files(report);
+    own.remove(ABOUT);
+    let written = Vec::from_iter(names.iter().filter(|name| *name != ABOUT));
+    let foreign = written
+        .iter()
+        .map(|name| name.as_str())
+        .chain([SUMS])
+        .filter(|name| !own.contains(*name))
+        .map(|name| report.join(name))
+        .find(|path| path.symlink_metadata().is_ok());
+    if foreign.is_some() {
+        return Ok(foreign);
+    }
+    for name in &written {
+        let [source, path] = [staged, report].map(|dir| dir.join(name));
+        let parent = path.parent().unwrap_or(report);
+        fs::create_dir_all(parent).map_err(Error::io_at(parent))?;
+        write_whole(&path, &fs::read(&source).map_err(Error::io_at(&source))?)?;
+    }
+    // Only files that are found without following a link are below the report.
+    let mut present = Vec::new();
+    collect_files(report, "", &mut present)?;
+    for stale in present
+        .iter()
+        .filter(|name| own.contains(*name) && !names.contains(name))
+    {
+        let path = report.join(stale);
+        fs::remove_file(&path).map_err(Error::io_at(&path))?;
+        // A directory stays if it has another file.
+        let parents = path.ancestors().skip(1).take_while(|dir| *dir != report);
+        parents.for_each(|dir| drop(fs::remove_dir(dir)));
+    }
+    write_sums_of(report, names).map(|()| None)
+}
+
 /// Removes the previously published runs that are not in `runs`.
 ///
 /// # Errors

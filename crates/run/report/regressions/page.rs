@@ -16,7 +16,7 @@ const BOTTOM: f64 = 100.0;
 const SERIES_MAX: usize = 60;
 
 /// The regressions, each with what changed, and what could not be compared.
-pub(crate) fn findings(trends: &ImpactTrends) -> Markup {
+pub fn findings(trends: &ImpactTrends) -> Markup {
     let findings = trends.all_findings();
     let warnings = trends.latest().warnings;
     html! {
@@ -63,7 +63,7 @@ pub(crate) fn medians(night: &Night) -> Markup {
 }
 
 /// The plots, those with a mark first. `up` is the path from the page to the suite's directory.
-pub(crate) fn plots(trends: &ImpactTrends, up: &str) -> Markup {
+pub fn plots(trends: &ImpactTrends, up: &str) -> Markup {
     let mut all = Vec::from_iter(trends.series.iter().map(|it| (it, trends.plotted(it))));
     all.retain(|it| !it.1.is_empty());
     all.sort_by_cached_key(|(series, figures)| {

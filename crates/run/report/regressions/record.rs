@@ -105,6 +105,12 @@ impl Record {
         record.write(dir)
     }
 
+    /// Whether the suite run in `dir` fails on a regression.
+    #[doc(hidden)]
+    pub fn is_failing_enabled(dir: &Path) -> bool {
+        Record::read(dir).is_ok_and(|record| record.fail_on_regression)
+    }
+
     /// The exit code that the suite run in `dir` had.
     pub fn stored_exit(dir: &Path, night: &Night) -> Exit {
         Record::read(dir).map_or_else(
@@ -115,6 +121,12 @@ impl Record {
 
     /// The exit code of the suite run, given its regressions.
     pub fn exit(&self, night: &Night) -> Exit {
+        self.worsen(night.exit())
+    }
+
+    /// The exit code of a command that would have `exit` without its regressions.
+    #[doc(hidden)]
+    pub fn worsen(&self, exit: Exit) -> Exit {
         let exits = self
             .failures()
             .into_iter()
@@ -122,10 +134,12 @@ impl Record {
                 true => Exit::Inconclusive,
                 false => Exit::Violation,
             });
-        Exit::worst(exits.chain([night.exit()]))
+        Exit::worst(exits.chain([exit]))
     }
 
-    pub(crate) fn marked(&self) -> impl Iterator<Item = &Regression> {
+    /// The regressions, except those that only a busy host showed.
+    #[doc(hidden)]
+    pub fn marked(&self) -> impl Iterator<Item = &Regression> {
         self.regressions.iter().filter(|it| !it.busy_host)
     }
 

@@ -4,8 +4,9 @@ use report::link_to;
 use report::published::document::{Block, Document, Line, Span, column_titles, line};
 
 use crate::runner::progress::format_minutes;
+use crate::strategies::pages::WRITTEN_BY;
 use crate::strategies::sweep::record::{Status, Sweep};
-use crate::strategies::sweep::text::wording::{self, WRITTEN_BY, count};
+use crate::strategies::sweep::text::wording::{self, count};
 
 const TITLE: &str = "Census of lock libraries";
 const METHOD: &str = "Each sweep tries one fault at a time at the requests and replies of a library. \

@@ -11,9 +11,6 @@ use crate::strategies::sweep::findings::{Control, Finding};
 use crate::strategies::sweep::record::{Case, Status, Sweep};
 use crate::strategies::sweep::table::describe_case;
 
-/// Ends every page, so that `schism verify` knows whether to expect its own wording.
-pub const WRITTEN_BY: &str = concat!("Written by schism ", env!("CARGO_PKG_VERSION"), ".");
-
 /// This many undecided cases are listed with their reasons.
 const UNDECIDED_SHOWN: usize = 5;
 

@@ -1,0 +1,113 @@
+//! The cells of an assessment's tables on its pages. A coloured one shows the reason for its colour.
+
+use report::published::document::{Line, Span, line};
+
+use super::record::{Assessment, EventResult};
+use super::wording;
+use crate::definitions::configuration::Risk;
+
+/// The index of the column of [`wording::columns`] whose figure is the risk.
+fn column_of(all: &Assessment, risk: Risk) -> Option<usize> {
+    match risk {
+        Risk::NoService | Risk::LongOutage => Some(1),
+        Risk::LostWrites if all.application.is_none() => Some(2),
+        Risk::TwoLeaders if all.application.is_some() => Some(2),
+        Risk::DoneTwice => Some(3),
+        _ => None,
+    }
+}
+
+fn short_name(risk: Risk) -> &'static str {
+    match risk {
+        Risk::LostWrites => "lost writes",
+        Risk::TwoLeaders => "two leaders",
+        Risk::DoneTwice => "work done twice",
+        Risk::NoRecovery => "no recovery",
+        Risk::NoService => "down until the repair",
+        Risk::LongOutage => "over the target",
+        Risk::NoStart => "no start",
+        Risk::Violation => "a violation",
+    }
+}
+
+/// The columns of the figures for which the event has a warning.
+fn columns_with_warning(all: &Assessment, result: &EventResult) -> Vec<usize> {
+    let mut impacts = result.runs.iter().flat_map(|run| &run.impact);
+    let has_loss = all.application.is_none() && impacts.any(|impact| impact.lost_writes > Some(0));
+    let columns = [(1, wording::awaited_repair(result)), (2, has_loss)].into_iter();
+    columns.filter(|it| it.1).map(|it| it.0).collect()
+}
+
+/// The event's row, whose figures are coloured where they explain its sign. `title` is the first cell.
+pub fn row(all: &Assessment, result: &EventResult, mut title: Line) -> Vec<Line> {
+    let texts = wording::row_with_numbers(all, result);
+    let mut cells = texts.clone().map(line);
+    let [sign, style] = wording::sign(all, result);
+    let mut coloured = Vec::new();
+    if sign == wording::WARNING {
+        coloured = columns_with_warning(all, result);
+    }
+    // The record of 0.5.0 keeps the page that `verify` compares.
+    for risk in all.risks(result).into_iter().filter(|_| !all.is_legacy()) {
+        match column_of(all, risk) {
+            Some(column) => coloured.push(column),
+            None => title.push(Span::Verdict(style, short_name(risk).to_owned())),
+        }
+    }
+    for column in coloured {
+        cells[column] = vec![Span::Verdict(style, texts[column].clone())];
+    }
+    title.extend(wording::details(result).into_iter().map(Span::Below));
+    cells[0] = title;
+    cells.to_vec()
+}
+
+/// The event in one cell: the reason for its sign, and below it the other figures.
+pub fn summary(all: &Assessment, result: &EventResult) -> Line {
+    let [sign, style] = wording::sign(all, result);
+    let [_, outage, loss, done_twice] = wording::row(all, result);
+    if all.is_legacy() {
+        return vec![
+            Span::Verdict(style, format!("{sign} {outage}")),
+            Span::Below(format!("lost: {loss}")),
+        ];
+    }
+    let stop = match outage.as_str() {
+        "no" => "no outage".to_owned(),
+        "until repair" => short_name(Risk::NoService).to_owned(),
+        "never resume" => "down for good".to_owned(),
+        _ => format!("down {outage}"),
+    };
+    let mut figures = vec![(1, stop)];
+    if all.application.is_some() {
+        figures.push((2, format!("two leaders: {loss}")));
+        figures.push((3, format!("done twice: {done_twice}")));
+    } else {
+        figures.push((2, format!("lost: {loss}")));
+    }
+    let risks = all.risks(result);
+    let mut reasons = Vec::new();
+    let mut columns = Vec::new();
+    for &risk in &risks {
+        match column_of(all, risk) {
+            Some(column) => columns.push(column),
+            None => reasons.push(short_name(risk).to_owned()),
+        }
+    }
+    if sign == wording::WARNING {
+        columns = columns_with_warning(all, result);
+        reasons.extend(columns.is_empty().then(|| "a server stays down".to_owned()));
+    } else if sign == "?" {
+        reasons.push("undecided".to_owned());
+    } else if risks.is_empty() {
+        columns.push(1);
+    }
+    let coloured = figures.extract_if(.., |figure| columns.contains(&figure.0));
+    reasons.splice(..0, coloured.map(|figure| figure.1));
+    let mut cell = vec![Span::Verdict(
+        style,
+        format!("{sign} {}", reasons.join(", ")),
+    )];
+    cell.extend(figures.into_iter().map(|figure| Span::Below(figure.1)));
+    cell
+}

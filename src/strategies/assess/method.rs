@@ -1,0 +1,82 @@
+//! How a published assessment was made, and how its readers can check it.
+
+use report::plural;
+use report::published::EVIDENCE;
+use report::published::document::{Block, Fact, line};
+
+use super::record::Assessment;
+use super::wording::{self, fact};
+use crate::runner::progress::format_minutes;
+
+pub const METHOD: &str = "Each event ran on a fresh, isolated cluster on one host, while clients wrote to it. \
+    The figures come from the clients' history, and a range covers all runs of the event. An event that shows \
+    a risk, or whose result can vary, runs several times.";
+
+/// The date, the runs and the host.
+pub fn facts(all: &Assessment) -> Vec<Fact> {
+    let counts = || {
+        let events = all.events[1..].iter().map(|result| result.runs.len());
+        events.filter(|&runs| runs > 0)
+    };
+    let [fewest, most] = [counts().min(), counts().max()].map(Option::unwrap_or_default);
+    let each = if fewest == most {
+        most.to_string()
+    } else {
+        format!("{fewest} to {most}")
+    };
+    let runs = all.samples().count();
+    let impacts = all.samples().filter_map(|run| run.impact.as_ref());
+    let busy = impacts.filter(|impact| impact.busy_host).count();
+    let date = all.started.format("%Y-%m-%d");
+    let host = if all.host.is_empty() {
+        "not recorded"
+    } else {
+        &all.host
+    };
+    vec![
+        fact("tested", wording::subject(all)),
+        fact(
+            "date",
+            format!("{date}, in {}", format_minutes(all.spent_ms)),
+        ),
+        fact(
+            "runs",
+            format!("{runs} in all; {each} for each event, without changes"),
+        ),
+        fact(
+            "host",
+            format!(
+                "{host}. It was busy in {}, which may lengthen outages",
+                plural(busy as u64, "run")
+            ),
+        ),
+    ]
+}
+
+/// The commands for a reader in the report's directory. `dir` leads from there to an assessment.
+pub fn commands(all: &Assessment, dir: &str) -> Vec<Block> {
+    let mut blocks = vec![
+        Block::Text(line(
+            "In the directory of this page, this measures every figure again from the stored histories:",
+        )),
+        Block::Code("schism verify .".to_owned()),
+    ];
+    let risky = all
+        .events
+        .iter()
+        .filter(|result| !all.risks(result).is_empty());
+    let run = risky
+        .chain(all.events.last())
+        .find_map(|result| wording::evidence(all, result));
+    // A service's program is not in the report.
+    if let Some(run) = run.filter(|_| all.application.is_none()) {
+        let run = &run.dir;
+        blocks.extend([
+            Block::Text(line("This runs one event again, on your host and with your version of the server:")),
+            Block::Code(format!(
+                "mkdir -p unpacked && tar -xf {dir}{EVIDENCE} -C unpacked && schism run unpacked/{run}/plan.toml"
+            )),
+        ]);
+    }
+    blocks
+}

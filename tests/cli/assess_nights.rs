@@ -1,0 +1,110 @@
+//! Assessments over time, and in published reports.
+
+use std::fs;
+use std::path::Path;
+
+use serde_json::{Value, json};
+
+use crate::assertions::{assert_contains, assert_exit_and_output};
+use crate::files::{read, write};
+
+const ASSESS: &str = "assess conclave --event leader-crash --no-remedies";
+const LATEST: &str = "results/assess-conclave/latest";
+
+/// Gives each run of the record's event these figures, as measured on an idle host.
+fn with_failover(mut record: Value, ms: u64) -> Value {
+    for run in record["events"][1]["runs"].as_array_mut().unwrap() {
+        run["impact"]["new_leader_ms"] = json!(ms);
+        run["impact"]["busy_host"] = json!(false);
+    }
+    record
+}
+
+/// Makes the latest assessment follow three whose failover took a second, with another round trip.
+fn add_earlier_nights(dir: &Path, latest_ms: u64) {
+    let text = read(dir.join(LATEST).join("assessment.json"));
+    let record: Value = serde_json::from_str(&text).unwrap();
+    for day in 1..=3 {
+        let mut earlier = with_failover(record.clone(), 1000);
+        earlier["started"] = json!(format!("2020-01-0{day}T00:00:00Z"));
+        earlier["options"] = json!(["conclave", "--rtt 1ms"]);
+        let name = format!("results/assess-conclave/assessment-2020010{day}T000000Z-0000000{day}");
+        fs::create_dir_all(dir.join(&name)).unwrap();
+        write(dir.join(name), "assessment.json", earlier.to_string());
+    }
+    let latest = with_failover(record, latest_ms).to_string();
+    write(dir.join(LATEST), "assessment.json", latest);
+}
+
+#[test]
+fn a_slower_failover_is_marked_and_fails_on_request() {
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    assert_exit_and_output(dir, ASSESS, 0, "");
+    let again = format!("{ASSESS} --resume");
+    let failing = format!("{again} --fail-on-regression");
+
+    add_earlier_nights(dir, 1200);
+    let out = assert_exit_and_output(dir, &again, 0, "");
+    assert!(!out.stdout.contains("regression"), "{}", out.stdout);
+
+    add_earlier_nights(dir, 4000);
+    let out = assert_exit_and_output(dir, &again, 0, "leader-crash: regression");
+    assert_contains(
+        &out.stdout,
+        &["new leader: 1.0 s → 4.0 s", "changed: options", "--rtt 1ms"],
+    );
+    let page = read(dir.join(LATEST).join("index.html"));
+    assert_contains(&page, &["but a regression", "Impact over time"]);
+    assert_exit_and_output(dir, "trends results/assess-conclave", 0, "^ regression");
+
+    assert_exit_and_output(dir, &failing, 1, "leader-crash: regression");
+    assert_contains(&read(dir.join(LATEST).join("junit.xml")), &["<failure"]);
+    assert_exit_and_output(
+        dir,
+        &format!("merge {LATEST}"),
+        1,
+        "leader-crash: regression",
+    );
+}
+
+#[test]
+fn a_published_assessment_has_its_authors_text_and_keeps_foreign_files() {
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    assert_exit_and_output(dir, ASSESS, 0, "");
+    let site = dir.join("site");
+    fs::create_dir(&site).unwrap();
+    let publish = format!("publish {LATEST} --out site");
+    write(&site, "about.toml", "titel = 'x'");
+    assert_exit_and_output(dir, &publish, 2, "about.toml");
+
+    write(
+        &site,
+        "about.toml",
+        "title = 'Ours <b>'\nauthor = 'The team'",
+    );
+    assert_exit_and_output(dir, &publish, 0, "");
+    let expected = [
+        "Ours &lt;b&gt;",
+        "By The team",
+        "Method",
+        "not tested",
+        "schism verify .",
+    ];
+    assert_contains(&read(site.join("index.html")), &expected);
+    assert_exit_and_output(&site, "verify .", 0, "");
+
+    write(&site, "about.toml", "summary = ['Second thoughts.']");
+    write(&site, "notes.txt", "mine");
+    assert_exit_and_output(dir, "publish site --out site", 0, "");
+    assert_contains(&read(site.join("summary.md")), &["Second thoughts."]);
+    assert_exit_and_output(&site, "verify .", 0, "");
+
+    write(&site, "index.html", "edited");
+    assert_exit_and_output(dir, &publish, 2, "schism did not write this file");
+    assert_eq!(
+        read(site.join("index.html")) + &read(site.join("notes.txt")),
+        "editedmine"
+    );
+}
