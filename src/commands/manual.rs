@@ -149,6 +149,9 @@ pub static PAGES: &[Page] = pages! {
         "add-a-workload": "how to add a workload to schism",
         "add-a-backend": "how to add a backend to schism",
         "scheduler": "how a search shares its time among cells",
+        "testing": "the long checks, the benchmarks and the stored corpus",
+        "ground-truth": "how schism's own verdicts are tested",
+        "releases": "how to make a release",
     }
 };
 

@@ -175,7 +175,7 @@ fn strategy_work(words: &[String], shards: usize) -> Result<Work, Exit> {
     let mut name = match Configuration::read(&Vec::from_iter(paths.map(Into::into))) {
         Ok(Some(files)) if command == "assess" => {
             let product = systems::find(files.product()).expect("a product is a built-in system");
-            software.add(&product, &product.defaults(), files.product());
+            software.add(&product, product.defaults(), files.product());
             files.product().to_owned()
         }
         _ => {

@@ -2,6 +2,7 @@
 
 mod application;
 mod services;
+mod topology;
 mod victims;
 
 use std::time::Duration;
@@ -11,7 +12,7 @@ use systems::System;
 use toml::{Table, Value};
 
 pub use self::application::{cluster_target, replicas};
-pub use self::services::SupportingService;
+pub use self::topology::{SupportingService, Topology, server_names};
 use self::victims::Victim;
 use super::functions::missing_required_functions;
 use super::services::STATUS;
@@ -91,27 +92,6 @@ pub enum InTurn {
     Link,
 }
 
-/// What events are repeated for, besides a system's roles.
-#[derive(Default)]
-pub struct Topology {
-    /// What the user calls `n1`, `n2` and so on.
-    pub members: Vec<String>,
-    /// For each member, the index of the first one with the same settings; empty if that is not known.
-    pub kinds: Vec<usize>,
-    /// The nodes of each zone.
-    pub zones: Vec<(String, Vec<String>)>,
-    /// Whether one event stands for all servers, or zones, with the same settings.
-    pub shares_events: bool,
-    /// `SYSTEM@VERSION`.
-    pub upgrade: Option<String>,
-    /// A supporting service that runs on the servers' hosts.
-    pub colocated: Option<SupportingService>,
-    /// How long a server may take to receive all data.
-    pub transfer_ns: u64,
-    /// What an application's user calls the cluster.
-    pub cluster: String,
-}
-
 /// The interval of probes or polls in a cluster whose failover takes several seconds. It needs less precision,
 /// and they would otherwise cost more CPU time than the servers. `None` for a faster cluster.
 pub fn slow_interval(election_ns: Option<u64>, interval: Duration) -> Option<Duration> {
@@ -120,10 +100,6 @@ pub fn slow_interval(election_ns: Option<u64>, interval: Duration) -> Option<Dur
         SLOW_ELECTION_NS.. => Some(interval),
         _ => None,
     }
-}
-
-pub fn server_names(count: usize) -> Vec<String> {
-    (1..=count).map(|number| format!("n{number}")).collect()
 }
 
 pub fn events(system: &System, topology: &Topology) -> Vec<Event> {

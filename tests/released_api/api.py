@@ -2,7 +2,7 @@
 """Writes uses.rs, which uses the public API of every library crate, and only has to compile.
 
 Usage: api.py RELEASE DIRECTORY, where the directory holds rustdoc's JSON for that release.
-CONTRIBUTING.md has the commands. Items that cannot be used from outside are listed on stderr.
+docs/internals/releases.md has the commands. Items that cannot be used from outside are listed on stderr.
 """
 import json
 import re
@@ -300,7 +300,7 @@ class Crate:
 def main() -> None:
     release, files = sys.argv[1], sorted(Path(sys.argv[2]).glob("*.json"))
     if not files:
-        sys.exit(f"{sys.argv[2]} has no JSON files of rustdoc; see CONTRIBUTING.md")
+        sys.exit(f"{sys.argv[2]} has no JSON files of rustdoc; see docs/internals/releases.md")
     public: dict[tuple[str, ...], str] = {}
     listed = Path(__file__).with_name("main.rs").read_text().partition("const UNRELEASED")[2].partition("];")[0]
     everything = [Crate(file, public, {file.stem for file in files}) for file in files]

@@ -1,4 +1,4 @@
-//! Guards the Rust API of the latest release. See "Releases" in CONTRIBUTING.md.
+//! Guards the Rust API of the latest release. See `docs/internals/releases.md`.
 
 #[rustfmt::skip]
 mod uses;

@@ -1,4 +1,4 @@
-//! Tests the path from suite to exit code against ground truth. See `CONTRIBUTING.md` for usage.
+//! Tests the path from suite to exit code against ground truth. See `docs/internals/ground-truth.md` for usage.
 //!
 //! `generate` turns a seed into a suite, `execute` runs it through the schism binary and collects
 //! the records, `oracle` judges the verdict, and `summary` reports on the campaign.

@@ -36,7 +36,7 @@ pub struct GroundTruth {
     pub timeline: Timeline,
 }
 
-/// The kinds of finding; `CONTRIBUTING.md` describes each.
+/// The kinds of finding; `docs/internals/ground-truth.md` describes each.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum FindingKind {
     MissedStaleWrite,

@@ -4,7 +4,7 @@
 A night is three parallel runs of `kill:leader`. The unchanged nights form one series, and are counted
 after the first five. Each slow night follows copies of five consecutive nights of that series, so the
 defaults need 105 runs. Exits 1 if under 90 % of the slow nights or over 5 % of the unchanged ones are
-marked, and 3 if the host was too busy to tell.
+marked, and 3 if the host was too busy to tell. With --assess, a night is an assessment of three events instead.
 """
 
 import argparse
@@ -28,6 +28,7 @@ probe = {probe}
 time-limit = "11s"
 faults = [{{ fault = "kill", target = "leader", at = "1s", for = "8s" }}]
 """
+EVENTS = "leader-crash,leader-pause,leader-isolation"
 
 
 @dataclass
@@ -40,13 +41,15 @@ class Night:
 def run_night(options: argparse.Namespace, suite: Path, results: Path, timeout: str) -> Night:
     """Runs and prints one night with this election timeout."""
     command = [options.schism, "run", str(suite), "--repeat=3", f"--jobs={options.jobs}", f"--results={results}"]
+    if options.assess:
+        command = [options.schism, "assess", "etcd", f"--event={EVENTS}", "--no-remedies", f"--results={results}", f"--jobs={options.jobs}"]
     command.append(f"--system-param=election-timeout={timeout}")
     done = subprocess.run(command, capture_output=True, text=True, check=False)
     if done.returncode not in (0, 1, 3):
         sys.exit(f"schism exited with {done.returncode}:\n{done.stdout}{done.stderr}")
-    directory = (results / "failover/latest").resolve()
+    directory = next(results.glob("*/latest")).resolve()
     summary = json.loads((directory / "summary.json").read_text())
-    impacts = summary["cells"][0].get("impact")
+    impacts = summary["cells"][-1].get("impact")
     if not impacts:
         sys.exit(f"no impact was measured; see {directory}")
     impact = impacts[0]
@@ -65,6 +68,7 @@ def main() -> int:
     parser.add_argument("--unchanged", type=int, default=20)
     parser.add_argument("--slow", type=int, default=10)
     parser.add_argument("--probe", action="store_true", help="measure outages with probe writes")
+    parser.add_argument("--assess", action="store_true", help="run assessments instead of a suite")
     parser.add_argument("--jobs", type=int, default=3)
     parser.add_argument("--schism", default="target/release/schism")
     parser.add_argument("--results", type=Path, default=Path("target/regressions"))
@@ -79,7 +83,7 @@ def main() -> int:
         results = work / f"slow-{number + 1}"
         first = number * options.unchanged // options.slow
         for night in series[first : first + options.normal]:
-            copy = results / "failover" / night.directory.name
+            copy = results / night.directory.parent.name / night.directory.name
             shutil.copytree(night.directory, copy, ignore=shutil.ignore_patterns("nodes", "regressions.json"))
         slow.append(run_night(options, suite, results, "3s"))
     found = sum(night.is_marked for night in slow)

@@ -4,8 +4,8 @@ use systems::System;
 use systems::roles::SERVERS;
 use toml::Value;
 
-use super::services::SupportingService;
-use super::{Each, Event, Topology, Writes, fill_in, server_names};
+use super::topology::{SupportingService, Topology, server_names};
+use super::{Each, Event, Writes, fill_in};
 
 /// The nodes of the application's replicas.
 pub fn replicas(system: &System, servers: usize) -> Vec<String> {

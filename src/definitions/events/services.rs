@@ -3,18 +3,11 @@
 use systems::System;
 use toml::{Table, Value};
 
+use super::topology::SupportingService;
 use super::{InTurn, fill_in};
 
 /// Time for the service to recover between two turns.
 const BETWEEN_TURNS: &str = "10s";
-
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct SupportingService {
-    pub name: String,
-    pub nodes: Vec<String>,
-    /// Its ports, if it shares hosts with the servers. Faults then hit only its processes and its traffic.
-    pub shared_ports: Vec<u16>,
-}
 
 /// The system's roles. A service on the servers' hosts takes the place of the role with its name, which has only some of its nodes.
 pub(super) fn all(

@@ -4,7 +4,7 @@
 //! If all servers have the same settings, any of them may lead, so each stands for the leader and for
 //! a follower. Otherwise they are hit by name, and one more event hits whichever leads.
 
-use super::{Topology, server_names};
+use super::topology::{Topology, server_names};
 
 const LEADER: &str = "leader";
 const FOLLOWER: &str = "follower";

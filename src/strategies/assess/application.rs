@@ -1,7 +1,7 @@
 //! What an assessment of an application has of its own: the lease that times its events, the lines that
 //! show a risk, and the usual fixes.
 
-use checkers::impact::{ApplicationImpact, ApplicationWork, Impact, Work};
+use checkers::impact::{ApplicationWork, Work};
 use history::{History, ValueRef};
 use report::impact::format_time;
 use report::published::document::Fact;
@@ -33,28 +33,11 @@ const SHARED_WORK: &str = "Both copies work even without a failure, so two leade
 const UNNAMED_WORK: &str =
     "Work that is done twice shows only if a group in --works names each unit, as in 'job (\\d+)'";
 
-impl Sample {
-    pub fn application(&self) -> Option<ApplicationImpact> {
-        self.impact.as_ref()?.application
-    }
-}
-
 impl Assessment {
     /// The event whose takeover measures the lease, unless it cannot be tried.
     pub fn lease_event(&self) -> Option<&EventResult> {
         let mut events = self.events.iter();
         events.find(|result| result.event.measures_lease && result.obstacle.is_none())
-    }
-
-    /// Whether its runs measured an application, but none of them could measure this figure.
-    fn lacks_figure(&self, figure: impl Fn(ApplicationImpact) -> Option<u64>) -> bool {
-        let mut figures = self.samples().filter_map(Sample::application).peekable();
-        figures.peek().is_some() && figures.all(|it| figure(it).is_none())
-    }
-
-    /// Whether the copies of its application work side by side anyway, and claim no lead.
-    pub fn hides_two_leaders(&self) -> bool {
-        self.lacks_figure(|figures| figures.two_leaders_ms)
     }
 
     /// The length of the first takeover, in whole seconds. `None` until its event has run.
@@ -86,25 +69,6 @@ pub fn blind_spots(all: &Assessment) -> Vec<Fact> {
         facts.push(fact("not measured", UNNAMED_WORK));
     }
     facts
-}
-
-/// The figures of all faults of a run together.
-pub fn combined_figures(impacts: &[Impact]) -> Option<ApplicationImpact> {
-    let sum = |both: [Option<u64>; 2]| {
-        both.into_iter()
-            .flatten()
-            .reduce(|first, second| first + second)
-    };
-    let mut all = impacts.iter().filter_map(|impact| impact.application);
-    let mut whole = all.next()?;
-    for figures in all {
-        whole.hit_leader |= figures.hit_leader;
-        whole.takeover_ms = whole.takeover_ms.max(figures.takeover_ms);
-        whole.two_leaders_ms = whole.two_leaders_ms.max(figures.two_leaders_ms);
-        whole.elections = sum([whole.elections, figures.elections]);
-        whole.done_twice = sum([whole.done_twice, figures.done_twice]);
-    }
-    Some(whole)
 }
 
 /// The program's lines that show the worst of a run: repeated work, or else two leaders, or else the longest stop.

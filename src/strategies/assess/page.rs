@@ -12,7 +12,7 @@ use super::advice::{self, Difference};
 use super::record::{AdvisedChange, Assessment, ChangeSet, EventResult};
 use super::risks::fingerprint;
 use super::sample::Sample;
-use super::{cells, chart, legacy, method, timeline, wording};
+use super::{application, cells, chart, legacy, method, timeline, wording};
 use crate::base::output;
 use crate::definitions::configuration::{Note, NoteKind};
 use crate::runner::progress::format_minutes;
@@ -75,6 +75,7 @@ pub(super) fn remarks(all: &Assessment) -> Vec<Fact> {
     notes
         .filter(|it| is_remark(it))
         .map(|it| (it.kind.to_string(), it.text.clone()))
+        .chain(application::blind_spots(all))
         .chain(wording::remarks(all))
         .collect()
 }

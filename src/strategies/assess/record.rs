@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use anyhow::ensure;
+use checkers::impact::ApplicationImpact;
 use chrono::{DateTime, Utc};
 use report::night::Shard;
 use report::result::Known;
@@ -258,6 +259,17 @@ impl Assessment {
     /// Whether schism 0.5.0 stored it.
     pub fn is_legacy(&self) -> bool {
         !self.counts_warnings
+    }
+
+    /// Whether its runs measured an application, but none of them could measure this figure.
+    pub fn lacks_figure(&self, figure: impl Fn(ApplicationImpact) -> Option<u64>) -> bool {
+        let mut figures = self.samples().filter_map(Sample::application).peekable();
+        figures.peek().is_some() && figures.all(|it| figure(it).is_none())
+    }
+
+    /// Whether the copies of its application work side by side anyway, and claim no lead.
+    pub fn hides_two_leaders(&self) -> bool {
+        self.lacks_figure(|figures| figures.two_leaders_ms)
     }
 
     pub fn samples(&self) -> impl Iterator<Item = &Sample> {

@@ -1,13 +1,12 @@
 //! Reduces a run to what an assessment needs of it.
 
-use checkers::impact::{Impact, Resumed};
+use checkers::impact::{ApplicationImpact, Impact, Resumed};
 use history::History;
 use report::impact::worst_first;
 use report::result::{Outcome, RunResult};
 use serde::{Deserialize, Serialize};
 use systems::System;
 
-use super::application::combined_figures;
 use crate::definitions::events::Writes;
 use crate::strategies::explore::effects::has_misplaced_fault;
 use crate::strategies::explore::set_aside::LEADER_CHANGE;
@@ -147,9 +146,32 @@ impl Sample {
         usize::from(self.has_second_target)
     }
 
+    pub fn application(&self) -> Option<ApplicationImpact> {
+        self.impact.as_ref()?.application
+    }
+
     pub fn has_verdict(&self) -> bool {
         matches!(self.outcome, Outcome::Passed | Outcome::Violation)
     }
+}
+
+/// The figures of all faults of a run together.
+fn combined_figures(impacts: &[Impact]) -> Option<ApplicationImpact> {
+    let sum = |both: [Option<u64>; 2]| {
+        both.into_iter()
+            .flatten()
+            .reduce(|first, second| first + second)
+    };
+    let mut all = impacts.iter().filter_map(|impact| impact.application);
+    let mut whole = all.next()?;
+    for figures in all {
+        whole.hit_leader |= figures.hit_leader;
+        whole.takeover_ms = whole.takeover_ms.max(figures.takeover_ms);
+        whole.two_leaders_ms = whole.two_leaders_ms.max(figures.two_leaders_ms);
+        whole.elections = sum([whole.elections, figures.elections]);
+        whole.done_twice = sum([whole.done_twice, figures.done_twice]);
+    }
+    Some(whole)
 }
 
 /// Whether writes stopped until a repair that took a while. After a brief fault, the time says more,

@@ -316,7 +316,6 @@ pub fn margins(all: &Assessment) -> Vec<Fact> {
 /// What qualifies the table: events without a verdict, and violations that are no risk.
 pub fn remarks(all: &Assessment) -> Vec<Fact> {
     let mut facts = Vec::from_iter(all.unfinished.iter().map(|it| fact("unfinished", it)));
-    facts.extend(super::application::blind_spots(all));
     for result in all.events.iter().filter(|it| !it.is_elsewhere) {
         let runs = || result.runs.iter();
         let documented = runs()

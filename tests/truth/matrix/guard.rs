@@ -145,7 +145,7 @@ fn every_registry_entry_is_declared_and_tested() {
         &ci::Coverage::from_ci_cells(ci::CELLS),
         &Matrix::generate(),
     );
-    let help = "see \"Registry entries\" in CONTRIBUTING.md";
+    let help = "see \"Registry entries\" in docs/internals/testing.md";
     assert!(omissions.is_empty(), "{}\n{help}", omissions.join("\n"));
 }
 

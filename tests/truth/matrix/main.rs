@@ -1,5 +1,5 @@
 //! The defect matrix: injects defects into correct systems and requires schism to report them.
-//! See `CONTRIBUTING.md` for usage.
+//! See `docs/internals/ground-truth.md` for usage.
 //!
 //! `pairs` generates the matrix from the registries, `run` executes one run, and `summary` judges
 //! the results. `stored` checks the histories of earlier runs again.

@@ -98,7 +98,7 @@ impl System {
     #[doc(hidden)]
     pub fn application_role(&self) -> Option<&str> {
         let source = self.events()?;
-        if source.works.is_none() && self.client.get_ref() == super::load::NO_CLIENT {
+        if source.works.is_none() && self.client.get_ref() == super::schema::NO_CLIENT {
             return Some(super::roles::SERVERS);
         }
         source.on.roles().first().map(String::as_str)

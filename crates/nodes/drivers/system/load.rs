@@ -9,14 +9,12 @@ use toml::Spanned;
 
 use super::extension::Extension;
 use super::ranges::Ranges;
+use super::schema::NO_CLIENT;
 use super::schema::{RawDefinition, RawSoftware, Setup};
 use super::shorthand::Shorthand;
 use super::software::patches;
 use super::{CRASH_PATTERNS, System, layout, logs, parameters, roles, services};
 use crate::folder::{DEFINITION_FILE, Folder, FolderError};
-
-/// The client command of a system without a client. It supports no function.
-pub(super) const NO_CLIENT: &str = "{{schism | quote}} client none";
 
 impl System {
     /// Loads the system in a directory.

@@ -13,6 +13,9 @@ use toml::Spanned;
 use super::shorthand::Shorthand;
 use super::time_zone::TimeZone;
 
+/// The client command of a system without a client. It supports no function.
+pub(super) const NO_CLIENT: &str = "{{schism | quote}} client none";
+
 /// The maximum number of servers.
 pub(super) const NODES_MAX: usize = 100;
 
