@@ -123,9 +123,16 @@ fn a_saved_system_finds_copies_that_elect_no_leader() {
 #[test]
 fn copies_that_work_side_by_side_without_a_claim_get_a_warning() {
     let dir = tempfile::tempdir().unwrap();
-    let command = "while sleep 0.1; do echo worked; done";
+    let command = "while sleep 0.1; do echo job $(date +%s%N); done";
     let arguments = [
-        "assess", "conclave", "--event", "app-loss", "--app", command, "--works", "worked",
+        "assess",
+        "conclave",
+        "--event",
+        "app-loss",
+        "--app",
+        command,
+        "--works",
+        r"job (\d+)",
     ];
     let out = assert_exits(0, dir.path(), &arguments);
     assert_contains(

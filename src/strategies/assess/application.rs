@@ -10,7 +10,7 @@ use systems::secrets::excerpt;
 use super::record::{Assessment, EventResult};
 use super::sample::Sample;
 use super::wording::fact;
-use crate::definitions::configuration::Risk;
+use crate::definitions::configuration::{NoteKind, Risk};
 use crate::run::LAST_LINE;
 
 /// The lease by which faults are timed if no takeover shows the real one.
@@ -30,8 +30,6 @@ const LONGER_LEASE: &str = "Lengthen the lease, and retry a failed renewal until
 
 const SHARED_WORK: &str = "Both copies work even without a failure, so two leaders cannot be measured. If only one \
     may work, its election is broken. To check that, give --leads a line that a copy prints once when it is elected";
-const UNNAMED_WORK: &str =
-    "Work that is done twice shows only if a group in --works names each unit, as in 'job (\\d+)'";
 
 impl Assessment {
     /// The event whose takeover measures the lease, unless it cannot be tried.
@@ -59,16 +57,10 @@ impl Assessment {
     }
 }
 
-/// Why a column says that nothing was measured.
-pub fn blind_spots(all: &Assessment) -> Vec<Fact> {
-    let mut facts = Vec::new();
-    if all.hides_two_leaders() {
-        facts.push(fact("warning", SHARED_WORK));
-    }
-    if all.lacks_figure(|figures| figures.done_twice) {
-        facts.push(fact("not measured", UNNAMED_WORK));
-    }
-    facts
+/// Why two leaders were not measured, if they were not.
+pub fn blind_spot(all: &Assessment) -> Option<Fact> {
+    all.hides_two_leaders()
+        .then(|| fact(NoteKind::Warning, SHARED_WORK))
 }
 
 /// The program's lines that show the worst of a run: repeated work, or else two leaders, or else the longest stop.

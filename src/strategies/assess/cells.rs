@@ -38,6 +38,21 @@ fn columns_with_warning(all: &Assessment, result: &EventResult) -> Vec<usize> {
     columns.filter(|it| it.1).map(|it| it.0).collect()
 }
 
+/// The CSS class of the event's outage, which is that of its sign only if it explains that.
+pub fn style_of_outage(all: &Assessment, result: &EventResult) -> &'static str {
+    let [sign, style] = wording::sign(all, result);
+    let is_risk = all
+        .risks(result)
+        .into_iter()
+        .any(|risk| column_of(all, risk) == Some(1));
+    let is_warning = sign == wording::WARNING && wording::awaited_repair(result);
+    if sign == "✓" || is_risk || is_warning {
+        style
+    } else {
+        "dull"
+    }
+}
+
 /// The event's row, whose figures are coloured where they explain its sign. `title` is the first cell.
 pub fn row(all: &Assessment, result: &EventResult, mut title: Line) -> Vec<Line> {
     let texts = wording::row_with_numbers(all, result);

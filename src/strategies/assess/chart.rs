@@ -5,7 +5,7 @@ use report::impact::format_time;
 
 use super::record::{Assessment, EventResult};
 use super::sample::Sample;
-use super::wording;
+use super::{cells, wording};
 use crate::definitions::events::Writes;
 
 /// The widths of the labels and of the longest bar, and the height of a row, in pixels.
@@ -35,12 +35,13 @@ pub fn outages(all: &Assessment) -> Markup {
     let scale = bars.iter().map(|it| it.1).chain(target).fold(1, u64::max);
     let percent = |ms: u64| ms.saturating_mul(100) / scale;
     html! {
+        h2 { "How long " (wording::columns(all)[1]) }
         @if let Some(ms) = target { p.muted { "The line is the target of " (format_time(ms)) "." } }
         @for (result, ms) in bars.into_iter().filter(|it| !it.0.event.faults.is_empty()) {
             div.outage {
                 span { (result.event.title) }
                 span.track {
-                    b style={ "width: " (percent(ms)) "%; background: var(--" (wording::sign(all, result)[1]) ")" } {}
+                    b style={ "width: " (percent(ms)) "%; background: var(--" (cells::style_of_outage(all, result)) ")" } {}
                     @if let Some(ms) = target.filter(|_| result.event.writes != Writes::Stop) {
                         i style={ "left: " (percent(ms)) "%" } {}
                     }

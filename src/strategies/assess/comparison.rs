@@ -4,7 +4,7 @@ use report::plural;
 use report::published::document::{Block, Document, Line, Span, file_link, line, style_of};
 use report::result::Exit;
 
-use super::page::{RULES, at_risk, shown, table_of};
+use super::page::{RULES, RULES_OF_APPLICATION, at_risk, shown, table_of};
 use super::record::Assessment;
 use super::{cells, method, wording};
 use crate::strategies::pages::{About, WRITTEN_BY};
@@ -23,8 +23,11 @@ fn table_of_method(all: &Assessment) -> Block {
     table_of(facts)
 }
 
-/// The HTML page and the Markdown page of assessments, each with the name of its directory.
-pub fn pages(named: &[(String, Assessment)], about: &About) -> [String; 2] {
+/// The events of these assessments, with a column for each of them, and the rules.
+fn table_of_events(named: &[&(String, Assessment)], rules: &str) -> Vec<Block> {
+    if named.is_empty() {
+        return Vec::new();
+    }
     let assessments = || named.iter().map(|it| &it.1);
     let mut events = Vec::new();
     for result in assessments().flat_map(shown) {
@@ -32,8 +35,11 @@ pub fn pages(named: &[(String, Assessment)], about: &About) -> [String; 2] {
             events.push(&result.event.title);
         }
     }
-    let is_legacy = assessments().all(Assessment::is_legacy);
-    let first_title = if is_legacy { "writes stop if" } else { "if" };
+    let first_title = if assessments().all(Assessment::is_legacy) {
+        "writes stop if"
+    } else {
+        "if"
+    };
     let titles = [first_title.to_owned()]
         .into_iter()
         .chain(named.iter().map(|it| it.0.clone()));
@@ -43,10 +49,20 @@ pub fn pages(named: &[(String, Assessment)], about: &About) -> [String; 2] {
             .chain(assessments().map(|it| cost(it, event)))
             .collect()
     });
-    let mut blocks = vec![
+    vec![
         Block::Table(titles.collect(), rows.collect()),
-        Block::Text(line(RULES)),
-    ];
+        Block::Text(line(rules)),
+    ]
+}
+
+/// The HTML page and the Markdown page of assessments, each with the name of its directory.
+pub fn pages(named: &[(String, Assessment)], about: &About) -> [String; 2] {
+    let assessments = || named.iter().map(|it| &it.1);
+    let is_legacy = assessments().all(Assessment::is_legacy);
+    let (services, clusters): (Vec<_>, Vec<_>) =
+        named.iter().partition(|it| it.1.application.is_some());
+    let mut blocks = table_of_events(&clusters, RULES);
+    blocks.extend(table_of_events(&services, RULES_OF_APPLICATION));
     for (name, all) in named {
         let risks = at_risk(all).map(|(result, title)| match wording::row(all, result) {
             [.., change] if change.is_empty() || all.application.is_some() => line(title + "."),
@@ -55,6 +71,7 @@ pub fn pages(named: &[(String, Assessment)], about: &About) -> [String; 2] {
         blocks.extend([
             Block::Section(wording::subject(all)),
             Block::Text(vec![
+                Span::Text("In the directory of its files:".to_owned()),
                 Span::Code(format!("schism assess {}", all.options.join(" "))),
                 file_link(wording::totals(all), &format!("{name}/index.html")),
             ]),

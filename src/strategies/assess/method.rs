@@ -9,8 +9,8 @@ use super::wording::{self, fact};
 use crate::runner::progress::format_minutes;
 
 pub const METHOD: &str = "Each event ran on a fresh, isolated cluster on one host, while clients wrote to it. \
-    The figures come from the clients' history, and a range covers all runs of the event. An event that shows \
-    a risk, or whose result can vary, runs several times.";
+    The figures come from the clients' history, and a range covers all runs of the event. The figures of a service come \
+    from the lines that it printed.";
 
 /// The date, the runs and the host.
 pub fn facts(all: &Assessment) -> Vec<Fact> {

@@ -22,7 +22,7 @@ use crate::strategies::summary;
 pub(super) const RULES: &str = "It is a risk if acknowledged writes are lost, two leaders accept writes, the cluster does not \
     recover, or writes do not resume while one server or zone is down.";
 
-const RULES_OF_APPLICATION: &str = "It is a risk if two copies work as leaders, work is done twice, or it does not resume. \
+pub(super) const RULES_OF_APPLICATION: &str = "It is a risk if two copies work as leaders, work is done twice, or it does not resume. \
     The sign ! is a warning: the event is no risk, but work stopped until the repair. A blue ✓ marks an event \
     in which the cluster was down, so that work had to stop.";
 
@@ -75,7 +75,7 @@ pub(super) fn remarks(all: &Assessment) -> Vec<Fact> {
     notes
         .filter(|it| is_remark(it))
         .map(|it| (it.kind.to_string(), it.text.clone()))
-        .chain(application::blind_spots(all))
+        .chain(application::blind_spot(all))
         .chain(wording::remarks(all))
         .collect()
 }
@@ -256,10 +256,10 @@ fn blocks(all: &Assessment) -> Vec<Block> {
             blocks.extend(legacy::blocks_of_changes(all, result));
         }
     }
-    blocks.extend([
-        Block::Section(format!("How long {}", wording::columns(all)[1])),
-        Block::Figure(chart::outages(all), String::new()),
-    ]);
+    if all.is_legacy() {
+        blocks.push(Block::Section("How long writes stop".to_owned()));
+    }
+    blocks.push(Block::Figure(chart::outages(all), String::new()));
     if !all.margins.is_empty() {
         blocks.extend([
             Block::Section("Margins".to_owned()),

@@ -3,7 +3,6 @@
 use std::path::Path;
 
 use anyhow::ensure;
-use checkers::impact::ApplicationImpact;
 use chrono::{DateTime, Utc};
 use report::night::Shard;
 use report::result::Known;
@@ -261,15 +260,10 @@ impl Assessment {
         !self.counts_warnings
     }
 
-    /// Whether its runs measured an application, but none of them could measure this figure.
-    pub fn lacks_figure(&self, figure: impl Fn(ApplicationImpact) -> Option<u64>) -> bool {
-        let mut figures = self.samples().filter_map(Sample::application).peekable();
-        figures.peek().is_some() && figures.all(|it| figure(it).is_none())
-    }
-
     /// Whether the copies of its application work side by side anyway, and claim no lead.
     pub fn hides_two_leaders(&self) -> bool {
-        self.lacks_figure(|figures| figures.two_leaders_ms)
+        let mut figures = self.samples().filter_map(Sample::application).peekable();
+        figures.peek().is_some() && figures.all(|it| it.two_leaders_ms.is_none())
     }
 
     pub fn samples(&self) -> impl Iterator<Item = &Sample> {

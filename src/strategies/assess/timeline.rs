@@ -29,7 +29,8 @@ pub fn lines(impact: &Impact) -> Vec<String> {
     if let Some(outage) = impact.worst_outage()
         && let Some(ms) = outage.begin_ms
     {
-        steps.push((ms, "writes stop".to_owned()));
+        // The outage is timed from the last write, which may just precede the fault.
+        steps.push((ms.max(begin_ms), "writes stop".to_owned()));
         let end = match outage.resumed {
             Resumed::Never => "the run ends, and writes have not resumed",
             _ => "writes resume",
