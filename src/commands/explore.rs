@@ -1,6 +1,7 @@
 //! `schism explore`: searches a system for bugs, without a suite.
 
 mod discover;
+mod opening_sweep;
 
 use random::Seed;
 use report::result::Exit;
@@ -15,7 +16,7 @@ use crate::base::{interrupt, output};
 use crate::strategies::explore::record::{SCHEMA, Search, Settings};
 use crate::strategies::explore::scheduler::{self, Limits};
 use crate::strategies::explore::space::{Selection, Space};
-use crate::strategies::explore::{first_run, opening_sweep, publish};
+use crate::strategies::explore::{first_run, publish};
 use crate::strategies::summary;
 use crate::{exact, runner};
 

@@ -18,7 +18,7 @@ use crate::base::error::Failure;
 use crate::check::custom::{self, Permission};
 use crate::check::{self, Limits};
 use crate::runner::cores;
-use crate::strategies::explore::space::table_of_plan;
+use crate::strategies::cell_table::table_of_plan;
 
 /// Each recheck holds a whole history in memory.
 const PARALLEL_MAX: usize = 8;

@@ -11,7 +11,7 @@ use super::recheck::{Rechecked, mismatch};
 use super::verifier::{Verifiable, Verifier};
 use crate::base::error::Failure;
 use crate::runner::store;
-use crate::strategies::explore::space::table_of_plan;
+use crate::strategies::cell_table::table_of_plan;
 use crate::strategies::pages::write_pages;
 use crate::strategies::servers::measure::Stored;
 use crate::strategies::servers::page::pages;

@@ -11,20 +11,17 @@
 //!
 //! `scheduler` is the strategy that the runner drives. All state is in a
 //! [`record::Search`], which `store` writes after every run, and which `merge` combines.
-//! For a lock library, `opening_sweep` precedes the loop. `set_aside` labels violations that are no bugs.
+//! For a lock library, the command precedes the loop with a sweep.
 
-pub mod affects;
 mod causes;
 mod draw;
-pub mod effects;
-mod findings;
+pub mod findings;
 pub mod first_run;
 mod follow_up;
 pub mod guarantees;
-mod known;
+pub mod known;
 pub mod merge;
 pub mod observation;
-pub mod opening_sweep;
 mod page;
 mod progress;
 pub mod publish;
@@ -32,7 +29,6 @@ pub mod record;
 mod repeats;
 mod rows;
 pub mod scheduler;
-pub mod set_aside;
 pub mod space;
 pub mod store;
 mod summary;

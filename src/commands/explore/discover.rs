@@ -26,8 +26,10 @@ use crate::definitions::suite::settings::{SYSTEM_PARAMS, WORKLOAD_PARAMS};
 use crate::definitions::suite::{self, Cell, NemesisPlan, Suite, uses_disk_layer};
 use crate::run::backend::probe_system;
 use crate::run::{self, attach, preflight};
-use crate::strategies::explore::set_aside::check_documented;
-use crate::strategies::explore::space::{CHECKER_PARAMS, Space, WorkloadChoice, set_param};
+use crate::strategies::cell_table::set_param;
+use crate::strategies::explore::space::{CHECKER_PARAMS, Space};
+use crate::strategies::set_aside::check_documented;
+use crate::strategies::workload_choice::WorkloadChoice;
 
 const ALL: &str = "all";
 const NONE: &str = "none";
@@ -117,8 +119,7 @@ pub(in crate::commands) async fn discover_workloads(
         scenarios: Vec::new(),
         opening: Vec::new(),
         function_groups: None,
-        affected: crate::strategies::explore::affects::of_system(&base.system)
-            .map_err(spec_error)?,
+        affected: crate::strategies::affects::of_system(&base.system).map_err(spec_error)?,
         nodes: nodes.into_iter().collect(),
         has_leader: true,
         has_independent_servers: false,

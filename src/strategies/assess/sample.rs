@@ -8,8 +8,8 @@ use serde::{Deserialize, Serialize};
 use systems::System;
 
 use crate::definitions::events::Writes;
-use crate::strategies::explore::effects::has_misplaced_fault;
-use crate::strategies::explore::set_aside::LEADER_CHANGE;
+use crate::strategies::effects::has_misplaced_fault;
+use crate::strategies::set_aside::LEADER_CHANGE;
 
 /// The properties whose violation the count of lost writes measures.
 pub(super) const LOSS: [&str; 3] = ["lost-writes", "total-queue", "message-log"];

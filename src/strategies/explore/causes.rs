@@ -7,7 +7,8 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use super::record::{Effect, FAULT_FEATURE, Finding, Stage};
+use super::record::{FAULT_FEATURE, Finding, Stage};
+use crate::strategies::effects::Effect;
 
 impl Effect {
     /// Whether it breaks an assumption that crashes and delays leave intact. A bug that needs it is

@@ -20,12 +20,13 @@ use toml::{Table, Value};
 use self::exhausted::Exhausted;
 use self::purpose::{Purpose, purpose_of, scenario_of};
 use self::settings::Ranges;
-use super::affects::Affected;
 use super::record::{Search, Trial};
-use super::space::{Side, Space, combine_workloads, has_param, set_param, table_of_workload};
+use super::space::{Side, Space, combine_workloads, table_of_workload};
 use crate::definitions::suite::scenarios::{Choices, Expansion, Scenario};
 use crate::definitions::suite::settings::{SYSTEM_PARAMS, WORKLOAD_PARAMS};
 use crate::definitions::suite::{Cell, DENSE_WITH_CLIENTS};
+use crate::strategies::affects::Affected;
+use crate::strategies::cell_table::{has_param, set_param};
 
 /// One trial in this many may contain the plan of a finding, because another bug may need it too.
 const UNRESTRICTED_EVERY: u64 = 5;

@@ -207,7 +207,7 @@ impl Search {
     /// The finding to minimize next: one whose fingerprint has the fewest minimized findings, and
     /// none in progress. An anomaly that keeps recurring with other plans is probably one bug with
     /// many causes, and waits until it `is_late`.
-    pub(super) fn next_to_minimize(&self, in_progress: &[u64], is_late: bool) -> Option<&Finding> {
+    pub fn next_to_minimize(&self, in_progress: &[u64], is_late: bool) -> Option<&Finding> {
         let alike = |of: &Finding| {
             let fingerprint = of.anomaly.fingerprint.clone();
             let all = self.findings.iter();
@@ -302,7 +302,7 @@ impl Search {
 }
 
 #[cfg(test)]
-pub(super) mod tests {
+pub mod tests {
     use report::result::Outcome;
 
     use super::*;
@@ -482,7 +482,7 @@ pub(super) mod tests {
 
     #[test]
     fn unminimized_violations_under_unlike_faults_keep_a_plan_each() {
-        use crate::strategies::explore::record::Effect::{Delay, LostUnsyncedData, Restart};
+        use crate::strategies::effects::Effect::{Delay, LostUnsyncedData, Restart};
         let mut source = Search::default();
         let mut search = Search::default();
         for effects in [

@@ -14,13 +14,15 @@ use report::result::{Exit, Outcome};
 use toml::Table;
 
 use self::short_cell::{SECOND, short_cell};
-use super::space::{CHECKER_PARAMS, Selection, Space, WorkloadChoice, set_param};
+use super::space::{CHECKER_PARAMS, Selection, Space};
 use crate::base::error::Failure;
 use crate::base::interrupt::Interrupt;
 use crate::definitions::suite::{Cell, default_params};
 use crate::runner::progress::display_path;
 use crate::runner::{AtDeadline, Parallelism, Runner};
+use crate::strategies::cell_table::set_param;
 use crate::strategies::explore::observation::{CLAIMS, Observation, Observer, SCRATCH};
+use crate::strategies::workload_choice::WorkloadChoice;
 
 impl WorkloadChoice {
     fn needs_tokens(&self, space: &Space) -> bool {

@@ -7,10 +7,11 @@ use std::time::Duration;
 use params::SECOND;
 
 use super::record::{Anomaly, Evidence, Finding, Stage, Trial, Violation};
-use super::space::{Space, table_of_plan, table_of_workload};
+use super::space::{Space, table_of_workload};
 use crate::definitions::suite::Cell;
 use crate::definitions::suite::settings::{CLIENTS, WORKLOAD_PARAMS};
 use crate::runner::repetition::{Rate, Sample, Times, repeat};
+use crate::strategies::cell_table::table_of_plan;
 use crate::strategies::explore::observation::{Observation, Observer};
 use crate::strategies::shrink::{Reproduction, describe_size, minimize};
 

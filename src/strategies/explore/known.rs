@@ -4,7 +4,7 @@ use report::result::{Known, Outcome};
 
 use super::record::{Anomaly, Search, Trial};
 
-pub(super) fn issue_of(known: &[Known], anomaly: &Anomaly) -> Option<String> {
+pub fn issue_of(known: &[Known], anomaly: &Anomaly) -> Option<String> {
     let entry = known
         .iter()
         .find(|it| it.covers_fingerprint(&anomaly.fingerprint));

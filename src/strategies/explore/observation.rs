@@ -13,15 +13,17 @@ use regex::RegexSet;
 use report::result::{Outcome, RunResult};
 use report::results::{digest_of, read_result, short_id};
 
-use super::effects::{effective_faults, effects_until, has_misplaced_fault, reached_scenarios};
 use super::record::{Anomaly, Trial, Violation};
-use super::set_aside::Circumstances;
 use super::space::Space;
 use crate::definitions::suite::Cell;
 use crate::runner::logs::{LogLine, workload_log_lines};
 use crate::runner::store::read_history;
 use crate::runner::{AtDeadline, Runner, covered_ns};
+use crate::strategies::effects::{
+    effective_faults, effects_until, has_misplaced_fault, reached_scenarios,
+};
 use crate::strategies::power::violation_time_ms;
+use crate::strategies::set_aside::Circumstances;
 
 /// The directory of the runs in progress, and that of the runs that are kept.
 pub(super) const SCRATCH: &str = ".running";
@@ -211,7 +213,7 @@ pub fn summarize(result: &RunResult, history: Option<&History>, dir: &Path) -> T
         && history.is_some_and(|it| policy::has_failed_recovery(it) || has_suspicion(it));
     let blames_host =
         asserted().any(|it| matches!(it.checked.verdict, Verdict::Unknown(Reason::Host(_))));
-    let plan = super::space::table_of_plan(&result.plan).unwrap_or_default();
+    let plan = crate::strategies::cell_table::table_of_plan(&result.plan).unwrap_or_default();
     let names = plan
         .get("workload")
         .and_then(|it| it.clone().try_into().ok());

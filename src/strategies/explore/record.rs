@@ -8,6 +8,7 @@ use report::result::{Known, Outcome};
 use serde::{Deserialize, Serialize};
 
 use crate::runner::repetition::Rate;
+use crate::strategies::effects::Effect;
 
 /// The version of the stored format.
 pub const SCHEMA: u32 = 1;
@@ -166,24 +167,6 @@ pub struct Trial {
     /// The run's directory relative to the search, if it was kept.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub run: Option<String>,
-}
-
-/// What a fault did to the system. Faults with the same effect can stand in for each other.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum Effect {
-    LeaderChange,
-    Restart,
-    /// A server was paused, slow or out of reach.
-    Delay,
-    ClientFailure,
-    BrokenConnection,
-    Reconfiguration,
-    Maintenance,
-    LostUnsyncedData,
-    DiskError,
-    DamagedData,
-    ClockSkew,
 }
 
 impl Trial {

@@ -3,16 +3,14 @@
 
 use std::collections::BTreeSet;
 
-use anyhow::{Context as _, bail};
+use anyhow::bail;
 use cluster::{Backend, Machine};
 use nemeses::{Effect, Fault, PlannedFault};
 use params::{Params, exact_ns};
 use toml::{Table, Value};
-use workloads::{Declaration, Workload};
 
 use super::record::{FAULT_FEATURE, Search};
 use crate::base::error::error_text;
-use crate::definitions::functions::missing_workload_functions;
 use crate::definitions::machines;
 use crate::definitions::suite::default_params;
 use crate::definitions::suite::scenarios::{
@@ -23,9 +21,8 @@ use crate::definitions::suite::settings::{
 };
 use crate::definitions::suite::{self, Cell};
 use crate::run::attach::Attacher;
-
-/// The checker that decides whether a run did enough, which is no guarantee of the system.
-pub(super) const COVERAGE: &str = "coverage";
+use crate::strategies::cell_table::{params_of, set_param, table_of_plan};
+use crate::strategies::workload_choice::{COVERAGE, WorkloadChoice};
 
 pub const CHECKER_PARAMS: &str = "checker-params";
 
@@ -78,7 +75,7 @@ pub struct Space {
     pub opening: Vec<(usize, Side)>,
     /// The functions to park, in the order of their trials; `None` before the profile.
     pub function_groups: Option<Vec<FunctionGroup>>,
-    pub affected: Vec<super::affects::Affected>,
+    pub affected: Vec<crate::strategies::affects::Affected>,
     pub nodes: Vec<usize>,
     /// Whether the system reports a leader.
     pub has_leader: bool,
@@ -111,56 +108,6 @@ pub enum Side {
     Both,
     WithoutLeases,
     WithLeases,
-}
-
-/// A workload, with the settings that all its trials have.
-pub struct WorkloadChoice {
-    pub workload: &'static dyn Workload,
-    pub fixed: Table,
-}
-
-impl WorkloadChoice {
-    fn params_in(&self, cell: &Table) -> Option<Params> {
-        let given = params_of(cell, WORKLOAD_PARAMS);
-        let given = given.map(|(name, value)| (name.clone(), serde_json::json!(value)));
-        Params::resolve(self.workload.params(), given).ok()
-    }
-
-    fn params(&self) -> Params {
-        self.params_in(&self.fixed).unwrap_or_default()
-    }
-
-    pub fn declaration(&self) -> Declaration {
-        self.workload
-            .declaration(&self.params())
-            .unwrap_or_default()
-    }
-
-    pub fn has_leases(&self) -> bool {
-        self.workload.vault(&self.params()).is_some() || self.workload.name() == workloads::OBSERVED
-    }
-
-    /// The checkers that read this workload's operations, as opposed to any run's. A workload without
-    /// one stands for its own model.
-    pub(super) fn own_checkers(&self) -> Vec<&'static str> {
-        let mut names = self.workload.checkers(&self.params());
-        names.retain(|&name| {
-            let declared = checkers::declaration(name);
-            name != COVERAGE && declared.is_none_or(|it| it.scope == checkers::Scope::Workload)
-        });
-        match names.is_empty() {
-            true => vec![self.workload.name()],
-            false => names,
-        }
-    }
-
-    /// The functions that a cell of this workload needs and a client lacks; `None` if its workload
-    /// parameters are invalid.
-    pub fn missing_functions(&self, cell: &Table, client: &[String]) -> Option<Vec<&'static str>> {
-        let params = self.params_in(cell)?;
-        self.workload.validate(&params).ok()?;
-        Some(missing_workload_functions(client, self.workload, &params))
-    }
 }
 
 impl Space {
@@ -455,13 +402,6 @@ impl Search {
     }
 }
 
-/// The table of the cell in the text of a run's `plan.toml`.
-pub fn table_of_plan(plan: &str) -> anyhow::Result<Table> {
-    let suite: Table = plan.parse()?;
-    let cell = suite.get("cell").and_then(|cells| cells.get(0)?.as_table());
-    Ok(cell.context("the plan has no cell")?.clone())
-}
-
 /// The table of a cell that runs the workloads of these tables, with the other settings of the first.
 pub(super) fn combine_workloads(tables: &[Table]) -> Option<Table> {
     let (first, further) = tables.split_first()?;
@@ -505,22 +445,4 @@ pub(super) fn table_of_workload(cell: &Table, name: &str) -> Table {
     };
     alone.insert(WORKLOAD_PARAMS.to_owned(), Value::Table(params));
     alone
-}
-
-fn params_of<'c>(cell: &'c Table, table: &str) -> impl Iterator<Item = (&'c String, &'c Value)> {
-    let params = cell.get(table).and_then(Value::as_table);
-    params.into_iter().flatten()
-}
-
-/// Sets `table.name` in the table of a cell.
-pub fn set_param(cell: &mut Table, table: &str, name: &str, value: impl serde::Serialize) {
-    let params = cell.entry(table).or_insert(Table::new().into());
-    if let (Value::Table(params), Ok(value)) = (params, Value::try_from(value)) {
-        params.insert(name.to_owned(), value);
-    }
-}
-
-/// Whether the table of a cell has `table.name`.
-pub fn has_param(cell: &Table, table: &str, name: &str) -> bool {
-    params_of(cell, table).any(|it| it.0 == name)
 }

@@ -122,7 +122,7 @@ pub(super) fn finding_card(search: &Search, finding: &Finding, dir: &Path) -> Fi
 }
 
 /// The results for the terminal: the findings, what qualifies the verdict, and the verdict.
-pub(super) fn for_terminal(search: &Search, dir: &Path) -> String {
+pub fn for_terminal(search: &Search, dir: &Path) -> String {
     let mut text = String::new();
     for finding in &search.causes() {
         let _ = write!(text, "\n{}", finding_card(search, finding, dir).as_text());

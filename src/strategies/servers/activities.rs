@@ -16,8 +16,8 @@ use crate::definitions::functions::missing_workload_functions;
 use crate::definitions::services::STATUS;
 use crate::definitions::suite::settings::{SYSTEM_PARAMS, WORKLOAD_PARAMS};
 use crate::definitions::suite::{self, Cell, default_params};
-use crate::strategies::explore::affects::Affected;
-use crate::strategies::explore::space::{has_param, set_param};
+use crate::strategies::affects::Affected;
+use crate::strategies::cell_table::{has_param, set_param};
 
 const ELECTION_TIMEOUT: &str = "election-timeout";
 
@@ -298,7 +298,7 @@ impl Activity {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::strategies::explore::space::WorkloadChoice;
+    use crate::strategies::workload_choice::WorkloadChoice;
 
     #[test]
     fn a_system_with_a_single_server_keeps_the_maintenance_of_its_leader() {

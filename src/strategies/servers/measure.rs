@@ -14,7 +14,7 @@ use systems::System;
 
 use super::points::distinct_calls;
 use super::record::{Activity, Kind, ROUNDS};
-use crate::strategies::explore::set_aside::Circumstances;
+use crate::strategies::set_aside::Circumstances;
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Measured {

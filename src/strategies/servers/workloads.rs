@@ -9,7 +9,7 @@ use super::points::Point;
 use super::record::{Activity, Kind, ServerSweep, SweptWorkload};
 use super::status::Status;
 use crate::definitions::suite::settings::WORKLOAD_PARAMS;
-use crate::strategies::explore::space::WorkloadChoice;
+use crate::strategies::workload_choice::WorkloadChoice;
 
 /// How many points of an activity each further workload repeats. They fit into one run.
 const CRASHES_REPEATED: usize = 4;

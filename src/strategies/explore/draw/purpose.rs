@@ -5,9 +5,10 @@ use random::{Dice, Seed};
 
 use super::{faults, settings};
 use crate::definitions::suite::scenarios::Scenario;
-use crate::strategies::explore::affects::Affected;
+use crate::strategies::affects::Affected;
 use crate::strategies::explore::record::{Search, Trial};
-use crate::strategies::explore::space::{FunctionGroup, Side, Space, WorkloadChoice};
+use crate::strategies::explore::space::{FunctionGroup, Side, Space};
+use crate::strategies::workload_choice::WorkloadChoice;
 
 /// One trial in this many has a random plan until every scenario has had its turn, and then every
 /// second one.

@@ -7,8 +7,10 @@ use toml::{Table, Value};
 
 use super::values::{draw_from_range, draw_near_end, draw_param};
 use crate::definitions::suite::settings::{CLIENTS, SYSTEM_PARAMS, WORKLOAD_PARAMS};
+use crate::strategies::cell_table::{has_param, set_param};
 use crate::strategies::explore::record::{Search, Trial};
-use crate::strategies::explore::space::{Space, WorkloadChoice, has_param, set_param};
+use crate::strategies::explore::space::Space;
+use crate::strategies::workload_choice::WorkloadChoice;
 
 /// The share of a trial's parameters that are changed is one of these, in percent.
 const CHANGED_PERCENT: &[u64] = &[15, 35, 60];

@@ -1,6 +1,7 @@
 use super::*;
 use crate::strategies::explore::findings::tests::add_trial;
-use crate::strategies::explore::space::{FunctionGroup, WorkloadChoice};
+use crate::strategies::explore::space::FunctionGroup;
+use crate::strategies::workload_choice::WorkloadChoice;
 
 fn space(workloads: &[&str], faults: &[&str], nodes: &[usize]) -> Space {
     space_of("conclave", workloads, faults, nodes)
@@ -291,8 +292,9 @@ fn no_fault_waits_for_the_syncs_of_a_system_that_makes_none() {
 
 #[test]
 fn the_trials_of_a_library_with_a_signal_check_it_and_so_do_their_plans() {
+    use crate::strategies::cell_table::set_param;
     use crate::strategies::explore::observation::CLAIMS;
-    use crate::strategies::explore::space::{CHECKER_PARAMS, set_param};
+    use crate::strategies::explore::space::CHECKER_PARAMS;
     let mut space = space(&["lock"], &["kill"], &[1]);
     assert!(!space.is_library());
     space.functions.drain(..3);
@@ -324,7 +326,7 @@ fn a_search_parks_its_functions_and_pairs_settings_with_what_they_affect() {
         workload: 0,
         functions,
     }]);
-    space.affected = crate::strategies::explore::affects::of_system(&space.base.system).unwrap();
+    space.affected = crate::strategies::affects::of_system(&space.base.system).unwrap();
     space
         .affected
         .retain(|it| it.setting == "compaction-batch-limit");
@@ -362,7 +364,7 @@ fn only_the_entries_of_affects_that_an_extension_has_written_must_apply() {
         std::fs::create_dir(&own).unwrap();
         std::fs::write(own.join("system.toml"), definition).unwrap();
         let space = space_of(own.to_str().unwrap(), &[], &[], &[3]);
-        let all = crate::strategies::explore::affects::of_system(&space.base.system)?;
+        let all = crate::strategies::affects::of_system(&space.base.system)?;
         Ok::<_, params::SpecError>(Vec::from_iter(all.into_iter().map(|it| it.setting)))
     };
     let inherited = ["progress-interval"];

@@ -6,7 +6,8 @@ use random::Dice;
 
 use crate::definitions::suite::scenarios::{Need, Scenario};
 use crate::strategies::explore::record::{Search, Trial};
-use crate::strategies::explore::space::{Side, Space, WorkloadChoice};
+use crate::strategies::explore::space::{Side, Space};
+use crate::strategies::workload_choice::WorkloadChoice;
 
 /// The weight of one property.
 const SHARE: u64 = 6000;

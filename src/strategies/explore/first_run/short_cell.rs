@@ -6,7 +6,9 @@ use toml::Table;
 
 use crate::definitions::suite::settings::WORKLOAD_PARAMS;
 use crate::definitions::suite::{Cell, Profiling};
-use crate::strategies::explore::space::{Space, WorkloadChoice, set_param};
+use crate::strategies::cell_table::set_param;
+use crate::strategies::explore::space::Space;
+use crate::strategies::workload_choice::WorkloadChoice;
 
 /// The run goes on until this many operations have succeeded.
 const MIN_OK: u64 = 10;

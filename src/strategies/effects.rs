@@ -6,13 +6,31 @@ use checkers::leaders::Leaders;
 use history::{FaultEvent, History, Programs, RecordedFault, ValueRef};
 use nemeses::{Contact as Counted, Requirement};
 use report::result::RunResult;
+use serde::{Deserialize, Serialize};
 use toml::Value;
 
-use super::record::Effect;
-use super::space::table_of_plan;
+use super::cell_table::table_of_plan;
 use crate::definitions::suite::default_params;
 use crate::definitions::suite::scenarios::scenario_of_fault;
 use dispatcher::recorded::Contact;
+
+/// What a fault did to the system. Faults with the same effect can stand in for each other.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Effect {
+    LeaderChange,
+    Restart,
+    /// A server was paused, slow or out of reach.
+    Delay,
+    ClientFailure,
+    BrokenConnection,
+    Reconfiguration,
+    Maintenance,
+    LostUnsyncedData,
+    DiskError,
+    DamagedData,
+    ClockSkew,
+}
 
 fn contact_of(fault: &RecordedFault<'_>) -> Contact {
     let touched = FaultEvent::end(fault).and_then(FaultEvent::touched);

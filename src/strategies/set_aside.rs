@@ -7,8 +7,7 @@ use history::{EventRef, FaultEvent, History, Kind, Lease, Programs, RecordedFaul
 use params::SpecError;
 use systems::System;
 
-use super::effects::{effects_until, strobes};
-use super::record::Effect;
+use super::effects::{Effect, effects_until, strobes};
 use crate::definitions::suite::Cell;
 
 /// What `faults` of `[[documented]]` may name besides faults.
