@@ -254,7 +254,9 @@ async fn plan_events(
     let base = &subject.base;
     let mut suite = Suite::default();
     let mut results = Vec::new();
-    for (index, event) in all.into_iter().enumerate() {
+    for (index, mut event) in all.into_iter().enumerate() {
+        // A shard has no earlier results that would tell which of its events to repeat.
+        event.is_repeated = index > 0 && args.fail_on_regression && args.shards.shard.is_some();
         let cell = subject.cell(&event, &Modification::default());
         // The version of an upgrade must be installed.
         for (_, params) in cell

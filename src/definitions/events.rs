@@ -44,6 +44,9 @@ pub struct Event {
     /// The systems in which a race decides the result. [`events`] keeps only the tested one.
     #[serde(rename = "varies-in", skip_serializing_if = "Vec::is_empty")]
     pub varies_in: Vec<String>,
+    /// Whether an assessment needs several runs of it, to tell a regression from chance.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_repeated: bool,
     #[serde(rename = "needs-data", skip_serializing_if = "std::ops::Not::not")]
     pub needs_data: bool,
     /// Whether only an assessment of an application has it.

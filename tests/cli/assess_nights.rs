@@ -11,28 +11,31 @@ use crate::files::{read, write};
 const ASSESS: &str = "assess conclave --event leader-crash --no-remedies";
 const LATEST: &str = "results/assess-conclave/latest";
 
-/// Gives each run of the record's event these figures, as measured on an idle host.
-fn with_failover(mut record: Value, ms: u64) -> Value {
-    for run in record["events"][1]["runs"].as_array_mut().unwrap() {
+/// Gives the record's event `count` runs with this failover, as measured on an idle host.
+fn with_failover(mut record: Value, ms: u64, count: usize) -> Value {
+    let runs = record["events"][1]["runs"].as_array_mut().unwrap();
+    runs.resize(count, runs[0].clone());
+    for run in runs {
         run["impact"]["new_leader_ms"] = json!(ms);
+        run["impact"]["outage"]["ms"] = json!(ms);
         run["impact"]["busy_host"] = json!(false);
     }
     record
 }
 
-/// Makes the latest assessment follow three whose failover took a second, with another round trip.
-fn add_earlier_nights(dir: &Path, latest_ms: u64) {
+/// Makes the latest assessment follow three whose failover took ten seconds, with another round trip.
+fn add_earlier_nights(dir: &Path, latest_ms: u64, latest_runs: usize) {
     let text = read(dir.join(LATEST).join("assessment.json"));
     let record: Value = serde_json::from_str(&text).unwrap();
     for day in 1..=3 {
-        let mut earlier = with_failover(record.clone(), 1000);
+        let mut earlier = with_failover(record.clone(), 10_000, 3);
         earlier["started"] = json!(format!("2020-01-0{day}T00:00:00Z"));
         earlier["options"] = json!(["conclave", "--rtt 1ms"]);
         let name = format!("results/assess-conclave/assessment-2020010{day}T000000Z-0000000{day}");
         fs::create_dir_all(dir.join(&name)).unwrap();
         write(dir.join(name), "assessment.json", earlier.to_string());
     }
-    let latest = with_failover(record, latest_ms).to_string();
+    let latest = with_failover(record, latest_ms, latest_runs).to_string();
     write(dir.join(LATEST), "assessment.json", latest);
 }
 
@@ -44,15 +47,21 @@ fn a_slower_failover_is_marked_and_fails_on_request() {
     let again = format!("{ASSESS} --resume");
     let failing = format!("{again} --fail-on-regression");
 
-    add_earlier_nights(dir, 1200);
+    // The further runs have the real failover, which is far shorter.
+    add_earlier_nights(dir, 60_000, 1);
     let out = assert_exit_and_output(dir, &again, 0, "");
+    assert!(dir.join(LATEST).join("runs/leader-crash-3").exists());
     assert!(!out.stdout.contains("regression"), "{}", out.stdout);
 
-    add_earlier_nights(dir, 4000);
+    add_earlier_nights(dir, 40_000, 3);
     let out = assert_exit_and_output(dir, &again, 0, "leader-crash: regression");
     assert_contains(
         &out.stdout,
-        &["new leader: 1.0 s → 4.0 s", "changed: options", "--rtt 1ms"],
+        &[
+            "new leader: 10.0 s → 40.0 s",
+            "changed: options",
+            "--rtt 1ms",
+        ],
     );
     let page = read(dir.join(LATEST).join("index.html"));
     assert_contains(&page, &["but a regression", "Impact over time"]);

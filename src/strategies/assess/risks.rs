@@ -216,6 +216,7 @@ impl Targets {
         }
         let left = RUNS.saturating_sub(runs.len());
         let count = match self.status(event, runs) {
+            Status::Met | Status::AtRisk(_) if event.is_repeated => left,
             Status::Undecided => left.min(1),
             // One certain risk must not hide another that needs a second run.
             Status::AtRisk(proven) if self.suspects_more(event, runs, &proven) => left.min(1),

@@ -59,7 +59,38 @@ struct Scheduler<'r> {
 }
 
 /// Returns the edits of the user's files that the assessment advises, beside the first error.
+///
+/// One of many events is often slow by chance, as after a split vote. An event that seems to have regressed
+/// therefore gets further runs, all of which count.
 pub async fn run(
+    subject: &Subject,
+    assessment: &mut Assessment,
+    dir: &Path,
+    extras: Extras,
+    runner: &Runner,
+) -> (Vec<Change>, anyhow::Result<()>) {
+    let outcome = run_missing(subject, assessment, dir, extras, runner).await;
+    let regressions = page::impact_trends(dir, assessment).latest();
+    let findings = regressions.findings();
+    let mut has_suspect = false;
+    for EventResult { event, .. } in &mut assessment.events {
+        if !event.is_repeated
+            && findings
+                .iter()
+                .any(|finding| finding.first.cell == event.id)
+        {
+            event.is_repeated = true;
+            has_suspect = true;
+        }
+    }
+    if !has_suspect || outcome.1.is_err() {
+        return outcome;
+    }
+    say("some events cost more than in earlier assessments, so they run again");
+    run_missing(subject, assessment, dir, extras, runner).await
+}
+
+async fn run_missing(
     subject: &Subject,
     assessment: &mut Assessment,
     dir: &Path,

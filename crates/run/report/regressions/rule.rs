@@ -13,6 +13,8 @@ use crate::impact::is_imprecise;
 /// The fewest and the most suite runs in a baseline.
 const NIGHTS_MIN: usize = 2;
 pub(crate) const NIGHTS_MAX: usize = 10;
+/// Fewer samples say too little about the spread, so only an obvious regression stays out of such a baseline.
+const BASELINE_SAMPLES_MIN: usize = 5;
 /// A raised median exceeds this multiple of the baseline's median.
 const RAISED_RATIO: f64 = 1.5;
 /// A median above this multiple is marked at once, if it also exceeds every sample of the baseline.
@@ -122,7 +124,9 @@ impl Detector {
             return None;
         }
         let is_obvious = exceeds(OBVIOUS_RATIO) && old.iter().all(|&value| now > value);
-        if is_obvious || deviations_above(&self.raised_values(), &old) >= DEVIATIONS_MIN {
+        if !is_obvious && old.len() < BASELINE_SAMPLES_MIN {
+            self.extend_baseline();
+        } else if is_obvious || deviations_above(&self.raised_values(), &old) >= DEVIATIONS_MIN {
             self.marked_since = Some(night);
         }
         self.marked_since

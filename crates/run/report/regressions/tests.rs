@@ -89,6 +89,8 @@ fn single_runs_are_marked_at_once_if_obvious_and_otherwise_when_the_change_lasts
         ".......^"
     );
     assert_eq!(of(&[1100, 1400, 1200, 2600, 1300]), ".....");
+    let lucky_start = [1855, 1113, 1108, 2222, 2475, 2310, 3322, 2415];
+    assert_eq!(of(&lucky_start), "........");
     assert_eq!(of(&[30, 40, 30, 200, 200, 200]), "......");
 }
 
