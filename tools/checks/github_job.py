@@ -51,7 +51,8 @@ def command_of(step: dict[str, Any]) -> str:
 def run_job(job: dict[str, Any], shared: Path, night: int) -> None:
     script = "\n".join([RUNNER, *map(command_of, job["steps"])])
     variables = [f"GITHUB_RUN_ID={night}", "GITHUB_STEP_SUMMARY=/shared/summary.md", "RUNNER_TEMP=/tmp", "DEBIAN_FRONTEND=noninteractive"]
-    command = ["docker", "run", "--rm", "--privileged", "--init", "--network", "host"]
+    command = ["docker", "run", "--rm", "--init", "--network", "host"]
+    command += ["--security-opt=seccomp=unconfined", "--security-opt=systempaths=unconfined"]
     command += ["--volume", "/etc/apt:/etc/apt:ro", "--volume", f"{shared}:/shared"]
     command += [f"--env={variable}" for variable in variables]
     subprocess.run([*command, IMAGE, "bash", "-e", "-c", script], check=True)

@@ -1,4 +1,5 @@
-// The bug: the deadline of its lease in Redis is a time of the wall clock. With --fixed, it is monotonic.
+// The bug: the deadline of its lease in Redis is a time of the wall clock. With --fixed, it is monotonic,
+// and a new leader waits for a lease, because a jump of Redis's clock ends the former one early.
 package main
 
 import (
@@ -36,13 +37,16 @@ func main() {
 	var deadline atomic.Value
 	deadline.Store(time.Time{})
 	go func() {
+		refused := time.Now()
 		for {
 			sent := time.Now()
 			if !isFixed {
 				// This removes the reading of the monotonic clock.
 				sent = sent.Round(0)
 			}
-			if takeOrRenew(me) {
+			if !takeOrRenew(me) {
+				refused = time.Now()
+			} else if !isFixed || time.Since(refused) > lease+time.Second {
 				deadline.Store(sent.Add(lease - 200*time.Millisecond))
 			}
 			time.Sleep(500 * time.Millisecond)
