@@ -2,7 +2,7 @@
   <modelVersion>4.0.0</modelVersion>
   <groupId>schism</groupId>
   <artifactId>schism-client</artifactId>
-  <version>0.5.0</version>
+  <version>0.6.0</version>
   <description>The client protocol of schism</description>
   <properties>
     <maven.compiler.source>17</maven.compiler.source>

@@ -223,7 +223,7 @@ class Python(Module):
 
 class Go(Module):
     install = """go mod init example
-        go mod edit -require schism@v0.5.0 -replace schism=./package
+        go mod edit -require schism@v0.6.0 -replace schism=./package
         go vet schism
         for program in probe.go client.go; do go vet $program && go build $program || exit; done"""
     probe_line, client_line = "{}/probe", "{}/client"

@@ -160,7 +160,7 @@ public final class Schism {
         var nodes = new LinkedHashMap<String, String>();
         for (var node : (List<?>) hello.get("nodes"))
             nodes.put((String) ((Map<?, ?>) node).get("id"), (String) ((Map<?, ?>) node).get("addr"));
-        var reply = new HashMap<String, Object>(Map.of("x", "hello", "client", "java 0.5.0", "can", can, "max_in_flight", 64));
+        var reply = new HashMap<String, Object>(Map.of("x", "hello", "client", "java 0.6.0", "can", can, "max_in_flight", 64));
         var renews = options.contains(Option.RENEWS_IN_BACKGROUND) || options.contains(Option.SIGNALS_LOSS);
         if (renews) reply.put("renews", "background");
         if (options.contains(Option.RELEASE_CHECKS_OWNER)) reply.put("release", "checks-owner");
