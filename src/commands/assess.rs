@@ -29,6 +29,7 @@ use crate::runner::progress::{display_path, say};
 use crate::runner::store::Record;
 use crate::runner::{self, Parallelism, Runner};
 use crate::strategies::assess::record::{Application, Assessment, EventResult};
+use crate::strategies::assess::risks::RUNS;
 use crate::strategies::assess::scheduler::{self, Extras};
 use crate::strategies::assess::subject::{Modification, Subject};
 use crate::strategies::assess::terminal;
@@ -245,6 +246,16 @@ fn select_events(
     Ok(all)
 }
 
+/// The runs that every event gets.
+fn runs_min(args: &AssessArgs) -> Option<usize> {
+    let requested = args.repeat.map(usize::from);
+    if args.fail_on_regression && args.shards.shard.is_some() {
+        // A shard has no earlier results that would tell which of its events to repeat.
+        return requested.max(Some(RUNS));
+    }
+    requested
+}
+
 /// The events, each with the reason why it cannot be tried, if there is one.
 async fn plan_events(
     args: &AssessArgs,
@@ -255,8 +266,10 @@ async fn plan_events(
     let mut suite = Suite::default();
     let mut results = Vec::new();
     for (index, mut event) in all.into_iter().enumerate() {
-        // A shard has no earlier results that would tell which of its events to repeat.
-        event.is_repeated = index > 0 && args.fail_on_regression && args.shards.shard.is_some();
+        // The first event has no fault, and so no figure.
+        if index > 0 {
+            event.runs_min = runs_min(args);
+        }
         let cell = subject.cell(&event, &Modification::default());
         // The version of an upgrade must be installed.
         for (_, params) in cell
@@ -317,6 +330,7 @@ fn flags(args: &AssessArgs) -> Vec<String> {
         written_flags("max-outage", &args.max_outage),
         written_flags("max-loss", &args.max_loss),
         written_flags("event", &args.event),
+        written_flags("repeat", args.repeat),
         written_flags("server-version", &args.server_version),
         written_flags("upgrade", &args.upgrade),
         written_flags("system-param", &args.system_param),

@@ -16,6 +16,7 @@ pub use self::topology::{SupportingService, Topology, server_names};
 use self::victims::Victim;
 use super::functions::missing_required_functions;
 use super::services::STATUS;
+use super::suite::{CellSpec, FaultEntry, set_param};
 
 const CATALOGUE: &str = include_str!("../../nemeses/events.toml");
 /// Those that can count lost writes come first.
@@ -44,9 +45,9 @@ pub struct Event {
     /// The systems in which a race decides the result. [`events`] keeps only the tested one.
     #[serde(rename = "varies-in", skip_serializing_if = "Vec::is_empty")]
     pub varies_in: Vec<String>,
-    /// Whether an assessment needs several runs of it, to tell a regression from chance.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub is_repeated: bool,
+    /// The runs that an assessment gives it whatever they show, for `--repeat` or to tell a regression from chance.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub runs_min: Option<usize>,
     #[serde(rename = "needs-data", skip_serializing_if = "std::ops::Not::not")]
     pub needs_data: bool,
     /// Whether only an assessment of an application has it.
@@ -62,7 +63,7 @@ pub struct Event {
     pub fix: Option<String>,
     /// The fewest servers.
     pub servers: usize,
-    pub faults: Vec<Table>,
+    pub faults: Vec<FaultEntry>,
     /// Another target of the first fault, with which the event is tried too.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub second_target: Option<String>,
@@ -158,12 +159,20 @@ pub fn events(system: &System, topology: &Topology) -> Vec<Event> {
     all
 }
 
-fn fill_in(table: &mut Table, placeholder: &str, filling: &str) {
-    for (_, value) in table {
-        match value {
-            Value::String(text) => *text = text.replace(placeholder, filling),
-            Value::Table(inner) => fill_in(inner, placeholder, filling),
-            _ => {}
+/// Replaces a placeholder wherever the catalogue may have one in a fault.
+fn fill_in(entry: &mut FaultEntry, placeholder: &str, filling: &str) {
+    let fill = |text: &mut String| *text = text.replace(placeholder, filling);
+    fill(&mut entry.fault);
+    let optional = [
+        &mut entry.target,
+        &mut entry.at,
+        &mut entry.delay,
+        &mut entry.duration,
+    ];
+    optional.into_iter().flatten().for_each(fill);
+    for (_, value) in &mut entry.params {
+        if let Value::String(text) = value {
+            fill(text);
         }
     }
 }
@@ -201,7 +210,7 @@ impl Event {
         let mut targets = self
             .faults
             .iter()
-            .filter_map(|it| it.get("target")?.as_str());
+            .filter_map(|fault| fault.target.as_deref());
         targets.any(|target| {
             let first_word = target.split(['-', '\'']).next().unwrap_or_default();
             ["leader", "follower", "partial"].contains(&first_word)
@@ -217,7 +226,7 @@ impl Event {
     pub fn with_target(&self, index: usize) -> Event {
         let mut event = self.clone();
         if let Some(target) = self.second_target.as_deref().filter(|_| index > 0) {
-            event.faults[0].insert("target".to_owned(), target.into());
+            event.faults[0].target = Some(target.to_owned());
         }
         event
     }
@@ -226,44 +235,38 @@ impl Event {
     pub fn remove_silence(&mut self) -> bool {
         let mut was_silent = false;
         for fault in &mut self.faults {
-            if let Some(Value::Table(params)) = fault.get_mut("params") {
-                was_silent |= params.remove("silent").is_some();
-            }
+            was_silent |= fault.params.remove("silent").is_some();
         }
         was_silent
     }
 }
 
 /// The keys of a cell that measure the cost of an event best with such a client.
-pub fn measuring_settings(system: &System, functions: &[String]) -> Table {
-    let all = WORKLOADS
-        .into_iter()
-        .filter_map(workloads::find)
-        .chain(workloads::driven());
-    let mut usable = all.filter(|it| {
-        !system
-            .skipped_workloads()
-            .iter()
-            .any(|name| name == it.name())
-    });
-    let mut table = Table::new();
+pub fn measuring_settings(system: &System, functions: &[String]) -> CellSpec {
+    let mut spec = CellSpec::default();
     // A cluster with long timeouts also starts slowly, as Patroni does while it clones its standbys.
-    let election_timeout = system.timing(system.defaults()).election_timeout;
-    let start_s =
-        (6 * Duration::from_nanos(election_timeout.unwrap_or_default()).as_secs()).min(3600);
+    let election_ns = system.timing(system.defaults()).election_timeout;
+    let start_s = (6 * (election_ns.unwrap_or(0) / params::SECOND)).min(3600);
     if start_s > 60 {
-        table.insert("start-within".to_owned(), format!("{start_s}s").into());
+        spec.start_within_ns = Some(start_s * params::SECOND);
     }
-    let workload = usable.find(|it| missing_required_functions(functions, *it).is_empty());
-    if let Some(workload) = workload.filter(|_| system.events().is_none()) {
-        table.insert("workload".to_owned(), workload.name().into());
-        table.insert("probe".to_owned(), system.probe_function().is_some().into());
-        if workload.name() == WORKLOADS[0] && election_timeout >= Some(SLOW_ELECTION_NS) {
-            let rate = Table::from_iter([("rate".to_owned(), SLOW_RATE.into())]);
-            table.insert("workload-params".to_owned(), rate.into());
+    if system.events().is_some() {
+        return spec;
+    }
+    let is_usable = |workload: &&'static dyn workloads::Workload| {
+        let mut skipped = system.skipped_workloads().iter();
+        !skipped.any(|name| name == workload.name())
+            && missing_required_functions(functions, *workload).is_empty()
+    };
+    let preferred = WORKLOADS.into_iter().filter_map(workloads::find);
+    if let Some(workload) = preferred.chain(workloads::driven()).find(is_usable) {
+        spec.workloads = vec![workload.name().to_owned()];
+        spec.probe = Some(system.probe_function().is_some());
+        if workload.name() == WORKLOADS[0] && election_ns >= Some(SLOW_ELECTION_NS) {
+            set_param(&mut spec.workload_params, "rate", SLOW_RATE);
         }
     }
-    table
+    spec
 }
 
 /// A suite of the events for the system that `key` names; `None` unless it is a store with a leader.
@@ -278,17 +281,23 @@ pub fn suite_text(system: &System, key: &str) -> Option<String> {
         members: server_names(system.default_nodes().unwrap_or(3)),
         ..Topology::default()
     };
-    let mut defaults = measuring_settings(system, &functions);
+    let settings = measuring_settings(system, &functions);
+    let mut defaults = Table::try_from(&settings).ok()?;
     defaults.insert("system".to_owned(), key.into());
+    if let Some(probe) = settings.probe {
+        defaults.insert("probe".to_owned(), probe.into());
+    }
+    if let Some(ns) = settings.start_within_ns {
+        defaults.insert("start-within".to_owned(), params::exact_ns(ns).into());
+    }
     let name = Value::from(system.name());
     let defaults = Table::from_iter([("defaults".to_owned(), defaults.into())]);
     let mut text = format!("name = {name}\nabout = \"ordinary failures\"\njobs = 2\n\n{defaults}");
-    let can_inject =
-        |fault: &Table| is_supported(system, fault["fault"].as_str().unwrap_or_default());
+    let can_inject = |entry: &FaultEntry| is_supported(system, &entry.fault);
     for event in events(system, &topology) {
         if event.servers <= topology.members.len() && event.faults.iter().all(can_inject) {
             let id = Value::from(event.id);
-            let faults = Value::from(event.faults);
+            let faults = Value::try_from(event.faults).ok()?;
             text += &format!(
                 "\n[[cell]]    # {}\nid = {id}\nfaults = {faults}\n",
                 event.title

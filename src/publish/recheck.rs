@@ -17,8 +17,8 @@ use systems::System;
 use crate::base::error::Failure;
 use crate::check::custom::{self, Permission};
 use crate::check::{self, Limits};
+use crate::definitions::suite::table_of_plan;
 use crate::runner::cores;
-use crate::strategies::cell_table::table_of_plan;
 
 /// Each recheck holds a whole history in memory.
 const PARALLEL_MAX: usize = 8;

@@ -10,8 +10,8 @@ use super::publisher::{Copier, Publishable};
 use super::recheck::{Rechecked, mismatch};
 use super::verifier::{Verifiable, Verifier};
 use crate::base::error::Failure;
+use crate::definitions::suite::table_of_plan;
 use crate::runner::store;
-use crate::strategies::cell_table::table_of_plan;
 use crate::strategies::pages::write_pages;
 use crate::strategies::servers::measure::Stored;
 use crate::strategies::servers::page::pages;
@@ -50,11 +50,14 @@ impl Verifiable for ServerSweep {
             now.sentence.clone_from(&run.stored.sentence);
             let plan = table_of_plan(&run.stored.plan)?;
             let has_points = batch.points.iter().enumerate().all(|(at, &point)| {
-                let planned = plan.get("faults").and_then(|it| it.get(at));
+                let Some(planned) = plan.get("faults").and_then(|faults| faults.get(at)) else {
+                    return false;
+                };
+                let text = |key: &str| planned.get(key).and_then(toml::Value::as_str);
                 let expected = activity.fault_of(Some(&activity.points()[point]));
-                ["fault", "target", "on"]
-                    .iter()
-                    .all(|&key| planned.and_then(|it| it.get(key)) == expected.get(key))
+                text("fault") == Some(&expected.fault)
+                    && text("target") == expected.target.as_deref()
+                    && planned.get("on") == expected.on.as_ref()
             });
             let has_workload = batch.points.iter().all(|&point| {
                 let expected = activity.workload_of(&[point]);

@@ -26,7 +26,7 @@ mod method;
 pub mod page;
 mod progress;
 pub mod record;
-mod risks;
+pub mod risks;
 mod rows;
 pub mod sample;
 pub mod scheduler;

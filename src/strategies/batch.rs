@@ -110,8 +110,8 @@ pub async fn run(
     let own = Vec::from_iter(
         (0..)
             .zip(&suite.cells)
-            .filter(|it| is_own(it.0))
-            .map(|it| it.1),
+            .filter(|&(index, _)| is_own(index))
+            .map(|(_, cell)| cell),
     );
     events.emit(Event::SuiteBegan {
         name: suite.name.clone(),

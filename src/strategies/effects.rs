@@ -9,9 +9,9 @@ use report::result::RunResult;
 use serde::{Deserialize, Serialize};
 use toml::Value;
 
-use super::cell_table::table_of_plan;
 use crate::definitions::suite::default_params;
 use crate::definitions::suite::scenarios::scenario_of_fault;
+use crate::definitions::suite::table_of_plan;
 use dispatcher::recorded::Contact;
 
 /// What a fault did to the system. Faults with the same effect can stand in for each other.
@@ -150,10 +150,10 @@ fn fault_names(plan: &str) -> Vec<String> {
 pub(super) fn strobes(plan: &str, fault: &RecordedFault<'_>) -> bool {
     let planned = (1..)
         .zip(planned_faults(plan))
-        .find(|it| Some(it.0) == fault.id());
+        .find(|&(id, _)| Some(id) == fault.id());
     let every = planned
         .as_ref()
-        .and_then(|it| it.1.get("params")?.get("every")?.as_str());
+        .and_then(|(_, entry)| entry.get("params")?.get("every")?.as_str());
     every.is_some_and(|it| params::parse_duration(it).is_ok_and(|ns| ns > 0))
 }
 
@@ -174,7 +174,7 @@ pub(super) fn reached_scenarios(
         let mut scenarios = begun.filter_map(|fault| scenario_of_fault(name_of(fault)?));
         return scenarios
             .next_back()
-            .map(|it| it.0.to_owned())
+            .map(|(name, _)| name.to_owned())
             .into_iter()
             .collect();
     }
@@ -196,7 +196,7 @@ pub(super) fn reached_scenarios(
     }
     is_complete
         .into_iter()
-        .filter(|it| it.1)
+        .filter(|&(_, is_complete)| is_complete)
         .map(|((name, _), _)| name.to_owned())
         .collect()
 }

@@ -4,11 +4,11 @@
 pub mod affects;
 pub mod assess;
 pub mod batch;
-pub mod cell_table;
 pub mod effects;
 pub mod explore;
 pub mod kinds;
 pub mod pages;
+pub mod placement;
 pub mod power;
 pub mod rows;
 pub mod servers;

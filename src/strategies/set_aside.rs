@@ -107,14 +107,15 @@ impl<'r> Circumstances<'r> {
         let mut names = Vec::from_iter(self.faults.iter().map(|it| it.begin.f()));
         let has_changed = |group: &Leaders<'_>| group.changes().any(|it| it.from <= self.until_ns);
         let has_restart = effects_until(self.history, self.until_ns).contains(&Effect::Restart);
-        names.extend(
-            Leaders::per_group(self.history)
-                .iter()
-                .any(has_changed)
-                .then_some(LEADER_CHANGE),
-        );
-        names.extend(has_restart.then_some(SERVER_RESTART));
-        names.extend(self.has_server_clock_jump().then_some(SERVER_CLOCK_JUMP));
+        if Leaders::per_group(self.history).iter().any(has_changed) {
+            names.push(LEADER_CHANGE);
+        }
+        if has_restart {
+            names.push(SERVER_RESTART);
+        }
+        if self.has_server_clock_jump() {
+            names.push(SERVER_CLOCK_JUMP);
+        }
         names
     }
 

@@ -1,12 +1,10 @@
 //! A workload as a search or a sweep runs it.
 
 use params::Params;
-use toml::Table;
 use workloads::{Declaration, Workload};
 
-use super::cell_table::params_of;
 use crate::definitions::functions::missing_workload_functions;
-use crate::definitions::suite::settings::WORKLOAD_PARAMS;
+use crate::definitions::suite::CellSpec;
 
 /// The checker that decides whether a run did enough, which is no guarantee of the system.
 pub(super) const COVERAGE: &str = "coverage";
@@ -14,12 +12,12 @@ pub(super) const COVERAGE: &str = "coverage";
 /// A workload, with the settings that all its cells have.
 pub struct WorkloadChoice {
     pub workload: &'static dyn Workload,
-    pub fixed: Table,
+    pub fixed: CellSpec,
 }
 
 impl WorkloadChoice {
-    pub(super) fn params_in(&self, cell: &Table) -> Option<Params> {
-        let given = params_of(cell, WORKLOAD_PARAMS);
+    pub(super) fn params_in(&self, cell: &CellSpec) -> Option<Params> {
+        let given = cell.workload_params.iter();
         let given = given.map(|(name, value)| (name.clone(), serde_json::json!(value)));
         Params::resolve(self.workload.params(), given).ok()
     }
@@ -54,7 +52,11 @@ impl WorkloadChoice {
 
     /// The functions that a cell of this workload needs and a client lacks; `None` if its workload
     /// parameters are invalid.
-    pub fn missing_functions(&self, cell: &Table, client: &[String]) -> Option<Vec<&'static str>> {
+    pub fn missing_functions(
+        &self,
+        cell: &CellSpec,
+        client: &[String],
+    ) -> Option<Vec<&'static str>> {
         let params = self.params_in(cell)?;
         self.workload.validate(&params).ok()?;
         Some(missing_workload_functions(client, self.workload, &params))

@@ -9,7 +9,7 @@ use tempfile::TempDir;
 use toml::Table;
 
 use super::program;
-use crate::commands::adhoc::{suite_for_cluster, system_key};
+use crate::commands::adhoc::suite_for_cluster;
 use crate::commands::cli::AssessArgs;
 use crate::commands::explore::probe;
 use crate::commands::prepare::{SuiteSelection, assign_and_check_backends};
@@ -24,7 +24,8 @@ use crate::definitions::{compose, machines, suite};
 use crate::run::attach;
 use crate::runner::progress::say;
 use crate::strategies::assess::record::Targets;
-use crate::strategies::assess::subject::{Subject, fit_zones, resolve, write_system, zones_table};
+use crate::strategies::assess::subject::{SUITE, Subject, fit_zones, write_system, zones_table};
+use crate::strategies::placement::Hosts;
 
 /// What the arguments name, as a system.
 #[derive(Default)]
@@ -222,7 +223,7 @@ pub async fn prepare(args: &AssessArgs) -> Result<(Subject, Input), Exit> {
         )));
     }
     let mut suite = suite_for_cluster(
-        "assess",
+        SUITE,
         &input.system,
         nodes.map(|it| it as u32),
         &args.system_param,
@@ -239,44 +240,32 @@ pub async fn prepare(args: &AssessArgs) -> Result<(Subject, Input), Exit> {
     })?;
     let params = params.merged(&parse_params(&args.system_param, "--system-param")?);
     let mut settings = measuring_settings(&plain.system, &functions);
-    settings.extend([
-        ("id".to_owned(), "assess".into()),
-        (
-            "system".to_owned(),
-            system_key(&input.system).map_err(usage_error)?.into(),
-        ),
-        (
-            "system-params".to_owned(),
-            Table::try_from(params).map_err(usage_error)?.into(),
-        ),
-        ("nodes".to_owned(), (count as i64).into()),
-    ]);
+    settings.system_params = Table::try_from(params).map_err(usage_error)?;
+    settings.nodes = Some(count);
+    settings.volume = layout.volume;
     if layout.volume.data_bytes > 0 && !functions.iter().any(|function| function == FILL) {
         return Err(usage_error(format_args!(
             "--data needs a client with the function `{FILL}`: see `schism docs client-protocol`"
         )));
     }
-    for (key, text) in layout.volume.settings() {
-        settings.insert(key.to_owned(), text.into());
-    }
     if !zones.is_empty() || !layout.round_trip.is_zero() {
-        settings.insert(
-            "zones".to_owned(),
-            zones_table(&fit_zones(&zones, count), layout.round_trip).into(),
-        );
+        settings.zones = Some(zones_table(&fit_zones(&zones, count), layout.round_trip));
     }
-    suite.cells[0] = resolve(&settings).map_err(usage_error)?;
+    suite.cells[0] = settings
+        .resolve(SUITE, SUITE, &plain.system)
+        .map_err(usage_error)?;
     assign_and_check_backends(&mut suite, &selection).await?;
     let attacher = match &args.attach {
         Some(path) => Some(attach::retarget_suite(&mut suite, path, selection.machines).await?),
         None => None,
     };
+    let machines = match selection.machines {
+        Some(path) => machines::load(path).map_err(spec_error)?,
+        None => Vec::new(),
+    };
     let subject = Subject {
         base: suite.cells.remove(0),
-        machines: selection
-            .machines
-            .map_or(Ok(Vec::new()), machines::load)
-            .map_err(spec_error)?,
+        hosts: Hosts { machines, attacher },
         configuration: input.configuration.take(),
         expected: std::mem::take(&mut input.expected),
         targets,
@@ -284,7 +273,6 @@ pub async fn prepare(args: &AssessArgs) -> Result<(Subject, Input), Exit> {
         settings,
         layout,
         zones,
-        attacher,
         scratch,
     };
     subject.listed_remedies().map_err(spec_error)?;

@@ -57,6 +57,9 @@ pub struct AssessArgs {
     /// Only these events, such as `leader-crash,power-loss`.
     #[arg(long, value_name = "ID", value_delimiter = ',')]
     pub event: Vec<String>,
+    /// Run each event at least this many times, so that its figures have a range.
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=100))]
+    pub repeat: Option<u8>,
     /// The version of the servers; by default the one that the files name, or else the installed one.
     #[arg(long, value_name = "VERSION")]
     pub server_version: Option<String>,

@@ -9,7 +9,6 @@ use nemeses::Fault;
 use params::Params;
 use report::result::Exit;
 use systems::ValueRange;
-use toml::Table;
 use workloads::Workload;
 
 use crate::base::error::error_text;
@@ -23,11 +22,13 @@ use crate::definitions::functions::missing_workload_functions;
 use crate::definitions::machines;
 use crate::definitions::services::STATUS;
 use crate::definitions::suite::settings::{SYSTEM_PARAMS, WORKLOAD_PARAMS};
-use crate::definitions::suite::{self, Cell, NemesisPlan, Suite, uses_disk_layer};
+use crate::definitions::suite::{
+    self, Cell, CellSpec, NemesisPlan, Suite, set_param, uses_disk_layer,
+};
 use crate::run::backend::probe_system;
 use crate::run::{self, attach, preflight};
-use crate::strategies::cell_table::set_param;
-use crate::strategies::explore::space::{CHECKER_PARAMS, Space};
+use crate::strategies::explore::space::Space;
+use crate::strategies::placement::Hosts;
 use crate::strategies::set_aside::check_documented;
 use crate::strategies::workload_choice::WorkloadChoice;
 
@@ -110,8 +111,10 @@ pub(in crate::commands) async fn discover_workloads(
     let (functions, version) = probe(&base, &base.system_params).await?;
     let mut space = Space {
         system: system_key(&args.system).map_err(usage_error)?,
-        machines: hosts.transpose().map_err(spec_error)?.unwrap_or_default(),
-        attacher,
+        hosts: Hosts {
+            machines: hosts.transpose().map_err(spec_error)?.unwrap_or_default(),
+            attacher,
+        },
         functions,
         version,
         workloads: Vec::new(),
@@ -349,7 +352,7 @@ fn choose_workloads(args: &ExploreArgs, space: &Space) -> Result<Vec<WorkloadCho
     let system_params = parse_params(&args.system_param, "--system-param")?;
     for choice in &mut supported {
         for (name, value) in system_params.iter() {
-            set_param(&mut choice.fixed, SYSTEM_PARAMS, name, value);
+            set_param(&mut choice.fixed.system_params, name, value);
         }
     }
     pin_params(args, space, &mut supported)?;
@@ -368,13 +371,13 @@ fn with_safe_settings(space: &Space, workload: &'static dyn Workload) -> Option<
         let avoiding = find_param_avoiding_missing_functions(&space.functions, workload, &params);
         settings.push(avoiding.filter(|(name, _)| declaration.tunable.contains(name))?);
     }
-    let mut fixed = Table::from_iter([("workload".to_owned(), workload.name().into())]);
+    let mut fixed = CellSpec::of_workload(workload.name());
     for (name, value) in settings {
-        set_param(&mut fixed, WORKLOAD_PARAMS, name, value);
+        set_param(&mut fixed.workload_params, name, value);
     }
     for (name, range) in space.base.system.ranges() {
         if let ValueRange::Fixed(value) = range {
-            set_param(&mut fixed, SYSTEM_PARAMS, name, value);
+            set_param(&mut fixed.system_params, name, value);
         }
     }
     Some(WorkloadChoice { workload, fixed })
@@ -387,12 +390,9 @@ fn pin_params(
     space: &Space,
     choices: &mut [WorkloadChoice],
 ) -> Result<(), Exit> {
-    let of_workloads = args
-        .workload_param
-        .iter()
-        .map(|text| (WORKLOAD_PARAMS, text));
-    let of_checkers = args.checker_param.iter().map(|text| (CHECKER_PARAMS, text));
-    for (table, text) in of_workloads.chain(of_checkers) {
+    let of_workloads = args.workload_param.iter().map(|text| (true, text));
+    let of_checkers = args.checker_param.iter().map(|text| (false, text));
+    for (is_of_workload, text) in of_workloads.chain(of_checkers) {
         let given_if = |wanted: bool| Vec::from_iter(wanted.then(|| text.clone()));
         let (name, value) = parse_setting(text).map_err(usage_error)?;
         let mut is_used = false;
@@ -402,15 +402,20 @@ fn pin_params(
                 workload: Some(choice.workload.name().to_owned()),
                 nodes: Some(space.base.cluster.nodes as u32),
                 system_param: args.system_param.clone(),
-                workload_param: given_if(table == WORKLOAD_PARAMS),
-                checker_param: given_if(table != WORKLOAD_PARAMS),
+                workload_param: given_if(is_of_workload),
+                checker_param: given_if(!is_of_workload),
                 ..CellArgs::default()
             };
             let mut declared = choice.workload.params().iter();
-            let has_it = table == WORKLOAD_PARAMS && declared.any(|param| param.name == name);
+            let has_it = is_of_workload && declared.any(|param| param.name == name);
             match suite_for_run(&args.system, &cell) {
                 Ok(_) => {
-                    set_param(&mut choice.fixed, table, name, &value);
+                    let params = if is_of_workload {
+                        &mut choice.fixed.workload_params
+                    } else {
+                        &mut choice.fixed.checker_params
+                    };
+                    set_param(params, name, &value);
                     is_used = true;
                 }
                 Err(error) if has_it => return Err(spec_error(error)),
@@ -465,7 +470,8 @@ async fn choose_faults(args: &ExploreArgs, space: &mut Space) -> Result<Vec<Stri
             _ if fault.damages_data() && !is_named => {}
             Some(why) if is_named => return Err(usage_error(why)),
             Some(_) if suite::needs_own_host(*fault) || suite::needs_pods(*fault) => {}
-            Some(_) if space.attacher.is_some() && !attach::is_supported_on_pods(cell, name) => {}
+            Some(_)
+                if space.hosts.attacher.is_some() && !attach::is_supported_on_pods(cell, name) => {}
             Some(why) => left_out.push(why),
             None => space.faults.push(*fault),
         }
@@ -479,7 +485,7 @@ async fn choose_faults(args: &ExploreArgs, space: &mut Space) -> Result<Vec<Stri
             names.join(", ")
         )));
     }
-    if space.attacher.is_some() {
+    if space.hosts.attacher.is_some() {
         left_out.push(
             "other server settings, and the faults that do not work on Kubernetes".to_owned(),
         );
@@ -545,7 +551,7 @@ async fn refusals_by_fault(
         cells: cells.collect(),
         ..Suite::default()
     };
-    if let Some(attacher) = &space.attacher {
+    if let Some(attacher) = &space.hosts.attacher {
         let refusal = |cell| {
             Ok(attacher
                 .assign(cell)

@@ -99,7 +99,7 @@ fn reason_to_skip(space: &Space, args: &Selection, within: Duration) -> Option<&
         let fault = nemeses::find(name).map_or(name.as_str(), |it| it.name());
         ["all", "message", "freeze", "kill"].contains(&fault)
     };
-    if space.base.cluster.backend != Backend::Local || space.attacher.is_some() {
+    if space.base.cluster.backend != Backend::Local || space.hosts.attacher.is_some() {
         Some("which needs the local backend")
     } else if is_narrowed {
         Some("because `--fault`, `--scenario` or `--workload` narrows the search")

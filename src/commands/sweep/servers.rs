@@ -4,12 +4,12 @@ use std::path::Path;
 
 use report::result::Exit;
 use report::results::{short_id, wall_clock};
-use toml::{Table, Value};
+use toml::Table;
 
 use crate::base::error::Failure;
 use crate::base::interrupt::{self, Interrupt};
 use crate::base::output;
-use crate::commands::adhoc::{suite_for_cluster, system_key};
+use crate::commands::adhoc::suite_for_cluster;
 use crate::commands::cli::{ExploreArgs, SweepArgs};
 use crate::commands::explore::{discover_workloads, probe};
 use crate::commands::prepare::{SuiteSelection, assign_and_check_backends};
@@ -110,12 +110,8 @@ async fn prepare(args: &SweepArgs) -> Result<(Subject, String), Exit> {
         .map_err(usage_error)?;
     let mut settings = measuring_settings(&base.system, &functions);
     // Probe writes would go on while an activity needs the server to be quiet.
-    settings.remove("probe");
-    settings.insert(
-        "system".to_owned(),
-        system_key(&args.system).map_err(usage_error)?.into(),
-    );
-    settings.insert("system-params".to_owned(), params.into());
+    settings.probe = None;
+    settings.system_params = params;
     let mut sizes = args
         .nodes
         .map_or_else(|| base.system.node_counts(), |it| vec![it as usize]);
@@ -161,9 +157,9 @@ async fn find_workloads(
         );
         exit
     })?);
-    let measuring = subject.settings.get("workload").and_then(Value::as_str);
+    let measuring = subject.settings.workloads.first();
     let mut workloads = Vec::from_iter(space.workloads.iter().map(SweptWorkload::new));
-    workloads.sort_by_key(|workload| Some(workload.name.as_str()) != measuring);
+    workloads.sort_by_key(|workload| Some(&workload.name) != measuring);
     Ok((workloads, left_out))
 }
 

@@ -2,7 +2,6 @@
 
 use systems::System;
 use systems::roles::SERVERS;
-use toml::Value;
 
 use super::topology::{SupportingService, Topology, server_names};
 use super::{Each, Event, Writes, fill_in};
@@ -37,8 +36,8 @@ pub(super) fn fit(mut event: Event, system: &System, topology: &Topology) -> Opt
                 shared_ports: Vec::new(),
             };
             event.faults = replicas.turns(&event.faults[0], kind);
-        } else if event.faults[0]["target"].as_str() == Some("all") {
-            event.faults[0].insert("target".to_owned(), cluster_target(system)?.into());
+        } else if event.faults[0].target.as_deref() == Some("all") {
+            event.faults[0].target = Some(cluster_target(system)?);
         }
     } else {
         let concerns_roles = event.each == Some(Each::Role);
@@ -83,13 +82,13 @@ fn outlast_lease(event: &mut Event) {
     let Some(last) = event.faults.last_mut() else {
         return;
     };
-    if let Some(Value::String(length)) = last.get_mut("for")
+    if let Some(length) = &mut last.duration
         && length.contains("election")
         && (is_single || has_to_resume)
     {
         *length += " + 1 lease";
     }
     if !has_to_resume {
-        last.remove("awaits-failover");
+        last.awaits_failover = None;
     }
 }

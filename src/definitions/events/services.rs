@@ -1,10 +1,10 @@
 //! Aims an event at a supporting service, such as the store of a failover manager.
 
 use systems::System;
-use toml::{Table, Value};
 
 use super::topology::SupportingService;
 use super::{InTurn, fill_in};
+use crate::definitions::suite::FaultEntry;
 
 /// Time for the service to recover between two turns.
 const BETWEEN_TURNS: &str = "10s";
@@ -30,7 +30,11 @@ pub(super) fn all(
 
 impl SupportingService {
     /// The faults of an event for this service; `None` if it has too few nodes for the event.
-    pub(super) fn aim(&self, faults: &[Table], in_turn: Option<InTurn>) -> Option<Vec<Table>> {
+    pub(super) fn aim(
+        &self,
+        faults: &[FaultEntry],
+        in_turn: Option<InTurn>,
+    ) -> Option<Vec<FaultEntry>> {
         let mut aimed = match in_turn {
             Some(_) if self.nodes.len() < 3 => return None,
             Some(kind) => self.turns(&faults[0], kind),
@@ -47,7 +51,7 @@ impl SupportingService {
     }
 
     /// schism does not know which node leads a service, but that node has its turn too.
-    pub(super) fn turns(&self, fault: &Table, kind: InTurn) -> Vec<Table> {
+    pub(super) fn turns(&self, fault: &FaultEntry, kind: InTurn) -> Vec<FaultEntry> {
         let mut turns = Vec::new();
         let mut at = "2s".to_owned();
         for (index, node) in self.nodes.iter().enumerate() {
@@ -55,34 +59,39 @@ impl SupportingService {
                 InTurn::Node => node.clone(),
                 InTurn::Link => format!("{node}-{}", self.nodes[(index + 1) % self.nodes.len()]),
             };
-            let mut turn = fault.clone();
-            turn.insert("target".to_owned(), target.into());
-            turn.insert("at".to_owned(), at.as_str().into());
-            at += &format!(
-                " + {} + {BETWEEN_TURNS}",
-                fault["for"].as_str().unwrap_or_default()
-            );
-            turns.push(turn);
+            turns.push(FaultEntry {
+                target: Some(target),
+                at: Some(at.clone()),
+                ..fault.clone()
+            });
+            let duration = fault.duration.as_deref().unwrap_or_default();
+            at += &format!(" + {duration} + {BETWEEN_TURNS}");
         }
         turns
     }
 
-    fn spare_the_servers(&self, fault: &mut Table) {
-        let param = if fault["fault"].as_str() == Some("partition") {
-            fill_in(fault, "leader-{}", "leader");
-            let ports = Vec::from_iter(self.shared_ports.iter().map(u16::to_string));
-            ("port".to_owned(), Value::from(ports.join(",")))
-        } else {
-            fill_in(fault, "{}", &self.nodes.join(","));
-            ("process".to_owned(), self.name.as_str().into())
-        };
+    fn spare_the_servers(&self, entry: &mut FaultEntry) {
         // This also drops `silent`, because the host stays.
-        fault.insert("params".to_owned(), Table::from_iter([param]).into());
+        entry.params.clear();
+        if entry.fault == "partition" {
+            fill_in(entry, "leader-{}", "leader");
+            let ports = Vec::from_iter(self.shared_ports.iter().map(u16::to_string));
+            entry
+                .params
+                .insert("port".to_owned(), ports.join(",").into());
+        } else {
+            fill_in(entry, "{}", &self.nodes.join(","));
+            entry
+                .params
+                .insert("process".to_owned(), self.name.as_str().into());
+        }
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use toml::{Table, Value};
+
     use super::*;
 
     fn aimed(
@@ -97,9 +106,10 @@ mod tests {
             shared_ports: shared_ports.to_vec(),
         };
         let faults = service
-            .aim(&[fault.parse().unwrap()], in_turn)
+            .aim(&[toml::from_str(fault).unwrap()], in_turn)
             .unwrap_or_default();
-        let describe = |fault: &Table| {
+        let describe = |fault: &FaultEntry| {
+            let fault = Table::try_from(fault).unwrap();
             let values = ["target", "at", "params"]
                 .into_iter()
                 .filter_map(|key| fault.get(key));

@@ -1,17 +1,21 @@
 //! Resolves the cells of a file on all cores. Cells, warnings and the first error keep the file's order.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::thread;
 
+use anyhow::anyhow;
 use params::SpecError;
+use systems::System;
+use toml::Spanned;
 
-use super::Suite;
 use super::context::SuiteResolver;
 use super::names::CellIds;
 use super::origin::Origin;
 use super::raw::RawCell;
 use super::usage::SettingUsage;
+use super::{Cell, Suite};
 
 /// A further thread is not worth starting for fewer cells.
 const CELLS_PER_THREAD_MIN: usize = 100;
@@ -56,6 +60,29 @@ impl SuiteResolver<'_> {
             suite.warn(message);
         }
         Ok(())
+    }
+
+    /// Resolves a cell that no file of the user has, so an error is only a message. The system is already loaded:
+    /// its files may change while a strategy runs.
+    pub(super) fn resolve_alone(
+        mut self,
+        name: &str,
+        mut raw: RawCell,
+        system: &Arc<System>,
+    ) -> anyhow::Result<Cell> {
+        raw.system = Some(Spanned::new(0..0, system.name().to_owned()));
+        self.systems = Mutex::new(BTreeMap::from([(system.name().to_owned(), system.clone())]));
+        let mut suite = Suite {
+            name: name.to_owned(),
+            ..Suite::default()
+        };
+        let without_location = |error: SpecError| anyhow!(error.message);
+        self.respell_checker_params(&mut raw.checker_params)
+            .map_err(without_location)?;
+        let cells = vec![(raw, 0..0)];
+        self.add_cells(&mut suite, cells, &RawCell::default(), CellIds::default())
+            .map_err(without_location)?;
+        Ok(suite.cells.remove(0))
     }
 
     /// The part of a suite that these cells make up, and the settings that they use.

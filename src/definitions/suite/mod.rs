@@ -41,6 +41,8 @@ mod scaled;
 pub mod scenarios;
 mod schedule;
 pub mod settings;
+mod spec;
+mod stored_plan;
 mod triggers;
 mod usage;
 mod user_workloads;
@@ -70,12 +72,13 @@ pub use known_file::load_known;
 use origin::Origin;
 pub use origin::Setting;
 pub use phases::{Action, Step};
-pub use plan_file::suite_of_one_cell;
 pub use policy::Expect;
 use raw::RawSuite;
 pub use scaled::with_fixed_unit;
 pub use schedule::Profiling;
 pub use schedule::{WARM_UP_NS, fresh_seed};
+pub use spec::{CellSpec, FaultEntry, RandomFaults, set_param};
+pub use stored_plan::{StoredPlan, table_of_plan};
 pub use user_workloads::{
     check_model_functions, driven_workloads_of, find_user_workload, workloads_of,
 };
@@ -274,12 +277,3 @@ fn resolve_suite(
 mod settings_tests;
 #[cfg(test)]
 mod tests;
-
-/// Resolves the table of a cell that a strategy has made. The user has no file to which an error could point.
-pub fn resolve_one_cell(suite: &str, table: &toml::Table) -> anyhow::Result<Cell> {
-    let parsed = parse(suite, &suite_of_one_cell(suite, table.clone()));
-    Ok(parsed
-        .map_err(|error| anyhow::anyhow!(error.message))?
-        .cells
-        .remove(0))
-}

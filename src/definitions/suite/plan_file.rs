@@ -106,8 +106,11 @@ impl Cell {
         if self.sends_probes {
             put("probe", true.into());
         }
-        for (key, text) in self.cluster.volume.settings() {
-            put(key, text.into());
+        if let Some(text) = self.cluster.volume.data_text() {
+            put("data", text.into());
+        }
+        if let Some(text) = self.cluster.volume.bandwidth_text() {
+            put("bandwidth", text.into());
         }
         put("start-within", exact_ns(self.times.start_within).into());
         put("op-timeout", exact_ns(self.times.op_timeout).into());
@@ -156,7 +159,7 @@ impl Cell {
 }
 
 /// The text of a suite with this name and cell.
-pub fn suite_of_one_cell(name: &str, cell: Table) -> String {
+pub(super) fn suite_of_one_cell(name: &str, cell: Table) -> String {
     let mut suite = Table::new();
     suite.insert("name".to_owned(), name.into());
     suite.insert("cell".to_owned(), toml::Value::Array(vec![cell.into()]));

@@ -8,7 +8,6 @@ mod fault_names;
 mod tests;
 
 use std::collections::BTreeMap;
-use std::ops::Range;
 use std::sync::LazyLock;
 
 use anyhow::anyhow;
@@ -20,9 +19,10 @@ use toml::{Spanned, Table, Value};
 pub use self::docs::markdown;
 pub use self::expand::{ANY, Choices, Expansion};
 pub use self::fault_names::scenario_of_fault;
-use super::Cell;
 use super::context::{SuiteResolver, is_valid_name};
-use super::raw::{Names, RawCell, RawFault, RawParams};
+use super::raw::{Names, RawCell};
+use super::spec::Location;
+use super::{Cell, FaultEntry};
 use crate::base::error::error_text;
 use crate::definitions::services::STATUS;
 
@@ -93,7 +93,7 @@ fn parse(path: &str, source: &str) -> Result<Vec<Scenario>, SpecError> {
             for plain in expand::alternatives(fault.get_ref())
                 .map_err(|why| error(fault.span(), &error_text(why)))?
             {
-                parse_fault(&plain, 0..0).map_err(|why| error(fault.span(), &error_text(why)))?;
+                read_fault(plain).map_err(|why| error(fault.span(), &error_text(why)))?;
             }
         }
         let name = name.get_ref().clone();
@@ -143,43 +143,15 @@ pub fn alternate_families(scenarios: &mut [Scenario]) {
     });
 }
 
-/// Parses a fault without alternatives. Errors in any of its values will point to `span`.
-fn parse_fault(table: &Table, span: Range<usize>) -> anyhow::Result<Spanned<RawFault>> {
-    fn at<T>(span: &Range<usize>, value: Spanned<T>) -> Spanned<T> {
-        Spanned::new(span.clone(), value.into_inner())
-    }
-    let raw: RawFault = toml::from_str(&table.to_string()).map_err(|error| {
+/// Reads a fault without alternatives.
+fn read_fault(table: Table) -> anyhow::Result<FaultEntry> {
+    table.try_into().map_err(|error: toml::de::Error| {
         let message = error.message().trim();
-        super::misplaced::advice(message).map_or_else(
-            || anyhow!("{message}"),
-            |advice| anyhow!("{message}; {advice}"),
-        )
-    })?;
-    let text = |text: Option<Spanned<String>>| text.map(|it| at(&span, it));
-    let params = |params: RawParams| {
-        let entries = params.into_iter();
-        entries
-            .map(|(name, value)| (at(&span, name), at(&span, value)))
-            .collect()
-    };
-    let raw = RawFault {
-        at: text(raw.at),
-        on: raw.on.map(|it| at(&span, it)),
-        delay: text(raw.delay),
-        repeat: raw.repeat.map(|it| at(&span, it)),
-        every: text(raw.every),
-        until: raw.until.map(|it| at(&span, it)),
-        optional: raw.optional,
-        awaits_failover: raw.awaits_failover.map(|it| at(&span, it)),
-        name: text(raw.name),
-        system_params: params(raw.system_params),
-        fault: at(&span, raw.fault),
-        target: text(raw.target),
-        r#for: text(raw.r#for),
-        params: params(raw.params),
-        hit: text(raw.hit),
-    };
-    Ok(Spanned::new(span, raw))
+        match super::misplaced::advice(message) {
+            Some(advice) => anyhow!("{message}; {advice}"),
+            None => anyhow!("{message}"),
+        }
+    })
 }
 
 impl SuiteResolver<'_> {
@@ -221,12 +193,9 @@ impl SuiteResolver<'_> {
                 })?;
         }
         let mut raw = raw.clone();
-        let faults = expansion
-            .faults
-            .iter()
-            .map(|it| parse_fault(it, span.clone()));
-        let faults: Result<Vec<_>, _> = faults.collect();
-        let mut faults = faults.map_err(|why| self.error_at(span.clone(), error_text(why)))?;
+        let location = &mut Location::InFile(span.clone());
+        let of_scenarios = expansion.faults.into_iter();
+        let mut faults = Vec::from_iter(of_scenarios.map(|fault| fault.into_raw(location)));
         faults.extend(raw.faults.take().unwrap_or_default());
         raw.faults = Some(faults);
         raw.bursts.get_or_insert(!expansion.avoids_bursts);

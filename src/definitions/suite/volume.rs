@@ -76,16 +76,15 @@ impl Volume {
         (2 * 8 * self.data_bytes).div_ceil(speed) * SECOND
     }
 
-    /// The keys of a cell with this volume.
-    pub fn settings(self) -> Vec<(&'static str, String)> {
-        let mut settings = Vec::new();
-        if self.data_bytes > 0 {
-            settings.push(("data", format!("{}MB", self.data_bytes as f64 / 1e6)));
-        }
-        if let Some(speed) = self.bits_per_second {
-            settings.push(("bandwidth", format!("{}Mbit", speed.get() as f64 / 1e6)));
-        }
-        settings
+    /// The value of a cell's key `data`.
+    pub(super) fn data_text(self) -> Option<String> {
+        (self.data_bytes > 0).then(|| format!("{}MB", self.data_bytes as f64 / 1e6))
+    }
+
+    /// The value of a cell's key `bandwidth`.
+    pub(super) fn bandwidth_text(self) -> Option<String> {
+        let speed = self.bits_per_second?;
+        Some(format!("{}Mbit", speed.get() as f64 / 1e6))
     }
 }
 
@@ -120,7 +119,7 @@ mod tests {
                 data_bytes: bytes,
                 bits_per_second: None,
             };
-            assert_eq!(parse_size(&volume.settings()[0].1).unwrap(), bytes);
+            assert_eq!(parse_size(&volume.data_text().unwrap()).unwrap(), bytes);
         }
         for text in ["1600kbit", "1.6Mbit/s", "1.6 Mbps"] {
             assert_eq!(parse_speed(text).unwrap().get(), 1_600_000);

@@ -34,8 +34,14 @@ fn short_name(risk: Risk) -> &'static str {
 fn columns_with_warning(all: &Assessment, result: &EventResult) -> Vec<usize> {
     let mut impacts = result.runs.iter().flat_map(|run| &run.impact);
     let has_loss = all.application.is_none() && impacts.any(|impact| impact.lost_writes > Some(0));
-    let columns = [(1, wording::awaited_repair(result)), (2, has_loss)].into_iter();
-    columns.filter(|it| it.1).map(|it| it.0).collect()
+    let mut columns = Vec::new();
+    if wording::awaited_repair(result) {
+        columns.push(1);
+    }
+    if has_loss {
+        columns.push(2);
+    }
+    columns
 }
 
 /// The CSS class of the event's outage, which is that of its sign only if it explains that.
@@ -111,7 +117,9 @@ pub fn summary(all: &Assessment, result: &EventResult) -> Line {
     }
     if sign == wording::WARNING {
         columns = columns_with_warning(all, result);
-        reasons.extend(columns.is_empty().then(|| "a server stays down".to_owned()));
+        if columns.is_empty() {
+            reasons.push("a server stays down".to_owned());
+        }
     } else if sign == "?" {
         reasons.push("undecided".to_owned());
     } else if risks.is_empty() {

@@ -32,12 +32,16 @@ pub fn outages(all: &Assessment) -> Markup {
     }
     let bars = bars(all);
     let target = all.targets.outage_ms_max;
-    let scale = bars.iter().map(|it| it.1).chain(target).fold(1, u64::max);
+    let scale = bars
+        .iter()
+        .map(|&(_, ms)| ms)
+        .chain(target)
+        .fold(1, u64::max);
     let percent = |ms: u64| ms.saturating_mul(100) / scale;
     html! {
         h2 { "How long " (wording::columns(all)[1]) }
         @if let Some(ms) = target { p.muted { "The line is the target of " (format_time(ms)) "." } }
-        @for (result, ms) in bars.into_iter().filter(|it| !it.0.event.faults.is_empty()) {
+        @for (result, ms) in bars.into_iter().filter(|(result, _)| !result.event.faults.is_empty()) {
             div.outage {
                 span { (result.event.title) }
                 span.track {
@@ -56,7 +60,11 @@ pub fn outages(all: &Assessment) -> Markup {
 fn legacy_outages(all: &Assessment) -> Markup {
     let bars = bars(all);
     let target = all.targets.outage_ms_max;
-    let scale = bars.iter().map(|it| it.1).chain(target).fold(1, u64::max);
+    let scale = bars
+        .iter()
+        .map(|&(_, ms)| ms)
+        .chain(target)
+        .fold(1, u64::max);
     let width = |ms: u64| ms.saturating_mul(BARS) / scale;
     html! {
         svg role="img" aria-label="How long writes stop" style="max-width: 780px; font-size: 13px" fill="currentColor"

@@ -28,7 +28,7 @@ fn table_of_events(named: &[&(String, Assessment)], rules: &str) -> Vec<Block> {
     if named.is_empty() {
         return Vec::new();
     }
-    let assessments = || named.iter().map(|it| &it.1);
+    let assessments = || named.iter().map(|(_, assessment)| assessment);
     let mut events = Vec::new();
     for result in assessments().flat_map(shown) {
         if !events.contains(&&result.event.title) {
@@ -42,7 +42,7 @@ fn table_of_events(named: &[&(String, Assessment)], rules: &str) -> Vec<Block> {
     };
     let titles = [first_title.to_owned()]
         .into_iter()
-        .chain(named.iter().map(|it| it.0.clone()));
+        .chain(named.iter().map(|(name, _)| name.clone()));
     let rows = events.iter().map(|&event| {
         [line(event)]
             .into_iter()
@@ -57,10 +57,11 @@ fn table_of_events(named: &[&(String, Assessment)], rules: &str) -> Vec<Block> {
 
 /// The HTML page and the Markdown page of assessments, each with the name of its directory.
 pub fn pages(named: &[(String, Assessment)], about: &About) -> [String; 2] {
-    let assessments = || named.iter().map(|it| &it.1);
+    let assessments = || named.iter().map(|(_, assessment)| assessment);
     let is_legacy = assessments().all(Assessment::is_legacy);
-    let (services, clusters): (Vec<_>, Vec<_>) =
-        named.iter().partition(|it| it.1.application.is_some());
+    let (services, clusters): (Vec<_>, Vec<_>) = named
+        .iter()
+        .partition(|(_, assessment)| assessment.application.is_some());
     let mut blocks = table_of_events(&clusters, RULES);
     blocks.extend(table_of_events(&services, RULES_OF_APPLICATION));
     for (name, all) in named {

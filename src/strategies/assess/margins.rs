@@ -1,15 +1,13 @@
 //! Searches for the longest pause, round trip and disk sync that cause no election, or the longest
 //! pause and outage of the cluster that the leader of an application survives.
 
-use toml::Table;
-
 use super::experiments::Experiments;
 use super::record::{Delay, Margin};
 use super::sample::Sample;
 use super::subject::Modification;
 use crate::base::error::error_text;
 use crate::definitions::events::{Event, Writes, cluster_target};
-use crate::definitions::suite::WARM_UP_NS;
+use crate::definitions::suite::{FaultEntry, WARM_UP_NS};
 
 const RUNS_MAX: usize = 6;
 /// The fault `latency` takes from 20 ms to 10 s in each direction.
@@ -34,27 +32,24 @@ impl Delay {
 
     /// `cluster` is the target that selects the whole cluster beside an application.
     fn event(self, ms: u64, lease_ms: u64, cluster: &str) -> Event {
-        let lasts = format!("{}ms + 1 election", 3000 + 2 * ms);
-        let (fault, target, length, delay_ms) = match self {
-            Delay::Pause => ("pause", "leader", format!("{ms}ms"), None),
-            Delay::RoundTrip => ("latency", "leader", lasts, Some(ms / 2)),
-            Delay::DiskSync => ("disk-slow", "leader", lasts, Some(ms)),
-            Delay::ApplicationPause => ("pause", "holder", format!("{ms}ms"), None),
-            Delay::ClusterOutage => ("pause", cluster, format!("{ms}ms"), None),
+        let pause = |target| FaultEntry::new("pause", target).lasting(format!("{ms}ms"));
+        let slow_down = |fault, delay_ms: u64| {
+            FaultEntry::new(fault, "leader")
+                .lasting(format!("{}ms + 1 election", 3000 + 2 * ms))
+                .with_param("delay", format!("{delay_ms}ms"))
         };
-        let mut table = Table::new();
-        table.insert("fault".to_owned(), fault.into());
-        table.insert("target".to_owned(), target.into());
-        table.insert("for".to_owned(), length.into());
-        if let Some(delay_ms) = delay_ms {
-            let params = Table::from_iter([("delay".to_owned(), format!("{delay_ms}ms").into())]);
-            table.insert("params".to_owned(), params.into());
-        }
+        let entry = match self {
+            Delay::Pause => pause("leader"),
+            Delay::RoundTrip => slow_down("latency", ms / 2),
+            Delay::DiskSync => slow_down("disk-slow", ms),
+            Delay::ApplicationPause => pause("holder"),
+            Delay::ClusterOutage => pause(cluster),
+        };
         let mut event = Event {
             id: format!("{}-{ms}ms", self.title().replace(' ', "-")),
             writes: Writes::Stop,
             servers: 2,
-            faults: vec![table.clone()],
+            faults: vec![entry.clone()],
             ..Event::default()
         };
         if Delay::OF_APPLICATION.contains(&self) {
@@ -62,8 +57,9 @@ impl Delay {
             let mut at_ms = WARM_UP_NS / params::MS;
             for percent in GAPS_IN_PERCENT_OF_LEASE {
                 at_ms += ms + lease_ms * percent / 100;
-                table.insert("at".to_owned(), format!("{at_ms}ms").into());
-                event.faults.push(table.clone());
+                event
+                    .faults
+                    .push(entry.clone().starting_at(format!("{at_ms}ms")));
             }
         }
         event
@@ -80,17 +76,16 @@ fn elections_of(run: &Sample) -> Option<u64> {
 impl Margin {
     /// The longest delay without an election, and the shortest with one.
     pub fn bounds_ms(&self) -> [Option<u64>; 2] {
-        let elections = self
-            .runs
-            .iter()
-            .filter_map(|(ms, run)| Some((*ms, elections_of(run)?, run)));
-        let quiet = elections
-            .clone()
-            .filter(|it| it.1 == 0 && it.2.has_verdict());
-        [
-            quiet.map(|it| it.0).max(),
-            elections.filter(|it| it.1 > 0).map(|it| it.0).min(),
-        ]
+        let mut quiet = Vec::new();
+        let mut with_election = Vec::new();
+        for (ms, run) in &self.runs {
+            match elections_of(run) {
+                Some(0) if run.has_verdict() => quiet.push(*ms),
+                Some(1..) => with_election.push(*ms),
+                _ => {}
+            }
+        }
+        [quiet.into_iter().max(), with_election.into_iter().min()]
     }
 }
 
@@ -119,10 +114,10 @@ impl Experiments<'_> {
             let ms = match margin.bounds_ms() {
                 [Some(quiet), Some(elected)] if 5 * elected <= 6 * quiet => break,
                 [quiet, Some(elected)] => elected.midpoint(quiet.unwrap_or(0)),
-                [quiet, None] => quiet.map_or(timeout_ms, |it| 2 * it),
+                [quiet, None] => quiet.map_or(timeout_ms, |ms| 2 * ms),
             };
             let ms = ms.min(most_ms).max(DELAY_MS_MIN);
-            if margin.runs.iter().any(|it| it.0 == ms) {
+            if margin.runs.iter().any(|(tried_ms, _)| *tried_ms == ms) {
                 break;
             }
             let event = delay.event(ms, lease_ms, &cluster);

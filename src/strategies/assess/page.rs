@@ -44,8 +44,8 @@ pub(super) fn at_risk(all: &Assessment) -> impl Iterator<Item = (&EventResult, S
 /// The runs whose reports a published page links to.
 pub fn linked_runs(all: &Assessment) -> Vec<&String> {
     at_risk(all)
-        .filter_map(|it| wording::evidence(all, it.0))
-        .map(|it| &it.dir)
+        .filter_map(|(result, _)| wording::evidence(all, result))
+        .map(|run| &run.dir)
         .collect()
 }
 
@@ -59,7 +59,9 @@ pub(super) fn quoted_logs(all: &Assessment, result: &EventResult) -> Option<Stri
 }
 
 pub(super) fn table_of(facts: Vec<Fact>) -> Block {
-    let rows = facts.into_iter().map(|it| vec![line(it.0), line(it.1)]);
+    let rows = facts
+        .into_iter()
+        .map(|(title, text)| vec![line(title), line(text)]);
     Block::Table(column_titles(&["", ""]), rows.collect())
 }
 

@@ -271,7 +271,11 @@ impl Assessment {
             .events
             .iter()
             .flat_map(|it| it.changes.iter().flatten());
-        let margins = self.margins.iter().flat_map(|it| &it.runs).map(|it| &it.1);
+        let margins = self
+            .margins
+            .iter()
+            .flat_map(|margin| &margin.runs)
+            .map(|(_, run)| run);
         let own = self.events.iter().flat_map(|it| &it.runs);
         own.chain(changes.flat_map(|it| &it.runs)).chain(margins)
     }

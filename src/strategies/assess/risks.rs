@@ -66,17 +66,18 @@ impl Targets {
         let impact = run.impact.clone().unwrap_or_default();
         let lost = impact.lost_writes.unwrap_or(0);
         let mut signs = BTreeMap::from_iter(self.sign_of_outage(event, run));
-        let has_failed_start = run.failed_start.is_some() && event.faults.is_empty();
-        signs.extend(has_failed_start.then_some((Risk::NoStart, Sign::Certain)));
-        signs.extend(
-            run.has_failed_recovery
-                .then(|| (Risk::NoRecovery, run.sign_of_stall())),
-        );
+        if run.failed_start.is_some() && event.faults.is_empty() {
+            signs.insert(Risk::NoStart, Sign::Certain);
+        }
+        if run.has_failed_recovery {
+            signs.insert(Risk::NoRecovery, run.sign_of_stall());
+        }
         if let Some(sign) = self.sign_of_loss(run) {
             signs.insert(Risk::LostWrites, sign);
         }
-        signs
-            .extend((impact.two_leaders_ms > Some(0)).then_some((Risk::TwoLeaders, Sign::Certain)));
+        if impact.two_leaders_ms > Some(0) {
+            signs.insert(Risk::TwoLeaders, Sign::Certain);
+        }
         let has_resumed = run.outage().is_some_and(|it| it.resumed != Resumed::Never);
         for violation in run.violations.iter().filter(|it| it.documented.is_none()) {
             let risk = match violation.property.as_str() {
@@ -153,12 +154,13 @@ impl Targets {
     /// What the runs of an event say together. A later run never clears the sign of an earlier one.
     pub fn status(self, event: &Event, runs: &[Sample]) -> Status {
         let signs = Vec::from_iter(runs.iter().flat_map(|run| self.signs(event, run)));
-        let is_proven = |it: &&(Risk, Sign)| match it.1 {
-            Sign::Certain => true,
-            Sign::Likely => signs.iter().filter(|other| other == it).count() > 1,
-            Sign::Doubtful => false,
-        };
-        let risks = BTreeSet::from_iter(signs.iter().filter(is_proven).map(|it| it.0));
+        let mut risks = BTreeSet::new();
+        for &(risk, sign) in &signs {
+            let times_seen = signs.iter().filter(|&&other| other == (risk, sign)).count();
+            if sign == Sign::Certain || sign == Sign::Likely && times_seen > 1 {
+                risks.insert(risk);
+            }
+        }
         if !risks.is_empty() {
             Status::AtRisk(risks)
         } else if !signs.is_empty() || runs.is_empty() {
@@ -215,17 +217,22 @@ impl Targets {
             return untried;
         }
         let left = RUNS.saturating_sub(runs.len());
-        let count = match self.status(event, runs) {
-            Status::Met | Status::AtRisk(_) if event.is_repeated => left,
+        let status = self.status(event, runs);
+        let for_verdict = match &status {
             Status::Undecided => left.min(1),
             // One certain risk must not hide another that needs a second run.
-            Status::AtRisk(proven) if self.suspects_more(event, runs, &proven) => left.min(1),
+            Status::AtRisk(proven) if self.suspects_more(event, runs, proven) => left.min(1),
             Status::Met if event.varies() || runs.iter().any(|run| self.is_near(event, run)) => {
                 left
             }
             _ => 0,
         };
-        vec![self.worst_target(event, runs); count]
+        // A fault that touches nothing has no figure to repeat.
+        let requested = match event.runs_min {
+            Some(least) if status != Status::NotTried => least.saturating_sub(runs.len()),
+            _ => 0,
+        };
+        vec![self.worst_target(event, runs); for_verdict.max(requested)]
     }
 
     fn suspects_more(self, event: &Event, runs: &[Sample], proven: &BTreeSet<Risk>) -> bool {
@@ -378,7 +385,7 @@ mod tests {
         EventResult {
             event: Event {
                 writes,
-                faults: vec![toml::Table::new()],
+                faults: vec![Default::default()],
                 ..Event::default()
             },
             runs: runs.split(", ").map(run).collect(),
@@ -536,6 +543,20 @@ mod tests {
             let it = result(Writes::Stop, &format!("during-fault 1 {words}"));
             assert_eq!(targets.status(&it.event, &it.runs), expected, "{words}");
         }
+    }
+
+    #[test]
+    fn a_requested_number_of_runs_holds_also_after_a_clear_first_run() {
+        let mut result = result(Writes::Resume, "during-fault 1000");
+        let missing = |result: &EventResult| {
+            let targets = Targets::default();
+            targets.missing_runs(&result.event, &result.runs).len()
+        };
+        assert_eq!(missing(&result), 0);
+        result.event.runs_min = Some(5);
+        assert_eq!(missing(&result), 4);
+        result.runs = vec![result.runs[0].clone(); 5];
+        assert_eq!(missing(&result), 0);
     }
 
     #[test]

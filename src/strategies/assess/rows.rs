@@ -30,7 +30,7 @@ impl Assessment {
             .zip(wording::row(self, result))
             .chain([("risk", wording::describe_risks(self, &risks))]);
         let texts = texts
-            .filter(|it| !it.1.is_empty())
+            .filter(|(_, text)| !text.is_empty())
             .map(|(title, text)| format!("{title}: {text}"))
             .chain(wording::details(result));
         let run = wording::evidence(self, result);
@@ -74,7 +74,7 @@ impl Summarized for Assessment {
         let Shards::<Assessment> { found, missing } = Shards::read(dirs, run_id)?;
         let mut merged = Assessment {
             id: short_id(),
-            spent_ms: found.iter().map(|it| it.1.spent_ms).sum(),
+            spent_ms: found.iter().map(|(_, shard)| shard.spent_ms).sum(),
             unfinished: (!missing.is_empty()).then(|| missing.join("; ")),
             shard: None,
             is_merged: true,
@@ -104,7 +104,7 @@ impl Summarized for Assessment {
                     .margins
                     .iter_mut()
                     .flat_map(|it| &mut it.runs)
-                    .map(|it| &mut it.1),
+                    .map(|(_, run)| run),
             ) {
                 let source = from.join(&run.dir);
                 run.dir += &format!("-{number}");
@@ -117,7 +117,7 @@ impl Summarized for Assessment {
                 .events
                 .iter_mut()
                 .zip(shard.events)
-                .filter(|it| !it.1.is_elsewhere)
+                .filter(|(_, of_shard)| !of_shard.is_elsewhere)
             {
                 all.obstacle = own.obstacle;
                 all.runs.extend(own.runs);

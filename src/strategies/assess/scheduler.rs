@@ -12,7 +12,7 @@ use super::candidates::{Candidate, SubjectCatalogue};
 use super::experiments::{Experiments, Stopped};
 use super::progress::Progress;
 use super::record::{Assessment, Delay, EventResult, Margin, Variant};
-use super::risks::Status;
+use super::risks::{RUNS, Status};
 use super::sample::Sample;
 use super::search::{self, Plan, Series, WantedRun};
 use super::subject::{Modification, Subject, timed_by};
@@ -74,12 +74,12 @@ pub async fn run(
     let findings = regressions.findings();
     let mut has_suspect = false;
     for EventResult { event, .. } in &mut assessment.events {
-        if !event.is_repeated
+        if event.runs_min < Some(RUNS)
             && findings
                 .iter()
                 .any(|finding| finding.first.cell == event.id)
         {
-            event.is_repeated = true;
+            event.runs_min = Some(RUNS);
             has_suspect = true;
         }
     }

@@ -1,16 +1,17 @@
 //! The cluster that is assessed: makes the cell of an event, with or without a change.
 
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{anyhow, bail, ensure};
-use cluster::{Backend, Machine};
 use params::{SECOND, exact_ns};
 use report::results::digest_of;
+use systems::System;
 use systems::init::{self, Files};
 use systems::software::VERSION;
 use tempfile::TempDir;
-use toml::{Table, Value};
+use toml::Table;
 
 use super::application::ASSUMED_LEASE_MS;
 use super::record::Targets;
@@ -19,26 +20,26 @@ use crate::definitions::configuration::{
     Change, Configuration, ExpectedSettings, Layout, SystemCopy,
 };
 use crate::definitions::events::{Event, Writes, server_names};
-use crate::definitions::machines;
-use crate::definitions::suite::{self, Cell};
-use crate::run::attach::Attacher;
+use crate::definitions::suite::{self, Cell, CellSpec};
+use crate::strategies::placement::Hosts;
 
 /// The workload outlasts the last fault by this, or up to twice this if elections are slow. A run goes on by itself
 /// while the cluster has not recovered.
 const TAIL_NS: u64 = 5 * SECOND;
+/// The name of the suite in the plans of the runs.
+pub const SUITE: &str = "assess";
 
 pub struct Subject {
     /// The cell without faults, on its backend.
     pub base: Cell,
     /// The keys that all cells share.
-    pub settings: Table,
+    pub settings: CellSpec,
     pub configuration: Option<Configuration>,
     pub expected: ExpectedSettings,
     pub layout: Layout,
     /// The number of servers in each zone.
     pub zones: Vec<usize>,
-    pub attacher: Option<Attacher>,
-    pub machines: Vec<Machine>,
+    pub hosts: Hosts,
     pub targets: Targets,
     /// What the servers report as their version.
     pub version: String,
@@ -125,57 +126,49 @@ pub fn write_system(
 /// The key `zones` of a cell, with the servers in their order.
 pub fn zones_table(sizes: &[usize], round_trip: Duration) -> Table {
     let mut servers = server_names(sizes.iter().sum()).into_iter();
-    let zones = ('a'..='z').zip(sizes).map(|(name, &size)| {
-        (
-            name.to_string(),
-            Vec::from_iter(servers.by_ref().take(size)).into(),
-        )
-    });
-    let latency = (
-        "latency".to_owned(),
-        exact_ns(round_trip.as_nanos() as u64 / 2).into(),
-    );
+    let mut zones = Table::new();
+    for (name, &size) in ('a'..='z').zip(sizes) {
+        let members = Vec::from_iter(servers.by_ref().take(size));
+        zones.insert(name.to_string(), members.into());
+    }
+    if !round_trip.is_zero() {
+        let one_way = exact_ns(round_trip.as_nanos() as u64 / 2);
+        zones.insert("latency".to_owned(), one_way.into());
+    }
     zones
-        .chain((!round_trip.is_zero()).then_some(latency))
-        .collect()
 }
 
 /// The sizes of the zones of this many servers. Each server beyond `sizes` gets a zone of its own.
 pub fn fit_zones(sizes: &[usize], mut servers: usize) -> Vec<usize> {
-    let sizes = sizes.iter().copied().chain(std::iter::repeat(1));
-    let fitted = sizes.map(|size| {
-        let taken = size.min(servers);
-        servers -= taken;
-        taken
-    });
-    fitted.take_while(|&it| it > 0).collect()
+    let mut fitted = Vec::new();
+    while servers > 0 {
+        let size = sizes.get(fitted.len()).copied().unwrap_or(1).min(servers);
+        fitted.push(size);
+        servers -= size;
+    }
+    fitted
 }
 
 /// The event with its faults timed as if a `unit`, such as an election, took this long.
 pub fn timed_by(event: &Event, unit: &str, unit_ms: u64) -> Event {
     let mut event = event.clone();
     for fault in &mut event.faults {
-        for key in ["at", "delay", "for"] {
-            if let Some(Value::String(text)) = fault.get_mut(key)
-                && let Some(fixed) = suite::with_fixed_unit(text, unit, unit_ms * params::MS)
-            {
-                *text = fixed;
+        let times = [&mut fault.at, &mut fault.delay, &mut fault.duration];
+        for time in times.into_iter().flatten() {
+            if let Some(fixed) = suite::with_fixed_unit(time, unit, unit_ms * params::MS) {
+                *time = fixed;
             }
         }
     }
     event
 }
 
-pub fn resolve(table: &Table) -> anyhow::Result<Cell> {
-    suite::resolve_one_cell("assess", table)
-}
-
 impl Subject {
     /// # Errors
     /// Why the event cannot be tried on this cluster.
     pub fn cell(&self, event: &Event, change: &Modification) -> anyhow::Result<Cell> {
-        let mut table = self.modified_settings(change)?;
-        if table["nodes"].as_integer() < Some(event.servers as i64) {
+        let (system, servers) = self.modified_system(change)?;
+        if servers < event.servers {
             bail!("it needs {} servers", event.servers);
         }
         if let [name, ..] = &event.any_of[..]
@@ -183,22 +176,19 @@ impl Subject {
         {
             bail!("the system defines no fault `{name}`");
         }
-        table.insert("id".to_owned(), event.id.as_str().into());
+        let mut spec = self.modified_settings(change, servers);
         let lease_ms = change.lease_ms.unwrap_or(ASSUMED_LEASE_MS);
-        table.insert(
-            "faults".to_owned(),
-            timed_by(event, "lease", lease_ms).faults.into(),
-        );
-        let mut cell = resolve(&table)?;
+        spec.faults = timed_by(event, "lease", lease_ms).faults;
+        let mut cell = spec.resolve(SUITE, &event.id, &system)?;
         // An outage until the repair must be able to exceed its target.
         if let (Some(target_ms), [fault]) = (self.targets.outage_ms_max, &cell.nemesis.faults[..])
             && event.writes == Writes::MeetTarget
             && !event.is_brief
             && let Some(for_ns) = fault.for_ns.filter(|&ns| ns > SECOND)
         {
-            table["faults"][0]["for"] =
-                exact_ns(for_ns.max(target_ms * params::MS + 3 * SECOND)).into();
-            cell = resolve(&table)?;
+            let longer_ns = for_ns.max(target_ms * params::MS + 3 * SECOND);
+            spec.faults[0].duration = Some(exact_ns(longer_ns));
+            cell = spec.resolve(SUITE, &event.id, &system)?;
         }
         if cell.is_observed() {
             // An application may notice only at its next renewal that it has lost its lease.
@@ -208,15 +198,8 @@ impl Subject {
             let election_ns = cell.timing().election_timeout_ns.unwrap_or(0);
             cell.schedule.tail_ns = Some(TAIL_NS + TAIL_NS.min(election_ns / 4));
         }
-        if !self.needs_own_copy(change) {
-            cell.system = self.base.system.clone();
-        }
-        self.place(cell)
-    }
-
-    fn needs_own_copy(&self, change: &Modification) -> bool {
-        self.configuration.is_some()
-            && (!change.settings.is_empty() || change.servers.is_some() || change.version.is_some())
+        self.hosts.place(&mut cell, &self.base)?;
+        Ok(cell)
     }
 
     pub fn modified_layout(&self, change: &Modification) -> Layout {
@@ -247,58 +230,51 @@ impl Subject {
         Ok(copy)
     }
 
-    fn modified_settings(&self, change: &Modification) -> anyhow::Result<Table> {
-        let mut table = self.settings.clone();
-        let mut servers = change.servers.unwrap_or(self.base.cluster.nodes);
-        let mut params = change.params.clone();
-        match &self.configuration {
-            Some(configuration) if self.needs_own_copy(change) => {
-                let copy = self.modified_copy(configuration, change)?;
-                let (scratch, name) = (self.scratch.path(), configuration.product());
-                table["system"] = write_system(scratch, name, &copy.files, &copy.withheld)?.into();
-                servers = copy.members.len();
-            }
-            _ => {
-                if let Some(version) = &change.version {
-                    params.insert(VERSION.to_owned(), version.as_str().into());
-                }
-            }
+    /// The system with the change, and its number of servers. Only a change of the user's files needs another copy.
+    fn modified_system(&self, change: &Modification) -> anyhow::Result<(Arc<System>, usize)> {
+        let changes_files =
+            !change.settings.is_empty() || change.servers.is_some() || change.version.is_some();
+        let Some(configuration) = self.configuration.as_ref().filter(|_| changes_files) else {
+            let servers = change.servers.unwrap_or(self.base.cluster.nodes);
+            return Ok((self.base.system.clone(), servers));
+        };
+        let copy = self.modified_copy(configuration, change)?;
+        let product = configuration.product();
+        let dir = write_system(self.scratch.path(), product, &copy.files, &copy.withheld)?;
+        let system = System::load(Path::new(&dir)).map_err(|error| anyhow!(error.message))?;
+        Ok((system, copy.members.len()))
+    }
+
+    fn modified_settings(&self, change: &Modification, servers: usize) -> CellSpec {
+        let mut spec = self.settings.clone();
+        spec.nodes = Some(servers);
+        let params = &mut spec.system_params;
+        params.extend(change.params.clone());
+        // A copy of files has the version in its definition.
+        if let Some(version) = &change.version
+            && self.configuration.is_none()
+        {
+            params.insert(VERSION.to_owned(), version.as_str().into());
         }
         // If a template reads the parameter, it sets the application's lease, and must stay as it is.
         let (only_declared, _) = self.base.system.declared_and_unused_parameters(false);
-        if let Some(ms) = change.lease_ms.filter(|_| only_declared.contains(&"lease")) {
+        if let Some(ms) = change.lease_ms
+            && only_declared.contains(&"lease")
+        {
             params.insert("lease".to_owned(), exact_ns(ms * params::MS).into());
         }
-        table["nodes"] = (servers as i64).into();
-        if let Some(zones) = table.get_mut("zones") {
+        if spec.zones.is_some() {
             let sizes = if change.zones.is_empty() {
                 &self.zones
             } else {
                 &change.zones
             };
-            *zones = zones_table(&fit_zones(sizes, servers), self.layout.round_trip).into();
+            spec.zones = Some(zones_table(
+                &fit_zones(sizes, servers),
+                self.layout.round_trip,
+            ));
         }
-        if let Some(own) = table["system-params"].as_table_mut() {
-            own.extend(params);
-        }
-        Ok(table)
-    }
-
-    fn place(&self, mut cell: Cell) -> anyhow::Result<Cell> {
-        cell.cluster.backend = self.base.cluster.backend.clone();
-        cell.cluster.image.clone_from(&self.base.cluster.image);
-        cell.cluster.attach.clone_from(&self.base.cluster.attach);
-        if let Some(attacher) = &self.attacher {
-            if let Some(refusal) = attacher.assign(&mut cell)?.into_iter().next() {
-                bail!(refusal);
-            }
-        } else if matches!(cell.cluster.backend, Backend::Machines(_)) {
-            cell.cluster.backend = Backend::Machines(machines::assign_to_nodes(
-                &self.machines,
-                &cell.roster_with_spares(),
-            )?);
-        }
-        Ok(cell)
+        spec
     }
 }
 
@@ -308,14 +284,18 @@ mod tests {
 
     #[test]
     fn faults_can_be_timed_by_the_election_of_other_settings() {
-        let fault = "at = '3200ms + 0.05 elections'\nfor = '1 election'\ntarget = 'leader'";
+        let fault =
+            "fault = 'kill'\nat = '3200ms + 0.05 elections'\nfor = '1 election'\ntarget = 'leader'";
         let event = Event {
-            faults: vec![fault.parse().unwrap()],
+            faults: vec![toml::from_str(fault).unwrap()],
             ..Event::default()
         };
         let timed = &timed_by(&event, "election", 60_000).faults[0];
-        let ns = |key: &str| params::parse_duration(timed[key].as_str().unwrap()).unwrap();
-        assert_eq!([ns("at"), ns("for")], [6200 * params::MS, 60 * SECOND]);
+        let ns = |time: &Option<String>| params::parse_duration(time.as_ref().unwrap()).unwrap();
+        assert_eq!(
+            [ns(&timed.at), ns(&timed.duration)],
+            [6200 * params::MS, 60 * SECOND]
+        );
     }
 
     #[test]

@@ -278,7 +278,7 @@ pub fn margins(all: &Assessment) -> Vec<Fact> {
             let why = margin
                 .obstacle
                 .iter()
-                .chain(margin.runs.last().map(|it| &it.1.sentence));
+                .chain(margin.runs.last().map(|(_, run)| &run.sentence));
             format!("{NOT_MEASURED}: {}", String::from_iter(why.cloned()))
         }
     };
@@ -429,7 +429,9 @@ pub fn totals(all: &Assessment) -> String {
         text += &format!(", {}", plural(warnings as u64, "warning"));
     }
     for (sign, what) in [("~", "known"), ("?", "undecided"), ("·", "not tried")] {
-        text.extend((count(sign) > 0).then(|| format!(", {} {what}", count(sign))));
+        if count(sign) > 0 {
+            text += &format!(", {} {what}", count(sign));
+        }
     }
     if all.is_incomplete() {
         text += "; the copy may lack settings";

@@ -15,18 +15,17 @@ use std::collections::BTreeSet;
 use anyhow::{Context as _, anyhow, bail};
 use params::SECOND;
 use random::{Dice, Seed};
-use toml::{Table, Value};
+use toml::Table;
 
 use self::exhausted::Exhausted;
 use self::purpose::{Purpose, purpose_of, scenario_of};
 use self::settings::Ranges;
 use super::record::{Search, Trial};
-use super::space::{Side, Space, combine_workloads, table_of_workload};
+use super::space::{Side, Space, combine_workloads, params_of_workload, with_only_workload};
 use crate::definitions::suite::scenarios::{Choices, Expansion, Scenario};
-use crate::definitions::suite::settings::{SYSTEM_PARAMS, WORKLOAD_PARAMS};
-use crate::definitions::suite::{Cell, DENSE_WITH_CLIENTS};
+use crate::definitions::suite::settings::WORKLOAD_PARAMS;
+use crate::definitions::suite::{Cell, CellSpec, DENSE_WITH_CLIENTS, RandomFaults, set_param};
 use crate::strategies::affects::Affected;
-use crate::strategies::cell_table::{has_param, set_param};
 
 /// One trial in this many may contain the plan of a finding, because another bug may need it too.
 const UNRESTRICTED_EVERY: u64 = 5;
@@ -135,28 +134,25 @@ impl<'s> Attempt<'s> {
     fn draw(mut self, number: u64) -> anyhow::Result<DrawnTrial> {
         let space = self.space;
         let seed = self.dice.below(1 << 32);
-        let mut table = self.draw_or_reuse_settings(seed)?;
-        let plain = space.resolve(table.clone())?;
+        let mut spec = self.draw_or_reuse_settings(seed)?;
+        let plain = space.resolve(&spec)?;
         let expansion = self.expand_scenarios(&plain)?;
-        self.set_scenario_params(&mut table, &plain, &expansion);
-        let settings = table.to_string();
-        table.insert("id".to_owned(), format!("trial-{number}").into());
-        table.insert("seed".to_owned(), (seed as i64).into());
+        self.set_scenario_params(&mut spec, &expansion);
+        let settings = Table::try_from(&spec)?.to_string();
+        spec.seed = Some(seed);
         let has_bursts =
             !expansion.avoids_bursts && (!expansion.faults.is_empty() || self.dice.below(2) == 0);
-        table.insert("bursts".to_owned(), has_bursts.into());
-        table.insert("faults".to_owned(), expansion.with_timed_fault().into());
-        let random = self.draw_random_faults(&plain, &expansion)?;
-        if !random.is_empty() {
-            let random = Table::from_iter([
-                ("faults".to_owned(), random.into()),
-                ("version".to_owned(), (DENSE_WITH_CLIENTS as i64).into()),
-            ]);
-            table.insert("random-faults".to_owned(), random.into());
+        spec.bursts = Some(has_bursts);
+        spec.faults = expansion.with_timed_fault();
+        let names = self.draw_random_faults(&plain, &expansion)?;
+        if !names.is_empty() {
+            let version = DENSE_WITH_CLIENTS as u64;
+            spec.random_faults = Some(RandomFaults { names, version });
         }
-        let cell = self.resolve_short(table.clone(), &expansion)?;
+        let mut cell = self.resolve_short(&spec, &expansion)?;
+        cell.id = format!("trial-{number}");
         let drawn = cell.with_drawn_plan(seed)?;
-        self.check_load(&table, &drawn, &expansion)?;
+        self.check_load(&spec, &drawn, &expansion)?;
         // A finding must be a cell that a suite accepts.
         space.resolve_plan(&drawn.to_toml(seed, &[]))?;
         let features = space.features(&drawn);
@@ -178,25 +174,30 @@ impl<'s> Attempt<'s> {
     }
 
     /// The trial's settings. They have a `seed` unless its scenario is to be as written.
-    fn draw_or_reuse_settings(&mut self, seed: u64) -> anyhow::Result<Table> {
-        let parse = |trial: &Trial| trial.settings.parse::<Table>();
-        let kept = match self.purpose {
-            Purpose::Milestone(_, trial) => return Ok(parse(trial)?),
+    fn draw_or_reuse_settings(&mut self, seed: u64) -> anyhow::Result<CellSpec> {
+        let settings_of = |trial: &Trial| toml::from_str::<CellSpec>(&trial.settings);
+        match self.purpose {
+            Purpose::Milestone(_, trial) => Ok(settings_of(trial)?),
             Purpose::OtherWorkloads(_, trial, _) => {
-                let mut all = parse(trial)?;
-                all.retain(|key, _| ["nodes", SYSTEM_PARAMS, "seed"].contains(&key));
-                all
+                let earlier = settings_of(trial)?;
+                let mut spec = self.draw_settings()?;
+                spec.nodes = earlier.nodes.or(spec.nodes);
+                spec.seed = earlier.seed;
+                if !earlier.system_params.is_empty() {
+                    spec.system_params = earlier.system_params;
+                }
+                Ok(spec)
             }
-            Purpose::Opening(..) | Purpose::Functions(..) => Table::new(),
-            _ => Table::from_iter([("seed".to_owned(), (seed as i64).into())]),
-        };
-        let mut table = self.draw_settings()?;
-        table.extend(kept);
-        Ok(table)
+            Purpose::Opening(..) | Purpose::Functions(..) => self.draw_settings(),
+            _ => Ok(CellSpec {
+                seed: Some(seed),
+                ..self.draw_settings()?
+            }),
+        }
     }
 
-    /// The table of a cell with its servers, workloads and parameters.
-    fn draw_settings(&mut self) -> anyhow::Result<Table> {
+    /// Draws the servers, workloads and parameters.
+    fn draw_settings(&mut self) -> anyhow::Result<CellSpec> {
         let space = self.space;
         let scenario = self.scenario();
         let is_plain = matches!(self.purpose, Purpose::Opening(..) | Purpose::Functions(..));
@@ -232,28 +233,22 @@ impl<'s> Attempt<'s> {
                 workloads::draw_workloads(self.dice, space, &weights, scenario, side, count)
             }
         };
-        let tables = choices.iter().map(|choice| match is_plain {
-            true => Ok(choice.fixed.clone()),
-            false => settings::draw_workload_params(
-                self.dice,
-                space,
-                choice,
-                nodes,
-                affected.map_or(&[], |it| &it.workload_params),
-            ),
-        });
-        let mut table = combine_workloads(&tables.collect::<Result<Vec<_>, _>>()?)
-            .context("no workload applies")?;
-        table.insert("nodes".to_owned(), (nodes as i64).into());
-        if let Some(Affected { setting, .. }) =
-            affected.filter(|it| !has_param(&table, SYSTEM_PARAMS, &it.setting))
+        let always_changed = affected.map_or(&[][..], |affected| &affected.workload_params);
+        let mut specs = Vec::new();
+        for choice in choices {
+            specs.push(if is_plain {
+                choice.fixed.clone()
+            } else {
+                settings::draw_workload_params(self.dice, space, choice, nodes, always_changed)?
+            });
+        }
+        let mut spec = combine_workloads(specs).context("no workload applies")?;
+        spec.nodes = Some(nodes);
+        if let Some(Affected { setting, .. }) = affected
+            && !spec.system_params.contains_key(setting)
         {
-            set_param(
-                &mut table,
-                SYSTEM_PARAMS,
-                setting,
-                values::draw_end(self.dice, &space.base.system.ranges()[setting]),
-            );
+            let value = values::draw_end(self.dice, &space.base.system.ranges()[setting]);
+            set_param(&mut spec.system_params, setting, value);
         }
         use Ranges::{AllExtreme, AllLow, FastFailover, Singly};
         let ways: &[Ranges] = match self.purpose {
@@ -264,8 +259,8 @@ impl<'s> Attempt<'s> {
             _ => &[AllLow, AllExtreme, Singly, Singly],
         };
         let how = self.dice.pick(ways).copied().unwrap_or(Singly);
-        settings::draw_system_params(self.dice, space, how, &mut table);
-        Ok(table)
+        settings::draw_system_params(self.dice, space, how, &mut spec.system_params);
+        Ok(spec)
     }
 
     /// Prefers the median cluster, and then the smallest, which costs least.
@@ -359,7 +354,7 @@ impl<'s> Attempt<'s> {
 
     /// Sets the scenarios' workload parameters, except those that the user has set. A trial that is
     /// to reach a milestone again keeps its own.
-    fn set_scenario_params(&self, table: &mut Table, cell: &Cell, expansion: &Expansion) {
+    fn set_scenario_params(&self, spec: &mut CellSpec, expansion: &Expansion) {
         if matches!(self.purpose, Purpose::Milestone(..)) {
             return;
         }
@@ -368,24 +363,17 @@ impl<'s> Attempt<'s> {
                 .pinned
                 .contains(&format!("{WORKLOAD_PARAMS}.{name}"))
         };
-        let added = Table::from_iter([
-            ("workload".to_owned(), cell.workload_names().into()),
-            (
-                WORKLOAD_PARAMS.to_owned(),
-                expansion.workload_params.clone().into(),
-            ),
-        ]);
-        let tables = cell.workload_names().into_iter().map(|name| {
-            let mut own = table_of_workload(table, name);
-            let added = table_of_workload(&added, name).remove(WORKLOAD_PARAMS);
-            if let (Some(Value::Table(own)), Some(Value::Table(added))) =
-                (own.get_mut(WORKLOAD_PARAMS), added)
-            {
-                own.extend(added.into_iter().filter(|(name, _)| !is_pinned(name)));
-            }
-            own
-        });
-        *table = combine_workloads(&Vec::from_iter(tables)).unwrap_or_default();
+        let mut specs = Vec::new();
+        for name in &spec.workloads {
+            let mut added = params_of_workload(&expansion.workload_params, &spec.workloads, name);
+            added.retain(|param, _| !is_pinned(param));
+            let mut alone = with_only_workload(spec, name);
+            alone.workload_params.extend(added);
+            specs.push(alone);
+        }
+        if let Some(combined) = combine_workloads(specs) {
+            *spec = combined;
+        }
     }
 
     /// The names of the faults for the plan generator. Beside a scenario, they are only maintenance.
@@ -428,8 +416,8 @@ impl<'s> Attempt<'s> {
     }
 
     /// Resolves a cell that ends soon after its faults.
-    fn resolve_short(&self, table: Table, expansion: &Expansion) -> anyhow::Result<Cell> {
-        let mut cell = self.space.resolve(table)?;
+    fn resolve_short(&self, spec: &CellSpec, expansion: &Expansion) -> anyhow::Result<Cell> {
+        let mut cell = self.space.resolve(spec)?;
         cell.prepare_for_dense_plan();
         cell.schedule.lacks_syncs = self.space.lacks_syncs;
         cell.schedule.startup_ns = self.space.startup_ns;
@@ -444,15 +432,15 @@ impl<'s> Attempt<'s> {
     }
 
     /// Refuses workloads that would overload the host, or could not show what the faults test.
-    fn check_load(&self, table: &Table, drawn: &Cell, expansion: &Expansion) -> anyhow::Result<()> {
+    fn check_load(
+        &self,
+        spec: &CellSpec,
+        drawn: &Cell,
+        expansion: &Expansion,
+    ) -> anyhow::Result<()> {
         let placement = drawn.placement();
         let mut plain = self.space.workloads.iter();
-        let is_plain = plain.any(|it| {
-            it.fixed.get(WORKLOAD_PARAMS)
-                == table
-                    .get(WORKLOAD_PARAMS)
-                    .filter(|it| it.as_table().is_some_and(|all| !all.is_empty()))
-        });
+        let is_plain = plain.any(|choice| choice.fixed.workload_params == spec.workload_params);
         if !is_plain
             && (placement.client_nodes > CLIENT_NODES_MAX || placement.threads() > THREADS_MAX)
         {
@@ -463,7 +451,7 @@ impl<'s> Attempt<'s> {
         }
         // All workloads share `op-timeout`. With a longer one, blocked requests would outlast a failover.
         for further in &drawn.further_workloads {
-            let alone = self.resolve_short(table_of_workload(table, further.name()), expansion);
+            let alone = self.resolve_short(&with_only_workload(spec, further.name()), expansion);
             let alone = alone
                 .ok()
                 .and_then(|it| it.with_drawn_plan(it.seed.unwrap_or(0)).ok());

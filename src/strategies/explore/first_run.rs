@@ -11,22 +11,20 @@ use std::path::Path;
 use anyhow::anyhow;
 use nemeses::{Contact, Fault, Requirement};
 use report::result::{Exit, Outcome};
-use toml::Table;
 
 use self::short_cell::{SECOND, short_cell};
-use super::space::{CHECKER_PARAMS, Selection, Space};
+use super::space::{Selection, Space};
 use crate::base::error::Failure;
 use crate::base::interrupt::Interrupt;
-use crate::definitions::suite::{Cell, default_params};
+use crate::definitions::suite::{Cell, FaultEntry, default_params, set_param};
 use crate::runner::progress::display_path;
 use crate::runner::{AtDeadline, Parallelism, Runner};
-use crate::strategies::cell_table::set_param;
 use crate::strategies::explore::observation::{CLAIMS, Observation, Observer, SCRATCH};
 use crate::strategies::workload_choice::WorkloadChoice;
 
 impl WorkloadChoice {
     fn needs_tokens(&self, space: &Space) -> bool {
-        let cell = space.resolve(self.fixed.clone());
+        let cell = space.resolve(&self.fixed);
         cell.is_ok_and(|cell| {
             cell.workload
                 .vault(&cell.workload_params)
@@ -35,7 +33,7 @@ impl WorkloadChoice {
     }
 }
 
-fn first_cell(space: &Space, faults: &[Table]) -> anyhow::Result<Cell> {
+fn first_cell(space: &Space, faults: &[FaultEntry]) -> anyhow::Result<Cell> {
     let mut all = space.workloads.iter();
     let with_locks = all.find(|it| it.declaration().without_tokens.is_some());
     short_cell(space, with_locks.unwrap_or(&space.workloads[0]), faults)
@@ -44,17 +42,14 @@ fn first_cell(space: &Space, faults: &[Table]) -> anyhow::Result<Cell> {
 /// Whether the servers send each other nothing, as the replicas of an application that share a
 /// database. A short delay counts the packets between them.
 async fn has_independent_servers(space: &Space, observer: Observer<'_>) -> bool {
-    let delay = toml::toml! {
-        at = "0s"
-        fault = "slow"
-        target = "all-all"
-        for = "1s"
-        params.delay = "20ms"
-    };
+    let delay = FaultEntry::new("slow", "all-all")
+        .starting_at("0s")
+        .lasting("1s")
+        .with_param("delay", "20ms");
     let is_on_links =
         |&fault: &&dyn Fault| fault.contact(&default_params(fault)) == Contact::Packets;
     match first_cell(space, &[delay]) {
-        Ok(cell) if space.faults.iter().any(is_on_links) && space.attacher.is_none() => {
+        Ok(cell) if space.faults.iter().any(is_on_links) && space.hosts.attacher.is_none() => {
             (observer.run(&cell).await).is_ok_and(|run| run.has_misplaced_fault)
         }
         _ => false,
@@ -207,7 +202,7 @@ async fn narrow_space(
     if run.signals_loss {
         // A plan that states this parameter checks `loss-notice` too.
         for choice in space.workloads.iter_mut().filter(|it| it.has_leases()) {
-            set_param(&mut choice.fixed, CHECKER_PARAMS, CLAIMS.0, CLAIMS.1);
+            set_param(&mut choice.fixed.checker_params, CLAIMS.0, CLAIMS.1);
         }
     }
     left_out.extend(syncs::fit_disk_faults(space, observer, &args.fault).await);

@@ -7,11 +7,11 @@ use std::time::Duration;
 use params::SECOND;
 
 use super::record::{Anomaly, Evidence, Finding, Stage, Trial, Violation};
-use super::space::{Space, table_of_workload};
+use super::space::Space;
 use crate::definitions::suite::Cell;
+use crate::definitions::suite::StoredPlan;
 use crate::definitions::suite::settings::{CLIENTS, WORKLOAD_PARAMS};
 use crate::runner::repetition::{Rate, Sample, Times, repeat};
-use crate::strategies::cell_table::table_of_plan;
 use crate::strategies::explore::observation::{Observation, Observer};
 use crate::strategies::shrink::{Reproduction, describe_size, minimize};
 
@@ -137,7 +137,9 @@ impl<'s> FollowUp<'s> {
 
     /// The plan with the first of its workloads that shows the finding alone, or else with all.
     async fn with_one_workload(&mut self, cell: Cell, tries: u32) -> Cell {
-        let plan = table_of_plan(&self.evidence.plan).unwrap_or_default();
+        let Ok(plan) = StoredPlan::parse(&self.evidence.plan) else {
+            return cell;
+        };
         let property = self
             .anomaly
             .fingerprint
@@ -150,7 +152,9 @@ impl<'s> FollowUp<'s> {
             .into_iter()
             .filter(|_| !cell.further_workloads.is_empty())
         {
-            let alone = self.space.resolve(table_of_workload(&plan, name));
+            let alone = self
+                .space
+                .resolve_stored(plan.clone().with_only_workload(name));
             let Some(mut alone) = alone.ok().filter(|it| it.is_asserted(&property)) else {
                 continue;
             };

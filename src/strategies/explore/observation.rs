@@ -173,9 +173,11 @@ fn observe(
     let failure = result.harness.iter().find_map(|stage| stage.error.as_ref());
     let failure_details = failure.into_iter().flat_map(|text| text.lines().skip(1));
     let goals = history.map(checkers::assertions::goals).unwrap_or_default();
-    trial
-        .milestones
-        .extend(goals.iter().filter(|it| *it.1).map(|it| (*it.0).to_owned()));
+    for (&goal, &was_reached) in &goals {
+        if was_reached {
+            trial.milestones.insert(goal.to_owned());
+        }
+    }
     Observation {
         trial,
         goals: goals.into_keys().map(str::to_owned).collect(),
@@ -213,7 +215,7 @@ pub fn summarize(result: &RunResult, history: Option<&History>, dir: &Path) -> T
         && history.is_some_and(|it| policy::has_failed_recovery(it) || has_suspicion(it));
     let blames_host =
         asserted().any(|it| matches!(it.checked.verdict, Verdict::Unknown(Reason::Host(_))));
-    let plan = crate::strategies::cell_table::table_of_plan(&result.plan).unwrap_or_default();
+    let plan = crate::definitions::suite::table_of_plan(&result.plan).unwrap_or_default();
     let names = plan
         .get("workload")
         .and_then(|it| it.clone().try_into().ok());

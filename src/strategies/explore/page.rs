@@ -32,7 +32,9 @@ pub(super) fn document(search: &Search) -> Document {
     let system = &search.settings.system;
     let mut about = vec![search.version.clone(), format_minutes(search.spent_ms)];
     about.extend(search.shard.map(|it| format!("shard {it}")));
-    about.extend((!search.is_complete).then(|| "unfinished".to_owned()));
+    if !search.is_complete {
+        about.push("unfinished".to_owned());
+    }
     let mut blocks = Vec::from_iter(search.causes().iter().map(|it| finding(search, it)));
     if search
         .findings
@@ -97,7 +99,7 @@ fn scenarios(search: &Search) -> Vec<Block> {
         let others = search.other_scenarios.iter();
         let list = Block::List(
             others
-                .map(|it| line(format!("{}: {}", it.0, it.1)))
+                .map(|(title, text)| line(format!("{title}: {text}")))
                 .collect(),
         );
         let title = "Scenarios that do not apply";

@@ -1,30 +1,22 @@
-//! Everything that the trials of a search may vary, and the step from a table of settings to a cell
+//! Everything that the trials of a search may vary, and the step from their settings to a cell
 //! that can run.
 
 use std::collections::BTreeSet;
 
-use anyhow::bail;
-use cluster::{Backend, Machine};
 use nemeses::{Effect, Fault, PlannedFault};
 use params::{Params, exact_ns};
 use toml::{Table, Value};
 
 use super::record::{FAULT_FEATURE, Search};
 use crate::base::error::error_text;
-use crate::definitions::machines;
 use crate::definitions::suite::default_params;
 use crate::definitions::suite::scenarios::{
     ANY, Choices, Expansion, Need, Scenario, alternate_families,
 };
-use crate::definitions::suite::settings::{
-    CLIENTS, SYSTEM_PARAMS, WORKLOAD_PARAMS, changed_settings,
-};
-use crate::definitions::suite::{self, Cell};
-use crate::run::attach::Attacher;
-use crate::strategies::cell_table::{params_of, set_param, table_of_plan};
+use crate::definitions::suite::settings::changed_settings;
+use crate::definitions::suite::{self, Cell, CellSpec, FaultEntry, StoredPlan};
+use crate::strategies::placement::Hosts;
 use crate::strategies::workload_choice::{COVERAGE, WorkloadChoice};
-
-pub const CHECKER_PARAMS: &str = "checker-params";
 
 /// The faults that can end a plan with a failover. A killed holder cannot write late, so it adds no
 /// anomaly of its own.
@@ -60,10 +52,7 @@ pub struct Space {
     pub base: Cell,
     /// The value of the key `system`.
     pub system: String,
-    /// The hosts of the SSH backend.
-    pub machines: Vec<Machine>,
-    /// Assigns trials to the cluster of an attach file.
-    pub attacher: Option<Attacher>,
+    pub hosts: Hosts,
     /// The functions that the client supports.
     pub functions: Vec<String>,
     /// The system's version; empty if its programs are on other hosts.
@@ -119,36 +108,28 @@ impl Space {
             && functions().all(|it| LIBRARY_FUNCTIONS.contains(&it))
     }
 
-    /// Resolves the table of a cell as a suite would, and puts the cell on the search's backend.
-    pub fn resolve(&self, mut table: Table) -> anyhow::Result<Cell> {
-        table.insert("system".to_owned(), self.system.as_str().into());
-        table.entry("id").or_insert("trial".into());
-        let text = suite::suite_of_one_cell(&self.base.suite, table);
-        let mut suite = suite::parse("trial", &text)?;
-        let mut cell = suite.cells.remove(0);
-        // The definition's files may change while the search runs.
-        cell.system = self.base.system.clone();
-        cell.cluster.backend = self.base.cluster.backend.clone();
-        cell.cluster.image = self.base.cluster.image.clone();
-        cell.times.start_within = self.base.times.start_within;
-        cell.checks.known = self.base.checks.known.clone();
-        cell.include_clients_in_random_plans();
-        cell.schedule.has_independent_servers = self.has_independent_servers;
-        if let Some(attacher) = &self.attacher {
-            cell.cluster.attach.clone_from(&self.base.cluster.attach);
-            if let Some(refusal) = attacher.assign(&mut cell)?.into_iter().next() {
-                bail!(refusal);
-            }
-        } else if matches!(cell.cluster.backend, Backend::Machines(_)) {
-            let hosts = machines::assign_to_nodes(&self.machines, &cell.roster_with_spares());
-            cell.cluster.backend = Backend::Machines(hosts?);
-        }
-        Ok(cell)
+    /// Resolves a cell as a suite would, and puts it on the search's backend.
+    pub fn resolve(&self, spec: &CellSpec) -> anyhow::Result<Cell> {
+        self.complete(spec.resolve(&self.base.suite, "trial", &self.base.system)?)
     }
 
     /// Resolves the text of a run's `plan.toml`.
     pub fn resolve_plan(&self, plan: &str) -> anyhow::Result<Cell> {
-        self.resolve(table_of_plan(plan)?)
+        self.resolve_stored(StoredPlan::parse(plan)?)
+    }
+
+    pub(super) fn resolve_stored(&self, plan: StoredPlan) -> anyhow::Result<Cell> {
+        self.complete(plan.resolve(&self.base.suite, &self.base.system)?)
+    }
+
+    /// Adds what all cells of the search share.
+    fn complete(&self, mut cell: Cell) -> anyhow::Result<Cell> {
+        cell.times.start_within = self.base.times.start_within;
+        cell.checks.known = self.base.checks.known.clone();
+        cell.include_clients_in_random_plans();
+        cell.schedule.has_independent_servers = self.has_independent_servers;
+        self.hosts.place(&mut cell, &self.base)?;
+        Ok(cell)
     }
 
     /// Ends the plan of an observed application with a fault on the holder, unless it has one. A
@@ -172,32 +153,36 @@ impl Space {
         let Some(&fault) = fault.filter(|_| is_needed) else {
             return Ok(cell);
         };
-        let mut table = table_of_plan(&cell.to_toml(cell.seed.unwrap_or(0), &[]))?;
+        // The stored form of a plan has every derived time, so the new fault cannot move the drawn ones.
+        let mut plan = StoredPlan::parse(&cell.to_toml(cell.seed.unwrap_or(0), &[]))?;
         let at_ns = cell.times.time_limit;
         let for_ns = cell.default_fault_duration_ns();
-        let failover = Table::from_iter([
-            ("at".to_owned(), exact_ns(at_ns).into()),
-            ("fault".to_owned(), fault.into()),
-            ("target".to_owned(), "holder".into()),
-            ("for".to_owned(), exact_ns(for_ns).into()),
-        ]);
-        if let Value::Array(faults) = table.entry("faults").or_insert(Value::Array(Vec::new())) {
-            faults.push(failover.into());
-        }
-        let limit = exact_ns(at_ns + for_ns + AFTER_FAILOVER_NS);
-        table.insert("time-limit".to_owned(), limit.into());
-        self.resolve(table)
+        let failover = FaultEntry::new(fault, "holder")
+            .starting_at(exact_ns(at_ns))
+            .lasting(exact_ns(for_ns));
+        plan.append_fault(failover, at_ns + for_ns + AFTER_FAILOVER_NS);
+        self.resolve_stored(plan)
     }
 
-    /// The cell of each workload with each number of servers, the largest first, or why it is invalid.
+    /// The settings of each workload with each number of servers, the largest first.
+    fn plain_specs(&self) -> Vec<CellSpec> {
+        let mut specs = Vec::new();
+        for &nodes in self.nodes.iter().rev() {
+            for choice in &self.workloads {
+                specs.push(CellSpec {
+                    nodes: Some(nodes),
+                    ..choice.fixed.clone()
+                });
+            }
+        }
+        specs
+    }
+
+    /// The cell of each of those settings, or why it is invalid.
     pub fn plain_cells(&self) -> impl Iterator<Item = anyhow::Result<Cell>> {
-        self.nodes.iter().rev().flat_map(move |&nodes| {
-            self.workloads.iter().map(move |choice| {
-                let mut table = choice.fixed.clone();
-                table.insert("nodes".to_owned(), (nodes as i64).into());
-                self.resolve(table)
-            })
-        })
+        self.plain_specs()
+            .into_iter()
+            .map(|spec| self.resolve(&spec))
     }
 
     /// The properties that some trial asserts.
@@ -239,22 +224,16 @@ impl Space {
     /// Checks that a scenario gives a valid plan in some cell, if it applies to any.
     pub fn check_scenario(&self, scenario: &Scenario) -> anyhow::Result<()> {
         let mut error = None;
-        for cell in self.plain_cells().flatten() {
-            if let Ok(expansion) = self.expand(scenario, &cell) {
-                let mut table = table_of_plan(&cell.to_toml(0, &[]))?;
-                table.remove("time-limit");
-                if let Some(Value::Table(params)) = table.get_mut(SYSTEM_PARAMS) {
-                    params.remove(systems::host_names::BY_NAME);
-                }
-                table.insert("faults".to_owned(), expansion.faults.into());
-                if let Some(Value::Table(params)) = table.get_mut(WORKLOAD_PARAMS) {
-                    params.retain(|name, _| !CLIENTS.contains(&name));
-                    params.extend(expansion.workload_params);
-                }
-                match self.resolve(table) {
-                    Ok(_) => return Ok(()),
-                    Err(why) => error = error.or(Some(why)),
-                }
+        for mut spec in self.plain_specs() {
+            let plain = self.resolve(&spec);
+            let Ok(expansion) = plain.and_then(|cell| self.expand(scenario, &cell)) else {
+                continue;
+            };
+            spec.faults = expansion.faults;
+            spec.workload_params.extend(expansion.workload_params);
+            match self.resolve(&spec) {
+                Ok(_) => return Ok(()),
+                Err(why) => error = error.or(Some(why)),
             }
         }
         error.map_or(Ok(()), Err)
@@ -322,7 +301,7 @@ impl Space {
             let mut faults = expansion
                 .faults
                 .iter()
-                .filter_map(|it| cell.find_fault(it.get("fault")?.as_str()?));
+                .filter_map(|entry| cell.find_fault(&entry.fault));
             cell.cluster.nodes > 1
                 && faults.any(|it| {
                     matches!(
@@ -402,47 +381,38 @@ impl Search {
     }
 }
 
-/// The table of a cell that runs the workloads of these tables, with the other settings of the first.
-pub(super) fn combine_workloads(tables: &[Table]) -> Option<Table> {
-    let (first, further) = tables.split_first()?;
-    let mut combined = first.clone();
-    for table in further {
-        let name = table.get("workload")?.as_str()?;
-        if let Some(params) = table.get(WORKLOAD_PARAMS) {
-            set_param(&mut combined, WORKLOAD_PARAMS, name, params);
+/// A cell that runs the workloads of these cells, with the other settings of the first.
+pub(super) fn combine_workloads(specs: Vec<CellSpec>) -> Option<CellSpec> {
+    let mut specs = specs.into_iter();
+    let mut combined = specs.next()?;
+    for further in specs {
+        let name = further.workloads.into_iter().next()?;
+        if !further.workload_params.is_empty() {
+            let params = further.workload_params.into();
+            combined.workload_params.insert(name.clone(), params);
         }
-        for (name, value) in params_of(table, CHECKER_PARAMS) {
-            set_param(&mut combined, CHECKER_PARAMS, name, value);
-        }
-    }
-    if !further.is_empty() {
-        let names = tables
-            .iter()
-            .filter_map(|table| table.get("workload").cloned());
-        combined.insert("workload".to_owned(), Vec::from_iter(names).into());
+        combined.checker_params.extend(further.checker_params);
+        combined.workloads.push(name);
     }
     Some(combined)
 }
 
-/// The table of a cell with only one of its workloads.
-pub(super) fn table_of_workload(cell: &Table, name: &str) -> Table {
-    let mut alone = cell.clone();
-    let names = alone.insert("workload".to_owned(), name.into());
-    let first = names
-        .as_ref()
-        .and_then(|it| it.get(0).unwrap_or(it).as_str());
-    let all = cell.get(WORKLOAD_PARAMS).and_then(Value::as_table);
-    let params = match first == Some(name) {
-        true => params_of(cell, WORKLOAD_PARAMS)
-            .filter(|it| !it.1.is_table())
-            .map(|(key, value)| (key.clone(), value.clone()))
-            .collect(),
-        false => {
-            alone.retain(|key, _| !key.starts_with("resource"));
-            let own = all.and_then(|all| all.get(name)?.as_table());
-            own.cloned().unwrap_or_default()
-        }
-    };
-    alone.insert(WORKLOAD_PARAMS.to_owned(), Value::Table(params));
-    alone
+/// The entries of `workload-params` that belong to one of these workloads.
+pub(super) fn params_of_workload(all: &Table, workloads: &[String], name: &str) -> Table {
+    if workloads.first().is_some_and(|first| first == name) {
+        let mut own = all.clone();
+        own.retain(|_, value| !value.is_table());
+        return own;
+    }
+    let own = all.get(name).and_then(Value::as_table);
+    own.cloned().unwrap_or_default()
+}
+
+/// A cell with only one of its workloads.
+pub(super) fn with_only_workload(spec: &CellSpec, name: &str) -> CellSpec {
+    CellSpec {
+        workloads: vec![name.to_owned()],
+        workload_params: params_of_workload(&spec.workload_params, &spec.workloads, name),
+        ..spec.clone()
+    }
 }

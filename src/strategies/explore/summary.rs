@@ -190,7 +190,9 @@ impl Search {
             ),
             ("no run reached the milestones", self.missed_milestones()),
         ] {
-            spots.extend((!names.is_empty()).then(|| format!("{what} {}", names.join(", "))));
+            if !names.is_empty() {
+                spots.push(format!("{what} {}", names.join(", ")));
+            }
         }
         let unconfirmed = self.suspect_trials().map(|trial| trial.number.to_string());
         let unconfirmed = Vec::from_iter(unconfirmed).join(", ");

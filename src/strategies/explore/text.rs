@@ -91,7 +91,9 @@ fn finding_facts<'f>(search: &Search, finding: &'f Finding) -> Vec<(&'f str, Str
         .map(|one| one.fingerprint.as_str());
     let others = others.filter(|other| *other != finding.anomaly.fingerprint);
     let others = Vec::from_iter(BTreeSet::from_iter(others)).join(", ");
-    facts.extend((!others.is_empty()).then_some(("also shows", others)));
+    if !others.is_empty() {
+        facts.push(("also shows", others));
+    }
     facts.push(("repeated", describe_rate(evidence.rate)));
     if evidence.without_faults != Rate::default() {
         facts.push(("without faults", describe_rate(evidence.without_faults)));
@@ -114,7 +116,9 @@ pub(super) fn finding_card(search: &Search, finding: &Finding, dir: &Path) -> Fi
         fingerprint: finding.anomaly.fingerprint.clone(),
         excuse: finding.set_aside.as_ref().map(|_| "set aside").or(known),
         summary: finding.evidence.summary.clone(),
-        facts: facts.map(|it| (it.0.to_owned(), it.1)).collect(),
+        facts: facts
+            .map(|(title, text)| (title.to_owned(), text))
+            .collect(),
         report: run.map(|it| display_path(&dir.join(it).join("report.html"))),
         command: None,
         details: Vec::new(),

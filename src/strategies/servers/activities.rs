@@ -14,10 +14,8 @@ use super::shapes;
 use crate::base::error::error_text;
 use crate::definitions::functions::missing_workload_functions;
 use crate::definitions::services::STATUS;
-use crate::definitions::suite::settings::{SYSTEM_PARAMS, WORKLOAD_PARAMS};
-use crate::definitions::suite::{self, Cell, default_params};
+use crate::definitions::suite::{self, Cell, CellSpec, default_params, set_param};
 use crate::strategies::affects::Affected;
-use crate::strategies::cell_table::{has_param, set_param};
 
 const ELECTION_TIMEOUT: &str = "election-timeout";
 
@@ -25,7 +23,7 @@ const ELECTION_TIMEOUT: &str = "election-timeout";
 pub struct Subject {
     pub base: Cell,
     /// The keys that all cells share, with the parameters that the user has set.
-    pub settings: Table,
+    pub settings: CellSpec,
     /// The functions that the client supports.
     pub functions: Vec<String>,
     pub affected: Vec<Affected>,
@@ -173,16 +171,16 @@ impl Subject {
             let given = self
                 .maintenance_params(workload)
                 .into_iter()
-                .map(|it| (it.0, serde_json::json!(it.1)));
+                .map(|(name, value)| (name, serde_json::json!(value)));
             let params = Params::resolve(workload.params(), given).ok()?;
             let usual = workload.functions(&Params::resolve(workload.params(), []).ok()?);
             let added = workload
                 .functions(&params)
                 .into_iter()
                 .filter(move |it| !usual.contains(it));
-            let kinds = added.map(|it| Kind::Function {
+            let kinds = added.map(|(function, _)| Kind::Function {
                 workload: workload.name().to_owned(),
-                function: it.0.to_owned(),
+                function: function.to_owned(),
             });
             missing_workload_functions(&self.functions, workload, &params)
                 .is_empty()
@@ -195,89 +193,78 @@ impl Subject {
     }
 
     /// The low ends of `[ranges]` make snapshots, new log files and compactions frequent, and restarts quick.
-    fn system_settings(&self, kind: &Kind) -> Table {
+    fn system_settings(&self, kind: &Kind) -> CellSpec {
         let keeps_log = matches!(kind, Kind::Election | Kind::CatchUpByLog | Kind::Partitions);
-        let mut table = self.settings.clone();
+        let given = &self.settings.system_params;
+        let mut spec = self.settings.clone();
         for (name, range) in self.base.system.ranges() {
+            if given.contains_key(name) || given.contains_key(&name.replace('-', "_")) {
+                continue;
+            }
             let value = match range {
-                _ if has_param(&self.settings, SYSTEM_PARAMS, name)
-                    || has_param(&self.settings, SYSTEM_PARAMS, &name.replace('-', "_")) =>
-                {
-                    continue;
-                }
                 ValueRange::Fixed(value) => value.clone(),
                 _ if keeps_log && name != ELECTION_TIMEOUT => continue,
                 ValueRange::Integers(least, _) => (*least).into(),
                 ValueRange::Durations(least, _) => exact_ns(*least).into(),
                 _ => continue,
             };
-            set_param(&mut table, SYSTEM_PARAMS, name, value);
+            set_param(&mut spec.system_params, name, value);
         }
-        table
+        spec
     }
 
     /// The cell that tries these points in turn, or records the file calls if there are none.
     pub fn cell(&self, activity: &Activity, points: &[usize]) -> anyhow::Result<Cell> {
-        let mut table = self.system_settings(&activity.kind);
-        table.insert("id".to_owned(), activity.id.as_str().into());
-        table.insert("nodes".to_owned(), (activity.servers as i64).into());
+        let resolve = |spec: &CellSpec| spec.resolve("sweep", &activity.id, &self.base.system);
+        let mut spec = self.system_settings(&activity.kind);
+        spec.nodes = Some(activity.servers);
         if let Some(name) = activity.workload_of(points) {
-            self.set_workload(&mut table, name);
+            self.set_workload(&mut spec, name);
         }
         let mut threads = activity.servers;
         if let Kind::Function { workload, .. } = &activity.kind {
-            self.set_workload(&mut table, workload);
-            let workload = Self::resolve(&table)?.workload;
+            self.set_workload(&mut spec, workload);
+            let workload = resolve(&spec)?.workload;
             // With one key, and no reconnections but those after a crash, the operation is short and alike each time.
             let mut params = toml::toml! { keys = 1 reconnect-every = "0s" };
-            params.retain(|name, _| workload.params().iter().any(|it| it.name == name));
-            params.extend(self.maintenance_params(workload));
-            for (name, value) in params {
-                set_param(&mut table, WORKLOAD_PARAMS, &name, value);
-            }
+            params.retain(|name, _| workload.params().iter().any(|param| param.name == name));
+            spec.workload_params.extend(params);
+            spec.workload_params
+                .extend(self.maintenance_params(workload));
             threads *= 2;
         }
         // One request at a time for each server keeps the order of its calls the same, if the workload allows it.
         // The calls of a repeated point were recorded with another workload, so that would gain nothing.
-        let is_repeated = points.iter().any(|&it| activity.points()[it].is_repeated());
-        let mut sequential = table.clone();
-        set_param(&mut sequential, WORKLOAD_PARAMS, "clients", 1);
-        set_param(&mut sequential, WORKLOAD_PARAMS, "processes", threads);
-        if !is_repeated && Self::resolve(&sequential).is_ok_and(|it| !it.has_holders()) {
-            table = sequential;
+        let is_repeated = points
+            .iter()
+            .any(|&point| activity.points()[point].is_repeated());
+        let mut sequential = spec.clone();
+        set_param(&mut sequential.workload_params, "clients", 1);
+        set_param(&mut sequential.workload_params, "processes", threads);
+        if !is_repeated && resolve(&sequential).is_ok_and(|cell| !cell.has_holders()) {
+            spec = sequential;
         }
-        let plain = Self::resolve(&table)?;
-        if let Some(election_ns) = plain
-            .timing()
-            .election_timeout_ns
-            .filter(|_| !plain.has_holders())
+        let plain = resolve(&spec)?;
+        if let Some(election_ns) = plain.timing().election_timeout_ns
+            && !plain.has_holders()
         {
             let least_ns = plain.workload_declaration().op_timeout_min_ns;
-            let timeout_ns = election_ns.clamp(SECOND, 5 * SECOND).max(least_ns);
-            table.insert("op-timeout".to_owned(), exact_ns(timeout_ns).into());
+            spec.op_timeout_ns = Some(election_ns.clamp(SECOND, 5 * SECOND).max(least_ns));
         }
-        table.extend(Script::keys(activity, &plain, points));
-        let mut cell = Self::resolve(&table)?;
-        // The definition's files may change while the sweep runs.
-        cell.system = self.base.system.clone();
+        Script::write(&mut spec, activity, &plain, points);
+        let mut cell = resolve(&spec)?;
         cell.end_with_phases();
         Ok(cell)
     }
 
-    fn set_workload(&self, table: &mut Table, name: &str) {
-        let earlier = table.insert("workload".to_owned(), name.into());
-        if earlier != Some(name.into()) {
-            table.remove(WORKLOAD_PARAMS);
+    fn set_workload(&self, spec: &mut CellSpec, name: &str) {
+        if spec.workloads != [name] {
+            spec.workloads = vec![name.to_owned()];
+            spec.workload_params.clear();
         }
-        if let Some(workload) = self.workloads.iter().find(|it| it.name == name) {
-            for (param, value) in &workload.params {
-                set_param(table, WORKLOAD_PARAMS, param, value);
-            }
+        if let Some(workload) = self.workloads.iter().find(|swept| swept.name == name) {
+            spec.workload_params.extend(workload.params.clone());
         }
-    }
-
-    fn resolve(table: &Table) -> anyhow::Result<Cell> {
-        suite::resolve_one_cell("sweep", table)
     }
 }
 
@@ -302,9 +289,11 @@ mod tests {
 
     #[test]
     fn a_system_with_a_single_server_keeps_the_maintenance_of_its_leader() {
-        let settings = toml::toml! { id = "c" system = "redis" nodes = 1 workload = "set" };
+        let settings = CellSpec::of_workload("set");
         let subject = Subject {
-            base: Subject::resolve(&settings).unwrap(),
+            base: settings
+                .resolve("s", "c", &systems::find("redis").unwrap())
+                .unwrap(),
             settings,
             functions: vec![STATUS.to_owned()],
             affected: Vec::new(),
@@ -320,16 +309,18 @@ mod tests {
 
     #[test]
     fn every_workload_has_a_valid_cell_in_every_activity() {
-        let settings = toml::toml! { id = "c" system = "etcd" workload = "set" };
+        let settings = CellSpec::of_workload("set");
         let swept = |workload| {
-            let fixed = Table::new();
+            let fixed = CellSpec::default();
             SweptWorkload::new(&WorkloadChoice { workload, fixed })
         };
         let names = [
             "set", "register", "ids", "watch", "lock", "leader", "job", "tablets", "herd",
         ];
         let subject = Subject {
-            base: Subject::resolve(&settings).unwrap(),
+            base: settings
+                .resolve("s", "c", &systems::find("etcd").unwrap())
+                .unwrap(),
             settings,
             functions: vec![STATUS.to_owned()],
             affected: Vec::new(),

@@ -115,7 +115,7 @@ impl ServerSweep {
         let has_started = !first.is_own()
             || first
                 .finished()
-                .any(|it| it.1.begun > 0 || it.1.outcome == Outcome::Violation);
+                .any(|(_, run)| run.begun > 0 || run.outcome == Outcome::Violation);
         let may_begin = |it: &Activity| match it.kind {
             Kind::PowerLoss => true,
             _ => has_started && (first.is_done() || first.count_tried() > 0),
@@ -124,11 +124,11 @@ impl ServerSweep {
             .activities
             .iter()
             .enumerate()
-            .filter(|it| it.1.is_own() && may_begin(it.1));
+            .filter(|(_, activity)| activity.is_own() && may_begin(activity));
         // The activities take turns, so that a sweep that is cut short has tried some points of each.
         let batches = ready.filter_map(|(index, it)| Some((index, it.next_batch()?)));
         self.next_confirmation()
-            .or_else(|| batches.min_by_key(|it| self.activities[it.0].cost()))
+            .or_else(|| batches.min_by_key(|&(index, _)| self.activities[index].cost()))
     }
 
     /// Repeats the plan of a finding on a fresh cluster, once its activity can yield no smaller one.

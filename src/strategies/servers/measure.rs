@@ -96,7 +96,10 @@ impl Stored<'_> {
         let impacts = history
             .filter(|_| activity.kind == Kind::Partitions)
             .map(checkers::impact::measure);
-        let landed = points.iter().zip(&result.faults).filter(|it| it.1.landed);
+        let landed = points
+            .iter()
+            .zip(&result.faults)
+            .filter(|(_, fault)| fault.landed);
         let reached = landed.clone().map(|(&point, fault)| Reached {
             point,
             impact: impacts
@@ -117,11 +120,13 @@ impl Stored<'_> {
             .zip(history)
             .and_then(|(it, history)| span_ms(it, history));
         let suspect = span.and_then(|[first_ms, last_ms]| {
-            let earlier = landed.clone().filter(|it| it.1.begin_ms <= Some(last_ms));
+            let earlier = landed
+                .clone()
+                .filter(|(_, fault)| fault.begin_ms <= Some(last_ms));
             earlier
                 .clone()
-                .find(|it| it.1.end_ms >= Some(first_ms))
-                .or(earlier.max_by_key(|it| it.1.id))
+                .find(|(_, fault)| fault.end_ms >= Some(first_ms))
+                .or(earlier.max_by_key(|(_, fault)| fault.id))
         });
         let violations = violated.iter().map(|it| {
             let fingerprint = it.fingerprint.as_ref().unwrap_or(&it.name).clone();
@@ -159,10 +164,10 @@ impl Stored<'_> {
             reached: reached.collect(),
             missed: (1..)
                 .zip(points)
-                .filter(|it| is_missed(it.0))
-                .map(|it| *it.1)
+                .filter(|&(id, _)| is_missed(id))
+                .map(|(_, &point)| point)
                 .collect(),
-            suspect: suspect.map(|it| *it.0),
+            suspect: suspect.map(|(&point, _)| point),
             recording: (points.is_empty() && rounds.len() == ROUNDS).then(|| Recording {
                 longest_ms: rounds.iter().map(|it| it.waited_ns / MS).fold(0, u64::max),
                 calls: distinct_calls(&Vec::from_iter(

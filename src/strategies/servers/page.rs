@@ -114,8 +114,10 @@ fn card(finding: &Finding<'_>, number: u64, place: impl Fn(&str) -> String) -> F
     let alone = finding
         .runs
         .iter()
-        .filter(|it| it.2.reached_points().len() == 1);
-    let mut others = BTreeSet::from_iter(alone.filter_map(|it| Some(name(it.0, it.2.suspect?))));
+        .filter(|(_, _, run)| run.reached_points().len() == 1);
+    let mut others = BTreeSet::from_iter(
+        alone.filter_map(|(activity, _, run)| Some(name(activity, run.suspect?))),
+    );
     others.remove(&point);
     let rate = finding.rate();
     let mut facts = vec![
@@ -135,23 +137,21 @@ fn card(finding: &Finding<'_>, number: u64, place: impl Fn(&str) -> String) -> F
             .take(NAMED_MAX)
             .map(|it| ("also at", it.clone())),
     );
-    facts.extend((others.len() > NAMED_MAX).then(|| {
-        (
-            "also at",
-            plural((others.len() - NAMED_MAX) as u64, "more point"),
-        )
-    }));
+    if others.len() > NAMED_MAX {
+        let unnamed = (others.len() - NAMED_MAX) as u64;
+        facts.push(("also at", plural(unnamed, "more point")));
+    }
     let mut beside = BTreeSet::from_iter(
         finding
             .runs
             .iter()
-            .flat_map(|it| &it.2.violations)
+            .flat_map(|(_, _, run)| &run.violations)
             .map(|it| it.fingerprint.as_str()),
     );
     beside.remove(finding.fingerprint);
-    facts.extend(
-        (!beside.is_empty()).then(|| ("its runs also show", Vec::from_iter(beside).join(", "))),
-    );
+    if !beside.is_empty() {
+        facts.push(("its runs also show", Vec::from_iter(beside).join(", ")));
+    }
     facts.extend(finding.excuse.clone());
     let shape = result
         .suspect
@@ -165,11 +165,11 @@ fn card(finding: &Finding<'_>, number: u64, place: impl Fn(&str) -> String) -> F
     FindingCard {
         number,
         fingerprint: finding.fingerprint.to_owned(),
-        excuse: finding.excuse.as_ref().map(|it| it.0),
+        excuse: finding.excuse.as_ref().map(|&(kind, _)| kind),
         summary: result.sentence.clone(),
         facts: facts
             .into_iter()
-            .map(|it| (it.0.to_owned(), it.1))
+            .map(|(title, text)| (title.to_owned(), text))
             .collect(),
         report: Some(place(&format!("{}/report.html", batch.dir))),
         command: Some(format!(
@@ -185,7 +185,7 @@ fn report_of(all: &ServerSweep, activity: &Activity, point: usize) -> Option<Str
     activity
         .evidence(point)
         .filter(|_| !all.is_published)
-        .map(|it| format!("{}/report.html", it.0.dir))
+        .map(|(batch, _)| format!("{}/report.html", batch.dir))
 }
 
 fn impact_of(activity: &Activity, point: usize) -> Option<&checkers::impact::Impact> {
@@ -314,9 +314,11 @@ fn remarks(all: &ServerSweep) -> Vec<Fact> {
         if activity.is_own() {
             texts.extend(untried_workloads(activity));
         }
-        texts.extend((activity.points == Some(Vec::new())).then(|| {
-            "the servers made no file call; changes to mapped memory are not seen".to_owned()
-        }));
+        if activity.points == Some(Vec::new()) {
+            texts.push(
+                "the servers made no file call; changes to mapped memory are not seen".to_owned(),
+            );
+        }
         texts.extend(
             (stopping > 0)
                 .then(|| format!("{stopping} passed, but stopped writes until the repair")),

@@ -16,7 +16,7 @@ impl ServerSweep {
     pub(super) fn row<'a>(&'a self, activity: &'a Activity) -> Row<'a> {
         let mut findings = self.findings();
         findings.retain_mut(|finding| {
-            finding.runs.retain(|it| it.0.id == activity.id);
+            finding.runs.retain(|(other, ..)| other.id == activity.id);
             !finding.runs.is_empty()
         });
         let worst = findings.iter().min_by_key(|it| it.excuse.is_some());
@@ -61,9 +61,12 @@ impl Summarized for ServerSweep {
         let Shards::<ServerSweep> { found, missing } = Shards::read(dirs, run_id)?;
         let mut merged = ServerSweep {
             id: short_id(),
-            spent_ms: found.iter().map(|it| it.1.spent_ms).sum(),
+            spent_ms: found.iter().map(|(_, shard)| shard.spent_ms).sum(),
             unfinished: (!missing.is_empty()).then(|| missing.join("; ")),
-            schema: found.iter().map(|it| it.1.schema).fold(0, u32::max),
+            schema: found
+                .iter()
+                .map(|(_, shard)| shard.schema)
+                .fold(0, u32::max),
             shard: None,
             is_merged: true,
             ..found[0].1.clone()
@@ -87,7 +90,7 @@ impl Summarized for ServerSweep {
                 .activities
                 .into_iter()
                 .enumerate()
-                .filter(|it| !it.1.is_elsewhere)
+                .filter(|(_, activity)| !activity.is_elsewhere)
             {
                 for run in &mut own.runs {
                     let source = from.join(&run.dir);

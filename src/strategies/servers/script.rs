@@ -6,7 +6,7 @@ use toml::{Table, Value, toml};
 use super::points::Point;
 use super::record::{Activity, Kind, ROUNDS};
 use crate::definitions::events::server_names;
-use crate::definitions::suite::{Cell, WARM_UP_NS};
+use crate::definitions::suite::{Cell, CellSpec, FaultEntry, WARM_UP_NS};
 
 /// While a call is held, the server's other threads and its peers get ahead of it.
 const HOLD: &str = "100ms";
@@ -23,7 +23,7 @@ pub struct Script<'a> {
     plain: &'a Cell,
     is_recording: bool,
     /// The faults that bring the activity about.
-    faults: Vec<Table>,
+    faults: Vec<FaultEntry>,
     steps: Vec<Table>,
 }
 
@@ -33,36 +33,36 @@ fn point_name(position: usize) -> String {
 
 impl Activity {
     /// The fault of a point. A recording has a trigger that never fires, and so reports all calls.
-    pub fn fault_of(&self, point: Option<&Point>) -> Table {
+    pub fn fault_of(&self, point: Option<&Point>) -> FaultEntry {
+        let mut entry = FaultEntry::new("kill", "trigger");
         let mut on = toml! { file = "*" call = "write" nth = 1_000_000_000 };
-        let mut fault = "kill";
         match point {
             Some(Point::Repeated { point, .. }) => return self.fault_of(Some(point)),
-            Some(Point::PowerLoss) => {
-                return toml! { fault = "power-loss" target = "all" for = "1ms" };
-            }
-            Some(Point::Partition(shape)) => {
-                return toml! { fault = "cut" target = (shape.target()) };
-            }
-            Some(Point::Crash(it)) => {
-                on = toml! { file = (it.file.as_str()) call = (it.call.to_string()) nth = (it.nth as i64) hold = HOLD };
-                on.extend(it.is_after.then(|| ("after".to_owned(), true.into())));
-                fault = if it.cuts_power { "power-loss" } else { fault };
+            Some(Point::PowerLoss) => return FaultEntry::new("power-loss", "all").lasting("1ms"),
+            Some(Point::Partition(shape)) => return FaultEntry::new("cut", &shape.target()),
+            Some(Point::Crash(crash)) => {
+                on = toml! { file = (crash.file.as_str()) call = (crash.call.to_string()) nth = (crash.nth as i64) hold = HOLD };
+                if crash.is_after {
+                    on.insert("after".to_owned(), true.into());
+                }
+                if crash.cuts_power {
+                    entry.fault = "power-loss".to_owned();
+                }
             }
             None => {}
         }
-        let mut table = toml! { fault = fault target = "trigger" optional = true };
         if self.is_catch_up() {
             on.insert("target".to_owned(), format!("n{}", self.servers).into());
         } else {
-            table.insert("for".to_owned(), "1ms".into());
+            entry = entry.lasting("1ms");
         }
         if matches!(self.kind, Kind::Writes | Kind::Function { .. }) {
             // A replica that stayed up would hide a loss.
-            table["target"] = "all".into();
+            entry.target = Some("all".to_owned());
         }
-        table.insert("on".to_owned(), on.into());
-        table
+        entry.on = Some(on.into());
+        entry.optional = true;
+        entry
     }
 
     pub fn is_catch_up(&self) -> bool {
@@ -71,8 +71,8 @@ impl Activity {
 }
 
 impl Script<'_> {
-    /// The faults of the points come first in the plan, in their order.
-    pub fn keys(activity: &Activity, plain: &Cell, points: &[usize]) -> Table {
+    /// Sets the faults and phases of `spec`, which resolves to `plain` without them. The faults of the points come first, in their order.
+    pub fn write(spec: &mut CellSpec, activity: &Activity, plain: &Cell, points: &[usize]) {
         let mut script = Script {
             activity,
             plain,
@@ -85,15 +85,14 @@ impl Script<'_> {
         } else {
             points.len()
         };
-        let mut faults = Vec::new();
         // No fault starts any sooner, so the first trigger would miss its activity.
         script.step("wait", exact_ns(WARM_UP_NS));
         for position in 0..rounds {
             let name = point_name(position);
             let mut fault =
                 activity.fault_of(points.get(position).map(|&it| &activity.points()[it]));
-            fault.insert("name".to_owned(), name.as_str().into());
-            faults.push(fault);
+            fault.name = Some(name.clone());
+            spec.faults.push(fault);
             script.wait_for_service();
             if position > 0 {
                 script.wait_for_minority();
@@ -104,11 +103,8 @@ impl Script<'_> {
         if activity.is_catch_up() {
             script.step("heal", "source-down");
         }
-        faults.extend(script.faults);
-        Table::from_iter([
-            ("faults".to_owned(), faults.into()),
-            ("phases".to_owned(), script.steps.into()),
-        ])
+        spec.faults.extend(script.faults);
+        spec.phases = script.steps;
     }
 
     fn step(&mut self, key: &str, value: impl Into<Value>) {
@@ -159,8 +155,8 @@ impl Script<'_> {
         }
     }
 
-    fn start(&mut self, name: &str, mut fault: Table) {
-        fault.insert("name".to_owned(), name.into());
+    fn start(&mut self, name: &str, mut fault: FaultEntry) {
+        fault.name = Some(name.to_owned());
         if !self.faults.contains(&fault) {
             self.faults.push(fault);
         }
@@ -188,9 +184,9 @@ impl Script<'_> {
                 return self.wait_for(toml! { end = point });
             }
             Kind::Election => {
-                self.start("leader-down", toml! { fault = "kill" target = "leader" });
+                self.start("leader-down", FaultEntry::new("kill", "leader"));
                 self.step("start", point);
-                self.await_crash(point, |it| it.wait_for_writes(FEW_WRITES));
+                self.await_crash(point, |script| script.wait_for_writes(FEW_WRITES));
                 return self.step("heal", "leader-down");
             }
             Kind::CatchUpByLog | Kind::CatchUpBySnapshot => {
@@ -198,19 +194,21 @@ impl Script<'_> {
             }
             Kind::Writes => {
                 self.step("start", point);
-                self.await_crash(point, |it| it.wait_for_writes(2 * MANY_WRITES));
+                self.await_crash(point, |script| script.wait_for_writes(2 * MANY_WRITES));
             }
             Kind::Command(fault) => {
                 let name = format!("{fault}-{}", position + 1);
                 self.run_workloads(&[]);
                 self.step("wait", HOLD);
                 self.step("start", point);
-                // The crash may make the command fail.
-                self.start(
-                    &name,
-                    toml! { fault = (fault.as_str()) for = "1ms" optional = (!self.is_recording) },
-                );
-                self.await_crash(point, |it| it.step("wait", "500ms"));
+                let command = FaultEntry {
+                    fault: fault.clone(),
+                    // The crash may make the command fail.
+                    optional: !self.is_recording,
+                    ..FaultEntry::default()
+                };
+                self.start(&name, command.lasting("1ms"));
+                self.await_crash(point, |script| script.step("wait", "500ms"));
                 self.wait_for(toml! { end = name });
                 self.run_workloads(&[self.plain.workload.name()]);
             }
@@ -218,15 +216,12 @@ impl Script<'_> {
                 self.wait_for(toml! { op = (function.as_str()) type = "invoke" });
                 self.run_workloads(&[]);
                 self.step("start", point);
-                self.await_crash(point, |it| it.step("wait", "500ms"));
+                self.await_crash(point, |script| script.step("wait", "500ms"));
                 self.run_workloads(&[self.plain.workload.name()]);
             }
         }
         if self.is_recording && position == 0 {
-            self.start(
-                "restart",
-                toml! { fault = "kill" target = "all" for = "1ms" },
-            );
+            self.start("restart", FaultEntry::new("kill", "all").lasting("1ms"));
             self.wait_for(toml! { end = "restart" });
         }
     }
@@ -237,7 +232,7 @@ impl Script<'_> {
         let mut others = server_names(self.activity.servers);
         let learner = others.split_off(others.len() - 1);
         let sources = others.split_off(others.len() / 2);
-        let kill = |nodes: &[String]| toml! { fault = "kill" target = (nodes.join(",")) };
+        let kill = |nodes: &[String]| FaultEntry::new("kill", &nodes.join(","));
         let is_by_snapshot = self.activity.kind == Kind::CatchUpBySnapshot;
         if position == 0 {
             self.start("source-down", kill(&sources));
@@ -257,7 +252,7 @@ impl Script<'_> {
         }
         self.step("start", point);
         self.step("heal", "learner-down");
-        self.await_crash(point, |it| it.wait_for_writes(FEW_WRITES));
+        self.await_crash(point, |script| script.wait_for_writes(FEW_WRITES));
         self.start("source-down", kill(&sources));
         self.step("heal", vec![point, "others-down"]);
     }

@@ -44,7 +44,7 @@ pub fn all(servers: usize) -> Vec<Shape> {
                 && (1..servers).any(|other| it.reaches_majority(other, servers))
     });
     shapes.retain(|it| orders.iter().all(|order| *it <= it.renumbered(order)));
-    shapes.sort_by_key(|it| (!it.has_connected_majority(servers), it.0.len()));
+    shapes.sort_by_key(|shape| (!shape.has_connected_majority(servers), shape.0.len()));
     shapes
 }
 

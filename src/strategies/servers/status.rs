@@ -66,8 +66,8 @@ impl Activity {
     /// The first complete recording with a verdict. A violation that needs no point must not keep the points from being tried.
     pub fn recording(&self) -> Option<&Recording> {
         self.finished()
-            .filter(|it| it.1.has_verdict())
-            .find_map(|it| it.1.recording.as_ref())
+            .filter(|(_, run)| run.has_verdict())
+            .find_map(|(_, run)| run.recording.as_ref())
     }
 
     /// The points, as far as its runs tell them.
@@ -80,19 +80,19 @@ impl Activity {
 
     pub fn runs_of(&self, point: usize) -> impl Iterator<Item = (&Batch, &Measured)> + Clone {
         self.finished()
-            .filter(move |it| it.0.points.contains(&point))
+            .filter(move |(batch, _)| batch.points.contains(&point))
     }
 
     /// The run that decides a point's status. A pass never clears a violation, and a miss
     /// never replaces a run that reached the point without a verdict.
     pub fn evidence(&self, point: usize) -> Option<(&Batch, &Measured)> {
         self.runs_of(point)
-            .max_by_key(|it| (it.1.reached_points().contains(&point), it.1.status(point)))
+            .max_by_key(|(_, run)| (run.reached_points().contains(&point), run.status(point)))
     }
 
     pub fn status(&self, point: usize) -> Status {
         self.evidence(point)
-            .map_or(Status::Undecided, |it| it.1.status(point))
+            .map_or(Status::Undecided, |(_, run)| run.status(point))
     }
 
     pub fn count(&self, status: Status) -> usize {
@@ -128,9 +128,11 @@ impl Activity {
     pub fn gap(&self) -> Option<String> {
         let last = self
             .finished()
-            .filter(|it| it.1.outcome != Outcome::Passed)
+            .filter(|(_, run)| run.outcome != Outcome::Passed)
             .last();
-        let reason = String::from_iter(last.map(|it| format!("; {}: {}", it.0.dir, it.1.sentence)));
+        let reason = String::from_iter(
+            last.map(|(batch, run)| format!("; {}: {}", batch.dir, run.sentence)),
+        );
         match self.count(Status::Undecided) {
             _ if self.points.is_none() => Some(format!("its file calls were not recorded{reason}")),
             count @ 1.. => Some(format!(
@@ -151,12 +153,12 @@ impl Finding<'_> {
         let (activity, evidence, _) = self.runs[0];
         let same = activity
             .finished()
-            .filter(|it| it.0.points == evidence.points);
-        let runs = same.clone().filter(|it| it.1.has_verdict()).count() as u32;
+            .filter(|(batch, _)| batch.points == evidence.points);
+        let runs = same.clone().filter(|(_, run)| run.has_verdict()).count() as u32;
         Rate {
             hits: same
                 .clone()
-                .filter(|it| it.1.shows(self.fingerprint))
+                .filter(|(_, run)| run.shows(self.fingerprint))
                 .count() as u32,
             runs,
             undecided: same.count() as u32 - runs,
@@ -208,10 +210,10 @@ impl ServerSweep {
             }
         }
         for finding in &mut findings {
-            finding.runs.sort_by_key(|it| {
+            finding.runs.sort_by_key(|(_, batch, run)| {
                 (
-                    it.2.suspect.is_none(),
-                    BTreeSet::from_iter(&it.1.points).len(),
+                    run.suspect.is_none(),
+                    BTreeSet::from_iter(&batch.points).len(),
                 )
             });
         }

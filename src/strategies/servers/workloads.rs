@@ -3,12 +3,11 @@
 //! The first workload keeps every point: it counts lost writes best, and a write may be lost at one point only.
 //! State that a server restores wrongly shows at almost any point, so a few are enough for each other workload.
 
-use toml::{Table, Value, toml};
+use toml::{Table, toml};
 
 use super::points::Point;
 use super::record::{Activity, Kind, ServerSweep, SweptWorkload};
 use super::status::Status;
-use crate::definitions::suite::settings::WORKLOAD_PARAMS;
 use crate::strategies::workload_choice::WorkloadChoice;
 
 /// How many points of an activity each further workload repeats. They fit into one run.
@@ -22,9 +21,7 @@ impl SweptWorkload {
         if choice.has_leases() {
             params = frequent_lease_requests(choice.workload);
         }
-        if let Some(Value::Table(safe)) = choice.fixed.get(WORKLOAD_PARAMS) {
-            params.extend(safe.clone());
-        }
+        params.extend(choice.fixed.workload_params.clone());
         SweptWorkload {
             name: choice.workload.name().to_owned(),
             params,

@@ -20,7 +20,7 @@ pub fn merge(
     let Shards::<Sweep> { found, missing } = Shards::read(dirs, run_id)?;
     let mut merged = Sweep {
         id: short_id(),
-        duration_ms: found.iter().map(|it| it.1.duration_ms).sum(),
+        duration_ms: found.iter().map(|(_, shard)| shard.duration_ms).sum(),
         unfinished: (!missing.is_empty()).then(|| missing.join("; ")),
         cases: Vec::new(),
         shard: None,

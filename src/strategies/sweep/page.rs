@@ -77,7 +77,9 @@ pub(super) fn finding_card(
         fingerprint: finding.violated.fingerprint.clone(),
         excuse: finding.known.map(|_| "known"),
         summary: finding.violated.summary.clone(),
-        facts: facts.map(|it| (it.0.to_owned(), it.1)).collect(),
+        facts: facts
+            .map(|(title, text)| (title.to_owned(), text))
+            .collect(),
         report: report.map(|it| display_path(&dir.join(it))),
         command: Some(replay_command(dir, finding.run)),
         details: Vec::from_iter(timeline),

@@ -1,11 +1,11 @@
-//! Writes a case as the table of a suite, and resolves it like any other.
+//! Makes the cell of a case.
 
-use params::{SpecError, exact_ns};
-use serde_json::json;
+use params::exact_ns;
+use toml::{Table, toml};
 
 use super::columns::COLUMNS;
 use super::record::Case;
-use crate::definitions::suite::{self, Cell};
+use crate::definitions::suite::{Cell, CellSpec, FaultEntry, set_param};
 
 /// What the quiet conversations have shown about a client.
 #[derive(Clone, Copy, Default)]
@@ -28,57 +28,49 @@ impl Case {
 }
 
 /// The cell of a case on the system of `base`, with `key` as the name of its lock.
-pub fn cell_of(base: &Cell, case: &Case, key: &str, pace: Pace) -> Result<Cell, SpecError> {
-    let system = match base.system.directory() {
-        Some(dir) => std::path::Path::new(".").join(dir).display().to_string(),
-        None => base.system.name().to_owned(),
-    };
-    let mut cell = json!({
-        "id": key,
-        "system": system,
-        "system-params": base.system_params,
-        "nodes": base.cluster.nodes,
-        "workload": workloads::CONVERSATION,
-        "workload-params": { "script": case.script, "variant": case.variant, "key": key, "persistent": pace.is_persistent },
-    });
+pub fn cell_of(base: &Cell, case: &Case, key: &str, pace: Pace) -> anyhow::Result<Cell> {
+    let mut spec = CellSpec::of_workload(workloads::CONVERSATION);
+    spec.nodes = Some(base.cluster.nodes);
+    spec.system_params = Table::try_from(&base.system_params)?;
+    let params = &mut spec.workload_params;
+    set_param(params, "script", &case.script);
+    set_param(params, "variant", &case.variant);
+    set_param(params, "key", key);
+    set_param(params, "persistent", pace.is_persistent);
     if pace.lacks_renewal {
-        cell["workload-params"]["renewable"] = false.into();
+        set_param(params, "renewable", false);
     }
     if let Some(ns) = pace.ttl_ns {
-        cell["workload-params"]["ttl"] = exact_ns(ns).into();
+        set_param(params, "ttl", exact_ns(ns));
     }
-    let mut faults = Vec::new();
     if case.kills_holder() {
-        let on = json!({ "op": "acquire", "nth": workloads::HOLDER_GRANT });
-        faults.push(json!({ "on": on, "fault": "kill", "target": "c2", "for": "100ms" }));
+        let mut kill = FaultEntry::new("kill", "c2").lasting("100ms");
+        kill.on = Some(toml! { op = "acquire" nth = (workloads::HOLDER_GRANT as i64) }.into());
+        spec.faults.push(kill);
     }
     if let Some(aim) = &case.aim
-        && let Some(column) = COLUMNS.iter().find(|it| it.name == aim.column)
+        && let Some(column) = COLUMNS.iter().find(|column| column.name == aim.column)
     {
         let step = &aim.step;
-        let message = if aim.step.is_request {
-            "request"
-        } else {
-            "reply"
-        };
-        let on = json!({ "step": step.step, "message": message, "command": step.command, "nth": step.nth });
-        let mut fault = json!({ "on": on, "fault": column.fault, "target": "trigger" });
+        let mut on = Table::new();
+        set_param(&mut on, "step", &step.step);
+        set_param(
+            &mut on,
+            "message",
+            if step.is_request { "request" } else { "reply" },
+        );
+        set_param(&mut on, "command", &step.command);
+        set_param(&mut on, "nth", step.nth);
+        let mut fault = FaultEntry::new(column.fault, "trigger");
+        fault.on = Some(on.into());
         if let Some(action) = column.action {
-            fault["params"] = json!({ "action": action });
+            fault = fault.with_param("action", action);
         }
         if let Some(ns) = pace.ttl_ns.filter(|_| column.is_brief) {
-            fault["for"] = exact_ns((ns / 3).next_multiple_of(1_000_000)).into();
+            fault = fault.lasting(exact_ns((ns / 3).next_multiple_of(params::MS)));
         }
-        faults.push(fault);
-        cell["workload-params"]["rivals"] = column.rivals.into();
+        spec.faults.push(fault);
+        set_param(params, "rivals", column.rivals);
     }
-    if !faults.is_empty() {
-        cell["faults"] = faults.into();
-    }
-    let table = toml::Table::try_from(cell).expect("resolved settings came from TOML");
-    Ok(
-        suite::parse("sweep", &suite::suite_of_one_cell("sweep", table))?
-            .cells
-            .remove(0),
-    )
+    spec.resolve("sweep", key, &base.system)
 }

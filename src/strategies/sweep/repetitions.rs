@@ -39,10 +39,12 @@ impl Sweep {
         for case in &mut self.cases {
             if case.entry().is_some_and(|it| it.status.is_pass()) {
                 let runs = Vec::from_iter(case.runs.extract_if(.., |it| dirs.contains(&it.dir)));
-                separated.extend((!runs.is_empty()).then(|| Case {
-                    runs,
-                    ..case.clone()
-                }));
+                if !runs.is_empty() {
+                    separated.push(Case {
+                        runs,
+                        ..case.clone()
+                    });
+                }
             }
         }
         self.cases.extend(separated);

@@ -130,7 +130,11 @@ fn new_sweep(base: &Cell, info: &SystemInfo, options: &Options) -> Sweep {
         id: short_id(),
         system: base.system.name().to_owned(),
         options: options.flags.clone(),
-        control: options.control.iter().flat_map(|it| it.0.clone()).collect(),
+        control: options
+            .control
+            .iter()
+            .flat_map(|(flags, _)| flags.clone())
+            .collect(),
         started: wall_clock(),
         ttl_ms: options.ttl.unwrap_or_default().as_millis() as u64,
         left_out: Vec::from_iter((!info.can("renew")).then(|| no_renewals.to_owned())),
@@ -296,10 +300,9 @@ impl Session<'_> {
             let kept = format!("runs/{key}");
             fs::create_dir_all(self.dir.join("runs"))?;
             fs::rename(dir, self.dir.join(&kept))?;
-            self.sweep
-                .agenda
-                .broken
-                .extend(is_broken.then(|| kept.clone()));
+            if is_broken {
+                self.sweep.agenda.broken.insert(kept.clone());
+            }
             let runs = vec![CaseRun {
                 dir: kept,
                 is_control: false,
@@ -384,10 +387,9 @@ impl Session<'_> {
             say(&format!("flagged: {}", it.summary));
         }
         let was_recording = self.sweep.agenda.stage == Stage::Recordings;
-        self.sweep
-            .agenda
-            .broken
-            .extend(has_broken_calls(result).then(|| planned.dir()));
+        if has_broken_calls(result) {
+            self.sweep.agenda.broken.insert(planned.dir());
+        }
         self.sweep.add_run(planned, status);
         self.sweep.advance(self.dir, self.options);
         if was_recording && self.sweep.agenda.stage == Stage::Faults {
@@ -401,7 +403,7 @@ impl Session<'_> {
             is_persistent: self.sweep.agenda.is_persistent,
             lacks_renewal: self.lacks_renewal,
         };
-        plan::cell_of(self.base, case, key, pace).map_err(|error| anyhow!(error.message))
+        plan::cell_of(self.base, case, key, pace)
     }
 
     /// The settings that a client gets only when it starts.

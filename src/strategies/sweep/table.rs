@@ -127,7 +127,7 @@ impl<'a> Table<'a> {
                 entries: table.titles().map(in_column).collect(),
             };
             let name = describe_conversation(first);
-            match table.groups.iter_mut().find(|it| it.0 == name) {
+            match table.groups.iter_mut().find(|(title, _)| *title == name) {
                 Some((_, rows)) => rows.push(row),
                 None => table.groups.push((name, vec![row])),
             }
@@ -158,7 +158,7 @@ impl<'a> Table<'a> {
         let room = WIDTH - self.titles().map(|it| it.len() + 2).sum::<usize>();
         let width = lines
             .iter()
-            .map(|it| fit(&it.0, room).chars().count())
+            .map(|(title, _)| fit(title, room).chars().count())
             .max()
             .unwrap_or(0);
         let mut text = String::new();

@@ -11,11 +11,11 @@ use params::exact_ns;
 use random::Dice;
 use toml::{Table, Value};
 
-use super::{Need, Scenario};
-use crate::definitions::suite::Cell;
+use super::{Need, Scenario, read_fault};
 use crate::definitions::suite::fault_catalog::unmet_requirement;
 use crate::definitions::suite::scaled::ScaledDuration;
 use crate::definitions::suite::triggers::MILESTONE;
+use crate::definitions::suite::{Cell, FaultEntry};
 
 /// The time before the first scenario, in which locks change hands, and the time between two.
 const WARM_UP_NS: u64 = 1_500_000_000;
@@ -49,7 +49,7 @@ pub struct Choices<'a> {
 /// The settings that some scenarios add to a cell.
 #[derive(Debug, Clone, Default)]
 pub struct Expansion {
-    pub faults: Vec<Table>,
+    pub faults: Vec<FaultEntry>,
     /// Entries of `workload-params`.
     pub workload_params: Table,
     /// Whether a scenario leaves something behind that a burst of writes would overwrite.
@@ -103,39 +103,37 @@ impl Expansion {
 
     /// The faults, with a timed copy of the first at the end if they all wait for an event. Without
     /// any fault that takes effect, a run has no verdict.
-    pub fn with_timed_fault(&self) -> Vec<Table> {
+    pub fn with_timed_fault(&self) -> Vec<FaultEntry> {
         let mut faults = self.faults.clone();
-        let needs_trigger = |fault: &&Table| {
-            fault
-                .get("fault")
-                .and_then(Value::as_str)
-                .and_then(nemeses::find)
-                .is_some_and(|it| it.default_target() == "trigger")
+        let needs_trigger = |entry: &FaultEntry| {
+            nemeses::find(&entry.fault).is_some_and(|fault| fault.default_target() == "trigger")
         };
-        if let Some(mut copy) = faults.iter().find(|it| !needs_trigger(it)).cloned()
-            && faults.iter().all(|fault| fault.contains_key("on"))
+        let fixed_target = |entry: &FaultEntry| {
+            let target = entry.target.clone();
+            target.filter(|target| !target.contains("trigger"))
+        };
+        if let Some(original) = self.faults.iter().find(|entry| !needs_trigger(entry))
+            && self.faults.iter().all(|entry| entry.on.is_some())
         {
-            copy.retain(|key, value| match key {
-                "on" | "delay" | "repeat" | "name" => false,
-                "target" => value.as_str().is_none_or(|it| !it.contains("trigger")),
-                _ => true,
+            let target = fixed_target(original).or(fixed_target(&self.faults[0]));
+            faults.push(FaultEntry {
+                name: None,
+                on: None,
+                delay: None,
+                repeat: None,
+                target: Some(target.unwrap_or("one".to_owned())),
+                at: Some(self.end.to_string()),
+                ..original.clone()
             });
-            let first = faults[0]
-                .get("target")
-                .filter(|it| it.as_str().is_some_and(|it| !it.contains("trigger")));
-            copy.entry("target")
-                .or_insert(first.cloned().unwrap_or("one".into()));
-            copy.insert("at".to_owned(), self.end.to_string().into());
-            faults.push(copy);
         }
         faults
     }
 
     /// Adds a fault that lasts until the scenarios have ended, if one applies.
     pub fn add_lasting_condition(&mut self, cell: &Cell, choices: &mut Choices<'_>) {
-        if let Ok(mut fault) = choices.pick_fault(super::lasting_conditions(), cell) {
-            fault.insert("for".to_owned(), self.end.to_string().into());
-            self.faults.push(fault);
+        let picked = choices.pick_fault(super::lasting_conditions(), cell);
+        if let Ok(fault) = picked.and_then(read_fault) {
+            self.faults.push(fault.lasting(self.end.to_string()));
         }
     }
 
@@ -211,10 +209,9 @@ impl Expansion {
             fault.insert("at".to_owned(), at.to_string().into());
             fault.insert("name".to_owned(), own.into());
             self.qualify_names(&mut fault, &scenario.name);
-            if choices.faults.is_some() {
-                fault.insert("optional".to_owned(), true.into());
-            }
-            self.faults.push(fault);
+            let mut entry = read_fault(fault)?;
+            entry.optional |= choices.faults.is_some();
+            self.faults.push(entry);
         }
         self.add_workload_params(scenario, cell, choices)
     }

@@ -44,7 +44,7 @@ fn every_scenario_is_a_valid_plan_on_etcd_in_all_its_variations() {
                 ..Choices::default()
             },
         );
-        let faults = Value::from(chain.faults);
+        let faults = Value::try_from(chain.faults).unwrap();
         let varied = parse_cell("etcd", &format!("{rest}\nfaults = {faults}"));
         varied.unwrap_or_else(|why| panic!("{}: {why}", scenario.name));
     }
@@ -140,6 +140,9 @@ fn any_milestone_is_an_assertion_if_the_system_has_no_other() {
         };
         let mut expansion = Expansion::default();
         expansion.add(scenario, &cell, &mut choices).unwrap();
-        assert_eq!(expansion.faults[0]["on"]["log"].as_str(), Some(&*pattern));
+        assert_eq!(
+            expansion.faults[0].on.as_ref().unwrap()["log"].as_str(),
+            Some(&*pattern)
+        );
     }
 }

@@ -125,7 +125,7 @@ fn assess(cluster: &Cluster, events: usize, mut run: impl FnMut(&WantedRun) -> C
         let event = Event {
             id: format!("e{number}"),
             writes: Writes::MeetTarget,
-            faults: vec![toml::Table::new(); number.min(1)],
+            faults: vec![Default::default(); number.min(1)],
             ..Event::default()
         };
         all.events.push(EventResult {

@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 
 use random::Dice;
-use toml::{Table, Value};
+use toml::Table;
 
 use super::values::{draw_from_range, draw_near_end, draw_param};
-use crate::definitions::suite::settings::{CLIENTS, SYSTEM_PARAMS, WORKLOAD_PARAMS};
-use crate::strategies::cell_table::{has_param, set_param};
+use crate::definitions::suite::settings::CLIENTS;
+use crate::definitions::suite::{CellSpec, set_param};
 use crate::strategies::explore::record::{Search, Trial};
 use crate::strategies::explore::space::Space;
 use crate::strategies::workload_choice::WorkloadChoice;
@@ -30,24 +30,24 @@ pub(super) enum Ranges {
     FastFailover,
 }
 
-pub(super) fn draw_system_params(dice: &mut Dice, space: &Space, how: Ranges, table: &mut Table) {
+pub(super) fn draw_system_params(dice: &mut Dice, space: &Space, how: Ranges, params: &mut Table) {
     let percent = dice.pick(CHANGED_PERCENT).copied().unwrap_or(0);
     for (name, range) in space.base.system.ranges() {
         let is_low = how == Ranges::AllLow || dice.below(3) > 0;
         let value = match how {
-            _ if has_param(table, SYSTEM_PARAMS, name) => None,
+            _ if params.contains_key(name) => None,
             Ranges::FastFailover => draw_near_end(dice, range, true)
                 .filter(|_| name.replace('_', "-") == "election-timeout"),
             Ranges::Singly => draw_from_range(dice, range).filter(|_| dice.below(100) < percent),
             Ranges::AllLow | Ranges::AllExtreme => draw_near_end(dice, range, is_low),
         };
         if let Some(value) = value {
-            set_param(table, SYSTEM_PARAMS, name, value);
+            set_param(params, name, value);
         }
     }
 }
 
-/// The table of a cell of one workload, with some tunable parameters changed as far as the workload
+/// A cell of one workload, with some tunable parameters changed as far as the workload
 /// and the client allow. Those in `always` are among them.
 pub(super) fn draw_workload_params(
     dice: &mut Dice,
@@ -55,27 +55,28 @@ pub(super) fn draw_workload_params(
     choice: &WorkloadChoice,
     nodes: usize,
     always: &[String],
-) -> anyhow::Result<Table> {
-    let mut table = choice.fixed.clone();
+) -> anyhow::Result<CellSpec> {
+    let mut spec = choice.fixed.clone();
+    spec.nodes = Some(nodes);
     let tunable = choice.declaration().tunable;
-    table.insert("nodes".to_owned(), (nodes as i64).into());
     let percent = dice.pick(CHANGED_PERCENT).copied().unwrap_or(0);
     for param in dice.shuffled(choice.workload.params()) {
-        let is_free =
-            tunable.contains(&param.name) && !has_param(&choice.fixed, WORKLOAD_PARAMS, param.name);
-        let Some(value) = draw_param(dice, &param).filter(|_| {
-            (dice.below(100) < percent || always.iter().any(|it| it == param.name)) && is_free
-        }) else {
+        let Some(value) = draw_param(dice, &param) else {
             continue;
         };
-        let mut changed = table.clone();
-        set_param(&mut changed, WORKLOAD_PARAMS, param.name, value);
+        let is_chosen = dice.below(100) < percent || always.iter().any(|name| name == param.name);
+        let is_pinned = choice.fixed.workload_params.contains_key(param.name);
+        if !is_chosen || is_pinned || !tunable.contains(&param.name) {
+            continue;
+        }
+        let mut changed = spec.clone();
+        set_param(&mut changed.workload_params, param.name, value);
         if choice.missing_functions(&changed, &space.functions) == Some(Vec::new()) {
-            table = changed;
+            spec = changed;
         }
     }
-    keep_derived_clients_if_more(space, choice, &mut table)?;
-    Ok(table)
+    keep_derived_clients_if_more(space, choice, &mut spec)?;
+    Ok(spec)
 }
 
 /// Removes the drawn numbers of clients if they are below the derived ones, which are the fewest
@@ -83,24 +84,24 @@ pub(super) fn draw_workload_params(
 fn keep_derived_clients_if_more(
     space: &Space,
     choice: &WorkloadChoice,
-    table: &mut Table,
+    spec: &mut CellSpec,
 ) -> anyhow::Result<()> {
-    let mut derived = table.clone();
-    if let Some(Value::Table(params)) = derived.get_mut(WORKLOAD_PARAMS) {
-        let is_pinned = |name: &str| has_param(&choice.fixed, WORKLOAD_PARAMS, name);
-        params.retain(|name, _| !CLIENTS.contains(&name) || is_pinned(name));
-    }
-    if derived == *table {
+    let pinned = &choice.fixed.workload_params;
+    let mut derived = spec.clone();
+    derived
+        .workload_params
+        .retain(|name, _| !CLIENTS.contains(&name) || pinned.contains_key(name));
+    if derived == *spec {
         return Ok(());
     }
-    let placement = |table: &Table| {
-        let cell = space.resolve(table.clone());
+    let placement = |spec: &CellSpec| {
+        let cell = space.resolve(spec);
         cell.map(|cell| cell.workload.placement(&cell.workload_params))
     };
-    let drawn = placement(table)?;
+    let drawn = placement(spec)?;
     let least = placement(&derived)?;
     if drawn.client_nodes < least.client_nodes || drawn.threads() < least.threads() {
-        *table = derived;
+        *spec = derived;
     }
     Ok(())
 }

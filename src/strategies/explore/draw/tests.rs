@@ -16,11 +16,11 @@ fn space_of(system: &str, workloads: &[&str], faults: &[&str], nodes: &[usize]) 
     let functions = "read write cas status acquire renew release";
     let choice = |name: &&str| WorkloadChoice {
         workload: ::workloads::find(name).unwrap(),
-        fixed: format!("workload = '{name}'").parse().unwrap(),
+        fixed: CellSpec::of_workload(name),
     };
     Space {
         system: system.to_owned(),
-        machines: Vec::new(),
+        hosts: Default::default(),
         functions: functions.split(' ').map(str::to_owned).collect(),
         version: String::new(),
         workloads: workloads.iter().map(choice).collect(),
@@ -35,7 +35,6 @@ fn space_of(system: &str, workloads: &[&str], faults: &[&str], nodes: &[usize]) 
         has_independent_servers: false,
         lacks_syncs: false,
         startup_ns: 0,
-        attacher: None,
         pinned: Vec::new(),
         control: params::Params::default(),
         base,
@@ -292,15 +291,13 @@ fn no_fault_waits_for_the_syncs_of_a_system_that_makes_none() {
 
 #[test]
 fn the_trials_of_a_library_with_a_signal_check_it_and_so_do_their_plans() {
-    use crate::strategies::cell_table::set_param;
     use crate::strategies::explore::observation::CLAIMS;
-    use crate::strategies::explore::space::CHECKER_PARAMS;
     let mut space = space(&["lock"], &["kill"], &[1]);
     assert!(!space.is_library());
     space.functions.drain(..3);
     assert!(space.is_library());
     let fixed = &mut space.workloads[0].fixed;
-    set_param(fixed, CHECKER_PARAMS, CLAIMS.0, CLAIMS.1);
+    set_param(&mut fixed.checker_params, CLAIMS.0, CLAIMS.1);
     let cell = draw_trials(&space, &Search::default(), 1).remove(0).cell;
     let plan = cell.with_drawn_plan(cell.seed.unwrap()).unwrap();
     let replayed = space.resolve_plan(&plan.to_toml(0, &[])).unwrap();

@@ -58,8 +58,8 @@ fn functions_of(history: &History, of_holders: bool) -> BTreeSet<(bool, String)>
     };
     let own = calls
         .iter()
-        .filter(|it| is_wanted(it.0))
-        .flat_map(|it| it.1);
+        .filter(|(node, _)| is_wanted(node))
+        .flat_map(|(_, counts)| counts);
     // A client's package `main` is the test's own code.
     let own = own
         .filter(|(name, count)| **count >= CALLS_MIN && !(of_holders && name.starts_with("main.")));
@@ -90,9 +90,9 @@ pub(super) async fn find_functions(
             .workloads
             .iter()
             .enumerate()
-            .filter(|it| it.1.has_leases() == has_leases);
-        let Some((workload, choice)) =
-            side.min_by_key(|it| scenarios[0].missing_params(&it.1.declaration().tunable))
+            .filter(|(_, choice)| choice.has_leases() == has_leases);
+        let Some((workload, choice)) = side
+            .min_by_key(|(_, choice)| scenarios[0].missing_params(&choice.declaration().tunable))
         else {
             continue;
         };
@@ -112,9 +112,9 @@ pub(super) async fn find_functions(
                 &history,
                 scenario.watches_clients() && !cell.is_observed(),
             ));
-            functions.retain(|it| seen.insert((&scenario.name, it.1.clone())));
+            functions.retain(|(_, name)| seen.insert((&scenario.name, name.clone())));
             groups.extend(functions.chunks(PER_TRIAL).enumerate().map(|(at, chunk)| {
-                let functions = chunk.iter().map(|it| it.1.clone()).collect();
+                let functions = chunk.iter().map(|(_, name)| name.clone()).collect();
                 (
                     (chunk[0].0, at),
                     FunctionGroup {
@@ -127,7 +127,7 @@ pub(super) async fn find_functions(
         }
     }
     // Code that only a leader runs is the most likely to assume that it still leads.
-    groups.sort_by_key(|it| it.0);
+    groups.sort_by_key(|&(rank, _)| rank);
     let is_left_out = groups.is_empty() && !scenarios.is_empty();
     if groups.is_empty()
         && space
@@ -139,7 +139,7 @@ pub(super) async fn find_functions(
             .faults
             .retain(|it| !it.requirements().contains(&Requirement::Function));
     }
-    space.function_groups = Some(groups.into_iter().map(|it| it.1).collect());
+    space.function_groups = Some(groups.into_iter().map(|(_, group)| group).collect());
     is_left_out.then(|| {
         "parking goroutines, because a profile found no function of a leader or a holder".to_owned()
     })

@@ -15,8 +15,8 @@ use crate::strategies::explore::space::Space;
 fn writing_functions(workload: &dyn Workload) -> Vec<&'static str> {
     let defaults = Params::resolve(workload.params(), []).unwrap_or_default();
     let all = workload.functions(&defaults).into_iter();
-    all.filter(|it| it.1 != history::Meaning::Read)
-        .map(|it| it.0)
+    all.filter(|(_, meaning)| *meaning != history::Meaning::Read)
+        .map(|(name, _)| name)
         .collect()
 }
 

@@ -2,11 +2,9 @@
 
 use nemeses::Requirement;
 pub(super) use params::SECOND;
-use toml::Table;
 
 use crate::definitions::suite::settings::WORKLOAD_PARAMS;
-use crate::definitions::suite::{Cell, Profiling};
-use crate::strategies::cell_table::set_param;
+use crate::definitions::suite::{Cell, FaultEntry, Profiling, set_param};
 use crate::strategies::explore::space::Space;
 use crate::strategies::workload_choice::WorkloadChoice;
 
@@ -19,7 +17,7 @@ impl WorkloadChoice {
         if let Some((name, value)) = self.declaration().without_tokens
             && !pinned.contains(&format!("{WORKLOAD_PARAMS}.{name}"))
         {
-            set_param(&mut self.fixed, WORKLOAD_PARAMS, name, value);
+            set_param(&mut self.fixed.workload_params, name, value);
         }
     }
 }
@@ -34,7 +32,7 @@ pub(super) fn can_park(space: &Space) -> bool {
 pub(super) fn short_cell(
     space: &Space,
     chosen: &WorkloadChoice,
-    faults: &[Table],
+    faults: &[FaultEntry],
 ) -> anyhow::Result<Cell> {
     let mut choice = WorkloadChoice {
         workload: chosen.workload,
@@ -42,13 +40,9 @@ pub(super) fn short_cell(
     };
     choice.do_without_tokens(&space.pinned);
     let nodes = space.nodes[(space.nodes.len() - 1) / 2];
-    choice
-        .fixed
-        .insert("nodes".to_owned(), (nodes as i64).into());
-    choice
-        .fixed
-        .insert("faults".to_owned(), faults.to_vec().into());
-    let mut cell = space.resolve(choice.fixed)?;
+    choice.fixed.nodes = Some(nodes);
+    choice.fixed.faults = faults.to_vec();
+    let mut cell = space.resolve(&choice.fixed)?;
     cell.prepare_for_dense_plan();
     cell.schedule.profiling = can_park(space).then_some(Profiling::FindPrograms);
     (cell.times.time_limit, cell.checks.min_ok) = (SECOND, MIN_OK);

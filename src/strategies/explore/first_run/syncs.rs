@@ -3,19 +3,18 @@
 use nemeses::Fault;
 
 use super::short_cell::{SECOND, short_cell};
+use crate::definitions::suite::FaultEntry;
 use crate::definitions::suite::{affects_only_syncs, default_params};
 use crate::strategies::explore::observation::Observer;
 use crate::strategies::explore::space::Space;
 
 /// Whether the servers make none of these calls while they serve writes. A short delay counts them.
 async fn makes_no_calls(space: &Space, observer: Observer<'_>, operations: &str) -> bool {
-    let delay = [toml::toml! {
-        at = "0s"
-        fault = "disk-slow"
-        target = "all"
-        for = "2s"
-        params = { delay = "1ms", operations = operations }
-    }];
+    let delay = [FaultEntry::new("disk-slow", "all")
+        .starting_at("0s")
+        .lasting("2s")
+        .with_param("delay", "1ms")
+        .with_param("operations", operations)];
     // Leases are often kept in memory, also by a system that syncs its data.
     let choice = space.workloads.iter().min_by_key(|it| it.has_leases());
     let Some(Ok(mut cell)) = choice.map(|it| short_cell(space, it, &delay)) else {

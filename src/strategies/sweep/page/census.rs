@@ -25,7 +25,9 @@ const HEAD: [&str; 7] = [
 /// `page` is the link to the sweep's own page.
 fn row(sweep: &Sweep, page: &str) -> Vec<Line> {
     let mut library = vec![Span::Link(sweep.system.clone(), page.to_owned())];
-    library.extend((!sweep.options.is_empty()).then(|| Span::Below(sweep.options.join(" "))));
+    if !sweep.options.is_empty() {
+        library.push(Span::Below(sweep.options.join(" ")));
+    }
     let mut found = Vec::new();
     let mut controls = Vec::new();
     for finding in sweep.findings() {
@@ -55,9 +57,12 @@ fn row(sweep: &Sweep, page: &str) -> Vec<Line> {
 /// Each sweep comes with the name of its directory, in which its row links to the file `page`.
 fn document(sweeps: &[(String, Sweep)], page: &str) -> Document {
     let all = || sweeps.iter();
-    let cells = count(all().map(|it| it.1.cases.len()).sum(), "cell");
-    let findings = count(all().map(|it| it.1.findings().len()).sum(), "finding");
-    let rows = all().map(|it| row(&it.1, &format!("{}/{page}", link_to(&it.0))));
+    let cells = count(all().map(|(_, sweep)| sweep.cases.len()).sum(), "cell");
+    let findings = count(
+        all().map(|(_, sweep)| sweep.findings().len()).sum(),
+        "finding",
+    );
+    let rows = all().map(|(name, sweep)| row(sweep, &format!("{}/{page}", link_to(name))));
     let table = Block::Table(column_titles(&HEAD), rows.collect());
     let sweeps = count(sweeps.len(), "sweep");
     Document {

@@ -140,5 +140,9 @@ pub fn remarks(sweep: &Sweep) -> Vec<Fact> {
         Some(format!("{} ({}): {why}", describe_case(case), run.dir))
     });
     remarks.extend(undecided.take(UNDECIDED_SHOWN).map(|it| ("undecided", it)));
-    Vec::from_iter(remarks.into_iter().map(|it| (it.0.to_owned(), it.1)))
+    Vec::from_iter(
+        remarks
+            .into_iter()
+            .map(|(title, text)| (title.to_owned(), text)),
+    )
 }
