@@ -296,15 +296,14 @@ impl<'h> BalanceFindings<'h> {
             let before = other.and_then(|other| balances(other.value()));
             let before = before.into_iter().flatten();
             let before: Vec<Cow<'_, str>> = before.map(|(account, _)| account.name()).collect();
-            match before.iter().all(|name| has_account(read.value(), name)) {
-                true => total,
-                false => {
-                    let names = before.iter().map(|name| &**name);
-                    format!(
-                        "{total}; {}",
-                        describe_missing_accounts(read.value(), names, before.len())
-                    )
-                }
+            if before.iter().all(|name| has_account(read.value(), name)) {
+                total
+            } else {
+                let names = before.iter().map(|name| &**name);
+                format!(
+                    "{total}; {}",
+                    describe_missing_accounts(read.value(), names, before.len())
+                )
             }
         } else if let Some((account, balance)) = summary.negative {
             let account = account.name();

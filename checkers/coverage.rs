@@ -199,10 +199,13 @@ impl<'h> CoverageCounts<'h> {
         let fault_spans = join(
             verified_faults
                 .iter()
-                .map(|fault| match fault.degrades_processes() {
-                    // A rolling restart or a membership change is over before it is verified.
-                    true => (fault.begin_time(), fault.end_time()),
-                    false => (fault.begin.time(), fault.end_time()),
+                .map(|fault| {
+                    if fault.degrades_processes() {
+                        // A rolling restart or a membership change is over before it is verified.
+                        (fault.begin_time(), fault.end_time())
+                    } else {
+                        (fault.begin.time(), fault.end_time())
+                    }
                 })
                 .collect(),
         );

@@ -118,12 +118,13 @@ at 1601 ms must not be refused.",
     },
     laws: &[Law::Longer, Law::ByKey],
     check,
-    violations: Some(
-        |history, _| match history.header.has_known_violation(LEASE_STUCK.name) {
-            true => progress::violations_for(LEASE_STUCK.name, history),
-            false => Vec::new(),
-        },
-    ),
+    violations: Some(|history, _| {
+        if history.header.has_known_violation(LEASE_STUCK.name) {
+            progress::violations_for(LEASE_STUCK.name, history)
+        } else {
+            Vec::new()
+        }
+    }),
 };
 
 fn check(history: &History, budget: &Budget) -> Findings {

@@ -565,9 +565,10 @@ fn explain_anomaly<'h>(history: &History, loss: &Loss<'h>, reads: &[Op<'h>]) -> 
         story.add(invoked, format!("{who} invokes {} {value}", invoked.f()));
     }
     story.add(write, format!("it is acknowledged to {who}"));
-    let [alike, differing] = match history.header.follows(Rule::LOSS_EXTENT) {
-        true => nodes_by_loss(loss, write, reads),
-        false => Default::default(),
+    let [alike, differing] = if history.header.follows(Rule::LOSS_EXTENT) {
+        nodes_by_loss(loss, write, reads)
+    } else {
+        Default::default()
     };
     // The summary gains only names, because a search recognizes a violation by its words.
     let on_all = match &alike[..] {

@@ -360,9 +360,10 @@ mod tests {
             let log = part[1]
                 .as_str()
                 .map_or_else(|| part[1].to_string(), str::to_owned);
-            match op.is_ok() {
-                true => (log, part[2][1].clone(), part[2][0].as_u64()),
-                false => (log, part[2].clone(), None),
+            if op.is_ok() {
+                (log, part[2][1].clone(), part[2][0].as_u64())
+            } else {
+                (log, part[2].clone(), None)
             }
         });
         sent.collect()

@@ -172,9 +172,10 @@ fn replicas_apart<'h>(group: &[Replica<'h>], damaged: &DamagedNodes<'_>) -> Vec<
         Some(Omission {
             node: replica.node,
             why,
-            cause: match replica.is_idle() && replica.position != ahead.position {
-                true => Cause::Unexplained,
-                false => Cause::Busy,
+            cause: if replica.is_idle() && replica.position != ahead.position {
+                Cause::Unexplained
+            } else {
+                Cause::Busy
             },
         })
     };

@@ -504,12 +504,13 @@ impl InvalidElement<'_> {
     fn explain(&self, history: &History) -> Findings {
         let mut story = Story::default();
         let (who, value) = (words::who(self.read), &self.value);
-        let (kind, what) = match self.is_duplicate {
-            true => (DUPLICATE_ELEMENT, format!("{value} twice")),
-            false => (
+        let (kind, what) = if self.is_duplicate {
+            (DUPLICATE_ELEMENT, format!("{value} twice"))
+        } else {
+            (
                 UNEXPECTED_ELEMENT,
                 format!("{value}, which had not been added"),
-            ),
+            )
         };
         story.add(self.read, format!("the read by {who} has {what}"));
         story.add_faults(history, 0..self.read.index());
@@ -553,10 +554,7 @@ impl MissingElement<'_> {
             "add" => format!("the add of {value} was acknowledged to {who}"),
             _ => format!("element {value} was read by {who}"),
         };
-        let kind = match is_lost {
-            true => LOST_ELEMENT,
-            false => STALE_READ,
-        };
+        let kind = if is_lost { LOST_ELEMENT } else { STALE_READ };
         let summary = format!("{kind}: {how} and is missing from the later read by {reader}{on}");
         Findings::invalid(story.violation(kind, Subject::Value(value), summary))
     }

@@ -207,9 +207,10 @@ fn unknown_reason(
         .then(|| rivals.describe_undecidable_overlap())
         .flatten();
     let unreadable = blind_spots::describe_unreadable_node(history).or_else(|| {
-        match history.header.follows(Rule::PERSISTENT_RIVALS) {
-            false => undecidable.clone(),
-            true => rivals.describe_overlap_at_end(),
+        if !history.header.follows(Rule::PERSISTENT_RIVALS) {
+            undecidable.clone()
+        } else {
+            rivals.describe_overlap_at_end()
         }
     });
     let unknown_reason = unreadable

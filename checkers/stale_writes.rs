@@ -395,9 +395,10 @@ fn explain_stale_write(
         "put" => ("write", format!("wrote{}", on.replacen(" on", "", 1))),
         f => (f, format!("did {f}{on}")),
     };
-    let under = match is_numbered {
-        true => format!("under grant {old} after one under grant {new}"),
-        false => format!("with fencing token {old} after token {new}"),
+    let under = if is_numbered {
+        format!("under grant {old} after one under grant {new}")
+    } else {
+        format!("with fencing token {old} after token {new}")
     };
     let kind = STALE.of(&format!("{what} accepted"));
     let summary = format!("{STALE} {what} accepted: {who} {action} {under}");

@@ -299,9 +299,10 @@ fn verdict_without_violation(
             words::counted(sums.undrained, "element is", "elements are")
         ));
     }
-    match reasons.is_empty() {
-        true => Findings::valid(),
-        false => Findings::unknown(Reason::Coverage(reasons.join("; "))),
+    if reasons.is_empty() {
+        Findings::valid()
+    } else {
+        Findings::unknown(Reason::Coverage(reasons.join("; ")))
     }
 }
 

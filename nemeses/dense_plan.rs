@@ -132,9 +132,10 @@ impl PlanBuilder<'_> {
         );
         let mut end_ns = at_ns + length_ns(&first);
         let may_overlap = self.choices.max_harmed.is_none() && !is_rare;
-        let second = match may_overlap && self.dice.below(2) == 0 {
-            true => self.draw_second_fault(&mut first)?,
-            false => None,
+        let second = if may_overlap && self.dice.below(2) == 0 {
+            self.draw_second_fault(&mut first)?
+        } else {
+            None
         };
         self.faults.push(first);
         if let Some((second, start_ns)) = second {
@@ -317,9 +318,10 @@ impl PlanBuilder<'_> {
     /// The unit of durations. A single server without leases has no timeout to outlast, so its
     /// faults are short.
     fn timeout_ns(&self) -> u64 {
-        match self.roster.servers.len() == 1 && self.timing.ttl_ns.is_none() {
-            true => self.timing.longest_ns().min(SINGLE_SERVER_TIMEOUT_NS),
-            false => self.timing.longest_ns(),
+        if self.roster.servers.len() == 1 && self.timing.ttl_ns.is_none() {
+            self.timing.longest_ns().min(SINGLE_SERVER_TIMEOUT_NS)
+        } else {
+            self.timing.longest_ns()
         }
     }
 

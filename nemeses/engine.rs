@@ -275,9 +275,10 @@ impl Nemesis {
             .map(|left| format!("{}: {}", left.what, left.reason))
             .chain(refused.map(|(id, why)| format!("fault {id} remains: {why}")))
             .collect();
-        let proof = match left.is_empty() {
-            true => Ok(Evidence::says("no faults remain".to_owned())),
-            false => Err(Evidence::says(left.join("; "))),
+        let proof = if left.is_empty() {
+            Ok(Evidence::says("no faults remain".to_owned()))
+        } else {
+            Err(Evidence::says(left.join("; ")))
         };
         self.run.write_ledger(None, Step::HealedAll, &proof);
         unhealed
@@ -337,9 +338,10 @@ impl Nemesis {
             };
             let is_late =
                 planned.optional && planned.trigger.is_some() && !(self.has_time_for)(planned);
-            let claimed = match is_late {
-                true => Err(ClaimError::TooLate),
-                false => self.claim_target(id, planned, claim).await,
+            let claimed = if is_late {
+                Err(ClaimError::TooLate)
+            } else {
+                self.claim_target(id, planned, claim).await
             };
             let Err(skipped @ ClaimError::EventSkipped(_)) = claimed else {
                 break (claimed, held);

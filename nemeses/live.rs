@@ -154,9 +154,10 @@ impl ClusterAccess for OnCluster {
     }
 
     fn reconnection_time(&self) -> Duration {
-        match self.nodes.iter().any(|node| node.pod().is_some()) {
-            true => cluster::kubectl::RECONNECT_WITHIN,
-            false => Duration::ZERO,
+        if self.nodes.iter().any(|node| node.pod().is_some()) {
+            cluster::kubectl::RECONNECT_WITHIN
+        } else {
+            Duration::ZERO
         }
     }
 

@@ -64,9 +64,10 @@ impl MembershipInjection {
         reported.sort();
         expected.sort();
         let says = format!("the system lists the members {}", reported.join(", "));
-        match reported == expected {
-            true => Ok(Evidence::new(says, json!({ "members": reported }))),
-            false => Err(format!("{says}, not {}", expected.join(", ")).into()),
+        if reported == expected {
+            Ok(Evidence::new(says, json!({ "members": reported })))
+        } else {
+            Err(format!("{says}, not {}", expected.join(", ")).into())
         }
     }
 

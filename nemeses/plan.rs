@@ -450,9 +450,10 @@ impl Plan {
             .collect::<Option<Vec<_>>>()
             .and_then(|all| all.into_iter().max());
         Vec::from_iter(longest.map(|(for_ns, (timeout_ns, what))| {
-            let length = match for_ns == timeout_ns {
-                true => "ends just then".to_owned(),
-                false => format!("is {}", format_ns(for_ns)),
+            let length = if for_ns == timeout_ns {
+                "ends just then".to_owned()
+            } else {
+                format!("is {}", format_ns(for_ns))
             };
             let timeout = format_ns(timeout_ns);
             format!("no fault outlasts {timeout}, {what}: the longest outage {length}; raise `for`")

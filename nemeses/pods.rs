@@ -170,14 +170,15 @@ impl Injection for PodTermination {
 
     async fn verify(&mut self) -> Proof {
         let now = self.live_processes().await?;
-        match self
+        if self
             .before
             .iter()
             .zip(&now)
             .any(|(before, now)| any_still_alive(before, now))
         {
-            true => Err("an old process is still running".to_owned().into()),
-            false => self.evidence(&self.before, &self.summary),
+            Err("an old process is still running".to_owned().into())
+        } else {
+            self.evidence(&self.before, &self.summary)
         }
     }
 

@@ -203,9 +203,10 @@ pub(crate) fn valid_fault_candidates(
             .random_targets()
             .iter()
             .filter(|&&t| t != "holder" || choices.holders);
-        let targets = match targets.is_empty() {
-            true => usual.map(|target| (*target).to_owned()).collect(),
-            false => targets.clone(),
+        let targets = if targets.is_empty() {
+            usual.map(|target| (*target).to_owned()).collect()
+        } else {
+            targets.clone()
         };
         for target in targets {
             let raw = RawFault {
@@ -235,11 +236,12 @@ pub(crate) fn valid_fault_candidates(
             }
         }
     }
-    match options.is_empty() {
-        true => Err(Error::NothingToDraw(
+    if options.is_empty() {
+        Err(Error::NothingToDraw(
             "none of the faults applies to this cluster".to_owned(),
-        )),
-        false => Ok(options),
+        ))
+    } else {
+        Ok(options)
     }
 }
 

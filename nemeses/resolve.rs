@@ -155,9 +155,10 @@ pub(crate) fn resolve_target(
             if matches!(nodes, NodeTarget::Zone(..)) {
                 chosen.retain(|node| is_system_node(roster, node));
             }
-            match chosen.is_empty() {
-                true => Err(ResolveError::NoSystemNode(nodes.clone())),
-                false => Ok(ResolvedTarget::Nodes(chosen)),
+            if chosen.is_empty() {
+                Err(ResolveError::NoSystemNode(nodes.clone()))
+            } else {
+                Ok(ResolvedTarget::Nodes(chosen))
             }
         }
         Target::Links { links, .. } => {
@@ -166,9 +167,10 @@ pub(crate) fn resolve_target(
                 LinkTarget::Apart(nodes) => resolver.links_isolating_nodes(nodes, params)?,
                 LinkTarget::Shape(shape) => resolver.links_blocked_by_shape(*shape, params)?,
             };
-            match links.is_empty() {
-                true => Err(ResolveError::NoLinks),
-                false => Ok(ResolvedTarget::Links(links)),
+            if links.is_empty() {
+                Err(ResolveError::NoLinks)
+            } else {
+                Ok(ResolvedTarget::Links(links))
             }
         }
     }
@@ -305,12 +307,13 @@ impl TargetResolver<'_> {
         chosen.truncate(count);
         // Sort in cluster order, so that the recorded target does not depend on the shuffle.
         chosen.sort_by_key(|name| servers.iter().position(|server| server == name));
-        match chosen.is_empty() {
-            true => Err(ResolveError::AllTaken {
+        if chosen.is_empty() {
+            Err(ResolveError::AllTaken {
                 target: target.clone(),
                 taken: taken.to_vec(),
-            }),
-            false => Ok(chosen),
+            })
+        } else {
+            Ok(chosen)
         }
     }
 

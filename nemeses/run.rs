@@ -129,9 +129,10 @@ impl FaultRecord {
 
     fn to_event(&self, phase: Phase, majority: bool) -> NemesisEvent {
         let outcome = &self.outcome;
-        let target = match outcome.resolved.is_empty() {
-            true => &outcome.target,
-            false => &outcome.resolved,
+        let target = if outcome.resolved.is_empty() {
+            &outcome.target
+        } else {
+            &outcome.resolved
         };
         NemesisEvent {
             id: outcome.id,

@@ -312,9 +312,10 @@ impl Target {
                 if *nodes == NodeTarget::All {
                     return Err(NoMatchError::NoOtherServer);
                 }
-                match nodes.selects_only_servers(roster) {
-                    true => require_servers(roster, 2),
-                    false => Ok(()),
+                if nodes.selects_only_servers(roster) {
+                    require_servers(roster, 2)
+                } else {
+                    Ok(())
                 }
             }
             Target::Links {

@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
-"""Fails if more than three Rust files import each other in a cycle, or if a module of `src/` imports
-one that `src/main.rs` declares after it.
+"""Fails if more than three Rust files import each other in a cycle, if a module of `src/` imports
+one that `src/main.rs` declares after it, or if a strategy imports another.
 
 A file imports the file that defines an item which it names, in a `use` or in a path; re-exports
 are followed. Test code, `mod` declarations and visibilities do not count.
@@ -17,6 +17,7 @@ from pathlib import Path
 
 FILES_MAX = 3
 CONTROLLER = Path("src/main.rs")
+STRATEGIES = [Path("src/strategies", name) for name in ("assess", "batch", "explore", "servers", "sweep")]
 
 COMMENT_OR_LITERAL = re.compile(
     r"""//[^\n]*|/\*.*?\*/|\bb?r(\#*)".*?"\1|"(?:\\.|[^"\\])*"|'(?:\\.[^']*|[^\\'])'""", re.S
@@ -149,6 +150,19 @@ def upward_imports(imports: dict[Module, dict[Module, set[str]]]) -> list[str]:
     ]
 
 
+def strategy_of(module: Module) -> Path | None:
+    return next((path for path in STRATEGIES if module.file.with_suffix("").is_relative_to(path)), None)
+
+
+def imports_between_strategies(imports: dict[Module, dict[Module, set[str]]]) -> list[str]:
+    return [
+        f"{module.file} imports {', '.join(sorted(names))} from {target.file}: move that beside the strategies"
+        for module in imports
+        for target, names in imports[module].items()
+        if strategy_of(module) and strategy_of(target) not in (None, strategy_of(module))
+    ]
+
+
 def main() -> int:
     """Prints each cycle that is too large, with the imports that form it."""
     listed = subprocess.check_output(["git", "ls-files", "--", *sys.argv[1:]], text=True)
@@ -172,8 +186,10 @@ def main() -> int:
                 print(f"  {module.file} -> {target.file}: {', '.join(sorted(names))}")
     upward = upward_imports(imports)
     print(*upward, f"{len(upward)} imports of a higher layer", sep="\n")
+    between = imports_between_strategies(imports)
+    print(*between, f"{len(between)} imports between strategies", sep="\n")
     print(f"{len(modules)} Rust files, {len(large)} import cycles of more than {FILES_MAX} files")
-    return 1 if large or upward or not modules else 0
+    return 1 if large or upward or between or not modules else 0
 
 
 if __name__ == "__main__":

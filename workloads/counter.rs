@@ -81,9 +81,10 @@ fn generator(params: &Params, setup: &Setup) -> Box<dyn Generator> {
     let read_ratio = params.ratio("read-ratio");
     let mut random = seed.stream();
     let ops = from_fn(move |_| {
-        Some(match random.chance(read_ratio) {
-            true => op(READ),
-            false => op(ADD).value(1 + random.below(INCREMENT_MAX)),
+        Some(if random.chance(read_ratio) {
+            op(READ)
+        } else {
+            op(ADD).value(1 + random.below(INCREMENT_MAX))
         })
     });
     let ops = ops.map(Route::new(params, setup).invocation_router());

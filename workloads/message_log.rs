@@ -90,9 +90,10 @@ pub(crate) static WORKLOAD: WorkloadSpec = WorkloadSpec {
         } else {
             &[]
         };
-        let singles = match params.ratio(TXN_RATIO) > TXN_RATIO_STEADY_MAX {
-            true => Declaration::occasional,
-            false => Declaration::steady,
+        let singles = if params.ratio(TXN_RATIO) > TXN_RATIO_STEADY_MAX {
+            Declaration::occasional
+        } else {
+            Declaration::steady
         };
         let declaration = singles(Declaration::default(), Access::Write, &[SEND]);
         singles(declaration, Access::Read, &[POLL])
@@ -176,9 +177,12 @@ fn client_checks() -> ClientChecks {
             .with_argument(|results| json!([[POLL, "log0", sent_messages(results)[1][0]]])),
         call(TXN, json!([[SEND, "log1", 9], [POLL, "log0", 0]])).check(
             "a transaction",
-            move |result, results| match result[0][2][1] == 9 {
-                true => polled_from(0)(&json!([result[1]]), results),
-                false => Err(r#"[["send", "log1", [OFFSET, 9]], ["poll", ...]]"#.to_owned()),
+            move |result, results| {
+                if result[0][2][1] == 9 {
+                    polled_from(0)(&json!([result[1]]), results)
+                } else {
+                    Err(r#"[["send", "log1", [OFFSET, 9]], ["poll", ...]]"#.to_owned())
+                }
             },
         ),
         call(SUBSCRIBE, json!(["log0"])).succeeds("subscribe"),

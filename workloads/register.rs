@@ -141,16 +141,18 @@ fn client_functions(params: &Params) -> Vec<(&'static str, Meaning)> {
 fn workload_declaration(params: &Params) -> Declaration {
     // Without a share of its own, `write` only gives each key its first value.
     let has_writes = params.ratio("read-ratio") + params.ratio("cas-ratio") < 1.0 - 1e-9;
-    let mut writes = match has_writes {
-        true => Declaration::default().steady(Access::Write, &["write"]),
-        false => Declaration::default().occasional(Access::Write, &["write"]),
+    let mut writes = if has_writes {
+        Declaration::default().steady(Access::Write, &["write"])
+    } else {
+        Declaration::default().occasional(Access::Write, &["write"])
     };
     writes.has_numbered_keys = true;
     // Without a share of its own, `read` is sent only in bursts and at the end.
     let has_reads = params.ratio("read-ratio") > 0.0 && params.text("read-kind") != "serializable";
-    let with_reads = match has_reads {
-        true => Declaration::steady,
-        false => Declaration::occasional,
+    let with_reads = if has_reads {
+        Declaration::steady
+    } else {
+        Declaration::occasional
     };
     with_reads(writes, Access::Read, &[READ])
         .steady(Access::Write, &["cas"])

@@ -179,13 +179,15 @@ impl Workload for UserWorkload {
         let mut declaration = Declaration::default();
         for function in &definition.functions {
             let is_called = definition.is_called(function, params);
-            let access = match function.is_read {
-                true => Access::Read,
-                false => Access::Write,
+            let access = if function.is_read {
+                Access::Read
+            } else {
+                Access::Write
             };
-            declaration = match is_called && function.is_steady {
-                true => declaration.steady(access, &[function.name]),
-                false => declaration.occasional(access, &[function.name]),
+            declaration = if is_called && function.is_steady {
+                declaration.steady(access, &[function.name])
+            } else {
+                declaration.occasional(access, &[function.name])
             };
             if is_called && function.is_read {
                 declaration = declaration.reading(1.0).reading_members(repeat_last_reads);
@@ -208,9 +210,10 @@ impl Workload for UserWorkload {
         let (derived, own) = self
             .params
             .split_at(self.params.len() - definition.params.len());
-        declaration.adjustable = match definition.has_program {
-            true => names(own),
-            false => definition.weighted().map(Function::weight_param).collect(),
+        declaration.adjustable = if definition.has_program {
+            names(own)
+        } else {
+            definition.weighted().map(Function::weight_param).collect()
         };
         Some(declaration.tunable(&names(derived)).promise(&names(own)))
     }

@@ -190,9 +190,10 @@ impl<'a, 'h> OutageAnalysis<'a, 'h> {
             .iter()
             .any(|at| (hold.begun..=loss.time()).contains(at));
         Some(
-            match loss.time() < deadline.saturating_add(extension) && !is_suspended {
-                true => LeaseOutcome::Lost(loss),
-                false => LeaseOutcome::Undecided(loss),
+            if loss.time() < deadline.saturating_add(extension) && !is_suspended {
+                LeaseOutcome::Lost(loss)
+            } else {
+                LeaseOutcome::Undecided(loss)
             },
         )
     }

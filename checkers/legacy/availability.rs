@@ -128,9 +128,10 @@ fn check_gaps(history: &History, analysis: &AvailabilityAnalysis<'_>, host: &Hos
         .count("writes_ok", writes.served.len() as u64)
         .count("writes_tried", writes.invoked.len() as u64)
         .with(Count::ms("longest_gap", words::ms(gap.length)));
-    let result = match history.header.follows(Rule::SUSPENDED_BOUNDS) {
-        false => result,
-        true => blind_spots::add_blind_spots(result, &measured, &analysis.gaps),
+    let result = if !history.header.follows(Rule::SUSPENDED_BOUNDS) {
+        result
+    } else {
+        blind_spots::add_blind_spots(result, &measured, &analysis.gaps)
     };
     let result = match bound {
         Some(bound) => result.with(Count::ms("gap_bound", words::ms(bound))),

@@ -14,9 +14,10 @@ pub(crate) trait Quorums<'h> {
 }
 
 fn with_voters<'h>(topology: &Topology<'h>, voters: Vec<&'h str>) -> Topology<'h> {
-    match voters.is_empty() {
-        true => topology.clone(),
-        false => topology.with_members(voters),
+    if voters.is_empty() {
+        topology.clone()
+    } else {
+        topology.with_members(voters)
     }
 }
 
@@ -56,9 +57,10 @@ impl<'h> Period<'h> {
     ) -> Vec<Period<'h>> {
         let starts = || timeline.iter().map(|(from, _)| *from);
         let ends = starts().skip(1).chain([u64::MAX]);
-        let groups = match history.header.follows(Rule::CONSENSUS_GROUPS) {
-            false => vec![Groups::default(); timeline.len()],
-            true => Groups::snapshots_at(history, starts()),
+        let groups = if !history.header.follows(Rule::CONSENSUS_GROUPS) {
+            vec![Groups::default(); timeline.len()]
+        } else {
+            Groups::snapshots_at(history, starts())
         };
         let periods = timeline.iter().zip(ends).zip(groups);
         let period =

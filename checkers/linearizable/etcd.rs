@@ -434,9 +434,10 @@ impl RevisionReplay<'_> {
                 let next = GapAssignment { store, used };
                 if next.store.revision == assignment.store.revision + 1 && seen.insert(next.clone())
                 {
-                    match is_there(&next) {
-                        true => done.push(next),
-                        false => open.push(next),
+                    if is_there(&next) {
+                        done.push(next)
+                    } else {
+                        open.push(next)
                     }
                 }
             };

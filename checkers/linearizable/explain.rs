@@ -191,9 +191,12 @@ fn describe_op(op: Op<'_>) -> String {
     if !op.input().is_null() {
         text += &format!(" of {}", words::value(op.input()));
     }
-    let output = op.output().filter(|&output| match output.is_null() {
-        true => !function_has_no_result(op.f()),
-        false => output != op.input(),
+    let output = op.output().filter(|&output| {
+        if output.is_null() {
+            !function_has_no_result(op.f())
+        } else {
+            output != op.input()
+        }
     });
     if let Some(output) = output {
         text += &format!(" (returned {})", words::value(output));

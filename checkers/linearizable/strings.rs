@@ -158,9 +158,12 @@ impl<'o> WriteIndex<'o> {
             return None;
         }
         // In sorted order, a string is directly followed by the strings that it is a prefix of.
-        let clashes = |pair: &[StringWrite<'_>]| match pair[0].text == pair[1].text {
-            true => !pair[1].is_append,
-            false => pair[1].text.text.starts_with(pair[0].text.text),
+        let clashes = |pair: &[StringWrite<'_>]| {
+            if pair[0].text == pair[1].text {
+                !pair[1].is_append
+            } else {
+                pair[1].text.text.starts_with(pair[0].text.text)
+            }
         };
         let is_empty = written
             .texts

@@ -76,9 +76,10 @@ impl Account {
         for replaced in [None, Some(Reason::BusyHost.by(None))] {
             for part in std::mem::take(&mut self.parts) {
                 let from = since.clamp(part.from, part.to);
-                let to = match part.excuse == replaced {
-                    true => from.saturating_add(ns).min(part.to),
-                    false => from,
+                let to = if part.excuse == replaced {
+                    from.saturating_add(ns).min(part.to)
+                } else {
+                    from
                 };
                 ns -= to - from;
                 self.push(Part { to: from, ..part });

@@ -177,9 +177,10 @@ impl Audit {
         let has_ended = unit
             .last_served(u64::MAX)
             .is_some_and(|it| it.end >= gap.to);
-        let ending = match has_ended || !detector.cluster.history.header.is_of_run() {
-            true => format!(", which {setting} can raise"),
-            false => ", and the outage lasted until the end of the run".to_owned(),
+        let ending = if has_ended || !detector.cluster.history.header.is_of_run() {
+            format!(", which {setting} can raise")
+        } else {
+            ", and the outage lasted until the end of the run".to_owned()
         };
         self.violations
             .push(story.violation(kind, subject, summary + &ending));

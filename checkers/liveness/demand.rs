@@ -489,9 +489,10 @@ impl<'a, 'h> Paths<'a, 'h> {
     /// The server that a request was bound to. A client that chose one itself must find another if a part
     /// stays down, and had no better choice if there was no leader.
     fn server(&self, request: &Request<'h>, interval: &Interval<'h>) -> Option<&'h str> {
-        match self.unit.needs_leader && !interval.is_leaderless() {
-            true => request.op.node(),
-            false => request.op.invoke.node(),
+        if self.unit.needs_leader && !interval.is_leaderless() {
+            request.op.node()
+        } else {
+            request.op.invoke.node()
         }
     }
 

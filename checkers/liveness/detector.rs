@@ -213,15 +213,16 @@ impl<'h> Detector<'h> {
             bound.strictness,
             bound.ns.filter(|_| bound.strictness == Strictness::Outage),
         );
-        let mut demand = match self.has_constant_demand() {
-            true => Demand::constant(),
-            false => Paths {
+        let mut demand = if self.has_constant_demand() {
+            Demand::constant()
+        } else {
+            Paths {
                 detector: self,
                 timeline,
                 unit,
                 strictness,
             }
-            .demand(requests, patience.unwrap_or(0)),
+            .demand(requests, patience.unwrap_or(0))
         };
         if !unit.probes.is_empty() {
             demand
@@ -370,9 +371,10 @@ impl<'h> Detector<'h> {
             let (mut all, mut any) = (BTreeMap::new(), Spans::new());
             for &server in self.hits.keys() {
                 let mut spans = startup.unready(server, self.state.healed_ns);
-                match self.state.down.contains(&server) {
-                    true => spans = vec![(0, u64::MAX)],
-                    false => any.extend(&spans),
+                if self.state.down.contains(&server) {
+                    spans = vec![(0, u64::MAX)]
+                } else {
+                    any.extend(&spans)
                 }
                 all.insert(Some(server), spans);
             }

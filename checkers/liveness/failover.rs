@@ -56,9 +56,10 @@ fn evidence<'a, 'h>(detector: &'a Detector<'h>) -> Vec<Evidence<'a, 'h>> {
     let groups = cluster.groups.iter().filter(|_| bound.ns.is_some());
     let all = groups.flat_map(|&name| removals(cluster, name, detector.timeline_of(name)));
     let names = std::cell::LazyCell::new(|| GroupNames::of(cluster.history));
-    let requests = match is_judged_by_status(cluster.history) {
-        true => &[][..],
-        false => &detector.requests.all,
+    let requests = if is_judged_by_status(cluster.history) {
+        &[][..]
+    } else {
+        &detector.requests.all
     };
     let has_writers = requests.iter().any(|it| it.is_write);
     let gather = |mut removal: Removal<'h>| {
@@ -191,9 +192,10 @@ impl Evidence<'_, '_> {
         Some(match self.removal.replaced {
             Some(_) if !is_late => Failover::Seen,
             _ if self.removal.was_awaited() && is_unproven => {
-                let doubt = match vacancy.counted_at_most() < wait.counted_at_most() {
-                    true => ", which went on serving",
-                    false => "",
+                let doubt = if vacancy.counted_at_most() < wait.counted_at_most() {
+                    ", which went on serving"
+                } else {
+                    ""
                 };
                 Failover::Undecided(format!(
                     "{unseen}{doubt}, and there was {wait}. If none is due, give the fault a length with `for`"

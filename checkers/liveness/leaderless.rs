@@ -75,9 +75,10 @@ impl Leaderless {
         let Some((first, last)) = views().next().zip(views().next_back()) else {
             return;
         };
-        let end = match name.is_some_and(|it| detector.state.retired_groups.contains(&it)) {
-            true => last.asked.min(detector.now),
-            false => detector.now,
+        let end = if name.is_some_and(|it| detector.state.retired_groups.contains(&it)) {
+            last.asked.min(detector.now)
+        } else {
+            detector.now
         };
         let heard = heard_from(views());
         let mut missing = Spans::new();

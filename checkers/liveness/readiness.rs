@@ -167,9 +167,10 @@ pub fn unready_servers(history: &History, final_state: FinalStateAt) -> Vec<Susp
                 let ns = runnable_since(since.0);
                 let story = story_of([since, (*last, "every check since then has failed")]);
                 // More time is poor advice for a server that keeps failing.
-                let mut decided = match errors.is_empty() {
-                    true => experiment.decide(suspicion, ns, bound_ns, story),
-                    false => suspicion.decide(ns, bound_ns, story),
+                let mut decided = if errors.is_empty() {
+                    experiment.decide(suspicion, ns, bound_ns, story)
+                } else {
+                    suspicion.decide(ns, bound_ns, story)
                 };
                 if let Some(violation) = &mut decided.violation {
                     violation.summary += &errors;

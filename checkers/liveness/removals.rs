@@ -131,9 +131,10 @@ pub(crate) fn is_stop(episode: &Episode) -> bool {
 fn is_out(cluster: &Cluster<'_>, period: &Period<'_>, group: Option<&str>, server: &str) -> bool {
     let voters = period.voters(group);
     let alone = [server];
-    let group = match cluster.roles.is_empty() {
-        true => voters.with(&[]),
-        false => Group::of(&alone, &cluster.roles),
+    let group = if cluster.roles.is_empty() {
+        voters.with(&[])
+    } else {
+        Group::of(&alone, &cluster.roles)
     };
     let impairment = period.conditions.of_leader(group, server);
     impairment.is_some_and(|it| it.cause == Cause::Down)

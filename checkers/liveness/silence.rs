@@ -17,9 +17,12 @@ pub fn counted_silence(history: &History, server: &str, gap: (u64, u64)) -> u64 
         .iter()
         .filter(|it| !is_known || it.effect.involves(server));
     // After a network fault, TCP may back off for as long as the fault lasted.
-    let spans = hits.map(|it| match it.effect.links.is_empty() {
-        true => (it.from, it.to),
-        false => (it.from, it.to.saturating_add(it.to.saturating_sub(it.from))),
+    let spans = hits.map(|it| {
+        if it.effect.links.is_empty() {
+            (it.from, it.to)
+        } else {
+            (it.from, it.to.saturating_add(it.to.saturating_sub(it.from)))
+        }
     });
     let clear = complement(&join(spans.collect()));
     // A server that keeps completing writes is working, even on a starved host, so its silence counts

@@ -202,17 +202,18 @@ impl<'h> Claims<'h> {
 
     fn two_holders(&self, first: &Hold<'h>, second: &Hold<'h>) -> Option<Findings> {
         let at = second.granted.time();
-        let may_rely = |hold: &Hold<'h>| match self.renews_itself {
-            true => self.is_healthy(hold, at) || self.is_fresh(hold, at),
-            false => at < hold.certain_end(Drift::of_header(self.history)),
-        };
-        let why = match may_rely(first).then(|| may_rely(second))? {
-            true => String::new(),
-            false => {
-                let command =
-                    wire::deciding_request_since(self.history, second, first.granted.time())?;
-                format!(", although the server answered {command} during that hold")
+        let may_rely = |hold: &Hold<'h>| {
+            if self.renews_itself {
+                self.is_healthy(hold, at) || self.is_fresh(hold, at)
+            } else {
+                at < hold.certain_end(Drift::of_header(self.history))
             }
+        };
+        let why = if may_rely(first).then(|| may_rely(second))? {
+            String::new()
+        } else {
+            let command = wire::deciding_request_since(self.history, second, first.granted.time())?;
+            format!(", although the server answered {command} during that hold")
         };
         let (old, new) = (thread_name(first.granted), thread_name(second.granted));
         let renewals = [first, second].into_iter().filter_map(|hold| {
@@ -345,9 +346,10 @@ impl<'h> Claims<'h> {
     }
 
     fn unless_host(&self, found: Findings, is_doubtful: bool) -> Findings {
-        match is_doubtful {
-            true => downgrade_for_host_problem(found, &self.host.description),
-            false => found,
+        if is_doubtful {
+            downgrade_for_host_problem(found, &self.host.description)
+        } else {
+            found
         }
     }
 

@@ -184,9 +184,10 @@ impl<'h> Explainer<'_, 'h> {
             );
         }
         let [first, second] = polls.map(words::who);
-        let received = match first == second {
-            true => format!("{first} twice received"),
-            false => format!("{first} and {second} both received"),
+        let received = if first == second {
+            format!("{first} twice received")
+        } else {
+            format!("{first} and {second} both received")
         };
         format!("{RECONSUMED}: {received} {value} of {log}, and committed its offset")
     }
@@ -264,11 +265,10 @@ impl<'h> Explainer<'_, 'h> {
         let is_acknowledgement = response
             .partner()
             .is_some_and(|invoke| is_send(invoke.op()));
-        let note = match is_acknowledgement {
-            true => {
-                format!("the send of {value} by {who} is acknowledged at offset {offset} of {log}")
-            }
-            false => format!("{who} finds {value} at offset {offset} of {log}"),
+        let note = if is_acknowledgement {
+            format!("the send of {value} by {who} is acknowledged at offset {offset} of {log}")
+        } else {
+            format!("{who} finds {value} at offset {offset} of {log}")
         };
         self.story.add(response, note);
     }

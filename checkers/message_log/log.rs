@@ -411,9 +411,10 @@ impl<'h> Logs<'h> {
         let passed = &self.passed[log];
         let before = passed.partition_point(|&(from, _)| from < offset);
         let was_passed = before > 0 && passed[before - 1].1 > offset;
-        match was_passed || self.unanswered_polls == 0 {
-            true => self.found.lost.record_anomaly(Anomaly::Lost(id)),
-            false => self.found.missing += 1,
+        if was_passed || self.unanswered_polls == 0 {
+            self.found.lost.record_anomaly(Anomaly::Lost(id))
+        } else {
+            self.found.missing += 1
         }
     }
 

@@ -111,9 +111,10 @@ fn excuses(faults: &[Fault<'_>], grant_ns: u64, selects: impl Fn(&Fault<'_>) -> 
     let excuse = |fault: &Fault<'_>| {
         let (begin, end) = (fault.begin_time(), fault.end_time());
         // A fault after the grant did not cause it.
-        let notice_ns = match begin <= grant_ns {
-            true => end.saturating_sub(begin).max(NOTICE_AFTER_FAULT_NS),
-            false => 0,
+        let notice_ns = if begin <= grant_ns {
+            end.saturating_sub(begin).max(NOTICE_AFTER_FAULT_NS)
+        } else {
+            0
         };
         (begin, end.saturating_add(notice_ns))
     };

@@ -42,9 +42,12 @@ static CURRENT: Rules = Rules {
     check_time_bounds: |history, check| host::check_time_bounds(history, check),
     has_experiments: |history| history.header.is_of_run(),
     // A history that no run recorded has no suspicions either.
-    describe_update_outage: |history, since_ns, election_ns| match history.header.is_of_run() {
-        true => None,
-        false => legacy::describe_update_outage(history, since_ns, election_ns),
+    describe_update_outage: |history, since_ns, election_ns| {
+        if history.header.is_of_run() {
+            None
+        } else {
+            legacy::describe_update_outage(history, since_ns, election_ns)
+        }
     },
     kept_majority: |history| {
         let lost = liveness::possible_quorum_losses(history);
@@ -78,9 +81,10 @@ static LEGACY: Rules = Rules {
 
 impl Rules {
     pub(crate) fn of(history: &History) -> &'static Rules {
-        match history.header.follows(Rule::ACCOUNTED_TIME) {
-            true => &CURRENT,
-            false => &LEGACY,
+        if history.header.follows(Rule::ACCOUNTED_TIME) {
+            &CURRENT
+        } else {
+            &LEGACY
         }
     }
 }
@@ -93,9 +97,10 @@ pub(crate) fn check_time_bounds(history: &History, check: impl Fn(&Host) -> Find
 /// Turns a violation into `unknown` if a host problem may have kept nodes from catching up, and no
 /// experiment has decided that.
 pub(crate) fn downgrade_if_nodes_lagged(history: &History, checked: Findings) -> Findings {
-    match (Rules::of(history).has_experiments)(history) {
-        true => checked,
-        false => host::downgrade_if_nodes_lagged(history, checked),
+    if (Rules::of(history).has_experiments)(history) {
+        checked
+    } else {
+        host::downgrade_if_nodes_lagged(history, checked)
     }
 }
 

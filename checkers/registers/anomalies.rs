@@ -284,12 +284,13 @@ impl<'h> AnomalousRead<'h> {
             ),
         );
         if let Some(writer) = self.writer {
-            let note = match kind == REPEATED_WRITE {
-                true => format!(
+            let note = if kind == REPEATED_WRITE {
+                format!(
                     "writes {value}: invoked at {}, and applied twice",
                     words::at(writer.start())
-                ),
-                false => format!("writes {value}"),
+                )
+            } else {
+                format!("writes {value}")
             };
             add(writer, note);
         }

@@ -181,16 +181,15 @@ impl<'c, 'h> ClaimOverlaps<'c, 'h> {
                 || covered_ns(&failovers, from, to) == 0
                 || self.are_only_evidence() && self.faults.iter().any(fills)
         })?;
-        let advice = match self.history.header.follows(Rule::RIVALS_WITHOUT_TERMS) {
-            true => {
-                "; set the checker parameter `overlapping-leaders-bound` to the longest overlap \
-                     that is harmless"
-                    .to_owned()
-            }
-            false => format!(
+        let advice = if self.history.header.follows(Rule::RIVALS_WITHOUT_TERMS) {
+            "; set the checker parameter `overlapping-leaders-bound` to the longest overlap \
+                 that is harmless"
+                .to_owned()
+        } else {
+            format!(
                 ", and no term shows that one was deposed; report `term` in `status`, or set the \
-                 checker parameter {LEADERS_BOUND}"
-            ),
+             checker parameter {LEADERS_BOUND}"
+            )
         };
         Some(format!(
             "{} both claimed to lead for {} from {}{advice}",

@@ -210,12 +210,13 @@ fn implied_cycle(anomaly: Anomaly, counterexample: &Counterexample) -> Option<Ve
     let rows = rows.filter(|row| row.context_note().is_none());
     if anomaly.kind == AnomalyKind::LostUpdate {
         // Either T1 wrote after T2, or both read the same version.
-        let back = match counterexample
+        let back = if counterexample
             .summary
             .ends_with(&format!("{APPENDED_AFTER} T2"))
         {
-            true => EdgeKind::Ww,
-            false => EdgeKind::Rw,
+            EdgeKind::Ww
+        } else {
+            EdgeKind::Rw
         };
         return (rows.count() == 2).then(|| both("T1", EdgeKind::Rw, "T2", back));
     }

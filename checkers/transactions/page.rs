@@ -158,9 +158,12 @@ pub fn add(page: &mut String) {
     page.push_str(INTRODUCTION);
     for level in LEVELS {
         let aliases = level.aliases.iter().map(|alias| format!(", `{alias}`"));
-        let counts = |needs| match level.forbids(AnomalyKind::G0.with_order(needs)) {
-            true => "yes",
-            false => "no",
+        let counts = |needs| {
+            if level.forbids(AnomalyKind::G0.with_order(needs)) {
+                "yes"
+            } else {
+                "no"
+            }
         };
         let _ = writeln!(
             page,

@@ -215,9 +215,10 @@ fn session_predecessors(txns: &Transactions<'_>, committed: &[bool]) -> Vec<u32>
     let sessions = txns.session.iter().zip(committed);
     let previous = (0..).zip(sessions).map(|(txn, (&session, &committed))| {
         let last = &mut last[session as usize];
-        match committed {
-            true => std::mem::replace(last, txn),
-            false => NEVER,
+        if committed {
+            std::mem::replace(last, txn)
+        } else {
+            NEVER
         }
     });
     previous.collect()

@@ -226,9 +226,10 @@ fn check_level(
     let registers = RegisterTxns::of(txns)?;
     let is_order = matches!(method, CheckMethod::Order(_));
     let in_real_time = is_order || needs == OrderKind::Realtime || assumptions.linearizable;
-    let after = match in_real_time {
-        true => txns.realtime_successors(Ties::of(header)),
-        false => vec![to_id(txns.len()); txns.len()],
+    let after = if in_real_time {
+        txns.realtime_successors(Ties::of(header))
+    } else {
+        vec![to_id(txns.len()); txns.len()]
     };
     let after = drop_uncommitted_successors(after, &registers);
     let mut check = LevelCheck {

@@ -26,9 +26,10 @@ fn check_read(revision: u64, value: &str, more: &str) -> Checked {
 fn an_old_read_must_return_the_value_at_its_revision() {
     for (revision, expected) in [(9, "null"), (10, "1"), (12, "1"), (13, "null"), (14, "4")] {
         for value in ["null", "1", "2", "4"] {
-            match value == expected {
-                true => assert_valid(&check_read(revision, value, "")),
-                false => assert_invalid(&check_read(revision, value, "")),
+            if value == expected {
+                assert_valid(&check_read(revision, value, ""))
+            } else {
+                assert_invalid(&check_read(revision, value, ""))
             }
         }
     }

@@ -195,9 +195,10 @@ pub(super) fn is_delete(change: ValueRef<'_>) -> bool {
 
 /// The key of a change and the value of a put; `None` if one of them is missing.
 pub(super) fn key_and_value(change: ValueRef<'_>) -> Option<(ValueRef<'_>, Option<ValueRef<'_>>)> {
-    let value = match is_delete(change) {
-        true => None,
-        false => Some(change.get("value")?),
+    let value = if is_delete(change) {
+        None
+    } else {
+        Some(change.get("value")?)
     };
     Some((change.get("key")?, value))
 }

@@ -215,9 +215,10 @@ fn a_watch_may_deliver_the_puts_of_probes() {
             3 w event - {{"revision":10,"key":"a","value":1}}
             4 w event - {{"revision":11,{change}}}"#
         ));
-        match is_valid {
-            true => assert_valid(&checked),
-            false => assert_eq!(checked.counted("unwritten"), Some(1), "{change}"),
+        if is_valid {
+            assert_valid(&checked)
+        } else {
+            assert_eq!(checked.counted("unwritten"), Some(1), "{change}")
         }
     }
 }

@@ -367,9 +367,10 @@ impl Nemesis {
                     tokio::select! {
                         () = ended => {}
                         stopped = run.wait_until(skip_ns) => {
-                            return Err(match stopped {
-                                true => ClaimError::EndedDuringConflict(wait),
-                                false => ClaimError::EventSkipped(wait),
+                            return Err(if stopped {
+                                ClaimError::EndedDuringConflict(wait)
+                            } else {
+                                ClaimError::EventSkipped(wait)
                             });
                         }
                     }
@@ -388,9 +389,10 @@ impl Nemesis {
     ) -> Result<(ResolvedTarget, FaultImpact), ResolveError> {
         let (target, params) = (&planned.target, &planned.params);
         let required = roles_to_look_up(target, params, &self.plan.roster);
-        let writer = match required.holder {
-            true => self.targets.holder_at_write(planned.effect()).await,
-            false => None,
+        let writer = if required.holder {
+            self.targets.holder_at_write(planned.effect()).await
+        } else {
+            None
         };
         let known = async {
             let leader = if required.leader {

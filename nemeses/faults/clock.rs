@@ -167,9 +167,10 @@ impl ClockInjection {
         let facts = check_clock_reading(node, process, evidence, |clock| {
             self.check_clock_skewed(clock)
         })?;
-        match facts["states"].as_array().is_some_and(Vec::is_empty) {
-            true => Err(ServiceError::new(node, process, ClockError::NoProcess)),
-            false => Ok(facts),
+        if facts["states"].as_array().is_some_and(Vec::is_empty) {
+            Err(ServiceError::new(node, process, ClockError::NoProcess))
+        } else {
+            Ok(facts)
         }
     }
 

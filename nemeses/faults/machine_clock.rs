@@ -215,14 +215,15 @@ impl MachineClockInjection {
                 expected_ppm: self.fast_ppm,
             });
         }
-        match is_clock_error_tolerable(
+        if is_clock_error_tolerable(
             reading.ahead_ns - self.offset_ns - drifted_ns,
             reading.within_ns,
         ) {
-            true => Ok(()),
-            false => Err(ClockMismatch::WrongOffset {
+            Ok(())
+        } else {
+            Err(ClockMismatch::WrongOffset {
                 ahead_ns: reading.ahead_ns,
-            }),
+            })
         }
     }
 
@@ -240,11 +241,12 @@ impl MachineClockInjection {
 }
 
 fn check_clock_restored(reading: &ClockReading) -> Result<(), ClockMismatch> {
-    match is_clock_error_tolerable(reading.ahead_ns, reading.within_ns) && reading.fast_ppm == 0 {
-        true => Ok(()),
-        false => Err(ClockMismatch::StillSkewed {
+    if is_clock_error_tolerable(reading.ahead_ns, reading.within_ns) && reading.fast_ppm == 0 {
+        Ok(())
+    } else {
+        Err(ClockMismatch::StillSkewed {
             ahead_ns: reading.ahead_ns,
-        }),
+        })
     }
 }
 

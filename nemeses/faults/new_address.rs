@@ -63,13 +63,14 @@ impl Injection for NewAddress {
         let servers = strike.run.active_faults().servers.clone();
         for node in strike.nodes() {
             let mut next = servers.iter().skip_while(|it| *it != node).chain(&servers);
-            let heir = match strike.params().bool(TAKEOVER.name) {
-                true => Some(
+            let heir = if strike.params().bool(TAKEOVER.name) {
+                Some(
                     next.find(|it| *it != node)
                         .ok_or_else(|| "`takeover` needs a second server".to_owned())?
                         .as_str(),
-                ),
-                false => None,
+                )
+            } else {
+                None
             };
             self.moves
                 .push(strike.deployment()?.move_address(node, heir).await?);

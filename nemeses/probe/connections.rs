@@ -142,12 +142,13 @@ pub(super) async fn verify(
 ) -> Result<Proof, Error> {
     connections.retain(|it| !it.is_masked(expected));
     if matches!(expected, ExpectedState::Unaffected) || connections.is_empty() {
-        return Ok(match expected.is_absence_of_fault() {
-            true => Ok(Evidence::says("not probed".to_owned())),
-            false => Err(Evidence::says(
+        return Ok(if expected.is_absence_of_fault() {
+            Ok(Evidence::says("not probed".to_owned()))
+        } else {
+            Err(Evidence::says(
                 "its links pass neither UDP port 7 nor a connection to the system's ports"
                     .to_owned(),
-            )),
+            ))
         });
     }
     let facts = json!({ "connections": Vec::from_iter(connections.iter().map(Connection::name)) });

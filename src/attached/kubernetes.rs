@@ -185,9 +185,10 @@ impl AttachedPods {
     ) -> anyhow::Result<(Cluster, Arc<LivePods>)> {
         let kubectl = &self.kubectl;
         let selection = &self.selection;
-        let fresh = match self.are_deployed() {
-            true => Some(FreshNamespace::deploy(kubectl, selection, &self.dir, servers).await?),
-            false => None,
+        let fresh = if self.are_deployed() {
+            Some(FreshNamespace::deploy(kubectl, selection, &self.dir, servers).await?)
+        } else {
+            None
         };
         let namespace = fresh
             .as_ref()

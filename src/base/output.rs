@@ -32,14 +32,16 @@ pub fn print_unescaped(line: &str) {
 fn escape_workflow_commands(text: &str) -> Cow<'_, str> {
     static COMMAND: LazyLock<Regex> =
         LazyLock::new(|| Regex::new(r"(?mR)^((?:\s|\x1b\[[0-9;]*m)*:):").expect("a valid pattern"));
-    let text = match text.contains("::") {
-        true => COMMAND.replace_all(text, r"$1\:"),
-        false => text.into(),
+    let text = if text.contains("::") {
+        COMMAND.replace_all(text, r"$1\:")
+    } else {
+        text.into()
     };
-    match text.contains("##[") && std::env::var_os("GITHUB_ACTIONS").is_some() {
+    if text.contains("##[") && std::env::var_os("GITHUB_ACTIONS").is_some() {
         // In JSON, this is the same string.
-        true => text.replace("##[", r"##\u005b").into(),
-        false => text,
+        text.replace("##[", r"##\u005b").into()
+    } else {
+        text
     }
 }
 

@@ -61,9 +61,12 @@ impl Run {
                 format!(r#"{at} observer leader - {{"leader":"n1","term":1}} @{node}"#)
             });
         }
-        script += &lines(self.every_ms, |at| match self.outage.contains(&at) {
-            true => format!("{at}-{} A write x 1 -> fail {} @n1", at + 5, self.code),
-            false => format!("{at}-{} A write x 1 -> 1 @n1", at + 5),
+        script += &lines(self.every_ms, |at| {
+            if self.outage.contains(&at) {
+                format!("{at}-{} A write x 1 -> fail {} @n1", at + 5, self.code)
+            } else {
+                format!("{at}-{} A write x 1 -> 1 @n1", at + 5)
+            }
         });
         as_run(&script)
     }

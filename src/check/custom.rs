@@ -218,9 +218,10 @@ impl CustomChecker {
 /// The verdict in a checker's output, or why there is none.
 fn interpret_output(output: &process::Output, history: &History) -> anyhow::Result<Checked> {
     // Serde alone would also accept the fields as an array.
-    let parsed = match output.stdout.trim_start().starts_with('{') {
-        true => serde_json::from_str(&output.stdout).map_err(anyhow::Error::new),
-        false => Err(anyhow!("expected one JSON object")),
+    let parsed = if output.stdout.trim_start().starts_with('{') {
+        serde_json::from_str(&output.stdout).map_err(anyhow::Error::new)
+    } else {
+        Err(anyhow!("expected one JSON object"))
     };
     if !matches!(
         (output.status.code(), &parsed),

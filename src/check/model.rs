@@ -132,11 +132,10 @@ pub(super) async fn check(
     let mut search = tokio::task::spawn_blocking(move || {
         parts::check_each_workload(&name, &history, |part| {
             let mut all: Vec<Findings> = Vec::new();
-            match part.header.has_known_violation(&name) {
-                true => {
-                    check_specification_further(&mut model, part, &own, |it| all.push(it.convert()))
-                }
-                false => all.push(check_specification(&mut model, part, &own).convert()),
+            if part.header.has_known_violation(&name) {
+                check_specification_further(&mut model, part, &own, |it| all.push(it.convert()))
+            } else {
+                all.push(check_specification(&mut model, part, &own).convert())
             }
             if all.len() > 1 {
                 all.pop_if(|rest| rest.verdict == Verdict::Valid);

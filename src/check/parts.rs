@@ -31,9 +31,10 @@ pub fn check_each_workload(
     }
     let lists =
         |part: &WorkloadPart| is_of_each || part.checkers.iter().any(|name| name == checker);
-    match parts.iter().any(lists) {
-        true => parts.retain(lists),
-        false => parts.truncate(1),
+    if parts.iter().any(lists) {
+        parts.retain(lists)
+    } else {
+        parts.truncate(1)
     }
     let mut results = Vec::new();
     for part in &parts {

@@ -52,9 +52,10 @@ const DEPTH_MAX: usize = 3;
 
 /// Checks a history, or all histories below a directory, and prints each checker's verdict.
 pub async fn check(args: CheckArgs) -> Exit {
-    let dirs = match args.path.is_dir() && !history::has_history(&args.path) {
-        true => history_dirs_in(&args.path, DEPTH_MAX),
-        false => Vec::new(),
+    let dirs = if args.path.is_dir() && !history::has_history(&args.path) {
+        history_dirs_in(&args.path, DEPTH_MAX)
+    } else {
+        Vec::new()
     };
     if dirs.is_empty() {
         return check_history(&args).await;

@@ -86,9 +86,10 @@ pub async fn client_test(mut args: ClientTestArgs) -> CommandResult {
             .downcast_ref::<systems::look::LookError>()
             .is_some_and(|error| error.needs_install_command());
         let why = cell.system.secrets().hide(error_text(error));
-        match is_not_installed {
-            true => usage_error(format!("{}: {why}", cell.system.name())),
-            false => harness_error(why),
+        if is_not_installed {
+            usage_error(format!("{}: {why}", cell.system.name()))
+        } else {
+            harness_error(why)
         }
     })?;
     if checks.is_empty() {
@@ -524,9 +525,10 @@ fn default_hello_params(workload: &dyn Workload) -> serde_json::Map<String, serd
 
 fn find_workloads(args: &ClientTestArgs) -> Result<Vec<&'static dyn Workload>, Exit> {
     let is_own = super::is_system_dir(&args.system) && !args.workload.is_empty();
-    let driven = match is_own {
-        true => suite::driven_workloads_of(&build_cell(args)?.system),
-        false => workloads::driven().collect(),
+    let driven = if is_own {
+        suite::driven_workloads_of(&build_cell(args)?.system)
+    } else {
+        workloads::driven().collect()
     };
     let find_driven = |name: &String| driven.iter().copied().find(|it| it.name() == name);
     let find = |name: &String| match find_driven(name).or(workloads::find(name)) {

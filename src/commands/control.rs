@@ -76,9 +76,10 @@ fn print_faults(faults: &[FaultOutcome]) {
             (true, true, _) => "healed",
             (true, false, None) => "active",
         };
-        let target = match fault.resolved.is_empty() {
-            true => &fault.target,
-            false => &fault.resolved,
+        let target = if fault.resolved.is_empty() {
+            &fault.target
+        } else {
+            &fault.resolved
         };
         let cells = [
             &fault.id.to_string(),

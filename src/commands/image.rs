@@ -96,9 +96,10 @@ pub async fn image(args: ImageArgs) -> CommandResult {
         contents.describe()
     );
     let listing = report::printable(listing.trim_end());
-    match dry_run {
-        true => output::line(listing),
-        false => output::eprintln(listing),
+    if dry_run {
+        output::line(listing)
+    } else {
+        output::eprintln(listing)
     }
     contents.check_consent(&include).map_err(usage_error)?;
     if dry_run {

@@ -274,9 +274,10 @@ fn write_scaffold(dir: &Path, language: &Language) -> Result<(), Exit> {
         output::line(file.display());
     }
     let dir = dir.display();
-    let install = match language.software().is_empty() {
-        true => String::new(),
-        false => format!("schism install {dir}\n  "),
+    let install = if language.software().is_empty() {
+        String::new()
+    } else {
+        format!("schism install {dir}\n  ")
     };
     output::eprintln(format_args!(
         "the scaffold tests conclave and runs unchanged:\n  \

@@ -31,9 +31,10 @@ pub fn install(args: &InstallArgs) -> CommandResult {
     let given = parse_params(&args.system_param, "--system-param")?;
     let mut wanted: Vec<(Arc<System>, Installation)> = Vec::new();
     for name in &args.systems {
-        let configurations = match is_suite(name) {
-            true => configurations_of_suite(Path::new(name), &args.cell)?,
-            false => vec![configuration_of_system(name, &given)?],
+        let configurations = if is_suite(name) {
+            configurations_of_suite(Path::new(name), &args.cell)?
+        } else {
+            vec![configuration_of_system(name, &given)?]
         };
         for (system, params) in configurations {
             if let Some(installation) = system.installation(&params).map_err(spec_error)?
@@ -72,9 +73,10 @@ fn configuration_of_system(name: &str, given: &Params) -> Result<(Arc<System>, P
             "with these parameters, {name} uses the host's programs: there is nothing to install"
         )));
     }
-    output::error(match system.is_installable() {
-        true => format!("{name} has no default version: write {name}@VERSION"),
-        false => format!("{name} has nothing to install: its system.toml lacks `[software]`"),
+    output::error(if system.is_installable() {
+        format!("{name} has no default version: write {name}@VERSION")
+    } else {
+        format!("{name} has nothing to install: its system.toml lacks `[software]`")
     });
     if !system.install().is_empty() {
         output::eprintln(format_args!(
@@ -117,12 +119,13 @@ pub(super) fn install_or_report(system: &System, installation: &Installation) ->
         );
     }
     Err(
-        match errors
+        if errors
             .iter()
             .any(|error| matches!(error, InstallError::Io(..)))
         {
-            true => Exit::Harness,
-            false => Exit::Usage,
+            Exit::Harness
+        } else {
+            Exit::Usage
         },
     )
 }

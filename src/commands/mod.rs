@@ -152,12 +152,13 @@ fn is_system_dir(system: &str) -> bool {
 /// Loads the system that an argument names, with its `@VERSION`, and prints any error.
 fn load_system(argument: &str) -> Result<Arc<System>, Exit> {
     let (name, version) = suite::split_version_unless_dir(Path::new(""), argument);
-    let system = match is_system_dir(name) || name.contains('/') {
-        true => System::load(Path::new(name)).map_err(spec_error)?,
-        false => systems::find(name).ok_or_else(|| {
+    let system = if is_system_dir(name) || name.contains('/') {
+        System::load(Path::new(name)).map_err(spec_error)?
+    } else {
+        systems::find(name).ok_or_else(|| {
             let known = systems::names();
             usage_error(params::Error::unknown("system", name, known))
-        })?,
+        })?
     };
     match version {
         Some(version) => system.at_version(version).map_err(usage_error),

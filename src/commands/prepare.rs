@@ -106,14 +106,15 @@ pub(super) async fn select_runnable_cells(
         refuse_unsupported_cells(&suite).map_err(super::exact_error)?;
     }
     assign_and_check_backends(&mut suite, selection).await?;
-    let mut refusals = match selection.is_exact {
-        true => Vec::new(),
-        false => Vec::from_iter(
+    let mut refusals = if selection.is_exact {
+        Vec::new()
+    } else {
+        Vec::from_iter(
             preflight::unsupported_faults(&suite)
                 .await
                 .iter()
                 .map(ToString::to_string),
-        ),
+        )
     };
     let problems = preflight::probe_systems(&suite).await;
     // The probes have cleaned up by now.
@@ -128,9 +129,10 @@ pub(super) async fn select_runnable_cells(
     (suite.cells).retain(|cell| !is_optional(cell) || !problems.is_uninstalled(cell));
     let lacks_system = suite.cells.iter().any(|cell| problems.is_uninstalled(cell));
     for (name, why) in &problems.missing {
-        match lacks_system {
-            true => refusals.push(format!("{name}: {why}")),
-            false => suite.warn(format!("skipping {name}, which is not installed: {why}")),
+        if lacks_system {
+            refusals.push(format!("{name}: {why}"))
+        } else {
+            suite.warn(format!("skipping {name}, which is not installed: {why}"))
         }
     }
     if suite.cells.is_empty() {

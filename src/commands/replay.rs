@@ -39,20 +39,25 @@ fn replay_or_export(args: &ReplayArgs, is_cancelled: &dyn Fn() -> bool) -> Resul
             )));
         }
     }
-    let run = match args.run.is_file() {
-        true => bundle::read(&args.run, is_cancelled)?,
-        false => ExactRun::read(&args.run)?,
+    let run = if args.run.is_file() {
+        bundle::read(&args.run, is_cancelled)?
+    } else {
+        ExactRun::read(&args.run)?
     };
-    let import_image = || match args.run.is_file() {
-        true => bundle::import_image(&args.run, &run.record.image, is_cancelled),
-        false => Ok(()),
+    let import_image = || {
+        if args.run.is_file() {
+            bundle::import_image(&args.run, &run.record.image, is_cancelled)
+        } else {
+            Ok(())
+        }
     };
     if let Some(file) = &args.export {
         import_image()?;
         bundle::review(&run, &args.run, &args.include)?;
-        let outcome = match args.dry_run {
-            true => "not written, because this is a dry run".to_owned(),
-            false => format!("{} MiB", bundle::export(&run, file)?),
+        let outcome = if args.dry_run {
+            "not written, because this is a dry run".to_owned()
+        } else {
+            format!("{} MiB", bundle::export(&run, file)?)
         };
         output::line(format_args!("{}: {outcome}", file.display()));
         return Ok(0);
@@ -136,11 +141,12 @@ fn parse_moment(replay: &Replay<'_>, text: &str) -> anyhow::Result<u64> {
             anyhow!("expected a time such as 9.5s or an event number, found `{text}`")
         })?,
     };
-    match at_ns <= replay.end_ns() {
-        true => Ok(at_ns),
-        false => Err(anyhow!(
+    if at_ns <= replay.end_ns() {
+        Ok(at_ns)
+    } else {
+        Err(anyhow!(
             "the history ends at {}",
             format_ns(replay.end_ns())
-        )),
+        ))
     }
 }

@@ -372,9 +372,12 @@ mod tests {
     /// Puts an unknown key into every closed table of the schema, and compares the keys that the
     /// parser expects there. `text` has `@` in the place of the table. Returns the number of tables.
     fn compare(schema: &Value, text: &str, error_of: &dyn Fn(&str) -> String) -> usize {
-        let inside = |schema: &Value, wrapped: &str| match schema.is_object() {
-            true => compare(schema, &text.replace('@', wrapped), error_of),
-            false => 0,
+        let inside = |schema: &Value, wrapped: &str| {
+            if schema.is_object() {
+                compare(schema, &text.replace('@', wrapped), error_of)
+            } else {
+                0
+            }
         };
         let alternatives = schema["anyOf"].as_array().into_iter().flatten();
         let mut count: usize = alternatives.map(|it| inside(it, "@")).sum();

@@ -117,9 +117,10 @@ fn install_from(
     system: &System,
     workspace: &Workspace,
 ) -> Result<(), InstallError> {
-    let diffs = match source.applies_patches_itself() {
-        true => Vec::new(),
-        false => patches::parse(selected)?,
+    let diffs = if source.applies_patches_itself() {
+        Vec::new()
+    } else {
+        patches::parse(selected)?
     };
     let dir = &workspace.dir;
     if dir.exists() {

@@ -257,9 +257,10 @@ impl<'a> Reader<'a> {
             })?;
             digests += &format!("{:x}", digest.finalize());
         }
-        match image::id_from(&digests) == id {
-            true => Ok(()),
-            false => Err(self.damaged("its image differs from the recorded one")),
+        if image::id_from(&digests) == id {
+            Ok(())
+        } else {
+            Err(self.damaged("its image differs from the recorded one"))
         }
     }
 }

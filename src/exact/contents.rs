@@ -118,12 +118,12 @@ impl Contents {
     fn add_resolved(&mut self, path: &Path) {
         if let Ok(real) = path.canonicalize() {
             let is_linked = |dir: &Path| matches!(self.entries.get(dir), Some(Entry::Link(_)));
-            let at = match path.ancestors().skip(1).any(is_linked) {
-                true => path
-                    .parent()
+            let at = if path.ancestors().skip(1).any(is_linked) {
+                path.parent()
                     .and_then(|dir| dir.canonicalize().ok())
-                    .map(|dir| dir.join(path.file_name().unwrap_or_default())),
-                false => Some(path.to_owned()),
+                    .map(|dir| dir.join(path.file_name().unwrap_or_default()))
+            } else {
+                Some(path.to_owned())
             };
             self.entries
                 .extend(at.map(|at| (at, Entry::Link(real.clone()))));

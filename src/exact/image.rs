@@ -117,12 +117,13 @@ impl Image {
 
     /// Checks that the files still have the digest in the image's name.
     pub fn verify(&self) -> Result<(), ExactError> {
-        match id_of(&self.dir)? == self.id {
-            true => Ok(()),
-            false => Err(ExactError::Changed(
+        if id_of(&self.dir)? == self.id {
+            Ok(())
+        } else {
+            Err(ExactError::Changed(
                 self.dir.clone(),
                 "remove this image, and replay from a bundle",
-            )),
+            ))
         }
     }
 

@@ -230,9 +230,10 @@ fn add_used_hidden_entries(dir: &Path, private: &mut tar::Builder<Vec<u8>>) -> i
             .iter()
             .any(|file| fs::read(dir.join(file)).is_ok_and(|text| mention.is_match(&text)))
         {
-            match path.is_dir() {
-                true => private.append_dir_all(link, path)?,
-                false => private.append_path_with_name(path, link)?,
+            if path.is_dir() {
+                private.append_dir_all(link, path)?
+            } else {
+                private.append_path_with_name(path, link)?
             }
         }
     }

@@ -94,11 +94,10 @@ impl<'a> Replay<'a> {
                     .events()
                     .map(|it| it.time())
                     .all(is_recorded);
-            match agrees && archive::find(&output.archive, STDOUT).is_some() {
-                true => Ok(()),
-                false => {
-                    first_difference(&self.run.history, &so_far).and(Err(output.controller_error()))
-                }
+            if agrees && archive::find(&output.archive, STDOUT).is_some() {
+                Ok(())
+            } else {
+                first_difference(&self.run.history, &so_far).and(Err(output.controller_error()))
             }
         })?;
         Ok(Findings {

@@ -50,11 +50,12 @@ impl Verifiable for Assessment {
             now.has_second_target = recorded.has_second_target;
             now.logged.clone_from(&recorded.logged);
             let event = self.events.iter().find(|it| it.runs.contains(recorded));
-            match now == *recorded && event.is_none_or(|it| it.event.id == run.stored.cell) {
-                true => Ok(()),
-                false => Err(mismatch(
+            if now == *recorded && event.is_none_or(|it| it.event.id == run.stored.cell) {
+                Ok(())
+            } else {
+                Err(mismatch(
                     "its event, verdict or figures differ from the record",
-                )),
+                ))
             }
         }
     }

@@ -66,9 +66,10 @@ pub fn pack(dir: &Path) -> io::Result<Vec<u8>> {
 pub fn compress_history(from: &Path, run: &Path) -> io::Result<()> {
     let to = run.join("history.jsonl.zst");
     fs::create_dir_all(run)?;
-    match from.file_name() == to.file_name() {
-        true => fs::copy(from, to).map(drop),
-        false => fs::write(to, zstd::bulk::compress(&fs::read(from)?, LEVEL)?),
+    if from.file_name() == to.file_name() {
+        fs::copy(from, to).map(drop)
+    } else {
+        fs::write(to, zstd::bulk::compress(&fs::read(from)?, LEVEL)?)
     }
 }
 

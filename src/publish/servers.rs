@@ -63,15 +63,16 @@ impl Verifiable for ServerSweep {
                 let expected = activity.workload_of(&[point]);
                 expected.is_none_or(|name| name == run.stored.workload)
             });
-            match now == *recorded
+            if now == *recorded
                 && has_points
                 && has_workload
                 && activity.id.starts_with(&run.stored.cell)
             {
-                true => Ok(()),
-                false => Err(mismatch(
+                Ok(())
+            } else {
+                Err(mismatch(
                     "its points, verdict or figures differ from the record",
-                )),
+                ))
             }
         }
     }

@@ -104,9 +104,10 @@ fn check_identity(
     let system = &run.stored.system;
     // A run that failed early may have neither a version nor a history.
     let is_undecided = matches!(entry.status, Status::Undecided(_));
-    let is_of_sweep = match entry.is_control {
-        true => !sweep.control.is_empty(),
-        false => system.name == sweep.system && (is_undecided || system.version == sweep.version),
+    let is_of_sweep = if entry.is_control {
+        !sweep.control.is_empty()
+    } else {
+        system.name == sweep.system && (is_undecided || system.version == sweep.version)
     };
     if !is_of_sweep {
         return Err(mismatch(

@@ -125,9 +125,10 @@ impl NodeFiles {
                             .as_ref()
                             .map(|it| [&it["message"], &it["kind"], &it["condition"]])
                     );
-                let seen = match value.as_ref().is_ok_and(|it| it["condition"].is_null()) {
-                    true => &mut self.declared,
-                    false => &mut file.seen,
+                let seen = if value.as_ref().is_ok_and(|it| it["condition"].is_null()) {
+                    &mut self.declared
+                } else {
+                    &mut file.seen
                 };
                 if seen.insert(key.to_string()) {
                     let failure =

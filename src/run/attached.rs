@@ -305,9 +305,10 @@ pub(super) async fn wait_for_first_success(
     let Some(successes) = state.successes.as_ref().filter(|_| has_to_wait) else {
         return Ok(());
     };
-    let missing = |workload: &str| match cell.is_observed() {
-        true => (ok.load(Ordering::Relaxed) == 0).then_some("operation"),
-        false => {
+    let missing = |workload: &str| {
+        if cell.is_observed() {
+            (ok.load(Ordering::Relaxed) == 0).then_some("operation")
+        } else {
             let qualifier = (workload != cell.workload.name()).then_some(workload);
             successes.missing(qualifier, &state.operations)
         }
@@ -371,9 +372,10 @@ fn agents_of(servers: &[&Node]) -> Vec<Node> {
 /// The errors of the servers that do not respond, or whose services exited or started without a
 /// fault.
 async fn attached_service_errors(servers: &[&Node]) -> Vec<cluster::Error> {
-    let within = match servers.iter().any(|node| node.pod().is_some()) {
-        true => RESPONSE_WITHIN + cluster::kubectl::RECONNECT_WITHIN,
-        false => RESPONSE_WITHIN,
+    let within = if servers.iter().any(|node| node.pod().is_some()) {
+        RESPONSE_WITHIN + cluster::kubectl::RECONNECT_WITHIN
+    } else {
+        RESPONSE_WITHIN
     };
     let checks = agents_of(servers).into_iter().map(|agent| async move {
         let checked = tokio::time::timeout(within, agent.check_attached()).await;

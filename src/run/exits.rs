@@ -81,9 +81,10 @@ impl Exits {
     /// they are crash signals.
     pub fn set_node_removed(&self, node: &str, removed: bool) {
         let Ok(mut state) = self.0.lock() else { return };
-        match removed {
-            true => state.removed.insert(node.to_owned()),
-            false => state.removed.remove(node),
+        if removed {
+            state.removed.insert(node.to_owned())
+        } else {
+            state.removed.remove(node)
         };
     }
 

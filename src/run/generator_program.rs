@@ -362,9 +362,10 @@ impl Generator for ProgramOps {
                 _ => {}
             }
         }
-        match state.threads.iter().all(|it| matches!(it, Thread::Done)) {
-            true => Next::Done,
-            false => Next::Pending { until },
+        if state.threads.iter().all(|it| matches!(it, Thread::Done)) {
+            Next::Done
+        } else {
+            Next::Pending { until }
         }
     }
 

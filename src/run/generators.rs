@@ -84,9 +84,10 @@ impl Generators {
     pub async fn wait_for_failure(&self) -> String {
         let programs = self.programs.iter().flatten();
         let failures = Vec::from_iter(programs.map(|it| Box::pin(it.wait_for_failure())));
-        match failures.is_empty() {
-            true => std::future::pending().await,
-            false => select_all(failures).await.0,
+        if failures.is_empty() {
+            std::future::pending().await
+        } else {
+            select_all(failures).await.0
         }
     }
 

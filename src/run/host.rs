@@ -326,9 +326,10 @@ impl NodeMonitor {
         let polled_ns = span.end.saturating_sub(span.start + injected_ns);
         let waited = |percent: u64| waited_ns * 100 > polled_ns * percent;
         if waited(NOTED_PERCENT) {
-            let why = match waited(STARVED_PERCENT) {
-                true => "starved",
-                false => "waited",
+            let why = if waited(STARVED_PERCENT) {
+                "starved"
+            } else {
+                "waited"
             };
             let last = injected.iter().rfind(|range| overlap(range) > 0);
             let span = last.map_or(span.start, |range| range.end.min(span.end))..span.end;

@@ -67,9 +67,10 @@ impl SystemFacts {
         } else {
             &image.user
         };
-        let runtime = match client_uses_host_programs(&run.cell.system, cluster) {
-            true => "host",
-            false => "image",
+        let runtime = if client_uses_host_programs(&run.cell.system, cluster) {
+            "host"
+        } else {
+            "image"
         };
         let mut options = BTreeSet::new();
         for node in cluster.nodes() {

@@ -312,9 +312,10 @@ impl LiveSystem {
     ) -> anyhow::Result<String> {
         let command = deploy::shell_command(&script, self.cell.system.secrets(), timeout);
         let output = self.nodes[node].run(command).await?;
-        match output.succeeded() {
-            true => Ok(output.stdout),
-            false => Err(anyhow!("on {node}, it {output}")),
+        if output.succeeded() {
+            Ok(output.stdout)
+        } else {
+            Err(anyhow!("on {node}, it {output}"))
         }
     }
 }

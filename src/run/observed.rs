@@ -157,11 +157,12 @@ impl ObservedApplication {
             .filter(|&ns| ns < since_ns);
         let interval_ms = WORK_INTERVAL_MS.max(2 * self.log.work_interval().as_millis() as i64);
         Ok(last_ns.map(|last_ns| {
-            let symptom = match first_fault_ms
+            let symptom = if first_fault_ms
                 .is_some_and(|ms| last_ns / 1_000_000 + interval_ms >= ms.cast_signed())
             {
-                true => Symptom::NoWork,
-                false => Symptom::Unobserved,
+                Symptom::NoWork
+            } else {
+                Symptom::Unobserved
             };
             Unready::new(
                 symptom,

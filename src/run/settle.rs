@@ -48,12 +48,13 @@ pub(super) async fn settle_and_read(
     }
     let is_decided = journal.stopped_by.is_some();
     let probe = command.as_mut().and_then(|it| it.probe.as_mut());
-    let (recovery, unready) = match run.has_quorum_without(&healed.events.down) {
-        true => tokio::select! {
+    let (recovery, unready) = if run.has_quorum_without(&healed.events.down) {
+        tokio::select! {
             recovery = await_recovery(run, recording, observers, probe, healed, is_decided) => recovery,
             () = run.until_cancelled() => (Recovery::Failed("the run was interrupted".to_owned()), None),
-        },
-        false => (Recovery::NoQuorum, None),
+        }
+    } else {
+        (Recovery::NoQuorum, None)
     };
     let driver = &mut recording.driver;
     let shared = &recording.shared;
@@ -236,9 +237,10 @@ async fn run_final_reads(
             found
         };
         let continues = async {
-            match has_recovered && !is_answered && experiment.elapsed_ns() < run.cell.times.settle {
-                true => experiment.pause(Duration::ZERO).await,
-                false => experiment.continues(find).await,
+            if has_recovered && !is_answered && experiment.elapsed_ns() < run.cell.times.settle {
+                experiment.pause(Duration::ZERO).await
+            } else {
+                experiment.continues(find).await
             }
         };
         if !driver.record_events_until(continues).await {

@@ -136,9 +136,10 @@ impl Lane {
         run.cell.system = self.servers.run.cell.system.clone();
         run.shares_servers = true;
         let names = run.layout.node_names().into_iter().map(|name| {
-            match run.layout.clients.contains(&name) {
-                true => (node_of(self.number, &name), name),
-                false => (name.clone(), name),
+            if run.layout.clients.contains(&name) {
+                (node_of(self.number, &name), name)
+            } else {
+                (name.clone(), name)
             }
         });
         let cluster = self.servers.testbed.cluster.part(names.collect());

@@ -59,9 +59,10 @@ impl ServicePolicy {
         let system = &self.system;
         let node = self.node.name();
         let has_clients = system.events().is_none() && system.role_of(node).is_none();
-        match has_clients && system.services_on(node).count() == 1 {
-            true => Purpose::Server,
-            false => Purpose::Unknown,
+        if has_clients && system.services_on(node).count() == 1 {
+            Purpose::Server
+        } else {
+            Purpose::Unknown
         }
     }
 }

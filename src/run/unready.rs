@@ -82,9 +82,10 @@ impl Examiner<'_> {
             let is_responsive =
                 locked.supports(REPLICA_STATE) && locked.status(false, STATUS_WITHIN).await.is_ok();
             drop(locked);
-            let state = match is_responsive {
-                true => ask(node.name(), observer, 0).await.ok().flatten(),
-                false => None,
+            let state = if is_responsive {
+                ask(node.name(), observer, 0).await.ok().flatten()
+            } else {
+                None
             };
             (node, state)
         });

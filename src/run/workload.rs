@@ -199,12 +199,11 @@ async fn extend_dense_plan_to_min_ok(run: &mut RunContext, shared: &SharedState<
         let successes = shared.state.successes.as_ref();
         let count = |qualifier| successes.map_or(0, |all| all.count(qualifier));
         let mut further = cell.further_workloads.iter();
-        match cell.further_workloads.is_empty() {
-            true => shared.ok.load(Ordering::Relaxed) < min_ok,
-            false => {
-                count(None) < min_ok
-                    || further.any(|it| count(Some(it.name())) < min_ok.min(FURTHER_MIN_OK))
-            }
+        if cell.further_workloads.is_empty() {
+            shared.ok.load(Ordering::Relaxed) < min_ok
+        } else {
+            count(None) < min_ok
+                || further.any(|it| count(Some(it.name())) < min_ok.min(FURTHER_MIN_OK))
         }
     };
     while lacks_successes(&run.cell) && run.cell.times.time_limit < until_ns {
@@ -221,9 +220,10 @@ async fn retime_faults_for_granted_lease(
     journal: &mut Journal,
 ) {
     let roster = run.cell.roster();
-    let within_ns = match run.cell.schedule.derives_time_limit {
-        true => FIRST_GRANT_WITHIN_DERIVED_LIMIT,
-        false => FIRST_GRANT_WITHIN,
+    let within_ns = if run.cell.schedule.derives_time_limit {
+        FIRST_GRANT_WITHIN_DERIVED_LIMIT
+    } else {
+        FIRST_GRANT_WITHIN
     };
     let due = run.cell.nemesis.faults.iter().map(|fault| {
         fault.at_ns + within_ns * u64::from(fault.needs_holder(&roster) || fault.trigger.is_some())

@@ -219,9 +219,10 @@ impl Runner {
         let dir = spec.dir.clone();
         let result = self.run(spec).await?;
         let history = tokio::task::spawn_blocking(move || store::read_history(&dir)).await?;
-        match history.as_ref().is_some_and(host::was_starved) {
-            true => self.capacity.borrow_mut().lower(started..self.elapsed()),
-            false => self.capacity.borrow_mut().raise(),
+        if history.as_ref().is_some_and(host::was_starved) {
+            self.capacity.borrow_mut().lower(started..self.elapsed())
+        } else {
+            self.capacity.borrow_mut().raise()
         }
         Ok((result, history))
     }
@@ -312,9 +313,10 @@ impl Runner {
         while !*self.is_stopped.borrow()
             && self.capacity.borrow_mut().admits(running(), self.elapsed())
         {
-            let next = match self.has_cancelled(AtDeadline::Cancel) {
-                true => strategy.next_after_deadline()?,
-                false => strategy.next()?,
+            let next = if self.has_cancelled(AtDeadline::Cancel) {
+                strategy.next_after_deadline()?
+            } else {
+                strategy.next()?
             };
             let Some(task) = next else { break };
             tasks.push(task);

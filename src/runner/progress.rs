@@ -253,9 +253,10 @@ pub fn print_suite_results(dir: &Path, night: &Night, record: &Record, exit: Exi
         .zip(&dirs)
         .map(|(run, dir)| report::Cell { run, dir })
         .collect();
-    output::print(match output::is_verbose() {
-        true => terminal::suite(&cells, terminal::width()),
-        false => terminal::brief_suite(&cells, terminal::width()),
+    output::print(if output::is_verbose() {
+        terminal::suite(&cells, terminal::width())
+    } else {
+        terminal::brief_suite(&cells, terminal::width())
     });
     let hint_of = |cell: &report::Cell<'_>| cell.run.precision_hint(&cell.run.impact()?);
     if let Some(hint) = cells.iter().find_map(hint_of) {

@@ -141,9 +141,10 @@ pub fn copy_tree(from: &Path, to: &Path) -> io::Result<()> {
     for entry in fs::read_dir(from)? {
         let entry = entry?;
         let copy = to.join(entry.file_name());
-        match entry.file_type()?.is_file() {
-            true => drop(fs::copy(entry.path(), copy)?),
-            false => copy_tree(&entry.path(), &copy)?,
+        if entry.file_type()?.is_file() {
+            fs::copy(entry.path(), copy)?;
+        } else {
+            copy_tree(&entry.path(), &copy)?;
         }
     }
     Ok(())

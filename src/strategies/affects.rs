@@ -61,9 +61,12 @@ fn is_inherited(system: &System, setting: &str) -> bool {
 
 impl Affected {
     fn check(&self, system: &System) -> Result<(), params::Error> {
-        let require = |what, name: &String, known: Vec<&str>| match known.contains(&name.as_str()) {
-            true => Ok(()),
-            false => Err(params::Error::unknown(what, name, known)),
+        let require = |what, name: &String, known: Vec<&str>| {
+            if known.contains(&name.as_str()) {
+                Ok(())
+            } else {
+                Err(params::Error::unknown(what, name, known))
+            }
         };
         require(
             "range",

@@ -178,9 +178,10 @@ mod tests {
                 .faults
                 .iter()
                 .any(|one| one.fault.name() == "kill");
-            match kills && cell.cluster.nodes >= 3 && cell.workload_params.int("keys") == 2 {
-                true => Reproduction::Reproduced(5 * SECOND),
-                false => Reproduction::NotReproduced,
+            if kills && cell.cluster.nodes >= 3 && cell.workload_params.int("keys") == 2 {
+                Reproduction::Reproduced(5 * SECOND)
+            } else {
+                Reproduction::NotReproduced
             }
         });
         let found = found.await;

@@ -44,9 +44,10 @@ impl WorkloadChoice {
             let declared = checkers::declaration(name);
             name != COVERAGE && declared.is_none_or(|it| it.scope == checkers::Scope::Workload)
         });
-        match names.is_empty() {
-            true => vec![self.workload.name()],
-            false => names,
+        if names.is_empty() {
+            vec![self.workload.name()]
+        } else {
+            names
         }
     }
 

@@ -167,12 +167,10 @@ fn a_copy_without_its_private_values_has_a_blind_spot() {
 }
 
 #[test]
-fn an_assessment_of_files_that_0_5_0_stored_is_not_published() {
+fn an_assessment_of_files_that_0_5_0_stored_verifies_but_is_not_published_again() {
     let dir = tempfile::tempdir().unwrap();
-    let record = concat!(
-        env!("CARGO_MANIFEST_DIR"),
-        "/results/published/defaults/etcd"
-    );
+    let record = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/released/assessment");
+    assert_exit_and_output(dir.path(), &format!("verify {record}"), 0, "");
     let line = format!("publish {record} --disclose --out public");
     assert_exit_and_output(dir.path(), &line, 2, "may include passwords");
     assert!(!dir.path().join("public").exists());

@@ -49,12 +49,13 @@ impl Runner {
             ..Report::default()
         };
         if let Err(error) = self.run_and_fill_report(&mut report).await {
-            report.findings.push(match error.is::<Elapsed>() {
-                true => (
+            report.findings.push(if error.is::<Elapsed>() {
+                (
                     FindingKind::HarnessFailed,
                     format!("timed out after {TIMEOUT:?}"),
-                ),
-                false => (FindingKind::Broken, error.to_string()),
+                )
+            } else {
+                (FindingKind::Broken, error.to_string())
             });
         }
         report
@@ -64,9 +65,10 @@ impl Runner {
         let (case, dir) = (&report.case, &report.dir);
         write_suite(case, dir)?;
         let seed = (FIRST_RUN_SEED + case.seed).to_string();
-        let args: &[&str] = match self.dry_run {
-            true => &["plan", SUITE_FILE],
-            false => &["run", SUITE_FILE, "--keep-data", "--seed", &seed],
+        let args: &[&str] = if self.dry_run {
+            &["plan", SUITE_FILE]
+        } else {
+            &["run", SUITE_FILE, "--keep-data", "--seed", &seed]
         };
         let (exit, output) = self.run_schism(dir, args).await?;
         report.exit = Some(exit);
@@ -140,9 +142,10 @@ fn read_ground_truth(case: &Case, dir: &Path, result: &RunResult) -> Result<Grou
         .and_then(|zero| zero.timestamp_nanos_opt());
     Ok(GroundTruth {
         timeline: timeline::parse(&journal, zero_ns.ok_or("result.json has no clock_zero")?)?,
-        accepted: match case.has_protected_resource() {
-            true => conclave::vault::accepted(&dir.join(RUN).join("nodes/vault/vault"))?,
-            false => Vec::new(),
+        accepted: if case.has_protected_resource() {
+            conclave::vault::accepted(&dir.join(RUN).join("nodes/vault/vault"))?
+        } else {
+            Vec::new()
         },
     })
 }

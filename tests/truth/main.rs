@@ -97,9 +97,10 @@ async fn select_cases(options: &Options, runner: &Runner) -> (Vec<Case>, Vec<Cas
             }
             is_missing.insert(testbed.name, error.is_some());
         }
-        match is_missing.get(testbed.name) == Some(&true) {
-            true => left_out.push(case),
-            false => cases.push(case),
+        if is_missing.get(testbed.name) == Some(&true) {
+            left_out.push(case)
+        } else {
+            cases.push(case)
         }
         if cases.len() == options.count.get() {
             break;

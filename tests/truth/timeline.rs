@@ -79,9 +79,10 @@ fn apply_change(faulty: &mut BTreeSet<TargetCondition>, change: Change) {
             active,
         } if !HELPERS.contains(&service.as_str()) => {
             let subject = (node, Condition::Service(state));
-            match active {
-                true => faulty.insert(subject),
-                false => faulty.remove(&subject),
+            if active {
+                faulty.insert(subject)
+            } else {
+                faulty.remove(&subject)
             };
         }
         Change::Links(links) => {

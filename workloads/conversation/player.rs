@@ -132,9 +132,12 @@ impl Player {
             self.ttl / 1_000_000,
             client.grant.is_some() && !client.is_lost,
         );
-        let when_due = |f, value, until: u64| match client.due <= now {
-            true => Move::Call(f, value),
-            false => Move::Sleep(client.due.min(until)),
+        let when_due = |f, value, until: u64| {
+            if client.due <= now {
+                Move::Call(f, value)
+            } else {
+                Move::Sleep(client.due.min(until))
+            }
         };
         let with_token = |mut value: Value| {
             if let Some(token) = client.grant.as_ref().filter(|token| !token.is_null()) {

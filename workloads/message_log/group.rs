@@ -80,9 +80,10 @@ impl Generator for Drain {
         let Some(thread) = context.some_free() else {
             return Next::PENDING;
         };
-        let op = match self.members.is_subscribed(thread) {
-            true => op(POLL).value(json!([[POLL]])),
-            false => self.members.subscribe_op(),
+        let op = if self.members.is_subscribed(thread) {
+            op(POLL).value(json!([[POLL]]))
+        } else {
+            self.members.subscribe_op()
         };
         op.on_thread(thread).next(context)
     }

@@ -97,9 +97,10 @@ impl Generator for LogReplay {
         if context.time < self.due {
             return Next::Pending { until: self.due };
         }
-        let op = match self.is_assigned {
-            true => self.positions.poll_op(log),
-            false => op(ASSIGN),
+        let op = if self.is_assigned {
+            self.positions.poll_op(log)
+        } else {
+            op(ASSIGN)
         };
         let op = self
             .server

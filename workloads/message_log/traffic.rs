@@ -101,9 +101,10 @@ impl Generator for Traffic {
             let at = self.random.below(sends + 1) as usize;
             return self.steps.insert(at, Step::Poll { log });
         }
-        let step = match self.random.chance(0.5) {
-            true => self.send_to(log),
-            false => Step::Poll { log },
+        let step = if self.random.chance(0.5) {
+            self.send_to(log)
+        } else {
+            Step::Poll { log }
         };
         self.steps.push(step);
     }

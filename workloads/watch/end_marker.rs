@@ -74,12 +74,11 @@ impl Generator for EndMarker {
                 until: watcher.due_ns,
             };
         }
-        let op = match watcher.is_polling {
-            true => op(POLL),
-            false => {
-                let (f, value) = watch_request(revision, self.has_extra_watches.then_some(0));
-                op(f).value(value).on_server(watcher.server)
-            }
+        let op = if watcher.is_polling {
+            op(POLL)
+        } else {
+            let (f, value) = watch_request(revision, self.has_extra_watches.then_some(0));
+            op(f).value(value).on_server(watcher.server)
         };
         op.on_thread(thread).next(context)
     }

@@ -118,9 +118,10 @@ impl Generator for RevisionOps {
         let Next::Op { op, .. } = &mut next else {
             return next;
         };
-        self.proposed = match op.value.is_null() {
-            true => Proposal::Delete,
-            false => Proposal::Put,
+        self.proposed = if op.value.is_null() {
+            Proposal::Delete
+        } else {
+            Proposal::Put
         };
         // Only `accept` advances the stream, so that the result does not depend on polling.
         if let Some(revision) = self.draw_revision(&mut self.random.clone()) {

@@ -58,9 +58,10 @@ pub(super) fn write_demand_periods(
         ),
         excuses_degraded_clients: history.header.follows(Rule::DEGRADED_CLIENTS),
         election: history.header.param_ms(ELECTION_TIMEOUT).unwrap_or(0),
-        streak_of_connected: match history.header.follows(Rule::ROTATING_CLIENTS) {
-            true => WRITES_PER_SERVER_MIN * servers.len(),
-            false => 1,
+        streak_of_connected: if history.header.follows(Rule::ROTATING_CLIENTS) {
+            WRITES_PER_SERVER_MIN * servers.len()
+        } else {
+            1
         },
         ..DemandSweep::default()
     };

@@ -104,17 +104,21 @@ impl GapMeter {
         let rises = leaders.iter().flat_map(|group| group.terms.iter().skip(1));
         let mut terms: Vec<u64> = rises.map(|rise| rise.at).collect();
         terms.sort_unstable();
-        let demand = |slow_timeouts| match is_declared {
-            true => vec![(0, u64::MAX)],
-            false => write_demand_periods(history, writes, &servers, &phases, slow_timeouts),
+        let demand = |slow_timeouts| {
+            if is_declared {
+                vec![(0, u64::MAX)]
+            } else {
+                write_demand_periods(history, writes, &servers, &phases, slow_timeouts)
+            }
         };
         GapMeter {
             bound,
             election,
             demand: demand(SlowTimeouts::Excused),
-            demand_when_suspended: match suspensions.is_empty() {
-                true => Spans::new(),
-                false => demand(SlowTimeouts::Counted),
+            demand_when_suspended: if suspensions.is_empty() {
+                Spans::new()
+            } else {
+                demand(SlowTimeouts::Counted)
             },
             suspensions,
             restarts,

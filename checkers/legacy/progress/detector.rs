@@ -55,9 +55,10 @@ impl StallDetector<'_> {
             let last = stats
                 .last_response()
                 .and_then(|reply| Some(reply.partner()?.op()));
-            let hint = match last.is_some_and(|op| has_own_code(&op)) {
-                true => ", which `steady = false` allows",
-                false => "",
+            let hint = if last.is_some_and(|op| has_own_code(&op)) {
+                ", which `steady = false` allows"
+            } else {
+                ""
             };
             return Some(degraded(format!(
                 "{unit} has not succeeded since {since}{hint}"
@@ -123,21 +124,23 @@ impl StallDetector<'_> {
             _ => self.any_server_reported_healthy(recently),
         };
         let Some(experiment) = self.experiment else {
-            let elapsed_ns = match stats.has_mostly_rejections() {
-                true => self.host.running_time(since, self.now),
-                false => self.host.undisturbed_time(since, self.now),
+            let elapsed_ns = if stats.has_mostly_rejections() {
+                self.host.running_time(since, self.now)
+            } else {
+                self.host.undisturbed_time(since, self.now)
             };
-            return match is_healthy
-                && stats.has_sustained_failures()
-                && elapsed_ns >= self.within_ns
-            {
-                true => suspicion.decide(elapsed_ns, self.within_ns, story),
-                false => self.unprovable(suspicion),
+            return if is_healthy && stats.has_sustained_failures() && elapsed_ns >= self.within_ns {
+                suspicion.decide(elapsed_ns, self.within_ns, story)
+            } else {
+                self.unprovable(suspicion)
             };
         };
-        let runnable_since = |from| match stats.has_mostly_refusals() {
-            true => experiment.runnable.between(from, self.now),
-            false => experiment.runnable.unstarved_between(from, self.now),
+        let runnable_since = |from| {
+            if stats.has_mostly_refusals() {
+                experiment.runnable.between(from, self.now)
+            } else {
+                experiment.runnable.unstarved_between(from, self.now)
+            }
         };
         let (bounds, tested_ns) = (experiment.bounds, runnable_since(experiment.begin.time()));
         if !stats.has_sustained_failures() {
@@ -157,9 +160,10 @@ impl StallDetector<'_> {
         let never_started = tested_ns >= longest_ns
             && since < experiment.begin.time()
             && self.now.saturating_sub(self.unready_ns) < EXPERIMENT_MIN;
-        let mut decided = match never_started {
-            true => suspicion.decide(tested_ns, longest_ns, story),
-            false => suspicion.decide(runnable_since(since.max(self.unready_ns)), bound_ns, story),
+        let mut decided = if never_started {
+            suspicion.decide(tested_ns, longest_ns, story)
+        } else {
+            suspicion.decide(runnable_since(since.max(self.unready_ns)), bound_ns, story)
         };
         decided.is_open |= tested_ns < EXPERIMENT_MIN + MARGIN_NS;
         decided

@@ -91,11 +91,13 @@ pub(super) fn find_hangs(
     gaps.retain(|gap| lasted(gap) > accepted.unwrap_or(0).max(HANG));
     let hangs = Vec::from_iter(gaps.iter().filter(|gap| gap.has_hung));
     // A fault may have left something behind that only a timeout removes.
-    let bound_after =
-        |gap: &Gap<'_>| match faults.iter().any(|one| one.begin_time() < gap.after.time()) {
-            true => within_ns.max(experiment.bounds.stuck_ns),
-            false => within_ns,
-        };
+    let bound_after = |gap: &Gap<'_>| {
+        if faults.iter().any(|one| one.begin_time() < gap.after.time()) {
+            within_ns.max(experiment.bounds.stuck_ns)
+        } else {
+            within_ns
+        }
+    };
     let time_in = |spans: &Spans| -> u64 {
         spans
             .iter()

@@ -78,9 +78,10 @@ impl OwnerSource {
     /// releases have no argument.
     pub(super) fn of(history: &History) -> OwnerSource {
         let mut recorded = history.ops_of(&["acquire", "release"]);
-        match recorded.all(|op| owner_name(op.input()).is_some()) {
-            true => OwnerSource::Named,
-            false => OwnerSource::Threads,
+        if recorded.all(|op| owner_name(op.input()).is_some()) {
+            OwnerSource::Named
+        } else {
+            OwnerSource::Threads
         }
     }
 }

@@ -70,11 +70,11 @@ value throughout.";
                 self.intern_value(old, numbers),
                 self.intern_value(new, numbers),
             );
-            return Ok(match recorded.failed() {
-                false => Some(Action::Cas(old, new)),
-                true => self
-                    .failed_cas_saw_mismatch(recorded)
-                    .then_some(Action::NotValue(old)),
+            return Ok(if !recorded.failed() {
+                Some(Action::Cas(old, new))
+            } else {
+                self.failed_cas_saw_mismatch(recorded)
+                    .then_some(Action::NotValue(old))
             });
         }
         if !self.is_read(recorded.f) {

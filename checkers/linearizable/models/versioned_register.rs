@@ -63,9 +63,10 @@ orders.";
         numbers: &mut Numbers,
     ) -> Result<Option<VersionedOp>, String> {
         let revision = |answer: ValueRef<'_>| {
-            let revision = match self.has_pairs {
-                true => as_pair(answer).map(|(revision, _)| revision),
-                false => answer.get("revision"),
+            let revision = if self.has_pairs {
+                as_pair(answer).map(|(revision, _)| revision)
+            } else {
+                answer.get("revision")
             };
             let revision = revision.and_then(ValueRef::as_u64);
             revision.ok_or_else(|| "its result has no valid revision".to_owned())
@@ -86,9 +87,10 @@ orders.";
                 (!self.nil_reads_unknown).then_some(VersionedOp::Read(NULL, 0))
             }
             ("read", Some(answer)) => {
-                let read = match self.has_pairs {
-                    true => Some(value(answer)),
-                    false => answer.get("value"),
+                let read = if self.has_pairs {
+                    Some(value(answer))
+                } else {
+                    answer.get("value")
                 };
                 let value = read.map_or(NULL, |value| numbers.of(value));
                 Some(VersionedOp::Read(value, revision(answer)?))

@@ -172,9 +172,10 @@ impl<'s> CachedSteps<'s> {
         }
         results.sort_unstable();
         results.dedup();
-        match results.is_empty() {
-            true => "does not allow the call".to_owned(),
-            false => format!("returns {}", self.describe(results)),
+        if results.is_empty() {
+            "does not allow the call".to_owned()
+        } else {
+            format!("returns {}", self.describe(results))
         }
     }
 

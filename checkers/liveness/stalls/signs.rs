@@ -225,16 +225,18 @@ impl<'h> Recovery<'_, 'h> {
         let ended = gaps
             .iter()
             .filter(|it| it.to < limit.saturating_sub(SECOND));
-        let all = match is_series {
-            true => sum(&hangs)?,
-            false => ended
+        let all = if is_series {
+            sum(&hangs)?
+        } else {
+            ended
                 .filter_map(|it| sum(&[it]))
-                .find(|it| it.counted_at_most() >= self.within)?,
+                .find(|it| it.counted_at_most() >= self.within)?
         };
         let total = words::span(all.parts.iter().map(|it| it.to - it.from).sum());
-        let text = match is_series {
-            true => format!("all writes hung {} times, for {total}", hangs.len()),
-            false => format!("no write was served for {total}"),
+        let text = if is_series {
+            format!("all writes hung {} times, for {total}", hangs.len())
+        } else {
+            format!("no write was served for {total}")
         };
         let mut sign = Sign::new(Suspicion::new(Symptom::Hanging, Subject::System, text), all);
         sign.suspicion.is_open = is_series;

@@ -48,12 +48,13 @@ pub(super) fn find<'h>(
             .filter(|op| op.error().is_some() && is_refused_as_held(op))
             .collect(),
     };
-    let hint = match unit
+    let hint = if unit
         .last_served(u64::MAX)
         .is_some_and(|it| has_own_code(&it.op))
     {
-        true => ", which `steady = false` allows",
-        false => "",
+        ", which `steady = false` allows"
+    } else {
+        ""
     };
     Some((
         suspect(format!(

@@ -51,9 +51,10 @@ pub fn refusals_of_free_locks(history: &History, healed: u64, now: u64) -> Vec<S
     }
     let streaks = refused.into_iter().map(|(key, requests)| {
         let waits = requests.iter().filter(|op| op.f() == WAIT).count();
-        let (symptom, outcome) = match waits * 2 > requests.len() {
-            true => (Symptom::LostWakeUp, "its candidates kept waiting"),
-            false => (Symptom::OrphanedLock, "every acquire was refused"),
+        let (symptom, outcome) = if waits * 2 > requests.len() {
+            (Symptom::LostWakeUp, "its candidates kept waiting")
+        } else {
+            (Symptom::OrphanedLock, "every acquire was refused")
         };
         let on = words::on_key(history, key);
         Streak {

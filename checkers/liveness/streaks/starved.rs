@@ -31,13 +31,14 @@ pub(crate) fn passed_over<'h>(requests: &Requests<'h>, state: &FinalState<'_>) -
         .filter(|it| !consuming.is_empty() && it.is_write && it.is_served())
     {
         let (acknowledged, takes) = queues.entry(it.op.key_id()).or_default();
-        match consuming.contains(&it.op.invoke.f_id()) {
-            true => takes.push(it),
-            false => acknowledged.extend(
+        if consuming.contains(&it.op.invoke.f_id()) {
+            takes.push(it)
+        } else {
+            acknowledged.extend(
                 it.op
                     .completion
                     .map(|reply| (Ident::of(it.op.input()), reply)),
-            ),
+            )
         }
     }
     let mut streaks = Vec::new();
@@ -60,9 +61,12 @@ pub(crate) fn passed_over<'h>(requests: &Requests<'h>, state: &FinalState<'_>) -
             (message.time().max(state.healed_ns) < it.op.start()).then_some(message)
         };
         for is_server in [true, false] {
-            let consumer = |it: &Request<'h>| match is_server {
-                true => it.op.node().filter(|node| !state.down.contains(node)),
-                false => requests.clients[it.thread as usize],
+            let consumer = |it: &Request<'h>| {
+                if is_server {
+                    it.op.node().filter(|node| !state.down.contains(node))
+                } else {
+                    requests.clients[it.thread as usize]
+                }
             };
             let mut receivers = Vec::from_iter(
                 takes
@@ -76,9 +80,10 @@ pub(crate) fn passed_over<'h>(requests: &Requests<'h>, state: &FinalState<'_>) -
                 let Some(own) = consumer(it).map(|name| misses.entry(name).or_default()) else {
                     continue;
                 };
-                match it.op.is_ok() {
-                    true => own.clear(),
-                    false => own.extend(missed(it).map(|_| it)),
+                if it.op.is_ok() {
+                    own.clear()
+                } else {
+                    own.extend(missed(it).map(|_| it))
                 }
             }
             streaks.extend(misses.into_iter().filter_map(|(name, own)| {

@@ -118,9 +118,10 @@ pub(crate) fn check_standstills(history: &History) -> Option<Findings> {
         let (from, to) = wait(calls);
         let violation = Findings::invalid(explain(history, &ops, calls, served, (from, to)));
         // Part of the bound is the expiry of a lease, which needs no CPU.
-        found.push(match host.between(from, to) > bound / 3 * 2 {
-            true => violation,
-            false => downgrade_for_host_problem(violation, &host.description),
+        found.push(if host.between(from, to) > bound / 3 * 2 {
+            violation
+        } else {
+            downgrade_for_host_problem(violation, &host.description)
         });
     }
     let unfinished = |why: String| Findings::unknown(Reason::Coverage(why));

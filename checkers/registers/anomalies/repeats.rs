@@ -41,12 +41,13 @@ pub(super) fn reads_of_repeated_writes(
     let mut first_of_each = candidates
         .iter()
         .filter(|one| writes.insert((one.write.invoke.index(), one.observer.node())));
-    match first_of_each.any(|one| one.shows_retry(registers)) {
-        true => candidates
+    if first_of_each.any(|one| one.shows_retry(registers)) {
+        candidates
             .iter()
             .map(|one| one.observer.invoke.index())
-            .collect(),
-        false => BTreeSet::new(),
+            .collect()
+    } else {
+        BTreeSet::new()
     }
 }
 

@@ -92,9 +92,10 @@ impl Run {
             }
             lines.extend(self.observations(server));
         }
-        let effect = match self.kills {
-            true => json!({"kind": "killed", "nodes": ["n1"]}),
-            false => json!({"kind": "cut", "links": [["n1", "n2"], ["n1", "n3"]]}),
+        let effect = if self.kills {
+            json!({"kind": "killed", "nodes": ["n1"]})
+        } else {
+            json!({"kind": "cut", "links": [["n1", "n2"], ["n1", "n3"]]})
         };
         let mut fault = json!({"id": 1, "phase": "begin", "target": "n1", "effects": [effect]});
         lines.push(format!("{FAULT} nemesis fault - {fault}"));

@@ -30,10 +30,11 @@ pub struct PublicHistory {
 impl PublicHistory {
     /// Reads the history from its file.
     pub fn read(&self) -> History {
-        let read = match self.name.ends_with("etcd_095.log") {
+        let read = if self.name.ends_with("etcd_095.log") {
             // The cluster did not start and the log is empty, so its format cannot be detected.
-            true => read_as(&self.path, "log"),
-            false => history::read_path(&self.path),
+            read_as(&self.path, "log")
+        } else {
+            history::read_path(&self.path)
         };
         let read = read.unwrap_or_else(|error| panic!("{}: {error}", self.name));
         let warnings = read.warnings;

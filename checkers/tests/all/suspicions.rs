@@ -332,9 +332,12 @@ fn a_former_owner_may_release_only_an_idempotent_lock_and_never_renew() {
 
 /// Checks `availability` with a default bound of 1 s. Writes fail from 2 s to `until_ms`.
 fn outage(until_ms: u64, error: &str, more: &str) -> Checked {
-    let write = |ms: u64| match (2000..until_ms).contains(&ms) {
-        true => format!("{ms}-{} A enqueue - 1 -> fail {error}", ms + 90),
-        false => format!("{ms}-{} A enqueue - 1 -> 1", ms + 1),
+    let write = |ms: u64| {
+        if (2000..until_ms).contains(&ms) {
+            format!("{ms}-{} A enqueue - 1 -> fail {error}", ms + 90)
+        } else {
+            format!("{ms}-{} A enqueue - 1 -> 1", ms + 1)
+        }
     };
     let writes = Vec::from_iter((0..10_000).step_by(100).map(write)).join("\n");
     check(

@@ -50,9 +50,10 @@ impl OrderQuery<'_> {
 
     /// The id of a transaction's read point. The id of its commit point is the transaction's index.
     pub(super) fn read_point(self, txn: u32) -> u32 {
-        match self.has_separate_read_point(txn) {
-            true => txn + to_id(self.registers.len()),
-            false => txn,
+        if self.has_separate_read_point(txn) {
+            txn + to_id(self.registers.len())
+        } else {
+            txn
         }
     }
 
@@ -75,13 +76,17 @@ impl OrderQuery<'_> {
     ) -> OrderingChoice {
         let is_disjoint = self.points == TxnModel::Disjoint;
         // Writers of the same key must not overlap.
-        let one = match is_disjoint && self.registers.written_version(reader, read.key).is_some() {
-            true => (reader, self.read_point(other)),
-            false => (self.read_point(reader), other),
+        let one = if is_disjoint && self.registers.written_version(reader, read.key).is_some() {
+            (reader, self.read_point(other))
+        } else {
+            (self.read_point(reader), other)
         };
-        let other = (read.writer != INIT).then(|| match is_disjoint {
-            true => (other, self.read_point(read.writer)),
-            false => (other, read.writer),
+        let other = (read.writer != INIT).then(|| {
+            if is_disjoint {
+                (other, self.read_point(read.writer))
+            } else {
+                (other, read.writer)
+            }
         });
         OrderingChoice { one, other }
     }

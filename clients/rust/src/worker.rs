@@ -236,9 +236,10 @@ impl Worker {
             return Err(Error::Fail(format!("unknown-function: {}", op.f)));
         }
         if let Some(caller) = self.caller.as_ref().filter(|caller| caller.is_blocked) {
-            let late = match self.keeps_blocked {
-                true => caller.wait(&mut op.timeout),
-                false => caller.outcomes.try_recv().ok(),
+            let late = if self.keeps_blocked {
+                caller.wait(&mut op.timeout)
+            } else {
+                caller.outcomes.try_recv().ok()
             };
             match late {
                 Some(outcome) => {

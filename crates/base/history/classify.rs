@@ -68,16 +68,18 @@ pub(crate) fn infer_workload(history: &History) -> &'static str {
         () if functions.is_empty() => "",
         () if only(&[TXN]) => "txn",
         () if only(&["read", "write", "cas"]) && any(&["write", "cas"]) => {
-            match has_versioned_values(history) {
-                true => "versioned-register",
-                false => "register",
+            if has_versioned_values(history) {
+                "versioned-register"
+            } else {
+                "register"
             }
         }
         () if only(&["get", "put", "append", "delete"]) && any(&["put", "append"]) => "kv",
         () if only(&["acquire", "release"]) && any(&["acquire"]) => {
-            match has_fencing_tokens(history) {
-                true => "fenced-mutex",
-                false => "mutex",
+            if has_fencing_tokens(history) {
+                "fenced-mutex"
+            } else {
+                "mutex"
             }
         }
         () if only(&["acquire", "renew", "release"]) && any(&["acquire"]) => "lease",

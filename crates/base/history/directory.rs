@@ -41,9 +41,10 @@ impl HistoryLocation {
             return Ok(HistoryLocation::File(file));
         }
         let clients = client_files_in(path);
-        match clients.is_empty() {
-            false => Ok(HistoryLocation::Clients(clients)),
-            true => Err(Error::Io {
+        if !clients.is_empty() {
+            Ok(HistoryLocation::Clients(clients))
+        } else {
+            Err(Error::Io {
                 path: path.display().to_string(),
                 source: std::io::Error::new(
                     std::io::ErrorKind::NotFound,
@@ -52,7 +53,7 @@ impl HistoryLocation {
                         describe_expected_files()
                     ),
                 ),
-            }),
+            })
         }
     }
 }

@@ -144,9 +144,10 @@ fn read_as_log(source: &mut Source<'_>, options: &Options) -> Result<History, Er
         return Err(error);
     }
     let history = log::Log.read(source, options)?;
-    match history.is_empty() {
-        true => Err(error),
-        false => Ok(history),
+    if history.is_empty() {
+        Err(error)
+    } else {
+        Ok(history)
     }
 }
 

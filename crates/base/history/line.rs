@@ -55,12 +55,13 @@ impl LineReader {
         let time = at.parse_unsigned()?;
         at.expect_literal(b",\"p\":")?;
         let process = self.parse_process(&mut at, builder)?;
-        let node = match at.consume(b",\"node\":") {
-            true => Some(
+        let node = if at.consume(b",\"node\":") {
+            Some(
                 self.nodes
                     .get_or_intern(at.parse_string()?, |name| builder.intern_node(name)),
-            ),
-            false => None,
+            )
+        } else {
+            None
         };
         at.expect_literal(b",\"type\":")?;
         let kind = Kind::parse(at.parse_string()?)?;
@@ -69,18 +70,21 @@ impl LineReader {
         let function = self
             .functions
             .get_or_intern(name, |name| builder.intern_function(name));
-        let key = match at.consume(b",\"key\":") {
-            true => Some(self.parse_value(&mut at, builder.values(), 0)?),
-            false => None,
+        let key = if at.consume(b",\"key\":") {
+            Some(self.parse_value(&mut at, builder.values(), 0)?)
+        } else {
+            None
         };
         at.expect_literal(b",\"value\":")?;
-        let value = match name == TXN {
-            true => self.parse_txn(&mut at, builder.values())?,
-            false => self.parse_value(&mut at, builder.values(), 0)?,
+        let value = if name == TXN {
+            self.parse_txn(&mut at, builder.values())?
+        } else {
+            self.parse_value(&mut at, builder.values(), 0)?
         };
-        let error = match at.consume(b",\"error\":") {
-            true => Some(builder.intern_error(at.parse_string()?)),
-            false => None,
+        let error = if at.consume(b",\"error\":") {
+            Some(builder.intern_error(at.parse_string()?))
+        } else {
+            None
         };
         at.expect_literal(b"}\n")?;
         let row = EventRow {

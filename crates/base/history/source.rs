@@ -218,12 +218,13 @@ impl<'r> Source<'r> {
     /// # Errors
     /// [`Error::TooLarge`] if `bytes` exceeds the limit.
     pub(crate) fn check_memory(&self, bytes: u64) -> Result<(), Error> {
-        match bytes > self.bytes_max {
-            true => Err(Error::TooLarge {
+        if bytes > self.bytes_max {
+            Err(Error::TooLarge {
                 line: self.line_number_ahead(0),
                 bytes_max: self.bytes_max,
-            }),
-            false => Ok(()),
+            })
+        } else {
+            Ok(())
         }
     }
 

@@ -170,9 +170,10 @@ impl GoProgram {
                 .filter(|it| selected.contains(it.0))
                 .map(|it| it.1),
         );
-        match places.is_empty() {
-            true => Err(GoError::CannotYield(name.to_owned())),
-            false => Ok(places),
+        if places.is_empty() {
+            Err(GoError::CannotYield(name.to_owned()))
+        } else {
+            Ok(places)
         }
     }
 

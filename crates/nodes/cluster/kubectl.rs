@@ -141,9 +141,10 @@ impl Kubectl {
         let output = child.wait_with_output().await;
         let output = output.map_err(KubectlError::Wait)?;
         let stderr = String::from_utf8_lossy(&output.stderr);
-        match output.status.success() {
-            true => Ok(String::from_utf8_lossy(&output.stdout).into_owned()),
-            false => Err(KubectlError::Failed {
+        if output.status.success() {
+            Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+        } else {
+            Err(KubectlError::Failed {
                 args: args.join(" "),
                 message: stderr
                     .trim()
@@ -151,7 +152,7 @@ impl Kubectl {
                     .next_back()
                     .unwrap_or("failed")
                     .to_owned(),
-            }),
+            })
         }
     }
 
@@ -262,9 +263,10 @@ struct Watched<F> {
 impl<F: FnMut(Value, bool)> Watched<F> {
     fn update(&mut self, object: Value, is_deleted: bool) {
         let uid = text(&object["metadata"]["uid"]).to_owned();
-        match is_deleted {
-            true => self.objects.remove(&uid),
-            false => self.objects.insert(uid, object.clone()),
+        if is_deleted {
+            self.objects.remove(&uid)
+        } else {
+            self.objects.insert(uid, object.clone())
         };
         (self.on_change)(object, is_deleted);
     }

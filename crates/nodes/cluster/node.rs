@@ -564,9 +564,10 @@ impl Node {
 
     /// Copies the files with this suffix to the controller, if the node is remote.
     pub(crate) async fn download_files_by_suffix(&self, ending: &str) -> Result<(), Error> {
-        match self.is_remote() {
-            true => self.download_files(self.find(ending).await?).await,
-            false => Ok(()),
+        if self.is_remote() {
+            self.download_files(self.find(ending).await?).await
+        } else {
+            Ok(())
         }
     }
 

@@ -19,9 +19,10 @@ pub fn use_monotonic_raw() {
 /// Never on Linux: the clock always exists.
 #[must_use]
 pub fn monotonic_ns() -> u64 {
-    let clock = match IS_RAW.load(Ordering::Relaxed) {
-        true => ClockId::CLOCK_MONOTONIC_RAW,
-        false => ClockId::CLOCK_MONOTONIC,
+    let clock = if IS_RAW.load(Ordering::Relaxed) {
+        ClockId::CLOCK_MONOTONIC_RAW
+    } else {
+        ClockId::CLOCK_MONOTONIC
     };
     read_ns(clock).cast_unsigned()
 }

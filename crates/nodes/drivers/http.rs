@@ -176,11 +176,12 @@ impl Endpoint {
     }
 
     async fn connect(&self, op_timeout: &mut OpTimeout) -> Result<Box<dyn Socket>, Failure> {
-        let tls = match self.may_use_tls {
-            true => tls::FROM_ENVIRONMENT
+        let tls = if self.may_use_tls {
+            tls::FROM_ENVIRONMENT
                 .as_ref()
-                .map_err(|why| unreachable_failure(why))?,
-            false => &None,
+                .map_err(|why| unreachable_failure(why))?
+        } else {
+            &None
         };
         let connecting = async {
             let socket = TcpStream::connect(self.addr).await?;

@@ -64,9 +64,10 @@ impl LookError {
 }
 
 fn describe_version_failure(line: &str, said: &str) -> String {
-    match said.starts_with(NOT_INSTALLED) {
-        true => said.to_owned(),
-        false => format!("`{}` printed no version: {said}", without_preamble(line)),
+    if said.starts_with(NOT_INSTALLED) {
+        said.to_owned()
+    } else {
+        format!("`{}` printed no version: {said}", without_preamble(line))
     }
 }
 
@@ -176,9 +177,10 @@ impl System {
                 install: String::new(),
             };
         }
-        let install = match has_debian_packages(self.packages()) {
-            true => String::new(),
-            false => self.install(),
+        let install = if has_debian_packages(self.packages()) {
+            String::new()
+        } else {
+            self.install()
         };
         LookError::Client { error, install }
     }
@@ -307,9 +309,10 @@ impl System {
         version_in(&said).ok_or_else(|| LookError::Version {
             line,
             said: crate::secrets::excerpt(&said, 300),
-            install: match said.starts_with(NOT_INSTALLED) {
-                true => String::new(),
-                false => self.install(),
+            install: if said.starts_with(NOT_INSTALLED) {
+                String::new()
+            } else {
+                self.install()
             },
         })
     }

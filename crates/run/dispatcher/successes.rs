@@ -56,9 +56,10 @@ impl Successes {
             .map(|(_, it)| matches!(it.access, Access::Write | Access::Transaction))
             .max()?;
         let tally = self.tally(qualifier);
-        match may_write {
-            true => (!tally.has_written).then_some("write"),
-            false => (tally.count == 0).then_some("operation"),
+        if may_write {
+            (!tally.has_written).then_some("write")
+        } else {
+            (tally.count == 0).then_some("operation")
         }
     }
 }

@@ -136,9 +136,10 @@ fn describe_unmet_condition(evidence: &Evidence<'_>, fault: &FaultObligation) ->
     let recorded = evidence.occurrences(fault).find(|one| one.held())?;
     let end = FaultEvent::end(recorded)?;
     let (condition, failure) = (end.until()?, end.until_failure());
-    let limit = match recorded.end_time() >= evidence.stopped_ns {
-        true => "time-limit",
-        false => "for",
+    let limit = if recorded.end_time() >= evidence.stopped_ns {
+        "time-limit"
+    } else {
+        "for"
     };
     let lasted_ns = recorded.end_time().min(evidence.stopped_ns);
     let lasted_ns = lasted_ns.saturating_sub(recorded.begin_time());

@@ -114,9 +114,10 @@ pub fn judge(
         }
     }
     // A check of `coverage` alone may pass.
-    let judged = match properties.is_empty() {
-        true => coverage_property.as_slice(),
-        false => &properties,
+    let judged = if properties.is_empty() {
+        coverage_property.as_slice()
+    } else {
+        &properties
     };
     let status = RunStatus {
         harness: &harness,

@@ -46,14 +46,16 @@ pub(crate) fn describe_workload_stalls(
     }
     Some(format!(
         "the workload {} ({}): {}",
-        match evidence.faults.is_empty() {
-            true => "stalled without any fault",
-            false => "did not recover",
+        if evidence.faults.is_empty() {
+            "stalled without any fault"
+        } else {
+            "did not recover"
         },
         named.join("; "),
-        match history.header.follows(Rule::EXPERIMENTS) {
-            true => stalls[0].remedy(),
-            false => "see the logs, or raise `settle`",
+        if history.header.follows(Rule::EXPERIMENTS) {
+            stalls[0].remedy()
+        } else {
+            "see the logs, or raise `settle`"
         }
     ))
 }

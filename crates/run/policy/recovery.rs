@@ -16,9 +16,10 @@ const RECENT_NS: u64 = 3_000_000_000;
 const NO_REPLY: &[&str] = &["no answer", "client died", "client is dead"];
 
 pub(crate) fn unmet_obligations(evidence: &Evidence<'_>) -> Vec<String> {
-    let failed = match evidence.faults.is_empty() {
-        true => "was not ready at the end",
-        false => "did not recover",
+    let failed = if evidence.faults.is_empty() {
+        "was not ready at the end"
+    } else {
+        "did not recover"
     };
     let servers = match &evidence.recovery {
         None => Some("the run ended before recovery was checked".to_owned()),

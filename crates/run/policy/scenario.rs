@@ -29,12 +29,15 @@ pub(crate) fn unmet_obligations(evidence: &Evidence<'_>) -> Vec<String> {
     }
     if all_pauses_missed_write_barrier(evidence) {
         let mut faults = evidence.obligations.faults.iter();
-        unmet.push(match faults.any(|fault| fault.scenario == Some(Scenario::Takeover)) {
-            true => "the holder was not paused between its lease check and its write: use a shorter \
-             `write-every`, a longer `ttl` or a less busy host",
-            false => "the holder was not paused between its lease check and its write: only \
-             `target = \"holder\"` waits for that moment",
-        });
+        unmet.push(
+            if faults.any(|fault| fault.scenario == Some(Scenario::Takeover)) {
+                "the holder was not paused between its lease check and its write: use a shorter \
+        `write-every`, a longer `ttl` or a less busy host"
+            } else {
+                "the holder was not paused between its lease check and its write: only \
+        `target = \"holder\"` waits for that moment"
+            },
+        );
     }
     let tablets = crate::tablets::unmet_obligation(evidence.history, evidence.obligations.handover);
     unmet

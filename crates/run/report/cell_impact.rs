@@ -262,9 +262,10 @@ fn name_of(cause: &Cause, planned: &BTreeMap<u64, String>) -> String {
         .and_then(|id| planned.get(&id))
         .unwrap_or(&cause.fault);
     let target = name.split([':', ' ']).nth(1);
-    match cause.leader.is_some() && !matches!(target, Some("leader" | "all")) {
-        true => format!("{name} (hit the leader)"),
-        false => name.clone(),
+    if cause.leader.is_some() && !matches!(target, Some("leader" | "all")) {
+        format!("{name} (hit the leader)")
+    } else {
+        name.clone()
     }
 }
 

@@ -33,9 +33,10 @@ pub fn label(impact: &Impact) -> String {
     if others > 0 {
         names.push(plural(others, "more fault"));
     }
-    match names.is_empty() {
-        true => "without a fault".to_owned(),
-        false => names.join(" + "),
+    if names.is_empty() {
+        "without a fault".to_owned()
+    } else {
+        names.join(" + ")
     }
 }
 
@@ -110,12 +111,11 @@ pub fn is_imprecise(outage: &Outage) -> bool {
 
 /// The length and end of an outage: `1.2 s`, `between 0.1 and 5.0 s`, `12.7 s, until the repair`.
 pub fn outage_text(outage: &Outage) -> String {
-    let length = match is_imprecise(outage) {
-        true => {
-            let least = format_tenths(outage.ms.saturating_sub(outage.precision_ms));
-            format!("between {least} and {} s", format_tenths(outage.ms))
-        }
-        false => format_time(outage.ms),
+    let length = if is_imprecise(outage) {
+        let least = format_tenths(outage.ms.saturating_sub(outage.precision_ms));
+        format!("between {least} and {} s", format_tenths(outage.ms))
+    } else {
+        format_time(outage.ms)
     };
     match outage.resumed {
         Resumed::Uninterrupted => "no outage".to_owned(),
@@ -237,9 +237,12 @@ pub const FIGURES: [&str; 6] = [
 
 /// The text of each figure, for a table with the columns [`FIGURES`].
 pub fn figures(impact: &Impact) -> [String; 6] {
-    let marked = |time: String| match impact.busy_host {
-        true => format!("{time} ({BUSY_HOST})"),
-        false => time,
+    let marked = |time: String| {
+        if impact.busy_host {
+            format!("{time} ({BUSY_HOST})")
+        } else {
+            time
+        }
     };
     let whole = impact.outage.as_ref().map(outage_text);
     let group = worse_group(impact).map(|(name, it)| format!("group {name}: {}", outage_text(it)));

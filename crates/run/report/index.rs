@@ -278,9 +278,10 @@ fn describe_timing(night: &Night) -> String {
     let took = text::format_duration_ms(night.duration_ms());
     let shard = night.planned.shard;
     let shard = shard.map_or_else(String::new, |shard| format!(", shard {shard}"));
-    let stopped = match night.was_stopped() {
-        true => ", stopped at its deadline",
-        false => "",
+    let stopped = if night.was_stopped() {
+        ", stopped at its deadline"
+    } else {
+        ""
     };
     format!("{began}, {took}{shard}{stopped}")
 }

@@ -111,14 +111,13 @@ impl GeneratedRunFiles {
     /// system definitions that are not newer than the run's end. Retained node data cannot be
     /// distinguished from a user's files.
     fn is_probably_generated(&self, file: &Path) -> bool {
-        let is_expected = match file.starts_with("nodes") {
-            true => file.extension().is_some_and(|extension| extension == "log"),
-            false => {
-                let parents = file.ancestors().skip(1);
-                parents
-                    .filter(|parent| *parent != Path::new(""))
-                    .any(|parent| self.dir.join(parent).join("system.toml").is_file())
-            }
+        let is_expected = if file.starts_with("nodes") {
+            file.extension().is_some_and(|extension| extension == "log")
+        } else {
+            let parents = file.ancestors().skip(1);
+            parents
+                .filter(|parent| *parent != Path::new(""))
+                .any(|parent| self.dir.join(parent).join("system.toml").is_file())
         };
         let end = [RESULT, "history.jsonl"]
             .into_iter()

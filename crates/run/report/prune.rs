@@ -45,9 +45,12 @@ pub fn prunable_with(
             continue;
         }
         let suite = results.join(suite);
-        let read = |name: String| match is_night(&name) {
-            true => Some((Night::read(&suite.join(name))?, &[][..])),
-            false => read_other(&suite.join(name)),
+        let read = |name: String| {
+            if is_night(&name) {
+                Some((Night::read(&suite.join(name))?, &[][..]))
+            } else {
+                read_other(&suite.join(name))
+            }
         };
         let mut nights = Vec::from_iter(folders(&suite).into_iter().filter_map(read));
         nights.sort_by_key(|(night, _)| Reverse(night.planned.started));

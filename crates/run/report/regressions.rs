@@ -143,14 +143,15 @@ impl ImpactTrends {
                 && !detectors.values().any(Detector::has_baseline)
             {
                 let cell = &series.cell;
-                let warning = match point.is_random {
-                    true => format!(
+                let warning = if point.is_random {
+                    format!(
                         "{cell}: random faults are not checked for regressions, because they differ in each run"
-                    ),
-                    false => format!(
+                    )
+                } else {
+                    format!(
                         "{cell}: {} was not checked for regressions: too few earlier suite runs measured it on an idle host",
                         series.fault
-                    ),
+                    )
                 };
                 record.warnings.push(warning);
                 record.warnings.dedup();

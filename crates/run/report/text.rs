@@ -80,9 +80,12 @@ pub fn printable(text: &str) -> Cow<'_, str> {
     if !text.contains(needs_escape) {
         return Cow::Borrowed(text);
     }
-    let written = text.chars().map(|c| match needs_escape(c) {
-        true => c.escape_default().to_string(),
-        false => c.to_string(),
+    let written = text.chars().map(|c| {
+        if needs_escape(c) {
+            c.escape_default().to_string()
+        } else {
+            c.to_string()
+        }
     });
     Cow::Owned(written.collect())
 }
@@ -99,9 +102,10 @@ pub fn truncate_account(account: &str) -> String {
 
 /// Truncates a checker's note.
 pub fn truncate_note(note: &str) -> String {
-    match note.starts_with(checkers::account::NOTE) {
-        true => truncate_account(note),
-        false => truncate_long(note),
+    if note.starts_with(checkers::account::NOTE) {
+        truncate_account(note)
+    } else {
+        truncate_long(note)
     }
 }
 

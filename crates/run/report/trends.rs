@@ -232,9 +232,10 @@ pub(crate) fn suite_run_and_suite_dirs(run: &Path) -> Option<(&Path, &Path)> {
 /// The date in a suite run's name: `2026-12-18` for `20261218T031500Z-3vc94ss6`. Other names are
 /// returned unchanged.
 pub(crate) fn date_of_suite_run(night: &str) -> String {
-    match is_night(night) {
-        true => format!("{}-{}-{}", &night[..4], &night[4..6], &night[6..8]),
-        false => night.to_owned(),
+    if is_night(night) {
+        format!("{}-{}-{}", &night[..4], &night[4..6], &night[6..8])
+    } else {
+        night.to_owned()
     }
 }
 

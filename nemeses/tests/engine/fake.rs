@@ -240,9 +240,10 @@ impl ClusterAccess for FakeCluster {
             (self.index_of(from), self.index_of(to)),
             state.misbehavior.clone(),
         );
-        let matrix = match misbehavior.matrix_stays {
-            true => state.matrices.first(),
-            false => state.matrices.last(),
+        let matrix = if misbehavior.matrix_stays {
+            state.matrices.first()
+        } else {
+            state.matrices.last()
         };
         let port = misbehavior.sees_port.or(burst.source_port);
         let policy = matrix

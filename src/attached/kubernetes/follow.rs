@@ -296,9 +296,12 @@ impl Follower {
 
     fn set_awaited(&mut self, is_awaited: bool) {
         if std::mem::replace(&mut self.is_awaited, is_awaited) != is_awaited {
-            self.pods.state.send_modify(|state| match is_awaited {
-                true => state.members[self.index].awaited_services += 1,
-                false => state.members[self.index].awaited_services -= 1,
+            self.pods.state.send_modify(|state| {
+                if is_awaited {
+                    state.members[self.index].awaited_services += 1
+                } else {
+                    state.members[self.index].awaited_services -= 1
+                }
             });
         }
     }
@@ -379,15 +382,14 @@ impl Follower {
 
     /// Reports an exit with the cause that Kubernetes gives. False if that is the pod's removal.
     async fn report_exit_unless_removed(&self) -> anyhow::Result<bool> {
-        let ended = self
-            .pods
-            .wait_for(|state| match state.is_removed(&self.uid) {
-                true => Some(None),
-                false => {
-                    exits::first_termination_from(state.pod(&self.uid), &self.container, self.run)
-                        .map(|(run, record)| Some((run, record.clone())))
-                }
-            });
+        let ended = self.pods.wait_for(|state| {
+            if state.is_removed(&self.uid) {
+                Some(None)
+            } else {
+                exits::first_termination_from(state.pod(&self.uid), &self.container, self.run)
+                    .map(|(run, record)| Some((run, record.clone())))
+            }
+        });
         let unreported = |_| anyhow!("{} exited, and Kubernetes reports no exit", self.name);
         let Some((run, termination)) = timeout(STATUS_WITHIN, ended).await.map_err(unreported)?
         else {
@@ -411,9 +413,10 @@ impl Follower {
             );
         }
         self.report(how.clone(), cause);
-        match is_crash {
-            true => Err(anyhow!("{} crashed with {how}", self.name)),
-            false => Ok(true),
+        if is_crash {
+            Err(anyhow!("{} crashed with {how}", self.name))
+        } else {
+            Ok(true)
         }
     }
 
@@ -425,11 +428,10 @@ impl Follower {
             (ended.is_some() || state.is_deleted(&self.uid)).then(|| ended.map(exits::describe))
         });
         let how = timeout(STATUS_WITHIN, status).await.ok().flatten();
-        let cause = match self.is_removal_planned() {
-            true => ExitCause::FaultOrCrash,
-            false => {
-                ExitCause::Kubernetes("a removal of its pod that no fault asked for".to_owned())
-            }
+        let cause = if self.is_removal_planned() {
+            ExitCause::FaultOrCrash
+        } else {
+            ExitCause::Kubernetes("a removal of its pod that no fault asked for".to_owned())
         };
         self.report(how.unwrap_or_else(|| "signal 15".to_owned()), cause);
     }

@@ -132,15 +132,16 @@ pub(super) async fn require(
     let output = output.map_err(anyhow::Error::msg)?;
     let mut answers = serde_json::Deserializer::from_str(&output).into_iter::<Value>();
     names.retain(|_| !matches!(answers.next(), Some(Ok(it)) if it["status"]["allowed"] == true));
-    match names.is_empty() {
-        true => Ok(()),
-        false => Err(anyhow!(
+    if names.is_empty() {
+        Ok(())
+    } else {
+        Err(anyhow!(
             "the context `{}` may not {}\nhint: have these objects applied, and join the group \
-             `{GROUP}`:\n{}",
+         `{GROUP}`:\n{}",
             selection.context,
             names.join(", "),
             manifest(selection, may_remove)
-        )),
+        ))
     }
 }
 

@@ -58,9 +58,10 @@ pub fn remove(history: &[u8]) -> Option<Vec<u8>> {
                 }
             }
         }
-        match event == original {
-            true => public.extend(line),
-            false => public.extend(format!("{event}\n").as_bytes()),
+        if event == original {
+            public.extend(line)
+        } else {
+            public.extend(format!("{event}\n").as_bytes())
         }
     }
     (public != history).then_some(public)

@@ -55,12 +55,13 @@ impl ClientCommand {
         let has_command_options =
             args.protocol_only || args.command_system.is_some() || !args.arguments.is_empty();
         if Path::new(name).is_dir() || systems::find(name).is_some() {
-            return match has_command_options {
-                false => Ok(None),
-                true => Err(anyhow!(
+            return if !has_command_options {
+                Ok(None)
+            } else {
+                Err(anyhow!(
                     "`{}` is a system: further arguments, --system and --protocol-only apply only to a client command",
                     args.system
-                )),
+                ))
             };
         }
         let is_executable = path

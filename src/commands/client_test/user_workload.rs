@@ -146,9 +146,10 @@ impl CheckSession<'_> {
             why = program.wait_for_failure() => bail!(why),
             () = self.drive(driver, sample, &clock) => {}
         }
-        match sample.latest.is_empty() {
-            true => Err(anyhow!("it chose no operation")),
-            false => Ok(()),
+        if sample.latest.is_empty() {
+            Err(anyhow!("it chose no operation"))
+        } else {
+            Ok(())
         }
     }
 

@@ -155,12 +155,13 @@ async fn probe_engine(engine: &str) -> BackendStatus {
         Ok(images) => images,
         Err(error) => {
             let why = error.to_string();
-            let remedy = match why.contains("permission denied") {
-                true => Remedy::command(
+            let remedy = if why.contains("permission denied") {
+                Remedy::command(
                     "as root, and log in again",
                     format!("usermod -aG {engine} YOUR-NAME"),
-                ),
-                false => Remedy::command("as root", format!("systemctl start {engine}")),
+                )
+            } else {
+                Remedy::command("as root", format!("systemctl start {engine}"))
             };
             return BackendStatus::new(engine, false, why).with_remedy(remedy);
         }

@@ -83,9 +83,10 @@ pub(super) async fn report(file: &Path, as_json: bool) -> CommandResult {
         return Ok(Exit::Passed);
     }
     output::line("The permissions suffice, and the agents' image starts.");
-    output::line(match pods.are_deployed() {
-        true => "Each run deploys its own pods; `run --dry-run` tries that.".to_owned(),
-        false => format!("Ready pods: {}", pods.names().join(", ")),
+    output::line(if pods.are_deployed() {
+        "Each run deploys its own pods; `run --dry-run` tries that.".to_owned()
+    } else {
+        format!("Ready pods: {}", pods.names().join(", "))
     });
     if !is_inspected && !pods.are_deployed() {
         output::line(

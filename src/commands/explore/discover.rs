@@ -281,9 +281,10 @@ pub(in crate::commands) async fn probe(
     let (hello, version) = probed.map_err(|error| {
         let why = system.secrets().hide(error.to_string());
         output::error(format_args!("{}: {why}", system.name()));
-        output::eprintln(match is_remote {
-            true => "hint: list the client's `functions` in system.toml",
-            false => HINT,
+        output::eprintln(if is_remote {
+            "hint: list the client's `functions` in system.toml"
+        } else {
+            HINT
         });
         Exit::Usage
     })?;
@@ -297,13 +298,11 @@ pub(in crate::commands) async fn probe(
 }
 
 fn choose_workloads(args: &ExploreArgs, space: &Space) -> Result<Vec<WorkloadChoice>, Exit> {
-    let mut supported: Vec<WorkloadChoice> = match space.base.is_observed() {
-        true => Vec::from_iter(with_safe_settings(space, space.base.workload)),
-        false => {
-            let all =
-                crate::definitions::suite::driven_workloads_of(&space.base.system).into_iter();
-            Vec::from_iter(all.filter_map(|one| with_safe_settings(space, one)))
-        }
+    let mut supported: Vec<WorkloadChoice> = if space.base.is_observed() {
+        Vec::from_iter(with_safe_settings(space, space.base.workload))
+    } else {
+        let all = crate::definitions::suite::driven_workloads_of(&space.base.system).into_iter();
+        Vec::from_iter(all.filter_map(|one| with_safe_settings(space, one)))
     };
     if supported.is_empty() && space.functions.iter().any(|name| name == STATUS) {
         let status = workloads::find(workloads::STATUS);
@@ -526,9 +525,10 @@ fn possible_faults(space: &Space) -> anyhow::Result<Vec<(&'static dyn Fault, Cel
             Err(why) => errors.push(why),
         }
     }
-    match errors.len() == space.nodes.len() * space.workloads.len() {
-        true => Err(errors.remove(0)),
-        false => Ok(possible),
+    if errors.len() == space.nodes.len() * space.workloads.len() {
+        Err(errors.remove(0))
+    } else {
+        Ok(possible)
     }
 }
 

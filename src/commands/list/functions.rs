@@ -51,10 +51,11 @@ fn installed_programs(name: &str) -> Result<Vec<GoProgram>, Exit> {
         .flatten()
         .flatten();
     let programs = Vec::from_iter(files.flat_map(|it| GoProgram::read(&it.path())));
-    match programs.is_empty() {
-        true => Err(usage_error(format_args!(
+    if programs.is_empty() {
+        Err(usage_error(format_args!(
             "{name} has no installed Go program: run `schism install`, or name the program's file"
-        ))),
-        false => Ok(programs),
+        )))
+    } else {
+        Ok(programs)
     }
 }

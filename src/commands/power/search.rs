@@ -76,9 +76,10 @@ pub(super) async fn run_until_all_bugs_detected(
         options.seed = options.seed.map(|seed| seed.wrapping_add(1));
     }
     print_results(&bugs, clock.elapsed());
-    match queue.is_empty() {
-        true => Ok(Exit::Passed),
-        false => Ok(Exit::Inconclusive),
+    if queue.is_empty() {
+        Ok(Exit::Passed)
+    } else {
+        Ok(Exit::Inconclusive)
     }
 }
 

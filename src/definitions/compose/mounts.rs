@@ -129,9 +129,10 @@ fn named_files(
         let mut mounts = directories.iter().rev();
         mounts.find_map(|(target, source)| Some(source.join(path.strip_prefix(target).ok()?)))
     };
-    let dir = match path.to_string_lossy().contains('*') {
-        true => path.parent().unwrap_or(path),
-        false => path,
+    let dir = if path.to_string_lossy().contains('*') {
+        path.parent().unwrap_or(path)
+    } else {
+        path
     };
     let entries = on_host(dir)
         .and_then(|it| it.read_dir().ok())
@@ -213,11 +214,10 @@ impl Project<'_> {
                     {
                         continue;
                     }
-                    let text = match CREDENTIAL.is_match(option) || CREDENTIAL.is_match(&target) {
-                        true => {
-                            Err("it may be a credential; add it under `[secrets]` or `[files]`")
-                        }
-                        false => self.read_mount(&source),
+                    let text = if CREDENTIAL.is_match(option) || CREDENTIAL.is_match(&target) {
+                        Err("it may be a credential; add it under `[secrets]` or `[files]`")
+                    } else {
+                        self.read_mount(&source)
                     };
                     match text {
                         Ok(text) => {

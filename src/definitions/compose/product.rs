@@ -153,11 +153,12 @@ impl KnownProduct {
         let product = program
             .and_then(|word| KnownProduct::from_image_name(word))
             .or(KnownProduct::from_image_name(&service.image))?;
-        match product.name == "redis"
+        if product.name == "redis"
             && find_setting_by_regex(service, "(cluster.enabled[= ]yes)").is_some()
         {
-            true => KnownProduct::from_image_name("redis-cluster"),
-            false => Some(product),
+            KnownProduct::from_image_name("redis-cluster")
+        } else {
+            Some(product)
         }
     }
 

@@ -129,9 +129,10 @@ pub(super) fn render_conversion(
 
 /// A TOML table with its header; nothing if it is empty.
 fn render_table(name: &str, entries: Table) -> String {
-    match entries.is_empty() {
-        true => String::new(),
-        false => format!("\n[{name}]\n{entries}"),
+    if entries.is_empty() {
+        String::new()
+    } else {
+        format!("\n[{name}]\n{entries}")
     }
 }
 
@@ -148,9 +149,10 @@ fn client_port_setting(servers: &[Service], omissions: &mut Omissions) -> Option
         .iter()
         .map(|server| server.port.unwrap_or(first).into())
         .collect();
-    Some(match ports.iter().all(|&port| port == i64::from(first)) {
-        true => ports[0].into(),
-        false => ports.into(),
+    Some(if ports.iter().all(|&port| port == i64::from(first)) {
+        ports[0].into()
+    } else {
+        ports.into()
     })
 }
 
@@ -213,9 +215,10 @@ fn render_secrets_and_environment(
             }
             (false, _) => "each run reads the value again; to mask it, move it to `[secrets]`",
         };
-        let table = match is_secret && can_mask {
-            true => &mut secrets,
-            false => &mut environment,
+        let table = if is_secret && can_mask {
+            &mut secrets
+        } else {
+            &mut environment
         };
         table.insert(name.to_lowercase(), reference.command.as_str().into());
         omissions.add(&reference.variable, what);
@@ -361,9 +364,10 @@ fn render_summary(groups: &[ServiceGroup], omissions: &Omissions) -> String {
 
 /// A TOML string, as a literal block if possible.
 fn multiline_string(text: &str) -> String {
-    match text.contains("'''") || text.contains(|c: char| c.is_control() && !"\n\t".contains(c)) {
-        true => Value::from(text).to_string(),
-        false => format!("'''\n{text}'''"),
+    if text.contains("'''") || text.contains(|c: char| c.is_control() && !"\n\t".contains(c)) {
+        Value::from(text).to_string()
+    } else {
+        format!("'''\n{text}'''")
     }
 }
 

@@ -72,11 +72,10 @@ impl Project<'_> {
         for entry in all.iter().filter(|(name, _)| !chosen.contains(name)) {
             self.omissions.add(
                 &entry.0,
-                match is_helper_service(&entry.0, &entry.1, all) {
-                    true => {
-                        "the whole service: it looks like a job or a tool; a job belongs in `setup`"
-                    }
-                    false => "the whole service: the servers of --service do not use it",
+                if is_helper_service(&entry.0, &entry.1, all) {
+                    "the whole service: it looks like a job or a tool; a job belongs in `setup`"
+                } else {
+                    "the whole service: the servers of --service do not use it"
                 },
             );
         }

@@ -58,12 +58,13 @@ pub(super) fn is_shell_variable_name(name: &str) -> bool {
 }
 
 fn split_variable_name(text: &str) -> (&str, &str) {
-    match text.starts_with(|c: char| c.is_ascii_digit()) {
-        true => ("", text),
-        false => text.split_at(
+    if text.starts_with(|c: char| c.is_ascii_digit()) {
+        ("", text)
+    } else {
+        text.split_at(
             text.find(|c: char| !c.is_ascii_alphanumeric() && c != '_')
                 .unwrap_or(text.len()),
-        ),
+        )
     }
 }
 

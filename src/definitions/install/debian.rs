@@ -78,9 +78,10 @@ fn resolve(
             Some(version) => Ok(format!("{name}={version}")),
             None => Err(InstallError::NotInDebian {
                 package: package.clone(),
-                known: match versions.is_empty() {
-                    true => "no package of that name".to_owned(),
-                    false => versions.join(", "),
+                known: if versions.is_empty() {
+                    "no package of that name".to_owned()
+                } else {
+                    versions.join(", ")
                 },
             }),
         }
@@ -106,12 +107,11 @@ fn list_other_releases(workspace: &Workspace) -> Result<Vec<String>, InstallErro
         // Any package that apt knows shows that its lists are there.
         let mut lookup = apt("apt-cache", &[])?;
         let listed = workspace.run("looking up dpkg", lookup.args(["madison", "dpkg"]))?;
-        let output = match listed.contains('|') {
-            true => {
-                "    apt has no Debian sources, and this distribution lacks the version: \
-                     choose one that it has, or install on Debian"
-            }
-            false => "    apt has no package lists of Debian: run `apt-get update`",
+        let output = if listed.contains('|') {
+            "    apt has no Debian sources, and this distribution lacks the version: \
+                 choose one that it has, or install on Debian"
+        } else {
+            "    apt has no package lists of Debian: run `apt-get update`"
         };
         return Err(InstallError::Step {
             step: "finding the Debian mirror".to_owned(),

@@ -63,9 +63,10 @@ pub(super) fn parse(text: &str) -> Result<Vec<FileDiff<'_>>, PatchError> {
     }
     let changes_nothing =
         |it: &FileDiff<'_>| it.hunks.is_empty() && it.mode.is_none() && !it.deletes;
-    match files.is_empty() || files.iter().any(changes_nothing) {
-        true => Err(PatchError::NotUnified),
-        false => Ok(files),
+    if files.is_empty() || files.iter().any(changes_nothing) {
+        Err(PatchError::NotUnified)
+    } else {
+        Ok(files)
     }
 }
 
@@ -85,9 +86,10 @@ fn parse_path(named: &str) -> Result<PathBuf, PatchError> {
     let parts = Vec::from_iter(Path::new(named).components());
     let is_plain =
         !named.starts_with('"') && parts.iter().all(|it| matches!(it, Component::Normal(_)));
-    match is_plain && parts.len() > 1 {
-        true => Ok(parts[1..].iter().collect()),
-        false => Err(PatchError::Path(named.to_owned())),
+    if is_plain && parts.len() > 1 {
+        Ok(parts[1..].iter().collect())
+    } else {
+        Err(PatchError::Path(named.to_owned()))
     }
 }
 

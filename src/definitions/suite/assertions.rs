@@ -35,11 +35,10 @@ impl Cell {
         }
         let sends_requests = !self.workload_declaration().operations.functions.is_empty();
         for name in checkers_in_scope(Scope::Clients) {
-            let applies = match checkers::needs(name, Situation::ReplicaStates) {
-                true => {
-                    self.may_have_replica_states() && (sends_requests || self.command.is_some())
-                }
-                false => sends_requests || self.has_failover_without_requests(),
+            let applies = if checkers::needs(name, Situation::ReplicaStates) {
+                self.may_have_replica_states() && (sends_requests || self.command.is_some())
+            } else {
+                sends_requests || self.has_failover_without_requests()
             };
             if applies && !names.contains(&name) {
                 names.push(name);

@@ -197,9 +197,10 @@ impl Cell {
     /// The directory of a run's copy of the resource, which may have the same name as the system.
     pub fn resource_dir(&self) -> String {
         let name = self.resource.name();
-        match name == "nodes" || name.eq_ignore_ascii_case(self.system.name()) {
-            true => format!("{name}.resource/{name}"),
-            false => name.to_owned(),
+        if name == "nodes" || name.eq_ignore_ascii_case(self.system.name()) {
+            format!("{name}.resource/{name}")
+        } else {
+            name.to_owned()
         }
     }
 

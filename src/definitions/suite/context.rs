@@ -244,11 +244,12 @@ fn suggest_unit(error: SpecError, default: Option<&Value>, given: &Value) -> Spe
     let is_duration = default
         .and_then(Value::as_str)
         .is_some_and(|text| parse_duration(text).is_ok());
-    match is_duration && given.is_number() {
-        true => error.help(format!(
+    if is_duration && given.is_number() {
+        error.help(format!(
             "a duration needs a unit: \"{given}s\" or \"{given}ms\""
-        )),
-        false => error,
+        ))
+    } else {
+        error
     }
 }
 

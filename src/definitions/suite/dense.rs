@@ -122,11 +122,12 @@ impl Cell {
     /// The time up to which a dense plan starts new faults.
     pub(super) fn dense_plan_end_ns(&self) -> u64 {
         let end_ns = self.times.time_limit.saturating_sub(self.post_heal_ns());
-        match self.schedule.derives_time_limit {
-            true => end_ns
+        if self.schedule.derives_time_limit {
+            end_ns
                 .max(FAULTS_FOR_NS)
-                .max(2 * self.effective_timing().longest_ns()),
-            false => end_ns,
+                .max(2 * self.effective_timing().longest_ns())
+        } else {
+            end_ns
         }
     }
 }

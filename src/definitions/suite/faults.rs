@@ -253,12 +253,13 @@ impl SuiteResolver<'_> {
             });
         }
         for nodes in groups {
-            let names = nodes
-                .iter()
-                .flat_map(|node| match roster.clients.contains(node) {
-                    true => vec![CLIENT_SERVICE.to_owned()],
-                    false => service_names(cell, node),
-                });
+            let names = nodes.iter().flat_map(|node| {
+                if roster.clients.contains(node) {
+                    vec![CLIENT_SERVICE.to_owned()]
+                } else {
+                    service_names(cell, node)
+                }
+            });
             let names: BTreeSet<String> = names.collect();
             if names.contains(wanted) {
                 continue;

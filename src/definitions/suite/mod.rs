@@ -163,9 +163,10 @@ pub fn load_without_digest(path: &Path, overrides: &Params) -> Result<Suite, Spe
 
 /// Splits `NAME@VERSION`, unless a directory relative to `base` has that whole name.
 pub fn split_version_unless_dir<'a>(base: &Path, system: &'a str) -> (&'a str, Option<&'a str>) {
-    match base.join(system).is_dir() {
-        true => (system, None),
-        false => systems::software::split_version(system),
+    if base.join(system).is_dir() {
+        (system, None)
+    } else {
+        systems::software::split_version(system)
     }
 }
 

@@ -218,8 +218,9 @@ fn check_running_workloads(names: &[String], cell: &Cell) -> anyhow::Result<()> 
     }
     // A holder that stops renewing would look like a fault.
     let can_pause = !cell.has_resource() && !cell.function_names().is_empty();
-    match can_pause || names.iter().any(|name| name == known[0]) {
-        true => Ok(()),
-        false => Err(anyhow!("`{}` cannot be paused: list it here", known[0])),
+    if can_pause || names.iter().any(|name| name == known[0]) {
+        Ok(())
+    } else {
+        Err(anyhow!("`{}` cannot be paused: list it here", known[0]))
     }
 }

@@ -47,9 +47,10 @@ impl Cell {
         for further in &self.further_workloads {
             workload_params.insert(further.name().to_owned(), params_table(&further.params));
         }
-        match self.further_workloads.is_empty() {
-            true => put("workload", self.workload.name().into()),
-            false => put("workload", self.workload_names().into()),
+        if self.further_workloads.is_empty() {
+            put("workload", self.workload.name().into())
+        } else {
+            put("workload", self.workload_names().into())
         }
         put("workload-params", workload_params.into());
         if let Some(Ok(command)) = self.command.as_ref().map(toml::Value::try_from) {
@@ -211,9 +212,10 @@ pub(super) fn is_stored_plan(cells: &[Cell], path: &str, source: &str) -> bool {
 /// The value of `system` or `resource` in a plan. A custom system's copy is stored next to the
 /// plan.
 fn system_name_or_path(system: &System, dir: &str) -> toml::Value {
-    match system.is_built_in() {
-        true => system.name().into(),
-        false => format!("./{dir}").into(),
+    if system.is_built_in() {
+        system.name().into()
+    } else {
+        format!("./{dir}").into()
     }
 }
 

@@ -100,9 +100,10 @@ impl RawSuite {
         for table in std::mem::take(&mut self.matrix) {
             let mut parts: Vec<_> = table.into_iter().collect();
             parts.sort_by_key(|(name, _)| name.span().start);
-            let before = match all.is_empty() {
-                true => vec![(RawCell::default(), 0..0)],
-                false => std::mem::take(&mut all),
+            let before = if all.is_empty() {
+                vec![(RawCell::default(), 0..0)]
+            } else {
+                std::mem::take(&mut all)
             };
             for (cell, _) in &before {
                 all.extend(parts.iter().map(|(name, part)| {

@@ -361,14 +361,15 @@ impl Cell {
         let roster = self.roster();
         let timing = self.effective_timing();
         // Version 1 draws for the fixed default limit that its stored seeds ran with.
-        let (fixed_ns, fitted_ns) = match self.schedule.derives_time_limit {
-            true => (
+        let (fixed_ns, fitted_ns) = if self.schedule.derives_time_limit {
+            (
                 20 * SECOND,
                 self.times
                     .time_limit
                     .max(WARM_UP_NS + 6 * timing.longest_ns()),
-            ),
-            false => (self.times.time_limit, self.times.time_limit),
+            )
+        } else {
+            (self.times.time_limit, self.times.time_limit)
         };
         let stream = Seed::new(seed).part("plan").number();
         if let Some(options) = &self.schedule.dense {

@@ -27,11 +27,10 @@ impl SuiteResolver<'_> {
                 let error = self.error_at(delay.span(), "`delay` needs `on`");
                 let declared = cell.find_fault(raw.fault.get_ref()).map(nemeses::declared);
                 return Err(error.help(
-                    match declared.iter().flatten().any(|it| it.name == "delay") {
-                        true => {
-                            "for the delay that this fault adds, write `params = { delay = ... }`"
-                        }
-                        false => "add `on`, or set `at`",
+                    if declared.iter().flatten().any(|it| it.name == "delay") {
+                        "for the delay that this fault adds, write `params = { delay = ... }`"
+                    } else {
+                        "add `on`, or set `at`"
                     },
                 ));
             }

@@ -363,9 +363,10 @@ impl SuiteResolver<'_> {
 
     pub(super) fn check_name(&self, what: &str, name: &Spanned<String>) -> Result<(), SpecError> {
         let message = || format!("a {what} name may contain only letters, digits, - and _");
-        match is_valid_name(name.get_ref()) {
-            true => Ok(()),
-            false => Err(self.error_at(name.span(), message())),
+        if is_valid_name(name.get_ref()) {
+            Ok(())
+        } else {
+            Err(self.error_at(name.span(), message()))
         }
     }
 

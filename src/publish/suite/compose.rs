@@ -89,11 +89,12 @@ fn damaged(why: &str) -> Failure {
 /// Finds the runs of a published report, and takes over what it says about cells without runs.
 fn runs_of_report(dir: &Path, report: &mut Report, scratch: &Path) -> Result<Sources, Failure> {
     let manifest = Manifest::read(dir)?.ok_or_else(|| nothing_in(dir))?;
-    let root = match manifest.is_archived() {
-        true => evidence::unpack(dir, scratch)
+    let root = if manifest.is_archived() {
+        evidence::unpack(dir, scratch)
             .context(dir.join(EVIDENCE).display().to_string())?
-            .keep(),
-        false => dir.to_owned(),
+            .keep()
+    } else {
+        dir.to_owned()
     };
     let runs = manifest.runs.iter().map(|id| {
         let run = root.join(RUNS).join(id);

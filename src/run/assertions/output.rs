@@ -30,9 +30,10 @@ impl Output {
         // A process goes on at its old offset after a child has emptied the file.
         self.pending.extend(bytes.iter().filter(|&&byte| byte != 0));
         // Otherwise a long record would be parsed again for each of its chunks.
-        let mut values = match bytes.contains(&b'}') || bytes.contains(&b'\n') {
-            true => take_records(&mut self.pending),
-            false => Vec::new(),
+        let mut values = if bytes.contains(&b'}') || bytes.contains(&b'\n') {
+            take_records(&mut self.pending)
+        } else {
+            Vec::new()
         };
         if self.pending.len() > RECORD_BYTES_MAX {
             self.pending.clear();

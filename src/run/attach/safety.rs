@@ -66,9 +66,10 @@ fn declared_permission(fault: &dyn Fault) -> Permission {
 fn restart_risk(fault: &dyn Fault, losses: &[RestartLoss]) -> Option<String> {
     let ends_process = matches!(fault.effect(&default_params(fault)), Effect::Ended { .. });
     let loss = (losses.iter()).find(|loss| ends_process || loss.has_liveness_probe)?;
-    let how = match ends_process {
-        true => "restarts",
-        false => "may make a liveness probe restart",
+    let how = if ends_process {
+        "restarts"
+    } else {
+        "may make a liveness probe restart"
     };
     Some(format!(
         "{how} a container, which may erase data: {}",
@@ -102,9 +103,10 @@ fn fault_permission(
         None => {}
     }
     let Some(pods) = pods else {
-        return match needs_pods(fault) {
-            true => Permission::Never("needs Kubernetes"),
-            false => declared_permission(fault),
+        return if needs_pods(fault) {
+            Permission::Never("needs Kubernetes")
+        } else {
+            declared_permission(fault)
         };
     };
     let losses = pods.traits.get().map_or(&[][..], |it| &it.restart_losses);
@@ -176,9 +178,10 @@ pub(super) fn rejection_reasons(
         refusals.push(format!("{system} uses `[roles]`, `[events]`, `restart` or `after-start`, which need services that schism starts: remove them from a copy of its definition"));
     }
     if cell.cluster.nodes != servers && !file.deploys() {
-        let source = match pods.is_some() {
-            true => "`[kubernetes]` selects",
-            false => "`hosts` lists",
+        let source = if pods.is_some() {
+            "`[kubernetes]` selects"
+        } else {
+            "`hosts` lists"
         };
         refusals.push(format!(
             "it has {} nodes, but {source} {servers}: set `nodes` to the size of the cluster",

@@ -33,9 +33,10 @@ pub(super) fn needs_host_programs(system: &System, image: &str) -> bool {
 
 /// Wraps a client command to run with the host's programs, if the cluster's image lacks them.
 pub fn wrap_client_command(system: &System, cluster: &Cluster, line: String) -> String {
-    match client_uses_host_programs(system, cluster) {
-        true => wrap_in_host_shell(&line),
-        false => line,
+    if client_uses_host_programs(system, cluster) {
+        wrap_in_host_shell(&line)
+    } else {
+        line
     }
 }
 

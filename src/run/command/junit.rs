@@ -110,9 +110,10 @@ impl TestResults {
         if let Some(message) = test.failure.filter(|_| !test.may_fail) {
             self.failures.entry(test.id.clone()).or_insert(message);
         }
-        match test.is_skipped {
-            true => self.not_run.insert(test.id),
-            false => self.ran.insert(test.id),
+        if test.is_skipped {
+            self.not_run.insert(test.id)
+        } else {
+            self.ran.insert(test.id)
         };
     }
 

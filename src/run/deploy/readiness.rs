@@ -33,9 +33,10 @@ pub(super) async fn wait_ready(
         match observer.check_ready(RESPONSE_WITHIN).await {
             Ok(()) => return Ok(()),
             Err(error) => {
-                let asked = match observer.supports_status() {
-                    true => "the last response to `status`",
-                    false => "its port",
+                let asked = if observer.supports_status() {
+                    "the last response to `status`"
+                } else {
+                    "its port"
                 };
                 let node = observer.node().name();
                 set_pending(format!("{node} is not ready; {asked}: {error}"));
@@ -78,9 +79,10 @@ pub async fn check_recovery(
             return None;
         }
         let error = observer.check_ready(RESPONSE_WITHIN).await.err()?;
-        let symptom = match error.concerns_server() {
-            true => Symptom::NotReady,
-            false => Symptom::Unobserved,
+        let symptom = if error.concerns_server() {
+            Symptom::NotReady
+        } else {
+            Symptom::Unobserved
         };
         Some(Unready::new(
             symptom,

@@ -90,13 +90,14 @@ impl Mailbox {
     }
 
     fn range(&self, at: u64, length: usize) -> io::Result<*mut u8> {
-        match (at as usize).saturating_add(length) <= self.bytes {
-            true => Ok(self.start.as_ptr().wrapping_add(at as usize)),
-            false => Err(io::Error::other(format!(
+        if (at as usize).saturating_add(length) <= self.bytes {
+            Ok(self.start.as_ptr().wrapping_add(at as usize))
+        } else {
+            Err(io::Error::other(format!(
                 "{} MiB exceed the limit of {} MiB",
                 length >> 20,
                 self.bytes >> 20
-            ))),
+            )))
         }
     }
 }

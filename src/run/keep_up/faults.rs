@@ -88,9 +88,10 @@ impl<'a> FaultControl<'a> {
         (self.tasks.lock().unwrap_or_else(PoisonError::into_inner)).spawn(lifecycle);
         let outcome = self.nemesis.wait_until_injected(id).await;
         // A test must not go on beside a fault that it believes to have failed.
-        Ok(vec![match outcome.landed {
-            true => outcome,
-            false => self.nemesis.end(id).await,
+        Ok(vec![if outcome.landed {
+            outcome
+        } else {
+            self.nemesis.end(id).await
         }])
     }
 

@@ -236,9 +236,10 @@ impl LiveSystem {
                 || words.contains(&self.nodes[name].addr().to_string().as_str())
         });
         servers.sort();
-        match servers.is_empty() {
-            true => Err(anyhow!("`list` on {via} printed no node's name or address")),
-            false => Ok(servers),
+        if servers.is_empty() {
+            Err(anyhow!("`list` on {via} printed no node's name or address"))
+        } else {
+            Ok(servers)
         }
     }
 }

@@ -51,9 +51,10 @@ pub fn is_log_text(system: &System, path: &str, text: &[u8]) -> bool {
 
 /// Copies the logs of a node whose directory is on another host.
 pub async fn download(node: &Node, system: &System) -> Result<(), Error> {
-    match node.is_remote() {
-        true => node.download_files(find(node, system).await?).await,
-        false => Ok(()),
+    if node.is_remote() {
+        node.download_files(find(node, system).await?).await
+    } else {
+        Ok(())
     }
 }
 

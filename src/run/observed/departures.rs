@@ -115,9 +115,10 @@ impl<'a> HolderNode<'a> {
                 first_ends.entry(other.service).or_insert(other.earliest_ns);
             }
         }
-        let gone_ns = match first_ends.len() == self.services.len() {
-            true => first_ends.into_values().max()?,
-            false => u64::MAX,
+        let gone_ns = if first_ends.len() == self.services.len() {
+            first_ends.into_values().max()?
+        } else {
+            u64::MAX
         };
         if gone_ns <= time {
             return Some((time, Value::Null));

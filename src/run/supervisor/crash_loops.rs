@@ -123,9 +123,10 @@ impl ExitLog {
         };
         let may_recur = last.was_started_since(last_fault)
             || last.was_started_since(first_fault) && last.uptime <= UPTIME_MAX;
-        let stable = match may_recur {
-            true => STABLE_MIN + last.uptime,
-            false => STABLE_MIN,
+        let stable = if may_recur {
+            STABLE_MIN + last.uptime
+        } else {
+            STABLE_MIN
         };
         let baseline = self.baseline(service, &last.how, down, first_fault, now);
         if now >= started.max(last.at) + stable || self.is_routine(&own, purpose, &baseline) {
@@ -192,9 +193,10 @@ impl ExitLog {
         if earlier > 1 && steady().any(|exit| exit.at < first_fault) {
             return true;
         }
-        let jitter = match is_outlived(baseline.survivor) {
-            true => JITTER_BESIDE_SURVIVOR,
-            false => JITTER,
+        let jitter = if is_outlived(baseline.survivor) {
+            JITTER_BESIDE_SURVIVOR
+        } else {
+            JITTER
         };
         own.iter().rev().take(RECENT_EXITS).any(|exit| {
             exit.how == last.how

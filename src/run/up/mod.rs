@@ -93,9 +93,10 @@ pub fn print_nodes(status: &control::Status) {
     let head = ["node", "role", "address", "published"];
     let columns = head.len() - usize::from(!is_published);
     let rows = status.nodes.iter().map(|node| {
-        let role = match status.leader.as_ref() == Some(&node.name) {
-            true => format!("{} (leader)", node.role),
-            false => node.role.clone(),
+        let role = if status.leader.as_ref() == Some(&node.name) {
+            format!("{} (leader)", node.role)
+        } else {
+            node.role.clone()
         };
         let published = node
             .published

@@ -187,10 +187,11 @@ impl Phases {
                 }
                 for name in names {
                     let end = TriggerEvent::End(name.clone());
-                    match self.fault(name).is_some_and(|it| it.every.is_some()) {
+                    if self.fault(name).is_some_and(|it| it.every.is_some()) {
                         // Each earlier occurrence has had an end.
-                        true => drop(occurrences.wait_for_event(&end, now_ns).await),
-                        false => self.wait_for_fault(name, &end, shared).await,
+                        occurrences.wait_for_event(&end, now_ns).await;
+                    } else {
+                        self.wait_for_fault(name, &end, shared).await;
                     }
                 }
             }

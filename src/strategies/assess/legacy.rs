@@ -134,12 +134,13 @@ pub fn facts_of_risk(all: &Assessment, result: &EventResult) -> Vec<Fact> {
         facts.extend(change.advice.places.iter().map(|it| fact("where", it)));
         facts.push(fact(
             "with it",
-            match left.is_empty() {
-                true => format!("no risk in {runs}"),
-                false => format!(
+            if left.is_empty() {
+                format!("no risk in {runs}")
+            } else {
+                format!(
                     "in {runs}, only this remains: {}",
                     describe_risks(all, &left)
-                ),
+                )
             },
         ));
         facts.push(fact("cost", &change.advice.cost));

@@ -46,9 +46,10 @@ impl Sample {
 
     /// If a busy host kept the run from a verdict, a second such run proves no more than the first.
     fn sign_of_stall(&self) -> Sign {
-        match !self.has_verdict() && self.impact.as_ref().is_none_or(|it| it.busy_host) {
-            true => Sign::Doubtful,
-            false => Sign::Likely,
+        if !self.has_verdict() && self.impact.as_ref().is_none_or(|it| it.busy_host) {
+            Sign::Doubtful
+        } else {
+            Sign::Likely
         }
     }
 
@@ -261,9 +262,10 @@ pub fn fingerprint(event: &Event, risk: Risk) -> String {
 
 impl Assessment {
     pub fn status(&self, result: &EventResult) -> Status {
-        match result.obstacle.is_some() || result.is_elsewhere {
-            true if result.runs.is_empty() => Status::NotTried,
-            _ => self.targets.status(&result.event, &result.runs),
+        if (result.obstacle.is_some() || result.is_elsewhere) && result.runs.is_empty() {
+            Status::NotTried
+        } else {
+            self.targets.status(&result.event, &result.runs)
         }
     }
 

@@ -22,9 +22,12 @@ impl Finding {
 
     pub(super) fn has_anomaly(&self, anomaly: &Anomaly) -> bool {
         let mut all = self.evidence.anomalies.iter().chain([&self.anomaly]);
-        all.any(|own| match self.evidence.any_wording {
-            true => own.fingerprint == anomaly.fingerprint,
-            false => own == anomaly,
+        all.any(|own| {
+            if self.evidence.any_wording {
+                own.fingerprint == anomaly.fingerprint
+            } else {
+                own == anomaly
+            }
         })
     }
 

@@ -171,12 +171,13 @@ async fn narrow_workloads(
         left_out.push("stale writes, because the locks have no fencing tokens".to_owned());
         for mut choice in std::mem::take(&mut space.workloads) {
             choice.do_without_tokens(&space.pinned);
-            match choice.needs_tokens(space) {
-                true => left_out.push(format!(
+            if choice.needs_tokens(space) {
+                left_out.push(format!(
                     "the workload {}, which needs them",
                     choice.workload.name()
-                )),
-                false => space.workloads.push(choice),
+                ))
+            } else {
+                space.workloads.push(choice)
             }
         }
     }

@@ -9,9 +9,10 @@ use crate::base::output;
 use crate::runner::progress::{display_path, format_minutes, say};
 
 pub(super) fn announce_start(search: &Search, dir: &Path, time_left: Duration) {
-    let verb = match search.trials.is_empty() {
-        true => "exploring",
-        false => "resuming the search of",
+    let verb = if search.trials.is_empty() {
+        "exploring"
+    } else {
+        "resuming the search of"
     };
     let system = &search.settings.system;
     let time = format_minutes(time_left.as_millis() as u64);

@@ -339,9 +339,10 @@ impl<'s> Scheduler<'s> {
             number,
             features: planned.features,
             repeats: planned.repeats,
-            settings: match run.trial.milestones.is_empty() {
-                true => String::new(),
-                false => planned.settings,
+            settings: if run.trial.milestones.is_empty() {
+                String::new()
+            } else {
+                planned.settings
             },
             at_ms: self.spent_ms(),
             ..run.trial.clone()

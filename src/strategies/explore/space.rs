@@ -335,9 +335,10 @@ impl Space {
         let settings = settings.map(|setting| {
             let text = setting.value.as_str();
             let is_word = text.is_some_and(|text| params::parse_duration(text).is_err());
-            match is_word || setting.value.is_boolean() {
-                true => format!("{} = {}", setting.key(), setting.value),
-                false => setting.key(),
+            if is_word || setting.value.is_boolean() {
+                format!("{} = {}", setting.key(), setting.value)
+            } else {
+                setting.key()
             }
         });
         let least = self.nodes.iter().min().copied().unwrap_or(1);

@@ -31,9 +31,10 @@ pub(super) fn describe_rate(rate: Rate) -> String {
 
 /// Describes a related finding in one line.
 pub(super) fn describe_related(related: &Finding) -> String {
-    let needs = match related.is_minimized() {
-        true => format!("needs {}", describe_needs(related)),
-        false => "not minimized".to_owned(),
+    let needs = if related.is_minimized() {
+        format!("needs {}", describe_needs(related))
+    } else {
+        "not minimized".to_owned()
     };
     let runs = plural(related.trials.len() as u64, "run");
     let name = &related.anomaly.fingerprint;

@@ -180,15 +180,18 @@ fn an_unverified_or_undecided_crash_is_not_mistaken_for_a_call_that_did_not_occu
     };
     assert_eq!(sweep(without_first).exit(), Exit::Inconclusive);
     let mut is_first = true;
-    let all = sweep(|points| match std::mem::take(&mut is_first) {
-        true => Measured {
-            outcome: Outcome::Inconclusive,
-            ..passed(points)
-        },
-        false => Measured {
-            missed: vec![0],
-            ..without_first(points)
-        },
+    let all = sweep(|points| {
+        if std::mem::take(&mut is_first) {
+            Measured {
+                outcome: Outcome::Inconclusive,
+                ..passed(points)
+            }
+        } else {
+            Measured {
+                missed: vec![0],
+                ..without_first(points)
+            }
+        }
     });
     assert_eq!(
         (all.exit(), all.activities[1].count_tried()),

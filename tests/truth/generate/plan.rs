@@ -289,9 +289,10 @@ impl FaultPlanner {
             return (nemeses::find("freeze").expect("built in"), Some("holder"));
         }
         // Partitions have by far the most targets.
-        let fault = match dice.chance_percent(15) {
-            true => nemeses::find("cut").expect("built in"),
-            false => dice.one_of(&self.faults),
+        let fault = if dice.chance_percent(15) {
+            nemeses::find("cut").expect("built in")
+        } else {
+            dice.one_of(&self.faults)
         };
         let targets = match dice.below(10) {
             0 if fault.target_kind() == TargetKind::FlappingLinks => {

@@ -77,15 +77,16 @@ fn draw_workload(dice: &mut Dice, testbed: &Testbed) -> Option<Case> {
 /// Draws a single, repeated, overlapping, port-limited, flapping or client fault.
 fn draw_faults(dice: &mut Dice, testbed: &Testbed) -> Vec<Value> {
     let is_replicated = testbed.nodes != Some(1);
-    let (servers, links, named_links): (&[&str], &[&str], &[&str]) = match is_replicated {
-        true => (
+    let (servers, links, named_links): (&[&str], &[&str], &[&str]) = if is_replicated {
+        (
             &[
                 "leader", "leader", "follower", "follower", "majority", "all",
             ],
             &["isolate", "follower", "partial", "one-way", "halves"],
             &["n1", "n2", "n1-n3", "clients-n2"],
-        ),
-        false => (&["n1"], &["clients-n1", "c1-n1"], &["clients-n1", "c1-n1"]),
+        )
+    } else {
+        (&["n1"], &["clients-n1", "c1-n1"], &["clients-n1", "c1-n1"])
     };
     let on_server = draw_fault(dice, &["kill", "kill", "freeze"], servers);
     let mut cut = draw_fault(dice, &["cut"], links);
@@ -127,9 +128,10 @@ fn draw_faults(dice: &mut Dice, testbed: &Testbed) -> Vec<Value> {
             cut["params"]["port"] = Vec::from_iter(ports.map(|it| it.to_string()))
                 .join(",")
                 .into();
-            match dice.chance_percent(40) {
-                true => overlapping(cut, draw_fault(dice, &["kill"], &["n1"])),
-                false => vec![cut],
+            if dice.chance_percent(40) {
+                overlapping(cut, draw_fault(dice, &["kill"], &["n1"]))
+            } else {
+                vec![cut]
             }
         }
         4 => {
@@ -146,9 +148,10 @@ fn draw_faults(dice: &mut Dice, testbed: &Testbed) -> Vec<Value> {
                 1 => draw_fault(dice, &["cut", "slow"], &["c1-all", "clients-all"]),
                 _ => draw_fault(dice, &["kill", "freeze"], &["one of clients"]),
             };
-            match dice.chance_percent(40) {
-                true => overlapping(on_client, on_server),
-                false => vec![on_client],
+            if dice.chance_percent(40) {
+                overlapping(on_client, on_server)
+            } else {
+                vec![on_client]
             }
         }
     }

@@ -57,9 +57,10 @@ pub async fn run_client_proxy(dir: &Path) -> Result<ExitCode> {
                     if let Some(name) = message["workload"].as_str() {
                         is_spared = name != setup.workload && name != setup.restated_as;
                     }
-                    match is_spared && message["f"] != "status" {
-                        true => vec![Output::ToClient(message, Duration::ZERO)],
-                        false => proxy.handle_request(message),
+                    if is_spared && message["f"] != "status" {
+                        vec![Output::ToClient(message, Duration::ZERO)]
+                    } else {
+                        proxy.handle_request(message)
                     }
                 }
                 None => {

@@ -95,9 +95,10 @@ impl fmt::Display for Report {
         if let Some(exit) = self.exit {
             write!(f, ", exit {exit}")?;
         }
-        match self.violated.is_empty() {
-            true => Ok(()),
-            false => write!(f, " ({})", self.violated.join(", ")),
+        if self.violated.is_empty() {
+            Ok(())
+        } else {
+            write!(f, " ({})", self.violated.join(", "))
         }
     }
 }

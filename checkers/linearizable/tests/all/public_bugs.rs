@@ -155,9 +155,10 @@ fn check_with_indeterminate_writes(bad_read_after: Option<u64>) -> verdict::Chec
             (value, revision) = (new, revision + 1);
         }
         let answer = json!({"revision": revision});
-        match is_answered {
-            true => push(process, Kind::Ok, f, answer),
-            false => push(process, Kind::Info, f, Value::Null),
+        if is_answered {
+            push(process, Kind::Ok, f, answer)
+        } else {
+            push(process, Kind::Info, f, Value::Null)
         }
         let seen = match bad_read_after {
             Some(bad_read_after) if bad_read_after == change => json!(7),

@@ -159,9 +159,10 @@ impl<'t> OpReader<'t, '_, '_> {
             let value = data
                 .read_value(self.importer.values())
                 .map_err(convert_decode_error)?;
-            return match value.is_null() {
-                true => Ok(()),
-                false => Err(error_at_offset(start, "expected a list of operations")),
+            return if value.is_null() {
+                Ok(())
+            } else {
+                Err(error_at_offset(start, "expected a list of operations"))
             };
         };
         let mut done = 0;

@@ -54,9 +54,10 @@ fn parse_line(line: &[u8]) -> Result<ParsedLine, (usize, &'static str)> {
             .ok_or((at, "an integer"))?;
         at += length.unwrap_or_default() + 1;
     }
-    match line.len() == at {
-        true => Ok((kind, numbers)),
-        false => Err((at, "the end of the line")),
+    if line.len() == at {
+        Ok((kind, numbers))
+    } else {
+        Err((at, "the end of the line"))
     }
 }
 

@@ -120,9 +120,10 @@ fn request_on_stderr(
 ) -> io::Result<File> {
     let stderr = format!("/proc/{}/fd/2", process.pid);
     // A pipe usually leads to the service's log, as in `server 2>&1 | tee`.
-    let mut output = match fs::metadata(&stderr)?.is_file() {
-        true => File::open(stderr)?,
-        false => File::open(log)?,
+    let mut output = if fs::metadata(&stderr)?.is_file() {
+        File::open(stderr)?
+    } else {
+        File::open(log)?
     };
     let start = output.seek(SeekFrom::End(0))?;
     runtime.send_dump_signal(process)?;

@@ -124,9 +124,10 @@ fn run_agent(
         .build()?;
     let served = runtime.block_on(async {
         let is_stdio = channel == STDIO;
-        let (read, write) = match is_stdio {
-            true => stdio::take_stdio_as_channel()?,
-            false => inherited_channel(channel)?,
+        let (read, write) = if is_stdio {
+            stdio::take_stdio_as_channel()?
+        } else {
+            inherited_channel(channel)?
         };
         let (wire, _) = ChannelEnd::new(write);
         let waits = Arc::new(tokio::sync::Mutex::new(()));

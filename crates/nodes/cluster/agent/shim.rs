@@ -109,9 +109,12 @@ pub(super) struct ServiceProcess {
 
 /// Forks the shim, which forks the service. Returns once the service has called `exec`.
 pub(super) fn launch(program: &Program, stdio: Stdio) -> Result<ServiceProcess, Refusal> {
-    let identity = Container::current().map(|container| match program.is_harness {
-        true => Ok(Identity::Harness),
-        false => container.prepare_service_identity(),
+    let identity = Container::current().map(|container| {
+        if program.is_harness {
+            Ok(Identity::Harness)
+        } else {
+            container.prepare_service_identity()
+        }
     });
     let identity = identity
         .transpose()

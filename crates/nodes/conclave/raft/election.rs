@@ -90,9 +90,10 @@ impl Raft {
         }
         // A rejection carries this node's term, which the candidate may not know.
         let term = if granted { term } else { self.hard.term };
-        let response = match is_pre_vote {
-            true => Body::PreVoteAnswer { granted },
-            false => Body::VoteAnswer { granted },
+        let response = if is_pre_vote {
+            Body::PreVoteAnswer { granted }
+        } else {
+            Body::VoteAnswer { granted }
         };
         self.send_with_term(term, candidate, response);
     }

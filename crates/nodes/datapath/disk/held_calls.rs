@@ -189,9 +189,10 @@ impl<C> HeldCalls<C> {
 
     /// The time until [`HeldCalls::take_due`] must be called again.
     pub fn next_check(&self) -> Duration {
-        match self.held.is_empty() {
-            true => Duration::MAX,
-            false => POLL,
+        if self.held.is_empty() {
+            Duration::MAX
+        } else {
+            POLL
         }
     }
 }

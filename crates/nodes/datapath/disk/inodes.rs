@@ -174,9 +174,10 @@ impl Inodes {
         let root = fs::read_link(self.get(INodeNo::ROOT).ok()?.path()).ok()?;
         let mut path = fs::read_link(self.get(ino).ok()?.path()).ok()?;
         path.extend(name);
-        match path == root {
-            true => Some(".".into()),
-            false => Some(path.strip_prefix(root).ok()?.to_owned()),
+        if path == root {
+            Some(".".into())
+        } else {
+            Some(path.strip_prefix(root).ok()?.to_owned())
         }
     }
 
@@ -193,9 +194,10 @@ impl Inodes {
                 .custom_flags(flags)
                 .open(path)?;
             // Listings report the underlying number.
-            let number = match self.inodes.contains_key(&found.ino()) {
-                true => self.allocate_inode_or_handle(),
-                false => found.ino(),
+            let number = if self.inodes.contains_key(&found.ino()) {
+                self.allocate_inode_or_handle()
+            } else {
+                found.ino()
             };
             self.numbers.insert(key, number);
             let is_probe = probe::parse_fault_number(name).is_some();

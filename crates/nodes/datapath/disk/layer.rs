@@ -155,11 +155,12 @@ impl FuseLayer {
     }
 
     pub async fn require_mounted(&self, dir: PathBuf) -> Result<(), Refusal> {
-        match device_id(dir).await? == self.device {
-            true => Ok(()),
-            false => Err(Refusal::not_verified(
+        if device_id(dir).await? == self.device {
+            Ok(())
+        } else {
+            Err(Refusal::not_verified(
                 "the data directory is no longer on the disk layer",
-            )),
+            ))
         }
     }
 }

@@ -79,11 +79,12 @@ impl ProbeFile {
             Ok(()) => format!("I/O on a probe file took {} ms", took.as_millis()),
             Err(error) => format!("I/O on a probe file failed: {error}"),
         };
-        match affected {
-            true => Ok(observed),
-            false => Err(Refusal::not_verified(format!(
+        if affected {
+            Ok(observed)
+        } else {
+            Err(Refusal::not_verified(format!(
                 "the fault had no effect: {observed}"
-            ))),
+            )))
         }
     }
 
@@ -101,11 +102,12 @@ impl ProbeFile {
     /// Verifies that the probe file contains exactly the synced data.
     pub fn verify_unsynced_data_lost(&self) -> Result<(), Refusal> {
         let found = fs::read(&self.0).map_err(Refusal::io("read a probe file"))?;
-        match found == SYNCED {
-            true => self.remove(),
-            false => Err(Refusal::not_verified(
+        if found == SYNCED {
+            self.remove()
+        } else {
+            Err(Refusal::not_verified(
                 "a probe file did not return to its synced content",
-            )),
+            ))
         }
     }
 

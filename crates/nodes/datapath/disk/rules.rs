@@ -37,9 +37,10 @@ pub enum Caller {
 
 impl Caller {
     pub fn of_thread(thread: u32) -> Caller {
-        match Path::new(&format!("/proc/self/task/{thread}")).exists() {
-            true => Caller::Agent,
-            false => Caller::Service,
+        if Path::new(&format!("/proc/self/task/{thread}")).exists() {
+            Caller::Agent
+        } else {
+            Caller::Service
         }
     }
 

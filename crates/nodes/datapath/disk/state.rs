@@ -55,9 +55,10 @@ impl LayerState {
     ) -> CallOutcome {
         if let Err(error) = self.rules.inject_error(caller, call) {
             complete(Err(error));
-            return match call == CallKind::Sync && self.rules.discards_on_sync_failure(caller) {
-                true => CallOutcome::Discarded,
-                false => CallOutcome::Completed,
+            return if call == CallKind::Sync && self.rules.discards_on_sync_failure(caller) {
+                CallOutcome::Discarded
+            } else {
+                CallOutcome::Completed
             };
         }
         if let Some(thread) = thread {

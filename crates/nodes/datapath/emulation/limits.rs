@@ -50,9 +50,10 @@ impl Limits {
             for (&(node, _), (limit, attempts)) in &mut self.0 {
                 if node == to && limit.ports.selects(&[segment.to.addr.port()]) {
                     *attempts += 1;
-                    admission = match limit.refuses {
-                        true => Admission::Refused(segment.refusal().to_frame()),
-                        false => Admission::Dropped,
+                    admission = if limit.refuses {
+                        Admission::Refused(segment.refusal().to_frame())
+                    } else {
+                        Admission::Dropped
                     };
                 }
             }

@@ -229,9 +229,10 @@ impl Link {
             .collect();
         let policies = rules.iter().map(|&at| self.rules[at].policy);
         let policy = policies.reduce(|a, b| a.combined(&b)).unwrap_or_default();
-        let sender = match is_probe(frame) {
-            true => Sender::Prober,
-            false => Sender::System,
+        let sender = if is_probe(frame) {
+            Sender::Prober
+        } else {
+            Sender::System
         };
         (LaneKey { sender, rules }, policy)
     }

@@ -129,18 +129,19 @@ impl Tap {
         let begun = flow.read(direction, bytes, &self.recording, now_ns);
         let target = begun.as_ref().map(|(_, target)| *target);
         let (message, fired) = begun
-            .map(
-                |(message, _)| match self.refusals.is_overtaking(&message, bytes) {
-                    true => (
+            .map(|(message, _)| {
+                if self.refusals.is_overtaking(&message, bytes) {
+                    (
                         self.transcript.keep(Message {
                             step: "acquire".to_owned(),
                             ..message
                         }),
                         Vec::new(),
-                    ),
-                    false => self.transcript.record(message),
-                },
-            )
+                    )
+                } else {
+                    self.transcript.record(message)
+                }
+            })
             .unwrap_or_default();
         if direction == Direction::Request {
             let forms = &mut self.transcript.forms;

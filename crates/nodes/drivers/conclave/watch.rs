@@ -35,9 +35,10 @@ pub(super) async fn invoke_watch_op(
 
 /// Wraps a value in an object whose JSON text has at least `size` bytes. Null still deletes.
 fn pad(value: &Value, size: usize) -> Value {
-    match size == 0 || value.is_null() {
-        true => value.clone(),
-        false => json!({"padded": value, "padding": " ".repeat(size)}),
+    if size == 0 || value.is_null() {
+        value.clone()
+    } else {
+        json!({"padded": value, "padding": " ".repeat(size)})
     }
 }
 

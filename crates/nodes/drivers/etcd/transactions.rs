@@ -201,9 +201,10 @@ impl Transactions {
         }
         let request = json!({"compare": compares, "success": puts});
         let reply: TxnResponse = self.members.request(call, TXN_PATH, &request).await?;
-        match reply.succeeded {
-            true => Ok(()),
-            false => Err(Failure::definite("mismatch: conflict")),
+        if reply.succeeded {
+            Ok(())
+        } else {
+            Err(Failure::definite("mismatch: conflict"))
         }
     }
 }

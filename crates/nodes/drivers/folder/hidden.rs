@@ -92,9 +92,10 @@ impl Folder {
         self.write_visible_files(dir)?;
         let mut copies = HiddenCopies::default();
         for (name, original) in &self.links {
-            match fits(original, &mut { BYTES_MAX }) {
-                true => (copies.copy(original, &dir.join(name))).map_err(io_error_at(original))?,
-                false => copies.too_large.push(name.clone()),
+            if fits(original, &mut { BYTES_MAX }) {
+                (copies.copy(original, &dir.join(name))).map_err(io_error_at(original))?
+            } else {
+                copies.too_large.push(name.clone())
             }
         }
         Ok(copies)

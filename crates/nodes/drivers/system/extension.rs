@@ -379,10 +379,11 @@ fn written_span(
             .into_iter()
             .find(|(from, _)| from.contains(&span.start))?;
         let start = to.start + span.start - from.start;
-        Some(match from.len() == to.len() && value.get_ref().is_str() {
-            true => start..to.end.min(start + span.len()),
-            false => to,
-        })
+        if from.len() == to.len() && value.get_ref().is_str() {
+            Some(start..to.end.min(start + span.len()))
+        } else {
+            Some(to)
+        }
     })
 }
 

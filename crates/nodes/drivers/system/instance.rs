@@ -55,9 +55,10 @@ impl System {
         // A secret stays one.
         let was_secret = system.secret_lines.remove(name).is_some();
         system.environment_lines.remove(name);
-        let lines = match was_secret || exposure == secrets::Exposure::Masked {
-            true => &mut system.secret_lines,
-            false => &mut system.environment_lines,
+        let lines = if was_secret || exposure == secrets::Exposure::Masked {
+            &mut system.secret_lines
+        } else {
+            &mut system.environment_lines
         };
         lines.insert(name.to_owned(), command);
         Ok(Arc::new(system))

@@ -66,9 +66,10 @@ impl System {
     /// The suffix of all files that may be logs.
     pub fn log_suffix(&self) -> &'static str {
         let mut listed = self.logs.iter().flatten();
-        match listed.all(|pattern| pattern.as_str().ends_with(".log")) {
-            true => ".log",
-            false => "",
+        if listed.all(|pattern| pattern.as_str().ends_with(".log")) {
+            ".log"
+        } else {
+            ""
         }
     }
 

@@ -273,9 +273,10 @@ impl System {
                 self.render_all_templates(nodes, params)
                     .is_ok_and(|with| with == without)
             }) {
-                let why = match template::BUILT_IN.contains(&variable.as_str()) {
-                    true => "templates have a built-in variable of that name; rename it".to_owned(),
-                    false => format!("no template uses `{{{{{variable}}}}}`; use it or remove it"),
+                let why = if template::BUILT_IN.contains(&variable.as_str()) {
+                    "templates have a built-in variable of that name; rename it".to_owned()
+                } else {
+                    format!("no template uses `{{{{{variable}}}}}`; use it or remove it")
                 };
                 warnings.push(format!("parameter `{name}` has no effect: {why}"));
             }
@@ -297,9 +298,12 @@ impl System {
         let Some(text) = value.as_str().filter(|text| text.contains(is_special)) else {
             return false;
         };
-        let marked = params.iter().map(|(other, value)| match other == name {
-            true => (other.to_owned(), format!("{text}{MARKER}").into()),
-            false => (other.to_owned(), value.clone()),
+        let marked = params.iter().map(|(other, value)| {
+            if other == name {
+                (other.to_owned(), format!("{text}{MARKER}").into())
+            } else {
+                (other.to_owned(), value.clone())
+            }
         });
         self.render_all_templates(nodes, &marked.collect())
             .is_ok_and(|(services, lines)| {

@@ -162,11 +162,12 @@ fn check_version_syntax(version: &str) -> Result<(), InvalidVersion> {
         && version
             .chars()
             .all(|c| c.is_ascii_alphanumeric() || "._+-".contains(c));
-    match is_valid {
-        true => Ok(()),
-        false => Err(InvalidVersion {
+    if is_valid {
+        Ok(())
+    } else {
+        Err(InvalidVersion {
             version: version.to_owned(),
-        }),
+        })
     }
 }
 
@@ -334,9 +335,10 @@ impl System {
         let Some(version) = self.selected_version(params) else {
             let message =
                 "a patch applies only to installed software: select a version, or remove `patch`";
-            return match patches.is_empty() {
-                true => Ok(None),
-                false => Err(self.error_at(table.span(), message)),
+            return if patches.is_empty() {
+                Ok(None)
+            } else {
+                Err(self.error_at(table.span(), message))
             };
         };
         check_version_syntax(version)
@@ -404,10 +406,7 @@ impl System {
         }
         let hash = hash.finalize();
         let hash: String = hash[..6].iter().map(|it| format!("{it:02x}")).collect();
-        let plain = |c: char| match c.is_ascii_alphanumeric() {
-            true => c,
-            false => '-',
-        };
+        let plain = |c: char| if c.is_ascii_alphanumeric() { c } else { '-' };
         let name: String = self.name.chars().map(plain).collect();
         format!("{name}/{version}-{hash}")
     }
@@ -526,9 +525,10 @@ impl System {
         script: String,
         params: &Params,
     ) -> Result<String, SpecError> {
-        match self.installs_servers() {
-            true => self.with_software(script, params),
-            false => Ok(script),
+        if self.installs_servers() {
+            self.with_software(script, params)
+        } else {
+            Ok(script)
         }
     }
 

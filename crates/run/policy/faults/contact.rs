@@ -122,11 +122,12 @@ const UNUSED_REMEDY: &str = "lower `nodes`, and target a server that is used, or
 fn is_confined_to(fault: &Fault<'_>, nodes: &[&str]) -> bool {
     let links = Vec::from_iter(fault.effects().into_iter().flat_map(|it| it.links));
     let targets = fault.targets();
-    match links.is_empty() {
-        true => !targets.is_empty() && targets.iter().all(|it| nodes.contains(it)),
-        false => links
+    if links.is_empty() {
+        !targets.is_empty() && targets.iter().all(|it| nodes.contains(it))
+    } else {
+        links
             .iter()
-            .all(|(from, to)| nodes.iter().any(|it| it == from || it == to)),
+            .all(|(from, to)| nodes.iter().any(|it| it == from || it == to))
     }
 }
 

@@ -171,9 +171,10 @@ impl Page<'_> {
     fn trend_card(&self) -> Markup {
         let nights = &self.trends.nights;
         let (own, others) = self.violation_trends();
-        let (seen, intro) = match own.is_empty() {
-            true => (others, "Not in this run; "),
-            false => (own, ""),
+        let (seen, intro) = if own.is_empty() {
+            (others, "Not in this run; ")
+        } else {
+            (own, "")
         };
         html! {
             div {

@@ -28,9 +28,10 @@ pub fn render_compared(night: &Night, record: &Record) -> Result<String, Error> 
     suite.add_test_cases(night.runs.iter().map(|run| test_case_for_run(night, run)));
     for finding in record.failures() {
         let message = finding.to_string();
-        let status = match finding.first.busy_host {
-            true => failure_status(NonSuccessKind::Error, "inconclusive", &message),
-            false => failure_status(NonSuccessKind::Failure, "regression", &message),
+        let status = if finding.first.busy_host {
+            failure_status(NonSuccessKind::Error, "inconclusive", &message)
+        } else {
+            failure_status(NonSuccessKind::Failure, "regression", &message)
         };
         let name = format!("{}: impact of {}", finding.first.cell, finding.first.fault);
         suite.add_test_case(new_test_case(night, &name, status));
@@ -92,13 +93,14 @@ fn test_case_for_run(night: &Night, run: &Run) -> TestCase {
     for spot in result.blind_spots() {
         case.add_property(("blind-spot", spot));
     }
-    let evidence = match run.is_row() {
-        true => result.sentence.clone(),
-        false => format!(
+    let evidence = if run.is_row() {
+        result.sentence.clone()
+    } else {
+        format!(
             "{}\nseed {}",
             sentence::describe_evidence(result),
             result.seed
-        ),
+        )
     };
     let answer = [vec![Label::of(result).to_string()], result.impact_lines()]
         .concat()

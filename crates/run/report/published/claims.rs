@@ -30,9 +30,10 @@ impl Report {
             ]
         });
         let rows: Vec<Vec<Line>> = rows.collect();
-        vec![match rows.is_empty() {
-            true => Block::Text(line("No claims are recorded for this system.")),
-            false => Block::Table(column_titles(&["claim", "checked by", "result"]), rows),
+        vec![if rows.is_empty() {
+            Block::Text(line("No claims are recorded for this system."))
+        } else {
+            Block::Table(column_titles(&["claim", "checked by", "result"]), rows)
         }]
     }
 

@@ -135,9 +135,10 @@ impl Report {
         if found.is_empty() && blocks.is_empty() {
             let is_complete =
                 self.withheld.is_empty() && self.runs.iter().all(PublishedRun::is_conclusive);
-            blocks.push(Block::Text(line(match is_complete {
-                true => "No violation.",
-                false => "Not settled: some results are withheld or not counted.",
+            blocks.push(Block::Text(line(if is_complete {
+                "No violation."
+            } else {
+                "Not settled: some results are withheld or not counted."
             })));
         }
         for (finding, runs) in found {

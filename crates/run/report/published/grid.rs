@@ -82,9 +82,10 @@ impl Report {
             row.push(line(trial.describe_counts()));
             row
         });
-        let titles = match has_impact {
-            true => column_titles(&["test", "result", "impact", "evidence"]),
-            false => column_titles(&["test", "result", "evidence"]),
+        let titles = if has_impact {
+            column_titles(&["test", "result", "impact", "evidence"])
+        } else {
+            column_titles(&["test", "result", "evidence"])
         };
         let withheld = self.withheld.iter().map(|cell| {
             let mut row = vec![line(cell), vec![warning_span("withheld")]];
@@ -135,9 +136,10 @@ fn row_title(row: &str, trials: &[Trial<'_>]) -> Line {
             && run.system.name == first_cell_id_component(row)
     });
     let systems = Vec::from_iter(runs.map(system_and_version).collect::<BTreeSet<_>>());
-    let title = match systems.is_empty() {
-        true => row.to_owned(),
-        false => row.replacen(first_cell_id_component(row), &systems.join(" and "), 1),
+    let title = if systems.is_empty() {
+        row.to_owned()
+    } else {
+        row.replacen(first_cell_id_component(row), &systems.join(" and "), 1)
     };
     line(title.replace('/', ", "))
 }

@@ -77,13 +77,14 @@ impl Report {
     }
 
     fn pages(&self, archived: bool) -> Vec<(String, String)> {
-        match archived {
-            true => self.pages_by_system(),
-            false => PAGES
+        if archived {
+            self.pages_by_system()
+        } else {
+            PAGES
                 .map(str::to_owned)
                 .into_iter()
                 .zip([self.html(), self.markdown()])
-                .collect(),
+                .collect()
         }
     }
 }
@@ -133,9 +134,10 @@ impl Manifest {
                 entry.stories = self.stories.remove(&entry.run.id).unwrap_or_default();
             }
         }
-        let unit = match self.is_current() {
-            true => r"[^<>|\r\n]+",
-            false => r"[✓✗?] [a-zA-Z]+|\d+",
+        let unit = if self.is_current() {
+            r"[^<>|\r\n]+"
+        } else {
+            r"[✓✗?] [a-zA-Z]+|\d+"
         };
         let archived = self.archived;
         let report = Report {

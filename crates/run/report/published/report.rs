@@ -172,9 +172,10 @@ impl Report {
         }
         let suites = self.runs.iter().map(|entry| entry.run.suite.as_str());
         let suites: BTreeSet<&str> = suites.collect();
-        match suites.is_empty() {
-            true => "Test report".to_owned(),
-            false => suites.into_iter().collect::<Vec<_>>().join(", "),
+        if suites.is_empty() {
+            "Test report".to_owned()
+        } else {
+            suites.into_iter().collect::<Vec<_>>().join(", ")
         }
     }
 

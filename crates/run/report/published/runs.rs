@@ -29,9 +29,10 @@ pub(super) fn describe_faults(run: &RunResult) -> String {
         .iter()
         .map(|fault| format!("{} {}", fault.fault, fault.target));
     let faults: BTreeSet<String> = faults.collect();
-    match faults.is_empty() {
-        true => "no fault".to_owned(),
-        false => faults.into_iter().collect::<Vec<_>>().join(", "),
+    if faults.is_empty() {
+        "no fault".to_owned()
+    } else {
+        faults.into_iter().collect::<Vec<_>>().join(", ")
     }
 }
 

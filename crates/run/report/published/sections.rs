@@ -46,9 +46,10 @@ impl Report {
             Block::Heading("What was not tested".to_owned()),
             Block::List(self.untested_cases()),
             Block::Heading("Runs that do not count".to_owned()),
-            match voided.is_empty() {
-                true => Block::Text(line("None.")),
-                false => Block::Table(column_titles(&["cell", "run", "why"]), voided),
+            if voided.is_empty() {
+                Block::Text(line("None."))
+            } else {
+                Block::Table(column_titles(&["cell", "run", "why"]), voided)
             },
         ];
         collapsible_section("Limits of this report", "limits", blocks)

@@ -172,35 +172,36 @@ impl<'r> Trial<'r> {
     /// The section with the trial's counts, properties, runs and plan.
     pub(super) fn details_section(&self) -> Block {
         let first = self.first_run();
-        let runs =
-            self.runs.iter().map(|entry| {
-                let run = &entry.run;
-                let mut links = vec![
-                    Span::Link(run.id.clone(), format!("{RUNS}/{}/{RESULT}", run.id)),
-                    plan_link(run),
-                ];
-                let start = run.faults.first().and_then(|fault| fault.begin_ms);
-                links.extend(start.map(|ms| {
+        let runs = self.runs.iter().map(|entry| {
+            let run = &entry.run;
+            let mut links = vec![
+                Span::Link(run.id.clone(), format!("{RUNS}/{}/{RESULT}", run.id)),
+                plan_link(run),
+            ];
+            let start = run.faults.first().and_then(|fault| fault.begin_ms);
+            links.extend(
+                start.map(|ms| {
                     Span::Below(format!("first fault at {}", text::format_duration_ms(ms)))
-                }));
-                let mut result =
-                    match entry.is_violated() || !entry.is_conclusive() || run.is_control() {
-                        true => line(text::truncate_long(&run.sentence)),
-                        false => line(format!("Passed{}.", Label::of(run).caveat())),
-                    };
-                if entry.exclusion_reason().is_none() {
-                    result.extend(run.impact_lines().into_iter().map(Span::Below));
-                }
-                let notes = entry
-                    .exclusion_reason()
-                    .into_iter()
-                    .chain(run.coverage_notes())
-                    .chain(&run.power)
-                    .chain(run.environment.get(HOST));
-                let notes = run.blind_spot_lines().chain(notes.cloned());
-                result.extend(notes.map(Span::Below));
-                vec![links, result]
-            });
+                }),
+            );
+            let mut result = if entry.is_violated() || !entry.is_conclusive() || run.is_control() {
+                line(text::truncate_long(&run.sentence))
+            } else {
+                line(format!("Passed{}.", Label::of(run).caveat()))
+            };
+            if entry.exclusion_reason().is_none() {
+                result.extend(run.impact_lines().into_iter().map(Span::Below));
+            }
+            let notes = entry
+                .exclusion_reason()
+                .into_iter()
+                .chain(run.coverage_notes())
+                .chain(&run.power)
+                .chain(run.environment.get(HOST));
+            let notes = run.blind_spot_lines().chain(notes.cloned());
+            result.extend(notes.map(Span::Below));
+            vec![links, result]
+        });
         let blocks = vec![
             Block::Text(line(format!(
                 "{} on {}; {}. {}.",

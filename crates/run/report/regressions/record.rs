@@ -127,13 +127,13 @@ impl Record {
     /// The exit code of a command that would have `exit` without its regressions.
     #[doc(hidden)]
     pub fn worsen(&self, exit: Exit) -> Exit {
-        let exits = self
-            .failures()
-            .into_iter()
-            .map(|it| match it.first.busy_host {
-                true => Exit::Inconclusive,
-                false => Exit::Violation,
-            });
+        let exits = self.failures().into_iter().map(|it| {
+            if it.first.busy_host {
+                Exit::Inconclusive
+            } else {
+                Exit::Violation
+            }
+        });
         Exit::worst(exits.chain([exit]))
     }
 
@@ -152,9 +152,10 @@ impl Record {
 
     /// The findings that keep the suite run from passing.
     pub fn failures(&self) -> Vec<Finding<'_>> {
-        match self.fail_on_regression {
-            true => self.findings(),
-            false => Vec::new(),
+        if self.fail_on_regression {
+            self.findings()
+        } else {
+            Vec::new()
         }
     }
 
@@ -172,9 +173,10 @@ fn describe_group(group: &[Regression]) -> Finding<'_> {
     let Regression {
         cell, fault, since, ..
     } = first;
-    let heading = match first.busy_host {
-        true => format!("{cell}: {fault} cost more than usual, but on a busy host; run it again"),
-        false => format!("{cell}: regression of {fault}, first marked in {since}"),
+    let heading = if first.busy_host {
+        format!("{cell}: {fault} cost more than usual, but on a busy host; run it again")
+    } else {
+        format!("{cell}: regression of {fault}, first marked in {since}")
     };
     let mut details = Vec::from_iter(group.iter().map(Regression::describe_figure));
     details.extend(

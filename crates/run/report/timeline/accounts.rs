@@ -58,9 +58,10 @@ impl ServiceGaps {
                     .bound
                     .map(|ns| format!(" (bound {})", text::format_duration(ns))),
             );
-            let counted = match account.is_exceeded() {
-                true => State::OverBound,
-                false => State::Counted,
+            let counted = if account.is_exceeded() {
+                State::OverBound
+            } else {
+                State::Counted
             };
             let segments = account.parts.iter().map(|part| segment_of(part, counted));
             match lanes.iter().position(|lane| lane.name == name) {

@@ -114,9 +114,10 @@ pub fn build(
         definition.set(&["probe"], "write");
     }
     let ports = Vec::from_iter(endpoints.iter().filter_map(|url| url.port.map(i64::from)));
-    match ports.iter().all(|port| *port == ports[0]) {
-        true => definition.set(&["port"], ports[0]),
-        false => definition.set(&["port"], ports),
+    if ports.iter().all(|port| *port == ports[0]) {
+        definition.set(&["port"], ports[0])
+    } else {
+        definition.set(&["port"], ports)
     }
     definition.set(&["extra-ports"], Vec::from_iter(peer_ports));
     add_procedures(&mut definition, &endpoints[0]);
@@ -220,15 +221,16 @@ fn admit_clients(member: &mut Member, definition: &mut Definition) {
             .iter()
             .any(|setting| setting.value.contains(CIPHER_SUITE))
     {
-        match suites.key.ends_with(']') {
-            true => member.settings.push(Setting::new(
+        if suites.key.ends_with(']') {
+            member.settings.push(Setting::new(
                 format!("cipher-suites[{}]", member.settings.len()),
                 CIPHER_SUITE,
-            )),
-            false => member.set(
+            ))
+        } else {
+            member.set(
                 "cipher-suites",
                 &format!("{},{CIPHER_SUITE}", suites.value.expose()),
-            ),
+            )
         }
         definition.note(
             NoteKind::Replaced,

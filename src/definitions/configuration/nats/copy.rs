@@ -90,9 +90,10 @@ pub fn build(
         move_store(server, &mut definition);
         ports.push(i64::from(map_addresses(server, node, &members)?));
     }
-    match ports.iter().all(|port| *port == ports[0]) {
-        true => definition.set(&["port"], ports[0]),
-        false => definition.set(&["port"], ports),
+    if ports.iter().all(|port| *port == ports[0]) {
+        definition.set(&["port"], ports[0])
+    } else {
+        definition.set(&["port"], ports)
     }
     rewriter.add_notes(&mut definition);
     for member in &members.list {

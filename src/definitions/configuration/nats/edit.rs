@@ -89,9 +89,12 @@ fn find<'a>(
         .iter()
         .rev()
         .zip(ancestors)
-        .take_while(|((index, name), key)| match name.is_empty() {
-            true => key.ends_with(&format!("[{index}]")),
-            false => keys::join(keys::parent(key), name) == *key,
+        .take_while(|((index, name), key)| {
+            if name.is_empty() {
+                key.ends_with(&format!("[{index}]"))
+            } else {
+                keys::join(keys::parent(key), name) == *key
+            }
         });
     let mut found = Vec::from_iter((entry.line == line).then(|| (shared.count(), entry)));
     if let Value::Map(children) | Value::List(children) = &entry.value {
@@ -119,9 +122,10 @@ fn insertion(text: &str, block: &Entry, added: impl Iterator<Item = String>) -> 
     let has_commas = children
         .first()
         .is_some_and(|first| text[first.span.end..].starts_with(','));
-    let separator = match indent.trim().is_empty() {
-        true => format!("{}\n{indent}", if has_commas { "," } else { "" }),
-        false => ", ".to_owned(),
+    let separator = if indent.trim().is_empty() {
+        format!("{}\n{indent}", if has_commas { "," } else { "" })
+    } else {
+        ", ".to_owned()
     };
     let styled = |entry: String| match entry.split_once(": ") {
         Some((name, value)) if text[at..].starts_with('"') && !name.contains('"') => {

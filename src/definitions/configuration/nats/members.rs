@@ -233,14 +233,14 @@ impl Members {
         for (index, file) in files.iter().enumerate() {
             let own = own_hosts(file)?;
             let port = file.listener("cluster.")?.1;
-            let found = match self.share_host {
-                true => self
-                    .without_file()
-                    .find(|(_, address)| address.port == port),
-                false => own.iter().find_map(|host| {
+            let found = if self.share_host {
+                self.without_file()
+                    .find(|(_, address)| address.port == port)
+            } else {
+                own.iter().find_map(|host| {
                     self.without_file()
                         .find(|(_, address)| is_same_host(host, &address.host))
-                }),
+                })
             };
             match found {
                 Some((node, _)) => self.list[node].file = Some(index),

@@ -86,9 +86,10 @@ pub fn parse(source: &Source) -> Result<Entry, SpecError> {
     parser.skip("\n");
     let start = parser.at;
     let line = parser.line;
-    let mut entries = match parser.eat('{') {
-        true => parser.entries(Some('}'), 0)?,
-        false => Vec::new(),
+    let mut entries = if parser.eat('{') {
+        parser.entries(Some('}'), 0)?
+    } else {
+        Vec::new()
     };
     entries.extend(parser.entries(None, 0)?);
     Ok(Entry {

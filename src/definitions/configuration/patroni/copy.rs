@@ -136,9 +136,10 @@ fn define_members(
         issue + "exec {{schism | quote}} isolate --user postgres -- sh start.sh patroni etcd postgres\n",
     );
     let ports = Vec::from_iter(members.iter().map(|it| i64::from(it.port("postgresql"))));
-    match ports.iter().all(|port| *port == ports[0]) {
-        true => definition.set(&["port"], ports[0]),
-        false => definition.set(&["port"], ports),
+    if ports.iter().all(|port| *port == ports[0]) {
+        definition.set(&["port"], ports[0])
+    } else {
+        definition.set(&["port"], ports)
     }
     Ok(())
 }

@@ -130,9 +130,10 @@ impl<'a> Renderer<'a> {
                 continue;
             }
             if let Some(args) = self.arguments(node, server, service, directive) {
-                let text = match Key::parse(&directive.setting.key).in_acl_file {
-                    true => &mut rendered.acl,
-                    false => &mut rendered.configuration,
+                let text = if Key::parse(&directive.setting.key).in_acl_file {
+                    &mut rendered.acl
+                } else {
+                    &mut rendered.configuration
                 };
                 let name = directive
                     .name

@@ -124,12 +124,13 @@ fn a_rewritten_file_gives_the_members_and_their_ids() {
     for node in 1..=3 {
         for other in 1..=3 {
             let id = other.to_string().repeat(40);
-            let line = match other == node {
-                true => format!("sentinel myid {id}"),
-                false => format!(
+            let line = if other == node {
+                format!("sentinel myid {id}")
+            } else {
+                format!(
                     "sentinel known-sentinel quotes {{{{nodes[{}].ip}}}} 26379 {id}",
                     other - 1
-                ),
+                )
             };
             assert_has(&file(&copy, "sentinel.conf", node), &[&line]);
         }

@@ -438,9 +438,10 @@ impl<'a> Topology<'a> {
         let named = self.nodes.len();
         let count = layout
             .servers
-            .unwrap_or(match self.is_listed(Program::Sentinel) {
-                true => named,
-                false => named.max((2 * self.quorum()).clamp(4, 10) - 1),
+            .unwrap_or(if self.is_listed(Program::Sentinel) {
+                named
+            } else {
+                named.max((2 * self.quorum()).clamp(4, 10) - 1)
             });
         if count < named {
             self.retire_hosts(count)?;

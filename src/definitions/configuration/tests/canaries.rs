@@ -94,9 +94,12 @@ fn no_comment_at_the_end_of_a_line_is_shown() {
     for deployment in deployments("deployments") {
         let mut files = deployment.files;
         for (_, text) in &mut files {
-            let comment = |line: &str| match line.ends_with('\\') {
-                true => format!("{line}\n"),
-                false => format!("{line} # canary\n"),
+            let comment = |line: &str| {
+                if line.ends_with('\\') {
+                    format!("{line}\n")
+                } else {
+                    format!("{line} # canary\n")
+                }
             };
             *text = text.lines().map(comment).collect();
         }

@@ -278,9 +278,10 @@ impl Builder {
             }
         }
         self.definition.set(&["extra-ports"], false);
-        match ports.iter().all(|port| *port == ports[0]) {
-            true => self.definition.set(&["port"], ports[0]),
-            false => self.definition.set(&["port"], ports),
+        if ports.iter().all(|port| *port == ports[0]) {
+            self.definition.set(&["port"], ports[0])
+        } else {
+            self.definition.set(&["port"], ports)
         }
         Ok(())
     }

@@ -137,13 +137,13 @@ impl Ensemble {
     }
 
     pub fn nodes(&self) -> Result<Vec<Node>, SpecError> {
-        match self.members.is_empty() {
-            true => Ok(vec![self.node(1)?]),
-            false => self
-                .members
+        if self.members.is_empty() {
+            Ok(vec![self.node(1)?])
+        } else {
+            self.members
                 .iter()
                 .map(|member| self.node(member.id))
-                .collect(),
+                .collect()
         }
     }
 

@@ -191,12 +191,11 @@ pub fn add_to(
                     );
                 }
                 Vec::from_iter(module[1..].iter().map(|&(_, key, value)| {
-                    let value = match key.starts_with("user_") || key == "password" {
-                        true => passwords.replace(value),
-                        false => {
-                            let value = passwords.replace_if_secret(key, value);
-                            definition.admit(key, &value, str::to_owned)
-                        }
+                    let value = if key.starts_with("user_") || key == "password" {
+                        passwords.replace(value)
+                    } else {
+                        let value = passwords.replace_if_secret(key, value);
+                        definition.admit(key, &value, str::to_owned)
                     };
                     (key.to_owned(), value)
                 }))

@@ -63,9 +63,10 @@ pub(super) fn draw_near_end(dice: &mut Dice, range: &ValueRange, is_low: bool) -
     // A quarter of the range, on a logarithmic scale.
     let part = |min: u64, max: u64| {
         let factor = (max as f64 / min.max(1) as f64).powf(0.25);
-        match is_low {
-            true => (min, ((min.max(1) as f64 * factor) as u64).clamp(min, max)),
-            false => (((max as f64 / factor) as u64).clamp(min, max), max),
+        if is_low {
+            (min, ((min.max(1) as f64 * factor) as u64).clamp(min, max))
+        } else {
+            (((max as f64 / factor) as u64).clamp(min, max), max)
         }
     };
     let narrowed = match *range {

@@ -294,9 +294,10 @@ impl Proxy {
             && is_ok
             && self.profile.is_data_read(request)
         {
-            let stale = match is_in_snapshot {
-                true => self.get_or_insert_snapshot_result(request, &reply["value"]),
-                false => forge::empty_read_result(&request.value, &reply["value"]),
+            let stale = if is_in_snapshot {
+                self.get_or_insert_snapshot_result(request, &reply["value"])
+            } else {
+                forge::empty_read_result(&request.value, &reply["value"])
             };
             if stale != reply["value"] {
                 let effect = format!("served `{}` from a frozen state", request.f);

@@ -95,11 +95,12 @@ async fn measure_rates(
             let (least, most) = (rate.start(), rate.end());
             let matches = rate.contains(&f64::from(drift.percent));
             mismatches += u32::from(!matches);
-            Some(match matches && !rate.contains(&100.0) {
-                true => Ok(json!({ "process": process, "percent": [least, most] })),
-                false => Err(format!(
+            Some(if matches && !rate.contains(&100.0) {
+                Ok(json!({ "process": process, "percent": [least, most] }))
+            } else {
+                Err(format!(
                     "the clock of {name} runs at {least:.1}% to {most:.1}% of the true rate"
-                )),
+                ))
             })
         });
         match rates.collect::<Result<Vec<_>, _>>() {

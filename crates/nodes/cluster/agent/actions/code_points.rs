@@ -90,9 +90,10 @@ async fn live_processes(
 }
 
 fn prepare() -> Result<ActionReport, Refusal> {
-    match cfg!(target_arch = "x86_64") {
-        true => Ok(ActionReport::default()),
-        false => Err(Refusal::unsupported("function triggers need x86-64")),
+    if cfg!(target_arch = "x86_64") {
+        Ok(ActionReport::default())
+    } else {
+        Err(Refusal::unsupported("function triggers need x86-64"))
     }
 }
 

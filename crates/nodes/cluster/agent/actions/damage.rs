@@ -84,9 +84,10 @@ pub(super) async fn run_stage(
             _ => {
                 let (summary, restored) = match &copies.undamaged {
                     Some(undamaged) => {
-                        match data?.restore_if_service_exited(undamaged, &services)? {
-                            true => (RESTORED, true),
-                            false => (LEFT_DAMAGED, false),
+                        if data?.restore_if_service_exited(undamaged, &services)? {
+                            (RESTORED, true)
+                        } else {
+                            (LEFT_DAMAGED, false)
                         }
                     }
                     None => ("the data was not changed", true),

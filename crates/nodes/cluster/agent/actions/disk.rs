@@ -209,13 +209,16 @@ async fn run_impairment_stage(
                 .await?;
             Ok("disk rule removed".to_owned().into())
         }
-        Stage::VerifyHealed => match layer
-            .with_state(move |state| state.rules.has_delayed_calls(fault))
-            .await?
-        {
-            true => Err(Refusal::not_verified("calls are still delayed")),
-            false => verify_disk_healthy(probe).await,
-        },
+        Stage::VerifyHealed => {
+            if layer
+                .with_state(move |state| state.rules.has_delayed_calls(fault))
+                .await?
+            {
+                Err(Refusal::not_verified("calls are still delayed"))
+            } else {
+                verify_disk_healthy(probe).await
+            }
+        }
         Stage::Prepare | Stage::Arm => Ok(ActionReport::default()),
         _ => Err(Refusal::unknown_request()),
     }

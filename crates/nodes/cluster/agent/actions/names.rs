@@ -81,11 +81,12 @@ async fn start(node: &Context<'_>, names: &[String]) -> Result<Arc<DnsServer>, R
         .await
         .map_err(Refusal::io("start the DNS server"))?;
     let found = tokio::net::lookup_host((names[own].as_str(), 0)).await;
-    match found.is_ok_and(|mut all| all.any(|it| it.ip() == address)) {
-        true => Ok(server),
-        false => Err(Refusal::unsupported(
+    if found.is_ok_and(|mut all| all.any(|it| it.ip() == address)) {
+        Ok(server)
+    } else {
+        Err(Refusal::unsupported(
             "the C library does not ask the cluster's DNS server; a cache on the host, such as nscd, may answer instead",
-        )),
+        ))
     }
 }
 

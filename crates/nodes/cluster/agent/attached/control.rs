@@ -110,9 +110,10 @@ impl ServiceController {
         for process in &processes {
             freeze::send_signal(process.pid, Signal::SIGKILL)?;
         }
-        match wait_for_exit(&processes, LIMIT) {
-            true => Ok(()),
-            false => Err(self.not_verified_error(format!("still running {LIMIT:?} after SIGKILL"))),
+        if wait_for_exit(&processes, LIMIT) {
+            Ok(())
+        } else {
+            Err(self.not_verified_error(format!("still running {LIMIT:?} after SIGKILL")))
         }
     }
 

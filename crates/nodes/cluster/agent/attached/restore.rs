@@ -169,9 +169,10 @@ impl RestorePlanFile {
         let _updating = lock(&UPDATING);
         let detached = || Refusal::new(RefusalKind::BadRequest, "the node is no longer attached");
         let mut plan = self.read()?.ok_or_else(detached)?;
-        match is_stopping {
-            true => plan.stopping.insert(service.to_owned()),
-            false => plan.stopping.remove(service),
+        if is_stopping {
+            plan.stopping.insert(service.to_owned())
+        } else {
+            plan.stopping.remove(service)
         };
         self.write(&plan)
     }

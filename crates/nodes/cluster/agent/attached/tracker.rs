@@ -206,9 +206,10 @@ impl AttachedService {
 
     fn lock_control_scripts(&self) -> Result<MutexGuard<'_, bool>, Refusal> {
         let is_released = lock(&self.is_released);
-        match *is_released {
-            true => Err(self.control.not_verified_error("no longer attached")),
-            false => Ok(is_released),
+        if *is_released {
+            Err(self.control.not_verified_error("no longer attached"))
+        } else {
+            Ok(is_released)
         }
     }
 

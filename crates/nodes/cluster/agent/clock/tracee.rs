@@ -75,9 +75,10 @@ impl Tracee {
                 }
             }
         }
-        match tracee.stopped.is_empty() {
-            true => Err(ClockError::Gone),
-            false => Ok(tracee),
+        if tracee.stopped.is_empty() {
+            Err(ClockError::Gone)
+        } else {
+            Ok(tracee)
         }
     }
 

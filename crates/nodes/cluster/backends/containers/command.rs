@@ -96,9 +96,10 @@ fn now_s() -> i64 {
 pub(super) fn bind_mount(source: &Path, target: &Path) -> String {
     let csv_field = |key: &str, path: &Path| {
         let field = format!("{key}={}", path.display());
-        match field.contains([',', '"', '\n']) {
-            true => format!("\"{}\"", field.replace('"', "\"\"")),
-            false => field,
+        if field.contains([',', '"', '\n']) {
+            format!("\"{}\"", field.replace('"', "\"\""))
+        } else {
+            field
         }
     };
     format!(
@@ -118,9 +119,12 @@ pub async fn sweep(engine: &str) -> Result<Vec<String>, Error> {
 }
 
 pub(super) async fn remove_orphans(engine: &str) -> Result<Vec<String>, Error> {
-    let label = |name: &str| match is_podman(engine) {
-        true => format!("|{{{{index .Labels \"{name}\"}}}}"),
-        false => format!("|{{{{.Label \"{name}\"}}}}"),
+    let label = |name: &str| {
+        if is_podman(engine) {
+            format!("|{{{{index .Labels \"{name}\"}}}}")
+        } else {
+            format!("|{{{{.Label \"{name}\"}}}}")
+        }
     };
     let format = format!(
         "{{{{.ID}}}}|{{{{.Names}}}}|{{{{.Status}}}}{}",

@@ -270,9 +270,10 @@ impl Nodes for Containers {
     }
 
     fn seen(&self, path: &Path) -> PathBuf {
-        match path == self.launcher.exe {
-            true => ContainerLauncher::SCHISM.into(),
-            false => path.to_owned(),
+        if path == self.launcher.exe {
+            ContainerLauncher::SCHISM.into()
+        } else {
+            path.to_owned()
         }
     }
 

@@ -200,9 +200,10 @@ pub(crate) fn run_in_sandbox(work: fn() -> StepResult<String>) -> StepResult<Str
 }
 
 fn probe_namespaces() -> StepResult<String> {
-    match namespaces::enter_namespaces()? {
-        true => Ok("created in a user namespace".to_owned()),
-        false => Ok("created without a user namespace".to_owned()),
+    if namespaces::enter_namespaces()? {
+        Ok("created in a user namespace".to_owned())
+    } else {
+        Ok("created without a user namespace".to_owned())
     }
 }
 

@@ -380,9 +380,10 @@ impl Nodes for Machines {
     }
 
     fn seen(&self, path: &Path) -> PathBuf {
-        match path == self.exe {
-            true => self.remote_exe.clone(),
-            false => Path::new(SHARED).join(path.strip_prefix("/").unwrap_or(path)),
+        if path == self.exe {
+            self.remote_exe.clone()
+        } else {
+            Path::new(SHARED).join(path.strip_prefix("/").unwrap_or(path))
         }
     }
 

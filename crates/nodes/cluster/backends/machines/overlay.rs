@@ -70,9 +70,10 @@ impl Overlay {
 
     /// The address of a node. Isolated nodes use the range that is reserved for benchmarks.
     pub(super) fn addr(&self, node: usize) -> IpAddr {
-        match self.endpoints[node].is_isolated {
-            true => Ipv4Addr::new(198, 19, 92, node as u8 + 1).into(),
-            false => self.endpoints[node].host,
+        if self.endpoints[node].is_isolated {
+            Ipv4Addr::new(198, 19, 92, node as u8 + 1).into()
+        } else {
+            self.endpoints[node].host
         }
     }
 
@@ -83,9 +84,10 @@ impl Overlay {
     }
 
     fn device_name(&self, node: usize) -> &'static str {
-        match self.endpoints[node].is_isolated {
-            true => NODE_DEVICE,
-            false => HOST_DEVICE,
+        if self.endpoints[node].is_isolated {
+            NODE_DEVICE
+        } else {
+            HOST_DEVICE
         }
     }
 

@@ -24,8 +24,9 @@ pub fn create_disk_image(disk: &Path, dir: &Path, bytes: u64) -> io::Result<()> 
         .args([dir, disk])
         .stdin(Stdio::null())
         .output()?;
-    match made.status.success() {
-        true => Ok(()),
-        false => Err(io::Error::other(String::from_utf8_lossy(&made.stderr))),
+    if made.status.success() {
+        Ok(())
+    } else {
+        Err(io::Error::other(String::from_utf8_lossy(&made.stderr)))
     }
 }

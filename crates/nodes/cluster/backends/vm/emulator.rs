@@ -27,9 +27,10 @@ pub fn option_value(path: &Path) -> String {
 
 /// The QEMU command line of a guest. `ports.rs` adds its network and its channel.
 pub(super) fn qemu_command(image: &GuestImage, config_drive: &Path, index: usize) -> Vec<String> {
-    let (accelerator, processor, clock) = match is_kvm_usable() {
-        true => ("kvm", "host", String::new()),
-        false => ("tcg", "Nehalem,+rdrand", emulated_clock_args()),
+    let (accelerator, processor, clock) = if is_kvm_usable() {
+        ("kvm", "host", String::new())
+    } else {
+        ("tcg", "Nehalem,+rdrand", emulated_clock_args())
     };
     let kernel = format!(
         "console=ttyS0 quiet panic=-1 mitigations=off random.trust_cpu=on {clock}devtmpfs.mount=1 \

@@ -117,9 +117,10 @@ fn load_modules() -> StepResult<()> {
     #[expect(clippy::disallowed_methods, reason = "there is no agent yet")]
     let mut modprobe = Command::new("/sbin/modprobe");
     let loaded = modprobe.arg("-a").args(MODULES).env("PATH", PATH).status();
-    match step("run modprobe", loaded)?.success() {
-        true => Ok(()),
-        false => Err(StepError::Check("cannot load kernel modules".to_owned())),
+    if step("run modprobe", loaded)?.success() {
+        Ok(())
+    } else {
+        Err(StepError::Check("cannot load kernel modules".to_owned()))
     }
 }
 

@@ -50,9 +50,10 @@ impl GuestImage {
                 });
             }
         }
-        match self.disk().is_file() && self.kernel().is_file() {
-            true => Ok(()),
-            false => Err(Error::GuestImage(self.folder.clone())),
+        if self.disk().is_file() && self.kernel().is_file() {
+            Ok(())
+        } else {
+            Err(Error::GuestImage(self.folder.clone()))
         }
     }
 }

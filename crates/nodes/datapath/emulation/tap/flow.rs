@@ -93,9 +93,10 @@ impl Flow {
                     _ => Default::default(),
                 },
             };
-        let payload = match recording.has_payloads {
-            true => &bytes[..bytes.len().min(Message::PAYLOAD_BYTES)],
-            false => &[],
+        let payload = if recording.has_payloads {
+            &bytes[..bytes.len().min(Message::PAYLOAD_BYTES)]
+        } else {
+            &[]
         };
         let message = Message {
             at_ns: now_ns,

@@ -100,9 +100,10 @@ impl MemberConnections {
         let response = endpoint
             .post("/v3/auth/authenticate", &login, timeout)
             .await?;
-        let token = match says(&response, "authentication is not enabled") {
-            true => String::new(),
-            false => parse_response::<Login>(&response)?.token,
+        let token = if says(&response, "authentication is not enabled") {
+            String::new()
+        } else {
+            parse_response::<Login>(&response)?.token
         };
         endpoint.set_authorization(&token);
         let mut tokens = tokens();

@@ -47,9 +47,10 @@ impl MemberConnections {
     ) -> Result<Value, Failure> {
         let position = self.query_status(call).await?.commit_index;
         let entries = self.read_all_keys(call).await?;
-        match self.query_status(call).await?.commit_index == position {
-            true => Ok(entries.at_position(position)),
-            false => Err(Failure::definite("busy: the log grew during the read")),
+        if self.query_status(call).await?.commit_index == position {
+            Ok(entries.at_position(position))
+        } else {
+            Err(Failure::definite("busy: the log grew during the read"))
         }
     }
 

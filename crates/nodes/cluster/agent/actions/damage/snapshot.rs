@@ -200,9 +200,10 @@ pub(super) fn entry_names(dir: &Path) -> io::Result<Vec<PathBuf>> {
 pub(super) fn empty_directory(dir: &Path) -> io::Result<()> {
     for name in entry_names(dir)? {
         let path = dir.join(name);
-        match fs::symlink_metadata(&path)?.is_dir() {
-            true => fs::remove_dir_all(path)?,
-            false => fs::remove_file(path)?,
+        if fs::symlink_metadata(&path)?.is_dir() {
+            fs::remove_dir_all(path)?
+        } else {
+            fs::remove_file(path)?
         }
     }
     Ok(())

@@ -42,9 +42,10 @@ const DEFAULT_ANNOTATIONS: [(&str, &str); 2] = [
     ("linkerd.io/inject", "disabled"),
 ];
 /// Kubernetes' name for the architecture of this executable, which the pods run.
-const ARCHITECTURE: &str = match cfg!(target_arch = "x86_64") {
-    true => "amd64",
-    false => "arm64",
+const ARCHITECTURE: &str = if cfg!(target_arch = "x86_64") {
+    "amd64"
+} else {
+    "arm64"
 };
 
 /// What a cluster's policies may require of the agents' pods. Values are as in a pod's manifest.
@@ -302,9 +303,10 @@ impl Jobs {
         let events = self.kubectl.get_json(&self.namespace, &args).await.ok()?;
         let is_ours = |event: &&Value| text(&event["involvedObject"]["name"]).contains(&self.id);
         let message = text(&items(&events["items"]).find(is_ours)?["message"]);
-        let remedy = match message.contains("quota") {
-            true => "set `resources` in `[kubernetes.agents]`, or raise the quota",
-            false => "the namespace must allow privileged pods",
+        let remedy = if message.contains("quota") {
+            "set `resources` in `[kubernetes.agents]`, or raise the quota"
+        } else {
+            "the namespace must allow privileged pods"
         };
         Some(format!("{message}\nhint: {remedy}"))
     }

@@ -53,9 +53,10 @@ impl Account {
         let registered_home = registered_home.unwrap_or_else(|| home.clone());
         Account {
             name,
-            home: match home.join(".ssh").is_dir() {
-                true => home,
-                false => registered_home.clone(),
+            home: if home.join(".ssh").is_dir() {
+                home
+            } else {
+                registered_home.clone()
             },
             registered_home,
         }
@@ -218,12 +219,13 @@ impl SshTarget {
         let set: Vec<&str> = options
             .filter(|option| self.enabled_option(option).is_some())
             .collect();
-        match set.is_empty() {
-            true => String::new(),
-            false => format!(
+        if set.is_empty() {
+            String::new()
+        } else {
+            format!(
                 "\n  set for this host, but not supported by schism: {}",
                 set.join(", ")
-            ),
+            )
         }
     }
 

@@ -34,9 +34,10 @@ impl<'a> KnownKeys<'a> {
     pub(super) fn read(session: &Session, to: &'a SshTarget) -> KnownKeys<'a> {
         let alias = to.enabled_option("HostKeyAlias");
         let host = alias.unwrap_or(&to.host).to_lowercase();
-        let name = match alias.is_some() || to.port == 22 {
-            true => host.clone(),
-            false => format!("[{host}]:{}", to.port),
+        let name = if alias.is_some() || to.port == 22 {
+            host.clone()
+        } else {
+            format!("[{host}]:{}", to.port)
         };
         let mut entries = Vec::new();
         let options = ["UserKnownHostsFile", "GlobalKnownHostsFile"];

@@ -152,9 +152,10 @@ fn fixed_parts(path: &str) -> Vec<&str> {
 fn describe_path(path: &str, lock: &str) -> String {
     let fixed = fixed_parts(path).len();
     let parts = path.splitn(12, '/').enumerate().map(|(at, part)| {
-        match (1..=fixed).contains(&at) || part.is_empty() || part == lock {
-            true => part.to_owned(),
-            false => withheld(part.len()),
+        if (1..=fixed).contains(&at) || part.is_empty() || part == lock {
+            part.to_owned()
+        } else {
+            withheld(part.len())
         }
     });
     Vec::from_iter(parts).join("/")

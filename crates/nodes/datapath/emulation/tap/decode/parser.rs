@@ -121,8 +121,9 @@ pub(super) fn withheld(bytes: usize) -> String {
 /// A harmless field, if it is short and printable. It is never cut or escaped, because a declared secret
 /// in it could then not be masked.
 pub(super) fn harmless(field: &[u8]) -> String {
-    match (1..=FIELD_BYTES_MAX).contains(&field.len()) && field.iter().all(u8::is_ascii_graphic) {
-        true => String::from_utf8_lossy(field).into_owned(),
-        false => withheld(field.len()),
+    if (1..=FIELD_BYTES_MAX).contains(&field.len()) && field.iter().all(u8::is_ascii_graphic) {
+        String::from_utf8_lossy(field).into_owned()
+    } else {
+        withheld(field.len())
     }
 }

@@ -52,9 +52,10 @@ fn string(input: &mut &[u8]) -> Option<Vec<u8>> {
     let is_coded = *input.first()? >= 0x80;
     let length = integer(input, 7)?;
     let bytes = input.split_off(..length)?;
-    match is_coded {
-        true => HUFFMAN.with_borrow_mut(|it| it.decode(bytes).ok()),
-        false => Some(bytes.to_vec()),
+    if is_coded {
+        HUFFMAN.with_borrow_mut(|it| it.decode(bytes).ok())
+    } else {
+        Some(bytes.to_vec())
     }
 }
 
