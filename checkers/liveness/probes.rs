@@ -23,9 +23,15 @@ pub const KEYS: u64 = 16;
 /// Probes that are further apart have been interrupted.
 const SERIES_GAP_MAX: u64 = 4 * INTERVAL_NS;
 
-/// The same for a run whose header has a longer interval.
+/// The time between two probes in this run, which is longer for a slow cluster.
+pub(crate) fn interval_ns(history: &History) -> u64 {
+    let stated = history.header.param_ms("probe_interval_ms");
+    stated.unwrap_or(INTERVAL_NS)
+}
+
+/// [`SERIES_GAP_MAX`] for a run whose header may have a longer interval.
 fn series_gap_max(history: &History) -> u64 {
-    let interval_ns = history.header.param_ms("probe_interval_ms").unwrap_or(0);
+    let interval_ns = interval_ns(history);
     SERIES_GAP_MAX.max(interval_ns.saturating_add(interval_ns / 2))
 }
 

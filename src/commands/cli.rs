@@ -412,7 +412,8 @@ pub struct PublishArgs {
     /// guarantees and public bugs) does not list.
     #[arg(long)]
     pub disclose: bool,
-    /// Publish only the digest of a history whose compressed size exceeds this.
+    /// Publish only the digest of a history whose compressed size exceeds this. An assessment leaves out
+    /// the whole run, unless it is the evidence of a risk.
     #[arg(long, value_name = "KIB", default_value_t = u64::MAX, hide_default_value = true)]
     pub history_max: u64,
     #[command(flatten)]

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use anyhow::anyhow;
-use report::published::PublishedRun;
+use report::published::{PublishedRun, history_of};
 use report::result::RunResult;
 
 use super::evidence::Evidence;
@@ -12,16 +12,30 @@ use super::recheck::{Rechecked, mismatch};
 use super::verifier::{Verifiable, Verifier};
 use crate::base::error::Failure;
 use crate::runner::store;
+use crate::strategies::assess::method::run_to_repeat;
 use crate::strategies::assess::page::{linked_runs, published_pages};
 use crate::strategies::assess::record::Assessment;
 use crate::strategies::assess::sample::Sample;
 use crate::strategies::pages::{About, write_pages};
+
+/// Whether the compressed history of a run has more bytes than this.
+fn exceeds(run: &Path, bytes_max: u64) -> bool {
+    let Some(Ok(text)) = history_of(run).map(|path| history::read_unpacked(&path)) else {
+        return false;
+    };
+    // The first comparison saves the compression if there is no limit.
+    text.len() as u64 > bytes_max && history::pack(&text).len() as u64 > bytes_max
+}
 
 impl Verifiable for Assessment {
     const IS_ARCHIVED: bool = true;
 
     fn runs(&self) -> Vec<String> {
         self.samples().map(|it| it.dir.clone()).collect()
+    }
+
+    fn leaves_out(&self, run: &str) -> bool {
+        self.left_out_runs.contains(run)
     }
 
     fn may_omit(&self, _: &str, _: &RunResult) -> bool {
@@ -87,13 +101,25 @@ impl Publishable for Assessment {
         self.events.iter().any(|it| self.may_show_bug_of_server(it))
     }
 
+    /// The evidence of a risk always stays, and so does the run that readers are told to repeat.
+    fn leave_out_large_runs(&mut self, root: &Path, bytes_max: u64) {
+        let mut kept = linked_runs(self);
+        kept.extend(run_to_repeat(self).map(|run| &run.dir));
+        let mut large = self.runs();
+        large.retain(|run| !kept.contains(&run) && exceeds(&root.join(run), bytes_max));
+        self.left_out_runs.extend(large);
+    }
+
     fn write_record(&mut self, dir: &Path) -> anyhow::Result<Option<String>> {
         self.is_published = true;
         store::save(dir, self).map(|()| None)
     }
 
     fn copy_runs(&self, copier: &mut Copier<'_>) -> anyhow::Result<()> {
-        copier.copy_whole_runs(&self.runs(), &linked_runs(self))
+        // A report that is published again may already lack some.
+        let mut runs = self.runs();
+        runs.retain(|run| !self.leaves_out(run) || copier.from.join(run).exists());
+        copier.copy_whole_runs(&runs, &linked_runs(self))
     }
 
     fn write_pages(&self, evidence: &Evidence) -> anyhow::Result<()> {

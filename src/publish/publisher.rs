@@ -63,6 +63,10 @@ pub(super) trait Publishable: Record + Verifiable {
 
     fn has_new_findings(&self) -> bool;
 
+    /// Chooses the runs below `root` that the archive will lack, because their compressed histories exceed
+    /// `bytes_max`. They are verified with the others first.
+    fn leave_out_large_runs(&mut self, _root: &Path, _bytes_max: u64) {}
+
     /// Writes the record's files. Returns the directory of the user's system, if it has left that out.
     fn write_record(&mut self, dir: &Path) -> anyhow::Result<Option<String>>;
 
@@ -135,6 +139,7 @@ pub(super) struct Publisher {
     pub staged: TempDir,
     out: PathBuf,
     is_replaceable: bool,
+    history_bytes_max: u64,
     changes: Changes,
     verifier: Verifier,
 }
@@ -167,6 +172,7 @@ impl Publisher {
             staged,
             out,
             is_replaceable: R::TAKES_ABOUT,
+            history_bytes_max: options.history_bytes_max,
             changes: Changes::default(),
             verifier: Verifier::new(options.permission),
         })
@@ -191,6 +197,7 @@ impl Publisher {
             unpacked: R::IS_ARCHIVED.then(TempDir::new).transpose()?,
         };
         fs::create_dir_all(&copy.dir)?;
+        record.leave_out_large_runs(source.root(), self.history_bytes_max);
         let paths = host_paths(source.root(), record.write_record(&copy.dir)?)?;
         for path in R::FILES.iter().map(|it| copy.dir.join(it)) {
             fs::write(&path, paths.remove_from(&fs::read(&path)?))?;
@@ -209,6 +216,12 @@ impl Publisher {
         // The copy need not have the runs that the record omits.
         self.verifier.check_omissions(&record, source.root());
         self.verifier.check(&record, &copy).await;
+        for run in record.runs() {
+            let path = copy.root().join(&run);
+            if record.leaves_out(&run) && path.exists() {
+                fs::remove_dir_all(path)?;
+            }
+        }
         if R::IS_ARCHIVED {
             fs::write(copy.dir.join(EVIDENCE), evidence::pack(copy.root())?)?;
         }

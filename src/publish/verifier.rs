@@ -31,6 +31,11 @@ pub(super) trait Verifiable {
     /// The directories of the runs on which it rests, such as `runs/L0001`.
     fn runs(&self) -> Vec<String>;
 
+    /// Whether the record says that its published copy lacks this run.
+    fn leaves_out(&self, _run: &str) -> bool {
+        false
+    }
+
     /// Whether a stored run may be missing from [`Self::runs`].
     fn may_omit(&self, run: &str, result: &RunResult) -> bool;
 
@@ -66,6 +71,8 @@ pub(super) struct Verifier {
     runs: usize,
     /// The number of runs whose verdict was reproduced.
     confirmed: usize,
+    /// The number of runs that their author chose not to publish.
+    left_out: usize,
 }
 
 impl Verifier {
@@ -78,6 +85,7 @@ impl Verifier {
             files: String::new(),
             runs: 0,
             confirmed: 0,
+            left_out: 0,
         }
     }
 
@@ -143,6 +151,7 @@ impl Verifier {
             match rechecked {
                 _ if !seen.insert(name) => self.report(name, mismatch("it is listed twice")),
                 Err(panic) => self.report(name, panic.into()),
+                Ok(None) if record.leaves_out(name) => self.left_out += 1,
                 Ok(None) => self.report(
                     name,
                     mismatch("the report cites this run, but its result is missing or unreadable"),
@@ -222,7 +231,12 @@ impl Verifier {
     }
 
     /// Prints how much was confirmed, and returns the exit code.
-    pub fn conclude(self) -> Exit {
+    pub fn conclude(mut self) -> Exit {
+        if self.left_out > 0 {
+            let runs = plural(self.left_out as u64, "run");
+            let why = "the author left them out, so their figures cannot be measured again";
+            self.report(runs, unconfirmed(why));
+        }
         if self.has_other_wording {
             output::warning(
                 "another version of schism made this report: its verdicts and numbers were compared, but not its wording",

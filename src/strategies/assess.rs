@@ -22,7 +22,7 @@ pub mod comparison;
 mod experiments;
 mod legacy;
 mod margins;
-mod method;
+pub mod method;
 pub mod page;
 mod progress;
 pub mod record;

@@ -108,6 +108,15 @@ fn a_published_assessment_has_its_authors_text_and_keeps_foreign_files() {
     write(&site, "notes.txt", "mine");
     assert_exit_and_output(dir, "publish site --out site", 0, "");
     assert_contains(&read(site.join("summary.md")), &["Second thoughts."]);
+
+    let small = dir.join("small");
+    assert_exit_and_output(dir, "publish site --history-max 0 --out small", 0, "");
+    assert_exit_and_output(dir, "publish small --out small", 0, "");
+    assert_contains(&read(small.join("summary.md")), &["The archive has 1,"]);
+    let verified = assert_exit_and_output(&small, "verify .", 3, "the author left them out");
+    assert_contains(&verified.stdout, &["1 of "]);
+    let size = |report: &Path| fs::metadata(report.join("evidence.tar.zst")).unwrap().len();
+    assert!(size(&small) < size(&site));
     assert_exit_and_output(&site, "verify .", 0, "");
 
     write(&site, "index.html", "edited");

@@ -1,11 +1,11 @@
 //! The figures about leaders: who was hit, who took over, and whether two accepted writes at once.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use analysis::faults::Fault;
 use analysis::groups::GroupNames;
 use analysis::leaders::{Claim, Leaders, claims};
-use analysis::spans::{Spans, covered_ns, join};
+use analysis::spans::{Spans, covered_ns, difference, join};
 use history::Rule;
 use quorum::{Cause as Impairment, Leader};
 use verdict::words::ms;
@@ -184,6 +184,45 @@ fn elections(cluster: &Cluster<'_>, timelines: &[Timeline<'_>], rivalry: &Spans)
 /// An acknowledged write: its start, its end, and its server and group if they are known.
 type Accepted<'h> = (u64, u64, Option<&'h str>, Option<&'h str>);
 
+/// When one of two rivals may have passed its writes on to the other: they reach each other again after a partition or
+/// pause, in a system whose followers acknowledge writes too. A server of NATS does that while it still names itself as the leader.
+fn forwarding_times(
+    cluster: &Cluster<'_>,
+    pair: [&Claim<'_>; 2],
+    writes: &[Accepted<'_>],
+) -> Spans {
+    let [Some(one), Some(other)] = pair.map(|claim| claim.first.node()) else {
+        return Spans::new();
+    };
+    let group = pair[0].first.key().and_then(|key| key.as_str());
+    let first_fault = cluster.episodes.iter().map(|episode| episode.from).min();
+    let mut early_servers = BTreeSet::new();
+    for &(_, end, server, written_group) in writes {
+        if Some(end) < first_fault && written_group == group {
+            early_servers.extend(server);
+        }
+    }
+    if early_servers.len() < 2 || !cluster.history.header.follows(Rule::FORWARDED_WRITES) {
+        return Spans::new();
+    }
+    let mut times = Spans::new();
+    // Only a server that kept running while it was away can have missed the election.
+    let mut was_away = false;
+    for period in &cluster.periods {
+        let conditions = &period.conditions;
+        let link = conditions.link(one, other);
+        let is_cut = link.is_some_and(|impairment| impairment.cause == Impairment::Down);
+        if conditions.is_killed(one) || conditions.is_killed(other) {
+            was_away = false;
+        } else if is_cut || !conditions.is_up(one) || !conditions.is_up(other) {
+            was_away = true;
+        } else if was_away {
+            times.push((period.from, period.to));
+        }
+    }
+    join(times)
+}
+
 impl Rivalry {
     fn of<'h>(
         cluster: &Cluster<'h>,
@@ -210,7 +249,8 @@ impl Rivalry {
             let rivals = open.entry(claim.first.key_id()).or_default();
             rivals.retain(|it| it.until > claim.first.time());
             for rival in rivals.iter() {
-                found.add([rival, claim], &accepted);
+                let pair = [*rival, claim];
+                found.add(pair, &accepted, &forwarding_times(cluster, pair, &accepted));
             }
             rivals.push(claim);
         }
@@ -223,7 +263,7 @@ impl Rivalry {
 
     /// A deposed leader may claim to lead and accept nothing, so only writes that lie wholly within both
     /// claims count.
-    fn add(&mut self, pair: [&Claim<'_>; 2], writes: &[Accepted<'_>]) {
+    fn add(&mut self, pair: [&Claim<'_>; 2], writes: &[Accepted<'_>], forwarding: &Spans) {
         let from = pair[0].first.time().max(pair[1].first.time());
         let to = pair[0].until.min(pair[1].until).max(from);
         let group = pair[0].first.key().and_then(|key| key.as_str());
@@ -241,7 +281,9 @@ impl Rivalry {
         self.claimed.push((from, to));
         if let [Some(a), Some(b)] = pair.map(|claim| at(claim.first.node())) {
             let both = (a.0.max(b.0), a.1.min(b.1));
-            self.accepted.extend((both.0 < both.1).then_some(both));
+            if both.0 < both.1 {
+                self.accepted.extend(difference(&vec![both], forwarding));
+            }
         }
         let is_anonymous = |it: &Accepted<'_>| it.2.is_none() || it.3.is_none() && group.is_some();
         self.unattributed

@@ -77,6 +77,8 @@ impl Outages {
                 .filter(|it| !it.is_served() || it.end - it.start > PROMPT)
                 .collect(),
             probes,
+            // A healthy leader may get no write between two probes, while its followers refuse theirs.
+            length_min: INTERRUPTION_MIN.max(probes::interval_ns(history).saturating_mul(2)),
             vacancies: leadership.vacancies(unit.scope),
             status_interval: history
                 .header
@@ -300,6 +302,8 @@ struct Gaps<'a, 'h> {
     /// The requests that were not served promptly, in order of invocation.
     waiting: Vec<&'a Request<'h>>,
     probes: &'a [Probe<'h>],
+    /// A gap that is no longer than this is no interruption.
+    length_min: u64,
     vacancies: Spans,
     status_interval: u64,
     usual: u64,
@@ -322,7 +326,7 @@ impl Gaps<'_, '_> {
         let mut later = self.waiting.iter().copied().peekable();
         for (at, &(to, server)) in services.iter().chain([&(now, None)]).enumerate() {
             let from = std::mem::replace(&mut previous, to);
-            if to.saturating_sub(from) <= INTERRUPTION_MIN {
+            if to.saturating_sub(from) <= self.length_min {
                 continue;
             }
             let is_open = at == services.len();

@@ -322,6 +322,44 @@ fn two_leaders_and_their_lost_writes_are_measured() {
     assert_eq!(impact.lost_writes, Some(117));
 }
 
+/// After the partition, n1 names itself for two more seconds. Its writes succeed, as all followers' do.
+#[test]
+fn a_former_leader_that_forwards_writes_is_no_second_leader() {
+    let two_leaders_ms = |kills| {
+        let mut lines = vec![HEADER.to_owned()];
+        for at in (0..12_000).step_by(100) {
+            let is_faulty = (FAULT..9000).contains(&at);
+            for server in 1..=3 {
+                let is_outdated = at < if server == 1 { 11_000 } else { 3100 };
+                let leader = if is_outdated { "n1" } else { "n2" };
+                let status = json!({"leader": leader});
+                if !(is_faulty && server == 1 && kills) {
+                    lines.push(format!("{at} observer leader - {status} @n{server}"));
+                }
+                if !(is_faulty && is_outdated) {
+                    let (start, element) = (at + 10 * server, at + server);
+                    let write = format!("{element} add - {element} -> 1 @n{server}");
+                    lines.push(format!("{start}-{} {write}", start + 1));
+                }
+            }
+        }
+        let effect = if kills {
+            json!({"kind": "killed", "nodes": ["n1"]})
+        } else {
+            json!({"kind": "cut", "links": [["n1", "n2"], ["n1", "n3"]]})
+        };
+        for (at, phase) in [(FAULT, "begin"), (8990, "end")] {
+            let fault = json!({"id": 1, "phase": phase, "target": "n1", "effects": [effect]});
+            lines.push(format!("{at} nemesis fault - {fault}"));
+        }
+        let history = script::history("set", &lines.join("\n"));
+        measure(&history)[0].two_leaders_ms.unwrap()
+    };
+    assert_eq!(two_leaders_ms(false), 0);
+    // A server that was restarted has no outdated view that would explain its claim.
+    assert!(two_leaders_ms(true) > 1500);
+}
+
 #[test]
 fn a_write_that_is_lost_later_was_no_service() {
     for probes in [false, true] {
@@ -480,6 +518,39 @@ fn a_probe_keeps_waiting_writers_from_failing_an_outage_bound() {
     assert_eq!(verdict(false, 2000), Verdict::Invalid);
     assert_eq!(verdict(true, 2000), Verdict::Valid);
     assert_eq!(verdict(true, 900), Verdict::Invalid);
+}
+
+/// The leader n2 gets no write but the probes, and n3 refuses its own. Some probes of n2 may fail too.
+#[test]
+fn the_time_between_two_slow_probes_is_no_outage() {
+    let resumed = |failing: &[u64]| {
+        let mut lines = vec![HEADER.to_owned(), "param probe_interval_ms 250".to_owned()];
+        for at in (0..9000).step_by(250) {
+            let probe = |at: u64| {
+                let value = json!({"asked_ns": at * MS});
+                format!("{} observer probe - {value}", at + 2)
+            };
+            let ending = if failing.contains(&at) {
+                " -> busy"
+            } else {
+                ""
+            };
+            lines.push(format!("{}{ending} @n2", probe(at)));
+            lines.push(format!("{} -> not-leader @n3", probe(at + 80)));
+            if at % 1000 == 0 {
+                lines.push(format!("{at}-{} 0 add - {at} -> {at} @n2", at + 1));
+            }
+        }
+        for (at, phase) in [(FAULT, "begin"), (7000, "end")] {
+            let effect = json!({"kind": "paused", "nodes": ["n1"]});
+            let fault = json!({"id": 1, "phase": phase, "target": "n1", "effects": [effect]});
+            lines.push(format!("{at} nemesis freeze - {fault}"));
+        }
+        let history = script::history("set", &lines.join("\n"));
+        measure(&history).remove(0).outage.unwrap().resumed
+    };
+    assert_eq!(resumed(&[]), Resumed::Uninterrupted);
+    assert_eq!(resumed(&[4250, 4500]), Resumed::DuringFault);
 }
 
 #[test]

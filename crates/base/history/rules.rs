@@ -86,4 +86,5 @@ rules! {
     9 SURVIVING_WRITES       "A write that is later lost was no service, and an impact shows the worst clients."
     9 KEPT_LEADERS           "An application passes if it keeps its leader through faults that owe no takeover."
     9 MATERIAL_DELAYS        "A host is busy only if it delayed the nodes by a noticeable share of a figure."
+    9 FORWARDED_WRITES       "A former leader that may forward writes to its successor is no second leader."
 }

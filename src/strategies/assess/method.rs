@@ -5,6 +5,7 @@ use report::published::EVIDENCE;
 use report::published::document::{Block, Fact, line};
 
 use super::record::Assessment;
+use super::sample::Sample;
 use super::wording::{self, fact};
 use crate::runner::progress::format_minutes;
 
@@ -33,16 +34,18 @@ pub fn facts(all: &Assessment) -> Vec<Fact> {
     } else {
         &all.host
     };
+    let mut runs_text = format!("{runs} in all; {each} for each event, without changes");
+    if !all.left_out_runs.is_empty() {
+        let stored = runs.saturating_sub(all.left_out_runs.len());
+        runs_text += &format!(". The archive has {stored}, including one for each risk");
+    }
     vec![
         fact("tested", wording::subject(all)),
         fact(
             "date",
             format!("{date}, in {}", format_minutes(all.spent_ms)),
         ),
-        fact(
-            "runs",
-            format!("{runs} in all; {each} for each event, without changes"),
-        ),
+        fact("runs", runs_text),
         fact(
             "host",
             format!(
@@ -53,23 +56,30 @@ pub fn facts(all: &Assessment) -> Vec<Fact> {
     ]
 }
 
+/// The run that readers are told to repeat. A service has none, because its program is not in the report.
+pub fn run_to_repeat(all: &Assessment) -> Option<&Sample> {
+    if all.application.is_some() {
+        return None;
+    }
+    let events = all.events.iter();
+    let risky = events.filter(|result| !all.risks(result).is_empty());
+    risky
+        .chain(all.events.last())
+        .find_map(|result| wording::evidence(all, result))
+}
+
 /// The commands for a reader in the report's directory. `dir` leads from there to an assessment.
 pub fn commands(all: &Assessment, dir: &str) -> Vec<Block> {
+    let introduction = if all.left_out_runs.is_empty() {
+        "In the directory of this page, this measures every figure again from the stored histories:"
+    } else {
+        "In the directory of this page, this measures the stored runs again. It exits with 3, because the others were left out:"
+    };
     let mut blocks = vec![
-        Block::Text(line(
-            "In the directory of this page, this measures every figure again from the stored histories:",
-        )),
+        Block::Text(line(introduction)),
         Block::Code("schism verify .".to_owned()),
     ];
-    let risky = all
-        .events
-        .iter()
-        .filter(|result| !all.risks(result).is_empty());
-    let run = risky
-        .chain(all.events.last())
-        .find_map(|result| wording::evidence(all, result));
-    // A service's program is not in the report.
-    if let Some(run) = run.filter(|_| all.application.is_none()) {
+    if let Some(run) = run_to_repeat(all) {
         let run = &run.dir;
         blocks.extend([
             Block::Text(line("This runs one event again, on your host and with your version of the server:")),

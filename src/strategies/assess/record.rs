@@ -3,6 +3,8 @@
 use std::path::Path;
 
 use anyhow::ensure;
+use std::collections::BTreeSet;
+
 use chrono::{DateTime, Utc};
 use report::night::Shard;
 use report::result::Known;
@@ -36,6 +38,9 @@ pub struct Assessment {
     /// Whether its runs are in an archive, where no page can link to them.
     #[serde(default)]
     pub is_published: bool,
+    /// The directories of the runs that this archive lacks, because of `--history-max`.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub left_out_runs: BTreeSet<String>,
     pub started: DateTime<Utc>,
     pub spent_ms: u64,
     /// The processors, memory and operating system of the controller.
