@@ -20,7 +20,7 @@ pub const WRITTEN_BY: &str = concat!("Written by schism ", env!("CARGO_PKG_VERSI
 pub struct About {
     title: String,
     author: String,
-    /// The paragraphs with which the page opens.
+    /// The first paragraph opens the page, and the others follow its table.
     summary: Vec<String>,
     doubts: Vec<String>,
     untested: Vec<String>,
@@ -43,6 +43,14 @@ impl About {
             document.about = format!("({subject})");
         }
         let mut opening = Vec::from_iter(self.summary.iter().map(|text| Block::Text(line(text))));
+        let mut background = opening.split_off(opening.len().min(1));
+        if !background.is_empty() {
+            background.insert(0, Block::Section("The author's notes".to_owned()));
+        }
+        let mut blocks = document.blocks.iter();
+        let first_section = blocks.position(|block| matches!(block, Block::Section(_)));
+        let below_table = first_section.unwrap_or(document.blocks.len());
+        document.blocks.splice(below_table..below_table, background);
         if !self.author.is_empty() {
             opening.insert(0, Block::Text(line(format!("By {}", self.author))));
         }

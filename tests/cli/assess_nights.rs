@@ -112,7 +112,10 @@ fn a_published_assessment_has_its_authors_text_and_keeps_foreign_files() {
     let small = dir.join("small");
     assert_exit_and_output(dir, "publish site --history-max 0 --out small", 0, "");
     assert_exit_and_output(dir, "publish small --out small", 0, "");
-    assert_contains(&read(small.join("summary.md")), &["The archive has 1,"]);
+    assert_contains(
+        &read(small.join("summary.md")),
+        &["The archive has 1 of them"],
+    );
     let verified = assert_exit_and_output(&small, "verify .", 3, "the author left them out");
     assert_contains(&verified.stdout, &["1 of "]);
     let size = |report: &Path| fs::metadata(report.join("evidence.tar.zst")).unwrap().len();

@@ -155,7 +155,18 @@ fn published_reports_verify_and_have_enough_runs() {
     let reports = report::night::folders(published);
     assert!(!reports.is_empty());
     for name in reports {
-        let warnings = assert_exit_and_output(published, &format!("verify {name}"), 0, "").stderr;
+        // To stay small, this report has only one run for each risk.
+        let (code, problems) = if name == "defaults" { (3, 1) } else { (0, 0) };
+        let verified = assert_exit_and_output(published, &format!("verify {name}"), code, "");
+        let left_out = verified.stdout.matches("the author left them out").count();
+        assert_eq!(left_out, problems, "{}", verified.stdout);
+        assert_eq!(
+            verified.stdout.lines().count(),
+            problems + 1,
+            "{}",
+            verified.stdout
+        );
+        let warnings = verified.stderr;
         let is_about_version = |line: &str| line.contains("another version of schism");
         assert!(warnings.lines().all(is_about_version), "{name}: {warnings}");
         if published.join(&name).join("census.json").exists() {

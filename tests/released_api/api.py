@@ -48,9 +48,23 @@ def external(path: list[str]) -> str:
             "proptest": f"::proptest::{path[1]}::{path[-1]}"}.get(path[0], f"::{path[0]}::{path[-1]}")
 
 
+def unlist_hidden_items(index: Json) -> None:
+    """Removes hidden items from their modules, implementations and enums. They stay in the index, because a
+    released crate may re-export an item of a hidden module."""
+    hidden = {item["id"] for item in index.values() if "#[doc(hidden)]" in json.dumps(item["attrs"])}
+    for item in index.values():
+        kind, inner = parts(item["inner"])
+        if kind in ("module", "impl"):
+            inner["items"] = [number for number in inner["items"] if number not in hidden]
+        elif kind == "enum" and hidden.intersection(inner["variants"]):
+            inner["variants"] = [number for number in inner["variants"] if number not in hidden]
+            inner["has_stripped_variants"] = True
+
+
 class Crate:
     def __init__(self, file: Path, public: dict[tuple[str, ...], str], workspace: set[str]) -> None:
         self.doc = json.loads(file.read_text())
+        unlist_hidden_items(self.doc["index"])
         self.name, self.public, self.workspace = file.stem, public, workspace
         self.self_type = ""
         self.exports: list[tuple[str, Crate, Json]] = []

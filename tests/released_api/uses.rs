@@ -1,4 +1,4 @@
-//! Uses the Rust API of release 0.5.0. `api.py` wrote it. Never edit it to follow a change:
+//! Uses the Rust API of release 0.6.0. `api.py` wrote it. Never edit it to follow a change:
 //! if it no longer compiles, the change breaks users.
 #![allow(warnings, clippy::all, clippy::undocumented_unsafe_blocks, reason = "generated")]
 
@@ -216,11 +216,11 @@ const _: () = { fn f(a0: &str, a1: &::verdict::Counterexample, a2: &::history::H
 }
 
 mod of_cluster {
-use ::cluster::actions as _;
 use ::cluster::attachment as _;
 use ::cluster::clock as _;
-use ::cluster::journal as _;
 use ::cluster::kubectl as _;
+use ::cluster::actions as _;
+use ::cluster::journal as _;
 use ::cluster::rotated_from as _;
 const _: () = { fn f(a0: &str) -> ::std::option::Option<&str> { ::cluster::rotated_from(a0) } };
 use ::cluster::ContainerLauncher as _;
@@ -560,6 +560,36 @@ const _: () = { fn f(it: &::cluster::Vitals) { match it { ::cluster::Vitals { si
 const _: () = { fn is<T: ::serde::ser::Serialize + ::std::clone::Clone + ::std::cmp::Eq + ::std::cmp::PartialEq + ::std::fmt::Debug + ::std::marker::Send + ::std::marker::Sync>() {} fn f() { is::<::cluster::Vitals>() } };
 use ::cluster::dispatch as _;
 const _: () = { fn f() -> ::std::option::Option<::std::process::ExitCode> { ::cluster::dispatch() } };
+use ::cluster::attachment::MARKER as _;
+const _: () = { const _: &str = ::cluster::attachment::MARKER; };
+use ::cluster::attachment::UNKNOWN_EXIT as _;
+const _: () = { const _: ::cluster::Exit = ::cluster::attachment::UNKNOWN_EXIT; };
+use ::cluster::attachment::ServiceControl as _;
+const _: () = { fn f(it: &::cluster::attachment::ServiceControl) { match it { ::cluster::attachment::ServiceControl { name: a0, pid: a1, start: a2, stop: a3 } => { let _: &::std::string::String = a0; let _: &::std::string::String = a1; let _: &::std::string::String = a2; let _: &::std::string::String = a3; } } } };
+const _: () = { fn is<T: ::serde::ser::Serialize + ::std::clone::Clone + ::std::cmp::Eq + ::std::cmp::PartialEq + ::std::fmt::Debug + ::std::marker::Send + ::std::marker::Sync>() {} fn f() { is::<::cluster::attachment::ServiceControl>() } };
+use ::cluster::attachment::Inspection as _;
+const _: () = { fn f(it: &::cluster::attachment::Inspection) { match it { ::cluster::attachment::Inspection { main: a0, uses_host_network: a1, peers: a2, host_addresses: a3, listening: a4, .. } => { let _: &::cluster::ProcessState = a0; let _: &bool = a1; let _: &::std::collections::BTreeSet<::std::net::IpAddr> = a2; let _: &::std::collections::BTreeSet<::std::net::IpAddr> = a3; let _: &::std::collections::BTreeSet<::std::net::SocketAddr> = a4; } } } };
+const _: () = { fn is<T: ::serde::ser::Serialize + ::std::clone::Clone + ::std::fmt::Debug + ::std::marker::Send + ::std::marker::Sync>() {} fn f() { is::<::cluster::attachment::Inspection>() } };
+use ::cluster::attachment::Attachment as _;
+const _: () = { fn f(it: &::cluster::attachment::Attachment) { match it { ::cluster::attachment::Attachment { services: a0, cleanup: a1 } => { let _: &::std::vec::Vec<::cluster::attachment::ServiceControl> = a0; let _: &::cluster::ShellCommand = a1; } } } };
+const _: () = { fn f(a0: ::std::vec::Vec<::cluster::attachment::ServiceControl>) -> ::cluster::attachment::Attachment { <::cluster::attachment::Attachment>::without_cleanup(a0) } };
+const _: () = { fn is<T: ::serde::ser::Serialize + ::std::clone::Clone + ::std::fmt::Debug + ::std::marker::Send + ::std::marker::Sync>() {} fn f() { is::<::cluster::attachment::Attachment>() } };
+use ::cluster::clock::monotonic_ns as _;
+const _: () = { fn f() -> u64 { ::cluster::clock::monotonic_ns() } };
+use ::cluster::kubectl::RECONNECT_WITHIN as _;
+const _: () = { const _: ::std::time::Duration = ::cluster::kubectl::RECONNECT_WITHIN; };
+use ::cluster::kubectl::Kubectl as _;
+const _: () = { fn f(it: &::cluster::kubectl::Kubectl) { match it { ::cluster::kubectl::Kubectl { .. } => { } } } };
+const _: () = { fn f(a0: &str) -> ::std::option::Option<::cluster::kubectl::Kubectl> { <::cluster::kubectl::Kubectl>::for_context(a0) } };
+const _: () = { fn f<'this, >(a0: &'this ::cluster::kubectl::Kubectl) -> &'this str { <::cluster::kubectl::Kubectl>::context(a0) } };
+const _: () = { async fn f<'this, >(a0: &'this ::cluster::kubectl::Kubectl, a1: &str, a2: &[&str], a3: &str) -> ::std::result::Result<::std::string::String, ::std::string::String> { <::cluster::kubectl::Kubectl>::run(a0, a1, a2, a3).await } };
+const _: () = { async fn f<'this, >(a0: &'this ::cluster::kubectl::Kubectl, a1: &str, a2: (&str,&str,), a3: impl ::std::ops::FnMut(::serde_json::Value, bool)) -> ::std::string::String { <::cluster::kubectl::Kubectl>::watch(a0, a1, a2, a3).await } };
+const _: () = { async fn f<'this, >(a0: &'this ::cluster::kubectl::Kubectl, a1: &str, a2: &[&str]) -> ::std::result::Result<::serde_json::Value, ::std::string::String> { <::cluster::kubectl::Kubectl>::get(a0, a1, a2).await } };
+const _: () = { fn is<T: ::std::clone::Clone + ::std::fmt::Debug + ::std::marker::Send + ::std::marker::Sync>() {} fn f() { is::<::cluster::kubectl::Kubectl>() } };
+use ::cluster::kubectl::items as _;
+const _: () = { fn f(a0: &::serde_json::Value) { let _ = ::cluster::kubectl::items(a0); } };
+use ::cluster::kubectl::text as _;
+const _: () = { fn f(a0: &::serde_json::Value) -> &str { ::cluster::kubectl::text(a0) } };
 use ::cluster::actions::clock_drift as _;
 use ::cluster::actions::damage as _;
 use ::cluster::actions::disk as _;
@@ -579,22 +609,6 @@ const _: () = { fn is<T: ::serde::ser::Serialize + ::std::clone::Clone + ::std::
 use ::cluster::actions::ActionReport as _;
 const _: () = { fn f(it: &::cluster::actions::ActionReport) { match it { ::cluster::actions::ActionReport { summary: a0, facts: a1 } => { let _: &::std::string::String = a0; let _: &::serde_json::Value = a1; } } } };
 const _: () = { fn is<T: ::serde::ser::Serialize + ::std::clone::Clone + ::std::cmp::PartialEq + ::std::default::Default + ::std::fmt::Debug + ::std::marker::Send + ::std::marker::Sync>() {} fn f() { is::<::cluster::actions::ActionReport>() } };
-use ::cluster::attachment::MARKER as _;
-const _: () = { const _: &str = ::cluster::attachment::MARKER; };
-use ::cluster::attachment::UNKNOWN_EXIT as _;
-const _: () = { const _: ::cluster::Exit = ::cluster::attachment::UNKNOWN_EXIT; };
-use ::cluster::attachment::ServiceControl as _;
-const _: () = { fn f(it: &::cluster::attachment::ServiceControl) { match it { ::cluster::attachment::ServiceControl { name: a0, pid: a1, start: a2, stop: a3 } => { let _: &::std::string::String = a0; let _: &::std::string::String = a1; let _: &::std::string::String = a2; let _: &::std::string::String = a3; } } } };
-const _: () = { fn is<T: ::serde::ser::Serialize + ::std::clone::Clone + ::std::cmp::Eq + ::std::cmp::PartialEq + ::std::fmt::Debug + ::std::marker::Send + ::std::marker::Sync>() {} fn f() { is::<::cluster::attachment::ServiceControl>() } };
-use ::cluster::attachment::Inspection as _;
-const _: () = { fn f(it: &::cluster::attachment::Inspection) { match it { ::cluster::attachment::Inspection { main: a0, uses_host_network: a1, peers: a2, host_addresses: a3, listening: a4, .. } => { let _: &::cluster::ProcessState = a0; let _: &bool = a1; let _: &::std::collections::BTreeSet<::std::net::IpAddr> = a2; let _: &::std::collections::BTreeSet<::std::net::IpAddr> = a3; let _: &::std::collections::BTreeSet<::std::net::SocketAddr> = a4; } } } };
-const _: () = { fn is<T: ::serde::ser::Serialize + ::std::clone::Clone + ::std::fmt::Debug + ::std::marker::Send + ::std::marker::Sync>() {} fn f() { is::<::cluster::attachment::Inspection>() } };
-use ::cluster::attachment::Attachment as _;
-const _: () = { fn f(it: &::cluster::attachment::Attachment) { match it { ::cluster::attachment::Attachment { services: a0, cleanup: a1 } => { let _: &::std::vec::Vec<::cluster::attachment::ServiceControl> = a0; let _: &::cluster::ShellCommand = a1; } } } };
-const _: () = { fn f(a0: ::std::vec::Vec<::cluster::attachment::ServiceControl>) -> ::cluster::attachment::Attachment { <::cluster::attachment::Attachment>::without_cleanup(a0) } };
-const _: () = { fn is<T: ::serde::ser::Serialize + ::std::clone::Clone + ::std::fmt::Debug + ::std::marker::Send + ::std::marker::Sync>() {} fn f() { is::<::cluster::attachment::Attachment>() } };
-use ::cluster::clock::monotonic_ns as _;
-const _: () = { fn f() -> u64 { ::cluster::clock::monotonic_ns() } };
 use ::cluster::journal::VARIABLE as _;
 const _: () = { const _: &str = ::cluster::journal::VARIABLE; };
 use ::cluster::journal::Entry as _;
@@ -606,20 +620,6 @@ const _: () = { fn is<T: ::serde::ser::Serialize + ::std::clone::Clone + ::std::
 use ::cluster::journal::ServiceState as _;
 const _: () = { fn f(it: &::cluster::journal::ServiceState) { use ::cluster::journal::ServiceState::*; match it { Paused {  } => { } Killed {  } => { } Skewed {  } => { } Faulted {  } => { } _ => {} } } };
 const _: () = { fn is<T: ::serde::ser::Serialize + ::std::clone::Clone + ::std::cmp::Eq + ::std::cmp::Ord + ::std::cmp::PartialEq + ::std::cmp::PartialOrd + ::std::fmt::Debug + ::std::marker::Copy + ::std::marker::Send + ::std::marker::Sync>() {} fn f() { is::<::cluster::journal::ServiceState>() } };
-use ::cluster::kubectl::RECONNECT_WITHIN as _;
-const _: () = { const _: ::std::time::Duration = ::cluster::kubectl::RECONNECT_WITHIN; };
-use ::cluster::kubectl::Kubectl as _;
-const _: () = { fn f(it: &::cluster::kubectl::Kubectl) { match it { ::cluster::kubectl::Kubectl { .. } => { } } } };
-const _: () = { fn f(a0: &str) -> ::std::option::Option<::cluster::kubectl::Kubectl> { <::cluster::kubectl::Kubectl>::for_context(a0) } };
-const _: () = { fn f<'this, >(a0: &'this ::cluster::kubectl::Kubectl) -> &'this str { <::cluster::kubectl::Kubectl>::context(a0) } };
-const _: () = { async fn f<'this, >(a0: &'this ::cluster::kubectl::Kubectl, a1: &str, a2: &[&str], a3: &str) -> ::std::result::Result<::std::string::String, ::std::string::String> { <::cluster::kubectl::Kubectl>::run(a0, a1, a2, a3).await } };
-const _: () = { async fn f<'this, >(a0: &'this ::cluster::kubectl::Kubectl, a1: &str, a2: (&str,&str,), a3: impl ::std::ops::FnMut(::serde_json::Value, bool)) -> ::std::string::String { <::cluster::kubectl::Kubectl>::watch(a0, a1, a2, a3).await } };
-const _: () = { async fn f<'this, >(a0: &'this ::cluster::kubectl::Kubectl, a1: &str, a2: &[&str]) -> ::std::result::Result<::serde_json::Value, ::std::string::String> { <::cluster::kubectl::Kubectl>::get(a0, a1, a2).await } };
-const _: () = { fn is<T: ::std::clone::Clone + ::std::fmt::Debug + ::std::marker::Send + ::std::marker::Sync>() {} fn f() { is::<::cluster::kubectl::Kubectl>() } };
-use ::cluster::kubectl::items as _;
-const _: () = { fn f(a0: &::serde_json::Value) { let _ = ::cluster::kubectl::items(a0); } };
-use ::cluster::kubectl::text as _;
-const _: () = { fn f(a0: &::serde_json::Value) -> &str { ::cluster::kubectl::text(a0) } };
 use ::cluster::bench::Spread as _;
 const _: () = { fn f(it: &::cluster::bench::Spread) { match it { ::cluster::bench::Spread { min_ns: a0, median_ns: a1, p99_ns: a2, max_ns: a3, count: a4 } => { let _: &u64 = a0; let _: &u64 = a1; let _: &u64 = a2; let _: &u64 = a3; let _: &usize = a4; } } } };
 const _: () = { fn f(a0: ::std::vec::Vec<u64>) -> ::cluster::bench::Spread { <::cluster::bench::Spread>::of(a0) } };
@@ -661,7 +661,7 @@ use ::cluster::actions::disk::Disk as _;
 const _: () = { fn f(it: &::cluster::actions::disk::Disk) { use ::cluster::actions::disk::Disk::*; match it { PowerLoss { torn: a0 } => { let _: &bool = a0; } Impair { 0: a0 } => { let _: &::cluster::actions::disk::Impairment = a0; } Sync {  } => { } Mount {  } => { } _ => {} } } };
 const _: () = { fn is<T: ::serde::ser::Serialize + ::std::clone::Clone + ::std::cmp::PartialEq + ::std::fmt::Debug + ::std::marker::Copy + ::std::marker::Send + ::std::marker::Sync>() {} fn f() { is::<::cluster::actions::disk::Disk>() } };
 use ::cluster::actions::disk::Impairment as _;
-const _: () = { fn f(it: &::cluster::actions::disk::Impairment) { use ::cluster::actions::disk::Impairment::*; match it { Slow { operations: a0, delay: a1 } => { let _: &::cluster::actions::disk::Operations = a0; let _: &::std::time::Duration = a1; } Error { operations: a0, probability: a1 } => { let _: &::cluster::actions::disk::Operations = a0; let _: &f64 = a1; } Full { overwrites: a0 } => { let _: &bool = a0; } Discard { operations: a0, probability: a1 } => { let _: &::cluster::actions::disk::Operations = a0; let _: &f64 = a1; } _ => {} } } };
+const _: () = { fn f(it: &::cluster::actions::disk::Impairment) { use ::cluster::actions::disk::Impairment::*; match it { Slow { operations: a0, delay: a1 } => { let _: &::cluster::actions::disk::Operations = a0; let _: &::std::time::Duration = a1; } Error { operations: a0, probability: a1 } => { let _: &::cluster::actions::disk::Operations = a0; let _: &f64 = a1; } Full { overwrites: a0 } => { let _: &bool = a0; } NearlyFull { overwrites: a0 } => { let _: &bool = a0; } Discard { operations: a0, probability: a1 } => { let _: &::cluster::actions::disk::Operations = a0; let _: &f64 = a1; } _ => {} } } };
 const _: () = { fn is<T: ::serde::ser::Serialize + ::std::clone::Clone + ::std::cmp::PartialEq + ::std::fmt::Debug + ::std::marker::Copy + ::std::marker::Send + ::std::marker::Sync>() {} fn f() { is::<::cluster::actions::disk::Impairment>() } };
 use ::cluster::actions::disk::Operations as _;
 const _: () = { fn f(it: &::cluster::actions::disk::Operations) { use ::cluster::actions::disk::Operations::*; match it { Sync {  } => { } Write {  } => { } Read {  } => { } All {  } => { } _ => {} } } };
@@ -1360,6 +1360,19 @@ const _: () = { const _: ::history::Rule = <::history::Rule>::CHECKED_BOUNDS; };
 const _: () = { const _: ::history::Rule = <::history::Rule>::UNUSED_SERVERS; };
 const _: () = { const _: ::history::Rule = <::history::Rule>::RIVALS_WITHOUT_TERMS; };
 const _: () = { const _: ::history::Rule = <::history::Rule>::REUSED_REVISION_FIRST; };
+const _: () = { const _: ::history::Rule = <::history::Rule>::FINISHED_EFFECTS; };
+const _: () = { const _: ::history::Rule = <::history::Rule>::OBSERVED_SERVICE; };
+const _: () = { const _: ::history::Rule = <::history::Rule>::NAMED_REPAIRS; };
+const _: () = { const _: ::history::Rule = <::history::Rule>::UNUSED_RECOVERIES; };
+const _: () = { const _: ::history::Rule = <::history::Rule>::SLOW_STOPS; };
+const _: () = { const _: ::history::Rule = <::history::Rule>::SUCCESSIVE_REMOVALS; };
+const _: () = { const _: ::history::Rule = <::history::Rule>::APPLIED_TERMS; };
+const _: () = { const _: ::history::Rule = <::history::Rule>::BRIEF_PAUSES; };
+const _: () = { const _: ::history::Rule = <::history::Rule>::EMPTIED_SETS; };
+const _: () = { const _: ::history::Rule = <::history::Rule>::SURVIVING_WRITES; };
+const _: () = { const _: ::history::Rule = <::history::Rule>::KEPT_LEADERS; };
+const _: () = { const _: ::history::Rule = <::history::Rule>::MATERIAL_DELAYS; };
+const _: () = { const _: ::history::Rule = <::history::Rule>::FORWARDED_WRITES; };
 const _: () = { fn is<T: ::std::clone::Clone + ::std::cmp::Eq + ::std::cmp::PartialEq + ::std::fmt::Debug + ::std::marker::Copy + ::std::marker::Send + ::std::marker::Sync>() {} fn f() { is::<::history::Rule>() } };
 use ::history::Mop as _;
 const _: () = { fn f(it: &::history::Mop) { match it { ::history::Mop { .. } => { } } } };
@@ -1674,7 +1687,13 @@ const _: () = { fn is<T: ::std::clone::Clone + ::std::cmp::Eq + ::std::cmp::Part
 use ::nemeses::refuse as _;
 const _: () = { fn f(a0: &(dyn ::nemeses::Fault), a1: &::params::Params, a2: &::nemeses::Capabilities) -> ::std::vec::Vec<::nemeses::UnsupportedFaultError> { ::nemeses::refuse(a0, a1, a2) } };
 use ::nemeses::FileCall as _;
+const _: () = { fn f(it: &::nemeses::FileCall) { use ::nemeses::FileCall::*; match it { Write {  } => { } Sync {  } => { } Rename {  } => { } Unlink {  } => { } Create {  } => { } Truncate {  } => { } SyncDir {  } => { } _ => {} } } };
+const _: () = { fn is<T: ::serde::ser::Serialize + ::std::clone::Clone + ::std::cmp::Eq + ::std::cmp::PartialEq + ::std::fmt::Debug + ::std::fmt::Display + ::std::marker::Copy + ::std::marker::Send + ::std::marker::Sync>() {} fn f() { is::<::cluster::actions::file_trigger::FileCall>() } };
 use ::nemeses::FileTrigger as _;
+const _: () = { fn f(it: &::nemeses::FileTrigger) { match it { ::nemeses::FileTrigger { file: a0, call: a1, nth: a2, target: a3, after: a4, hold: a5, .. } => { let _: &::std::string::String = a0; let _: &::cluster::actions::file_trigger::FileCall = a1; let _: &u64 = a2; let _: &::std::option::Option<::std::string::String> = a3; let _: &bool = a4; let _: &::std::option::Option<::std::string::String> = a5; } } } };
+const _: () = { fn f(a0: &str, a1: ::cluster::actions::file_trigger::FileCall, a2: u64) -> ::cluster::actions::file_trigger::FileTrigger { <::cluster::actions::file_trigger::FileTrigger>::new(a0, a1, a2) } };
+const _: () = { fn f<'this, >(a0: &'this ::cluster::actions::file_trigger::FileTrigger) -> ::std::result::Result<(), ::std::string::String> { <::cluster::actions::file_trigger::FileTrigger>::check(a0) } };
+const _: () = { fn is<T: ::serde::ser::Serialize + ::std::clone::Clone + ::std::cmp::Eq + ::std::cmp::PartialEq + ::std::fmt::Debug + ::std::marker::Send + ::std::marker::Sync>() {} fn f() { is::<::cluster::actions::file_trigger::FileTrigger>() } };
 use ::nemeses::Contact as _;
 const _: () = { fn f(it: &::nemeses::Contact) { use ::nemeses::Contact::*; match it { Packets {  } => { } ClockReads {  } => { } Reported { fact: a0, unit: a1, remedy: a2 } => { let _: &&'static str = a0; let _: &&'static str = a1; let _: &&'static str = a2; } Direct { 0: a0 } => { let _: &&'static str = a0; } _ => {} } } };
 const _: () = { fn is<T: ::std::clone::Clone + ::std::cmp::Eq + ::std::cmp::PartialEq + ::std::fmt::Debug + ::std::marker::Copy + ::std::marker::Send + ::std::marker::Sync>() {} fn f() { is::<::nemeses::Contact>() } };

@@ -4,16 +4,55 @@ use report::plural;
 use report::published::document::{Block, Document, Line, Span, file_link, line, style_of};
 use report::result::Exit;
 
-use super::page::{RULES, RULES_OF_APPLICATION, at_risk, shown, table_of};
-use super::record::Assessment;
-use super::{cells, method, wording};
+use super::page::{RULES, RULES_OF_APPLICATION, at_risk, shown, table_of, table_of_differences};
+use super::record::{Assessment, ChangeSet};
+use super::{advice, cells, method, wording};
 use crate::strategies::pages::{About, WRITTEN_BY};
 
 fn cost(all: &Assessment, event: &str) -> Line {
     let Some(result) = shown(all).find(|it| it.event.title == event) else {
-        return line("not tried");
+        // The event may not exist in this system, as the loss of a supporting service.
+        let exists = all.events.iter().any(|result| result.event.title == event);
+        return line(if exists || all.is_legacy() {
+            "not tried"
+        } else {
+            "–"
+        });
     };
     cells::summary(all, result)
+}
+
+/// The title of each risk. A page of 0.5.0 has its change beside it.
+fn list_of_risks(all: &Assessment) -> Block {
+    let mut items = Vec::new();
+    for (result, title) in at_risk(all) {
+        let [.., change] = wording::row(all, result);
+        if all.is_legacy() && !change.is_empty() {
+            items.push(line(format!("{title}. Change: {change}.")));
+        } else {
+            items.push(line(title + "."));
+        }
+    }
+    Block::List(items)
+}
+
+/// The advised changes, and with and without them the rows that had a risk or got worse.
+fn blocks_of_changes(all: &Assessment, set: &ChangeSet) -> Vec<Block> {
+    if set.changes.is_empty() {
+        return Vec::new();
+    }
+    let mut items = Vec::new();
+    for change in &set.changes {
+        let title = advice::title(all, change);
+        items.push(line(format!("{title}. {}", change.advice.cost)));
+    }
+    let mut rows = set.differences(all);
+    rows.retain(|row| row.is_worse || !all.risks(&row.before).is_empty());
+    vec![
+        Block::Text(line(set.headline(all))),
+        Block::List(items),
+        table_of_differences(all, ["as given", "with the changes"], &rows),
+    ]
 }
 
 /// How an assessment was made.
@@ -65,10 +104,6 @@ pub fn pages(named: &[(String, Assessment)], about: &About) -> [String; 2] {
     let mut blocks = table_of_events(&clusters, RULES);
     blocks.extend(table_of_events(&services, RULES_OF_APPLICATION));
     for (name, all) in named {
-        let risks = at_risk(all).map(|(result, title)| match wording::row(all, result) {
-            [.., change] if change.is_empty() || all.application.is_some() => line(title + "."),
-            [.., change] => line(format!("{title}. Change: {change}.")),
-        });
         blocks.extend([
             Block::Section(wording::subject(all)),
             Block::Text(vec![
@@ -76,8 +111,11 @@ pub fn pages(named: &[(String, Assessment)], about: &About) -> [String; 2] {
                 Span::Code(format!("schism assess {}", all.options.join(" "))),
                 file_link(wording::totals(all), &format!("{name}/index.html")),
             ]),
-            Block::List(risks.collect()),
+            list_of_risks(all),
         ]);
+        for set in &all.change_sets {
+            blocks.extend(blocks_of_changes(all, set));
+        }
         if !all.is_legacy() {
             blocks.push(table_of_method(all));
         }

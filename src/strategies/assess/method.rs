@@ -5,6 +5,7 @@ use report::published::EVIDENCE;
 use report::published::document::{Block, Fact, line};
 
 use super::record::Assessment;
+use super::risks::Status;
 use super::sample::Sample;
 use super::wording::{self, fact};
 use crate::runner::progress::format_minutes;
@@ -16,8 +17,9 @@ pub const METHOD: &str = "Each event ran on a fresh, isolated cluster on one hos
 /// The date, the runs and the host.
 pub fn facts(all: &Assessment) -> Vec<Fact> {
     let counts = || {
-        let events = all.events[1..].iter().map(|result| result.runs.len());
-        events.filter(|&runs| runs > 0)
+        let events = all.events[1..].iter();
+        let tried = events.filter(|result| all.status(result) != Status::NotTried);
+        tried.map(|result| result.runs.len())
     };
     let [fewest, most] = [counts().min(), counts().max()].map(Option::unwrap_or_default);
     let each = if fewest == most {
@@ -28,6 +30,12 @@ pub fn facts(all: &Assessment) -> Vec<Fact> {
     let runs = all.samples().count();
     let impacts = all.samples().filter_map(|run| run.impact.as_ref());
     let busy = impacts.filter(|impact| impact.busy_host).count();
+    let load = if busy == 0 {
+        "It was never busy".to_owned()
+    } else {
+        let runs = plural(busy as u64, "run");
+        format!("It was busy in {runs}, which may lengthen outages")
+    };
     let date = all.started.format("%Y-%m-%d");
     let host = if all.host.is_empty() {
         "not recorded"
@@ -37,7 +45,7 @@ pub fn facts(all: &Assessment) -> Vec<Fact> {
     let mut runs_text = format!("{runs} in all; {each} for each event, without changes");
     if !all.left_out_runs.is_empty() {
         let stored = runs.saturating_sub(all.left_out_runs.len());
-        runs_text += &format!(". The archive has {stored}, including one for each risk");
+        runs_text += &format!(". The archive has {stored} of them");
     }
     vec![
         fact("tested", wording::subject(all)),
@@ -46,13 +54,7 @@ pub fn facts(all: &Assessment) -> Vec<Fact> {
             format!("{date}, in {}", format_minutes(all.spent_ms)),
         ),
         fact("runs", runs_text),
-        fact(
-            "host",
-            format!(
-                "{host}. It was busy in {}, which may lengthen outages",
-                plural(busy as u64, "run")
-            ),
-        ),
+        fact("host", format!("{host}. {load}")),
     ]
 }
 
@@ -73,7 +75,7 @@ pub fn commands(all: &Assessment, dir: &str) -> Vec<Block> {
     let introduction = if all.left_out_runs.is_empty() {
         "In the directory of this page, this measures every figure again from the stored histories:"
     } else {
-        "In the directory of this page, this measures the stored runs again. It exits with 3, because the others were left out:"
+        "In the directory of this page, this measures the stored runs again. It exits with 3, because the archive lacks the others. It has a run for each risk:"
     };
     let mut blocks = vec![
         Block::Text(line(introduction)),

@@ -96,7 +96,11 @@ fn sign_of(all: &Assessment, result: &EventResult) -> Span {
     Span::Verdict(style, sign.to_owned())
 }
 
-fn table_of_differences(all: &Assessment, titles: [&str; 2], rows: &[Difference]) -> Block {
+pub(super) fn table_of_differences(
+    all: &Assessment,
+    titles: [&str; 2],
+    rows: &[Difference],
+) -> Block {
     let cell = |result: &EventResult| {
         let text = advice::cost(all, result);
         match wording::evidence(all, result) {
