@@ -20,6 +20,8 @@ IS_FENCED = "--fenced" in sys.argv
 
 endpoints = os.environ["ETCD_ENDPOINTS"].split(",")
 store = sqlite3.connect("orders.db", isolation_level=None)
+# A copy that freezes while it waits for the disk would keep SQLite's lock, and so stop its successor too.
+store.execute("pragma synchronous = off")
 
 
 def ask_etcd(path: str, request: dict[str, Any]) -> Any:
