@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use analysis::faults::Fault;
 use analysis::groups::GroupNames;
 use analysis::leaders::{Claim, Leaders, claims};
-use analysis::spans::{Spans, covered_ns, difference, join};
+use analysis::spans::{Spans, covered_ns, join};
 use history::Rule;
 use quorum::{Cause as Impairment, Leader};
 use verdict::words::ms;
@@ -13,7 +13,7 @@ use verdict::words::ms;
 use super::fault_set::FaultSet;
 use super::figures::{Cause, Impact};
 use crate::cluster::Cluster;
-use crate::params::SECOND;
+use crate::params::{ELECTION_TIMEOUT, SECOND};
 use crate::probes::Probe;
 use crate::removals::{Removal, leader_before, removals, succession};
 use crate::timeline::Timeline;
@@ -223,6 +223,20 @@ fn forwarding_times(
     join(times)
 }
 
+/// Whether forwarding explains that both rivals acknowledged writes in this span. A former leader that reaches
+/// its successor learns of it within an election timeout, so forwarding explains no longer span.
+fn may_be_forwarded(
+    cluster: &Cluster<'_>,
+    pair: [&Claim<'_>; 2],
+    writes: &[Accepted<'_>],
+    (from, to): (u64, u64),
+) -> bool {
+    let election = cluster.history.header.param_ms(ELECTION_TIMEOUT);
+    let length = to - from;
+    length <= election.unwrap_or(SECOND)
+        && covered_ns(&forwarding_times(cluster, pair, writes), from, to) == length
+}
+
 impl Rivalry {
     fn of<'h>(
         cluster: &Cluster<'h>,
@@ -249,8 +263,7 @@ impl Rivalry {
             let rivals = open.entry(claim.first.key_id()).or_default();
             rivals.retain(|it| it.until > claim.first.time());
             for rival in rivals.iter() {
-                let pair = [*rival, claim];
-                found.add(pair, &accepted, &forwarding_times(cluster, pair, &accepted));
+                found.add(cluster, [*rival, claim], &accepted);
             }
             rivals.push(claim);
         }
@@ -263,7 +276,7 @@ impl Rivalry {
 
     /// A deposed leader may claim to lead and accept nothing, so only writes that lie wholly within both
     /// claims count.
-    fn add(&mut self, pair: [&Claim<'_>; 2], writes: &[Accepted<'_>], forwarding: &Spans) {
+    fn add(&mut self, cluster: &Cluster<'_>, pair: [&Claim<'_>; 2], writes: &[Accepted<'_>]) {
         let from = pair[0].first.time().max(pair[1].first.time());
         let to = pair[0].until.min(pair[1].until).max(from);
         let group = pair[0].first.key().and_then(|key| key.as_str());
@@ -281,8 +294,8 @@ impl Rivalry {
         self.claimed.push((from, to));
         if let [Some(a), Some(b)] = pair.map(|claim| at(claim.first.node())) {
             let both = (a.0.max(b.0), a.1.min(b.1));
-            if both.0 < both.1 {
-                self.accepted.extend(difference(&vec![both], forwarding));
+            if both.0 < both.1 && !may_be_forwarded(cluster, pair, writes, both) {
+                self.accepted.push(both);
             }
         }
         let is_anonymous = |it: &Accepted<'_>| it.2.is_none() || it.3.is_none() && group.is_some();

@@ -325,12 +325,12 @@ fn two_leaders_and_their_lost_writes_are_measured() {
 /// After the partition, n1 names itself for two more seconds. Its writes succeed, as all followers' do.
 #[test]
 fn a_former_leader_that_forwards_writes_is_no_second_leader() {
-    let two_leaders_ms = |kills| {
+    let two_leaders_ms = |kills, claims_until| {
         let mut lines = vec![HEADER.to_owned()];
         for at in (0..12_000).step_by(100) {
             let is_faulty = (FAULT..9000).contains(&at);
             for server in 1..=3 {
-                let is_outdated = at < if server == 1 { 11_000 } else { 3100 };
+                let is_outdated = at < if server == 1 { claims_until } else { 3100 };
                 let leader = if is_outdated { "n1" } else { "n2" };
                 let status = json!({"leader": leader});
                 if !(is_faulty && server == 1 && kills) {
@@ -355,9 +355,11 @@ fn a_former_leader_that_forwards_writes_is_no_second_leader() {
         let history = script::history("set", &lines.join("\n"));
         measure(&history)[0].two_leaders_ms.unwrap()
     };
-    assert_eq!(two_leaders_ms(false), 0);
+    assert_eq!(two_leaders_ms(false, 9900), 0);
+    // A claim that outlasts an election timeout is no outdated view.
+    assert!(two_leaders_ms(false, 11_000) > 1500);
     // A server that was restarted has no outdated view that would explain its claim.
-    assert!(two_leaders_ms(true) > 1500);
+    assert!(two_leaders_ms(true, 9900) > 400);
 }
 
 #[test]
