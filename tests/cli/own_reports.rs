@@ -149,6 +149,24 @@ fn a_report_states_withheld_results_and_verify_detects_forgery() {
     assert_exit_and_output(dir, "verify out", 1, "cites this run");
 }
 
+/// The next test shows that today's schism writes this page.
+#[test]
+fn a_comparison_has_its_table_before_the_notes_and_the_changes_beside_the_defaults() {
+    let published = Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/results/published"));
+    let page = read(published.join("defaults/summary.md"));
+    let mut rest = page.as_str();
+    for part in [
+        "| the leader crashes |",
+        // Only Patroni has a supporting service.
+        "| all of etcd is lost | – | – | **",
+        "## The author's notes",
+        "| event | as given | with the changes |",
+        "## Method",
+    ] {
+        rest = rest.split_once(part).unwrap_or_else(|| panic!("{part}")).1;
+    }
+}
+
 #[test]
 fn published_reports_verify_and_have_enough_runs() {
     let published = Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/results/published"));
