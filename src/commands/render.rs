@@ -11,6 +11,7 @@ use clap::parser::ValueSource;
 use params::{Params, shell};
 use report::result::Exit;
 use systems::System;
+use systems::software::version_param;
 
 use super::adhoc::suite_for_cluster;
 use super::{CommandResult, usage_error};
@@ -60,6 +61,18 @@ impl Software {
             .is_ok_and(|found| found.is_some())
         {
             self.installations.insert(name.to_owned());
+        }
+    }
+
+    /// The product of an assessed deployment. Without a version, it is the one of the packages.
+    fn add_product(&mut self, product: &str, version: Option<&str>) {
+        let system = systems::find(product).expect("a product is a built-in system");
+        match version {
+            Some(version) => {
+                let params = system.defaults().merged(&version_param(version));
+                self.add(&system, &params, &format!("{product}@{version}"));
+            }
+            None => self.add(&system, system.defaults(), product),
         }
     }
 
@@ -171,18 +184,24 @@ fn strategy_work(words: &[String], shards: usize) -> Result<Work, Exit> {
         .cloned()
         .collect();
     let paths = args.get_many::<String>("system").unwrap_or_default();
+    // Only `assess` has this option.
+    let server_version = args.try_get_one::<String>("server_version").ok().flatten();
     let mut software = Software::default();
     let mut name = match Configuration::read(&Vec::from_iter(paths.map(Into::into))) {
         Ok(Some(files)) if command == "assess" => {
-            let product = systems::find(files.product()).expect("a product is a built-in system");
-            software.add(&product, product.defaults(), files.product());
+            let version = files.version_of_copy(server_version.map(String::as_str));
+            software.add_product(files.product(), version.as_deref());
             files.product().to_owned()
         }
         _ => {
             let nodes = args.get_one("nodes").copied();
-            let suite = suite_for_cluster(kind.command, system, nodes, &params);
+            let release = match server_version {
+                Some(version) => format!("{system}@{version}"),
+                None => system.clone(),
+            };
+            let suite = suite_for_cluster(kind.command, &release, nodes, &params);
             let cell = suite.map_err(super::spec_error)?.cells.remove(0);
-            software.add(&cell.system, &cell.system_params, system);
+            software.add(&cell.system, &cell.system_params, &release);
             cell.system.name().to_owned()
         }
     };

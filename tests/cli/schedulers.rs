@@ -171,6 +171,22 @@ fn a_github_job_installs_the_server_and_keeps_earlier_nights() {
 }
 
 #[test]
+fn a_github_job_installs_the_version_of_the_deployment() {
+    let dir = tempfile::tempdir().unwrap();
+    let compose = "services: {etcd: {image: 'quay.io/coreos/etcd:v3.5.16', command: etcd}}";
+    std::fs::write(dir.path().join("compose.yaml"), compose).unwrap();
+    for (arguments, version) in [
+        ("compose.yaml", "3.5.16"),
+        ("compose.yaml --server-version 3.5.30", "3.5.30"),
+        ("etcd --server-version 3.5.30", "3.5.30"),
+    ] {
+        let line = format!("render github --shards 1 -- assess {arguments}");
+        let out = assert_exits(0, &dir, &Vec::from_iter(line.split_whitespace()));
+        assert_contains(&out.stdout, &[&format!("schism install etcd@{version}\n")]);
+    }
+}
+
+#[test]
 fn a_search_that_outlasts_a_github_job_gets_a_warning() {
     let dir = tempfile::tempdir().unwrap();
     for (within, is_too_long) in [("5h30m", false), ("6h", true)] {

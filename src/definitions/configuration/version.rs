@@ -39,12 +39,16 @@ impl Configuration {
             .map(|version| self.installable(version))
     }
 
+    /// The version that a copy runs if the user asks for `wanted`. `None` is that of the host.
+    pub fn version_of_copy(&self, wanted: Option<&str>) -> Option<String> {
+        wanted
+            .map(|version| self.installable(version))
+            .or(self.version.clone())
+    }
+
     pub(super) fn with_version(&self, layout: &Layout) -> Layout {
-        let wanted = layout.version.as_deref();
         Layout {
-            version: wanted
-                .map(|version| self.installable(version))
-                .or(self.version.clone()),
+            version: self.version_of_copy(layout.version.as_deref()),
             ..layout.clone()
         }
     }
