@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use checkers::leaders::Leaders;
-use history::{FaultEvent, History, Programs, RecordedFault, ValueRef};
+use history::{FaultEvent, History, Programs, RecordedFault, Rule, ValueRef};
 use nemeses::{Contact as Counted, Requirement};
 use report::result::RunResult;
 use serde::{Deserialize, Serialize};
@@ -44,10 +44,15 @@ fn is_effective(fault: &RecordedFault<'_>) -> bool {
     fault.held() && (contact.gap.is_none() || contact.count.is_none())
 }
 
-/// Whether a fault affected nothing, for a reason that its plan could change.
+/// Whether a fault missed the system, for a reason that its plan could change. A clock fault that missed
+/// short-lived programs may have caught a few of them by chance.
 pub fn has_misplaced_fault(history: &History) -> bool {
-    let mut contacts = history.faults().into_iter().map(|it| contact_of(&it));
-    contacts.any(|it| it.count == Some(0) && it.remedy.is_some())
+    let ignores_count = history.header.follows(Rule::MISSED_PROGRAMS);
+    history
+        .faults()
+        .iter()
+        .map(contact_of)
+        .any(|contact| contact.remedy.is_some() && (ignores_count || contact.count == Some(0)))
 }
 
 /// The faults that affected the system, and the blind spots of those whose effect could not be
@@ -225,6 +230,17 @@ mod tests {
         let (faults, blind_spots) = effective_faults(&sample_history());
         assert_eq!(Vec::from_iter(faults), ["cut", "kill"]);
         assert_eq!(Vec::from_iter(blind_spots), ["not counted"]);
+    }
+
+    #[test]
+    fn a_fault_with_a_remedy_is_misplaced_whatever_it_counted() {
+        let history = testing::script::history(
+            "register",
+            r#"1 nemesis clock - {"id":1,"phase":"begin","target":"n1","verified":true}
+            2 nemesis clock - {"id":1,"phase":"end","verified":true,"touched":{"count":1,"gap":"missed","remedy":"other"}}"#,
+        );
+        assert!(has_misplaced_fault(&history));
+        assert!(!has_misplaced_fault(&sample_history()));
     }
 
     #[test]

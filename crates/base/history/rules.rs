@@ -87,4 +87,5 @@ rules! {
     9 KEPT_LEADERS           "An application passes if it keeps its leader through faults that owe no takeover."
     9 MATERIAL_DELAYS        "A host is busy only if it delayed the nodes by a noticeable share of a figure."
     9 FORWARDED_WRITES       "A former leader that may forward writes to its successor is no second leader."
+    9 MISSED_PROGRAMS        "A clock fault that missed short-lived programs was not tried, even if it caught some."
 }
