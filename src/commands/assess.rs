@@ -1,6 +1,6 @@
 //! `schism assess`: from a team's configuration to what it must change.
 
-mod input;
+pub(super) mod input;
 mod patch;
 mod program;
 

@@ -3,7 +3,7 @@
 //! same (`docs/guides/nights.md`).
 
 use std::collections::BTreeSet;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::CommandFactory;
@@ -14,6 +14,7 @@ use systems::System;
 use systems::software::version_param;
 
 use super::adhoc::suite_for_cluster;
+use super::assess::input::names_system;
 use super::{CommandResult, usage_error};
 use crate::base::output;
 use crate::commands::cli::{Cli, RenderArgs, Scheduler};
@@ -183,17 +184,27 @@ fn strategy_work(words: &[String], shards: usize) -> Result<Work, Exit> {
         .unwrap_or_default()
         .cloned()
         .collect();
-    let paths = args.get_many::<String>("system").unwrap_or_default();
+    let subjects = Vec::from_iter(
+        args.get_many::<String>("system")
+            .unwrap_or_default()
+            .cloned(),
+    );
+    let files = if command == "assess" && !names_system(&subjects) {
+        let paths = Vec::from_iter(subjects.iter().map(PathBuf::from));
+        Configuration::read(&paths).map_err(super::spec_error)?
+    } else {
+        None
+    };
     // Only `assess` has this option.
     let server_version = args.try_get_one::<String>("server_version").ok().flatten();
     let mut software = Software::default();
-    let mut name = match Configuration::read(&Vec::from_iter(paths.map(Into::into))) {
-        Ok(Some(files)) if command == "assess" => {
+    let mut name = match files {
+        Some(files) => {
             let version = files.version_of_copy(server_version.map(String::as_str));
             software.add_product(files.product(), version.as_deref());
             files.product().to_owned()
         }
-        _ => {
+        None => {
             let nodes = args.get_one("nodes").copied();
             let release = match server_version {
                 Some(version) => format!("{system}@{version}"),

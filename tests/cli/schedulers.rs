@@ -184,6 +184,9 @@ fn a_github_job_installs_the_version_of_the_deployment() {
         let out = assert_exits(0, &dir, &Vec::from_iter(line.split_whitespace()));
         assert_contains(&out.stdout, &[&format!("schism install etcd@{version}\n")]);
     }
+    let line = "render github --shards 1 -- assess missing.yaml";
+    let out = assert_exits(2, &dir, &Vec::from_iter(line.split(' ')));
+    assert_contains(&out.stderr, &["missing.yaml: no such file"]);
 }
 
 #[test]

@@ -45,12 +45,21 @@ pub struct Input {
     pub cluster: Option<String>,
 }
 
-fn read_input(args: &AssessArgs, layout: &Layout, scratch: &Path) -> Result<Input, Exit> {
-    let paths = Vec::from_iter(args.system.iter().map(PathBuf::from));
-    let (name, _) = suite::split_version_unless_dir(Path::new(""), &args.system[0]);
+/// Whether the arguments name a system, and not the files or the address of a deployment.
+pub fn names_system(arguments: &[String]) -> bool {
+    let [argument] = arguments else {
+        return false;
+    };
+    let (name, _) = suite::split_version_unless_dir(Path::new(""), argument);
     // A directory such as `etcd` is more likely to hold the user's files than to mean the built-in system.
     let is_name = !Path::new(name).exists() && !name.contains(['.', '/']);
-    if paths.len() == 1 && (is_name || Path::new(name).join("system.toml").is_file()) {
+    is_name || Path::new(name).join("system.toml").is_file()
+}
+
+fn read_input(args: &AssessArgs, layout: &Layout, scratch: &Path) -> Result<Input, Exit> {
+    let paths = Vec::from_iter(args.system.iter().map(PathBuf::from));
+    if names_system(&args.system) {
+        let (name, _) = suite::split_version_unless_dir(Path::new(""), &args.system[0]);
         let version = layout.version.iter().map(|it| format!("@{it}"));
         return Ok(Input {
             system: args.system[0].clone() + &String::from_iter(version),
