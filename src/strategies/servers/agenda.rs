@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use report::result::Outcome;
 
-use super::record::{Activity, Kind, ServerSweep};
+use super::record::{Activity, Batch, Kind, ServerSweep};
 use super::status::Status;
 
 /// How often a recording or a point is tried without a result, and a finding's plan without showing it again.
@@ -131,17 +131,23 @@ impl ServerSweep {
             .or_else(|| batches.min_by_key(|&(index, _)| self.activities[index].cost()))
     }
 
-    /// Repeats the plan of a finding on a fresh cluster, once its activity can yield no smaller one.
+    /// Repeats the plan of a finding on a fresh cluster, once its activity can yield no smaller one. One point
+    /// may have hit by chance what another hits every time, so plans of the same size take turns.
     fn next_confirmation(&self) -> Option<(usize, Vec<usize>)> {
-        self.findings().iter().find_map(|finding| {
-            let (activity, evidence, _) = finding.runs[0];
-            let rate = finding.rate();
+        let findings = self.findings();
+        let mut unconfirmed = findings
+            .iter()
+            .filter(|finding| finding.excuse.is_none() && !finding.is_confirmed());
+        unconfirmed.find_map(|finding| {
+            let tries = |activity: &Activity, plan: &Batch| {
+                activity.rate_of(plan, finding.fingerprint).total() as usize
+            };
+            let (activity, plan) = finding
+                .smallest_runs()
+                .min_by_key(|(activity, plan)| tries(activity, plan))?;
             let index = self.activities.iter().position(|it| it.id == activity.id)?;
-            let is_due = finding.excuse.is_none()
-                && rate.hits < 2
-                && rate.total() as usize <= ATTEMPTS
-                && activity.is_done();
-            is_due.then(|| (index, evidence.points.clone()))
+            let is_due = tries(activity, plan) <= ATTEMPTS && activity.is_done();
+            is_due.then(|| (index, plan.points.clone()))
         })
     }
 }

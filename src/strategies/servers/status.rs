@@ -10,6 +10,9 @@ use super::points::{Point, crash_points};
 use super::record::{Activity, Batch, Kind, ServerSweep};
 use crate::runner::repetition::Rate;
 
+/// A plan is confirmed once it has shown its violation this often.
+const CONFIRMING_HITS: u32 = 2;
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Status {
     /// It has had no run, or none with a verdict on it alone.
@@ -25,7 +28,7 @@ pub struct Finding<'a> {
     pub fingerprint: &'a str,
     /// Why it does not fail the sweep: a word, and the details.
     pub excuse: Option<(&'static str, String)>,
-    /// The first is its evidence, which has the fewest points.
+    /// The first is its evidence, which has the fewest points, and a confirmed plan if one of those runs has.
     pub runs: Vec<(&'a Activity, &'a Batch, &'a Measured)>,
 }
 
@@ -95,6 +98,22 @@ impl Activity {
             .map_or(Status::Undecided, |(_, run)| run.status(point))
     }
 
+    /// How often the plan of a run showed a kind of violation.
+    pub fn rate_of(&self, plan: &Batch, fingerprint: &str) -> Rate {
+        let same = self
+            .finished()
+            .filter(|(batch, _)| batch.points == plan.points);
+        let runs = same.clone().filter(|(_, run)| run.has_verdict()).count() as u32;
+        Rate {
+            hits: same
+                .clone()
+                .filter(|(_, run)| run.shows(fingerprint))
+                .count() as u32,
+            runs,
+            undecided: same.count() as u32 - runs,
+        }
+    }
+
     pub fn count(&self, status: Status) -> usize {
         (0..self.points().len())
             .filter(|&it| self.status(it) == status)
@@ -151,19 +170,30 @@ impl Finding<'_> {
     /// How often the plan of its evidence showed it.
     pub fn rate(&self) -> Rate {
         let (activity, evidence, _) = self.runs[0];
-        let same = activity
-            .finished()
-            .filter(|(batch, _)| batch.points == evidence.points);
-        let runs = same.clone().filter(|(_, run)| run.has_verdict()).count() as u32;
-        Rate {
-            hits: same
-                .clone()
-                .filter(|(_, run)| run.shows(self.fingerprint))
-                .count() as u32,
-            runs,
-            undecided: same.count() as u32 - runs,
-        }
+        activity.rate_of(evidence, self.fingerprint)
     }
+
+    pub fn is_confirmed(&self) -> bool {
+        self.rate().hits >= CONFIRMING_HITS
+    }
+
+    /// The runs that locate it as closely as its evidence does.
+    pub fn smallest_runs(&self) -> impl Iterator<Item = (&Activity, &Batch)> {
+        let (_, evidence, result) = self.runs[0];
+        let smallest = vagueness(evidence, result);
+        self.runs
+            .iter()
+            .take_while(move |(_, batch, run)| vagueness(batch, run) == smallest)
+            .map(|&(activity, batch, _)| (activity, batch))
+    }
+}
+
+/// Orders runs by how closely they locate a violation: with a suspected point first, and then by the number of points.
+fn vagueness(batch: &Batch, run: &Measured) -> (bool, usize) {
+    (
+        run.suspect.is_none(),
+        BTreeSet::from_iter(&batch.points).len(),
+    )
 }
 
 impl ServerSweep {
@@ -210,11 +240,10 @@ impl ServerSweep {
             }
         }
         for finding in &mut findings {
-            finding.runs.sort_by_key(|(_, batch, run)| {
-                (
-                    run.suspect.is_none(),
-                    BTreeSet::from_iter(&batch.points).len(),
-                )
+            let fingerprint = finding.fingerprint;
+            finding.runs.sort_by_key(|(activity, batch, run)| {
+                let is_confirmed = activity.rate_of(batch, fingerprint).hits >= CONFIRMING_HITS;
+                (vagueness(batch, run), !is_confirmed)
             });
         }
         findings

@@ -131,6 +131,27 @@ fn a_violation_that_never_shows_again_still_fails_the_sweep() {
 }
 
 #[test]
+fn a_finding_names_the_point_that_repeats_it_and_not_an_earlier_lucky_one() {
+    let (lucky, guilty) = (1, 9);
+    let mut has_been_lucky = false;
+    let all = sweep(|points| {
+        if points.contains(&guilty) {
+            violated(points, Some(guilty))
+        } else if points.contains(&lucky) && !has_been_lucky {
+            has_been_lucky = points == [lucky];
+            violated(points, Some(lucky))
+        } else {
+            passed(points)
+        }
+    });
+    assert_eq!(all.activities[1].status(lucky), Status::Violated);
+    let finding = &all.findings()[0];
+    let (_, evidence, _) = finding.runs[0];
+    assert_eq!(evidence.points, [guilty]);
+    assert_eq!((finding.rate().hits, finding.rate().runs), (2, 2));
+}
+
+#[test]
 fn a_violation_before_any_point_is_blamed_on_none() {
     let all = sweep(|_| violated(&[], None));
     assert_eq!(
