@@ -81,9 +81,34 @@ impl Tap {
         let Some(segment) = Segment::parse(frame) else {
             return false;
         };
-        let (key, back) = match direction {
-            Direction::Request => ((segment.from.addr, segment.to.addr), Direction::Reply),
-            Direction::Reply => ((segment.to.addr, segment.from.addr), Direction::Request),
+        let key = match direction {
+            Direction::Request => (segment.from.addr, segment.to.addr),
+            Direction::Reply => (segment.to.addr, segment.from.addr),
+        };
+        let is_taken = self.take_segment(key, direction, peer, frame, now_ns);
+        while let Some(flow) = self.flows.get_mut(&key)
+            && let Some(kept) = flow.take_next_kept(direction)
+        {
+            // If the tap does not take it, a retransmission has already delivered its bytes.
+            self.take_segment(key, direction, peer, &kept, now_ns);
+        }
+        is_taken
+    }
+
+    fn take_segment(
+        &mut self,
+        key: FlowKey,
+        direction: Direction,
+        peer: (usize, &str),
+        frame: &[u8],
+        now_ns: u64,
+    ) -> bool {
+        let Some(segment) = Segment::parse(frame) else {
+            return false;
+        };
+        let back = match direction {
+            Direction::Request => Direction::Reply,
+            Direction::Reply => Direction::Request,
         };
         let opens = direction == Direction::Request && segment.has(SYN) && !segment.has(ACK);
         if opens
@@ -118,7 +143,10 @@ impl Tap {
             return true;
         }
         let bytes = match flow.advance(direction, &segment) {
-            Novelty::Early => return true,
+            Novelty::Early => {
+                flow.keep_early(direction, segment.seq, frame);
+                return true;
+            }
             Novelty::Retransmission => return self.is_blocked(key, direction),
             Novelty::Empty if !segment.has(RST) => {
                 return self.hold_if_silent(key, direction, frame);

@@ -6,6 +6,8 @@ use crate::actions::step::{Direction, Message, Recording};
 
 /// Without a decoder, a silence of this length also begins a message, as before a notification.
 const SILENCE_NS: u64 = 100_000_000;
+/// How many early segments a stream keeps. Its sender has to repeat any further ones.
+const EARLY_MAX: usize = 256;
 
 pub(super) struct Flow {
     pub number: u64,
@@ -17,6 +19,8 @@ pub(super) struct Flow {
     /// For each direction, the sequence number after the last byte that was seen, and delivered.
     seen: [Option<u32>; 2],
     pub delivered: [u32; 2],
+    /// For each direction, the frames that overtook an earlier one, each with its sequence number.
+    early: [Vec<(u32, Vec<u8>)>; 2],
     pub is_reset: bool,
     /// The direction and time of the last data in this step.
     pub last_data: Option<(Direction, u64)>,
@@ -28,7 +32,7 @@ pub(super) enum Novelty<'f> {
     /// It has no data and no flag that takes a sequence number.
     Empty,
     Retransmission,
-    /// An earlier segment is missing, which its sender will repeat.
+    /// An earlier segment has not arrived yet.
     Early,
     New(&'f [u8]),
 }
@@ -42,6 +46,7 @@ impl Flow {
             first_seq: syn.seq,
             seen: [None; 2],
             delivered: [0; 2],
+            early: Default::default(),
             is_reset: false,
             last_data: None,
             decoder: Decoder::default(),
@@ -61,6 +66,25 @@ impl Flow {
         }
         *seen = segment.end();
         Novelty::New(segment.payload.get(repeated..).unwrap_or_default())
+    }
+
+    /// Keeps an early segment until those before it have arrived. The kernel reorders the segments that a sender
+    /// transmits from different CPUs, and dropping them would stall the stream until TCP's retransmission timeout.
+    pub fn keep_early(&mut self, direction: Direction, seq: u32, frame: &[u8]) {
+        let early = &mut self.early[direction as usize];
+        if early.len() < EARLY_MAX {
+            early.push((seq, frame.to_vec()));
+        }
+    }
+
+    /// Removes a kept frame that is no longer early.
+    pub fn take_next_kept(&mut self, direction: Direction) -> Option<Vec<u8>> {
+        let seen = self.seen[direction as usize]?;
+        let early = &mut self.early[direction as usize];
+        let index = early
+            .iter()
+            .position(|(seq, _)| seen.wrapping_sub(*seq) as i32 >= 0)?;
+        Some(early.remove(index).1)
     }
 
     /// The message that these new bytes begin, if they begin one, and its target if it is decoded.

@@ -118,6 +118,20 @@ fn a_late_request_arrives_once_and_before_the_end_of_its_stream() {
 }
 
 #[test]
+fn reordered_segments_are_delivered_in_order_without_a_retransmission() {
+    let mut tap = Tap::default();
+    send(&mut tap, Request, 0, SYN, &[]);
+    assert_eq!(send(&mut tap, Request, 7, FIN, &[]), []);
+    for _ in 0..2 {
+        assert_eq!(send(&mut tap, Request, 3, ACK, b"cd"), []);
+    }
+    let first = [(ACK, b"ab".to_vec()), (ACK, b"cd".to_vec())];
+    assert_eq!(send(&mut tap, Request, 1, ACK, b"ab"), first);
+    let rest = [(ACK, b"ef".to_vec()), (FIN, Vec::new())];
+    assert_eq!(send(&mut tap, Request, 5, ACK, b"ef"), rest);
+}
+
+#[test]
 fn a_lost_request_never_arrives_and_both_ends_get_the_reset_that_they_expect() {
     for fault in [MessageFault::Reset, MessageFault::Drop] {
         let (mut tap, _) = holding();
