@@ -357,7 +357,26 @@ impl Builder {
             }
             adapted.push(copied);
         }
+        self.add_trust_stores(&mut adapted);
         Ok(adapted)
+    }
+
+    /// Without a trust store, ZooKeeper relies on the authorities of the JVM, which lack the generated one.
+    fn add_trust_stores(&mut self, settings: &mut Vec<Setting>) {
+        for prefix in ["ssl", "ssl.quorum"] {
+            let key = format!("{prefix}.trustStore.location");
+            if properties::effective(settings, &format!("{prefix}.keyStore.location")).is_none()
+                || properties::effective(settings, &key).is_some()
+            {
+                continue;
+            }
+            self.definition.note(
+                NoteKind::Assumed,
+                format!("The JVM trusts the certificates, since {key} is not set."),
+            );
+            settings.push(Setting::new(format!("{prefix}.trustStore.type"), "PEM"));
+            settings.push(Setting::new(key, "tls/ca.pem"));
+        }
     }
 
     fn add_files(&mut self, nodes: &[Node]) {

@@ -187,6 +187,22 @@ fn tls_and_sasl_work_without_the_users_secrets() {
 }
 
 #[test]
+fn servers_without_a_trust_store_trust_the_generated_authority() {
+    let configuration = with(&format!(
+        "{THREE}sslQuorum=true\nssl.quorum.keyStore.location=/pki/key.p12\n"
+    ));
+    check(
+        &versions(&system(&configuration, &[]), "zoo.cfg")[0],
+        &[
+            "ssl.quorum.trustStore.type=PEM",
+            "ssl.quorum.trustStore.location=tls/ca.pem",
+        ],
+        &["ssl.trustStore"],
+    );
+    check(&notes(&configuration), &["The JVM trusts"], &[]);
+}
+
+#[test]
 fn an_option_of_the_jvm_is_removed_where_it_is_written() {
     let configuration = deployment("zookeeper-sites");
     check(
