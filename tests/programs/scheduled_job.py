@@ -4,7 +4,6 @@ With --fixed, the store refuses a statement that it has.
 """
 
 import os
-import sqlite3
 import sys
 import threading
 import time
@@ -32,12 +31,15 @@ def keep_lease():
 
 
 threading.Thread(target=keep_lease, daemon=True).start()
-store = sqlite3.connect("statements.db", isolation_level=None)
-store.execute(f"create table if not exists statements (number integer {'unique' if '--fixed' in sys.argv else ''})")
+# The store takes no lock. A copy that froze while it held one, as SQLite's, would stop its successor too.
+os.makedirs("statements", exist_ok=True)
 while True:
     time.sleep(3)
     if time.monotonic() < deadline:
-        [[number]] = store.execute("select coalesce(max(number), 0) + 1 from statements")
+        number = len(os.listdir("statements")) + 1
         time.sleep(0.1)
-        if store.execute("insert or ignore into statements values (?)", [number]).rowcount:
-            print(f"mailed statement {number}")
+        try:
+            open(f"statements/{number}", "x" if "--fixed" in sys.argv else "w").close()
+        except FileExistsError:
+            continue
+        print(f"mailed statement {number}")
