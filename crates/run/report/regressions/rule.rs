@@ -132,6 +132,11 @@ impl Detector {
         self.marked_since
     }
 
+    /// Whether a next suite run with these samples would be marked.
+    pub(super) fn would_mark(&self, figure: Figure, samples: &[Sample]) -> bool {
+        self.clone().add(figure, 0, samples.to_vec()).is_some()
+    }
+
     /// Makes the suite runs of a marked regression the baseline.
     pub(super) fn accept(&mut self) {
         if self.marked_since.take().is_some() {

@@ -126,6 +126,30 @@ fn each_kind_of_harm_is_marked_unless_the_host_or_a_timeout_explains_it() {
 }
 
 #[test]
+fn usual_runs_on_a_busy_host_outvote_one_slow_run_but_slow_ones_mark_nothing() {
+    let on_busy_host = |ms: u64| {
+        let mut impact = failover(ms);
+        impact.busy_host = true;
+        impact
+    };
+    let usual = vec![failover(1200); 3];
+    let slow = vec![failover(6000); 3];
+    for (idle_ms, busy_ms, expected) in [
+        (6000, 1300, "...^"),
+        (6000, 6000, "..^^"),
+        (1200, 6000, "...^"),
+    ] {
+        let mixed = vec![
+            failover(idle_ms),
+            on_busy_host(busy_ms),
+            on_busy_host(busy_ms),
+        ];
+        let nights = [usual.clone(), usual.clone(), mixed, slow.clone()];
+        assert_eq!(marks(&nights), expected, "{idle_ms} and {busy_ms} ms");
+    }
+}
+
+#[test]
 fn imprecise_nights_do_not_make_a_regression_the_baseline() {
     let nights = [1200, 1300, 4000, 5000, 5000, 5000, 4000].map(|ms| {
         let mut impact = failover(ms);
