@@ -6,6 +6,9 @@ use history::{Meaning, Op, Operations, Outcome, Rule, split_function};
 pub const CLIENT_BLOCKED: &str = "client-blocked";
 /// The error with which a follower rejects a request.
 pub const REDIRECT: &str = "not-leader";
+/// The error with which a server rejects a client's credentials, or a request that they do not permit.
+#[doc(hidden)]
+pub const UNAUTHORIZED: &str = "unauthorized";
 
 /// Errors that arise in the client.
 const CLIENT_ERRORS: &[&str] = &[

@@ -5,7 +5,7 @@ mod leaders;
 use std::cell::LazyCell;
 use std::collections::BTreeMap;
 
-use analysis::error_codes::has_own_code;
+use analysis::error_codes::{UNAUTHORIZED, error_code, has_own_code};
 use analysis::groups::GroupNames;
 use analysis::host_problems::workload_end_time;
 use analysis::spans::{Spans, covered_ns, difference, join, within};
@@ -117,6 +117,12 @@ impl Audit {
         let (mut audit, bound) = (Audit::default(), write_bound(history));
         let writes = Unit::of_writes("write", Scope::Anywhere, &detector.requests.all);
         audit.has_writes = detector.requests.all.iter().any(|it| it.is_write);
+        if history.header.follows(Rule::REFUSED_CREDENTIALS) && lacks_permission(detector) {
+            audit.doubt = Some(Undecided::Coverage(format!(
+                "no write succeeded, and the servers answered `{UNAUTHORIZED}`: check the client's credentials and permissions"
+            )));
+            return audit;
+        }
         audit.gaps = detector.gaps(&writes, bound, bound.ns.unwrap_or(HANG), true);
         audit.judge_writes(detector, &writes, &audit.gaps.clone(), WRITE_GAP);
         audit.judge_groups(detector, &writes, bound);
@@ -490,6 +496,13 @@ impl Audit {
             .chain(unseen)
             .fold(result, Findings::blind_spot)
     }
+}
+
+/// Whether the clients were never allowed to write. A permission that is lost later may be a bug of the system.
+fn lacks_permission(detector: &Detector<'_>) -> bool {
+    let writes = || detector.requests.all.iter().filter(|it| it.is_write);
+    !writes().any(Request::is_served)
+        && writes().any(|write| error_code(&write.op) == Some(UNAUTHORIZED))
 }
 
 fn split<'a, 'h, K: Ord>(

@@ -1374,6 +1374,7 @@ const _: () = { const _: ::history::Rule = <::history::Rule>::KEPT_LEADERS; };
 const _: () = { const _: ::history::Rule = <::history::Rule>::MATERIAL_DELAYS; };
 const _: () = { const _: ::history::Rule = <::history::Rule>::FORWARDED_WRITES; };
 const _: () = { const _: ::history::Rule = <::history::Rule>::MISSED_PROGRAMS; };
+const _: () = { const _: ::history::Rule = <::history::Rule>::REFUSED_CREDENTIALS; };
 const _: () = { fn is<T: ::std::clone::Clone + ::std::cmp::Eq + ::std::cmp::PartialEq + ::std::fmt::Debug + ::std::marker::Copy + ::std::marker::Send + ::std::marker::Sync>() {} fn f() { is::<::history::Rule>() } };
 use ::history::Mop as _;
 const _: () = { fn f(it: &::history::Mop) { match it { ::history::Mop { .. } => { } } } };

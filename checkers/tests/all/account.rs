@@ -297,3 +297,34 @@ fn a_restarted_quorum_gets_the_time_that_it_declares_or_reports() {
     assert_eq!(servers.check("").verdict, Verdict::Invalid);
     assert_eq!(servers.check(&loading.join("\n")).verdict, Verdict::Valid);
 }
+
+#[test]
+fn clients_that_never_had_the_permission_to_write_show_no_outage() {
+    let check = |first: &str, later: &str| {
+        let mut lines = vec![HEADER.to_owned()];
+        for turn in 0..300 {
+            let (at, process) = (turn * 100, turn * 4 + turn % 3);
+            let ending = if turn == 0 { first } else { later };
+            lines.push(format!(
+                "{at}-{} {process} write x 1 -> {ending} @n{}",
+                at + 1,
+                turn % 3 + 1
+            ));
+        }
+        let status = json!({"leader": "n1", "term": 1});
+        lines.extend((1..=5).map(|node| format!("0 observer leader - {status} @n{node}")));
+        let history = script::history("register", &lines.join("\n"));
+        run_checker("availability", &history).verdict
+    };
+    for first in ["fail unauthorized", "info timeout"] {
+        let Verdict::Unknown(reason) = check(first, "fail unauthorized") else {
+            panic!("a verdict after `{first}`");
+        };
+        assert!(reason.to_string().contains("credentials"), "{reason}");
+    }
+    assert_eq!(check("1", "fail unauthorized"), Verdict::Invalid);
+    assert_eq!(
+        check("fail unavailable", "fail unavailable"),
+        Verdict::Invalid
+    );
+}

@@ -88,4 +88,5 @@ rules! {
     9 MATERIAL_DELAYS        "A host is busy only if it delayed the nodes by a noticeable share of a figure."
     9 FORWARDED_WRITES       "A former leader that may forward writes to its successor is no second leader."
     9 MISSED_PROGRAMS        "A clock fault that missed short-lived programs was not tried, even if it caught some."
+    9 REFUSED_CREDENTIALS    "Clients that never had the permission to write show no outage."
 }
