@@ -1,12 +1,13 @@
 //! The benchmark harness: prints a table with the cost and the limits of each benchmark.
 //!
 //! Time is thread CPU time, which other load on the host disturbs least, or wall-clock time for
-//! multithreaded benchmarks. The minimum of several repeats is reported. `passes` is how many times
-//! the data could have been read from memory in that time, at the single-core bandwidth measured in
-//! the same run. `bytes/op` is peak memory per operation, including the history. `limits.tsv` uses
-//! these two units so that its limits apply on any host.
+//! multithreaded benchmarks. The minimum of several repeats is reported. `ratio` is that time divided
+//! by the time of a reference computation, which runs after each benchmark because the speed of a
+//! shared host drifts. `bytes/op` is peak memory per operation, including the history. `limits.tsv`
+//! uses these two units so that its limits depend little on the host.
 
 use std::alloc::{GlobalAlloc, Layout, System};
+use std::collections::HashMap;
 use std::fmt::Display;
 use std::hint::black_box;
 use std::process::ExitCode;
@@ -58,7 +59,7 @@ unsafe impl GlobalAlloc for CountingAllocator {
     }
 }
 
-/// The budgets: passes, bytes per operation and name of each benchmark.
+/// The budgets: ratio, bytes per operation and name of each benchmark.
 const LIMITS: &str = include_str!("limits.tsv");
 
 /// The measured time and memory of a benchmark.
@@ -122,8 +123,6 @@ pub struct Benchmark<'a> {
     pub name: &'a str,
     /// The number of operations or transactions.
     pub ops: usize,
-    /// The size of the input.
-    pub data_bytes: usize,
     /// The part of the input that is in memory before the benchmark starts.
     pub held_bytes: usize,
 }
@@ -134,17 +133,17 @@ impl Benchmark<'_> {
         // A history of observer events has no operations.
         let ops = history.ops().count().max(history.len() / 2);
         Benchmark {
+            name,
+            ops,
             held_bytes: history.heap_bytes(),
-            ..Benchmark::of_text(name, ops, history.heap_bytes())
         }
     }
 
     /// A benchmark that reads its input from a file.
-    pub fn of_text(name: &str, ops: usize, data_bytes: usize) -> Benchmark<'_> {
+    pub fn of_text(name: &str, ops: usize) -> Benchmark<'_> {
         Benchmark {
             name,
             ops,
-            data_bytes,
             held_bytes: 0,
         }
     }
@@ -153,7 +152,6 @@ impl Benchmark<'_> {
 /// The results table. Each row is printed as soon as it is measured.
 pub struct Table {
     selected: Vec<String>,
-    bytes_per_ms: f64,
     rows: usize,
     failures: Vec<String>,
 }
@@ -166,17 +164,12 @@ impl Table {
                 .skip(1)
                 .filter(|arg| !arg.starts_with("--"))
                 .collect(),
-            bytes_per_ms: measure_memory_bandwidth(),
             rows: 0,
             failures: Vec::new(),
         };
         println!(
-            "single-core memory read bandwidth: {:.1} GB/s",
-            table.bytes_per_ms / 1e6
-        );
-        println!(
             "{:<58} {:>8} {:>8} {:>7} {:>7} {:>8} {:>7}  verdict",
-            "history", "ops", "ms", "passes", "limit", "bytes/op", "limit"
+            "history", "ops", "ms", "ratio", "limit", "bytes/op", "limit"
         );
         table
     }
@@ -205,12 +198,12 @@ impl Table {
 
     /// Prints a measurement, and records whether it exceeds its budget.
     pub fn row(&mut self, benchmark: Benchmark<'_>, cost: Cost, outcome: &dyn Display) {
-        let passes = cost.ms * self.bytes_per_ms / benchmark.data_bytes as f64;
+        let ratio = cost.ms / reference_ms();
         let bytes_per_op = (benchmark.held_bytes + cost.peak_bytes) as f64 / benchmark.ops as f64;
         let limits = time_and_memory_limits(benchmark.name);
-        let [passes_max, bytes_max] = limits.unwrap_or_default();
+        let [ratio_max, bytes_max] = limits.unwrap_or_default();
         println!(
-            "{:<58} {:>8} {:>8.1} {passes:>7.0} {passes_max:>7} {bytes_per_op:>8.0} {bytes_max:>7}  {outcome}",
+            "{:<58} {:>8} {:>8.1} {ratio:>7.3} {ratio_max:>7} {bytes_per_op:>8.0} {bytes_max:>7}  {outcome}",
             benchmark.name, benchmark.ops, cost.ms,
         );
         self.rows += 1;
@@ -220,7 +213,7 @@ impl Table {
             return;
         }
         for (measured, limit, resource) in [
-            (passes, passes_max, "time"),
+            (ratio, ratio_max, "time"),
             (bytes_per_op, bytes_max, "memory"),
         ] {
             if measured > limit {
@@ -246,23 +239,29 @@ impl Table {
     }
 }
 
-/// The budget of a benchmark: passes, and bytes per operation.
+/// The budget of a benchmark: its ratio to the reference, and bytes per operation.
 fn time_and_memory_limits(name: &str) -> Option<[f64; 2]> {
     LIMITS.lines().find_map(|line| {
         let mut columns = line.splitn(3, '\t');
         let limits = [columns.next()?, columns.next()?].map(str::parse);
-        let [Ok(passes), Ok(bytes)] = limits else {
+        let [Ok(ratio), Ok(bytes)] = limits else {
             return None;
         };
-        (columns.next()? == name).then_some([passes, bytes])
+        (columns.next()? == name).then_some([ratio, bytes])
     })
 }
 
-/// Single-core memory read bandwidth, on a buffer larger than the caches.
-fn measure_memory_bandwidth() -> f64 {
-    let words = vec![1u64; 16 << 20];
-    let (cost, _) = measure(1, || {
-        black_box(black_box(&words).iter().fold(0, |sum, word| sum ^ word))
-    });
-    size_of_val(&*words) as f64 / cost.ms
+/// The time of a fixed computation that allocates, hashes and sorts, as the checkers do.
+fn reference_ms() -> f64 {
+    let work = || {
+        let mut texts = HashMap::new();
+        for number in 0..300_000_u64 {
+            texts.insert(number, number.wrapping_mul(number).to_string());
+        }
+        let mut sorted = Vec::from_iter(texts.values());
+        sorted.sort_unstable();
+        black_box(sorted);
+    };
+    let repeats = (0..3).map(|_| measure_once(1, work).0);
+    repeats.fold(f64::MAX, f64::min)
 }

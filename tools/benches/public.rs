@@ -97,9 +97,8 @@ fn measure_todc_baseline(table: &mut Table, histories: &[History]) {
             .filter(|actions| baseline::is_linearizable(actions))
             .count()
     });
-    let bytes = histories.iter().map(History::heap_bytes).sum();
     let ops = histories.iter().map(|history| history.ops().count()).sum();
-    let benchmark = Benchmark::of_text("the 102 etcd logs by todc-utils", ops, bytes);
+    let benchmark = Benchmark::of_text("the 102 etcd logs by todc-utils", ops);
     let verdict = format!("{valid} valid, {} invalid", histories.len() - valid);
     table.row(benchmark, cost, &verdict);
 }
@@ -111,14 +110,13 @@ fn measure_linearizability_check<M: Model>(table: &mut Table, name: &str, histor
         return;
     }
     let budget = Budget::unlimited().on_threads(1);
-    let mut all = Benchmark::of_text(name, 0, 0);
+    let mut all = Benchmark::of_text(name, 0);
     let mut cost = Cost::default();
     let mut verdicts = Vec::new();
     for history in histories {
         let benchmark = Benchmark::of_history(name, history);
         let (of_one, verdict) = measure(1, || is_linearizable::<M>(history, &budget));
         all.ops += benchmark.ops;
-        all.data_bytes += benchmark.data_bytes;
         all.held_bytes += benchmark.held_bytes;
         cost.ms += of_one.ms;
         cost.peak_bytes = cost.peak_bytes.max(of_one.peak_bytes);

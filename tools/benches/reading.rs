@@ -14,10 +14,9 @@ const OPS: u64 = 300_000;
 pub fn run_benchmarks(table: &mut Table) {
     for &(name, make) in table.selected(FORMATS, |row| row.0) {
         let text = make();
-        let bytes = text.len();
         let file = temp_file(&text);
         drop(text);
-        let benchmark = Benchmark::of_text(name, OPS as usize, bytes);
+        let benchmark = Benchmark::of_text(name, OPS as usize);
         table.measure(benchmark, || {
             let read = history::read_path(file.path()).expect("a history");
             assert_eq!(read.history.ops().count() as u64, OPS);

@@ -136,7 +136,7 @@ fn describe_verdict(checked: &Checked) -> String {
 fn measure_edn_parse_and_check(table: &mut Table) {
     let history = simulator::history(Load::of(Database::StrictSerializable, TXNS));
     let text = format_edn(&history);
-    let benchmark = Benchmark::of_text(FROM_TEXT, TXNS as usize, text.len());
+    let benchmark = Benchmark::of_text(FROM_TEXT, TXNS as usize);
     let file = temp_file(text.as_bytes());
     drop((history, text));
     table.measure(benchmark, || {
@@ -187,11 +187,10 @@ fn write_edn(text: &mut String, value: &Value) {
 /// Benchmarks parsing Plume's format and checking weak isolation levels.
 fn measure_weak_isolation_levels(table: &mut Table, selected: &[&(&str, &str)]) {
     let text = register_transactions::generate_plume(TXNS);
-    let bytes = text.len();
     let file = temp_file(text.as_bytes());
     drop(text);
     for &&(name, level) in selected {
-        let benchmark = Benchmark::of_text(name, TXNS as usize, bytes);
+        let benchmark = Benchmark::of_text(name, TXNS as usize);
         table.measure(benchmark, || {
             let mut history = history::read_path(file.path()).expect("a history").history;
             let params = &mut history.header.params;
