@@ -4,6 +4,7 @@
 import argparse
 import os
 import re
+import signal
 import sys
 import time
 from pathlib import Path
@@ -98,6 +99,8 @@ def main() -> int:
             parser.error(f"unknown step {name}; choose from: {' '.join(steps_of(pieces))}")
     selected = [piece for piece in pieces if not arguments.names or any(map(piece.is_named, arguments.names))]
     if arguments.command == "status":
+        # A reader such as `head` may close the pipe early.
+        signal.signal(signal.SIGPIPE, signal.SIG_DFL)
         status = Status(pieces, Inputs(Path("."), working_files()))
         status.print(selected)
         return 1 if status.due(selected) else 0
