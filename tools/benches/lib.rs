@@ -2,9 +2,10 @@
 //!
 //! Time is thread CPU time, which other load on the host disturbs least, or wall-clock time for
 //! multithreaded benchmarks. The minimum of several repeats is reported. `ratio` is that time divided
-//! by the time of a reference computation, which runs after each benchmark because the speed of a
-//! shared host drifts. `bytes/op` is peak memory per operation, including the history. `limits.tsv`
-//! uses these two units so that its limits depend little on the host.
+//! by the time of a reference computation, which runs before and after each benchmark. The slower of
+//! the two counts, because a shared host can lose half its speed for some seconds. `bytes/op` is peak
+//! memory per operation, including the history. `limits.tsv` uses these two units so that its limits
+//! depend little on the host.
 
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::collections::HashMap;
@@ -152,6 +153,8 @@ impl Benchmark<'_> {
 /// The results table. Each row is printed as soon as it is measured.
 pub struct Table {
     selected: Vec<String>,
+    /// The latest time of the reference computation.
+    reference_ms: f64,
     rows: usize,
     failures: Vec<String>,
 }
@@ -164,6 +167,7 @@ impl Table {
                 .skip(1)
                 .filter(|arg| !arg.starts_with("--"))
                 .collect(),
+            reference_ms: reference_ms(),
             rows: 0,
             failures: Vec::new(),
         };
@@ -198,7 +202,8 @@ impl Table {
 
     /// Prints a measurement, and records whether it exceeds its budget.
     pub fn row(&mut self, benchmark: Benchmark<'_>, cost: Cost, outcome: &dyn Display) {
-        let ratio = cost.ms / reference_ms();
+        let before = std::mem::replace(&mut self.reference_ms, reference_ms());
+        let ratio = cost.ms / before.max(self.reference_ms);
         let bytes_per_op = (benchmark.held_bytes + cost.peak_bytes) as f64 / benchmark.ops as f64;
         let limits = time_and_memory_limits(benchmark.name);
         let [ratio_max, bytes_max] = limits.unwrap_or_default();
@@ -251,17 +256,17 @@ fn time_and_memory_limits(name: &str) -> Option<[f64; 2]> {
     })
 }
 
-/// The time of a fixed computation that allocates, hashes and sorts, as the checkers do.
+/// The time of a fixed computation that hashes and sorts, as the checkers do. It reuses its memory,
+/// because the cost of an allocation depends on what earlier benchmarks left in the heap.
 fn reference_ms() -> f64 {
+    let (mut squares, mut sorted) = (HashMap::new(), Vec::new());
     let work = || {
-        let mut texts = HashMap::new();
-        for number in 0..300_000_u64 {
-            texts.insert(number, number.wrapping_mul(number).to_string());
+        for _ in 0..10 {
+            squares.extend((0..200_000_u64).map(|number| (number, number * number)));
+            sorted.extend(squares.drain());
+            sorted.sort_unstable();
+            black_box(&mut sorted).clear();
         }
-        let mut sorted = Vec::from_iter(texts.values());
-        sorted.sort_unstable();
-        black_box(sorted);
     };
-    let repeats = (0..3).map(|_| measure_once(1, work).0);
-    repeats.fold(f64::MAX, f64::min)
+    measure_once(1, work).0
 }
