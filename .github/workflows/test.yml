@@ -9,7 +9,7 @@ permissions:
   contents: read
 env:
   # A new release of Rust may add lints, which are errors here.
-  RUSTUP_TOOLCHAIN: 1.95.0
+  RUSTUP_TOOLCHAIN: 1.100.1
   MICROMAMBA: https://conda.anaconda.org/conda-forge/linux-64/micromamba-2.9.0-0.tar.bz2
 jobs:
   test:
@@ -42,5 +42,8 @@ jobs:
           git config --global --add safe.directory /schism
           rustup component add clippy rustfmt
           curl -fsSL "$MICROMAMBA" | tar -xj -C /usr/local bin/micromamba
+          micromamba create --quiet --yes --prefix /opt/toolchains --override-channels --channel conda-forge \
+            go-nocgo=1.27 maven=3.10 nodejs=26 openjdk=25 python=3.15
+          ln -s /opt/toolchains/bin/{go,gofmt,jar,java,javac,mvn,node,npm,python3} /usr/local/bin
           ./test $ARGUMENTS </dev/null || { [ $? = 3 ] && echo "::warning::Some checks were left out; the end of the log names them"; }
           END

@@ -374,9 +374,7 @@ fn earliest_lease_start(
         let end = clocks.earliest_local_time(other.end);
         if end > begun {
             begun = end;
-            after = Some(other.tag)
-                .filter(|_| end <= hold.granted.time())
-                .or(after);
+            after = (end <= hold.granted.time()).then_some(other.tag).or(after);
         }
     }
     (begun.min(hold.granted.time()), after)

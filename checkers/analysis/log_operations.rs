@@ -74,7 +74,7 @@ fn parse_record(pair: ValueRef<'_>) -> Option<(Option<u64>, ValueRef<'_>)> {
     let mut pair = pair.as_list().filter(|pair| pair.len() == 2)?;
     let offset = pair.next()?;
     let is_offset = offset.is_null() || offset.as_u64().is_some();
-    Some((offset.as_u64(), pair.next()?)).filter(|_| is_offset)
+    is_offset.then_some((offset.as_u64(), pair.next()?))
 }
 
 /// The messages in a poll's result, with their offsets, grouped by log.

@@ -125,6 +125,46 @@ fn reads_of_a_departing_member_need_not_recur_but_later_reads_must_succeed() {
 }
 
 #[test]
+fn a_function_that_was_never_served_prevents_a_pass_if_it_fails_beside_other_writes() {
+    let descriptions = |reads: &[(u64, &str)]| {
+        let header = HEADER.replace(r#""read","steady":true"#, r#""read","steady":false"#);
+        let mut text = format!("{header}{PAUSE}\n");
+        for i in 0..600 {
+            let read = reads.iter().find(|it| it.0 == i * 50);
+            let request = read.map_or("write k0 1 -> 1".to_owned(), |it| {
+                format!("read k0 null -> {}", it.1)
+            });
+            text += &format!("{}-{} {i} {request} @n1\n", i * 50, i * 50 + 5);
+        }
+        let mut history = script::history("", &text);
+        history.header = history.header.clone().with_end().with_rules();
+        let stalls = stalls(&history, Window::new(30_000_000_000, 10_000_000_000));
+        assert_eq!(violation_title(&stalls), None);
+        Vec::from_iter(stalls.into_iter().map(|stall| stall.description))
+    };
+    let (refused, lost) = ("fail unavailable", "fail timeout");
+    assert_eq!(
+        descriptions(&[(3000, refused), (9000, refused)]),
+        ["read never succeeded, although other requests did (failures: 2, the last: unavailable)"]
+    );
+    assert_eq!(
+        descriptions(&[(9000, lost), (12_000, lost), (15_000, lost)]).len(),
+        1
+    );
+    assert_eq!(
+        descriptions(&[(9000, lost)]),
+        [""; 0],
+        "one timeout may be chance"
+    );
+    assert_eq!(
+        descriptions(&[(3000, refused)]),
+        [""; 0],
+        "the fault explains it"
+    );
+    assert_eq!(descriptions(&[(9000, refused), (12_000, "1")]), [""; 0]);
+}
+
+#[test]
 fn a_holder_must_write_after_the_time_limit() {
     let descriptions = |writes_ms: &[u64]| {
         let mut text = String::from(

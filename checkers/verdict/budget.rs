@@ -98,7 +98,7 @@ impl Budget {
         }
         let spent = self
             .steps_left
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| {
+            .try_update(Ordering::Relaxed, Ordering::Relaxed, |left| {
                 left.checked_sub(steps)
             });
         spent.map(|_| ()).map_err(|_| Exhausted::Steps)

@@ -12,8 +12,8 @@ unformatted=$(gofmt -l . ../examples ../tests/programs)
 [ -z "$unformatted" ] || { echo "run gofmt -w on: $unformatted" && exit 1; }
 javac -J-XX:TieredStopAtLevel=1 -Xlint:all -Werror -d "$tools/classes" java/src/main/java/schism/*.java scaffold/*.java tests/fixtures/*.java
 
-npm install --prefix "$tools" --silent --no-audit --ignore-scripts typescript@5.9.3 @types/node@20.19.9 eslint@9.38.0 @eslint/js@9.38.0 \
-    globals@16.4.0 bullmq@6.7.6 etcd3@1.1.2 ioredis@5.8.2 redis-semaphore@5.8.0 redlock@5.0.0-beta.2 @sesamecare-oss/redlock@1.4.0
+npm install --prefix "$tools" --silent --no-audit --ignore-scripts typescript@7.1.2 @types/node@26.6.13 eslint@10.17.0 @eslint/js@10.0.1 \
+    globals@17.16.0 bullmq@6.7.6 etcd3@1.1.2 ioredis@5.8.2 redis-semaphore@5.8.0 redlock@5.0.0-beta.2 @sesamecare-oss/redlock@1.4.0
 PATH=$tools/node_modules/.bin:$PATH
 cp -r node "$tools/sources/schism"
 cp scaffold/*.js tests/fixtures/*.mjs "$tools/sources"

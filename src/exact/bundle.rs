@@ -255,7 +255,7 @@ impl<'a> Reader<'a> {
                     .try_for_each(|it| it.write_all(part))
                     .map_err(error_at(&path))
             })?;
-            digests += &format!("{:x}", digest.finalize());
+            digests += &report::results::to_hex(&digest.finalize());
         }
         if image::id_from(&digests) == id {
             Ok(())

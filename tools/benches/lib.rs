@@ -230,7 +230,6 @@ impl Table {
     }
 
     /// Lists the benchmarks that exceed their budgets, and fails if there are any.
-    #[must_use]
     pub fn end(self) -> ExitCode {
         println!(
             "\n{} rows; limits exceeded or missing: {}",

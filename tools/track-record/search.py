@@ -1,5 +1,5 @@
 #!/usr/bin/env -S python3 -B
-"""Measure how long `schism explore` takes to find known bugs. Needs Python 3.11 and an idle host.
+"""Measure how long `schism explore` takes to find known bugs. Needs Python 3.15 and an idle host.
 
 Each search of searches.toml is interrupted at every new finding, and resumed unless that plan passes on the control."""
 

@@ -1,5 +1,5 @@
 #!/usr/bin/env -S python3 -B
-"""Measure the track record and generate docs/evidence/track-record.md. Needs Python 3.11."""
+"""Measure the track record and generate docs/evidence/track-record.md. Needs Python 3.15."""
 
 import argparse
 import subprocess

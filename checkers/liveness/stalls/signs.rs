@@ -1,6 +1,7 @@
 //! Finds what has stopped working, and accounts for the time. Nothing here gives a verdict.
 
 use analysis::spans::{covered_ns, join};
+use history::Rule;
 use quorum::Kind;
 use verdict::{Subject, words};
 
@@ -48,6 +49,7 @@ impl<'h> Recovery<'_, 'h> {
         }
         signs.extend(self.hangs());
         for unit in self.units.iter().filter(|_| state.can_serve) {
+            signs.extend(self.never_served(unit));
             signs.extend(self.last_gap(unit).or_else(|| {
                 let (suspicion, lockouts) = weak_signs::find(self.detector, unit)?;
                 let streak = lockouts.and_then(|it| self.streak(it));
@@ -130,18 +132,48 @@ impl<'h> Recovery<'_, 'h> {
         Some(sign)
     }
 
+    /// A function that has never been served, and fails although the system serves others. This proves
+    /// nothing, because the client's implementation of the function may be wrong.
+    fn never_served(&self, unit: &Unit<'_, 'h>) -> Option<Sign<'_>> {
+        if unit.scope != Scope::Anywhere
+            || !unit.targets_system
+            || unit.last_served(self.detector.now).is_some()
+            || !self.history.header.follows(Rule::UNSERVED_FUNCTIONS)
+        {
+            return None;
+        }
+        let resumed = self.resumed_at()?;
+        let mut failures = unit.requests.clone();
+        failures.retain(|it| it.start > resumed);
+        if failures.len() < STREAK_MIN && !self.is_refused_selectively(&failures) {
+            return None;
+        }
+        let description = format!(
+            "{unit} never succeeded, although other requests did (failures: {}, the last: {})",
+            unit.requests.len(),
+            failures.last()?.op.error().unwrap_or("no answer"),
+        );
+        let suspicion = Suspicion::new(Symptom::Degraded, unit.subject(), description);
+        Some(Sign::new(suspicion, Account::default()))
+    }
+
     /// Whether a request was refused after the system had begun to serve others again.
     fn is_refused_selectively(&self, failures: &[&Request<'_>]) -> bool {
+        self.resumed_at().is_some_and(|resumed| {
+            failures
+                .iter()
+                .any(|it| it.reply == Reply::Refused && it.start > resumed)
+        })
+    }
+
+    /// When the first write after the faults succeeded.
+    fn resumed_at(&self) -> Option<u64> {
         let requests = &self.detector.requests;
         let later = &requests.all[requests
             .all
             .partition_point(|it| it.op.start() <= self.detector.state.healed_ns)..];
         let resumed = later.iter().find(|it| it.is_write && it.op.is_ok());
-        resumed.is_some_and(|resumed| {
-            failures
-                .iter()
-                .any(|it| it.reply == Reply::Refused && it.start > resumed.end)
-        })
+        Some(resumed?.end)
     }
 
     /// Requests that are answered, but get their clients nowhere.

@@ -186,7 +186,7 @@ impl Explainer<'_, '_> {
                 return Some(between);
             }
             let previous = self.registers.previous[txn as usize];
-            let previous = Some(previous).filter(|_| needs > OrderKind::Data);
+            let previous = (needs > OrderKind::Data).then_some(previous);
             let writers = self.registers.reads(txn).iter().map(|read| read.writer);
             for other in writers.chain(previous) {
                 if other != NEVER && other != reader && later[other as usize] == NEVER {

@@ -89,4 +89,5 @@ rules! {
     9 FORWARDED_WRITES       "A former leader that may forward writes to its successor is no second leader."
     9 MISSED_PROGRAMS        "A clock fault that missed short-lived programs was not tried, even if it caught some."
     9 REFUSED_CREDENTIALS    "Clients that never had the permission to write show no outage."
+    9 UNSERVED_FUNCTIONS     "A function that was never served, and still fails after the faults, is no pass."
 }

@@ -217,7 +217,9 @@ impl Values {
     /// Packs a map from alternating packed keys and values. The last entry with a key wins.
     pub(crate) fn pack_map(&mut self, items: &[Packed]) -> Packed {
         let mut entries: Vec<(Packed, Packed)> = items
-            .chunks_exact(2)
+            .as_chunks::<2>()
+            .0
+            .iter()
             .map(|entry| (entry[0], entry[1]))
             .collect();
         let name = |entry: &(Packed, Packed)| self.strings.name(entry.0.payload() as u32);
@@ -387,7 +389,7 @@ impl<'a> ValueRef<'a> {
         let values = self.values;
         let name = |key: Packed| values.strings.name(key.payload() as u32);
         (self.packed.tag() == MAP).then(|| {
-            let entries = values.arena[self.packed.range()].chunks_exact(2);
+            let entries = values.arena[self.packed.range()].as_chunks::<2>().0.iter();
             entries.map(move |entry| (name(entry[0]), values.view(entry[1])))
         })
     }
@@ -397,8 +399,9 @@ impl<'a> ValueRef<'a> {
     pub fn get(self, key: &str) -> Option<ValueRef<'a>> {
         let values = self.values;
         let entries = (self.packed.tag() == MAP).then(|| &values.arena[self.packed.range()])?;
-        let has_key = |entry: &&[Packed]| values.strings.is_id_of(entry[0].payload() as u32, key);
-        Some(values.view(entries.chunks_exact(2).find(has_key)?[1]))
+        let has_key =
+            |entry: &&[Packed; 2]| values.strings.is_id_of(entry[0].payload() as u32, key);
+        Some(values.view(entries.as_chunks::<2>().0.iter().find(has_key)?[1]))
     }
 
     /// The value as a transaction.

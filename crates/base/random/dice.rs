@@ -1,7 +1,7 @@
 //! Random choices for fault plans: picking an element, shuffling, and drawing a number in a range.
 
 use rand_chacha::ChaCha8Rng;
-use rand_chacha::rand_core::RngCore;
+use rand_chacha::rand_core::Rng;
 
 /// A random stream for fault plans, created by [`Seed::dice`](crate::Seed::dice).
 #[derive(Debug)]

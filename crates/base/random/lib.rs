@@ -22,7 +22,7 @@ mod dice;
 use std::hash::{BuildHasher, Hasher, RandomState};
 
 use rand_chacha::ChaCha8Rng;
-use rand_chacha::rand_core::{RngCore, SeedableRng};
+use rand_chacha::rand_core::{Rng, SeedableRng};
 use sha2::{Digest, Sha256};
 
 pub use dice::Dice;
@@ -82,9 +82,9 @@ impl Seed {
     /// The random stream of this seed.
     pub fn stream(self) -> Random {
         let mut key = [0; 32];
-        for (word, bytes) in (1..).zip(key.chunks_exact_mut(8)) {
+        for (word, bytes) in (1..).zip(key.as_chunks_mut::<8>().0) {
             let word = splitmix64(self.0.wrapping_add(GOLDEN.wrapping_mul(word)));
-            bytes.copy_from_slice(&word.to_le_bytes());
+            *bytes = word.to_le_bytes();
         }
         Random(ChaCha8Rng::from_seed(key))
     }

@@ -162,7 +162,7 @@ async fn send_queued(
         }
         buffer.clear();
         for message in &batch {
-            let bytes = postcard::to_stdvec(message).map_err(io::Error::other)?;
+            let bytes = postcard::to_vec(message).map_err(io::Error::other)?;
             buffer.extend_from_slice(&(bytes.len() as u32).to_le_bytes());
             buffer.extend_from_slice(&bytes);
         }
@@ -231,8 +231,10 @@ async fn read_handshake(stream: &mut BufReader<TcpStream>, config: PeerConfig) -
     timeout(Duration::from_secs(5), stream.read_exact(&mut hello)).await??;
     let (magic, numbers) = hello.split_at(8);
     let mut numbers = numbers
-        .chunks_exact(8)
-        .map(|n| n.try_into().map_or(0, u64::from_le_bytes));
+        .as_chunks::<8>()
+        .0
+        .iter()
+        .map(|n| u64::from_le_bytes(*n));
     let (digest, from, to) = (numbers.next(), numbers.next(), numbers.next());
     if magic != MAGIC || digest != Some(config.digest) || to != Some(config.me) {
         return Err(io::Error::other(

@@ -27,7 +27,7 @@ use std::fmt;
 
 use bytes::Bytes;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use serde::{Deserialize, Serialize};
 
 pub use log::{Entry, Log, Position};

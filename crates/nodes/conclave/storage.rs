@@ -230,8 +230,7 @@ fn remove_temporary_files(directory: &Path) -> Result<(), Error> {
 
 fn serialize_into(buffer: &mut Vec<u8>, value: &impl Serialize) {
     // Postcard fails only for sequences of unknown length.
-    *buffer =
-        postcard::to_extend(value, std::mem::take(buffer)).expect("records have a known length");
+    postcard::to_extend(value, buffer).expect("records have a known length");
 }
 
 /// Appends a record: its kind, its length, and a value.

@@ -190,7 +190,7 @@ impl ImpactTrends {
         let usable = point.samples.iter().filter(|it| it.busy_host == busy_host);
         let samples = Vec::from_iter(usable.filter_map(|it| Sample::of(figure, it)));
         let now = Spread::of(samples.iter().map(|it| it.most))?;
-        // A busy host does not improve a figure, so usual samples from one show that a worse one was chance.
+        // A busy host seldom improves a figure, so usual samples from one suggest that a worse one was chance.
         let all = Vec::from_iter(point.samples.iter().filter_map(|it| Sample::of(figure, it)));
         if detector.would_mark(figure, &samples) && !detector.would_mark(figure, &all) {
             return None;

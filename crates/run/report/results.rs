@@ -140,9 +140,15 @@ pub fn link_latest(night: &Path) -> Result<(), Error> {
 /// # Errors
 /// If the file cannot be read.
 pub fn digest(path: &Path) -> io::Result<String> {
-    let mut hash = Sha256::new();
-    io::copy(&mut fs::File::open(path)?, &mut hash)?;
-    Ok(to_hex(&hash.finalize()))
+    digest_of_stream(fs::File::open(path)?)
+}
+
+/// SHA-256 of the rest of a stream, in hexadecimal.
+#[doc(hidden)]
+pub fn digest_of_stream(mut stream: impl io::Read) -> io::Result<String> {
+    let mut hash = digest_io::IoWrapper(Sha256::new());
+    io::copy(&mut stream, &mut hash)?;
+    Ok(to_hex(&hash.0.finalize()))
 }
 
 /// SHA-256 of bytes, in hexadecimal.
@@ -150,7 +156,9 @@ pub fn digest_of(text: &[u8]) -> String {
     to_hex(&Sha256::digest(text))
 }
 
-fn to_hex(bytes: &[u8]) -> String {
+/// Bytes in hexadecimal.
+#[doc(hidden)]
+pub fn to_hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 

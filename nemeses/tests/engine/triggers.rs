@@ -40,7 +40,7 @@ fn event_seconds(fixture: &Fixture, id: u64) -> Vec<u64> {
 /// Acknowledges a write at half past every second, at n2 and at an unknown server in turn.
 async fn write_forever(occurrences: &Occurrences) {
     sleep(Duration::from_millis(500)).await;
-    for second in 0.. {
+    for second in 0..u64::MAX {
         let (at_ns, node) = (
             second * SECOND + SECOND / 2,
             (second % 2 == 0).then_some("n2"),

@@ -5,8 +5,8 @@ use std::io::{self, Seek};
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
+use report::results::digest_of_stream;
 use serde_json::json;
-use sha2::{Digest, Sha256};
 
 /// Writes the root file system `root` and, at `executable`, the running program.
 pub(super) fn write(path: &Path, image: &str, root: File, executable: &str) -> io::Result<()> {
@@ -22,10 +22,8 @@ pub(super) fn write(path: &Path, image: &str, root: File, executable: &str) -> i
     archive.sparse(false);
     let layers = ["root.tar", "schism.tar"];
     for (name, mut layer) in layers.into_iter().zip([root, own.into_inner()?]) {
-        let mut digest = Sha256::new();
         layer.rewind()?;
-        io::copy(&mut layer, &mut digest)?;
-        digests.push(format!("sha256:{:x}", digest.finalize()));
+        digests.push(format!("sha256:{}", digest_of_stream(&mut layer)?));
         layer.rewind()?;
         archive.append_file(name, &mut layer)?;
     }

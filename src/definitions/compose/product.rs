@@ -244,7 +244,7 @@ mod tests {
         for name in systems::SYSTEMS.iter().map(|system| system.name()) {
             let product = KnownProduct::from_image_name(&format!("schism/{name}"))
                 .map(|product| product.name);
-            assert_eq!(product, Some(name).filter(|_| !others.contains(&name)));
+            assert_eq!(product, (!others.contains(&name)).then_some(name));
         }
         for (image, name) in [
             ("mongodb/mongodb-community-server:7.0", Some("mongodb")),

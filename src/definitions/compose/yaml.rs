@@ -2,6 +2,7 @@
 //! are text, and every node keeps its line.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use saphyr_parser::{Event, Parser, ScalarStyle, StrInput};
 
@@ -82,7 +83,8 @@ pub fn parse(
     source: &str,
     expand: &mut dyn FnMut(&str) -> anyhow::Result<String>,
 ) -> Result<Node, ComposeError> {
-    let mut builder = TreeBuilder::new(source, Dialect::Compose);
+    let source = indent_quoted_scalars(source);
+    let mut builder = TreeBuilder::new(&source, Dialect::Compose);
     let mut root = builder
         .next_node(0)?
         .ok_or_else(|| ComposeError::new(1, "the file is empty"))?;
@@ -98,8 +100,46 @@ pub fn parse(
 
 /// Parses every document of a server's configuration file.
 pub fn parse_documents(source: &str) -> Result<Vec<Node>, ComposeError> {
-    let mut builder = TreeBuilder::new(source, Dialect::Verbatim);
+    let source = indent_quoted_scalars(source);
+    let mut builder = TreeBuilder::new(&source, Dialect::Verbatim);
     std::iter::from_fn(|| builder.next_node(0).transpose()).collect()
+}
+
+/// Indents the continuation lines of quoted scalars, which changes neither values nor line numbers. YAML
+/// requires that indentation, but the parsers of Compose, Kubernetes and Patroni do not.
+fn indent_quoted_scalars(source: &str) -> String {
+    let mut source = source.to_owned();
+    let mut done = 0;
+    while let Some(error) = Parser::new_from_str(&source).find_map(Result::err)
+        && error.info() == "invalid indentation in quoted scalar"
+        && let (line, column) = (error.marker().line(), error.marker().col())
+        && let Some(scalar) = quoted_scalar_at(&source, line, column).filter(|it| it.start >= done)
+    {
+        let indented = source[scalar.clone()].replace('\n', &format!("\n {}", " ".repeat(column)));
+        done = scalar.start + indented.len();
+        source.replace_range(scalar, &indented);
+    }
+    source
+}
+
+/// The bytes of the quoted scalar that begins at this line (from 1) and column (from 0).
+fn quoted_scalar_at(source: &str, line: usize, column: usize) -> Option<Range<usize>> {
+    let line_start: usize = source
+        .split_inclusive('\n')
+        .take(line - 1)
+        .map(str::len)
+        .sum();
+    let mut chars = source[line_start..].char_indices().skip(column).peekable();
+    let (start, quote) = chars.next().filter(|it| matches!(it.1, '"' | '\''))?;
+    while let Some((at, c)) = chars.next() {
+        match (quote, c) {
+            ('"', '\\') => _ = chars.next(),
+            ('\'', '\'') if chars.next_if(|it| it.1 == quote).is_some() => {}
+            _ if c == quote => return Some(line_start + start..line_start + at + 1),
+            _ => {}
+        }
+    }
+    None
 }
 
 /// An unquoted scalar as Compose passes it on: `True` is `true`, `0755` is `493`, and `1.10` is `1.1`.
@@ -271,5 +311,20 @@ impl TreeBuilder<'_> {
             }
         }
         Ok(Value::Map(entries))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_quoted_scalar_may_continue_without_indentation() {
+        let source = "a:\n  - \"\n  echo \\\"é\\\";\n  b\"\né: 'it''s\nso'\nlast: 1\n";
+        let root = &parse_documents(source).unwrap()[0];
+        assert_eq!(root.items_of("a")[0].text().unwrap(), " echo \"é\"; b");
+        assert_eq!(root.text_of("é"), Some("it's so"));
+        assert_eq!(root.get("last").unwrap().line, 7);
+        assert!(parse_documents("a: \"open\nb: 1\n").is_err());
     }
 }

@@ -52,7 +52,9 @@ struct OpenTest {
 impl TestResults {
     /// Adds the tests of an XML file, unless it is another kind of document.
     pub fn read(&mut self, path: &str, file: &[u8]) {
-        let mut reader = Reader::from_reader(file);
+        // The reader stops at invalid UTF-8, which a report contains if it quotes a test's binary output.
+        let text = String::from_utf8_lossy(file);
+        let mut reader = Reader::from_str(&text);
         reader.config_mut().expand_empty_elements = true;
         let mut suites = Vec::new();
         let mut test = None::<OpenTest>;
@@ -62,8 +64,8 @@ impl TestResults {
                 Ok(Event::Start(element)) => element,
                 Ok(Event::End(end)) => {
                     match end.name().as_ref() {
-                        b"testcase" => self.add_test(test.take()),
-                        b"testsuite" | b"testsuites" => drop(suites.pop()),
+                        "testcase" => self.add_test(test.take()),
+                        "testsuite" | "testsuites" => drop(suites.pop()),
                         _ => {}
                     }
                     continue;
@@ -73,10 +75,7 @@ impl TestResults {
                 Err(_) => break false,
             };
             let get = |name| attribute(&element, name);
-            match (
-                &*String::from_utf8_lossy(element.name().as_ref()),
-                &mut test,
-            ) {
+            match (element.name().as_ref(), &mut test) {
                 ("testsuites", _) => suites.push(String::new()),
                 ("testsuite", _) => suites.push(get("name")),
                 ("testcase", _) if is_report => test = Some(OpenTest::new(&element, &suites)),
@@ -163,7 +162,7 @@ impl OpenTest {
 
 fn attribute(element: &BytesStart<'_>, name: &str) -> String {
     let found = element.try_get_attribute(name).ok().flatten();
-    let raw = found.map(|it| String::from_utf8_lossy(&it.value).into_owned());
+    let raw = found.map(|it| it.value.into_owned());
     let raw = raw.unwrap_or_default();
     quick_xml::escape::unescape(&raw)
         .unwrap_or(raw.as_str().into())
@@ -205,6 +204,17 @@ mod tests {
             suite("<testcase><skipped type='todo'/><failure/></testcase>")
                 .failures
                 .is_empty()
+        );
+    }
+
+    #[test]
+    fn invalid_utf8_hides_no_later_failure() {
+        let xml = b"<testsuite name='s'><testcase name='caf\xe9'>\xff</testcase><testcase name='b'><failure/></testcase></testsuite>";
+        let mut found = TestResults::default();
+        found.read("r.xml", xml);
+        assert_eq!(
+            (found.tests, found.failures.len(), found.unreadable),
+            (2, 1, None)
         );
     }
 

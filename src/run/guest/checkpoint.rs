@@ -34,7 +34,7 @@ pub fn enable(mailbox: Mailbox) -> &'static Mailbox {
     let mailbox = MAILBOX.get_or_init(|| mailbox);
     tokio::spawn(async {
         let tick_ns = TICK.as_nanos() as u64;
-        for beat in 1.. {
+        for beat in 1..u64::MAX {
             mailbox.set(Word::Heartbeat, beat);
             match CLOCK.get() {
                 None => tokio::time::sleep(TICK).await,

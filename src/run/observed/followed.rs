@@ -134,7 +134,7 @@ impl FollowedFile {
         self.partial
             .values_mut()
             .filter(|line| is_complete(line))
-            .flat_map(|line| std::mem::take(line).into_iter().chain([b'\n']))
+            .flat_map(|line| std::mem::take(line).into_iter().chain(*b"\n"))
             .collect()
     }
 

@@ -459,7 +459,7 @@ pub mod tests {
             let next = search
                 .next_to_minimize(&[], false)
                 .map(|finding| finding.origin);
-            assert_eq!(next, Some(attempt).filter(|_| attempt <= 3));
+            assert_eq!(next, (attempt <= 3).then_some(attempt));
             if next.is_some() {
                 search.conclude_finding(1, (Stage::NotReproduced, Evidence::default()), &[]);
             }

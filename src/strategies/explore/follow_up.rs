@@ -175,7 +175,7 @@ impl<'s> FollowUp<'s> {
         self.plans.push(cell.clone());
         let try_plan = async |_: &str, candidate: &Cell| {
             let run = async || {
-                let candidate = Some(candidate).filter(|_| !self.time_left.is_zero())?;
+                let candidate = (!self.time_left.is_zero()).then_some(candidate)?;
                 let run = self.run_cell(candidate).await?;
                 Some(self.examine(run, &mut BTreeSet::new()))
             };

@@ -85,7 +85,6 @@ pub(crate) fn to_exec_argv(args: [String; 6]) -> StepResult<Vec<CString>> {
 }
 
 /// Runs `schism agent NODE ADDRESS CHANNEL_FD DIR MACHINE` until the channel closes.
-#[must_use]
 pub(crate) fn main() -> ExitCode {
     let args: Vec<String> = std::env::args().skip(2).collect();
     let [name, addr, channel, dir, machine] = &args[..] else {

@@ -54,8 +54,8 @@ async fn measure_write_throughput_and_latency() {
         let at = |share: f64| latencies[(latencies.len() as f64 * share) as usize];
         let (p50, p99) = (at(0.5), at(0.99));
         eprintln!("{connections} clients: {rate:.0} writes/s, median {p50:?}, 99 % {p99:?}");
-        for node in 0..3 {
-            eprintln!("  n{}: {}", node + 1, cluster.nodes[node].resource_usage());
+        for (number, node) in (1..).zip(&cluster.nodes) {
+            eprintln!("  n{number}: {}", node.resource_usage());
         }
     }
 }

@@ -11,16 +11,16 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt, chown, lchown, symlink};
 use std::path::Path;
 use std::sync::{Arc, Mutex, mpsc};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, UNIX_EPOCH};
 
 use fuser::{
-    BsdFileFlags, FileAttr, FileHandle, FileType, Filesystem, FopenFlags, Generation, INodeNo,
-    LockOwner, OpenFlags, RenameFlags, ReplyAttr, ReplyCreate, ReplyData, ReplyDirectory,
-    ReplyEmpty, ReplyEntry, ReplyLseek, ReplyOpen, ReplyStatfs, ReplyWrite, Request, TimeOrNow,
-    WriteFlags,
+    FallocateFlags, FileAttr, FileHandle, FileType, Filesystem, FopenFlags, Generation, INodeNo,
+    InitFlags, KernelConfig, LockOwner, Mode, OpenFlags, Owner, RenameFlags, ReplyAttr,
+    ReplyCreate, ReplyData, ReplyDirectory, ReplyEmpty, ReplyEntry, ReplyLseek, ReplyOpen,
+    ReplyStatfs, ReplyWrite, Request, SecurityContext, SetAttr, TimeOrNow, WriteFlags,
 };
 use nix::fcntl::{self, AT_FDCWD, AtFlags, readlinkat};
-use nix::sys::stat::{Mode, SFlag, UtimensatFlags, mknod, utimensat};
+use nix::sys::stat::{self, SFlag, UtimensatFlags, mknod, utimensat};
 use nix::sys::statvfs::fstatvfs;
 use nix::sys::time::TimeSpec;
 use nix::unistd::{Whence, getegid, geteuid, linkat, lseek};
@@ -73,13 +73,13 @@ impl PassthroughFs {
     /// Creates a directory entry that belongs to the caller, who opens it with `open_flags`.
     fn create_entry(
         &self,
-        request: &Request,
+        (request, owner): (&Request, Owner),
         (parent, name): (INodeNo, &OsStr),
         open_flags: i32,
         create: impl FnOnce(&Path) -> io::Result<()> + Send + 'static,
         reply: impl FnOnce(io::Result<FileAttr>) + Send + 'static,
     ) {
-        let [thread, uid, gid] = [request.pid(), request.uid(), request.gid()];
+        let [thread, uid, gid] = [request.pid(), owner.uid, owner.gid];
         let files = [(parent, Some(name))];
         let name = name.to_owned();
         self.submit_unless_held(
@@ -156,6 +156,12 @@ fn to_timespec(time: Option<TimeOrNow>) -> TimeSpec {
 }
 
 impl Filesystem for PassthroughFs {
+    fn init(&mut self, _: &Request, config: &mut KernelConfig) -> io::Result<()> {
+        // The parts of a large direct write must arrive in order, so that a fault cuts off its end.
+        config.remove_capabilities(InitFlags::FUSE_ASYNC_DIO);
+        Ok(())
+    }
+
     fn lookup(&self, _: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEntry) {
         reply_entry(
             reply,
@@ -175,20 +181,20 @@ impl Filesystem for PassthroughFs {
         &self,
         request: &Request,
         ino: INodeNo,
-        mode: Option<u32>,
-        uid: Option<u32>,
-        gid: Option<u32>,
-        size: Option<u64>,
-        atime: Option<TimeOrNow>,
-        mtime: Option<TimeOrNow>,
-        _: Option<SystemTime>,
+        changes: SetAttr,
         _: Option<FileHandle>,
-        _: Option<SystemTime>,
-        _: Option<SystemTime>,
-        _: Option<SystemTime>,
-        _: Option<BsdFileFlags>,
+        _: bool,
         reply: ReplyAttr,
     ) {
+        let SetAttr {
+            mode,
+            uid,
+            gid,
+            size,
+            atime,
+            mtime,
+            ..
+        } = changes;
         let thread = request.pid();
         let change = move |inodes: &mut Inodes| {
             let inode = inodes.get(ino)?;
@@ -197,7 +203,7 @@ impl Filesystem for PassthroughFs {
                 chown(&path, uid, gid)?;
             }
             if let Some(mode) = mode {
-                fs::set_permissions(&path, Permissions::from_mode(mode))?;
+                fs::set_permissions(&path, Permissions::from_mode(mode.bits().into()))?;
             }
             if let Some(size) = size {
                 inode.set_len(size)?;
@@ -240,15 +246,27 @@ impl Filesystem for PassthroughFs {
         request: &Request,
         parent: INodeNo,
         name: &OsStr,
-        mode: u32,
-        _: u32,
+        kind: FileType,
+        mode: Mode,
+        _: Mode,
         device: u32,
+        owner: Owner,
+        _: &[SecurityContext<'_>],
+
         reply: ReplyEntry,
     ) {
-        let kind = SFlag::from_bits_truncate(mode);
-        let mode = Mode::from_bits_truncate(mode);
+        let kind = match kind {
+            FileType::NamedPipe => SFlag::S_IFIFO,
+            FileType::CharDevice => SFlag::S_IFCHR,
+            FileType::BlockDevice => SFlag::S_IFBLK,
+            FileType::Directory => SFlag::S_IFDIR,
+            FileType::RegularFile => SFlag::S_IFREG,
+            FileType::Symlink => SFlag::S_IFLNK,
+            FileType::Socket => SFlag::S_IFSOCK,
+        };
+        let mode = stat::Mode::from_bits_truncate(mode.bits().into());
         let create = move |path: &Path| Ok(mknod(path, kind, mode, device.into())?);
-        self.create_entry(request, (parent, name), 0, create, |it| {
+        self.create_entry((request, owner), (parent, name), 0, create, |it| {
             reply_entry(reply, it)
         });
     }
@@ -258,12 +276,15 @@ impl Filesystem for PassthroughFs {
         request: &Request,
         parent: INodeNo,
         name: &OsStr,
-        mode: u32,
-        _: u32,
+        mode: Mode,
+        _: Mode,
+        owner: Owner,
+        _: &[SecurityContext<'_>],
+
         reply: ReplyEntry,
     ) {
-        let create = move |path: &Path| DirBuilder::new().mode(mode).create(path);
-        self.create_entry(request, (parent, name), 0, create, |it| {
+        let create = move |path: &Path| DirBuilder::new().mode(mode.bits().into()).create(path);
+        self.create_entry((request, owner), (parent, name), 0, create, |it| {
             reply_entry(reply, it)
         });
     }
@@ -274,11 +295,13 @@ impl Filesystem for PassthroughFs {
         parent: INodeNo,
         name: &OsStr,
         target: &Path,
+        owner: Owner,
+        _: &[SecurityContext<'_>],
         reply: ReplyEntry,
     ) {
         let target = target.to_owned();
         let create = move |path: &Path| symlink(target, path);
-        self.create_entry(request, (parent, name), 0, create, |it| {
+        self.create_entry((request, owner), (parent, name), 0, create, |it| {
             reply_entry(reply, it)
         });
     }
@@ -288,9 +311,13 @@ impl Filesystem for PassthroughFs {
         request: &Request,
         parent: INodeNo,
         name: &OsStr,
-        mode: u32,
-        _: u32,
-        open_flags: i32,
+        mode: Mode,
+        _: Mode,
+        OpenFlags(open_flags): OpenFlags,
+        _: bool,
+        owner: Owner,
+        _: &[SecurityContext<'_>],
+
         reply: ReplyCreate,
     ) {
         let caller = match (
@@ -301,11 +328,14 @@ impl Filesystem for PassthroughFs {
             (caller, _) => caller,
         };
         let mut options = File::options();
-        options.write(true).create_new(true).mode(mode);
+        options
+            .write(true)
+            .create_new(true)
+            .mode(mode.bits().into());
         let (handle, flags) = (caller.to_file_handle(), FopenFlags::empty());
         let create = move |path: &Path| options.open(path).map(drop);
         self.create_entry(
-            request,
+            (request, owner),
             (parent, name),
             open_flags,
             create,
@@ -345,6 +375,7 @@ impl Filesystem for PassthroughFs {
         new_parent: INodeNo,
         new_name: &OsStr,
         flags: RenameFlags,
+        _: Option<Owner>,
         reply: ReplyEmpty,
     ) {
         let files = [(parent, Some(name)), (new_parent, Some(new_name))];
@@ -373,7 +404,7 @@ impl Filesystem for PassthroughFs {
         reply_entry(reply, linked);
     }
 
-    fn open(&self, request: &Request, ino: INodeNo, flags: OpenFlags, reply: ReplyOpen) {
+    fn open(&self, request: &Request, ino: INodeNo, flags: OpenFlags, _: bool, reply: ReplyOpen) {
         update_handle_count(&mut lock(&self.state).inodes, ino, flags.0, 1);
         let caller = Caller::of_thread(request.pid());
         reply.opened(caller.to_file_handle(), FopenFlags::empty());
@@ -484,9 +515,10 @@ impl Filesystem for PassthroughFs {
         handle: FileHandle,
         offset: u64,
         len: u64,
-        mode: i32,
+        mode: FallocateFlags,
         reply: ReplyEmpty,
     ) {
+        let mode = mode.bits();
         let call = match self
             .with_inodes(|inodes| Ok(inodes.get(ino)?.classify_write(offset + len)))
         {
@@ -570,16 +602,18 @@ impl Filesystem for PassthroughFs {
         _: &Request,
         ino: INodeNo,
         _: FileHandle,
-        offset: i64,
-        whence: i32,
+        offset: u64,
+        whence: fuser::Whence,
         reply: ReplyLseek,
     ) {
         let whence = match whence {
-            libc::SEEK_DATA => Whence::SeekData,
-            _ => Whence::SeekHole,
+            fuser::Whence::Data => Whence::SeekData,
+            fuser::Whence::Hole => Whence::SeekHole,
         };
-        match self.with_inodes(|inodes| Ok(lseek(&inodes.get(ino)?.file, offset, whence)?)) {
-            Ok(offset) => reply.offset(offset),
+        match self
+            .with_inodes(|inodes| Ok(lseek(&inodes.get(ino)?.file, offset.cast_signed(), whence)?))
+        {
+            Ok(offset) => reply.offset(offset.cast_unsigned()),
             Err(error) => reply.error(error.into()),
         }
     }

@@ -20,7 +20,6 @@ use crate::error::{Refusal, RefusalKind};
 /// The hidden subcommand that runs a standalone switch.
 pub const SUBCOMMAND: &str = "switch";
 
-#[must_use]
 pub fn main() -> ExitCode {
     match attach_and_run_switch() {
         Ok(()) => ExitCode::SUCCESS,

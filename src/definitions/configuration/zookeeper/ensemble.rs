@@ -207,7 +207,7 @@ impl Ensemble {
             // A file that writes its own server as 0.0.0.0 does so on every server.
             let host = match own_host {
                 Some(own) if server.id == reader => Some(own),
-                _ => Some(peer.host.as_str()).filter(|_| view.owner != Some(server.id)),
+                _ => (view.owner != Some(server.id)).then_some(peer.host.as_str()),
             };
             peer.host = match host.filter(|host| is_local(host) && !is_one_host) {
                 Some(local) => listening_host(local, String::new()),

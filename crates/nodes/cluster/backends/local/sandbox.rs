@@ -38,7 +38,6 @@ use crate::protocol::FromPeer;
 pub(crate) const SUBCOMMAND: &str = "sandbox";
 
 /// Runs the sandbox: `schism sandbox CONTROL_FD CONTROLLER_PID DIR`. Returns when it has exited.
-#[must_use]
 pub(crate) fn main() -> ExitCode {
     let args: Vec<String> = std::env::args().skip(2).collect();
     if args == [probes::PROBE] {

@@ -86,7 +86,6 @@ impl NodeConfig {
 
 /// Runs an agent until its channel closes. `probe BOOT_ID` only prints the host's capabilities, and
 /// `recover CONTROLLER` only restores its clock.
-#[must_use]
 pub(crate) fn main() -> ExitCode {
     let args: Vec<String> = std::env::args().skip(2).collect();
     let args: Vec<&str> = args.iter().map(String::as_str).collect();

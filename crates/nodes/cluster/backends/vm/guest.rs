@@ -41,7 +41,6 @@ pub(super) fn init_command(index: usize) -> String {
 }
 
 /// Sets this guest up as the node whose index is the argument, and executes the agent.
-#[must_use]
 pub(crate) fn main() -> ExitCode {
     let index = std::env::args().nth(2).and_then(|index| index.parse().ok());
     let Some(index) = index.filter(|_| std::process::id() == 1) else {

@@ -98,7 +98,7 @@ fn start_signal_timer() {
 
 fn read_clocks_forever(thread: usize) {
     let mut monotonic_before = 0;
-    for round in 0.. {
+    for round in 0..u64::MAX {
         let epoch = EPOCH.load(Ordering::SeqCst);
         REACHED[thread].store(epoch, Ordering::SeqCst);
         let monotonic = read_clock_ns(libc::CLOCK_MONOTONIC);

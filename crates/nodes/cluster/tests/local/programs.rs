@@ -131,7 +131,7 @@ fn send_random_bytes(to: &str, bytes: usize) {
     let mut piece = vec![0; 64 << 10];
     let mut rest = bytes;
     while rest > 0 {
-        for word in piece.chunks_exact_mut(8) {
+        for word in piece.as_chunks_mut::<8>().0 {
             state = state
                 .wrapping_mul(6_364_136_223_846_793_005)
                 .wrapping_add(1);
@@ -142,7 +142,7 @@ fn send_random_bytes(to: &str, bytes: usize) {
         socket.write_all(&piece[..len]).expect("sent");
         rest -= len;
     }
-    println!("{bytes} {:x}", digest.finalize());
+    println!("{bytes} {:x?}", digest.finalize().as_slice());
 }
 
 /// Reads one TCP connection to its end, and prints the length and digest of the data.
@@ -156,7 +156,7 @@ fn print_digest_of_tcp_stream() {
         digest.update(&piece[..len]);
         bytes += len;
     }
-    println!("{bytes} {:x}", digest.finalize());
+    println!("{bytes} {:x?}", digest.finalize().as_slice());
 }
 
 /// Prints `count` short lines, then reads as many and prints the number read.

@@ -129,7 +129,11 @@ impl Jobs {
         image: &str,
         options: &PodOptions,
     ) -> io::Result<Jobs> {
-        let id = format!("{:.10x}", Sha256::digest(new_controller_id()));
+        let id = String::from_iter(
+            Sha256::digest(new_controller_id())[..5]
+                .iter()
+                .map(|byte| format!("{byte:02x}")),
+        );
         #[expect(clippy::disallowed_methods, reason = "it runs on the controller")]
         let deleter = tokio::process::Command::new("/bin/sh")
             .args(["-c", r#"cat; exec kubectl "$@""#, "sh"])

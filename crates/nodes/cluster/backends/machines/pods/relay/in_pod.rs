@@ -30,7 +30,6 @@ const SOCKETS: &str = "/run/schism-relays";
 /// How long the command's orphans may keep its output open.
 const OUTPUT_WITHIN: Duration = Duration::from_millis(300);
 
-#[must_use]
 pub(crate) fn main() -> ExitCode {
     let mut args = std::env::args_os().skip(2);
     let socket = Path::new(SOCKETS).join(args.next().unwrap_or_default());
