@@ -12,12 +12,12 @@ ROOT = Path(__file__).resolve().parent.parent
 SKIPPED = [":!*/guide.md", ":!*/template.md", ":!tests/released"]
 # A test is a "cell", and its execution a "run". Released names of files and fields stay, and so does the
 # "case" of ordinary English.
-OTHER_TERMS = re.compile(r"(?<![\w-])(?:trial|case)s?\b", re.I)
+OTHER_TERMS = re.compile(r"(?<![\w-])(?:trial|case)s?\b", re.IGNORECASE)
 ALLOWED = re.compile(
     r"trials\.jsonl|/trial-\d|`(?:trial|case)s?`|\bcase-(?:in)?sensitive"
     r"|\b(?:special|upper|lower|other|worst|best|that|this|these|following|which|either|both|any|in) cases?\b"
     r"|\b(?:two|three)(?: more)? cases\b|\bcase in which|\b(?:is|also|including) the case\b",
-    re.I,
+    re.IGNORECASE,
 )
 
 
@@ -29,7 +29,7 @@ def other_terms(text):
 
 def anchors(page):
     text = page.read_text()
-    headings = re.findall(r"^#+ (.*)", text, re.M)
+    headings = re.findall(r"^#+ (.*)", text, re.MULTILINE)
     return {re.sub(r"[^\w -]", "", title.lower()).replace(" ", "-") for title in headings} | {*re.findall(r'id="(.*?)"', text)}
 
 
@@ -71,8 +71,8 @@ class Manual(unittest.TestCase):
         page = (ROOT / "findings/README.md").read_text()
         row = r"^\|.*\]\(([\w-]+)/([\w-]+)/report.md\) \| (new bug|known bug|arguable|documented|misuse) \| (.+?) \|"
         drafts = [path.parts[-3:-1] for path in ROOT.glob("findings/*/*/report.md")]
-        self.assertCountEqual([found[:2] for found in re.findall(row, page, re.M)], drafts)
-        rows = re.findall(row, page.split("## In lock")[1], re.M)
+        self.assertCountEqual([found[:2] for found in re.findall(row, page, re.MULTILINE)], drafts)
+        rows = re.findall(row, page.split("## In lock")[1], re.MULTILINE)
         bugs = [library.replace("etcd-election", "etcd-mutex") for library, _, kind, _ in rows if kind.endswith("bug")]
         new = sum(kind == "new bug" for _, _, kind, _ in rows)
         searched = sum(origin.startswith(("`sweep`", "`explore`")) for *_, origin in rows)

@@ -544,7 +544,7 @@ def problem_of(schism: Path, system: str, deployment: Deployment, directory: Pat
         (directory / "files" / name).write_text(text)
     # The copy has the name of the built-in system, so that it finds the releases that were installed for that one.
     suite = SUITE.format(system=f"./{system}@{deployment.version}" if deployment.version else f"./{system}")
-    init = subprocess.run([schism, "init", f"./{system}", "--from", "files", *deployment.init_arguments], cwd=directory, capture_output=True, text=True)
+    init = subprocess.run([schism, "init", f"./{system}", "--from", "files", *deployment.init_arguments], cwd=directory, capture_output=True, text=True, check=False)
     if init.returncode != 0:
         return init.stderr
     if deployment.hook:
@@ -552,7 +552,7 @@ def problem_of(schism: Path, system: str, deployment: Deployment, directory: Pat
             definition.write(f"\n[faults.hook]\neffect = 'none'\ninject = 'true'\nverify = {json.dumps(deployment.hook)}\n")
         suite += "faults = [{ at = '100ms', fault = 'hook', target = 'n1', for = '1ms' }]\n"
     (directory / "suite.toml").write_text(suite)
-    run = subprocess.run([schism, "run", "suite.toml"], cwd=directory, capture_output=True, text=True)
+    run = subprocess.run([schism, "run", "suite.toml"], cwd=directory, capture_output=True, text=True, check=False)
     if run.returncode != 0:
         return f"exit code {run.returncode}\n{run.stdout}{run.stderr}"
     history = (directory / "results/access/latest/copy/history.jsonl").read_text()

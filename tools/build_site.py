@@ -59,7 +59,7 @@ class Sources:
     def add_page(self, page: Path, text: str) -> None:
         if page in self.titles:
             return
-        heading = re.search(r"^# (.*)", text, re.M)
+        heading = re.search(r"^# (.*)", text, re.MULTILINE)
         self.titles[page] = heading[1] if heading else str(page)
         text = LINK.sub(lambda link: f"]({self.add_target(page, link[1])}{link[2] or ''})", text)
         self.write(page, text.encode())
@@ -96,7 +96,7 @@ def summary(titles: dict[Path, str]) -> Iterator[str]:
         return [first, *(entry(child, "  - ") for child in sorted(left) if child.is_relative_to(directory))]
 
     yield from (entry(Path("README.md"), ""), entry(Path("docs/README.md"), ""))
-    for heading, name in re.findall(r"^## (.*)|^\| \[.*?\]\((.*?)\)", (ROOT / "docs/README.md").read_text(), re.M):
+    for heading, name in re.findall(r"^## (.*)|^\| \[.*?\]\((.*?)\)", (ROOT / "docs/README.md").read_text(), re.MULTILINE):
         yield from [f"\n# {heading}\n"] if heading else with_children(Path("docs", name), f"docs/{name.removesuffix('.md')}")
     yield "\n# Project\n"
     yield from with_children(Path("findings/README.md"), "findings")
@@ -138,7 +138,7 @@ def build(site: Path) -> None:
         sources.write(Path("SUMMARY.md"), "\n".join(summary(sources.titles)).encode())
         Path(book, "book.toml").write_text(CONFIG)
         Path(book, "wide.css").write_text(STYLE)
-        built = subprocess.run(["mdbook", "build", book, "--dest-dir", site], stderr=subprocess.PIPE, text=True)
+        built = subprocess.run(["mdbook", "build", book, "--dest-dir", site], stderr=subprocess.PIPE, text=True, check=False)
     (site / MARKER).touch()
     # A warning about an unclosed tag means that text such as `<name>` is missing from a page.
     if built.returncode or "HTML tag" in built.stderr:

@@ -25,7 +25,7 @@ def replay_as_nobody(schism: Path, bundle: Path) -> subprocess.CompletedProcess[
         os.chown(home, NOBODY, NOBODY)
         command = [shutil.copy(schism, home), "replay", shutil.copy(bundle, home)]
         environment = {"HOME": home, "PATH": os.defpath}
-        return subprocess.run(command, cwd=home, env=environment, user=NOBODY, group=NOBODY, extra_groups=[], capture_output=True, text=True)
+        return subprocess.run(command, cwd=home, env=environment, user=NOBODY, group=NOBODY, extra_groups=[], capture_output=True, text=True, check=False)
 
 
 def measure(run: Path, schism: Path, times: int, bundle: Path | None) -> bool:
@@ -33,7 +33,7 @@ def measure(run: Path, schism: Path, times: int, bundle: Path | None) -> bool:
     identical, costs, loads = 0, [], []
     for _ in range(times):
         before = cpu_seconds()
-        done = replay_as_nobody(schism, bundle) if bundle else subprocess.run([schism, "replay", run], capture_output=True, text=True)
+        done = replay_as_nobody(schism, bundle) if bundle else subprocess.run([schism, "replay", run], capture_output=True, text=True, check=False)
         costs.append(cpu_seconds() - before)
         loads.append(os.getloadavg()[0])
         identical += done.returncode == 0

@@ -1,6 +1,5 @@
-/**
- * The harness's handshake.
- */
+export { serve };
+export { Fail };
 export type Hello = {
     protocol: number;
     system: string;
@@ -18,9 +17,6 @@ export type Hello = {
         addr: string;
     } | undefined;
 };
-/**
- * An operation: run `f` on `node` with `key` and `value`.
- */
 export type Op = {
     f: string;
     node: string;
@@ -59,9 +55,6 @@ export type Op = {
      */
     lost: () => void;
 };
-/**
- * Runs one worker's operations sequentially. It must never retry a request.
- */
 export type Client = {
     /**
      * Returns the result, or a promise of it.
@@ -104,6 +97,9 @@ export type Invocation = {
     value?: unknown;
     timeout_ms: number;
 };
+/** The operation did not and will not take effect. Any other error means the outcome is unknown. */
+declare class Fail extends Error {
+}
 /**
  * Handles requests from the harness until end of input, and then exits.
  * @param {string[]} can The supported functions.
@@ -112,7 +108,4 @@ export type Invocation = {
  * @param {Options} [options]
  * @returns {void}
  */
-export function serve(can: string[], make: (nodes: Record<string, string>, hello: Hello) => Client | Promise<Client>, { renews, release, keepBlocked, acquire, loss, variants }?: Options): void;
-/** The operation did not and will not take effect. Any other error means the outcome is unknown. */
-export class Fail extends Error {
-}
+declare function serve(can: string[], make: (nodes: Record<string, string>, hello: Hello) => Client | Promise<Client>, { renews, release, keepBlocked, acquire, loss, variants }?: Options): void;

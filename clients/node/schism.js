@@ -12,7 +12,7 @@ const { version } = require("./package.json");
  * @property {{id: string, addr: string}[]} nodes
  * @property {number | bigint} seed
  * @property {Record<string, any>} params
- * @property {{addr: string}} [vault] The protected resource, for a client that is its own holder.
+ * @property {{addr: string} | undefined} [vault] The protected resource, for a client that is its own holder.
  */
 
 /**
@@ -38,12 +38,12 @@ const { version } = require("./package.json");
 
 /**
  * @typedef {object} Options
- * @property {"background"} [renews] Declares that the library keeps leases alive by itself.
- * @property {"checks-owner"} [release] Declares that a release succeeds only if the client still owns the lock.
- * @property {boolean} [keepBlocked] Keeps a client that is blocked in a call, even if it never acquired a lock.
- * @property {"waits"} [acquire] Declares that an acquire waits for the lock, for up to `op.waitMs`.
- * @property {"signals"} [loss] Declares that the client passes on the library's signal with `op.lost()`, which then decides `renew`.
- * @property {string[]} [variants] Names ways to use the library. The first is the default.
+ * @property {"background" | undefined} [renews] Declares that the library keeps leases alive by itself.
+ * @property {"checks-owner" | undefined} [release] Declares that a release succeeds only if the client still owns the lock.
+ * @property {boolean | undefined} [keepBlocked] Keeps a client that is blocked in a call, even if it never acquired a lock.
+ * @property {"waits" | undefined} [acquire] Declares that an acquire waits for the lock, for up to `op.waitMs`.
+ * @property {"signals" | undefined} [loss] Declares that the client passes on the library's signal with `op.lost()`, which then decides `renew`.
+ * @property {string[] | undefined} [variants] Names ways to use the library. The first is the default.
  */
 
 /** @typedef {{id: number, process: number, thread?: number, f: string, node?: string, key?: string | number, value?: unknown, timeout_ms: number}} Invocation */
@@ -393,4 +393,5 @@ function serve(can, make, { renews, release, keepBlocked = false, acquire, loss,
   });
 }
 
-module.exports = { serve, Fail };
+exports.serve = serve;
+exports.Fail = Fail;

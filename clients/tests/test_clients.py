@@ -281,7 +281,7 @@ class Certificates(Case):
         directory = self.directory()
         subprocess.run([ROOT / "examples/certificates.sh", directory], check=True, capture_output=True)
         command = "openssl verify -x509_strict -CAfile ca.crt server.crt client.crt"
-        verified = subprocess.run(command.split(), cwd=directory, capture_output=True)
+        verified = subprocess.run(command.split(), cwd=directory, capture_output=True, check=False)
         self.assertEqual(verified.returncode, 0, verified.stderr)
 
 

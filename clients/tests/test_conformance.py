@@ -37,7 +37,7 @@ class Module(Case):
     def schism(self, code: int, line: str) -> str:
         # Go keeps its compiled standard library in the user's cache.
         env = None if self.language == "go" else {**os.environ, "XDG_CACHE_HOME": str(self.root / "cache")}
-        done = subprocess.run([SCHISM, *line.split()], cwd=self.root, env=env, capture_output=True, text=True)
+        done = subprocess.run([SCHISM, *line.split()], cwd=self.root, env=env, capture_output=True, text=True, check=False)
         self.assertEqual(done.returncode, code, done.stdout + done.stderr)
         return done.stdout + done.stderr
 
@@ -98,7 +98,7 @@ class Module(Case):
             program.ask("acquire")
             self.assertEqual([program.ask("lose", value), program.reply()], [("event", None), ("ok", expected)])
         hello = json.dumps({"x": "hello", "protocol": 1, "nodes": [], "params": {"variant": "c"}})
-        done = subprocess.run(command, input=hello + "\n", capture_output=True, text=True, timeout=HANG_S)
+        done = subprocess.run(command, input=hello + "\n", capture_output=True, text=True, timeout=HANG_S, check=False)
         self.assertEqual((done.returncode, done.stdout), (1, ""))
         self.assertRegex(done.stderr, "unknown variant .c.; choose one of .*a.*b")
 

@@ -11,7 +11,7 @@ import sqlite3
 import sys
 import time
 import urllib.request
-from typing import Any, Optional
+from typing import Any
 
 LEASE_S = 5
 ORDERS_PER_RENEWAL = 15
@@ -34,7 +34,7 @@ def ask_etcd(path: str, request: dict[str, Any]) -> Any:
     raise ConnectionError("no member of etcd answers")
 
 
-def campaign() -> Optional[tuple[str, int]]:
+def campaign() -> tuple[str, int] | None:
     """Returns the lease and the fencing token, if this copy has won."""
     lease = ask_etcd("lease/grant", {"TTL": LEASE_S})["ID"]
     is_free = {"key": KEY, "target": "CREATE", "create_revision": 0}
@@ -43,7 +43,7 @@ def campaign() -> Optional[tuple[str, int]]:
     return (lease, int(reply["header"]["revision"])) if reply.get("succeeded") else None
 
 
-def write(number: Optional[int], token: int) -> bool:
+def write(number: int | None, token: int) -> bool:
     """The check and the write are one statement, so no pause can come between them."""
     statement = "insert into orders select :number, :token"
     if IS_FENCED:

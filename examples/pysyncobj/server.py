@@ -16,6 +16,7 @@ from typing import Any
 from pysyncobj import FAIL_REASON, SyncObj, SyncObjConf, SyncObjException, replicated
 
 RAFT_PORT = 7101
+log = logging.getLogger(__name__)
 METHODS = ("get", "put", "cas", "add", "members")
 # After these errors, the command is in no log and never will be.
 REFUSALS = (FAIL_REASON.QUEUE_FULL, FAIL_REASON.MISSING_LEADER)
@@ -93,7 +94,7 @@ class Handler(BaseHTTPRequestHandler):
 
 def log_journal(store: Store, event: str) -> None:
     status = store.getStatus()
-    logging.info("%s: %d entries in the journal, applied up to %d", event, status["log_len"], status["last_applied"])
+    log.info("%s: %d entries in the journal, applied up to %d", event, status["log_len"], status["last_applied"])
 
 
 def main() -> None:
@@ -115,7 +116,7 @@ def main() -> None:
         connectionRetryTime=0.2,
         commandsWaitLeader=False,
         autoTick=False,
-        onStateChanged=lambda _, role: logging.info("became %s", ("follower", "candidate", "leader")[role]),
+        onStateChanged=lambda _, role: log.info("became %s", ("follower", "candidate", "leader")[role]),
     )
     server = Server((args.ip, args.port), Handler)
     server.names = {f"{ip}:{RAFT_PORT}": name for name, ip in (peer.split("=") for peer in args.peers)}

@@ -11,7 +11,7 @@ import uuid
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from functools import cache
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, Self
 
 import schism
 
@@ -103,7 +103,7 @@ class Connection:
         hello = f"CONNECT {json.dumps(OPTIONS | login)}\r\n" if login else HELLO
         self._socket.sendall(f"{hello}SUB {self.inbox} 1\r\n".encode())
 
-    def __enter__(self) -> "Connection":
+    def __enter__(self) -> Self:
         return self
 
     def __exit__(self, *_: object) -> None:

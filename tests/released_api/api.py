@@ -260,10 +260,12 @@ class Crate:
             if block["trait"] is None:
                 for item in map(self.item, block["items"]):
                     yield lambda item=item, block=block: self.member(item, block)
-            elif not (block["blanket_impl"] or block["is_negative"] or inner["generics"]["params"]):
-                if block["trait"]["path"].split("::")[-1] in TRAITS:
-                    traits.append(self.path(block["trait"]))
-                    owner = block["for"]
+            elif (
+                not (block["blanket_impl"] or block["is_negative"] or inner["generics"]["params"])
+                and block["trait"]["path"].split("::")[-1] in TRAITS
+            ):
+                traits.append(self.path(block["trait"]))
+                owner = block["for"]
         if traits:
             bounds = " + ".join(sorted(traits))
             yield lambda: f"fn is<T: {bounds}>() {{}} fn f() {{ is::<{self.type(owner)}>() }}"

@@ -64,14 +64,16 @@ def assess(schism: str, work: Path, name: str, options: list[str]) -> Assessment
     assessment = Assessment()
     command = [schism, "assess", "files", "--results", name, *options]
     started = time.monotonic()
-    with open(work / f"{name}.log", "w", buffering=1) as log:
-        with subprocess.Popen(command, cwd=work, stdout=log, stderr=subprocess.PIPE, text=True) as process:
-            threading.Thread(target=watch_memory, args=(process, assessment), daemon=True).start()
-            for line in process.stderr or []:
-                elapsed_s = time.monotonic() - started
-                log.write(f"{elapsed_s:6.0f} {line}")
-                if ROW.match(line):
-                    assessment.table_s = elapsed_s
+    with (
+        open(work / f"{name}.log", "w", buffering=1) as log,
+        subprocess.Popen(command, cwd=work, stdout=log, stderr=subprocess.PIPE, text=True) as process,
+    ):
+        threading.Thread(target=watch_memory, args=(process, assessment), daemon=True).start()
+        for line in process.stderr or []:
+            elapsed_s = time.monotonic() - started
+            log.write(f"{elapsed_s:6.0f} {line}")
+            if ROW.match(line):
+                assessment.table_s = elapsed_s
     assessment.total_s = time.monotonic() - started
     assessment.exit_code = process.returncode
     record = next((work / name).rglob("assessment.json"), None)

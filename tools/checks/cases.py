@@ -47,17 +47,17 @@ def cases_at(path: Path, schism: str) -> list[Case]:
 
 
 def run(command: list[str]) -> subprocess.CompletedProcess[str]:
-    return subprocess.run(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, errors="replace")
+    return subprocess.run(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, errors="replace", check=False)
 
 
 def is_right(case: Case) -> bool:
     start = time.monotonic()
     ended = run(case.command)
     mapping = []
-    if case.is_history and ended.returncode == INCONCLUSIVE and INCONCLUSIVE not in case.right_exit_codes:
-        if hint := re.search(r"--map [\w.,=-]+", ended.stdout):
-            mapping = hint[0].split()
-            ended = run(case.command + mapping)
+    is_undecided = case.is_history and ended.returncode == INCONCLUSIVE and INCONCLUSIVE not in case.right_exit_codes
+    if is_undecided and (hint := re.search(r"--map [\w.,=-]+", ended.stdout)):
+        mapping = hint[0].split()
+        ended = run(case.command + mapping)
     summary = f"{shlex.join([str(case.path), *mapping])}: exit {ended.returncode} after {time.monotonic() - start:.0f} s"
     right = ended.returncode in case.right_exit_codes
     print(f"ok    {summary}" if right else f"{ended.stdout}\nWRONG {summary}", flush=True)

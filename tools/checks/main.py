@@ -12,10 +12,11 @@ from pathlib import Path
 import table
 from inputs import Inputs, working_files
 from ledger import FAILED, LEFT_OUT, Result
-from runner import SEED_MAX, Runner
 from snapshot import results_dir
 from status import Status
 from table import Piece
+
+from runner import SEED_MAX, Runner
 
 # As in schism, where it means inconclusive.
 SOME_LEFT_OUT = 3

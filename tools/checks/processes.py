@@ -121,7 +121,7 @@ def supervise(command: list[str], variables: dict[str, str], log: IO[str] | None
         code = run_and_clean_up(command, variables, log)
     except SystemExit as stopped:
         code = int(stopped.code or 1)
-    except Exception:
+    except Exception:  # noqa: BLE001 - the forked process must not return
         traceback.print_exc()
     finally:
         # A negative code is the signal that ended the command.

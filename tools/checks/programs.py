@@ -13,7 +13,6 @@ import tempfile
 import time
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Optional
 
 PROGRAMS = Path(__file__).resolve().parents[2] / "tests/programs"
 ZOOKEEPER_JAR = "/usr/share/java/zookeeper.jar"
@@ -24,11 +23,11 @@ class Program:
     cluster: str
     command: str
     works: str
-    leads: Optional[str]
+    leads: str | None
     event: str
     """The event that shows the bug."""
     risk: str
-    build: Optional[list[str]] = None
+    build: list[str] | None = None
 
 
 ALL = {

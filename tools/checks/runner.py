@@ -63,7 +63,7 @@ class Runner:
     def __init__(self, table: list[Piece], selected: list[Piece], campaign_seed: int | None) -> None:
         """Builds what the selected pieces need, and takes the copy."""
         snapshot.HOME.mkdir(parents=True, exist_ok=True)
-        self.lock = open(snapshot.HOME / "lock", "w")
+        self.lock = open(snapshot.HOME / "lock", "w")  # noqa: SIM115 - the lock lasts as long as the process
         try:
             fcntl.flock(self.lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:

@@ -40,7 +40,7 @@ def grade(arguments: argparse.Namespace, row: dict[str, str]) -> str:
     suite, right = row["file"], row["right exit codes"]
     results = Path(tempfile.mkdtemp(prefix=f"{Path(suite).stem}-", dir=arguments.results))
     command = [arguments.schism, "run", arguments.index.parent / suite, "--results", results]
-    ended = subprocess.run(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=TIMEOUT_SECONDS)
+    ended = subprocess.run(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=TIMEOUT_SECONDS, check=False)
     summary = f"{suite}: exit {ended.returncode}, right: {right}"
     if str(ended.returncode) in right.split(","):
         shutil.rmtree(results)

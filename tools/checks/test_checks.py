@@ -80,7 +80,7 @@ class Commands(unittest.TestCase):
 
     def assert_states(self, expected):
         output = self.call(int(set(expected.values()) != {"holds"}), "status")
-        found = re.findall(r"^(holds|stale|fails|never run) +(\S+)", output, re.M)
+        found = re.findall(r"^(holds|stale|fails|never run) +(\S+)", output, re.MULTILINE)
         self.assertEqual({name: state for state, name in found}, expected, output)
         return output
 
@@ -89,7 +89,7 @@ class Commands(unittest.TestCase):
         return {result["piece"]: result for result in map(json.loads, lines)}
 
     def run_due(self, code, within="1h"):
-        return re.findall(r"^\d\d:\d\d (\S+): about", self.call(code, "due", "--within", within), re.M)
+        return re.findall(r"^\d\d:\d\d (\S+): about", self.call(code, "due", "--within", within), re.MULTILINE)
 
     def start_waiting(self, *arguments):
         process = self.start(*arguments)
@@ -252,7 +252,7 @@ class Commands(unittest.TestCase):
     def test_a_wrong_verdict_or_no_case_fails_the_cases(self):
         self.write("cases/INDEX.tsv", "file\texpected\targuments\nh\tinvalid\t--checker x\n")
         for code, schism, path in [(0, "/bin/false", "cases/INDEX.tsv"), (1, "/bin/true", "cases/INDEX.tsv"), (1, "/bin/true", "cases")]:
-            ended = subprocess.run([HERE / "cases.py", "--schism", schism, path], cwd=self.root, capture_output=True)
+            ended = subprocess.run([HERE / "cases.py", "--schism", schism, path], cwd=self.root, capture_output=True, check=False)
             self.assertEqual(ended.returncode, code, ended)
 
 
@@ -280,7 +280,7 @@ class RealTable(unittest.TestCase):
         self.assertEqual(set(sources) - covered, set())
 
     def test_every_step_of_the_tests_and_every_system_has_a_check(self):
-        steps = set(re.findall(r"^([a-z]+) ", Path("tests/nightly.txt").read_text(), re.M)) - {"gate"}
+        steps = set(re.findall(r"^([a-z]+) ", Path("tests/nightly.txt").read_text(), re.MULTILINE)) - {"gate"}
         self.assertEqual(set(re.findall(r"nightly_tests (\w+)", self.commands)), steps)
         for system in tomllib.loads(Path("suites/recipes.toml").read_text())["matrix"][0]:
             self.assertRegex(self.commands, f"suite recipes .*--cell={system}/")

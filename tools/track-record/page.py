@@ -10,9 +10,10 @@ from rows import HERE, ROOT, RUNS, Row, Run, read, runs_of
 
 MEASUREMENTS = HERE / "measurements.jsonl"
 PAGE = ROOT / "docs/evidence/track-record.md"
-ETCD_ROBUSTNESS = (
-    "13766 14370 14571 14685 15220 15271 17247 17529 17780 18055 18089 18667 19179 20221 20271 20418".split()
-)
+ETCD_ROBUSTNESS = [
+    "13766", "14370", "14571", "14685", "15220", "15271", "17247", "17529",
+    "17780", "18055", "18089", "18667", "19179", "20221", "20271", "20418",
+]
 KINDS = ("bug", "documented", "found", "unfenced", "observation")
 
 

@@ -18,6 +18,7 @@ import tempfile
 import time
 from collections.abc import Callable, Iterator
 from http.client import HTTPConnection, HTTPException
+from itertools import pairwise
 from pathlib import Path
 from typing import Any
 
@@ -100,7 +101,7 @@ def etcd_trial(servers: Servers, pause_leader: bool) -> bool:
     with paused(servers[leader if pause_leader else follower]):
         answers = renew_for(PAUSE_S)
     answers += renew_for(2)
-    return any(old[2] and not new[2] and new[1] < old[0] + TTL_S for old, new in zip(answers, answers[1:]))
+    return any(old[2] and not new[2] and new[1] < old[0] + TTL_S for old, new in pairwise(answers))
 
 
 def vault_flags(port: int, directory: Path) -> list[str]:
@@ -119,7 +120,7 @@ def vault_trial(servers: Servers, pause_leader: bool) -> bool:
     keys = call(PORTS[0], "/v1/sys/init", {"secret_shares": 1, "secret_threshold": 1}, timeout=60)
     token = keys["root_token"]
     for port in PORTS:
-        until(lambda: not call(port, "/v1/sys/unseal", {"key": keys["keys"][0]}, timeout=10)["sealed"])
+        until(lambda: not call(port, "/v1/sys/unseal", {"key": keys["keys"][0]}, timeout=10)["sealed"])  # noqa: B023 - called at once
 
     def voters() -> int:
         members = call(PORTS[0], "/v1/sys/storage/raft/configuration", token=token)["data"]["config"]["servers"]

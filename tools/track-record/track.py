@@ -37,7 +37,7 @@ def measure(row: Row, cell: Cell, args: argparse.Namespace, stop: threading.Even
     command = [args.schism, "run", cell.suite, "--cell", cell.id, "--results", args.results / cell.id / cell.digest]
     done = len(runs_of(cell, args.results, args.runs))
     while done < args.runs and not stop.is_set():
-        process = subprocess.run(command, capture_output=True, text=True)
+        process = subprocess.run(command, capture_output=True, text=True, check=False)
         new = runs_of(cell, args.results, args.runs)[done:]
         if not new:
             print(f"{cell.id} did not run:\n{process.stdout}{process.stderr}", file=sys.stderr)

@@ -8,7 +8,7 @@ import sys
 import time
 import urllib.error
 import urllib.request
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
@@ -43,7 +43,7 @@ def report(f: str, begin: float, **fields: object) -> None:
 
 
 def renew(lease: Json, token: int) -> Json:
-    now = datetime.now(timezone.utc).strftime("%Y-%m-%dT%H:%M:%S.%fZ")
+    now = datetime.now(UTC).strftime("%Y-%m-%dT%H:%M:%S.%fZ")
     if lease["spec"].get("holderIdentity") != IDENTITY:
         lease["spec"].update(holderIdentity=IDENTITY, acquireTime=now, leaseTransitions=token)
     lease["spec"].update(renewTime=now, leaseDurationSeconds=LEASE_S)

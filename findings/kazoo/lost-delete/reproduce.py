@@ -17,9 +17,8 @@ def relay(listener: socket.socket, address: str) -> None:
     """Forwards one connection at a time, and closes it instead of forwarding the first delete."""
     host, port = address.split(":")
     while True:
-        with listener.accept()[0] as client, socket.create_connection((host, int(port))) as server:
-            with contextlib.suppress(ConnectionError):
-                forward(client, server)
+        with listener.accept()[0] as client, socket.create_connection((host, int(port))) as server, contextlib.suppress(ConnectionError):
+            forward(client, server)
 
 
 def forward(client: socket.socket, server: socket.socket) -> None:

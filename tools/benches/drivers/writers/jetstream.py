@@ -25,7 +25,7 @@ async def write_forever(writer: int, hosts: tuple[str, ...]) -> None:
         value = f"{writer}-{sequence}"
         try:
             await jetstream.publish("values", value.encode())
-        except Exception as error:
+        except Exception as error:  # noqa: BLE001 - every error is a result
             record("error", value, repr(error))
         else:
             record("ok", value)

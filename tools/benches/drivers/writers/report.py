@@ -23,7 +23,7 @@ def write_forever(writer: int, write: Write) -> None:
         value = f"{writer}-{sequence}"
         try:
             write(value)
-        except Exception as error:
+        except Exception as error:  # noqa: BLE001 - every error is a result
             record("error", value, repr(error))
         else:
             record("ok", value)
