@@ -38,7 +38,7 @@ fn a_frozen_leader_is_quoted_and_its_assessment_can_be_published() {
         "fencing token",
     ];
     assert_contains(&out.stdout, &expected);
-    assert!(!dir.path().join("orders.db").exists());
+    assert!(!dir.path().join("orders.log").exists());
     let history = read(
         dir.path()
             .join("results/assess-numberer/latest/runs/app-pause-1/history.jsonl"),
