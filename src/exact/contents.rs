@@ -170,6 +170,7 @@ impl Contents {
                 ["/etc", "/var"].iter().any(|it| path.starts_with(it)) && !path.is_symlink();
             if path.is_absolute() && !is_documentation && !may_be_edited {
                 self.add_in_place(path);
+                self.add_linked_library(path);
                 // Installing a package generates these, and they save much time in the guest.
                 if path.ends_with("libjvm.so") {
                     self.add_in_place(&path.with_file_name("classes.jsa"));
@@ -189,6 +190,17 @@ impl Contents {
         }
         self.manifest.packages = packages;
         Ok(())
+    }
+
+    /// Adds the library beside a link such as `libstdc++.so.6`. If a newer library is copied into that
+    /// directory, `ldconfig` points the link to it, although no package lists it.
+    fn add_linked_library(&mut self, link: &Path) {
+        let Ok(target) = fs::read_link(link) else {
+            return;
+        };
+        if target.components().count() == 1 && target.to_string_lossy().contains(".so") {
+            self.add_in_place(&link.with_file_name(target));
+        }
     }
 
     /// Adds `DIR/__pycache__/NAME.TAG.pyc`, if a package lists `DIR/NAME.py`.
@@ -387,6 +399,21 @@ mod tests {
         }
         let named = contents.manifest.files.unwrap().named;
         assert_eq!(Vec::from_iter(named.into_keys()), [dir.join("edited")]);
+    }
+
+    #[test]
+    fn a_link_brings_the_library_beside_it_but_no_other_file() {
+        let dir = tempfile::tempdir().unwrap();
+        let dir = dir.path().canonicalize().unwrap();
+        fs::create_dir(dir.join("etc")).unwrap();
+        let mut contents = Contents::default();
+        for (link, target) in [("a.so.6", "a.so.6.36"), ("b.so", "etc/b.so"), ("c", "key")] {
+            fs::write(dir.join(target), "").unwrap();
+            std::os::unix::fs::symlink(target, dir.join(link)).unwrap();
+            contents.add_linked_library(&dir.join(link));
+        }
+        let added = Vec::from_iter(contents.entries.into_keys());
+        assert_eq!(added, [dir.join("a.so.6.36")]);
     }
 
     #[test]
