@@ -14,7 +14,8 @@ image() {
     for program in "${@:2}"; do
         program=$(type -P "$program")
         cp -L "$program" "$root/bin"
-        for file in $(ldd "$program" | grep -o '/[^ ]*' || true); do cp -L --parents "$file" "$root"; done
+        # Only the loader's cache names the libraries outside its default directories.
+        for file in /etc/ld.so.cache $(ldd "$program" | grep -o '/[^ ]*' || true); do cp -L --parents "$file" "$root"; done
     done
     tar -C "$root" -c . | docker import --change 'ENV PATH=/bin' --change 'WORKDIR /data' - "$1" >/dev/null
     rm -r "$root"

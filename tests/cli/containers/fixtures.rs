@@ -21,9 +21,10 @@ impl TestImage {
         fs::create_dir(&root).unwrap();
         for name in programs {
             let ldd = run_to_exit(&mut program_command(&root, "ldd", &[name])).stdout;
+            // Only the loader's cache names the libraries outside its default directories.
             for path in ldd
                 .split_whitespace()
-                .chain([*name])
+                .chain([*name, "/etc/ld.so.cache"])
                 .filter(|word| word.starts_with('/'))
             {
                 write_executable(&root, &path[1..], fs::read(path).unwrap());
