@@ -13,7 +13,7 @@ def create(name, mode="w"):
 def link(name):
     os.symlink(name, "new"); os.rename("new", "app.events")
     return create(name)
-log = link("first") if style == "link" else create("app.events", "a")
+log = link("app.events.0") if style == "link" else create("app.events", "a")
 for number in range(1, 61):
     now = time.time()
     event = {"f": "put", "by": "n1", "value": number, "token": 1 if number == 60 else number, "time": now}
@@ -32,7 +32,7 @@ for number in range(1, 61):
     elif number % 20 == 10 and style == "truncate":
         time.sleep(0.5); log = create("app.events")
     elif number % 20 == 10 and style == "link":
-        log = link(f"part{number}")
+        log = link(f"app.events.{number}")
     time.sleep(0.01)
 time.sleep(600)
 "#;
@@ -77,6 +77,6 @@ fn every_event_is_read_once_across_encodings_and_log_rotation() {
         let written = history
             .ops_of(&["put"])
             .filter_map(|op| op.input().get("v")?.as_u64());
-        assert!(written.eq(1..=60), "{style}");
+        assert_eq!(Vec::from_iter(written), Vec::from_iter(1..=60), "{style}");
     }
 }
