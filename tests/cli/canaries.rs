@@ -68,8 +68,10 @@ fn check_nothing_leaks(product: &str, event: &str) -> tempfile::TempDir {
         search(line, (out.stdout + &out.stderr).as_bytes(), &mut leaks);
     };
     run("init copy --from in", 0, "results mask them");
-    // A run of Patroni that lost writes waits minutes for them, in which others can run.
-    let jobs = if product == "patroni" { 3 } else { 1 };
+    // Patroni's runs wait minutes for lost writes, and Sentinel's a minute for replicas that have
+    // the wrong password. One at a time, they would not confirm a change before the deadline.
+    let mostly_waits = matches!(product, "patroni" | "sentinel");
+    let jobs = if mostly_waits { 3 } else { 1 };
     let options = format!("--event {event} --jobs {jobs} --within 12m --patch fix.patch");
     run(&format!("assess in {options}"), 1, "→");
     let suite = fs::read_dir(dir.path().join("results")).unwrap();
