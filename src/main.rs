@@ -64,6 +64,14 @@ fn main() -> ExitCode {
     if cli.verbose {
         output::enable_verbose();
     }
+    if !cli.command.is_helper() {
+        for (dir, error) in systems::scratch::remove_abandoned() {
+            output::warning(format_args!(
+                "cannot remove {}, which a killed command left: {error}",
+                dir.display()
+            ));
+        }
+    }
     let exit = match cli.command {
         Command::Run(args) => with_runtime_fallible(commands::run::run(*args)),
         Command::Assess(args) => with_runtime_fallible(commands::assess::assess(*args)),
@@ -103,7 +111,7 @@ fn main() -> ExitCode {
         Command::Bench(args) => with_runtime(bench::bench(args)),
         Command::Init(args) => commands::init::init(&args),
         Command::EnvFile { name, files } => commands::init::print_env_file_variable(&name, &files),
-        Command::Withheld { servers, files } => commands::init::print_withheld(&files, servers),
+        Command::Withheld(args) => commands::init::print_withheld(&args),
         Command::Isolate {
             user,
             read,

@@ -1,5 +1,7 @@
 //! The ways to name a running service, each translated into shell scripts.
 
+use std::num::NonZeroU16;
+
 use cluster::attachment::ServiceControl;
 use params::shell::quote;
 use serde::Deserialize;
@@ -15,6 +17,19 @@ pub struct RawService {
     stop: Option<String>,
     pid: Option<String>,
     log: Option<String>,
+    port: Option<StatedPort>,
+}
+
+/// What shows that a service belongs to the tested cluster, if the ports of `system.toml` do not.
+#[derive(Debug, Clone, Copy, Deserialize)]
+#[serde(
+    untagged,
+    expecting = "expected the service's port, or false if it has none"
+)]
+pub enum StatedPort {
+    Number(NonZeroU16),
+    /// With `false`, the user vouches for a service that has no port.
+    Switch(bool),
 }
 
 #[derive(Debug, Clone)]
@@ -30,6 +45,7 @@ pub struct Service {
     pub published_ports: Option<String>,
     /// Whether the service runs in a container, and so not from the host's installed programs.
     pub is_container: bool,
+    pub port: Option<StatedPort>,
 }
 
 /// A shell function that prints the path at which an agent finds a file of its Kubernetes node. The
@@ -86,7 +102,11 @@ impl RawService {
             stop,
             pid,
             log,
+            port,
         } = self;
+        if matches!(port, Some(StatedPort::Switch(true))) {
+            return Err("`port` must be the service's port, or false if it has none");
+        }
         if [unit, container, engine, start, stop, pid]
             .into_iter()
             .flatten()
@@ -130,6 +150,7 @@ impl RawService {
                 follow_log: String::new(),
                 check_log: String::new(),
                 is_container: false,
+                port: None,
             },
             _ => {
                 return Err(
@@ -141,6 +162,7 @@ impl RawService {
             service.check_log = format!("head -c 1 {log} >/dev/null");
             service.follow_log = format!("exec tail -n 0 -F {log} 2>/dev/null");
         }
+        service.port = *port;
         Ok(service)
     }
 }
@@ -202,6 +224,7 @@ impl Service {
             check_stop: None,
             published_ports: None,
             is_container: true,
+            port: None,
         }
     }
 
@@ -247,6 +270,7 @@ impl Service {
             )),
             published_ports: None,
             is_container: false,
+            port: None,
         }
     }
 
@@ -277,6 +301,7 @@ impl Service {
             )),
             published_ports: Some(format!("{engine} port {container}")),
             is_container: true,
+            port: None,
         }
     }
 }

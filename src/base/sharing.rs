@@ -6,6 +6,7 @@ pub mod consent;
 pub mod host_paths;
 pub mod installation;
 pub mod kind;
+pub mod logs;
 pub mod payloads;
 pub mod runs;
 pub mod staging;

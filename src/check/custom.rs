@@ -14,8 +14,11 @@ use anyhow::{anyhow, bail};
 use checkers::{Checked, Counterexample, Reason, Row, Verdict};
 use history::clock::Clock;
 use history::{Header, History, HistoryWriter};
+use params::encrypted::masked;
 use policy::Property;
 use serde::{Deserialize, Serialize};
+use systems::encryption;
+use systems::scratch::Scratch;
 
 use super::process;
 use super::{Limits, model};
@@ -28,7 +31,7 @@ pub type CustomCheckers = BTreeMap<String, CustomChecker>;
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct CustomChecker {
-    /// A shell command.
+    /// A shell command, whose private parts are encrypted.
     pub command: String,
     /// The time limit, such as `60s`.
     pub timeout: String,
@@ -68,6 +71,22 @@ enum CheckerOutput {
         checked: Option<u64>,
         message: String,
     },
+}
+
+impl CheckerOutput {
+    /// A message may quote the checker's own arguments.
+    fn masked(mut self) -> CheckerOutput {
+        if let CheckerOutput::Valid {
+            message: Some(message),
+            ..
+        }
+        | CheckerOutput::Invalid { message, .. }
+        | CheckerOutput::Unknown { message, .. } = &mut self
+        {
+            *message = systems::secrets::excerpt(message, usize::MAX);
+        }
+        self
+    }
 }
 
 /// Whether a path stays inside the directory that it is relative to.
@@ -113,7 +132,7 @@ pub async fn run_checkers(
             Permission::Run => checker.check(name, history).await,
             Permission::Skip => vec![Checked::unknown(Reason::Coverage(format!(
                 "not run: pass --run-custom-checkers to execute `{}`",
-                checker.command
+                masked(&checker.command)
             )))],
         };
         properties.extend(checked.into_iter().map(|checked| {
@@ -162,7 +181,7 @@ impl CustomChecker {
         } else {
             "custom checker"
         };
-        checked.note(format!("{kind}: {}", self.command))
+        checked.note(format!("{kind}: {}", masked(&self.command)))
     }
 
     async fn run_in_temp_dir(
@@ -172,7 +191,8 @@ impl CustomChecker {
     ) -> io::Result<Vec<Checked>> {
         let timeout = params::parse_duration(&self.timeout).map_err(io::Error::other)?;
         let time = Duration::from_nanos(timeout);
-        let dir = tempfile::tempdir()?;
+        let command = encryption::decrypt(&self.command).map_err(io::Error::other)?;
+        let dir = Scratch::new()?;
         for (name, text) in &self.sources {
             if !stays_inside_base_dir(name) {
                 return Err(io::Error::other(format!(
@@ -193,10 +213,8 @@ impl CustomChecker {
             let bytes = Limits::of(&history.header).bytes;
             // The module must be importable from any directory.
             let module_dir = systems::quote(&dir.path().to_string_lossy());
-            let command = format!(
-                "export PYTHONPATH={module_dir}${{PYTHONPATH:+:$PYTHONPATH}}\n{}",
-                self.command
-            );
+            let command =
+                format!("export PYTHONPATH={module_dir}${{PYTHONPATH:+:$PYTHONPATH}}\n{command}");
             return model::check(name, &command, working_dir, history, Limits { time, bytes })
                 .await;
         }
@@ -206,7 +224,7 @@ impl CustomChecker {
         }
         let mut input = writer.into_inner()?;
         input.rewind()?;
-        let output = process::run_script(&self.command, working_dir, input);
+        let output = process::run_script(&command, working_dir, input);
         let output = tokio::time::timeout(time, output).await??;
         let checked = interpret_output(&output, history);
         Ok(vec![checked.unwrap_or_else(|why| {
@@ -237,7 +255,7 @@ fn interpret_output(output: &process::Output, history: &History) -> anyhow::Resu
             error_text(why)
         )
     })?;
-    let (result, count) = match parsed {
+    let (result, count) = match parsed.masked() {
         CheckerOutput::Valid { checked: 0, .. } => (
             Checked::unknown(Reason::Coverage("the command checked nothing".to_owned())),
             Some(0),

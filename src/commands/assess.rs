@@ -9,6 +9,7 @@ use std::path::Path;
 use report::regressions;
 use report::result::Exit;
 use report::results::{short_id, wall_clock};
+use systems::System;
 
 use self::input::Input;
 use super::cli::AssessArgs;
@@ -23,6 +24,7 @@ use crate::definitions::application::Program;
 use crate::definitions::configuration::patch::check_destination;
 use crate::definitions::configuration::{Note, NoteKind, commands_that_read};
 use crate::definitions::events::{Event, Topology, events, replicas};
+use crate::definitions::privacy::arguments::encrypt_settings;
 use crate::definitions::suite::Suite;
 use crate::run::{environment, preflight};
 use crate::runner::progress::{display_path, say};
@@ -64,6 +66,13 @@ pub async fn assess(args: AssessArgs) -> CommandResult {
             .as_ref()
             .map(|program| format!(" {}", program.digest_of_files())),
     );
+    definition.extend(
+        input
+            .withheld_digest
+            .iter()
+            .map(|digest| format!(" {digest}")),
+    );
+    definition += &params::encrypted::values(system.definition_text().1);
     let new = Assessment {
         schema: Assessment::SCHEMA,
         id: short_id(),
@@ -73,7 +82,7 @@ pub async fn assess(args: AssessArgs) -> CommandResult {
             .map_or(system.name().to_owned(), Program::system_name),
         events: plan_events(&args, &subject, events).await?,
         members: input.members,
-        options: flags(&args),
+        options: flags(&args, system, input.program.as_ref()),
         definition,
         application,
         version: input.installed_version,
@@ -304,7 +313,7 @@ async fn plan_events(
 }
 
 /// The arguments that change what is assessed. Shards may have the files in different directories.
-fn flags(args: &AssessArgs) -> Vec<String> {
+fn flags(args: &AssessArgs, system: &System, program: Option<&Program>) -> Vec<String> {
     let name = |it| {
         Path::new(it)
             .file_name()
@@ -319,7 +328,7 @@ fn flags(args: &AssessArgs) -> Vec<String> {
         .reduce(|all, next| format!("{all},{next}"));
     let flags = [
         args.system.iter().map(name).collect(),
-        written_flags("app", &args.program.app),
+        written_flags("app", program.map(|program| &program.stored_command)),
         written_flags("leads", &args.program.leads),
         written_flags("works", &args.program.works),
         written_flags("servers", args.nodes),
@@ -333,7 +342,7 @@ fn flags(args: &AssessArgs) -> Vec<String> {
         written_flags("repeat", args.repeat),
         written_flags("server-version", &args.server_version),
         written_flags("upgrade", &args.upgrade),
-        written_flags("system-param", &args.system_param),
+        written_flags("system-param", encrypt_settings(system, &args.system_param)),
         written_flags("backend", &args.backend.backend),
         written_flags("image", &args.backend.image),
         written_flags("attach", args.attach.iter().map(|it| it.display())),

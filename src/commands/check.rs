@@ -18,6 +18,7 @@ use crate::base::output;
 use crate::check::custom::{self, CustomChecker, CustomCheckers, Permission};
 use crate::check::{self, Limits};
 use crate::commands::cli::CheckArgs;
+use crate::definitions::privacy::arguments::Arguments;
 use crate::run::error::error_in;
 
 /// Formats a read error with the path of the history.
@@ -216,8 +217,10 @@ async fn run_command_as_checker(
     let Some(command) = own_command(args) else {
         return Vec::new();
     };
+    // A command with another user's encrypted values fails when it runs.
+    let encrypted = Arguments::in_dir(Path::new(".")).encrypt_command(command);
     let checker = CustomChecker {
-        command: command.to_owned(),
+        command: encrypted.unwrap_or_else(|_| command.to_owned()),
         timeout: params::exact_ns(limits.time.as_nanos() as u64),
         sources: Default::default(),
         model: args.model_command.is_some(),

@@ -7,6 +7,8 @@ mod explore;
 mod help;
 mod program;
 mod sweep;
+#[cfg(test)]
+mod tests;
 
 use std::path::PathBuf;
 
@@ -151,14 +153,7 @@ pub enum Command {
     },
     /// Print the values that the copy of these configuration files withholds; that copy uses it.
     #[command(hide = true)]
-    Withheld {
-        /// The number of servers, as it was given to `schism init`.
-        #[arg(long, value_name = "N")]
-        servers: Option<usize>,
-        /// The files and directories.
-        #[arg(required = true)]
-        files: Vec<PathBuf>,
-    },
+    Withheld(WithheldArgs),
     /// Execute a server without access to the host; systems made from configuration files use it.
     #[command(hide = true)]
     Isolate {
@@ -189,6 +184,23 @@ pub enum Command {
         /// The shell.
         shell: clap_complete::Shell,
     },
+}
+
+impl Command {
+    /// Whether another command starts this one, mostly on a node.
+    pub fn is_helper(&self) -> bool {
+        matches!(
+            self,
+            Command::Relay { .. }
+                | Command::Client(_)
+                | Command::EnvFile { .. }
+                | Command::Withheld(_)
+                | Command::Isolate { .. }
+                | Command::Holder(_)
+                | Command::Conclave(_)
+                | Command::EchoClient
+        )
+    }
 }
 
 /// Parses a path, which may lead into the archive of a published report.
@@ -412,6 +424,9 @@ pub struct PublishArgs {
     /// guarantees and public bugs) does not list.
     #[arg(long)]
     pub disclose: bool,
+    /// Include the whole logs of your own programs, which may have secrets that schism cannot know.
+    #[arg(long)]
+    pub logs: bool,
     /// Publish only the digest of a history whose compressed size exceeds this. An assessment leaves out
     /// the whole run, unless it is the evidence of a risk.
     #[arg(long, value_name = "KIB", default_value_t = u64::MAX, hide_default_value = true)]
@@ -648,6 +663,23 @@ pub struct InitArgs {
     pub client: Option<String>,
     #[command(flatten)]
     pub program: ProgramArgs,
+}
+
+/// Arguments of `schism withheld`.
+#[derive(Debug, Args)]
+pub struct WithheldArgs {
+    /// The number of servers, as it was given to `schism init`.
+    #[arg(long, value_name = "N")]
+    pub servers: Option<usize>,
+    /// The file is a Compose file that was converted.
+    #[arg(long)]
+    pub compose: bool,
+    /// The Compose services, as they were given to `schism init`.
+    #[arg(long, value_name = "NAME", requires = "compose")]
+    pub service: Vec<String>,
+    /// The files and directories.
+    #[arg(required = true)]
+    pub files: Vec<PathBuf>,
 }
 
 /// Arguments of `schism image`.

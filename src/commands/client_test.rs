@@ -15,7 +15,7 @@ use anyhow::bail;
 use cluster::{Backend, Cluster, LinkPolicy, NodeEventKind};
 use report::result::Exit;
 use systems::protocol::Hello;
-use tempfile::TempDir;
+use systems::scratch::Scratch;
 use workloads::Workload;
 use workloads::client_checks::ClientChecks;
 
@@ -203,7 +203,7 @@ struct TestCluster<'a> {
     observers: Observers,
     exits: crate::run::exits::Exits,
     client: String,
-    dir: TempDir,
+    dir: Scratch,
 }
 
 /// Tests the system's own client on a real node, or the shell command `client` in its place.
@@ -232,7 +232,11 @@ impl TestCluster<'_> {
 
     async fn start(cell: &Cell) -> anyhow::Result<TestCluster<'_>> {
         cell.system.ask_secrets().await?;
-        let dir = tempfile::tempdir().map_err(error_in(std::env::temp_dir().display()))?;
+        crate::run::mask_hidden_files(cell);
+        let dir = Scratch::new()?;
+        if crate::run::has_other_users(cell) {
+            dir.admit_other_users()?;
+        }
         let layout = Layout::new(cell);
         let system_dir = deploy::copy_system(&cell.system, &dir.path().join(cell.system_dir()))?;
         let nodes_dir = dir.path().join("nodes");

@@ -13,6 +13,7 @@ use super::prepare::HINT;
 use super::{CommandResult, capture, exact_error, parse_time_limit, usage_error, written_flags};
 use crate::base::error::Failure;
 use crate::base::{interrupt, output};
+use crate::definitions::privacy::arguments::encrypt_settings;
 use crate::strategies::explore::record::{SCHEMA, Search, Settings};
 use crate::strategies::explore::scheduler::{self, Limits};
 use crate::strategies::explore::space::{Selection, Space};
@@ -89,7 +90,7 @@ pub async fn explore(args: ExploreArgs) -> CommandResult {
 fn new_search(args: &ExploreArgs, space: &Space, left_out: Vec<String>) -> Search {
     let system = &space.base.system;
     let options = [
-        written_flags("system-param", &args.system_param),
+        written_flags("system-param", encrypt_settings(system, &args.system_param)),
         written_flags("workload-param", &args.workload_param),
         written_flags("checker-param", &args.checker_param),
         written_flags("nodes", &args.nodes),
@@ -119,7 +120,7 @@ fn new_search(args: &ExploreArgs, space: &Space, left_out: Vec<String>) -> Searc
         seed: args.seed.unwrap_or_else(|| Seed::fresh().number()),
         started: wall_clock(),
         left_out,
-        control: args.control.clone(),
+        control: encrypt_settings(system, &args.control),
         system_dir: system.directory().map(|dir| dir.display().to_string()),
         ..Search::default()
     }

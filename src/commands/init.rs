@@ -6,16 +6,19 @@ mod program;
 use std::os::unix::fs::FileTypeExt as _;
 use std::path::{Path, PathBuf};
 
+use params::encrypted;
 use report::result::Exit;
 use systems::System;
 use systems::init::{self, Files, LANGUAGES, Language};
+use systems::scratch::Scratch;
 
 use super::usage_error;
 use crate::base::error::error_text;
 use crate::base::output;
-use crate::commands::cli::InitArgs;
+use crate::commands::cli::{InitArgs, WithheldArgs};
 use crate::definitions::application::Program;
 use crate::definitions::configuration::{Configuration, Layout, is_address, unresolved_file};
+use crate::definitions::privacy::withheld::path_from_copy;
 use crate::definitions::suite::{self, built_in};
 use crate::definitions::{compose, events};
 
@@ -41,16 +44,21 @@ pub fn print_env_file_variable(name: &str, files: &[PathBuf]) -> Exit {
     }
 }
 
-pub fn print_withheld(files: &[PathBuf], servers: Option<usize>) -> Exit {
+pub fn print_withheld(args: &WithheldArgs) -> Exit {
     let layout = Layout {
-        servers,
+        servers: args.servers,
         ..Layout::default()
     };
-    let copy = Configuration::read(files)
-        .and_then(|found| found.map(|files| files.copy(&layout, &[])).transpose());
-    let exit = match copy {
-        Ok(Some(copy)) => {
-            output::print_unescaped(&copy.withheld.reveal_as_json());
+    let withheld = if args.compose {
+        compose::convert(&args.files[0], &args.service, None)
+            .map(|converted| Some(converted.withheld))
+    } else {
+        let copy = |files: Configuration| files.copy(&layout, &[]).map(|copy| copy.withheld);
+        Configuration::read(&args.files).and_then(|found| found.map(copy).transpose())
+    };
+    let exit = match withheld {
+        Ok(Some(withheld)) => {
+            output::print_unescaped(&withheld.reveal_as_json());
             return Exit::Passed;
         }
         Ok(None) => usage_error("the original files no longer configure a server"),
@@ -127,14 +135,16 @@ fn create_system_dir(args: &InitArgs) -> Result<(), Exit> {
     if program.is_some() {
         return Err(usage_error(NEEDS_CLUSTER));
     }
-    let converted =
+    let mut converted =
         compose::convert(Path::new(source), &args.service, language).map_err(super::spec_error)?;
-    validate_and_write_files(
-        &dir_for(converted.product.unwrap_or("system")),
-        converted.files,
-        ".",
-        &converted.summary,
-    )
+    let dir = dir_for(converted.product.unwrap_or("system"));
+    let mut arguments = vec!["--compose".to_owned()];
+    arguments.extend(args.service.iter().map(|name| format!("--service={name}")));
+    arguments.push(path_from_copy(&dir, Path::new(source)).map_err(usage_error)?);
+    converted
+        .files
+        .extend(converted.withheld.script_that_reads(&arguments));
+    validate_and_write_files(&dir, converted.files, ".", &converted.summary)
 }
 
 /// Separates the directory from the sources, because `--from etcd DIR` takes both as its values.
@@ -237,11 +247,19 @@ fn write_configuration(
         .find(|(name, _)| name == "system.toml")
     {
         let comment = String::from_iter(summary.lines().flat_map(|line| ["# ", line, "\n"]));
-        *definition = definition.replacen('\n', &format!("\n\n{comment}"), 1);
+        *definition = definition.replacen("\n\n", &format!("\n\n{comment}\n"), 1);
     }
-    let originals = Vec::from_iter(sources.iter().map(PathBuf::from));
-    let script = copy.withheld.script_that_reads(&originals, &layout);
-    copy.files.extend(script.map_err(usage_error)?);
+    let mut arguments = Vec::from_iter(layout.servers.map(|count| format!("--servers={count}")));
+    for source in sources {
+        if is_address(source) {
+            arguments.push(source.clone());
+        } else {
+            let path = std::path::absolute(source).map_err(usage_error)?;
+            arguments.push(path.display().to_string());
+        }
+    }
+    copy.files
+        .extend(copy.withheld.script_that_reads(&arguments));
     copy.files.extend(unresolved_file(&copy.notes));
     match program {
         Some(program) => {
@@ -336,8 +354,13 @@ fn validate_and_write_files(
         .iter()
         .position(|(file, _)| file == SUITE)
         .map(|index| files.remove(index).1);
-    let staging =
-        tempfile::tempdir().map_err(|error| report_file_error(&std::env::temp_dir(), &error))?;
+    let has_encrypted_values = files
+        .iter()
+        .any(|(_, text)| encrypted::PATTERN.is_match(text));
+    if has_encrypted_values {
+        super::require_stored_key()?;
+    }
+    let staging = Scratch::new().map_err(usage_error)?;
     let staged = staging.path().join(&*name);
     write(&staged, &files)?;
     let system = System::load(&staged).map_err(invalid)?;
@@ -354,6 +377,9 @@ fn validate_and_write_files(
     }
     for file in write(dir, &files)? {
         output::line(file.display());
+    }
+    if has_encrypted_values {
+        output::eprintln(super::how_to_decrypt("system.toml"));
     }
     output::eprintln(format_args!("{summary}To test it: schism {next}"));
     Ok(())

@@ -108,7 +108,7 @@ pub static PAGES: &[Page] = pages! {
         "hangs": "find where a server or client is blocked",
         "long-runs": "budgets, compression and checking during a run",
         "nights": "nightly runs, shards, shrinking, known violations and trends",
-        "sharing": "what bundles, images and published searches contain",
+        "sharing": "how secrets stay out of results, reports, bundles and images",
         "publishing": "reports that others can verify",
     }
     "deploy" {

@@ -47,8 +47,10 @@ use std::time::Duration;
 use report::result::{Exit, Known};
 use report::terminal;
 use systems::System;
+use systems::encryption::{self, KEY_VARIABLE};
 
 use crate::base::output;
+use crate::definitions::privacy::arguments::encrypt_parameters;
 use crate::definitions::suite::{self, Suite};
 use crate::exact::error::ExactError;
 
@@ -105,6 +107,25 @@ fn written_flags(flag: &str, values: impl IntoIterator<Item = impl Display>) -> 
     values.into_iter().map(|it| write(it.to_string())).collect()
 }
 
+/// Refuses to write a file whose encrypted values no later command could read.
+fn require_stored_key() -> Result<(), Exit> {
+    if encryption::is_key_stored() {
+        return Ok(());
+    }
+    Err(usage_error(format_args!(
+        "private values are stored encrypted, but their key cannot be kept in {}: set XDG_STATE_HOME to a writable directory, or {KEY_VARIABLE} to a long random text",
+        encryption::key_path().display()
+    )))
+}
+
+/// Tells the user what another host needs to run a file with encrypted values.
+fn how_to_decrypt(file: &str) -> String {
+    format!(
+        "Values that may be secrets are encrypted in {file}. On another host, set {KEY_VARIABLE} to the content of {}.",
+        encryption::key_path().display()
+    )
+}
+
 /// Reads the known violations of `--known`, and warns of those that have expired, which it leaves out.
 fn load_known(path: Option<&Path>, cell: &suite::Cell) -> Result<Vec<Known>, Exit> {
     let mut known = path
@@ -128,6 +149,16 @@ fn parse_params(given: &[String], flag: &str) -> Result<params::Params, Exit> {
         Ok((name.to_owned(), serde_json::json!(value)))
     };
     given.iter().map(parse).collect()
+}
+
+/// Like [`parse_params`], for the parameters of a system. The private ones are encrypted.
+fn parse_system_params(
+    system: &System,
+    given: &[String],
+    flag: &str,
+) -> Result<params::Params, Exit> {
+    let encrypted = encrypt_parameters(system, &parse_params(given, flag)?);
+    encrypted.map_err(|why| usage_error(format_args!("{flag}: {why}")))
 }
 
 /// Reads a suite file, and prints its error if it is invalid.

@@ -11,6 +11,7 @@ pub async fn publish(args: PublishArgs) -> Exit {
     let options = Options {
         out: args.out,
         disclose: args.disclose,
+        logs: args.logs,
         history_bytes_max: args.history_max.saturating_mul(1024),
         permission: args.custom.permission(),
     };

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use clap::CommandFactory;
 use clap::parser::ValueSource;
+use params::encrypted;
 use params::{Params, shell};
 use report::result::Exit;
 use systems::System;
@@ -19,6 +20,7 @@ use super::{CommandResult, usage_error};
 use crate::base::output;
 use crate::commands::cli::{Cli, RenderArgs, Scheduler};
 use crate::definitions::configuration::Configuration;
+use crate::definitions::privacy::arguments::{Arguments, encrypt_settings};
 use crate::runner::store::Record;
 use crate::strategies::kinds::KINDS;
 use crate::strategies::servers::record::ServerSweep;
@@ -198,6 +200,12 @@ fn strategy_work(words: &[String], shards: usize) -> Result<Work, Exit> {
     // Only `assess` has this option.
     let server_version = args.try_get_one::<String>("server_version").ok().flatten();
     let mut software = Software::default();
+    // Each value that may be private, and what the job has in its place.
+    let mut stored = Vec::new();
+    if let Some(app) = args.try_get_one::<String>("app").ok().flatten() {
+        let encrypted = Arguments::in_dir(Path::new(".")).encrypt_command(app);
+        stored.push((app.clone(), encrypted.map_err(usage_error)?));
+    }
     let mut name = match files {
         Some(files) => {
             let version = files.version_of_copy(server_version.map(String::as_str));
@@ -213,6 +221,11 @@ fn strategy_work(words: &[String], shards: usize) -> Result<Work, Exit> {
             let suite = suite_for_cluster(kind.command, &release, nodes, &params);
             let cell = suite.map_err(super::spec_error)?.cells.remove(0);
             software.add(&cell.system, &cell.system_params, &release);
+            let control = args.try_get_many::<String>("control").ok().flatten();
+            let settings =
+                Vec::from_iter(params.iter().chain(control.unwrap_or_default()).cloned());
+            let encrypted = encrypt_settings(&cell.system, &settings);
+            stored.extend(settings.into_iter().zip(encrypted));
             cell.system.name().to_owned()
         }
     };
@@ -230,10 +243,25 @@ fn strategy_work(words: &[String], shards: usize) -> Result<Work, Exit> {
         kind: kind.noun,
         command: kind.command,
         subject: system.clone(),
-        options: options.to_vec(),
+        options: options
+            .iter()
+            .map(|word| replace_value(word, &stored))
+            .collect(),
         duration,
         software,
     })
+}
+
+/// Replaces a word of a command line that is a value, or `--option=VALUE`.
+fn replace_value(word: &str, replacements: &[(String, String)]) -> String {
+    for (value, replacement) in replacements {
+        if let Some(option) = word.strip_suffix(value)
+            && (option.is_empty() || option.starts_with("--") && option.ends_with('='))
+        {
+            return format!("{option}{replacement}");
+        }
+    }
+    word.to_owned()
 }
 
 pub fn render(args: &RenderArgs) -> CommandResult {
@@ -247,6 +275,14 @@ pub fn render(args: &RenderArgs) -> CommandResult {
              command: use `--within 5h30m` and more shards, or a self-hosted runner with \
              `timeout-minutes`",
         );
+    }
+    if work
+        .options
+        .iter()
+        .any(|word| encrypted::PATTERN.is_match(word))
+    {
+        super::require_stored_key()?;
+        output::eprintln(super::how_to_decrypt("the job"));
     }
     let spec = &work.subject;
     let options = String::from_iter(work.options.iter().map(|word| match args.scheduler {

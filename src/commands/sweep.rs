@@ -2,6 +2,8 @@
 
 mod servers;
 
+use systems::System;
+
 use super::prepare::{SuiteSelection, select_runnable_cells};
 use super::{
     CommandResult, adhoc, load_known, parse_duration_flag, parse_time_limit, spec_error,
@@ -9,6 +11,7 @@ use super::{
 };
 use crate::base::{interrupt, output};
 use crate::commands::cli::SweepArgs;
+use crate::definitions::privacy::arguments::encrypt_settings;
 use crate::runner;
 use crate::strategies::summary;
 use crate::strategies::sweep::{self, Options};
@@ -35,7 +38,7 @@ pub async fn sweep(args: SweepArgs) -> CommandResult {
         .await?
         .cells;
     let options = Options {
-        flags: flags(&args),
+        flags: flags(&args, &cells[0].system),
         known: load_known(args.known.as_deref(), &cells[0])?,
         shards: args.shards,
         ttl: parse_duration_flag("--ttl", args.ttl.as_deref())?,
@@ -44,7 +47,9 @@ pub async fn sweep(args: SweepArgs) -> CommandResult {
             .within
             .map(|it| parse_time_limit("--within", &it))
             .transpose()?,
-        control: cells.get(1).map(|cell| (args.control, cell.clone())),
+        control: cells
+            .get(1)
+            .map(|cell| (encrypt_settings(&cell.system, &args.control), cell.clone())),
         variants: args.variant,
         scripts: args.script,
         columns: args.fault,
@@ -58,9 +63,9 @@ pub async fn sweep(args: SweepArgs) -> CommandResult {
 }
 
 /// The flags that change what is swept.
-fn flags(args: &SweepArgs) -> Vec<String> {
+fn flags(args: &SweepArgs, system: &System) -> Vec<String> {
     let flags = [
-        written_flags("system-param", &args.system_param),
+        written_flags("system-param", encrypt_settings(system, &args.system_param)),
         written_flags("nodes", args.nodes),
         written_flags("ttl", &args.ttl),
         written_flags("variant", &args.variant),

@@ -11,8 +11,12 @@ use params::shell;
 use regex::Regex;
 use report::results::digest_of;
 use systems::System;
+use systems::encryption;
 use systems::roles::{SERVERS, is_role_name};
 use toml::{Table, Value};
+
+use super::privacy::arguments::{Arguments, words_of_command};
+use super::privacy::withheld;
 
 /// The link in the system's directory that leads to the program's. A hidden entry is never copied to the results.
 pub const DIRECTORY_LINK: &str = ".program";
@@ -23,24 +27,25 @@ const SCRIPTS: &str = "cjs dll go jar java js lua mjs php pl py rb sh ts";
 
 /// What the user says about a program.
 pub struct Program {
-    /// A shell command.
-    pub command: String,
+    /// A shell command, which may have secrets.
+    command: String,
+    /// The command with its private parts encrypted.
+    pub stored_command: String,
     pub works: String,
     pub leads: Option<String>,
 }
 
 impl Program {
+    /// A program that runs in the current directory.
+    ///
     /// # Errors
-    /// The command is empty, or a pattern is invalid.
-    pub fn validate(&self) -> anyhow::Result<()> {
+    /// The command is empty or cannot be decrypted, or a pattern is invalid.
+    pub fn new(command: &str, works: String, leads: Option<String>) -> anyhow::Result<Program> {
         ensure!(
-            !self.command.trim().is_empty(),
+            !command.trim().is_empty(),
             "--app: expected the command that starts your program"
         );
-        for (flag, pattern) in [
-            ("--works", Some(&self.works)),
-            ("--leads", self.leads.as_ref()),
-        ] {
+        for (flag, pattern) in [("--works", Some(&works)), ("--leads", leads.as_ref())] {
             let Some(pattern) = pattern else { continue };
             let regex = Regex::new(pattern).map_err(|error| {
                 anyhow!("{flag}: {error}\nhint: write \\ before a character such as ( or [ to match it literally")
@@ -50,7 +55,13 @@ impl Program {
                 "{flag}: this pattern matches every line; use words from the line that you mean"
             );
         }
-        Ok(())
+        let command = encryption::decrypt(command).context("--app")?.into_owned();
+        Ok(Program {
+            stored_command: Arguments::in_dir(Path::new(".")).encrypt_command(&command)?,
+            command,
+            works,
+            leads,
+        })
     }
 
     /// Whether a group of `works` names the unit of work.
@@ -58,8 +69,11 @@ impl Program {
         Regex::new(&self.works).is_ok_and(|regex| regex.captures_len() > 1)
     }
 
+    /// The harmless words of its command.
     fn words(&self) -> Vec<String> {
-        shell_words::split(&self.command).unwrap_or_default()
+        let mut words = words_of_command(&self.stored_command);
+        words.retain(|word| !word.contains(params::encrypted::PREFIX));
+        words
     }
 
     /// The name of its script, or else of its executable. An argument might be a secret.
@@ -114,11 +128,11 @@ impl Program {
             "{} already has a role `{NAME}`: add `works` to `[events]` in its system.toml instead of passing --app",
             cluster.name()
         );
-        let mut text = format!(
-            "# {} beside {}: see `schism docs applications`.\n\n",
-            self.name().replace(char::is_control, " "),
+        let mut text = withheld::heading(&format!(
+            "{} beside {}: see `schism docs applications`.",
+            self.name(),
             cluster.name()
-        );
+        ));
         writeln!(text, "extends = {}", Value::from(extends))?;
         if role == SERVERS {
             writeln!(text, "nodes = {REPLICAS}")?;
@@ -162,7 +176,7 @@ impl Program {
         writeln!(
             text,
             "start = {}",
-            Value::from(self.start_script(&base, role))
+            Value::from(self.start_script(&base, role)?)
         )?;
         writeln!(text, "\n[events]\non = \"{role}\"\nfollow = \"{NAME}.log\"")?;
         writeln!(text, "works = {}", Value::from(self.works.as_str()))?;
@@ -172,16 +186,25 @@ impl Program {
         Ok(text)
     }
 
-    fn start_script(&self, base: &Table, role: &str) -> String {
+    fn start_script(&self, base: &Table, role: &str) -> anyhow::Result<String> {
         let first_replica = match role {
             SERVERS => "nodes[0]".to_owned(),
             role => format!("roles.{role}[0]"),
         };
-        format!(
+        // A run decrypts each part inside the quotes of `sh -c`, and then renders the template.
+        let spell = |part: &str| literal_template(&part.replace('\'', r"'\''"));
+        let command =
+            Arguments::in_dir(Path::new(".")).encrypt_command_with(&self.command, spell)?;
+        let launcher = if is_simple(&self.command) {
+            "exec env "
+        } else {
+            ""
+        };
+        Ok(format!(
             "{}exec {{{{schism | quote}}}} isolate --shared {{{{folder | quote}}}}/{DIRECTORY_LINK} {{{{{first_replica}.dir | quote}}}}/scratch -- \\\n    sh -c {}\n",
             connection_script(base, role),
-            literal_template(&shell::quote(&exec_if_simple(&self.command)))
-        )
+            literal_template(&shell::quote(&format!("{launcher}{command}")))
+        ))
     }
 }
 
@@ -213,15 +236,11 @@ pub fn variables_of(cluster: &System) -> Vec<String> {
     found.map(|captures| captures[1].to_owned()).collect()
 }
 
-/// A shell that waits for the program would die of a graceful stop before it, and hide its exit status.
-fn exec_if_simple(command: &str) -> String {
+/// Whether the program can replace the shell. A shell that waits for it would die of a graceful stop before
+/// it, and hide its exit status.
+fn is_simple(command: &str) -> bool {
     let first_word = command.split_whitespace().next().unwrap_or_default();
-    let is_simple = !command.contains([';', '&', '|', '\n', '(']) && first_word != "exec";
-    if is_simple {
-        format!("exec env {command}")
-    } else {
-        command.to_owned()
-    }
+    !command.contains([';', '&', '|', '\n', '(']) && first_word != "exec"
 }
 
 /// A template that renders as this text, although it may have Jinja's delimiters.
@@ -245,11 +264,7 @@ mod tests {
     use super::*;
 
     fn program(command: &str) -> Program {
-        Program {
-            command: command.to_owned(),
-            works: r"did '(\d+)'".to_owned(),
-            leads: None,
-        }
+        Program::new(command, r"did '(\d+)'".to_owned(), None).unwrap()
     }
 
     #[test]
@@ -294,6 +309,11 @@ mod tests {
         assert_eq!(
             [named.name(), named.system_name()],
             ["my_daemon", "my-daemon"]
+        );
+        assert!(
+            !program("A=$(echo secret) /opt/bin/d")
+                .name()
+                .contains("secret")
         );
     }
 

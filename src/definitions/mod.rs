@@ -9,5 +9,6 @@ pub mod events;
 pub mod functions;
 pub mod install;
 pub mod machines;
+pub mod privacy;
 pub mod services;
 pub mod suite;

@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use history::clock::Clock;
 use params::format_ns;
 use report::result::RunResult;
+use systems::scratch::Scratch;
 
 use super::error::{ExactError, error_at};
 use super::heartbeat;
@@ -133,7 +134,7 @@ impl Search<'_> {
             _ => crate::definitions::suite::fresh_seed(),
         };
         let job = PackedJob::of_cell(&self.spec.cell, seed, Task::Run)?;
-        let dir = tempfile::tempdir().map_err(error_at(&std::env::temp_dir()))?;
+        let dir = Scratch::new().map_err(error_at(&std::env::temp_dir()))?;
         let first_ns = self
             .spec
             .cell

@@ -11,9 +11,10 @@ use std::sync::Arc;
 use regex::bytes::Regex;
 pub use report::result::PLAN;
 use serde::{Deserialize, Serialize};
+use systems::scratch::Scratch;
 use systems::secrets::Exposure;
 use systems::software::{ENVIRONMENT, IN_IMAGES};
-use systems::{System, quote};
+use systems::{System, encryption, quote};
 
 use super::archive;
 use super::error::{ExactError, error_at};
@@ -22,6 +23,8 @@ use crate::run::systems_with_copy_dirs;
 
 /// The directory of the job's files in the guest.
 pub const JOB_DIR: &str = "/run/job";
+/// The key of the plan's encrypted values, in the private archive.
+const KEY: &str = ".secrets/key";
 pub const SETTINGS: &str = ".job.json";
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -107,6 +110,9 @@ impl PackedJob {
                 variables.push(commands_for_variables(system, &name, &mut private)?);
             }
             add_used_hidden_entries(dir, &mut private)?;
+            if !cell.encrypted_values().is_empty() {
+                archive::append(&mut private, KEY, encryption::reveal_key().as_bytes())?;
+            }
             let installation = cell.system.installation(&cell.system_params).ok().flatten();
             let job = CellJob {
                 keep_data: false,
@@ -134,6 +140,9 @@ impl PackedJob {
 impl CellJob {
     /// Reads the job's plan in the guest, as a suite of one cell.
     pub fn load_suite(&self) -> io::Result<Suite> {
+        if let Ok(key) = fs::read_to_string(Path::new(JOB_DIR).join(KEY)) {
+            encryption::use_key(key);
+        }
         let mut suite = suite::load(&Path::new(JOB_DIR).join(PLAN))
             .map_err(|error| io::Error::other(error.to_string()))?;
         let cell = suite.cells.first_mut().ok_or(io::ErrorKind::InvalidData)?;
@@ -169,7 +178,7 @@ pub fn variables_in(job: &[u8]) -> Vec<String> {
 fn with_temporary_dir(
     pack: impl FnOnce(&Path) -> io::Result<PackedJob>,
 ) -> Result<PackedJob, ExactError> {
-    let packed = tempfile::tempdir().and_then(|dir| pack(dir.path()));
+    let packed = Scratch::new().and_then(|dir| pack(dir.path()));
     packed.map_err(error_at(&std::env::temp_dir()))
 }
 

@@ -11,6 +11,7 @@ use super::publisher::{Copier, Publishable};
 use super::recheck::{Rechecked, mismatch};
 use super::verifier::{Verifiable, Verifier};
 use crate::base::error::Failure;
+use crate::definitions::configuration::NoteKind;
 use crate::runner::store;
 use crate::strategies::assess::method::run_to_repeat;
 use crate::strategies::assess::page::{linked_runs, published_pages};
@@ -81,7 +82,6 @@ impl Verifiable for Assessment {
 }
 
 impl Publishable for Assessment {
-    const CONTENT: &str = "logs, your settings and host names,";
     const TAKES_ABOUT: bool = true;
 
     /// Such an assessment cannot be cleaned: its runs need the copy, and without the original files
@@ -99,6 +99,19 @@ impl Publishable for Assessment {
 
     fn has_new_findings(&self) -> bool {
         self.events.iter().any(|it| self.may_show_bug_of_server(it))
+    }
+
+    /// Only a copy of the user's files has such notes.
+    fn has_generated_system(&self) -> bool {
+        self.application.is_none()
+            && self
+                .notes
+                .iter()
+                .any(|note| note.kind == NoteKind::Replaced)
+    }
+
+    fn remove_unmatched_lines(&mut self) {
+        Assessment::remove_unmatched_lines(self);
     }
 
     /// The evidence of a risk always stays, and so does the run that readers are told to repeat.

@@ -110,7 +110,7 @@ pub(super) async fn publish<R: Comparable>(
     fs::write(publisher.staged.path().join(CENSUS), text)?;
     let about = About::read(publisher.staged.path())?;
     write_pages(publisher.staged.path(), R::pages(&copies, &about))?;
-    publisher.deliver(R::CONTENT)
+    publisher.deliver()
 }
 
 /// Reads each record once, in the order of their systems.

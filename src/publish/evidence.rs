@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::anyhow;
 use report::published::{EVIDENCE, RUNS};
-use tempfile::TempDir;
+use systems::scratch::Scratch;
 
 pub use self::limits::check_histories;
 
@@ -19,13 +19,17 @@ pub(super) struct Evidence {
     /// The directory with its record and its pages.
     pub dir: PathBuf,
     /// The content of its archive, if it has one.
-    pub unpacked: Option<TempDir>,
+    pub unpacked: Option<Scratch>,
 }
 
 impl Evidence {
     pub fn open(dir: &Path, is_archived: bool) -> anyhow::Result<Evidence> {
+        let unpack_into_scratch = || {
+            let scratch = Scratch::new()?;
+            unpack(dir, scratch.path()).map(|()| scratch)
+        };
         let unpacked = is_archived
-            .then(|| unpack(dir, &std::env::temp_dir()))
+            .then(unpack_into_scratch)
             .transpose()
             .map_err(|why| anyhow!("it cannot be unpacked into the temporary directory: {why}"))?;
         let dir = dir.to_owned();
@@ -34,7 +38,7 @@ impl Evidence {
 
     /// The directory that has `runs/`.
     pub fn root(&self) -> &Path {
-        self.unpacked.as_ref().map_or(&self.dir, TempDir::path)
+        self.unpacked.as_ref().map_or(&self.dir, Scratch::path)
     }
 
     /// The text of a page; empty if it is missing.
@@ -73,19 +77,18 @@ pub fn compress_history(from: &Path, run: &Path) -> io::Result<()> {
     }
 }
 
-/// Unpacks a report's archive into a new directory in `parent`.
-pub fn unpack(report: &Path, parent: &Path) -> io::Result<TempDir> {
+/// Unpacks a report's archive into an empty directory.
+pub fn unpack(report: &Path, dir: &Path) -> io::Result<()> {
     limits::check_archive(&report.join(EVIDENCE))?;
-    let dir = tempfile::tempdir_in(parent)?;
     let mut archive = tar::Archive::new(zstd::Decoder::new(File::open(report.join(EVIDENCE))?)?);
     for entry in archive.entries()? {
         let mut entry = entry?;
         // A link could make a check read another file of this host.
         if entry.header().entry_type().is_file() {
-            entry.unpack_in(dir.path())?;
+            entry.unpack_in(dir)?;
         }
     }
-    Ok(dir)
+    Ok(())
 }
 
 /// Resolves an argument such as `REPORT/runs/ID/plan.toml` that names something in a report's
@@ -102,7 +105,9 @@ pub fn resolve(path: PathBuf) -> io::Result<PathBuf> {
     let unpacked = cache.join(&report::results::digest(&report.join(EVIDENCE))?[..32]);
     if !unpacked.exists() {
         fs::create_dir_all(&cache)?;
-        let renamed = fs::rename(unpack(report, &cache)?.path(), &unpacked);
+        let new = tempfile::tempdir_in(&cache)?;
+        unpack(report, new.path())?;
+        let renamed = fs::rename(new.path(), &unpacked);
         // Another command may have unpacked it meanwhile.
         if !unpacked.exists() {
             renamed?;

@@ -5,6 +5,7 @@
 
 mod assessment;
 mod census;
+mod earlier_releases;
 pub mod evidence;
 mod publisher;
 mod recheck;

@@ -6,19 +6,23 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, anyhow};
 use report::night::folders;
-use report::published::{ABOUT, EVIDENCE, MANIFEST, RUNS, SUMS, SYSTEM_SOURCE, replace_files};
+use report::published::{
+    ABOUT, EVIDENCE, MANIFEST, RUNS, SUMS, SYSTEM_SOURCE, is_unfinished, replace_files, write_files,
+};
 use report::result::Exit;
-use report::results::PUBLISHED;
-use tempfile::TempDir;
+use report::results::{PUBLISHED, read_result};
+use systems::scratch::Scratch;
 
+use super::earlier_releases;
 use super::evidence::{self, Evidence};
 use super::recheck::unconfirmed;
 use super::verifier::{Verifiable, Verifier};
 use crate::base::error::Failure;
 use crate::base::output;
 use crate::base::sharing::host_paths::HostPaths;
+use crate::base::sharing::logs::{self, Logs};
 use crate::base::sharing::payloads;
-use crate::base::sharing::runs::{self, Changes};
+use crate::base::sharing::runs::{self, Changes, Filter};
 use crate::check::custom::Permission;
 use crate::runner::store::{self, Record, copy_tree};
 use crate::strategies::pages::About;
@@ -26,6 +30,8 @@ use crate::strategies::pages::About;
 pub struct Options {
     pub out: Option<PathBuf>,
     pub disclose: bool,
+    /// Whether the logs of the user's own programs are wanted.
+    pub logs: bool,
     pub history_bytes_max: u64,
     pub permission: Permission,
 }
@@ -39,9 +45,6 @@ impl Options {
 }
 
 pub(super) trait Publishable: Record + Verifiable {
-    /// What its published runs include besides the system's files.
-    const CONTENT: &str;
-
     /// Whether its pages show the `about.toml` of the report's directory. Only such a report can be
     /// published again in place, which an author does after each edit.
     const TAKES_ABOUT: bool = false;
@@ -63,6 +66,14 @@ pub(super) trait Publishable: Record + Verifiable {
 
     fn has_new_findings(&self) -> bool;
 
+    /// Whether schism wrote its system itself, so that no run has a program of the user's.
+    fn has_generated_system(&self) -> bool {
+        false
+    }
+
+    /// Removes the lines of logs that no pattern matched, if it has any outside its sentences.
+    fn remove_unmatched_lines(&mut self) {}
+
     /// Chooses the runs below `root` that the archive will lack, because their compressed histories exceed
     /// `bytes_max`. They are verified with the others first.
     fn leave_out_large_runs(&mut self, _root: &Path, _bytes_max: u64) {}
@@ -79,7 +90,7 @@ pub(super) trait Publishable: Record + Verifiable {
 pub(super) struct Copier<'a> {
     pub from: &'a Path,
     pub to: &'a Path,
-    pub paths: &'a HostPaths,
+    pub filter: Filter<'a>,
     pub changes: &'a mut Changes,
     /// The directory of the report's pages.
     pages: &'a Path,
@@ -92,7 +103,7 @@ impl Copier<'_> {
         let file_link = regex::Regex::new(r##"<a href="[^":#]+(#[^"]*)?"[^>]*>"##)?;
         for run in all {
             let copy = self.to.join(run);
-            runs::copy(&self.from.join(run), &copy, self.paths, self.changes)?;
+            runs::copy(&self.from.join(run), &copy, self.filter, self.changes)?;
             let page = copy.join("report.html");
             if page.exists() && linked.contains(&run) {
                 fs::create_dir_all(self.pages.join(run))?;
@@ -132,14 +143,16 @@ pub(super) async fn publish<R: Publishable>(
 ) -> Result<PathBuf, Failure> {
     let mut publisher = Publisher::new::<R>(&format!("{}-{}", R::NOUN, record.head().id), options)?;
     publisher.add(dir, record, "").await?;
-    publisher.deliver(R::CONTENT)
+    publisher.deliver()
 }
 
 pub(super) struct Publisher {
-    pub staged: TempDir,
+    pub staged: Scratch,
     out: PathBuf,
     is_replaceable: bool,
     history_bytes_max: u64,
+    wants_logs: bool,
+    has_left_out_logs: bool,
     changes: Changes,
     verifier: Verifier,
 }
@@ -150,7 +163,7 @@ impl Publisher {
         options: &Options,
     ) -> Result<Publisher, Failure> {
         let out = options.destination(default_name);
-        let staged = TempDir::new()?;
+        let staged = Scratch::new()?;
         let mut entries = out.read_dir().into_iter().flatten().flatten();
         let is_free = if R::TAKES_ABOUT {
             let is_earlier_report = out.join(SUMS).is_file() && !out.join(MANIFEST).exists();
@@ -158,7 +171,7 @@ impl Publisher {
         } else {
             entries.next().is_none()
         };
-        if !is_free {
+        if !is_free && !is_unfinished(&out) {
             return Err(Failure::usage(anyhow!(
                 "{} is not empty: choose another directory with --out",
                 out.display()
@@ -173,6 +186,8 @@ impl Publisher {
             out,
             is_replaceable: R::TAKES_ABOUT,
             history_bytes_max: options.history_bytes_max,
+            wants_logs: options.logs,
+            has_left_out_logs: false,
             changes: Changes::default(),
             verifier: Verifier::new(options.permission),
         })
@@ -184,7 +199,7 @@ impl Publisher {
         dir: &Path,
         mut record: R,
         name: &str,
-    ) -> anyhow::Result<R> {
+    ) -> Result<R, Failure> {
         let failed = || format!("cannot copy {}", dir.display());
         let source = Evidence::open(dir, R::IS_ARCHIVED && dir.join(EVIDENCE).is_file())
             .with_context(failed)?;
@@ -194,19 +209,33 @@ impl Publisher {
         }
         let copy = Evidence {
             dir: self.staged.path().join(name),
-            unpacked: R::IS_ARCHIVED.then(TempDir::new).transpose()?,
+            unpacked: R::IS_ARCHIVED.then(Scratch::new).transpose()?,
         };
         fs::create_dir_all(&copy.dir)?;
+        let has_own_programs = inspect_runs(source.root())? && !record.has_generated_system();
+        let mut logs = Logs::All;
+        if has_own_programs && !self.wants_logs {
+            logs = Logs::OfBuiltInServers;
+            self.has_left_out_logs = true;
+            record.remove_unmatched_lines();
+        }
         record.leave_out_large_runs(source.root(), self.history_bytes_max);
         let paths = host_paths(source.root(), record.write_record(&copy.dir)?)?;
         for path in R::FILES.iter().map(|it| copy.dir.join(it)) {
-            fs::write(&path, paths.remove_from(&fs::read(&path)?))?;
+            let mut text = fs::read(&path)?;
+            if logs != Logs::All {
+                text = logs::remove_from_json(text);
+            }
+            fs::write(&path, paths.remove_from(&text))?;
         }
         let record: R = store::read(&copy.dir)?;
         let mut copier = Copier {
             from: source.root(),
             to: copy.root(),
-            paths: &paths,
+            filter: Filter {
+                paths: &paths,
+                logs,
+            },
             changes: &mut self.changes,
             pages: &copy.dir,
         };
@@ -229,7 +258,7 @@ impl Publisher {
     }
 
     /// Writes the report, and tells the author what to review.
-    pub fn deliver(self, content: &str) -> Result<PathBuf, Failure> {
+    pub fn deliver(self) -> Result<PathBuf, Failure> {
         if self.verifier.exit != Exit::Passed {
             if self.changes.has_changed_history {
                 output::eprintln(
@@ -240,9 +269,12 @@ impl Publisher {
                 "nothing was published, because the runs do not confirm their record\nhint: restore those runs, or run them again",
             ));
         }
-        if !self.is_replaceable {
-            copy_tree(self.staged.path(), &self.out).context(self.out.display().to_string())?;
-        } else if let Some(file) = replace_files(&self.out, self.staged.path())? {
+        let write = if self.is_replaceable {
+            replace_files
+        } else {
+            write_files
+        };
+        if let Some(file) = write(&self.out, self.staged.path())? {
             return Err(not_written_by_schism(&file));
         }
         if self.changes.without_payloads > 0 {
@@ -258,11 +290,26 @@ impl Publisher {
                 "{name} is left out, because it has a key, or is binary and has a path of this host"
             ));
         }
-        output::eprintln(format_args!(
-            "the kept runs include {content} and the system's files; check that they hold no credentials"
-        ));
+        if self.has_left_out_logs {
+            output::eprintln(logs::NOTICE);
+        }
         Ok(self.out)
     }
+}
+
+/// Refuses the runs below `root` if an earlier release may have stored a secret in one. Returns whether any has
+/// a program of the user's.
+fn inspect_runs(root: &Path) -> Result<bool, Failure> {
+    let mut has_own_programs = false;
+    for name in folders(&root.join(RUNS)) {
+        let dir = root.join(RUNS).join(name);
+        // The check of the copy reports a damaged result.
+        if let Ok(Some(run)) = read_result(&dir) {
+            earlier_releases::check_harmless(&dir, &run)?;
+            has_own_programs |= logs::has_own_programs(&run);
+        }
+    }
+    Ok(has_own_programs)
 }
 
 pub(super) fn not_written_by_schism(file: &Path) -> Failure {
@@ -274,7 +321,10 @@ pub(super) fn not_written_by_schism(file: &Path) -> Failure {
 
 /// The paths of this host that the runs below `dir` may name. Each shard and each resumed session
 /// may have had the system in another directory.
-fn host_paths(dir: &Path, system_dir: Option<String>) -> Result<HostPaths, regex::Error> {
+pub(super) fn host_paths(
+    dir: &Path,
+    system_dir: Option<String>,
+) -> Result<HostPaths, regex::Error> {
     let sources = [dir.to_owned(), dir.join(RUNS)]
         .into_iter()
         .flat_map(|parent| folders(&parent).into_iter().map(move |it| parent.join(it)))

@@ -112,8 +112,6 @@ fn compare(search: &Search, trial: &Trial, run: &Rechecked) -> Result<(), Failur
 }
 
 impl Publishable for Search {
-    const CONTENT: &str = "logs";
-
     fn check_publishable(&self) -> Result<(), Failure> {
         let why = "the search has kept no run that could confirm it: search with `--scenario`";
         kept(self).next().map(drop).ok_or_else(|| unconfirmed(why))
@@ -135,7 +133,7 @@ impl Publishable for Search {
             let from = copier.from.join(RUNS).join(&name);
             let to = copier.to.join(RUNS).join(&name);
             if !from.is_symlink() {
-                runs::copy(&from, &to, copier.paths, copier.changes)?;
+                runs::copy(&from, &to, copier.filter, copier.changes)?;
             }
         }
         Ok(())

@@ -97,8 +97,6 @@ impl Verifiable for ServerSweep {
 }
 
 impl Publishable for ServerSweep {
-    const CONTENT: &str = "logs";
-
     fn has_new_findings(&self) -> bool {
         self.has_new_finding()
     }

@@ -136,7 +136,7 @@ impl CommandRunner {
         Ok(CommandRunner {
             node: node.clone(),
             shell: ShellCommand {
-                script: script(command, &working_dir(run, command, cluster)?),
+                script: script(command, &working_dir(run, command, cluster)?)?,
                 env,
                 timeout: Duration::from_nanos(timeout_ns),
             },

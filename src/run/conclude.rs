@@ -20,6 +20,7 @@ use super::identify::SystemFacts;
 use super::journal::Journal;
 use crate::check::{self, custom};
 use crate::definitions::backend;
+use crate::definitions::privacy::arguments::Arguments;
 use crate::run::environment;
 use crate::run::guest::checkpoint;
 
@@ -117,7 +118,7 @@ pub(super) fn conclude(
         faults: collected.faults,
         nodes: facts.nodes,
         environment: describe_environment(run, collected.host_health, facts.environment),
-        argv: std::env::args().collect(),
+        argv: shown_command_line(&plan),
         // The report may be read elsewhere, so it names no directory of this host.
         replay: "schism run plan.toml".to_owned(),
         plan,
@@ -144,6 +145,17 @@ pub(super) fn conclude(
         write_reports(&run.dir, &mut result, checked.history.as_deref());
     }
     result
+}
+
+/// The arguments of this process. A value is masked unless it is harmless, or the run's plan has it anyway.
+pub fn shown_command_line(plan: &str) -> Vec<String> {
+    let arguments = Arguments::in_dir(Path::new(".")).with_public([plan.as_bytes()]);
+    let mut words = Vec::from_iter(std::env::args());
+    // The first two are the program and its command.
+    for word in words.iter_mut().skip(2) {
+        *word = arguments.show(word);
+    }
+    words
 }
 
 /// Writes `result.json`. If that fails, the returned result is a harness failure or a violation.
@@ -212,6 +224,7 @@ fn describe_environment(
             facts.insert(key.to_owned(), text);
         }
     };
+    set(report::result::WITHHOLDS_VALUES, "withheld".to_owned());
     if let Some(health) = host_health {
         set(report::result::HOST, health.describe());
     }

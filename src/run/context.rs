@@ -1,6 +1,6 @@
 //! The inputs of a run, which all of its stages read.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use cluster::actions::Action;
 use quorum::{Conditions, Group, Leader, Role};
@@ -8,6 +8,7 @@ use random::Seed;
 use tokio::sync::watch;
 
 use super::deploy::Layout;
+use super::staging::Staging;
 use crate::definitions::suite::Cell;
 use crate::run::events::CellEvents;
 
@@ -35,7 +36,10 @@ pub(super) struct RunContext {
     pub layout: Layout,
     /// Whether other runs use the same servers.
     pub shares_servers: bool,
+    /// Where the run writes its files now.
     pub dir: PathBuf,
+    /// Present while that is not the run's directory in the results.
+    pub staging: Option<Staging>,
     pub seed: u64,
     pub keep_data: bool,
     pub cancel: watch::Receiver<bool>,
@@ -51,6 +55,7 @@ impl RunContext {
             suite_cell: cell.clone(),
             cell,
             dir: spec.dir,
+            staging: None,
             seed: spec.seed,
             keep_data: spec.keep_data,
             cancel: spec.cancel,
@@ -88,6 +93,13 @@ impl RunContext {
                 quorum: role.quorum,
             })
             .collect()
+    }
+
+    /// The run's directory in the results.
+    pub fn result_dir(&self) -> &Path {
+        self.staging
+            .as_ref()
+            .map_or(&self.dir, |staging| &staging.destination)
     }
 
     pub fn history_path(&self) -> PathBuf {

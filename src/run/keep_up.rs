@@ -43,7 +43,7 @@ pub async fn keep_up(
     let mut violations = Vec::new();
     let mut run = RunContext::new(spec);
     let mut journal = Journal::new(&run);
-    match Testbed::create(&run, &mut journal).await {
+    match Testbed::create(&mut run, &mut journal).await {
         Ok(mut testbed) => {
             let run = &mut run;
             let journal = &mut journal;
@@ -64,7 +64,7 @@ pub async fn keep_up(
         }
         Err(abort) => journal.record_abort(abort),
     }
-    secrets::redact(&run, &mut journal, &mut [], None);
+    secrets::redact(&mut run, &mut journal, &mut []);
     let errors = journal.stages.into_iter().filter_map(|stage| stage.error);
     (violations, errors.collect())
 }
@@ -79,6 +79,12 @@ async fn serve(
     publish: Option<u16>,
     journal: &mut Journal,
 ) -> Result<Vec<String>, Abort> {
+    if run.staging.is_some() {
+        output::eprintln(format_args!(
+            "the logs may have secrets, so they are in {} until the cluster has stopped",
+            run.dir.join("nodes").display()
+        ));
+    }
     let system = system::start(run, testbed, journal).await?;
     let prepared = run.cell.clone();
     run.cell.nemesis.faults.clear();

@@ -27,6 +27,7 @@ use super::context::RunContext;
 use super::deploy::{self, Layout};
 use super::error::{error_in, service_error};
 use super::observations::observer_event;
+use crate::base::sharing::logs::EXIT_REASON;
 use crate::definitions::services::service_names;
 use crate::definitions::suite::{Cell, VAULT};
 use expected::{ExpectedErrors, ExpectedKind};
@@ -79,7 +80,7 @@ pub async fn exit_reasons(cluster: &Cluster, cell: &Cell, output: LastOutput) ->
         let outputs = Vec::from_iter(services.map(deploy::log_file));
         let system = cell.system_on_node(node.name());
         for value in output.reasons(node, system, &outputs).await {
-            events.push(observer_event("exit-reason", node.name(), value));
+            events.push(observer_event(EXIT_REASON, node.name(), value));
         }
     }
     events

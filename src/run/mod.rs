@@ -52,6 +52,7 @@ pub mod replicas;
 mod secrets;
 mod settle;
 pub mod shared;
+mod staging;
 mod steps;
 pub mod supervisor;
 mod system;
@@ -71,7 +72,7 @@ pub use code_points::PROFILE;
 use collect::Collected;
 use command::CommandRunner;
 use conclude::CheckedHistory;
-pub use conclude::{store_result, write_reports};
+pub use conclude::{shown_command_line, store_result, write_reports};
 use context::RunContext;
 pub use context::RunSpec;
 pub use deploy::own_executable;
@@ -82,11 +83,12 @@ pub use journal::Abort;
 use journal::{Journal, abort_in_stage};
 pub use keep_up::keep_up;
 pub use logs::LOG_LENGTHS;
-pub use observed::LAST_LINE;
 use recording::Recording;
+pub use secrets::{has_other_users, mask_hidden_files};
 use shared::Lane;
 use testbed::Testbed;
 
+use crate::definitions::suite::Cell;
 use error::error_in;
 pub use testbed::systems_with_copy_dirs;
 
@@ -104,10 +106,9 @@ pub async fn run_in(mut lane: Option<&mut Lane>, mut spec: RunSpec) -> RunResult
     let (facts, collected, checked) = match run.suite_cell.with_drawn_plan(run.seed) {
         Ok(cell) => {
             run.cell = cell;
-            let permissions = std::fs::metadata(&run.dir).map(|dir| dir.permissions());
             let (facts, mut collected, checked) =
                 run_on_cluster(&mut run, lane.as_deref_mut(), &mut journal).await;
-            secrets::redact(&run, &mut journal, &mut collected.faults, permissions.ok());
+            secrets::redact(&mut run, &mut journal, &mut collected.faults);
             (facts, collected, checked)
         }
         Err(error) => {
@@ -151,7 +152,7 @@ async fn run_on_cluster(
     journal: &mut Journal,
 ) -> (SystemFacts, Collected, Option<CheckedHistory>) {
     let created = match &mut lane {
-        Some(lane) => Ok(lane.enter(run).await),
+        Some(lane) => lane.enter(run).await,
         None => Testbed::create(run, journal).await,
     };
     let mut testbed = match created {
@@ -251,6 +252,16 @@ async fn test_system(
         drop(repetition);
     }
     Ok(collect::collect(run, recording, healed, journal).await)
+}
+
+/// Deletes what the teardown would have: all files of the nodes but their logs.
+pub fn delete_data_of_killed_run(cell: &Cell, dir: &Path) {
+    // A run that has ended lists its files, and any other is the user's.
+    if !dir.join(report::night::RESULT).exists() {
+        for name in deploy::Layout::new(cell).node_names() {
+            logs::files::delete_data(&dir.join("nodes").join(&name), cell.system_on_node(&name));
+        }
+    }
 }
 
 pub fn make_dir(dir: &Path) -> anyhow::Result<()> {

@@ -35,7 +35,6 @@ use crate::attached::kubernetes::LivePods;
 use crate::definitions::suite::Cell;
 pub use log::ObservedLog;
 use log::POLL;
-pub use merge::LAST_LINE;
 pub(super) use merge::merge_observed;
 use source::EventReader;
 

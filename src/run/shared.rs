@@ -4,7 +4,7 @@
 //! Their faults must affect only their own clients. A lane keeps its client processes after a pass,
 //! because starting them costs more than a run.
 
-use std::fs::{self, Permissions};
+use std::fs;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -34,7 +34,6 @@ pub struct SharedServers {
     journal: Journal,
     testbed: Testbed,
     pub(super) system: RunningSystem,
-    permissions: Option<Permissions>,
 }
 
 /// The client nodes of one run at a time.
@@ -57,14 +56,18 @@ fn node_of(lane: usize, client: &str) -> String {
 impl SharedServers {
     /// Starts the cell's system, with `lanes` times its client nodes.
     pub async fn start(spec: RunSpec, lanes: usize) -> anyhow::Result<SharedServers> {
-        let permissions = fs::metadata(&spec.dir).map(|dir| dir.permissions()).ok();
         let mut run = RunContext::new(spec);
         let mut journal = Journal::new(&run);
         let clients = run.layout.clients.clone();
         run.layout.clients = (0..lanes)
             .flat_map(|lane| clients.iter().map(move |it| node_of(lane, it)))
             .collect();
-        let abort = match Testbed::create(&run, &mut journal).await {
+        // The plans of finished runs need this copy, also if the servers' own files are never masked.
+        if !run.cell.system.is_built_in() {
+            let folder = run.cell.system.folder();
+            folder.write_for_results(&run.dir.join(run.cell.system_dir()))?;
+        }
+        let abort = match Testbed::create(&mut run, &mut journal).await {
             Err(abort) => abort,
             Ok(mut testbed) => match system::start(&mut run, &mut testbed, &mut journal).await {
                 Ok(system) => {
@@ -73,7 +76,6 @@ impl SharedServers {
                         journal,
                         testbed,
                         system,
-                        permissions,
                     });
                 }
                 Err(abort) => {
@@ -83,7 +85,7 @@ impl SharedServers {
             },
         };
         journal.record_abort(abort);
-        secrets::redact(&run, &mut journal, &mut [], permissions);
+        secrets::redact(&mut run, &mut journal, &mut []);
         let failure = journal.stages.into_iter().find_map(|it| it.error);
         bail!(failure.unwrap_or_else(|| "it was interrupted".to_owned()))
     }
@@ -100,7 +102,7 @@ impl SharedServers {
     /// Destroys the cluster.
     pub async fn stop(mut self) -> anyhow::Result<()> {
         self.testbed.destroy(&self.run, &mut self.journal).await;
-        secrets::redact(&self.run, &mut self.journal, &mut [], self.permissions);
+        secrets::redact(&mut self.run, &mut self.journal, &mut []);
         let failure = self.journal.stages.into_iter().find_map(|it| it.error);
         let recorded = report::inventory::record(&self.run.dir);
         failure.map_or_else(|| Ok(recorded?), |why| bail!(why))
@@ -132,8 +134,9 @@ impl Lane {
     }
 
     /// The servers and the lane's own nodes, in place of a new cluster.
-    pub(super) async fn enter(&mut self, run: &mut RunContext) -> Testbed {
+    pub(super) async fn enter(&mut self, run: &mut RunContext) -> Result<Testbed, Abort> {
         run.cell.system = self.servers.run.cell.system.clone();
+        secrets::stage(run)?;
         run.shares_servers = true;
         let names = run.layout.node_names().into_iter().map(|name| {
             if run.layout.clients.contains(&name) {
@@ -148,12 +151,12 @@ impl Lane {
         }
         let mut facts = self.servers.testbed.facts.clone();
         facts.nodes = run.layout.describe_nodes(&run.cell, &cluster);
-        Testbed {
+        Ok(Testbed {
             exits: exits::watch_exits(&cluster),
             cluster,
             pods: None,
             facts,
-        }
+        })
     }
 
     pub(super) fn system(&self, run: &RunContext, cluster: &Cluster) -> RunningSystem {
@@ -231,7 +234,13 @@ impl Lane {
     /// Links a run that passed to the servers' copy of the system, which its plan names.
     pub(super) fn link_system(&self, run: &RunContext, result: &mut RunResult) {
         let copy = run.cell.system_dir();
-        let shared = Path::new("../..").join(self.servers.run.dir.file_name().unwrap_or_default());
+        let shared = Path::new("../..").join(
+            self.servers
+                .run
+                .result_dir()
+                .file_name()
+                .unwrap_or_default(),
+        );
         if result.outcome == Outcome::Passed
             && !run.cell.system.is_built_in()
             && let Err(error) = std::os::unix::fs::symlink(shared.join(&copy), run.dir.join(copy))

@@ -36,8 +36,10 @@ pub(super) struct Testbed {
 
 impl Testbed {
     /// Fetches the secrets, copies the system's files and creates the cluster.
-    pub async fn create(run: &RunContext, journal: &mut Journal) -> Result<Testbed, Abort> {
-        secrets::fetch_secrets(run, journal)
+    pub async fn create(run: &mut RunContext, journal: &mut Journal) -> Result<Testbed, Abort> {
+        secrets::stage(run)?;
+        let run = &*run;
+        secrets::fetch_secrets(run)
             .await
             .map_err(abort_in_stage("system"))?;
         attached::check_health(&run.cell)

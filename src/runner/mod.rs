@@ -246,6 +246,7 @@ impl Runner {
         } else if self.has_cancelled(AtDeadline::Cancel) {
             return Ok(None);
         } else if dir.exists() {
+            run::delete_data_of_killed_run(cell, &dir);
             let aside = record.join(format!("unfinished/{}-{}", cell.id, short_id()));
             fs::create_dir_all(&aside).and_then(|()| fs::rename(&dir, &aside))?;
         }

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::anyhow;
 use clap::Args;
+use params::encrypted;
 use report::night::Shard;
 
 use super::store::{self, Head, Record};
@@ -29,8 +30,8 @@ pub struct ShardArgs {
 impl Head {
     fn has_settings_of(&self, other: &Head) -> bool {
         self.subject == other.subject
-            && self.options == other.options
-            && self.inputs == other.inputs
+            && encrypted::agree(&self.options.join("\n"), &other.options.join("\n"))
+            && encrypted::agree(&self.inputs, &other.inputs)
     }
 
     fn shard_count(&self) -> usize {
@@ -59,9 +60,9 @@ impl ShardArgs {
         match latest {
             Some((old, dir)) if old.has_settings_of(new) => Ok(Some(dir.canonicalize()?)),
             Some((old, dir)) => {
-                let why = match old.options.join(" ") {
-                    _ if old.options == new.options => {
-                        "its files, cells or versions have changed".to_owned()
+                let why = match store::shown_options(&old.options) {
+                    same if same == store::shown_options(&new.options) => {
+                        "its files, cells, versions or withheld values have changed".to_owned()
                     }
                     none if none.is_empty() => "it has no options".to_owned(),
                     options => format!("its options are `{options}`"),

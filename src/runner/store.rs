@@ -32,6 +32,11 @@ pub struct Head {
     pub is_merged: bool,
 }
 
+/// The options of a record as readers see them.
+pub fn shown_options(options: &[String]) -> String {
+    params::encrypted::masked(&options.join(" ")).into_owned()
+}
+
 /// The state of a strategy, stored as JSON with a field `schema`.
 pub trait Record: Serialize + DeserializeOwned {
     const COMMAND: &str;

@@ -193,6 +193,7 @@ fn open(
         planned,
         identity,
         options: options.flags.clone(),
+        withheld: suite.cells.iter().map(Cell::encrypted_values).collect(),
     };
     // Without `--resume`, a suite run under a known run id is a retry, which `merge` adds to the first.
     let shards = &options.shards;
@@ -228,13 +229,19 @@ struct StoredPlan {
     identity: Identity,
     #[serde(default)]
     options: Vec<String>,
+    /// The encrypted values of the cells, which the suite's digest ignores.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    withheld: String,
 }
 
 impl StoredPlan {
     fn head(&self) -> Head {
         Head {
             options: self.options.clone(),
-            inputs: format!("{:?} {:?}", self.identity.suite_digest, self.planned.cells),
+            inputs: format!(
+                "{:?} {:?} {}",
+                self.identity.suite_digest, self.planned.cells, self.withheld
+            ),
             run_id: self.identity.run_id.clone(),
             shard: self.planned.shard,
             started: self.planned.started,

@@ -70,7 +70,7 @@ pub fn summarize<R: Summarized>(dir: &Path, record: &R, exit: Exit) -> Night {
     let suite = format!("{}-{}", R::COMMAND, head.subject);
     // `trends` and `compare` name what changed between two plans.
     let options = toml::Value::from(head.options.join(" "));
-    let inputs = report::results::digest_of(head.inputs.as_bytes());
+    let inputs = report::results::digest_of(params::encrypted::masked(&head.inputs).as_bytes());
     let plan = format!("[[cell]]\noptions = {options}\ndigest-of-inputs = '{inputs:.8}'");
     let as_run = |row: Row<'_>| Run {
         dir: row.run.unwrap_or(".").to_owned(),

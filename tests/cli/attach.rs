@@ -234,6 +234,19 @@ fn dry_and_refused_runs_change_nothing() {
     let wrong = ATTACH.replace("sh /run/member pid", "sleep 5 >/dev/null 2>&1 & echo $!");
     let controller = etcd.spawn_controller(&wrong, "", &["--dry-run"]);
     assert_controller_exit(controller, 2, "belongs to another process");
+    let other_port = ATTACH.replace("[services.etcd]", "[services.etcd]\nport = 2479");
+    let controller = etcd.spawn_controller(&other_port, "", &["--dry-run"]);
+    assert_controller_exit(controller, 2, "does not listen on port 2479");
+    let with_helper = "extends = 'etcd'\n[services.helper]\nstart = 'exec sleep 60'";
+    write(&etcd.dir, "own/system.toml", with_helper);
+    let helper = "[services.helper]\nstart = 'true'\nstop = 'true'\nlog = '/run/etcd/log'\n\
+        pid = 'sleep 5 >/dev/null 2>&1 & echo $!'\n";
+    let unknown = ATTACH.replace("\"etcd\"", "\"own\"") + helper;
+    let controller = etcd.spawn_controller(&unknown, "system = './own'", &[]);
+    assert_controller_exit(controller, 2, "may belong to another cluster");
+    let vouched = unknown + "port = false";
+    let controller = etcd.spawn_controller(&vouched, "system = './own'", &["--dry-run"]);
+    assert_controller_exit(controller, 0, "helper is process");
     let stopped = ATTACH.replace("sh /run/member pid", "echo 0");
     let controller = etcd.spawn_controller(&stopped, "", &[]);
     assert_controller_exit(controller, 4, "n1, on vm2: etcd: not running");

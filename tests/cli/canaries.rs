@@ -1,19 +1,20 @@
 //! Every command that reads configuration files runs on files full of canaries, and then all that it
-//! printed or wrote is searched.
+//! printed or wrote is searched. `arguments.rs` does the same for all other text of the user's.
+
+mod arguments;
+mod search;
 
 use std::fs;
-use std::io::Read as _;
 use std::path::Path;
 
 use random::Seed;
 
+use self::search::{CANARY, NUMERIC_CANARY, search, search_below};
 use crate::assertions::assert_exit_and_output;
 use crate::files::{read, write};
 use crate::support::schism;
 
-const CANARY: &str = "canary";
-
-/// Writes the deployment to `in`, with another word for each `CANARY`.
+/// Writes the deployment to `in`, with another word for each `CANARY`, and a number for `NUMBER`.
 fn plant(product: &str, dir: &Path) {
     let seed = std::env::var("SCHISM_PROPTEST_SEED").map_or(7, |seed| seed.parse().unwrap());
     let mut random = Seed::new(seed).named(product).stream();
@@ -25,37 +26,11 @@ fn plant(product: &str, dir: &Path) {
             let word = format!("{CANARY}{:x}", random.below(1 << 32));
             text = text.replacen("CANARY", &word, 1);
         }
+        let text = text.replace(
+            "NUMBER",
+            &format!("{NUMERIC_CANARY}{}", 10 + random.below(90)),
+        );
         write(dir, &format!("in/{}", entry.file_name().display()), text);
-    }
-}
-
-/// The places of canaries in these bytes, also if they are compressed or an archive.
-fn search(name: &str, bytes: &[u8], leaks: &mut Vec<String>) {
-    if let Some(name) = name.strip_suffix(".zst") {
-        search(name, &zstd::decode_all(bytes).unwrap(), leaks);
-    } else if name.ends_with(".tar") {
-        for entry in tar::Archive::new(bytes).entries().unwrap() {
-            let mut entry = entry.unwrap();
-            let mut content = Vec::new();
-            entry.read_to_end(&mut content).unwrap();
-            let inner = entry.path().unwrap().display().to_string();
-            search(&format!("{name}/{inner}"), &content, leaks);
-        }
-    } else {
-        let text = format!("{name}\n{}", String::from_utf8_lossy(bytes)).to_lowercase();
-        let line = text.lines().find(|line| line.contains(CANARY));
-        leaks.extend(line.map(|line| format!("{name}: {line:.300}")));
-    }
-}
-
-fn search_below(path: &Path, leaks: &mut Vec<String>) {
-    let kind = path.symlink_metadata().unwrap().file_type();
-    if kind.is_dir() {
-        for entry in fs::read_dir(path).unwrap() {
-            search_below(&entry.unwrap().path(), leaks);
-        }
-    } else if kind.is_file() {
-        search(&path.to_string_lossy(), &fs::read(path).unwrap(), leaks);
     }
 }
 

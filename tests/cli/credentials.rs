@@ -13,7 +13,8 @@ use crate::files::write;
 const CLIENT: &str = r#"
 import contextlib, socket, redis, schism
 
-SECRET = open(".secret").read()
+# schism would mask the value as it stands in a hidden file.
+SECRET = open(".secret").read()[::-1]
 
 class Client:
     def __init__(self, nodes):
@@ -74,7 +75,11 @@ fn a_random_credential_is_stored_only_on_request_and_never_published() {
             format!("{system}\nrecord-payloads = {has_payloads}"),
         );
         write(&dir, "lock/client.py", CLIENT);
-        write(&dir, "lock/.secret", &secret);
+        write(
+            &dir,
+            "lock/.secret",
+            String::from_iter(secret.chars().rev()),
+        );
         assert_exit_and_output(
             &dir,
             "sweep ./lock --script contended --jobs 2",

@@ -332,8 +332,8 @@ fn a_rendered_job_runs_the_search_with_its_options_as_text() {
         let args = [&["render", scheduler, "--shards", "2", "--"], search].concat();
         assert_exits(code, &dir, &args)
     };
-    let search = ["explore", "etcd", "--system-param", "flags=$(a) ${{ b }}"];
-    let options = r#"explore "$suite" --system-param 'flags=$(a) ${{ b }}' --shard"#;
+    let search = ["explore", "etcd", "--checker-param", "flags=$(a) ${{ b }}"];
+    let options = r#"explore "$suite" --checker-param 'flags=$(a) ${{ b }}' --shard"#;
     assert_contains(&render(0, "slurm", &search).stdout, &[options]);
     assert_contains(
         &render(0, "github", &search).stdout,

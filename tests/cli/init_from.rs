@@ -17,7 +17,19 @@ fn convert_compose_file(dir: &Path, compose: impl AsRef<[u8]>, code: i32) -> Str
 
 /// Runs a node's start script with an `entrypoint` that prints its arguments and environment.
 fn run_start_script(dir: &Path, number: usize) -> String {
+    // `$SCHISM` would be this test.
+    for file in ["db/system.toml", "db/.withheld"] {
+        if let Ok(text) = std::fs::read_to_string(dir.join(file)) {
+            write(
+                dir,
+                file,
+                text.replace("$SCHISM", env!("CARGO_BIN_EXE_schism")),
+            );
+        }
+    }
     let system = System::load(&dir.join("db")).unwrap();
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    let secrets = runtime.block_on(system.ask_secrets()).unwrap();
     let server = |n| Server {
         name: format!("n{n}"),
         addr: [10, 9, 0, n].into(),
@@ -33,15 +45,7 @@ fn run_start_script(dir: &Path, number: usize) -> String {
     let stderr = run_to_exit(&mut shell).stderr;
     assert_contains(&stderr, &["needs its image"]);
     shell.env("PATH", ".:/usr/bin:/bin");
-    let definition = read(dir.join("db/system.toml"));
-    let definition: toml::Table = definition.parse().unwrap();
-    let tables = ["secrets", "environment"].map(|table| definition.get(table)?.as_table());
-    for (name, command) in tables.into_iter().flatten().flatten() {
-        let mut print = program_command(dir, "/bin/sh", &["-c", command.as_str().unwrap()]);
-        let value = run_to_exit(print.env("SCHISM", env!("CARGO_BIN_EXE_schism")));
-        assert_eq!(value.code, 0, "{}", value.stderr);
-        shell.env(name.to_uppercase(), value.stdout.trim_end());
-    }
+    shell.envs(secrets.env().iter().cloned());
     run_to_exit(&mut shell).stdout
 }
 
@@ -154,7 +158,7 @@ services:
         &summary,
         &[
             "V_UNSET: not set",
-            "DB_PASSWORD: the value is a secret",
+            "results mask them: app auth",
             "scaffold",
         ],
     );
@@ -215,13 +219,13 @@ services:
     assert_contains(
         &summary,
         &[
-            "DB_PWD, V_RP: the value is a secret",
-            "--password is plain text",
+            "V_RP: each run reads the value again",
+            "b password, b requirepass",
             "first unquoted",
         ],
     );
     let written = read(dir.join("db/system.toml"));
-    assert!(!(written + &summary).contains("Marmalade"));
+    assert!(!written.contains("literal-one") && !(written + &summary).contains("Marmalade"));
     let output = run_start_script(dir, 1);
     assert_contains(
         &output,
@@ -277,6 +281,24 @@ services:
     );
     assert_eq!((worker.quorum, system.port_of("n2")), (0, 82));
     assert!(system.start_stage("cache") < system.start_stage("n1"));
+}
+
+#[test]
+fn a_conversion_moves_with_its_repository_and_follows_an_edited_password() {
+    let dir = tempfile::tempdir().unwrap();
+    let [first, moved] = ["first", "moved"].map(|name| dir.path().join(name));
+    let compose = "services: { a: { image: nats, command: --pass first-word --store_dir /data } }";
+    convert_compose_file(&first, compose, 0);
+    std::fs::rename(first, &moved).unwrap();
+    write(
+        &moved,
+        "compose.yml",
+        compose.replace("--pass first", "--user new --pass second"),
+    );
+    assert_contains(
+        &run_start_script(&moved, 1),
+        &["[--pass][second-word][--store_dir][/data]"],
+    );
 }
 
 #[test]
@@ -340,7 +362,8 @@ services:
 ";
     let summary = convert_compose_file(dir, compose, 0);
     assert_contains(&summary, &["/s/pw: it may be a credential"]);
-    let written = read(dir.join("db/system.toml"));
+    let withheld = assert_exits(0, dir, &["withheld", "--compose", "compose.yml"]).stdout;
+    let written = read(dir.join("db/system.toml")) + &withheld;
     assert_contains(
         &written,
         &[

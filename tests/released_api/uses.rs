@@ -2834,7 +2834,7 @@ const _: () = { fn f(a0: &mut [u8], a1: usize) { ::systems::secrets::mask_before
 use ::systems::secrets::LEAST_BYTES as _;
 const _: () = { const _: usize = ::systems::secrets::LEAST_BYTES; };
 use ::systems::secrets::SecretError as _;
-const _: () = { fn f(it: &::systems::secrets::SecretError) { use ::systems::secrets::SecretError::*; match it { Line { name: a0, line: a1, why: a2 } => { let _: &::std::string::String = a0; let _: &::std::string::String = a1; let _: &::std::string::String = a2; } Short { 0: a0 } => { let _: &::std::string::String = a0; } InFolder { name: a0, file: a1 } => { let _: &::std::string::String = a0; let _: &::std::string::String = a1; } } } };
+const _: () = { fn f(it: &::systems::secrets::SecretError) { use ::systems::secrets::SecretError::*; match it { Line { name: a0, line: a1, why: a2 } => { let _: &::std::string::String = a0; let _: &::std::string::String = a1; let _: &::std::string::String = a2; } Encrypted(_) => {} Short { 0: a0 } => { let _: &::std::string::String = a0; } InFolder { name: a0, file: a1 } => { let _: &::std::string::String = a0; let _: &::std::string::String = a1; } } } };
 const _: () = { fn is<T: ::std::error::Error + ::std::fmt::Debug + ::std::fmt::Display + ::std::marker::Send + ::std::marker::Sync>() {} fn f() { is::<::systems::secrets::SecretError>() } };
 use ::systems::secrets::Exposure as _;
 const _: () = { fn f(it: &::systems::secrets::Exposure) { use ::systems::secrets::Exposure::*; match it { Masked {  } => { } Shown {  } => { } _ => {} } } };

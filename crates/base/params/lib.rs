@@ -6,6 +6,7 @@
 //! values; the controller defines the grammar of spec files.
 
 mod duration;
+pub mod encrypted;
 mod params;
 #[doc(hidden)]
 pub mod shell;

@@ -23,12 +23,11 @@ const ENCODED_BYTES_MIN: usize = 8;
 /// The masks of all secrets of this process, for [`excerpt`].
 pub static MASKS: Mutex<Vec<Weak<Mask>>> = Mutex::new(Vec::new());
 
-/// The first `chars_max` characters of a program's output. Text that has to be cut is masked first,
-/// with every secret of this process, because a part of a secret cannot be recognized later.
+/// The first `chars_max` characters of a program's output. It is masked first, with every secret of
+/// this process, because a part of a secret cannot be recognized later.
 pub fn excerpt(text: &str, chars_max: usize) -> String {
-    let Some((end, _)) = text.char_indices().nth(chars_max) else {
-        return text.to_owned();
-    };
+    let cut = text.char_indices().nth(chars_max);
+    let end = cut.map_or(text.len(), |(end, _)| end);
     let mut text = text.as_bytes().to_vec();
     mask_before_cut(&mut text, end);
     String::from_utf8_lossy(&text[..end]).into_owned()

@@ -94,6 +94,16 @@ fn with_unix_newlines(name: &str, content: Vec<u8>) -> Vec<u8> {
     }
 }
 
+/// A suite is no part of its system. Its parameters may be private, and a run's plan takes its place.
+fn is_suite(name: &str, content: &[u8]) -> bool {
+    static CELLS: LazyLock<regex::bytes::Regex> = LazyLock::new(|| {
+        regex::bytes::Regex::new(r"(?m)^[ \t]*\[(\[cell\]|\[?matrix\]?)\]")
+            .expect("a valid pattern")
+    });
+    name == "suite.toml"
+        || name != DEFINITION_FILE && name.ends_with(".toml") && CELLS.is_match(content)
+}
+
 /// Whether this is the directory of a suite run or a search, such as `20261218T031500Z-3vc94ss6`.
 fn is_results_dir(path: &Path) -> bool {
     static NAME: LazyLock<Regex> = LazyLock::new(|| {
@@ -165,6 +175,9 @@ impl Folder {
                 return Err(FolderError::TooLarge);
             }
             let content = fs::read(&path).map_err(io_error_at(&path))?;
+            if is_suite(&name, &content) {
+                continue;
+            }
             if memchr::memmem::find(&content, PRIVATE_KEY_MARKER).is_some() {
                 return Err(FolderError::Secret(relative.display().to_string()));
             }
@@ -214,6 +227,12 @@ impl Folder {
     pub fn files(&self) -> impl Iterator<Item = (&Path, &[u8])> {
         let files = self.files.iter();
         files.map(|(name, entry)| (name.as_path(), entry.bytes.as_slice()))
+    }
+
+    /// The name of each hidden entry, and the absolute path of its original.
+    pub fn hidden_entries(&self) -> impl Iterator<Item = (&Path, &Path)> {
+        let links = self.links.iter();
+        links.map(|(name, original)| (name.as_path(), original.as_path()))
     }
 
     /// The modules that the files use and lack.
@@ -276,13 +295,16 @@ impl Folder {
         Ok(())
     }
 
-    /// A SHA-256 digest of the file names and contents, in hexadecimal.
+    /// A SHA-256 digest of the file names and contents, in hexadecimal. It ignores encrypted values, which
+    /// differ between hosts.
     pub fn digest(&self) -> String {
         let mut hash = Sha256::new();
         for (name, entry) in &self.files {
             hash.update(name.as_os_str().as_encoded_bytes());
-            hash.update((entry.bytes.len() as u64).to_le_bytes());
-            hash.update(&entry.bytes);
+            let text = str::from_utf8(&entry.bytes).map(params::encrypted::masked);
+            let bytes = text.as_deref().map_or(&*entry.bytes, str::as_bytes);
+            hash.update((bytes.len() as u64).to_le_bytes());
+            hash.update(bytes);
         }
         let hash = hash.finalize();
         hash.iter().map(|byte| format!("{byte:02x}")).collect()

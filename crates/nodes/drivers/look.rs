@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use params::Params;
 use serde_json::Map;
-use tempfile::TempDir;
 use tokio::net::TcpSocket;
 use tokio::process::Command;
 
 use crate::child::{Child, Errors};
 use crate::protocol::{ClientHello, Hello, NodeAddr, PROTOCOL};
+use crate::scratch::Scratch;
 use crate::secrets::{SecretError, Secrets};
 use crate::software::{NOT_INSTALLED, without_preamble};
 use crate::{FolderError, System};
@@ -27,7 +27,7 @@ pub enum LookError {
     #[error(transparent)]
     Folder(#[from] FolderError),
     /// The temporary directory cannot be created.
-    #[error("cannot create a temporary directory: {0}")]
+    #[error("{0}")]
     Temporary(std::io::Error),
     /// A template in the definition cannot be rendered.
     #[error(transparent)]
@@ -190,8 +190,8 @@ impl System {
         &self,
         shell: Shell<'_>,
         secrets: &Secrets,
-    ) -> Result<(TempDir, Vec<String>), LookError> {
-        let copy = tempfile::tempdir().map_err(LookError::Temporary)?;
+    ) -> Result<(Scratch, Vec<String>), LookError> {
+        let copy = Scratch::new().map_err(LookError::Temporary)?;
         self.folder().write_to(copy.path())?;
         let shell = shell(copy.path(), secrets);
         Ok((copy, shell))

@@ -19,7 +19,7 @@ use client_protocol::masking::{MASKS, Mask};
 pub use client_protocol::masking::{excerpt, mask_before_cut};
 
 use crate::folder::DEFINITION_FILE;
-use crate::withheld::Withheld;
+use crate::withheld::{self, Withheld};
 
 /// The minimum length of a secret. Masking a shorter one would also mask unrelated text.
 pub const LEAST_BYTES: usize = 8;
@@ -43,6 +43,9 @@ pub enum SecretError {
          reliably: use a longer one for tests"
     )]
     Short(String),
+    /// The definition has a value that cannot be decrypted.
+    #[error("system.toml: {0}")]
+    Encrypted(#[from] crate::encryption::OtherKey),
     /// The secret appears in the system's directory, which every run copies.
     #[error(
         "{file} contains the secret `{name}` and is copied for every run: move the \
@@ -182,28 +185,39 @@ impl Secrets {
             .filter(|(name, _)| !self.unmasked.contains(name))
     }
 
-    /// Whether there is nothing to mask.
+    /// Whether there is nothing to mask, neither of this system nor of this process.
     pub fn is_empty(&self) -> bool {
-        self.masked_variables().next().is_none() && self.withheld.is_none()
+        self.masked_variables().next().is_none() && self.masks_of_withheld_values().is_empty()
     }
 
-    /// Replaces every secret in a text with asterisks.
+    fn masks_of_withheld_values(&self) -> Vec<Arc<Mask>> {
+        let own = self
+            .withheld
+            .iter()
+            .flat_map(|withheld| withheld.mask.clone());
+        own.chain(withheld::masks_of_process()).collect()
+    }
+
+    /// Replaces every secret and withheld value in a text with asterisks.
     pub fn hide(&self, text: String) -> String {
-        let withheld = self.withheld.iter().flat_map(|withheld| &withheld.mask);
-        let masks = self.mask.iter().chain(withheld);
+        let masks = self
+            .mask
+            .iter()
+            .cloned()
+            .chain(self.masks_of_withheld_values());
         masks.fold(text, |text, mask| mask.mask_text(&text))
     }
 
-    /// Masks the secrets in one file.
+    /// Masks the secrets and withheld values in one file.
     ///
     /// # Errors
     /// If the file may still contain secrets.
     pub fn hide_in_file(&self, path: &Path) -> io::Result<()> {
         self.hide_secrets_in_file(path)?;
-        match &self.withheld {
-            Some(withheld) => withheld.hide_in_file(path),
-            None => Ok(()),
-        }
+        let masks = self.masks_of_withheld_values();
+        masks
+            .iter()
+            .try_for_each(|mask| withheld::hide_in_file(mask, path))
     }
 
     fn hide_secrets_in_file(&self, path: &Path) -> io::Result<()> {

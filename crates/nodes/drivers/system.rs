@@ -28,8 +28,10 @@ use params::{Params, SpecError};
 use tokio::sync::OnceCell;
 use toml::Spanned;
 
+use crate::encryption;
 use crate::folder::Folder;
 use crate::host_names;
+use crate::scratch::Scratch;
 use crate::secrets::{SecretError, Secrets};
 use crate::server::{Server, Service};
 use crate::template::{self, TemplateContext};
@@ -295,18 +297,28 @@ impl System {
         self.withheld_line.is_some() && !self.secrets().has_withheld_values()
     }
 
+    /// Whether the files of a run may hold private text, or links to it, until the run has masked them.
+    pub fn has_private_text(&self) -> bool {
+        !self.secret_lines.is_empty()
+            || self.generated_secret_names().next().is_some()
+            || self.withheld_line.is_some()
+            || self.source.contains(params::encrypted::PREFIX)
+            || self.folder.hidden_entries().next().is_some()
+            || !self.secrets().is_empty()
+    }
+
     /// Fetches the system's secrets on the first call, and returns them.
     ///
     /// # Errors
     /// [`SecretError`].
     pub async fn ask_secrets(&self) -> Result<&Secrets, SecretError> {
         let fetch = async || {
+            encryption::decrypt(&self.source)?;
             let dir = Path::new(&self.path).parent();
             let dir = dir.filter(|dir| !dir.as_os_str().is_empty() && !self.is_built_in);
             // A stored copy lacks the hidden files that the commands may read.
             let copy = self.folder.temporary_copy_if_stored();
-            let dir =
-                (copy.as_ref().map(tempfile::TempDir::path).or(dir)).unwrap_or(Path::new("."));
+            let dir = (copy.as_ref().map(Scratch::path).or(dir)).unwrap_or(Path::new("."));
             let mut secrets =
                 Secrets::fetch(&self.secret_lines, &self.environment_lines, dir).await?;
             if let Some(line) = &self.withheld_line {
@@ -436,6 +448,7 @@ impl System {
             host_names::is_set(params, host_names::BY_NAME),
         );
         let filled = self.secrets().fill(text.get_ref());
+        let filled = encryption::decrypt_if_possible(&filled);
         template::render(&filled, context, params, names).map_err(|error| {
             let span = span_of_line(&self.source, &text.span(), error.line);
             self.error_at(span, error.message)

@@ -219,11 +219,19 @@ impl Object for Variables {
     }
 }
 
+/// A parameter's value as the programs get it.
+pub(crate) fn decrypted(value: &serde_json::Value) -> serde_json::Value {
+    match value.as_str() {
+        Some(text) => crate::encryption::decrypt_if_possible(text).into(),
+        None => value.clone(),
+    }
+}
+
 fn param_variables(params: &Params) -> BTreeMap<String, Value> {
     let all: BTreeMap<String, Value> = params
         .iter()
         .filter(|(name, _)| *name != JOINS)
-        .map(|(name, value)| (name.to_owned(), to_template_value(value)))
+        .map(|(name, value)| (name.to_owned(), to_template_value(&decrypted(value))))
         .collect();
     let mut names: BTreeMap<String, Value> = all
         .iter()

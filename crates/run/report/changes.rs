@@ -128,7 +128,8 @@ fn split_definition(files: &mut Files) -> Option<()> {
                 );
                 continue;
             }
-            Value::String(text) => text,
+            // Each host encrypts with its own key.
+            Value::String(text) => params::encrypted::masked(&text).into_owned(),
             other => other.to_string(),
         };
         let name = key.strip_prefix("files.").unwrap_or(&key);

@@ -14,7 +14,7 @@ const INVENTORY: &str = "files.json";
 const SUITE_RUN_FILES: &str =
     "night.json summary.json summary.md index.html junit.xml metrics.prom regressions.json .lock";
 const RUN_FILES: &str = "result.json plan.toml smallest.toml history.jsonl history.jsonl.zst faults.jsonl \
-    full-history.jsonl full-history.jsonl.zst report.html report.md system.path files.json";
+    full-history.jsonl full-history.jsonl.zst report.html report.md system.path files.json not-yet-masked.txt";
 /// The tolerance for modification times, which differ slightly after a run is copied.
 const COPY_SLACK: Duration = Duration::from_secs(2);
 

@@ -28,6 +28,7 @@ mod findings;
 mod grid;
 mod layout;
 mod manifest;
+mod pending;
 mod replay;
 mod report;
 mod runs;
@@ -42,10 +43,12 @@ use std::path::{Path, PathBuf};
 use checkers::Verdict;
 
 pub use facts::{About, Claim, Facts, Finding, Setting};
-#[doc(hidden)]
-pub use files::replace_files;
 pub use files::{FileStatus, compare_sums, foreign_file, forget_others, keep, kept, write_sums};
-pub use layout::{ABOUT, CLAIMS, EVIDENCE, HISTORY, PAGES, RUNS, SUMS, SYSTEM_SOURCE, history_of};
+#[doc(hidden)]
+pub use files::{is_unfinished, replace_files, write_files};
+pub use layout::{
+    ABOUT, CLAIMS, EVIDENCE, HISTORY, PAGES, RUNS, SUITE, SUMS, SYSTEM_SOURCE, history_of,
+};
 #[doc(hidden)]
 pub use manifest::page_difference;
 pub use manifest::{MANIFEST, Manifest, cited_runs};

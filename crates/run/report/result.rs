@@ -52,6 +52,10 @@ pub const UNUSED_PROBE: &str = "probe writes";
 #[doc(hidden)]
 pub const RANDOM_FAULTS: &str = "random faults";
 
+/// The key in [`RunResult::environment`] of a run whose parameters and commands have only harmless text.
+/// The runs of schism 0.6.0 and earlier lack it.
+pub const WITHHOLDS_VALUES: &str = "private values";
+
 /// The stage in which a cell's command runs without faults. Its failure is a usage error.
 pub const BASELINE: &str = "baseline";
 

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use params::encrypted;
 use toml::Value;
 
 use crate::result::{CHANGED_SETTINGS, DECLARED_PARAMETERS, RunResult, UNUSED_PARAMETERS};
@@ -48,9 +49,10 @@ impl ParameterUse {
 pub(crate) fn system_parameters(run: &RunResult) -> Vec<(&str, String)> {
     let usage = ParameterUse::of(run);
     let listed = run.system.params.iter().filter_map(|(name, value)| {
-        let value = value
-            .as_str()
-            .map_or_else(|| value.to_string(), str::to_owned);
+        let value = value.as_str().map_or_else(
+            || value.to_string(),
+            |text| encrypted::masked(text).into_owned(),
+        );
         Some((
             name,
             usage.qualify(&format!("system-params.{name}"), &value)?,
@@ -97,7 +99,10 @@ pub(crate) fn describe_changed(run: &RunResult) -> Vec<String> {
     );
     let usage = ParameterUse::of(run);
     let describe = |key: &str| {
-        let value = usage.qualify(key, &crate::text::truncate_long(all.get(key)?))?;
+        let value = usage.qualify(
+            key,
+            &crate::text::truncate_long(&encrypted::masked(all.get(key)?)),
+        )?;
         Some(format!("{} = {value}", key.split_once('.')?.1))
     };
     keys.iter()
@@ -132,7 +137,17 @@ pub(crate) fn describe_changes(before: &str, after: &str, usage: &ParameterUse) 
         let [old, new] = sides
             .each_ref()
             .map(|side| side.get(name).map_or("not set", String::as_str));
-        let new = usage.qualify(name, new).filter(|_| old != new)?;
+        if encrypted::agree(old, new) {
+            return None;
+        }
+        let [old, new] = [old, new].map(encrypted::masked);
+        if old == new {
+            return Some(format!(
+                "{name}: {}",
+                usage.qualify(name, "another withheld value")?
+            ));
+        }
+        let new = usage.qualify(name, &new)?;
         Some(format!("{name}: {old} → {new}"))
     });
     let mut changes: Vec<String> = changes.collect();

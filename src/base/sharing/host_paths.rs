@@ -5,6 +5,7 @@ use std::borrow::Cow;
 use std::path::{Path, PathBuf};
 
 use regex::bytes::{Captures, Regex};
+use systems::scratch::{CONTENT, PREFIX};
 
 /// What is below these is the same on every host, or belongs to a node.
 const SYSTEM_DIRS: &str =
@@ -16,7 +17,7 @@ pub struct HostPaths {
     /// Directories that are known to be the author's, longest first, each with its replacement.
     known: Vec<(String, Option<String>)>,
     path: Regex,
-    /// The directory in which a trial ran, wherever the search was then.
+    /// The directory in which a trial or a staged run ran, wherever that was then.
     trial_dir: regex::Regex,
 }
 
@@ -46,7 +47,9 @@ impl HostPaths {
         Ok(HostPaths {
             known,
             path: Regex::new(&format!(r"({before})((?:{dirs}/\w)[\w./+@%~-]*)"))?,
-            trial_dir: regex::Regex::new(r"/search-[^/]+/(?:\.running|runs)/[^/]+")?,
+            trial_dir: regex::Regex::new(&format!(
+                r"/search-[^/]+/(?:\.running|runs)/[^/]+|/{PREFIX}[^/]+/{CONTENT}"
+            ))?,
         })
     }
 

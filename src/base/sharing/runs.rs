@@ -5,13 +5,17 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
+use history::{Header, HistoryBuilder};
 use regex::bytes::Regex;
 use report::inventory;
-use report::published::{self, CLAIMS, HISTORY, SYSTEM_SOURCE};
-use report::results::{digest_of, read_measured_result};
+use report::night::RESULT;
+use report::published::{self, CLAIMS, HISTORY, SUITE, SYSTEM_SOURCE};
+use report::result::WITHHOLDS_VALUES;
+use report::results::{digest_of, read_measured_result, read_result, write_result};
 
 use super::host_paths::HostPaths;
 use super::kind::{Kind, has_extension, is_hidden};
+use super::logs::{self, Logs};
 use super::payloads;
 
 /// The files that have the digests of the others.
@@ -29,29 +33,55 @@ pub struct Changes {
     pub left_out: BTreeSet<PathBuf>,
 }
 
-pub fn copy(from: &Path, to: &Path, paths: &HostPaths, changes: &mut Changes) -> io::Result<()> {
+/// What the copies lack.
+#[derive(Clone, Copy)]
+pub struct Filter<'a> {
+    pub paths: &'a HostPaths,
+    pub logs: Logs,
+}
+
+pub fn copy(from: &Path, to: &Path, filter: Filter<'_>, changes: &mut Changes) -> io::Result<()> {
     let before = changes.without_payloads;
-    copy_files(from, to, inventory::generated_files(from)?, paths, changes)?;
-    if changes.without_payloads > before {
+    copy_files(from, to, inventory::generated_files(from)?, filter, changes)?;
+    let result = read_result(to).ok().flatten();
+    // An earlier release stored the command line as it was.
+    let has_raw_arguments = result
+        .as_ref()
+        .is_some_and(|run| !run.environment.contains_key(WITHHOLDS_VALUES));
+    if let Some(mut result) = result.filter(|_| has_raw_arguments) {
+        result.argv.clear();
+        write_result(to, &result).map_err(io::Error::other)?;
+    }
+    if changes.without_payloads > before || filter.logs != Logs::All || has_raw_arguments {
         render_again(to)?;
     }
     inventory::record(to).map_err(io::Error::other)
 }
 
-/// Replaces a copy's page, which shows the payloads too.
+/// Replaces a copy's pages, which also show what its other files have lost.
 fn render_again(run: &Path) -> io::Result<()> {
-    let page = run.join("report.html");
-    if page.exists() {
-        fs::remove_file(&page)?;
+    let [html, markdown] = ["report.html", "report.md"].map(|name| run.join(name));
+    for page in [&html, &markdown].into_iter().filter(|page| page.exists()) {
+        fs::remove_file(page)?;
     }
-    let history = published::history_of(run).and_then(|it| history::read_path(&it).ok());
-    match (read_measured_result(run), history) {
-        (Ok(Some(result)), Some(read)) => fs::write(
-            page,
-            report::html::render(&result, &read.history, Some(run)),
-        ),
-        _ => Ok(()),
+    let Ok(Some(result)) = read_measured_result(run) else {
+        return Ok(());
+    };
+    let read = published::history_of(run).and_then(|path| history::read_path(&path).ok());
+    let empty = || HistoryBuilder::new(Header::new(&result.workload, &[])).finish();
+    let history = read.map_or_else(empty, |read| read.history);
+    fs::write(markdown, report::markdown::render(&result))?;
+    fs::write(html, report::html::render(&result, &history, Some(run)))
+}
+
+/// A history without payloads, and without the lines of logs that are left out; `None` if it has neither.
+pub fn public_history(history: &[u8], logs: Logs, changes: &mut Changes) -> Option<Vec<u8>> {
+    let without_payloads = payloads::remove(history);
+    changes.without_payloads += usize::from(without_payloads.is_some());
+    if logs == Logs::All {
+        return without_payloads;
     }
+    logs::remove_from_history(without_payloads.as_deref().unwrap_or(history)).or(without_payloads)
 }
 
 /// Copies those of the named files that exist and are not private.
@@ -59,12 +89,17 @@ pub fn copy_files(
     from: &Path,
     to: &Path,
     mut names: Vec<PathBuf>,
-    paths: &HostPaths,
+    Filter { paths, logs }: Filter<'_>,
     changes: &mut Changes,
 ) -> io::Result<()> {
+    if logs != Logs::All {
+        let result = read_result(from).ok().flatten();
+        let system = result.map(|run| run.system.name).unwrap_or_default();
+        names.retain(|name| !logs::is_own_output(name, &system));
+    }
     names.retain(|name| {
         let is_private = |part: &std::ffi::OsStr| {
-            [SYSTEM_SOURCE, CLAIMS, "__pycache__"]
+            [SYSTEM_SOURCE, CLAIMS, SUITE, "__pycache__"]
                 .iter()
                 .any(|it| part == *it)
         };
@@ -88,8 +123,12 @@ pub fn copy_files(
             fs::read(&source)?
         };
         let is_history = is_packed || has_extension(&name, "jsonl");
-        let public = is_history.then(|| payloads::remove(&original)).flatten();
-        changes.without_payloads += usize::from(public.is_some());
+        let public = if is_history {
+            public_history(&original, logs, changes)
+        } else {
+            (logs != Logs::All && name == Path::new(RESULT))
+                .then(|| logs::remove_from_json(original.clone()))
+        };
         let mut text = paths
             .remove_from(public.as_ref().unwrap_or(&original))
             .into_owned();
@@ -131,6 +170,11 @@ pub fn copy_files(
 mod tests {
     use super::*;
 
+    fn with_logs(paths: &HostPaths) -> Filter<'_> {
+        let logs = Logs::All;
+        Filter { paths, logs }
+    }
+
     #[test]
     fn a_copy_has_the_runs_own_files_and_the_digest_of_its_changed_history() {
         let from = tempfile::tempdir().unwrap();
@@ -153,7 +197,13 @@ mod tests {
         inventory::record(from).unwrap();
         fs::write(from.join("notes.md"), "mine").unwrap();
         let mut changes = Changes::default();
-        copy(from, to, &HostPaths::new(&[], &[]).unwrap(), &mut changes).unwrap();
+        copy(
+            from,
+            to,
+            with_logs(&HostPaths::new(&[], &[]).unwrap()),
+            &mut changes,
+        )
+        .unwrap();
         let expected = [
             "client.log",
             "files.json",
@@ -188,7 +238,13 @@ mod tests {
         report::results::write_result(from.path(), &result).unwrap();
         inventory::record(from.path()).unwrap();
         let paths = HostPaths::new(&[], &[]).unwrap();
-        copy(from.path(), to.path(), &paths, &mut Changes::default()).unwrap();
+        copy(
+            from.path(),
+            to.path(),
+            with_logs(&paths),
+            &mut Changes::default(),
+        )
+        .unwrap();
         for name in names {
             let copy = fs::read_to_string(to.path().join(name)).unwrap();
             assert!(

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use params::Params;
 use report::result::Exit;
 use systems::protocol::FILL;
-use tempfile::TempDir;
+use systems::scratch::Scratch;
 use toml::Table;
 
 use super::program;
@@ -13,7 +13,9 @@ use crate::commands::adhoc::suite_for_cluster;
 use crate::commands::cli::AssessArgs;
 use crate::commands::explore::probe;
 use crate::commands::prepare::{SuiteSelection, assign_and_check_backends};
-use crate::commands::{harness_error, parse_duration_flag, parse_params, spec_error, usage_error};
+use crate::commands::{
+    harness_error, parse_duration_flag, parse_system_params, spec_error, usage_error,
+};
 use crate::definitions::application::Program;
 use crate::definitions::configuration::{
     Configuration, ExpectedSettings, Layout, Note, NoteKind, is_address, unresolved_in,
@@ -40,6 +42,8 @@ pub struct Input {
     pub colocated: Option<SupportingService>,
     pub notes: Vec<Note>,
     pub installed_version: String,
+    /// Changes with the values that the system's files withhold.
+    pub withheld_digest: Option<String>,
     pub program: Option<Program>,
     /// The name of the system beside which that program runs.
     pub cluster: Option<String>,
@@ -114,6 +118,7 @@ fn read_input(args: &AssessArgs, layout: &Layout, scratch: &Path) -> Result<Inpu
             colocated: copy.colocated,
             notes: copy.notes,
             expected: copy.expected,
+            withheld_digest: copy.withheld.encrypted_digest(),
             ..Input::default()
         });
     }
@@ -127,15 +132,15 @@ fn read_input(args: &AssessArgs, layout: &Layout, scratch: &Path) -> Result<Inpu
             "{names}: expected the configuration of etcd, ZooKeeper, Patroni, Redis with Sentinel or NATS, a Compose file, Kubernetes manifests, the address of a running cluster such as ssh://HOST, or a system"
         )));
     }
-    let (converted, withheld) = compose::convert_withholding(&paths[0]).map_err(spec_error)?;
+    let converted = compose::convert(&paths[0], &[], None).map_err(spec_error)?;
     let product = converted.product.ok_or_else(|| usage_error("schism has no client for these services: write one with `schism init --from`, and assess its directory"))?;
     if !is_elsewhere {
         say(&format!(
             "Docker runs the images of this file, because its servers are {product}. Only etcd, ZooKeeper, Patroni, NATS, and Redis whose sentinels the file starts are copied without it."
         ));
     }
-    let system =
-        write_system(scratch, product, &converted.files, &withheld).map_err(harness_error)?;
+    let system = write_system(scratch, product, &converted.files, &converted.withheld)
+        .map_err(harness_error)?;
     let cell = suite::load(&Path::new(&system).join("suite.toml"))
         .map_err(spec_error)?
         .cells
@@ -149,6 +154,7 @@ fn read_input(args: &AssessArgs, layout: &Layout, scratch: &Path) -> Result<Inpu
         image: cell.cluster.image,
         members: server_names(cell.cluster.nodes),
         notes: notes.collect(),
+        withheld_digest: converted.withheld.encrypted_digest(),
         ..Input::default()
     })
 }
@@ -205,7 +211,7 @@ pub async fn prepare(args: &AssessArgs) -> Result<(Subject, Input), Exit> {
     let targets = targets_of(args)?;
     let mut zones = Vec::from_iter(args.zones.iter().copied().map(usize::from));
     let layout = layout_of(args, &zones)?;
-    let scratch = TempDir::new().map_err(harness_error)?;
+    let scratch = Scratch::new().map_err(harness_error)?;
     let mut input = read_input(args, &layout, scratch.path())?;
     if args.patch.is_some() && input.configuration.is_none() {
         return Err(usage_error(
@@ -247,7 +253,11 @@ pub async fn prepare(args: &AssessArgs) -> Result<(Subject, Input), Exit> {
     let params = args.attach.as_ref().map_or(Ok(Params::default()), |it| {
         attach::stated_params(it, &plain.system)
     })?;
-    let params = params.merged(&parse_params(&args.system_param, "--system-param")?);
+    let params = params.merged(&parse_system_params(
+        &plain.system,
+        &args.system_param,
+        "--system-param",
+    )?);
     let mut settings = measuring_settings(&plain.system, &functions);
     settings.system_params = Table::try_from(params).map_err(usage_error)?;
     settings.nodes = Some(count);

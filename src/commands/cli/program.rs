@@ -37,13 +37,6 @@ impl ProgramArgs {
         let Some((command, works)) = self.app.clone().zip(self.works.clone()) else {
             return Ok(None);
         };
-        let leads = self.leads.clone();
-        let program = Program {
-            command,
-            works,
-            leads,
-        };
-        program.validate()?;
-        Ok(Some(program))
+        Program::new(&command, works, self.leads.clone()).map(Some)
     }
 }

@@ -25,6 +25,7 @@ use super::timeouts::{RECONNECT_WITHIN, SHORT_TIMEOUT, TIMEOUT};
 use crate::base::output;
 use crate::commands::cli::ClientTestArgs;
 use crate::definitions::functions::missing_required_functions;
+use crate::definitions::privacy::arguments::Arguments;
 use crate::definitions::suite::Cell;
 
 /// The only system that can be started without a definition or an installation.
@@ -83,11 +84,10 @@ impl ClientCommand {
             requested => requested.to_vec(),
         };
         let system = args.command_system.as_deref().unwrap_or(REAL_SYSTEM);
+        let argv = [std::slice::from_ref(&args.system), &args.arguments].concat();
+        Arguments::in_dir(Path::new(".")).mask_command(&params::shell::join(&argv));
         Ok(Some(ClientCommand {
-            argv: std::iter::once(&args.system)
-                .chain(&args.arguments)
-                .cloned()
-                .collect(),
+            argv,
             system: system.to_owned(),
             workloads,
             protocol_only: args.protocol_only || system != REAL_SYSTEM,

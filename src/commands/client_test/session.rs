@@ -30,7 +30,8 @@ impl CheckResult {
         CheckResult {
             workload,
             what: what.into(),
-            failure,
+            // It may quote what the client printed.
+            failure: failure.map(|why| systems::secrets::excerpt(&why, usize::MAX)),
         }
     }
 }

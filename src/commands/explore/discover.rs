@@ -16,7 +16,7 @@ use crate::base::output;
 use crate::commands::adhoc::{parse_setting, suite_for_cluster, suite_for_run, system_key};
 use crate::commands::cli::{CellArgs, ExploreArgs};
 use crate::commands::prepare::{HINT, SuiteSelection, assign_and_check_backends};
-use crate::commands::{harness_error, load_known, parse_params, spec_error, usage_error};
+use crate::commands::{harness_error, load_known, parse_system_params, spec_error, usage_error};
 use crate::definitions::functions::find_param_avoiding_missing_functions;
 use crate::definitions::functions::missing_workload_functions;
 use crate::definitions::machines;
@@ -248,7 +248,7 @@ pub(in crate::commands) fn control_cell(base: &Cell, control: &[String]) -> Resu
 fn parse_control(given: &[String], system: &systems::System) -> Result<Params, Exit> {
     let is_release = |text: &String| text.contains('@') && !text.contains('=');
     let (releases, settings): (Vec<_>, Vec<_>) = given.iter().cloned().partition(is_release);
-    let settings = parse_params(&settings, "--control")?;
+    let settings = parse_system_params(system, &settings, "--control")?;
     releases.iter().try_fold(settings, |all, text| {
         let release = system.params_for_release(text);
         Ok(all.merged(&release.map_err(|why| usage_error(format_args!("--control: {why}")))?))
@@ -348,7 +348,8 @@ fn choose_workloads(args: &ExploreArgs, space: &Space) -> Result<Vec<WorkloadCho
         output::error("every workload is skipped: name one with `--workload`");
         return Err(Exit::Nothing);
     }
-    let system_params = parse_params(&args.system_param, "--system-param")?;
+    let system_params =
+        parse_system_params(&space.base.system, &args.system_param, "--system-param")?;
     for choice in &mut supported {
         for (name, value) in system_params.iter() {
             set_param(&mut choice.fixed.system_params, name, value);

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use report::result::Exit;
 use systems::System;
 use systems::init::{self, Files};
+use systems::scratch::Scratch;
 
 use super::{report_file_error, validate_and_write_files};
 use crate::commands::{spec_error, usage_error};
@@ -30,8 +31,7 @@ pub fn write_beside_copy(
     copy: Files,
     summary: &str,
 ) -> Result<(), Exit> {
-    let staging =
-        tempfile::tempdir().map_err(|error| report_file_error(&std::env::temp_dir(), &error))?;
+    let staging = Scratch::new().map_err(usage_error)?;
     let staged = staging.path().join(product);
     init::write_files(&staged, &copy).map_err(|(path, error)| report_file_error(&path, &error))?;
     let cluster = System::load(&staged).map_err(spec_error)?;

@@ -38,6 +38,8 @@ jobs:
         env:
           SUITE: @SUITE_YAML@
           SHARD: ${{ matrix.shard }}/@SHARDS@
+          # Only encrypted values need this secret: see `schism docs sharing`.
+          SCHISM_KEY: ${{ secrets.SCHISM_KEY }}
         run: |
           for _ in 1 2 3; do
             code=0

@@ -8,6 +8,7 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Component, Path, PathBuf};
 
 use history::{Header, HistoryBuilder, Options};
+use report::night::unfinished::STAGED;
 use report::night::unfinished::SuiteProgress;
 use report::night::{NIGHT, Night, RESULT, folders, read_file};
 use report::regressions::{ImpactTrends, Record};
@@ -154,8 +155,8 @@ impl Site {
                 is_live: suites.iter().any(is_live),
             };
         }
-        let is_running =
-            dir.ancestors().skip(1).any(is_suite_run_dir) && dir.join("nodes").is_dir();
+        let has_begun = dir.join("nodes").is_dir() || dir.join(STAGED).is_file();
+        let is_running = dir.ancestors().skip(1).any(is_suite_run_dir) && has_begun;
         let about = if is_running {
             "This run has no result yet. Files written so far:"
         } else {

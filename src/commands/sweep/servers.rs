@@ -14,7 +14,7 @@ use crate::commands::cli::{ExploreArgs, SweepArgs};
 use crate::commands::explore::{discover_workloads, probe};
 use crate::commands::prepare::{SuiteSelection, assign_and_check_backends};
 use crate::commands::{
-    CommandResult, harness_error, load_known, parse_params, parse_time_limit, spec_error,
+    CommandResult, harness_error, load_known, parse_system_params, parse_time_limit, spec_error,
     usage_error,
 };
 use crate::definitions::events::measuring_settings;
@@ -49,7 +49,7 @@ pub async fn sweep(args: SweepArgs) -> CommandResult {
         id: short_id(),
         system: system.name().to_owned(),
         activities: plan_activities(&args, &subject),
-        options: [vec!["--servers".to_owned()], super::flags(&args)].concat(),
+        options: [vec!["--servers".to_owned()], super::flags(&args, system)].concat(),
         definition: format!("{} {version}", system.folder().digest()),
         version,
         run_id: args.shards.run_id.clone(),
@@ -106,8 +106,12 @@ async fn prepare(args: &SweepArgs) -> Result<(Subject, String), Exit> {
     assign_and_check_backends(&mut suite, &SuiteSelection::default()).await?;
     let base = suite.cells.remove(0);
     let (functions, version) = probe(&base, &base.system_params).await?;
-    let params = Table::try_from(parse_params(&args.system_param, "--system-param")?)
-        .map_err(usage_error)?;
+    let params = Table::try_from(parse_system_params(
+        &suite.cells[0].system,
+        &args.system_param,
+        "--system-param",
+    )?)
+    .map_err(usage_error)?;
     let mut settings = measuring_settings(&base.system, &functions);
     // Probe writes would go on while an activity needs the server to be quiet.
     settings.probe = None;

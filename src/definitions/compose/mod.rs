@@ -4,6 +4,7 @@
 //! them, and `render.rs` writes the files. Whatever is not converted is listed in [`Omissions`].
 
 pub(super) mod error;
+mod gate;
 mod group;
 mod hosts;
 mod mounts;
@@ -34,8 +35,6 @@ use text::read_text;
 use variables::Variables;
 
 use crate::base::error::error_text;
-use crate::definitions::configuration::withheld::Withheld;
-use crate::definitions::configuration::withheld_of_any_product;
 
 pub use variables::value_in_env_files;
 
@@ -46,15 +45,9 @@ pub fn convert(
     wanted: &[String],
     language: Option<&Language>,
 ) -> Result<Conversion, SpecError> {
-    convert_file(path, wanted, language, None)
-}
-
-/// Converts a file for an assessment. Nobody reviews that system before results include it, so it has
-/// only the harmless values.
-pub fn convert_withholding(path: &Path) -> Result<(Conversion, Withheld), SpecError> {
-    let mut withheld = withheld_of_any_product();
-    let conversion = convert_file(path, &[], None, Some(&mut withheld))?;
-    Ok((conversion, withheld))
+    let source = read_text(path)?;
+    convert_compose_text(path, &source, wanted, language)
+        .map_err(|error| error.in_file(path, &source))
 }
 
 /// Whether the path is a Compose file whose own images must run: on request, or because its servers are those of
@@ -79,23 +72,11 @@ pub fn runs_images(path: &Path, is_requested: bool) -> bool {
         && (is_requested || product().is_some_and(|product| !READ_ELSEWHERE.contains(&product)))
 }
 
-fn convert_file(
-    path: &Path,
-    wanted: &[String],
-    language: Option<&Language>,
-    withheld: Option<&mut Withheld>,
-) -> Result<Conversion, SpecError> {
-    let source = read_text(path)?;
-    convert_compose_text(path, &source, wanted, language, withheld)
-        .map_err(|error| error.in_file(path, &source))
-}
-
 fn convert_compose_text(
     path: &Path,
     source: &str,
     wanted: &[String],
     language: Option<&Language>,
-    withheld: Option<&mut Withheld>,
 ) -> Result<Conversion, ComposeError> {
     let absolute = std::path::absolute(path).unwrap_or_default();
     let dir = absolute.parent().unwrap_or(Path::new("."));
@@ -136,6 +117,7 @@ fn convert_compose_text(
     let hosts = hosts::rename_hosts(&mut groups);
     project.note_project_level_omissions(path, &root, &groups);
     let references = &project.variables.references;
+    let withheld = gate::withheld_of(path, &groups, &hosts);
     Ok(render::render_conversion(
         &groups,
         &hosts,
@@ -208,31 +190,46 @@ impl Project<'_> {
 
 #[cfg(test)]
 mod tests {
-    use super::convert_withholding;
-
     const COMPOSE: &str = "
 services:
   db:
     image: redis:7 # canary-comment
     ports: [6379]
-    environment: {SIGNER: canary-variable, WORKERS: 4}
-    command: redis-server /etc/db.conf --requirepass canary-argument
-    volumes: ['./db.conf:/etc/db.conf']
+    environment: {SIGNER: canary-variable, HSM_PIN: 48291738, MAIL: '${UNSET_IN_TESTS:-canary-default}', FROM: '${A}'}
+    command: redis-server /etc/db.conf --requirepass 123456 --maxmemory 4096mb --save 3600 1 --x=canary-option
+    volumes: ['./db.conf:/etc/db.conf', './plain.conf:/etc/plain.conf']
 ";
 
     #[test]
-    fn an_assessed_file_keeps_its_private_values_out_of_the_system() {
+    fn a_converted_file_keeps_its_private_values_out_of_the_system() {
         let dir = tempfile::tempdir().unwrap();
-        let mounted = "# canary-note\nappendonly yes\nmasterauth canary-line\n";
-        std::fs::write(dir.path().join("db.conf"), mounted).unwrap();
-        std::fs::write(dir.path().join("compose.yml"), COMPOSE).unwrap();
-        let (converted, withheld) = convert_withholding(&dir.path().join("compose.yml")).unwrap();
+        for (name, text) in [
+            ("db.conf", "appendonly yes\nmasterauth canary-line\n"),
+            ("plain.conf", "# canary-note\nappendfsync always\n"),
+            (".env", "A=canary-reference\n"),
+            ("compose.yml", COMPOSE),
+        ] {
+            std::fs::write(dir.path().join(name), text).unwrap();
+        }
+        let converted = super::convert(&dir.path().join("compose.yml"), &[], None).unwrap();
         let stored = format!("{:?}{}", converted.files, converted.summary);
+        let supplied = converted.withheld.reveal_as_json();
+        let canaries = ["variable", "default", "reference", "option", "line"]
+            .map(|end| format!("canary-{end}"));
+        for private in canaries
+            .iter()
+            .map(String::as_str)
+            .chain(["48291738", "123456"])
+        {
+            assert!(!stored.contains(private), "{private}: {stored}");
+            assert!(
+                supplied.contains(&format!("\"{private}\"")),
+                "{private}: {supplied}"
+            );
+        }
         assert!(!stored.contains("canary"), "{stored}");
-        assert!(stored.contains("export WORKERS=4") && stored.contains("appendonly yes"));
-        let supplied = withheld.reveal_as_json();
-        for value in ["canary-variable", "canary-argument", "canary-line"] {
-            assert!(supplied.contains(value), "{value}");
+        for harmless in ["--maxmemory 4096mb", "--save 3600 1", "appendfsync always"] {
+            assert!(stored.contains(harmless), "{harmless}: {stored}");
         }
     }
 }

@@ -2,9 +2,6 @@
 //! into results and reports, so it stores commands that print the values, never the values.
 
 use std::collections::BTreeMap;
-use std::sync::LazyLock;
-
-use regex::Regex;
 
 /// The delimiter around a variable reference's name in a text. It is a Unicode noncharacter.
 pub(super) const REFERENCE_MARK: char = '\u{fdd0}';
@@ -75,55 +72,5 @@ impl VariableReferences {
             },
         );
         resolved.collect()
-    }
-}
-
-/// Whether a variable or option looks like a credential, by its name or its value.
-pub(super) fn is_credential(name: &str, value: &str) -> bool {
-    static NAME: LazyLock<Regex> = LazyLock::new(|| {
-        let pattern = r"(?i)(passwords?|passwd|pass|pwd|secret|token|key|auth|credentials?|dsn|salt|cookie)($|[_-])";
-        Regex::new(pattern).expect("a valid pattern")
-    });
-    static OTHER_NAME: LazyLock<Regex> = LazyLock::new(|| {
-        Regex::new(r"(?i)(cluster.token|file|path|dir|method|mode|enabled?|converter|serializer)$")
-            .expect("a valid pattern")
-    });
-    static VALUE: LazyLock<Regex> = LazyLock::new(|| {
-        Regex::new(r"(?i)://[^/@\s]*:[^/@\s]+@|password=[^\s;&]").expect("a valid pattern")
-    });
-    let is_switch = ["", "yes", "no", "true", "false"].contains(&value.to_lowercase().as_str());
-    let is_random = value.len() >= 20
-        && value
-            .chars()
-            .all(|c| c.is_ascii_alphanumeric() || "+=_-".contains(c))
-        && value.chars().filter(char::is_ascii_digit).count() > 1;
-    !value.contains(REFERENCE_MARK)
-        && !OTHER_NAME.is_match(name)
-        && (NAME.is_match(name) && !is_switch || VALUE.is_match(value) || is_random)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::is_credential;
-
-    #[test]
-    fn credentials_are_recognized_by_name_or_value() {
-        for name in [
-            "DB_PWD",
-            "REDIS_AUTH",
-            "APIKEY",
-            "SECRET_KEY_BASE",
-            "--requirepass",
-        ] {
-            assert!(is_credential(name, "hunter22"), "{name}");
-        }
-        assert!(is_credential("DATABASE_URL", "postgres://app:x@db/app"));
-        for (name, value) in [
-            ("URL", "http://db:80/a"),
-            ("ALLOW_EMPTY_PASSWORD", "yes"),
-            ("KEY_FILE", "/k"),
-        ] {
-            assert!(!is_credential(name, value), "{name}");
-        }
     }
 }

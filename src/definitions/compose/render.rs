@@ -4,20 +4,19 @@ use std::collections::BTreeSet;
 
 use params::Params;
 use systems::init::{self, Files, LANGUAGES, Language};
-use systems::secrets::LEAST_BYTES;
 use toml::{Table, Value};
 
 use super::group::{self, ServiceGroup};
 use super::hosts::Hosts;
 use super::product::KnownProduct;
 use super::project::Omissions;
-use super::references::{REFERENCE_MARK, VariableReferences, is_credential};
+use super::references::VariableReferences;
 use super::script::StartScripts;
 use super::sentinels;
-use super::service::{IS_PLAIN_TEXT, Service};
+use super::service::Service;
 use super::text::WORD;
-use crate::definitions::configuration::withheld::{self, Withheld};
 use crate::definitions::functions::missing_required_functions;
+use crate::definitions::privacy::withheld::{self, Withheld};
 
 /// The candidate workloads for the suite; the first that the built-in client supports is used.
 const WORKLOADS: &[&str] = &["register", "set", "append", "status"];
@@ -29,6 +28,7 @@ pub struct Conversion {
     pub files: Files,
     /// A list of the nodes, and of everything that was not converted.
     pub summary: String,
+    pub withheld: Withheld,
 }
 
 /// The client's settings, parameters and files in a generated system definition.
@@ -47,7 +47,7 @@ pub(super) fn render_conversion(
     references: &VariableReferences,
     language: Option<&Language>,
     mut omissions: Omissions,
-    withheld: Option<&mut Withheld>,
+    withheld: Withheld,
 ) -> Conversion {
     let servers = &groups[0].services;
     let product = groups[0].product;
@@ -59,17 +59,12 @@ pub(super) fn render_conversion(
     if !stages.is_empty() {
         keys.insert("start-order".to_owned(), stages.into());
     }
-    let mut scripts = StartScripts::new(groups, hosts, withheld);
+    let mut scripts = StartScripts::new(groups, references, withheld);
     let services = render_services(groups, &mut scripts);
-    if let Some(description) = scripts
-        .withheld
-        .as_ref()
-        .and_then(|withheld| withheld.description())
-    {
+    if scripts.withheld.has_placeholders() {
         keys.insert("withheld".to_owned(), withheld::COMMAND.into());
-        omissions
-            .0
-            .retain(|(what, _)| !what.ends_with(IS_PLAIN_TEXT));
+    }
+    if let Some(description) = scripts.withheld.description() {
         omissions.add("values", description);
     }
     let mut system = client.keys.to_string() + &services;
@@ -101,15 +96,7 @@ pub(super) fn render_conversion(
         "suite.toml".to_owned(),
         render_suite(servers, product, client.workload),
     ));
-    let is_public =
-        |value: &str| system.contains(value) || files.iter().any(|(_, text)| text.contains(value));
-    let tables = render_secrets_and_environment(
-        groups,
-        &scripts.references,
-        references,
-        is_public,
-        &mut omissions,
-    );
+    let tables = render_environment(groups, &scripts.references, references, &mut omissions);
     note_variables_with_static_addresses(groups, &scripts.references, references, &mut omissions);
     let summary = render_summary(groups, &omissions);
     let comment: String = summary
@@ -118,12 +105,14 @@ pub(super) fn render_conversion(
         .collect();
     files.push((
         "system.toml".to_owned(),
-        format!("# Converted from a Compose file.\n#\n{comment}\n{system}{tables}"),
+        withheld::heading("Converted from a Compose file.")
+            + &format!("{comment}\n{system}{tables}"),
     ));
     Conversion {
         product: product.map(|product| product.name),
         files,
         summary,
+        withheld: scripts.withheld,
     }
 }
 
@@ -189,39 +178,17 @@ fn render_services(groups: &[ServiceGroup], scripts: &mut StartScripts<'_>) -> S
     text
 }
 
-/// `[secrets]` for the credentials that can be masked, and `[environment]` for the other references.
-fn render_secrets_and_environment(
+/// The table `[environment]`, with a command for each reference.
+fn render_environment(
     groups: &[ServiceGroup],
     used: &BTreeSet<String>,
     references: &VariableReferences,
-    is_public: impl Fn(&str) -> bool,
     omissions: &mut Omissions,
 ) -> String {
-    let mut secrets = Table::new();
     let mut environment = Table::new();
     for (name, reference) in references.0.iter().filter(|(name, _)| used.contains(*name)) {
-        let value = &reference.value;
-        let can_mask = value.len() >= LEAST_BYTES && !is_public(value);
-        let marked = format!("{REFERENCE_MARK}{name}{REFERENCE_MARK}");
-        let services = groups.iter().flat_map(|group| &group.services);
-        let is_secret = is_credential(&reference.variable, value)
-            || services
-                .flat_map(Service::settings)
-                .any(|(setting, text)| text.contains(&marked) && is_credential(setting, value));
-        let what = match (is_secret, can_mask) {
-            (true, true) => "the value is a secret: each run reads it again, and masks it",
-            (true, false) => {
-                "each run reads the value again, but it is too short or common to be masked"
-            }
-            (false, _) => "each run reads the value again; to mask it, move it to `[secrets]`",
-        };
-        let table = if is_secret && can_mask {
-            &mut secrets
-        } else {
-            &mut environment
-        };
-        table.insert(name.to_lowercase(), reference.command.as_str().into());
-        omissions.add(&reference.variable, what);
+        environment.insert(name.to_lowercase(), reference.command.as_str().into());
+        omissions.add(&reference.variable, "each run reads the value again");
     }
     let sentinels = sentinels::of(groups);
     if !sentinels.is_empty() {
@@ -229,7 +196,7 @@ fn render_secrets_and_environment(
         let command = format!("printf %s {}", params::shell::quote(&servers));
         environment.insert("redis-servers".to_owned(), command.into());
     }
-    render_table("secrets", secrets) + &render_table("environment", environment)
+    render_table("environment", environment)
 }
 
 /// Lists the references whose values name a node by its static address, which cannot be replaced.

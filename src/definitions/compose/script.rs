@@ -5,13 +5,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use regex::Captures;
 
+use super::gate;
 use super::group::ServiceGroup;
-use super::hosts::Hosts;
 use super::mounts::is_linked;
-use super::references::{REFERENCE_MARK, SPLIT};
+use super::references::{REFERENCE_MARK, SPLIT, VariableReferences};
 use super::service::Service;
 use super::text::WORD;
-use crate::definitions::configuration::withheld::Withheld;
+use crate::definitions::privacy::hidden_files;
+use crate::definitions::privacy::withheld::Withheld;
 
 /// Stops the script outside a container: it writes to absolute paths, which on other backends are
 /// the host's.
@@ -22,63 +23,93 @@ pub(super) struct StartScripts<'a> {
     groups: &'a [ServiceGroup],
     pub(super) files: BTreeMap<String, String>,
     pub(super) references: BTreeSet<String>,
-    /// Takes the values that are not harmless, unless the scripts may have them.
-    pub(super) withheld: Option<&'a mut Withheld>,
+    variables: &'a VariableReferences,
+    pub(super) withheld: Withheld,
 }
 
 impl<'g> StartScripts<'g> {
     pub(super) fn new(
         groups: &'g [ServiceGroup],
-        hosts: &Hosts,
-        mut withheld: Option<&'g mut Withheld>,
+        variables: &'g VariableReferences,
+        withheld: Withheld,
     ) -> StartScripts<'g> {
-        if let Some(withheld) = &mut withheld {
-            withheld.allow("entrypoint");
-            for name in hosts.keys() {
-                withheld.allow(name);
-            }
-            for service in groups.iter().flat_map(|group| &group.services) {
-                withheld.allow(&service.name);
-                for (key, _) in service.settings() {
-                    withheld.allow(key);
-                }
-            }
-        }
         StartScripts {
             groups,
             files: BTreeMap::new(),
             references: BTreeSet::new(),
+            variables,
             withheld,
         }
     }
 
-    /// The template of a value, or a placeholder for it.
-    fn admit(&mut self, key: &str, value: &str, template: String) -> String {
-        let Some(withheld) = &mut self.withheld else {
-            return template;
-        };
-        let placeholder = withheld.placeholder_of_template(key, value, template.clone());
-        placeholder.unwrap_or(template)
-    }
-
-    fn admit_word(&mut self, key: &str, word: &str) -> String {
+    /// The template of a shell word that is the value of `key`, or a placeholder for it. The placeholder
+    /// names its `owner`, so that it keeps its meaning if the original gains other services.
+    fn admit(&mut self, owner: &str, key: &str, word: &str) -> String {
         let template = self.shell_word_template(word);
-        self.admit(key, word, template)
+        let value = self.variables.substitute_values(word);
+        // The original may later refer to other variables than those in `[environment]`.
+        let filled = if word.contains(&format!("{REFERENCE_MARK}{SPLIT}")) {
+            self.text_to_template(&params::shell::join(value.split_whitespace()))
+        } else {
+            self.shell_word_template(&value)
+        };
+        let vocabulary = &self.withheld.vocabulary;
+        let mut masked = vocabulary.texts_to_mask(&value);
+        for name in word.split(REFERENCE_MARK).skip(1).step_by(2) {
+            let reference = format!("{REFERENCE_MARK}{name}{REFERENCE_MARK}");
+            masked.extend(vocabulary.texts_to_mask(&self.variables.substitute_values(&reference)));
+        }
+        let name = format!("{owner} {}", key.trim_start_matches('-'));
+        if gate::is_harmless(vocabulary, key, &value) {
+            self.withheld.offer(name.trim(), filled, masked);
+            return template;
+        }
+        self.withheld.withhold(name.trim(), filled, masked)
     }
 
-    fn file_template(&mut self, target: &str, text: &str) -> String {
-        if self.withheld.is_none() {
-            return self.text_to_template(text);
-        }
-        let mut template = String::new();
-        for line in text.lines() {
-            // The file stays in the node's directory, so a comment would be a part of the results.
-            if !line.trim_start().starts_with('#') || line.starts_with("#!") {
-                template += &self.admit(target, line, self.text_to_template(line));
+    /// The templates of the words of a service's command.
+    fn command_words(&mut self, service: &Service) -> Vec<String> {
+        let mut words = Vec::new();
+        // Some options of Redis take several values.
+        let mut option = "command";
+        for word in &service.argv {
+            let vocabulary = &self.withheld.vocabulary;
+            let (name, value) = word.split_once('=').unwrap_or((word, ""));
+            let is_named = gate::is_option_name(vocabulary, name);
+            let is_program = option == "command" && vocabulary.is_known(word);
+            let is_port = service.port.is_some_and(|port| port.to_string() == *word);
+            if is_named && !value.is_empty() {
+                words.push(format!("{name}={}", self.admit(&service.name, name, value)));
+                option = "command";
+            } else if is_named || is_program || is_port || service.files.contains_key(word) {
+                words.push(self.shell_word_template(word));
+                option = if is_named { name } else { option };
+            } else {
+                words.push(self.admit(&service.name, option, word));
             }
-            template += "\n";
         }
-        template
+        words
+    }
+
+    /// A file is withheld as a whole, because the placeholders of lines would shift in an edit of the original.
+    fn file_template(&mut self, service: &str, target: &str, text: &str) -> String {
+        let vocabulary = &self.withheld.vocabulary;
+        let name = format!("{service} {target}");
+        let masked = hidden_files::texts_of_file(text, vocabulary);
+        let settings = text
+            .lines()
+            .filter(|line| !line.trim_start().starts_with('#'));
+        let settings = String::from_iter(settings.flat_map(|line| [line, "\n"]));
+        if !text.starts_with("#!") && gate::is_harmless_file(vocabulary, &settings) {
+            let template = self.text_to_template(&settings);
+            self.withheld.offer(&name, template.clone(), masked);
+            return template;
+        }
+        // The file stays in the node's directory if the run keeps its data, and nothing masks a comment.
+        let is_kept = |line: &&str| line.starts_with("#!") || !line.trim_start().starts_with('#');
+        let text = String::from_iter(text.lines().filter(is_kept).flat_map(|line| [line, "\n"]));
+        self.withheld
+            .withhold(&name, self.text_to_template(&text), masked)
     }
 
     pub(super) fn group_start_script(&mut self, services: &[Service]) -> String {
@@ -88,7 +119,10 @@ impl<'g> StartScripts<'g> {
                 .iter()
                 .all(|service| service.environment.get(*name) == Some(*value))
         };
-        script += &self.export_lines(services[0].environment.iter().filter(is_shared));
+        script += &self.export_lines(
+            &services[0],
+            services[0].environment.iter().filter(is_shared),
+        );
         if services
             .iter()
             .all(|service| service.name == services[0].name)
@@ -100,8 +134,10 @@ impl<'g> StartScripts<'g> {
                 "{{% {} index == {number} %}}\n",
                 if number == 1 { "if" } else { "elif" }
             );
-            script +=
-                &self.export_lines(service.environment.iter().filter(|entry| !is_shared(entry)));
+            script += &self.export_lines(
+                service,
+                service.environment.iter().filter(|entry| !is_shared(entry)),
+            );
             script += &self.service_launch_script(service);
         }
         script
@@ -110,25 +146,21 @@ impl<'g> StartScripts<'g> {
 
     fn export_lines<'a>(
         &mut self,
+        service: &Service,
         variables: impl Iterator<Item = (&'a String, &'a String)>,
     ) -> String {
         variables
-            .map(|(name, value)| format!("export {name}=") + &self.admit_word(name, value) + "\n")
+            .map(|(name, value)| {
+                format!("export {name}=") + &self.admit(&service.name, name, value) + "\n"
+            })
             .collect()
     }
 
     fn service_launch_script(&mut self, service: &Service) -> String {
         let mut script = String::new();
-        let mut words = Vec::new();
-        for word in &service.argv {
-            words.push(if service.files.contains_key(word) {
-                self.shell_word_template(word)
-            } else {
-                self.admit_word("command", word)
-            });
-        }
+        let mut words = self.command_words(service);
         for (target, text) in &service.files {
-            let file = self.add_mounted_file(target, text);
+            let file = self.add_mounted_file(&service.name, target, text);
             let path = self.shell_word_template(target);
             let is_script = text.starts_with("#!");
             let may_move = !is_script && !is_linked(&service.files, target);
@@ -176,8 +208,8 @@ impl<'g> StartScripts<'g> {
     }
 
     /// Adds an entry to `[files]`, and returns its name.
-    fn add_mounted_file(&mut self, target: &str, text: &str) -> String {
-        let text = self.file_template(target, text);
+    fn add_mounted_file(&mut self, service: &str, target: &str, text: &str) -> String {
+        let text = self.file_template(service, target, text);
         let base = target
             .rsplit('/')
             .next()

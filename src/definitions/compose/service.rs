@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::error::{ComposeError, FLATTEN};
 use super::mounts::{TMPFS, Usage};
 use super::project::Project;
-use super::references::{REFERENCE_MARK, SPLIT, is_credential};
+use super::references::{REFERENCE_MARK, SPLIT};
 use super::text::WORD;
 use super::variables::is_shell_variable_name;
 use super::yaml::{Node, Value};
@@ -43,35 +43,7 @@ pub(super) struct Service {
     pub(super) port: Option<u16>,
 }
 
-/// The end of the note on a credential that is written out.
-pub(super) const IS_PLAIN_TEXT: &str =
-    "is plain text in system.toml, which results include; move it to `[secrets]`";
-
 impl Service {
-    /// The names and values of the service's variables, options and mounted configuration entries.
-    pub(super) fn settings(&self) -> Vec<(&str, &str)> {
-        let variables = self
-            .environment
-            .iter()
-            .map(|(name, value)| (name.as_str(), value.as_str()));
-        let words: Vec<&str> = self
-            .argv
-            .iter()
-            .flat_map(|word| word.split([' ', '=']))
-            .collect();
-        let options = words
-            .windows(2)
-            .filter(|pair| pair[0].starts_with('-') && !pair[1].starts_with('-'));
-        let lines = self.files.values().flat_map(|text| text.lines());
-        let entries = lines
-            .filter(|line| !line.starts_with('#'))
-            .filter_map(|line| line.trim().split_once([' ', '=', ':']));
-        variables
-            .chain(options.map(|pair| (pair[0], pair[1])))
-            .chain(entries)
-            .collect()
-    }
-
     /// Whether the service depends on or mentions a host.
     pub(super) fn refers_to_host(&self, host: &str) -> bool {
         self.depends_on.iter().any(|name| name == host)
@@ -201,7 +173,6 @@ impl Project<'_> {
             .variables
             .references
             .substitute_values(&service.settings_as_text());
-        self.note_plaintext_credentials(&service);
         Ok(vec![service; replica_count(node)?])
     }
 
@@ -218,17 +189,6 @@ impl Project<'_> {
                     .map(move |alias| format!("{alias}.{network}"))
             })
             .collect()
-    }
-
-    /// Notes the plaintext credentials in the Compose file or a mounted file.
-    fn note_plaintext_credentials(&mut self, service: &Service) {
-        for (name, value) in service.settings() {
-            let is_shell_variable = value.trim_start_matches(['"', ' ']).starts_with('$');
-            if is_credential(name, value.trim()) && !is_shell_variable {
-                let what = format!("{name} {IS_PLAIN_TEXT}");
-                self.omissions.add(&service.name, what);
-            }
-        }
     }
 
     /// The words of a command, which is a list or one string.

@@ -2,11 +2,12 @@
 
 use systems::System;
 use systems::init::{self, Files};
+use systems::scratch::Scratch;
 use toml::{Table, Value};
 
-use super::vocabulary::Vocabulary;
-use super::withheld::{self, Withheld};
 use super::{ExpectedSettings, Note, NoteKind, Setting, SystemCopy, nested, template};
+use crate::definitions::privacy::vocabulary::Vocabulary;
+use crate::definitions::privacy::withheld::{self, Withheld};
 
 const DEFINITION: &str = "system.toml";
 
@@ -46,20 +47,21 @@ impl Definition {
 
     /// Declares the name of a member to be harmless.
     pub fn allow(&mut self, name: &str) {
-        self.withheld.allow(name);
+        self.withheld.vocabulary.allow_name(name);
     }
 
     /// What the copy stores for a value: the value if it is harmless, and otherwise a placeholder,
     /// which needs no quotes. A run replaces that with `spell(value)`.
     pub fn admit(&mut self, key: &str, value: &str, spell: impl Fn(&str) -> String) -> String {
-        let placeholder = self.withheld.placeholder(key, value, &spell(value));
+        let placeholder = self
+            .withheld
+            .placeholder(key, value, template::literal(&spell(value)));
         placeholder.unwrap_or_else(|| value.to_owned())
     }
 
     /// The template of the shell word `KEY=VALUE`.
     pub fn assignment(&mut self, key: &str, value: &str) -> String {
-        let quoted = params::shell::quote(value);
-        match self.withheld.placeholder(key, value, &quoted) {
+        match self.withheld.placeholder(key, value, template::word(value)) {
             Some(placeholder) => template::word(&format!("{key}=")) + &placeholder,
             None => template::word(&format!("{key}={value}")),
         }
@@ -162,6 +164,10 @@ impl Definition {
     /// Completes the copy, with one server for each of the user's member names.
     pub fn finish(mut self, members: Vec<String>) -> SystemCopy {
         self.set(&["nodes"], members.len() as i64);
+        if let Some(description) = self.withheld.description() {
+            self.note(NoteKind::Replaced, description);
+            self.set(&["withheld"], withheld::COMMAND);
+        }
         self.expected.except(&self.notes);
         if let Some(hook) = self.expected.hook() {
             self.set(&["settings"], hook);
@@ -170,17 +176,13 @@ impl Definition {
         if let Some(functions) = systems::find(self.base).and_then(|base| base.functions()) {
             self.table.entry("functions").or_insert(functions.into());
         }
-        if let Some(description) = self.withheld.description() {
-            self.note(NoteKind::Replaced, description);
-            self.set(&["withheld"], withheld::COMMAND);
-        }
         self.files
             .insert(0, (DEFINITION.to_owned(), self.table.to_string()));
         // If the definition is invalid, the caller reports that when it loads the copy.
         let mut files = self.merged_with_base().unwrap_or(self.files);
         files[0].1.insert_str(
             0,
-            &format!("# A copy of a deployment of {}.\n\n", self.base),
+            &withheld::heading(&format!("A copy of a deployment of {}.", self.base)),
         );
         SystemCopy {
             files,
@@ -197,7 +199,7 @@ impl Definition {
     /// that removes one is therefore written with everything that it inherits.
     fn merged_with_base(&self) -> Option<Files> {
         self.removed.first()?;
-        let scratch = tempfile::tempdir().ok()?;
+        let scratch = Scratch::new().ok()?;
         let dir = scratch.path().join(self.base);
         init::write_files(&dir, &self.files).ok()?;
         let system = System::load(&dir).ok()?;

@@ -2,12 +2,13 @@
 
 use std::fmt;
 
+use params::encrypted::MASK;
 use serde::{Deserialize, Serialize};
 
 use super::edit::{self, Edit, EditedFile};
 use super::input::all_settings;
-use super::vocabulary::{MASK, Vocabulary};
-use super::{Change, Configuration, Setting, passwords};
+use super::{Change, Configuration, Setting, nested, passwords};
+use crate::definitions::privacy::vocabulary::{PRIVATE_BYTES_MIN, Vocabulary};
 
 /// A change to one setting in one file. A value that may be a secret is masked.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -94,8 +95,14 @@ impl Configuration {
         let mut writer = DiffWriter {
             vocabulary: self.vocabulary_of(&after),
             passwords: all_settings(before).chain(all_settings(&after)).collect(),
+            withheld: Vec::new(),
         };
         writer.passwords.retain(|setting| self.is_password(setting));
+        for setting in all_settings(before) {
+            if !self.has_harmless_value(setting, &writer.vocabulary) {
+                writer.withheld.push(setting);
+            }
+        }
         let files = edit::apply(self.product, &self.sources, before, &after);
         files.iter().map(|file| writer.write(file)).collect()
     }
@@ -106,11 +113,21 @@ impl Configuration {
             || self.product.has_password(setting)
     }
 
+    fn has_harmless_value(&self, setting: &Setting, vocabulary: &Vocabulary) -> bool {
+        // A shown key no longer tells a dot within a name from one between names.
+        let key = if setting.key.contains(r"\.") {
+            setting.key.clone()
+        } else {
+            self.product.shown_key(&setting.key)
+        };
+        vocabulary.is_harmless(&key, setting.value.expose())
+    }
+
     fn shown_value(&self, setting: &Setting, vocabulary: &Vocabulary) -> String {
-        if self.is_password(setting) {
+        if self.is_password(setting) || !self.has_harmless_value(setting, vocabulary) {
             return MASK.to_owned();
         }
-        vocabulary.show(setting.value.expose()).to_owned()
+        setting.value.expose().to_owned()
     }
 }
 
@@ -118,6 +135,8 @@ struct DiffWriter<'a> {
     vocabulary: Vocabulary,
     /// The settings that have a password, before and after the change.
     passwords: Vec<&'a Setting>,
+    /// The settings whose values results must not have.
+    withheld: Vec<&'a Setting>,
 }
 
 impl DiffWriter<'_> {
@@ -180,6 +199,14 @@ impl DiffWriter<'_> {
 
     fn is_harmless(&self, line: &str) -> bool {
         let has_password = |setting: &&Setting| line.contains(setting.value.expose());
-        self.vocabulary.is_harmless(line) && !self.passwords.iter().any(has_password)
+        // A short value may be as common as `1`, so the line must also have its key.
+        let has_withheld = |setting: &&Setting| {
+            let name = nested::names(&setting.key).pop().unwrap_or_default();
+            let is_long = setting.value.expose().len() >= PRIVATE_BYTES_MIN;
+            has_password(setting) && (is_long || line.to_lowercase().contains(&name.to_lowercase()))
+        };
+        self.vocabulary.knows(line)
+            && !self.passwords.iter().any(has_password)
+            && !self.withheld.iter().any(has_withheld)
     }
 }

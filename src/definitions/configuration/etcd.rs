@@ -22,8 +22,8 @@ use super::member::{self as given, Configured};
 use super::product::{Collected, Product};
 use super::reader::Reader;
 use super::store::{self, Store};
-use super::vocabulary::Vocabulary;
 use super::{Change, Layout, Private, Remedy, Setting, Source, SystemCopy, unknown};
+use crate::definitions::privacy::vocabulary::Vocabulary;
 use member::{Member, Syntax, flag_name};
 
 pub struct Etcd;

@@ -23,7 +23,7 @@ mod limits;
 mod live;
 mod member;
 mod nested;
-mod passwords;
+pub(super) mod passwords;
 pub mod patch;
 mod private;
 mod product;
@@ -46,8 +46,6 @@ mod tests;
 mod unit;
 mod unknown;
 mod version;
-mod vocabulary;
-pub mod withheld;
 
 // The products.
 mod etcd;
@@ -62,6 +60,7 @@ use std::path::PathBuf;
 
 use params::SpecError;
 
+use crate::definitions::privacy::vocabulary::Vocabulary;
 pub use diff::ShownChange;
 pub use effective::ExpectedSettings;
 use input::Deployment;
@@ -77,8 +76,6 @@ use sources::Sources;
 pub use system_copy::{
     Layout, Note, NoteKind, SystemCopy, UNRESOLVED_FILE, unresolved_file, unresolved_in,
 };
-use vocabulary::Vocabulary;
-use withheld::Withheld;
 
 /// The settings of one deployment.
 #[derive(Clone)]
@@ -120,8 +117,10 @@ impl Configuration {
         } = deployment;
         let now = report::results::wall_clock();
         notes.extend(expiry::warnings(&sources, &members, now));
+        let products = Vec::from_iter(members.iter().map(|member| member.program.product()));
+        let vocabulary = Vocabulary::new(&products, product.known_words());
         let mut configuration = Configuration {
-            vocabulary: with_names(Vocabulary::new(product.known_words()), &members),
+            vocabulary: with_names(vocabulary, &members),
             product,
             sources,
             members,
@@ -269,20 +268,19 @@ fn with_names(mut vocabulary: Vocabulary, members: &[Configured]) -> Vocabulary 
         let product = product_of(member.program);
         for setting in &member.settings {
             let key = product.shown_key(&setting.key);
-            vocabulary.allow(&key);
+            vocabulary.allow_word(&key);
             for name in nested::names(&key) {
-                vocabulary.allow(&name);
+                vocabulary.allow_word(&name);
             }
         }
         for name in product.names(member).iter().chain(&member.host.names) {
-            vocabulary.allow(name);
+            vocabulary.allow_name(name);
         }
     }
     vocabulary
 }
 
-/// For a deployment whose product has no reader: it knows the words of every product.
-pub(super) fn withheld_of_any_product() -> Withheld {
-    let words = Vec::from_iter(PRODUCTS.iter().map(|product| product.known_words()));
-    Withheld::new(Vocabulary::new(&words.join("\n")))
+/// The known words of all products, for a Compose file whose images run.
+pub(super) fn known_words_of_any_product() -> String {
+    Vec::from_iter(PRODUCTS.iter().map(|product| product.known_words())).join("\n")
 }

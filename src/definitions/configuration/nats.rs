@@ -23,8 +23,8 @@ use super::key_table::{KeyTable, Kind};
 use super::member::{Configured, Member};
 use super::product::{Collected, Product};
 use super::reader::Reader;
-use super::vocabulary::Vocabulary;
 use super::{Change, Layout, Private, Remedy, Setting, Source, Sources, SystemCopy, remedy};
+use crate::definitions::privacy::vocabulary::Vocabulary;
 use detect::{can_sync, is_configuration};
 use server::Server;
 

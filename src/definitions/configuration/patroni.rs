@@ -27,8 +27,8 @@ use super::member::{Configured, Member};
 use super::product::{Collected, Product};
 use super::program::Program;
 use super::reader::Reader;
-use super::vocabulary::Vocabulary;
 use super::{Change, Layout, Private, Remedy, Setting, Source, SystemCopy, setting};
+use crate::definitions::privacy::vocabulary::Vocabulary;
 use dynamic::Dynamic;
 use keys::{
     AUTO_FILE, BASE_FILE, HBA_FILE, INITIAL, PARAMETERS, STORED, boolean, is_on, items, names,

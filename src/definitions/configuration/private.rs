@@ -4,7 +4,7 @@ use std::fmt;
 use std::str::FromStr;
 
 /// It cannot be printed or serialized, and only the readers can take it apart. It leaves them through
-/// [`Vocabulary`](super::vocabulary::Vocabulary), which knows what is harmless.
+/// [`Vocabulary`](crate::definitions::privacy::vocabulary::Vocabulary), which knows what is harmless.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Private(String);
 

@@ -15,7 +15,7 @@ use super::setting::{Change, Setting};
 use super::source::Source;
 use super::sources::Sources;
 use super::system_copy::{Layout, Note, SystemCopy};
-use super::vocabulary::Vocabulary;
+use crate::definitions::privacy::vocabulary::Vocabulary;
 
 /// Files that the user collected from servers. Nothing says which of them a server reads.
 pub struct Collected<'a> {

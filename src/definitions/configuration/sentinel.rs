@@ -23,8 +23,8 @@ use super::member::{Configured, Member};
 use super::product::{Collected, Product};
 use super::program::Program;
 use super::reader::Reader;
-use super::vocabulary::Vocabulary;
 use super::{Change, Layout, Private, Remedy, Setting, Source, SystemCopy};
+use crate::definitions::privacy::vocabulary::Vocabulary;
 use directive::{Directive, File, Key};
 use topology::Topology;
 

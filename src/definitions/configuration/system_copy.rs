@@ -8,8 +8,8 @@ use serde::{Deserialize, Serialize};
 use systems::init::Files;
 
 use super::effective::ExpectedSettings;
-use super::withheld::Withheld;
 use crate::definitions::events::SupportingService;
+use crate::definitions::privacy::withheld::Withheld;
 use crate::definitions::suite::Volume;
 
 pub const UNRESOLVED_FILE: &str = "unresolved.txt";

@@ -7,8 +7,7 @@ use std::sync::LazyLock;
 
 use regex::{Captures, Regex};
 
-/// Surrounds a variable. A file that contains this private-use character is refused.
-pub const MARK: char = '\u{f8f0}';
+pub use crate::definitions::privacy::vocabulary::MARK;
 
 /// A placeholder for a template variable, such as `ip`, `dir` or `nodes[0].ip`. It takes no other
 /// expression.

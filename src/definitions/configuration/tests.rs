@@ -387,12 +387,14 @@ fn verbatim(path: PathBuf) -> Configuration {
         &Member::new(Program::Etcd, Vec::new(), Files::given(Vec::new())),
         settings,
     );
-    Configuration::new(input::Deployment {
+    let mut configuration = Configuration::new(input::Deployment {
         product: &Verbatim,
         members: vec![member],
         sources,
         notes: Vec::new(),
-    })
+    });
+    configuration.vocabulary = configuration.vocabulary.with_keys("a b d x");
+    configuration
 }
 
 #[test]
@@ -409,6 +411,7 @@ fn a_diff_edits_only_the_setting_and_has_only_harmless_lines() {
         ),
         ("sh", "A=1 # 2\n", set("A", "2"), HIDDEN),
         ("sh", "A=1 B=other\n", set("A", "2"), HIDDEN),
+        ("sh", "A=1 UNKNOWN=7\n", set("A", "2"), HIDDEN),
         (
             "sh",
             "A=1\nexport B=2\n",

@@ -107,7 +107,7 @@ impl Configuration {
             .filter_map(|member| member.image.as_ref());
         let note = |image: &super::Private| {
             let name = image.expose().rsplit('/').next().unwrap_or_default();
-            let image = if self.vocabulary.is_harmless(name) {
+            let image = if self.vocabulary.knows(name) {
                 format!("the image {name}")
             } else {
                 "the image".to_owned()

@@ -28,8 +28,8 @@ use super::member::{Configured, Member};
 use super::product::{Collected, Product};
 use super::reader::Reader;
 use super::store::{self, Store};
-use super::vocabulary::Vocabulary;
 use super::{Layout, Private, Remedy, Setting, Source, SystemCopy, setting, unknown};
+use crate::definitions::privacy::vocabulary::Vocabulary;
 
 pub struct ZooKeeper;
 

@@ -10,6 +10,7 @@ pub use self::table::UserCommand;
 use super::Cell;
 use super::context::SuiteResolver;
 use super::raw::RawCell;
+use crate::definitions::privacy::arguments::Arguments;
 
 impl SuiteResolver<'_> {
     pub(super) fn resolve_command(
@@ -57,6 +58,8 @@ impl SuiteResolver<'_> {
             error(&format!("no such directory `{}`", command.dir.display()))
                 .help("`dir` is relative to this file")
         })?;
+        let encrypted = Arguments::in_dir(&command.dir).encrypt_command(&command.run);
+        command.run = encrypted.map_err(|why| error(&why.to_string()))?;
         Ok(Some(command))
     }
 }

@@ -7,14 +7,17 @@ use anyhow::{Context as _, anyhow, bail};
 use params::SpecError;
 use serde::Deserialize;
 use systems::System;
+use systems::scratch::Scratch;
 
 use super::Cell;
 use super::context::{SuiteResolver, is_valid_name};
 use super::raw::RawParams;
 use super::user_workloads::find_user_workload;
 use crate::base::error::error_text;
+use crate::base::sharing::kind::is_hidden;
 use crate::check::Limits;
 use crate::check::custom::{CustomChecker, CustomCheckers, stays_inside_base_dir};
+use crate::definitions::privacy::arguments::Arguments;
 
 /// The size limit of a checker's file. Every plan and history stores a copy.
 const FILE_BYTES_MAX: u64 = 256 << 10;
@@ -56,7 +59,7 @@ pub fn model_checker(
             return raw.resolve(Path::new(path).parent().unwrap_or(Path::new("")), limits);
         }
         // The model's files may be inherited.
-        let copy = tempfile::tempdir()?;
+        let copy = Scratch::new()?;
         system.folder().write_to(copy.path())?;
         raw.resolve(copy.path(), limits)
     };
@@ -153,12 +156,22 @@ impl RawChecker {
             );
         }
         for name in self.files {
+            if is_hidden(Path::new(name.trim_start_matches("./"))) {
+                bail!(
+                    "`{name}` is hidden, and results would store it: use its absolute path in the command"
+                );
+            }
             let text = read_source(&dir.join(&name))
                 .with_context(|| format!("cannot store `{name}` with the results"))?;
             sources.insert(name, text);
         }
+        let texts = sources
+            .iter()
+            .flat_map(|(name, text)| [name.as_bytes(), text.as_bytes()]);
         Ok(CustomChecker {
-            command: self.command,
+            command: Arguments::in_dir(dir)
+                .with_public(texts)
+                .encrypt_command(&self.command)?,
             timeout,
             sources,
             model: self.model,

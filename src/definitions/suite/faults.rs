@@ -17,6 +17,7 @@ use super::schedule::{DerivedTimes, FRESH_SEEDS};
 use super::usage::SettingUsage;
 use super::{Cell, VAULT, fields};
 use crate::base::error::error_text;
+use crate::definitions::privacy::arguments::encrypt_parameters;
 use crate::definitions::services::CLIENT_SERVICE;
 use crate::definitions::services::service_names;
 
@@ -155,6 +156,8 @@ impl SuiteResolver<'_> {
             return Err(self.error_at(first.span(), "only `rolling-restart` takes `system-params`"));
         }
         let all = self.system_params(&cell.system, given)?;
+        let all = encrypt_parameters(&cell.system, &all)
+            .map_err(|why| self.error_at(entry.span(), why.to_string()))?;
         let is_given = |name: &str| {
             given
                 .keys()

@@ -30,6 +30,12 @@ impl Cell {
         begin.map(|byte| format!("{byte:02x}")).collect()
     }
 
+    /// The encrypted values of its plan and its definition, as one text.
+    pub fn encrypted_values(&self) -> String {
+        let text = self.to_toml(0, &[]) + self.system.definition_text().1;
+        params::encrypted::values(&text)
+    }
+
     /// The cell as a spec with every setting explicit. `seed` is the run's seed, and `hits` has the
     /// resolved target of each fault, or an empty string.
     pub fn to_toml(&self, seed: u64, hits: &[&str]) -> String {
@@ -200,7 +206,8 @@ pub(super) fn suite_digest(cells: &[Cell]) -> String {
         ])
         .to_string()
     });
-    report::results::digest_of(cells.collect::<String>().as_bytes())
+    // Each host encrypts with its own key.
+    report::results::digest_of(params::encrypted::masked(&cells.collect::<String>()).as_bytes())
 }
 
 /// Whether a file is the stored plan of one run. Such a plan has its suite's name, but only one of

@@ -17,8 +17,10 @@ use super::schedule::Schedule;
 use super::usage::SettingUsage;
 use super::workloads::split_params;
 use super::{Cell, Checks, ClusterSetup, NemesisPlan, Suite, Times, VAULT, fields};
+use crate::base::error::error_text;
 use crate::check::Limits;
 use crate::definitions::backend;
+use crate::definitions::privacy::arguments::encrypt_parameters;
 
 impl SuiteResolver<'_> {
     /// Looks up a system by its name or by its directory relative to the spec, and applies `@VERSION`.
@@ -153,6 +155,8 @@ impl SuiteResolver<'_> {
         };
         let system_params = self.system_params(&system, &raw.system_params)?;
         let system_params = super::overrides::apply(&system, system_params, &self.overrides)?;
+        let undecryptable = |why| self.error_at(span.clone(), error_text(why));
+        let system_params = encrypt_parameters(&system, &system_params).map_err(undecryptable)?;
         let misconfigured = |error: SpecError| {
             self.error_at(span.clone(), error.message)
                 .help(format!("see {}", error.path))
@@ -169,6 +173,8 @@ impl SuiteResolver<'_> {
         }
         let (resource, resource_params) =
             self.resolve_resource(raw, workload.vault(&workload_params), usage)?;
+        let resource_params =
+            encrypt_parameters(&resource, &resource_params).map_err(undecryptable)?;
         warnings.extend(
             self.validate_system(&resource, 1, &resource_params)
                 .map_err(misconfigured)?,

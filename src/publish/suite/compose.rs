@@ -15,14 +15,17 @@ use report::result::{Exit, RunResult};
 use report::results::{digest_of, fill_impact, read_result};
 use report::{plural, printable};
 use serde::de::DeserializeOwned;
-use tempfile::TempDir;
+use systems::scratch::Scratch;
 
 use crate::base::error::Failure;
 use crate::base::output;
+use crate::base::sharing::logs::{self, Logs};
 use crate::base::sharing::payloads;
+use crate::base::sharing::runs::{Changes, Filter, copy_files, public_history};
+use crate::publish::earlier_releases;
 use crate::publish::evidence;
 use crate::publish::publisher::Options;
-use crate::publish::publisher::not_written_by_schism;
+use crate::publish::publisher::{host_paths, not_written_by_schism};
 use crate::publish::recheck::{Rechecked, in_parallel, recheck, unconfirmed};
 
 /// Runs with their directories.
@@ -31,9 +34,12 @@ type Sources = Vec<(PathBuf, RunResult)>;
 /// Rechecks every history, and writes the report.
 pub async fn publish(dirs: &[PathBuf], options: &Options) -> Result<PathBuf, Failure> {
     let mut report = Report::default();
-    let scratch = TempDir::new()?;
+    let scratch = Scratch::new()?;
     let mut found = collect_runs(dirs, &mut report, scratch.path())?;
-    let histories = public_histories(&mut found, scratch.path())?;
+    for (dir, run) in &found {
+        earlier_releases::check_harmless(dir, run)?;
+    }
+    let histories = public_histories(&mut found, scratch.path(), options)?;
     let (_, first) = found.first().ok_or_else(|| nothing_in(&dirs[0]))?;
     let out = options.destination(&first.suite);
     report.about = read_toml(&out.join(ABOUT))?;
@@ -90,9 +96,9 @@ fn damaged(why: &str) -> Failure {
 fn runs_of_report(dir: &Path, report: &mut Report, scratch: &Path) -> Result<Sources, Failure> {
     let manifest = Manifest::read(dir)?.ok_or_else(|| nothing_in(dir))?;
     let root = if manifest.is_archived() {
-        evidence::unpack(dir, scratch)
-            .context(dir.join(EVIDENCE).display().to_string())?
-            .keep()
+        let root = tempfile::tempdir_in(scratch)?.keep();
+        evidence::unpack(dir, &root).context(dir.join(EVIDENCE).display().to_string())?;
+        root
     } else {
         dir.to_owned()
     };
@@ -151,20 +157,27 @@ fn collect_runs(dirs: &[PathBuf], report: &mut Report, scratch: &Path) -> Result
     Ok(found)
 }
 
-/// The directory with the history to publish, for each run id. A history with payloads gets a copy
-/// without them in `scratch`, and its run the digest of that copy.
+/// The directory with the history to publish, for each run id. A history with payloads or lines of logs
+/// gets a copy without them in `scratch`, and its run the digest of that copy.
 fn public_histories(
     found: &mut [(PathBuf, RunResult)],
     scratch: &Path,
+    options: &Options,
 ) -> anyhow::Result<BTreeMap<String, PathBuf>> {
+    let mut changes = Changes::default();
     let mut dirs = BTreeMap::new();
     let copies = scratch.join("histories");
     for (at, (dir, run)) in found.iter_mut().enumerate() {
+        let mut logs = Logs::All;
+        if logs::has_own_programs(run) && !options.logs {
+            logs = Logs::OfBuiltInServers;
+            *run = serde_json::from_slice(&logs::remove_from_json(serde_json::to_vec(run)?))?;
+        }
         // An unreadable history is reported when it is rechecked.
         let text = published::history_of(dir)
             .and_then(|it| history::read_unpacked(&it).ok())
             .unwrap_or_default();
-        let Some(public) = payloads::remove(&text) else {
+        let Some(public) = public_history(&text, logs, &mut changes) else {
             dirs.insert(run.id.clone(), dir.clone());
             continue;
         };
@@ -181,7 +194,7 @@ fn public_histories(
             .context(copy.display().to_string())?;
         dirs.insert(run.id.clone(), copy);
     }
-    if copies.exists() {
+    if changes.without_payloads > 0 {
         output::eprintln(payloads::NOTICE);
     }
     Ok(dirs)
@@ -216,16 +229,38 @@ fn stage_evidence(
                 .context(history.display().to_string())?;
         }
         published::keep(dir, run, staged, options.history_bytes_max)?;
+        if options.logs {
+            copy_logs(dirs[&run.id], &staged.join(RUNS).join(&run.id))?;
+        }
     }
     definitions.write(staged)?;
     let files = definitions.files()?;
     if !files.is_empty() {
         output::eprintln(printable(&format!(
-            "the report includes these files of your systems; check that they hold no credentials:\n  {}",
+            "the report includes these files of your systems, which its plans need:\n  {}",
             files.join("\n  ")
         )));
     }
     Ok(())
+}
+
+/// Copies what the programs of a run printed.
+fn copy_logs(from: &Path, to: &Path) -> anyhow::Result<()> {
+    let mut names = report::inventory::generated_files(from)?;
+    // Without a system's name, the logs of all programs count.
+    names.retain(|name| logs::is_own_output(name, ""));
+    let paths = host_paths(from, None)?;
+    let logs = Logs::All;
+    Ok(copy_files(
+        from,
+        to,
+        names,
+        Filter {
+            paths: &paths,
+            logs,
+        },
+        &mut Changes::default(),
+    )?)
 }
 
 /// If a recheck failed, or no longer finds the recorded violation, the run keeps its stored result

@@ -23,8 +23,6 @@ use crate::strategies::sweep::store::{self, SWEEP};
 use crate::strategies::sweep::text::runs::Runs;
 
 impl Publishable for Sweep {
-    const CONTENT: &str = "the client's errors, the server's keys";
-
     fn check_publishable(&self) -> Result<(), Failure> {
         if is_partial(self) {
             return Err(Failure::usage(anyhow!(LONE_SHARD)));
@@ -72,7 +70,7 @@ fn copy_run(copier: &mut Copier<'_>, run: &CaseRun) -> anyhow::Result<()> {
                 .map(PathBuf::from),
         );
     }
-    copy_files(&from, &to, names, copier.paths, copier.changes)?;
+    copy_files(&from, &to, names, copier.filter, copier.changes)?;
     let (Ok(Some(mut result)), Ok(plan)) =
         (results::read_result(&to), fs::read_to_string(to.join(PLAN)))
     else {
@@ -112,7 +110,7 @@ fn copy_system(copier: &mut Copier<'_>, run: &CaseRun, system: &str) -> anyhow::
     if !to.join(name).exists() {
         let names = inventory::files_below(&source)?;
         let names = names.iter().map(|it| Path::new(name).join(it));
-        copy_files(parent, &to, names.collect(), copier.paths, copier.changes)?;
+        copy_files(parent, &to, names.collect(), copier.filter, copier.changes)?;
     }
     Ok(format!("../../{shared}/{}", name.display()))
 }

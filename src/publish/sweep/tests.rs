@@ -71,6 +71,7 @@ async fn publish(dirs: &[&Path], out: &Path, flags: &[&str]) -> Exit {
     let options = Options {
         out: Some(out.to_owned()),
         disclose: flags.contains(&"--disclose"),
+        logs: false,
         history_bytes_max: u64::MAX,
         permission: Permission::Run,
     };
@@ -156,7 +157,8 @@ async fn a_census_has_only_what_readers_need_and_can_be_published_again() {
             .unwrap()
             .contains("SET .../key")
     );
-    let archive = evidence::unpack(&again.join("db"), results.path()).unwrap();
+    let archive = tempfile::tempdir().unwrap();
+    evidence::unpack(&again.join("db"), archive.path()).unwrap();
     for file in [
         out.join("db/index.html"),
         out.join("db/summary.md"),

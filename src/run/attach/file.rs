@@ -21,6 +21,7 @@ use crate::attached::service::{RawService, Service};
 use crate::attached::target::AttachedCluster;
 use crate::base::error::error_text;
 use crate::definitions::machines::{hosts_of, read_toml_with_source};
+use crate::definitions::privacy::arguments::encrypt_parameters;
 use crate::definitions::suite::Cell;
 
 type RawServices = BTreeMap<Spanned<String>, RawService>;
@@ -177,9 +178,10 @@ impl AttachFile {
         let mut params = system.defaults().clone();
         for (name, value) in &self.settings.system_params {
             given.push((name.get_ref().clone(), value.clone()));
-            params = system
-                .params(given.clone())
-                .map_err(|error| self.error_at(name.span(), error))?;
+            let plain = system.params(given.clone());
+            let plain = plain.map_err(|error| self.error_at(name.span(), error))?;
+            params = encrypt_parameters(system, &plain)
+                .map_err(|why| self.error_at(name.span(), why))?;
         }
         Ok(params)
     }

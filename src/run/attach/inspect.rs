@@ -11,12 +11,13 @@ use cluster::{Cluster, Node};
 use futures_util::future::join_all;
 use nemeses::{Effect, Routes};
 use report::result::Exit;
+use systems::scratch::Scratch;
 
 use self::client::{check_access, check_client};
 use super::safety::removes_pods;
 use crate::attached::kubernetes::{LivePods, PodTraits};
 use crate::attached::script::{COMMAND_WITHIN, run_script};
-use crate::attached::service::Service;
+use crate::attached::service::{Service, StatedPort};
 use crate::attached::target::AttachedCluster;
 use crate::base::error::{Failure, error_text};
 use crate::base::output;
@@ -36,7 +37,7 @@ pub(super) async fn check_cluster_is_attachable(
     let cell = &cell.with_fresh_definitions();
     let inspected = async {
         cell.system.ask_secrets().await?;
-        let dir = tempfile::tempdir()?;
+        let dir = Scratch::new()?;
         let system_dir = deploy::copy_system(&cell.system, &dir.path().join(cell.system_dir()))?;
         let layout = Layout::new(cell);
         let nodes = match attach.pods {
@@ -182,21 +183,52 @@ async fn check_services_are_targetable<'a>(
             ));
             let ports = service_ports(node, service, &inspection).await;
             let ports = ports.map_err(|why| why.context(location.clone()))?;
-            if services.len() > 1 && !cell.system.ports().any(|port| ports.contains(&port)) {
-                output::eprintln(format_args!(
-                    "warning: {location} listens on no port of system.toml, so nothing shows that it \
-                     belongs to this cluster; list its port in `extra-ports`"
-                ));
-            }
+            // The containers of a selected pod belong to it, and an observed application shows its own work.
+            let is_identified = pods.is_some()
+                || services.len() == 1
+                    && (cell.system.port_of(node.name()) != 0 || cell.is_observed())
+                || cell.system.ports().any(|port| ports.contains(&port));
+            check_service_belongs(service, &ports, is_identified)
+                .map_err(|why| Failure::usage(anyhow!("{location} {why}")))?;
             owned.extend(ports);
             inspected.push((location, node, inspection));
         }
         let port = cell.system.port_of(node.name());
-        if port != 0 || !cell.is_observed() {
+        if port != 0 {
             check_port_ownership(node, port, &owned, &location).await?;
         }
     }
     Ok(inspected)
+}
+
+/// Refuses a service that may belong to another cluster. It listens on `ports`, and `is_identified` if other
+/// checks show that it is the right one.
+fn check_service_belongs(
+    service: &Service,
+    ports: &BTreeSet<u16>,
+    is_identified: bool,
+) -> anyhow::Result<()> {
+    let name = service.control().name;
+    let listed = list_ports(ports);
+    match service.port {
+        Some(StatedPort::Number(port)) if !ports.contains(&port.get()) => bail!(
+            "does not listen on port {port} of the host's address (its ports: {listed}), so faults would hit the wrong process\n\
+             hint: name the service that listens there, or correct `port` in `[services.{name}]` of the attach file"
+        ),
+        None if !is_identified => bail!(
+            "listens on no port of system.toml (its ports: {listed}), so it may belong to another cluster\n\
+             hint: in `[services.{name}]` of the attach file, set `port` to the one that it has in this cluster. \
+             If it has none, check that it is the right process, and set `port = false`"
+        ),
+        _ => Ok(()),
+    }
+}
+
+fn list_ports(ports: &BTreeSet<u16>) -> String {
+    if ports.is_empty() {
+        return "none".to_owned();
+    }
+    Vec::from_iter(ports.iter().map(u16::to_string)).join(", ")
 }
 
 /// The ports on which connections to the node's address reach a service.
@@ -242,12 +274,6 @@ async fn check_port_ownership(
     owned: &BTreeSet<u16>,
     location: &str,
 ) -> Result<(), Failure> {
-    if port == 0 {
-        output::eprintln(format_args!(
-            "warning: {location}: system.toml has no `port`, so nothing shows that clients reach these services"
-        ));
-        return Ok(());
-    }
     let address = SocketAddr::new(node.addr(), port);
     node.connect(address, COMMAND_WITHIN)
         .await
@@ -264,12 +290,7 @@ async fn check_port_ownership(
     if owned.contains(&port) {
         return Ok(());
     }
-    let ports: Vec<String> = owned.iter().map(u16::to_string).collect();
-    let ports = if ports.is_empty() {
-        "none".to_owned()
-    } else {
-        ports.join(", ")
-    };
+    let ports = list_ports(owned);
     Err(Failure::usage(anyhow!(
         "{location}: {address} belongs to another process than the attached services (their ports: {ports}), so \
              faults would hit the wrong one\nhint: name the service that listens there, or correct `port` in \

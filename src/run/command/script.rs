@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use systems::quote;
+use systems::{encryption, quote};
 
 use crate::definitions::suite::UserCommand;
 
@@ -11,9 +11,9 @@ pub(super) const OUTPUT_DIR: &str = "command";
 pub(super) const OUTPUT: &str = "output.txt";
 
 /// The script prints the index of each artifact pattern that matched a new file.
-pub(super) fn script(command: &UserCommand, dir: &Path) -> String {
+pub(super) fn script(command: &UserCommand, dir: &Path) -> anyhow::Result<String> {
     let dir = quote(&dir.to_string_lossy());
-    let run = quote(&command.run);
+    let run = quote(&encryption::decrypt(&command.run)?);
     let collect = command
         .artifacts
         .iter()
@@ -23,7 +23,7 @@ pub(super) fn script(command: &UserCommand, dir: &Path) -> String {
             format!("collect {index} {} {}\n", quote(&root), quote(&below))
         });
     let collect = String::from_iter(collect);
-    format!(
+    Ok(format!(
         r#"out="$PWD/{OUTPUT_DIR}" started="$PWD/command.started"
 rm -rf "$out"; mkdir "$out"; : >"$started"
 export SCHISM_ARTIFACTS="$out" PYTEST_ADDOPTS='--junitxml=$SCHISM_ARTIFACTS/junit.xml'
@@ -45,7 +45,7 @@ collect() {{
     done | uniq
 }}
 {collect}exit $status"#
-    )
+    ))
 }
 
 /// Splits a pattern at its first `**` into a shell pattern, and one for `find -path` below that.

@@ -5,14 +5,13 @@ use cluster::{Cluster, Node};
 
 use super::layout::Layout;
 use super::programs::log_file;
+use crate::base::sharing::logs::LOG_HEADING;
 use crate::definitions::services::service_names;
 use crate::definitions::suite::Cell;
 use crate::run::clients::ClientError;
 use crate::run::exits::{ExitRecord, Exits};
 
 const LOG_LINES: usize = 12;
-/// The line between an error and the log that explains it.
-pub const LOG_HEADING: &str = "the end of its log:";
 
 /// Fails if a service on any node has exited, so that startup does not wait for it.
 pub async fn ensure_no_exits(cluster: &Cluster, exits: &Exits) -> anyhow::Result<()> {

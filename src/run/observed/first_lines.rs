@@ -10,8 +10,9 @@ use tokio::time::{Instant, sleep};
 
 use super::log::{ObservedLog, POLL};
 use super::matched::{Meaning, work_interval_ns};
+use crate::base::sharing::logs::LOG_HEADING;
 use crate::definitions::suite::Cell;
-use crate::run::deploy::{self, LOG_HEADING};
+use crate::run::deploy;
 use crate::run::exits::Exits;
 
 const READ_LINES: usize = 500;

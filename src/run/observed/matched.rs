@@ -4,10 +4,12 @@
 //! between two reads of the log instead.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 
 use regex::Regex;
 use systems::hooks::EventSource;
-use systems::secrets::excerpt;
+use systems::secrets::mask_before_cut;
+use systems::withheld::distinct_name;
 
 /// How much of a line, and of a unit's name, a history keeps.
 const TEXT_CHARS: usize = 200;
@@ -52,25 +54,31 @@ impl Patterns {
     }
 
     /// The text to keep of a line, and what it means. A line may both claim the lead and report work.
+    /// Of a matched line, only the match is kept, because histories are published.
     pub fn apply(&self, line: &[u8]) -> (String, Vec<Meaning>) {
         // A program may colour what it writes to a terminal.
         let line = String::from_utf8_lossy(line);
         let line = anstream::adapter::strip_str(&line).to_string();
         let line = line.trim_end();
         let mut meanings = Vec::new();
-        if self
-            .leads
-            .as_ref()
-            .is_some_and(|leads| leads.is_match(line))
-        {
+        let mut kept = 0..line.len();
+        if let Some(found) = self.leads.as_ref().and_then(|leads| leads.find(line)) {
+            kept = found.range();
             meanings.push(Meaning::Leads);
         }
+        // A match may begin or end inside a secret, whose rest would no longer be recognized.
+        let mut masked = line.as_bytes().to_vec();
+        mask_before_cut(&mut masked, line.len());
+        let masked = |span: Range<usize>| String::from_utf8_lossy(&masked[span]).into_owned();
         if let Some(captures) = self.works.captures(line) {
-            let groups = captures.iter().skip(1).flatten();
-            let name = Vec::from_iter(groups.map(|group| group.as_str())).join(" ");
-            meanings.push(Meaning::Works(unit_of(&name)));
+            kept = captures.get_match().range();
+            let groups = || captures.iter().skip(1).flatten();
+            let name = Vec::from_iter(groups().map(|group| group.as_str())).join(" ");
+            let shown = Vec::from_iter(groups().map(|group| masked(group.range()))).join(" ");
+            meanings.push(Meaning::Works(unit_of(&distinct_name(&name, shown))));
         }
-        (excerpt(line.trim_start(), TEXT_CHARS), meanings)
+        let text = masked(kept).trim().chars().take(TEXT_CHARS).collect();
+        (text, meanings)
     }
 }
 
@@ -119,5 +127,18 @@ mod tests {
             patterns.apply(first.as_bytes()).1,
             patterns.apply(second.as_bytes()).1
         );
+    }
+
+    #[test]
+    fn only_the_match_is_kept_and_masked_units_stay_different() {
+        systems::withheld::mask_everywhere(&["tenant-one", "tenant-two"].map(str::to_owned));
+        let patterns = Patterns {
+            works: Regex::new(r"billed (\S+)").unwrap(),
+            leads: None,
+        };
+        let [one, two] = ["one", "two"]
+            .map(|end| patterns.apply(format!("12:00 billed tenant-{end} for ann").as_bytes()));
+        assert_eq!(one.0, "billed **********");
+        assert!(one.1 != two.1 && !format!("{one:?}").contains("tenant"));
     }
 }

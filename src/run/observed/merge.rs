@@ -13,14 +13,12 @@ use super::departures::{self, HolderNode};
 use super::grants::{inherit_tokens_and_ttls, mark_writes_without_grant};
 use super::line::{Function, GrantEvidence, Operation};
 use super::terms;
+use crate::base::sharing::logs::LAST_LINE;
 use crate::definitions::suite::{Cell, Expect};
 use crate::run::context::RunContext;
 use crate::run::error::error_in;
 use crate::run::observations::observer_event;
 
-/// The observer event with the last line of a matched log, unless a pattern matched that. It may say why the
-/// work stopped. The log itself may end with a dump of the stacks.
-pub const LAST_LINE: &str = "last-line";
 /// How long a successor's grant may be reported before the release that allowed it.
 const RELEASE_DELAY_NS: i64 = 250_000_000;
 const SHARED_WORK: &str = "several replicas work even without a fault, so two leaders would not show: name the unit of \

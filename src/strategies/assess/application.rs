@@ -10,12 +10,14 @@ use systems::secrets::excerpt;
 use super::record::{Assessment, EventResult};
 use super::sample::Sample;
 use super::wording::fact;
+use crate::base::sharing::logs::LAST_LINE;
 use crate::definitions::configuration::{NoteKind, Risk};
-use crate::run::LAST_LINE;
 
 /// The lease by which faults are timed if no takeover shows the real one.
 pub const ASSUMED_LEASE_MS: u64 = 10_000;
 const QUOTE_CHARS: usize = 200;
+/// What stands in place of the time in the quotation of a last line, which no pattern matched.
+const LAST: &str = "    last  ";
 
 const FENCING: &str = "Make the store check a fencing token: schism docs fencing";
 const IDEMPOTENCE: &str =
@@ -36,6 +38,15 @@ impl Assessment {
     pub fn lease_event(&self) -> Option<&EventResult> {
         let mut events = self.events.iter();
         events.find(|result| result.event.measures_lease && result.obstacle.is_none())
+    }
+
+    /// Removes the quotations that no pattern matched, for a report without the logs.
+    pub fn remove_unmatched_lines(&mut self) {
+        for run in self.samples_mut() {
+            let has_failed = run.failed_start.is_some();
+            run.logged
+                .retain(|line| !has_failed && !line.contains(LAST));
+        }
     }
 
     /// The length of the first takeover, in whole seconds. `None` until its event has run.
@@ -108,7 +119,7 @@ pub fn quotes(history: &History, run: &Sample) -> Vec<String> {
         {
             let [node, text] =
                 [event.node(), event.value().as_str()].map(Option::unwrap_or_default);
-            quotes.push(format!("{node}  {:>6}  {text}", "last"));
+            quotes.push(format!("{node}{LAST}{text}"));
         }
     }
     quotes
@@ -125,13 +136,13 @@ fn text_of(unit: Work<'_>, all: &[Work<'_>]) -> String {
             .map(str::to_owned)
     };
     let is_its_write = |other: &&Work<'_>| {
-        let has_name = |line: String| {
-            value
-                .as_str()
-                .unwrap_or_default()
-                .split(' ')
-                .all(|word| line.contains(word))
-        };
+        let name = value.as_str().unwrap_or_default();
+        // A name with a masked part has a suffix, which its line lacks.
+        let name = name
+            .rsplit_once('#')
+            .filter(|_| name.contains('*'))
+            .map_or(name, |(name, _)| name);
+        let has_name = |line: String| name.split(' ').all(|word| line.contains(word));
         (other.node, other.event.time()) == (unit.node, unit.event.time())
             && line_of(other).is_some_and(has_name)
     };

@@ -6,7 +6,7 @@ use systems::System;
 use systems::secrets::excerpt;
 
 use super::sample::Sample;
-use crate::run::deploy::LOG_HEADING;
+use crate::base::sharing::logs::LOG_HEADING;
 use crate::runner::logs::LogLine;
 
 const QUOTES_MAX: usize = 3;

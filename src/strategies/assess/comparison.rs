@@ -7,6 +7,7 @@ use report::result::Exit;
 use super::page::{RULES, RULES_OF_APPLICATION, at_risk, shown, table_of, table_of_differences};
 use super::record::{Assessment, ChangeSet};
 use super::{advice, cells, method, wording};
+use crate::runner::store::shown_options;
 use crate::strategies::pages::{About, WRITTEN_BY};
 
 fn cost(all: &Assessment, event: &str) -> Line {
@@ -108,7 +109,7 @@ pub fn pages(named: &[(String, Assessment)], about: &About) -> [String; 2] {
             Block::Section(wording::subject(all)),
             Block::Text(vec![
                 Span::Text("In the directory of its files:".to_owned()),
-                Span::Code(format!("schism assess {}", all.options.join(" "))),
+                Span::Code(format!("schism assess {}", shown_options(&all.options))),
                 file_link(wording::totals(all), &format!("{name}/index.html")),
             ]),
             list_of_risks(all),

@@ -16,6 +16,7 @@ use super::{application, cells, chart, legacy, method, timeline, wording};
 use crate::base::output;
 use crate::definitions::configuration::{Note, NoteKind};
 use crate::runner::progress::format_minutes;
+use crate::runner::store::shown_options;
 use crate::strategies::pages::{About, WRITTEN_BY, write_pages};
 use crate::strategies::summary;
 
@@ -314,7 +315,7 @@ fn document(all: &Assessment) -> Document {
         appendix: notes.into_iter().chain(names_for_known(all)).collect(),
         settings: format!(
             "schism assess {}; started {}, took {}.",
-            all.options.join(" "),
+            shown_options(&all.options),
             all.started.format("%Y-%m-%d %H:%M UTC"),
             format_minutes(all.spent_ms)
         ),

@@ -284,6 +284,19 @@ impl Assessment {
         let own = self.events.iter().flat_map(|it| &it.runs);
         own.chain(changes.flat_map(|it| &it.runs)).chain(margins)
     }
+
+    pub fn samples_mut(&mut self) -> impl Iterator<Item = &mut Sample> {
+        let of_events = self.events.iter_mut().flat_map(|result| {
+            let changed = result
+                .changes
+                .iter_mut()
+                .flatten()
+                .flat_map(|tried| &mut tried.runs);
+            result.runs.iter_mut().chain(changed)
+        });
+        let of_margins = self.margins.iter_mut().flat_map(|margin| &mut margin.runs);
+        of_events.chain(of_margins.map(|(_, run)| run))
+    }
 }
 
 impl Record for Assessment {

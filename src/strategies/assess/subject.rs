@@ -9,17 +9,17 @@ use params::{SECOND, exact_ns};
 use report::results::digest_of;
 use systems::System;
 use systems::init::{self, Files};
+use systems::scratch::Scratch;
 use systems::software::VERSION;
-use tempfile::TempDir;
 use toml::Table;
 
 use super::application::ASSUMED_LEASE_MS;
 use super::record::Targets;
-use crate::definitions::configuration::withheld::Withheld;
 use crate::definitions::configuration::{
     Change, Configuration, ExpectedSettings, Layout, SystemCopy,
 };
 use crate::definitions::events::{Event, Writes, server_names};
+use crate::definitions::privacy::withheld::Withheld;
 use crate::definitions::suite::{self, Cell, CellSpec};
 use crate::strategies::placement::Hosts;
 
@@ -44,7 +44,7 @@ pub struct Subject {
     /// What the servers report as their version.
     pub version: String,
     /// Holds the generated system directories. Each run keeps a copy of its own.
-    pub scratch: TempDir,
+    pub scratch: Scratch,
 }
 
 /// A difference from the user's cluster.

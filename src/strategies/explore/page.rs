@@ -15,6 +15,7 @@ use super::record::{Finding, Search};
 use super::summary::Group;
 use super::text::{describe_related, finding_card};
 use crate::runner::progress::format_minutes;
+use crate::runner::store::shown_options;
 
 /// The size of the chart, and the margin for its labels.
 const WIDTH: usize = 1000;
@@ -68,7 +69,7 @@ pub(super) fn document(search: &Search) -> Document {
         blocks,
         settings: format!(
             "schism explore {system} {}; seed {}, started {}.",
-            search.settings.options.join(" "),
+            shown_options(&search.settings.options),
             search.seed,
             search.started.format("%Y-%m-%d %H:%M UTC")
         ),

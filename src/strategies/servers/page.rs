@@ -16,6 +16,7 @@ use super::record::{Activity, Kind, ServerSweep};
 use super::status::{Finding, Status};
 use crate::base::output;
 use crate::runner::progress::{display_path, format_minutes};
+use crate::runner::store::shown_options;
 use crate::strategies::pages::{WRITTEN_BY, write_pages};
 use crate::strategies::summary;
 
@@ -386,7 +387,7 @@ pub fn pages(all: &ServerSweep) -> [String; 2] {
         settings: format!(
             "schism sweep {} {}; started {}, took {}.",
             all.system,
-            all.options.join(" "),
+            shown_options(&all.options),
             all.started.format("%Y-%m-%d %H:%M UTC"),
             format_minutes(all.spent_ms)
         ),

@@ -9,7 +9,7 @@ restapi:
 etcd:
   hosts: 192.0.2.1:2379,192.0.2.2:2379,192.0.2.3:2379
 backup: {login: CANARY, targets: [CANARY, "s3://CANARY:CANARY@store.test"]}
-tags: {team: CANARY}
+tags: {team: CANARY, door: NUMBER}
 postgresql:
   listen: 192.0.2.1:5432
   connect_address: 192.0.2.1:5432
@@ -20,6 +20,7 @@ postgresql:
     replication: {username: CANARY, password: CANARY}
   parameters:
     anon.salt: CANARY
+    hsm.port: NUMBER
     app.db_uri: postgres://app:le/CANARY@db.test/app
     app.quoted: "it's \"CANARY\""
     app.folded: >-

@@ -8,9 +8,8 @@ use std::os::unix::fs::symlink;
 use std::path::{Component, Path, PathBuf};
 use std::time::SystemTime;
 
-use tempfile::TempDir;
-
 use super::{BYTES_MAX, Folder, FolderError, io_error_at};
+use crate::scratch::Scratch;
 
 /// The file in a stored copy that maps the names of the hidden entries to their originals.
 pub(super) const LIST: &str = ".schism-hidden.json";
@@ -101,6 +100,15 @@ impl Folder {
         Ok(copies)
     }
 
+    /// Writes a copy to `dir` that only lists its hidden entries.
+    ///
+    /// # Errors
+    /// [`FolderError::Io`].
+    pub fn write_for_results(&self, dir: &Path) -> Result<(), FolderError> {
+        self.write_visible_files(dir)?;
+        self.replace_links_with_list(dir)
+    }
+
     /// Replaces the links that [`Folder::write_to`] made in `dir` with a list, so that an archive of
     /// the results cannot contain their targets.
     ///
@@ -137,8 +145,8 @@ impl Folder {
     }
 
     /// A copy with links, if the directory only lists its hidden entries and can be copied.
-    pub(crate) fn temporary_copy_if_stored(&self) -> Option<TempDir> {
-        let copy = self.is_stored.then(tempfile::tempdir)?.ok()?;
+    pub(crate) fn temporary_copy_if_stored(&self) -> Option<Scratch> {
+        let copy = self.is_stored.then(Scratch::new)?.ok()?;
         self.write_to(copy.path()).ok().map(|()| copy)
     }
 }
@@ -147,7 +155,7 @@ impl Folder {
 mod tests {
     use super::*;
 
-    fn directory_with_hidden_files() -> TempDir {
+    fn directory_with_hidden_files() -> tempfile::TempDir {
         let dir = tempfile::tempdir().unwrap();
         fs::create_dir_all(dir.path().join("lib/.cache")).unwrap();
         for name in ["run", ".password", ".env", "lib/.cache/notes"] {

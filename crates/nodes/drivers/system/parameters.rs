@@ -243,7 +243,7 @@ impl System {
         let mut warnings = Vec::new();
         for (name, value) in params.iter() {
             let variable = variable_name_of(name);
-            if self.is_expanded_by_shell(nodes, params, name, value) {
+            if self.is_expanded_by_shell(nodes, params, name, &template::decrypted(value)) {
                 warnings.push(format!(
                     "parameter `{name}` has shell metacharacters and is not quoted in {}: write \
                      `{{{{{variable} | quote}}}}` to pass it as text",

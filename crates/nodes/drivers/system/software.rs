@@ -14,7 +14,8 @@ use params::{Params, SpecError};
 use sha2::{Digest as _, Sha256};
 use toml::Spanned;
 
-use self::patches::{PATCH, Patch};
+pub use self::patches::PATCH;
+use self::patches::Patch;
 use super::System;
 use super::schema::RawSoftware;
 use super::services::ErrorAt;

@@ -9,6 +9,8 @@ use super::Night;
 
 /// The file that is written when a suite run ends.
 pub const SUMMARY: &str = "summary.json";
+/// The only file in the directory of a run whose other files are not yet masked.
+pub const STAGED: &str = "not-yet-masked.txt";
 /// A suite run that has written no file for this many minutes is considered dead.
 const QUIET_MINUTES_MAX: i64 = 6;
 

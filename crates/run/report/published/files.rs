@@ -6,28 +6,48 @@ use std::path::{Path, PathBuf};
 
 use super::layout::{ABOUT, COMPRESSED_HISTORY, DETAILS, EVIDENCE, PAGES, RUNS, SUMS, history_of};
 use super::manifest::{MANIFEST, Manifest};
+use super::pending::{PENDING, Pending};
 use super::replay;
 use super::report::{PublishedRun, Report};
 use crate::night::RESULT;
 use crate::result::PLAN;
 use crate::result::RunResult;
-use crate::results::{Error, digest, read_result, write_whole};
+use crate::results::{Error, digest, digest_of, read_result, write_whole};
 
-/// The files that an earlier `publish` wrote and that are unchanged.
+/// Whether a `publish` was killed while it wrote this report.
+pub fn is_unfinished(report: &Path) -> bool {
+    report.join(PENDING).is_file()
+}
+
+/// The files that an earlier `publish` wrote and that are unchanged, also if it was killed.
 fn unmodified_generated_files(report: &Path) -> BTreeSet<String> {
     let is_ours = |page: &&str| {
         fs::read_to_string(report.join(page)).is_ok_and(|text| text.contains("schism verify"))
     };
-    let files = compare_sums(report).unwrap_or_default();
-    if !PAGES.iter().any(is_ours) && !matches!(Manifest::read(report), Ok(Some(_))) {
-        return BTreeSet::new();
+    let mut files = compare_with_list(report, PENDING).unwrap_or_default();
+    if PAGES.iter().any(is_ours) || matches!(Manifest::read(report), Ok(Some(_))) {
+        files.extend(compare_sums(report).unwrap_or_default());
+        files.push((SUMS.to_owned(), FileStatus::Same));
     }
     let same = files
         .into_iter()
         .filter(|(_, status)| *status == FileStatus::Same);
-    same.map(|(name, _)| name)
-        .chain([SUMS.to_owned()])
-        .collect()
+    same.map(|(name, _)| name).collect()
+}
+
+/// Records that `publish` owns these unchanged files, and the new ones with these digests.
+fn begin_writing<'a>(
+    report: &'a Path,
+    own: &BTreeSet<String>,
+    new: impl Iterator<Item = (String, String)>,
+) -> Result<Pending<'a>, Error> {
+    let old = own
+        .iter()
+        .filter_map(|name| Some((name.clone(), digest(&report.join(name)).ok()?)));
+    let sums = old
+        .chain(new)
+        .map(|(name, digest)| format!("{digest}  {name}\n"));
+    Pending::begin(report, &String::from_iter(sums))
 }
 
 /// A file that publishing these runs would replace, but that schism did not write or that was edited.
@@ -77,10 +97,14 @@ impl Report {
         {
             return Ok(Some(foreign));
         }
+        let digests = files
+            .iter()
+            .map(|(name, content)| ((*name).to_owned(), digest_of(content)));
+        let pending = begin_writing(dir, &own, digests)?;
         let details = dir.join(DETAILS);
         fs::create_dir_all(&details).map_err(Error::io_at(&details))?;
         for (name, content) in &files {
-            write_whole(&dir.join(name), content)?;
+            pending.write(name, content)?;
         }
         if own.iter().any(|name| Path::new(name).starts_with(RUNS)) {
             forget_others(dir, &[])?;
@@ -96,7 +120,8 @@ impl Report {
             fs::remove_file(dir.join(stale)).map_err(Error::io_at(&details))?;
         }
         names.extend(dir.join(ABOUT).is_file().then(|| ABOUT.to_owned()));
-        write_sums_of(dir, names).map(|()| None)
+        pending.write(SUMS, sums_of(dir, names)?.as_bytes())?;
+        pending.finish().map(|()| None)
     }
 }
 
@@ -110,24 +135,45 @@ impl Report {
 pub fn replace_files(report: &Path, staged: &Path) -> Result<Option<PathBuf>, Error> {
     let mut names = Vec::new();
     collect_files(staged, "", &mut names)?;
+    let sums = sums_of(staged, names)?;
+    let path = staged.join(SUMS);
+    fs::write(&path, sums).map_err(Error::io_at(&path))?;
+    write_files(report, staged)
+}
+
+/// Like [`replace_files`], but adds no list of digests.
+///
+/// # Errors
+/// If a file cannot be read, written or removed.
+#[doc(hidden)]
+pub fn write_files(report: &Path, staged: &Path) -> Result<Option<PathBuf>, Error> {
+    let mut names = Vec::new();
+    collect_files(staged, "", &mut names)?;
+    // The digests come last, because they mark a complete report.
+    names.extend(staged.join(SUMS).exists().then(|| SUMS.to_owned()));
     let mut own = unmodified_generated_files(report);
     own.remove(ABOUT);
     let written = Vec::from_iter(names.iter().filter(|name| *name != ABOUT));
     let foreign = written
         .iter()
         .map(|name| name.as_str())
-        .chain([SUMS])
         .filter(|name| !own.contains(*name))
         .map(|name| report.join(name))
         .find(|path| path.symlink_metadata().is_ok());
     if foreign.is_some() {
         return Ok(foreign);
     }
+    let digests = written
+        .iter()
+        .filter_map(|&name| Some((name.clone(), digest(&staged.join(name)).ok()?)));
+    let pending = begin_writing(report, &own, digests)?;
     for name in &written {
         let [source, path] = [staged, report].map(|dir| dir.join(name));
-        let parent = path.parent().unwrap_or(report);
-        fs::create_dir_all(parent).map_err(Error::io_at(parent))?;
-        write_whole(&path, &fs::read(&source).map_err(Error::io_at(&source))?)?;
+        pending.write(name, &fs::read(&source).map_err(Error::io_at(&source))?)?;
+        // A plan may run a script of its system.
+        let mode = source.metadata().map(|file| file.permissions());
+        mode.and_then(|mode| fs::set_permissions(&path, mode))
+            .map_err(Error::io_at(&path))?;
     }
     // Only files that are found without following a link are below the report.
     let mut present = Vec::new();
@@ -142,7 +188,7 @@ pub fn replace_files(report: &Path, staged: &Path) -> Result<Option<PathBuf>, Er
         let parents = path.ancestors().skip(1).take_while(|dir| *dir != report);
         parents.for_each(|dir| drop(fs::remove_dir(dir)));
     }
-    write_sums_of(report, names).map(|()| None)
+    pending.finish().map(|()| None)
 }
 
 /// Removes the previously published runs that are not in `runs`.
@@ -223,10 +269,10 @@ pub fn write_sums(report: &Path) -> Result<(), Error> {
         .into_iter()
         .chain(PAGES);
     files.retain(|name| own.clone().any(|own| Path::new(name).starts_with(own)));
-    write_sums_of(report, files)
+    write_whole(&report.join(SUMS), sums_of(report, files)?.as_bytes())
 }
 
-fn write_sums_of(report: &Path, mut files: Vec<String>) -> Result<(), Error> {
+fn sums_of(report: &Path, mut files: Vec<String>) -> Result<String, Error> {
     files.sort();
     let mut sums = String::new();
     for name in files {
@@ -234,7 +280,7 @@ fn write_sums_of(report: &Path, mut files: Vec<String>) -> Result<(), Error> {
         let digest = digest(&path).map_err(Error::io_at(&path))?;
         sums.push_str(&format!("{digest}  {name}\n"));
     }
-    write_whole(&report.join(SUMS), sums.as_bytes())
+    Ok(sums)
 }
 
 /// Collects the files below a directory, without following links.
@@ -272,7 +318,11 @@ pub enum FileStatus {
 /// # Errors
 /// If `SHA256SUMS` cannot be read.
 pub fn compare_sums(report: &Path) -> Result<Vec<(String, FileStatus)>, Error> {
-    let path = report.join(SUMS);
+    compare_with_list(report, SUMS)
+}
+
+fn compare_with_list(report: &Path, list: &str) -> Result<Vec<(String, FileStatus)>, Error> {
+    let path = report.join(list);
     let sums = fs::read_to_string(&path).map_err(Error::io_at(&path))?;
     let lines = sums.lines().filter_map(|line| line.split_once("  "));
     let is_here = |name: &str| !name.split('/').any(|part| part == "..") && !name.starts_with('/');

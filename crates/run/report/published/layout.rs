@@ -6,6 +6,8 @@ use std::path::{Path, PathBuf};
 pub const ABOUT: &str = "about.toml";
 /// The file with the public claims and findings of a system.
 pub const CLAIMS: &str = "claims.toml";
+/// The suite that `schism init` writes, which earlier releases copied with its system.
+pub const SUITE: &str = "suite.toml";
 /// The file in a run's directory that holds the path of the user's system directory.
 pub const SYSTEM_SOURCE: &str = "system.path";
 /// The directory with a report's runs.

@@ -5,7 +5,7 @@ use std::fs;
 use std::path::{Component, Path, PathBuf};
 
 use super::files::collect_files;
-use super::layout::CLAIMS;
+use super::layout::{CLAIMS, SUITE};
 use crate::night::folders;
 use crate::results::{Error, digest, digest_of};
 
@@ -114,13 +114,14 @@ pub fn rewrite_definition_paths(plan: &str, mut change: impl FnMut(&str) -> Stri
     toml::to_string_pretty(&table).unwrap_or_default()
 }
 
-/// The files to publish. Hidden files and links may hold secrets, and `claims.toml` may describe
+/// The files to publish. Hidden files, links and a suite may hold secrets, and `claims.toml` may describe
 /// findings that are withheld.
 fn publishable_files(dir: &Path) -> Result<Vec<String>, Error> {
     let mut files = Vec::new();
     collect_files(dir, "", &mut files)?;
     files.retain(|file| {
         file != CLAIMS
+            && file != SUITE
             && !file
                 .split('/')
                 .any(|part| part.starts_with('.') || part == "__pycache__")

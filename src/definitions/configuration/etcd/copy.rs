@@ -12,11 +12,11 @@ use super::super::definition::Definition;
 use super::super::hosts::{self, Address};
 use super::super::product::Product;
 use super::super::rewriter::Rewriter;
-use super::super::vocabulary::Vocabulary;
 use super::super::{Layout, NoteKind, Setting, SystemCopy, certificates, template, unknown};
 use super::member::{Member, Syntax, flag_name};
 use super::membership::Membership;
 use super::{Etcd, remedies};
+use crate::definitions::privacy::vocabulary::Vocabulary;
 
 const BASE: &str = r#"
 data = "data"

@@ -58,7 +58,7 @@ fn one_file_configures_every_member_and_keeps_unfamiliar_settings() {
     for (number, start) in (1..).zip(starts) {
         for kept in [
             &format!("ETCD_NAME=kv{number}"),
-            "ETCD_NOVEL=7",
+            "ETCD_NOVEL='withheld_etcd_novel_1",
             "kv3=http://{{nodes[2].ip}}:2380",
         ] {
             assert!(start.contains(kept), "{kept}: {start}");

@@ -10,10 +10,10 @@ use crate::definitions::configuration::definition::Definition;
 use crate::definitions::configuration::key_table::Kind;
 use crate::definitions::configuration::product::Product;
 use crate::definitions::configuration::rewriter::Rewriter;
-use crate::definitions::configuration::vocabulary::Vocabulary;
 use crate::definitions::configuration::{
     Layout, NoteKind, SystemCopy, certificates, hosts, setting, template,
 };
+use crate::definitions::privacy::vocabulary::Vocabulary;
 
 const LISTENERS: [&str; 6] = [
     "",

@@ -12,7 +12,6 @@ use super::super::member::Configured;
 use super::super::product::Product;
 use super::super::program::Program;
 use super::super::rewriter::Rewriter;
-use super::super::vocabulary::Vocabulary;
 use super::super::{
     Layout, NoteKind, Setting, SystemCopy, certificates, etcd, setting, template, zookeeper,
 };
@@ -22,6 +21,7 @@ use super::members::{self, Member};
 use super::{
     Dynamic, INITIAL, PARAMETERS, Patroni, boolean, files, is_on, names, remedies, section,
 };
+use crate::definitions::privacy::vocabulary::Vocabulary;
 
 /// PostgreSQL prints a value twice, because a file may have it with or without its unit.
 const PRINT_SETTINGS: &str = r#"{{schism | quote}} isolate --user postgres -- sh show-config.sh patronictl | tr -d :

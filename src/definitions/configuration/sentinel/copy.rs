@@ -6,12 +6,12 @@ use super::super::definition::Definition;
 use super::super::fork::Fork;
 use super::super::product::Product;
 use super::super::rewriter::Rewriter;
-use super::super::vocabulary::Vocabulary;
 use super::super::{Layout, NoteKind, Setting, SystemCopy, certificates, template};
 use super::directive::Program;
 use super::render::{Access, Rendered, Renderer};
 use super::topology::{Server, Topology};
 use super::{Sentinel, procedures, warnings, words};
+use crate::definitions::privacy::vocabulary::Vocabulary;
 use crate::definitions::suite::Volume;
 
 const SERVICES: [(Program, &str); 2] = [(Program::Redis, "redis"), (Program::Sentinel, "sentinel")];

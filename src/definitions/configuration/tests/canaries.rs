@@ -12,6 +12,8 @@ use super::{Deployment, deployments, read};
 
 /// How many words of each deployment are tried, unless `SCHISM_PROPTEST_CASES` asks for more.
 const WORDS_TRIED: u64 = 12;
+/// The canary that is a number.
+const NUMBER: &str = "48291738";
 
 fn number(variable: &str) -> Option<u64> {
     std::env::var(variable).ok()?.parse().ok()
@@ -66,7 +68,10 @@ fn advice(configuration: &Configuration) -> String {
 }
 
 fn leak_in(text: &str) -> Option<&str> {
-    let at = text.to_ascii_lowercase().find("canary")?;
+    let at = text
+        .to_ascii_lowercase()
+        .find("canary")
+        .or(text.find(NUMBER))?;
     text.get(at.saturating_sub(150)..text.len().min(at + 50))
         .or(text.get(at..))
 }
@@ -77,6 +82,7 @@ fn no_comment_unknown_setting_or_free_text_is_shown() {
         let mut random = random_for(&deployment);
         let mut files = deployment.files.clone();
         for (_, text) in &mut files {
+            *text = text.replace("NUMBER", NUMBER);
             while text.contains("CANARY") {
                 *text = text.replacen("CANARY", &canary(&mut random), 1);
             }

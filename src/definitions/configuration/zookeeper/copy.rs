@@ -13,10 +13,10 @@ use crate::definitions::configuration::key_table::Kind;
 use crate::definitions::configuration::member::Configured;
 use crate::definitions::configuration::product::Product;
 use crate::definitions::configuration::rewriter::Rewriter;
-use crate::definitions::configuration::vocabulary::Vocabulary;
 use crate::definitions::configuration::{
     Change, Layout, NoteKind, Setting, SystemCopy, certificates, hosts, setting, template, unknown,
 };
+use crate::definitions::privacy::vocabulary::Vocabulary;
 
 /// The name has no version, which would be ahead of the transactions of a new ensemble.
 const DYNAMIC_FILE: &str = "zoo.cfg.dynamic";

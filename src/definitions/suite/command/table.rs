@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, expecting = "a command, or a table with `run`")]
 pub struct UserCommand {
-    /// The shell command.
+    /// The shell command. Once it is resolved, its private parts are encrypted.
     pub run: String,
     /// The working directory; absolute once resolved.
     #[serde(default)]

@@ -4,6 +4,7 @@ use report::link_to;
 use report::published::document::{Block, Document, Line, Span, column_titles, line};
 
 use crate::runner::progress::format_minutes;
+use crate::runner::store::shown_options;
 use crate::strategies::pages::WRITTEN_BY;
 use crate::strategies::sweep::record::{Status, Sweep};
 use crate::strategies::sweep::text::wording::{self, count};
@@ -26,7 +27,7 @@ const HEAD: [&str; 7] = [
 fn row(sweep: &Sweep, page: &str) -> Vec<Line> {
     let mut library = vec![Span::Link(sweep.system.clone(), page.to_owned())];
     if !sweep.options.is_empty() {
-        library.push(Span::Below(sweep.options.join(" ")));
+        library.push(Span::Below(shown_options(&sweep.options)));
     }
     let mut found = Vec::new();
     let mut controls = Vec::new();
