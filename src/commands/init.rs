@@ -65,7 +65,7 @@ pub fn print_withheld(args: &WithheldArgs) -> Exit {
         Err(error) => super::spec_error(error),
     };
     output::eprintln(
-        "hint: this copy reads its private values from the original files. Correct their paths in its file .withheld, or delete that file to run with placeholders",
+        "hint: this copy reads its private values from the original files. Correct them, or their paths in its file .withheld, or delete that file to run with placeholders",
     );
     exit
 }

@@ -113,8 +113,8 @@ fn require_stored_key() -> Result<(), Exit> {
         return Ok(());
     }
     Err(usage_error(format_args!(
-        "private values are stored encrypted, but their key cannot be kept in {}: set XDG_STATE_HOME to a writable directory, or {KEY_VARIABLE} to a long random text",
-        encryption::key_path().display()
+        "private values are stored encrypted, but {}",
+        encryption::why_key_is_not_stored()
     )))
 }
 

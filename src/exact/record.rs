@@ -170,7 +170,7 @@ impl ExactRun {
         );
         // Branches share the guest's random numbers.
         result.id = short_id();
-        result.argv = run::shown_command_line(&result.plan);
+        result.argv = run::shown_command_line(&[&result.plan]);
         if !self.history.is_empty() {
             let about = format!("QEMU {}, image {}", self.record.qemu, self.record.image);
             result.environment.insert(EXACT.to_owned(), about);

@@ -25,8 +25,9 @@ pub(super) fn check_harmless(dir: &Path, run: &RunResult) -> Result<(), Failure>
     let plan = table_of_plan(&run.plan).unwrap_or_default();
     let refuse = |what: String, advice: &str| {
         Err(Failure::usage(anyhow!(
-            "{}: an earlier release of schism stored {what}, which may be a secret\nhint: {advice}run the test again, and publish the new results",
-            dir.display()
+            "an earlier release of schism stored {what} in the run {} of {}, and it may be a secret\nhint: {advice}run the test again, and publish the new results",
+            run.id,
+            run.cell
         )))
     };
     let is_current = run.environment.contains_key(WITHHOLDS_VALUES);

@@ -123,16 +123,25 @@ impl Copier<'_> {
 pub(super) fn read<R: Publishable>(dir: &Path, options: &Options) -> Result<R, Failure> {
     let record: R = store::read(dir)?;
     let place = dir.display();
-    let in_dir =
-        |failure: Failure| Failure::new(failure.exit, failure.error.context(place.to_string()));
-    record.check_harmless().map_err(in_dir)?;
+    record
+        .check_harmless()
+        .map_err(|failure| in_dir(dir, failure))?;
     if record.has_new_findings() && !options.disclose {
         return Err(Failure::usage(anyhow!(
             "{place} has new findings, which may be unreported bugs: publish them with `--disclose`"
         )));
     }
-    record.check_publishable().map_err(in_dir)?;
+    record
+        .check_publishable()
+        .map_err(|failure| in_dir(dir, failure))?;
     Ok(record)
+}
+
+fn in_dir(dir: &Path, failure: Failure) -> Failure {
+    Failure::new(
+        failure.exit,
+        failure.error.context(dir.display().to_string()),
+    )
 }
 
 /// Publishes the record of `dir` by itself.
@@ -212,7 +221,8 @@ impl Publisher {
             unpacked: R::IS_ARCHIVED.then(Scratch::new).transpose()?,
         };
         fs::create_dir_all(&copy.dir)?;
-        let has_own_programs = inspect_runs(source.root())? && !record.has_generated_system();
+        let inspected = inspect_runs(source.root()).map_err(|failure| in_dir(dir, failure))?;
+        let has_own_programs = inspected && !record.has_generated_system();
         let mut logs = Logs::All;
         if has_own_programs && !self.wants_logs {
             logs = Logs::OfBuiltInServers;

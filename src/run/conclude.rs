@@ -118,7 +118,7 @@ pub(super) fn conclude(
         faults: collected.faults,
         nodes: facts.nodes,
         environment: describe_environment(run, collected.host_health, facts.environment),
-        argv: shown_command_line(&plan),
+        argv: shown_command_line(&[&plan, run.cell.system.definition_text().1]),
         // The report may be read elsewhere, so it names no directory of this host.
         replay: "schism run plan.toml".to_owned(),
         plan,
@@ -147,9 +147,10 @@ pub(super) fn conclude(
     result
 }
 
-/// The arguments of this process. A value is masked unless it is harmless, or the run's plan has it anyway.
-pub fn shown_command_line(plan: &str) -> Vec<String> {
-    let arguments = Arguments::in_dir(Path::new(".")).with_public([plan.as_bytes()]);
+/// The arguments of this process. A value is masked unless it is harmless, or in a file that the run stores anyway.
+pub fn shown_command_line(stored: &[&str]) -> Vec<String> {
+    let stored = stored.iter().map(|text| text.as_bytes());
+    let arguments = Arguments::in_dir(Path::new(".")).with_public(stored);
     let mut words = Vec::from_iter(std::env::args());
     // The first two are the program and its command.
     for word in words.iter_mut().skip(2) {

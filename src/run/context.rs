@@ -47,6 +47,13 @@ pub(super) struct RunContext {
 }
 
 impl RunContext {
+    /// Where the run's files are when it has ended.
+    pub fn dir_in_results(&self) -> &Path {
+        self.staging
+            .as_ref()
+            .map_or(&self.dir, |staging| &staging.destination)
+    }
+
     pub fn new(spec: RunSpec) -> RunContext {
         let cell = spec.cell.with_fresh_definitions();
         RunContext {

@@ -87,8 +87,8 @@ pub(super) async fn diagnose(
         () = run.until_cancelled() => {}
     }
     journal.record_success("diagnose");
-    let dir = run.dir.join(diagnostics::DIRECTORY);
-    if dir.is_dir() {
+    if run.dir.join(diagnostics::DIRECTORY).is_dir() {
+        let dir = run.dir_in_results().join(diagnostics::DIRECTORY);
         run.events.emit(CellEvent::Diagnosed(dir));
     }
 }

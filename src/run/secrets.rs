@@ -2,15 +2,18 @@
 
 use std::io;
 use std::path::Path;
+use std::sync::Once;
 
 use cluster::Backend;
 use report::result::FaultOutcome;
+use systems::encryption;
 use systems::secrets::SecretError;
 
 use super::context::RunContext;
 use super::guest::checkpoint;
 use super::journal::{Abort, Journal, abort_in_stage};
 use super::staging::Staging;
+use crate::base::output;
 use crate::definitions::application::DIRECTORY_LINK;
 use crate::definitions::privacy::hidden_files;
 use crate::definitions::suite::Cell;
@@ -55,6 +58,15 @@ pub(super) fn stage(run: &mut RunContext) -> Result<(), Abort> {
     // The host gets the files of a guest only when its run has ended.
     if !has_private_text || checkpoint::is_in_guest() {
         return Ok(());
+    }
+    if !cell.encrypted_values().is_empty() && !encryption::is_key_stored() {
+        static WARNED: Once = Once::new();
+        WARNED.call_once(|| {
+            output::warning(format_args!(
+                "the plans of these runs cannot be run again, because {}",
+                encryption::why_key_is_not_stored()
+            ));
+        });
     }
     let staging = Staging::begin(&run.dir).map_err(abort_in_stage("secrets"))?;
     if has_other_users(cell) {

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use client_protocol::masking::Mask;
 use history::Header;
 use regex::Regex;
 use serde_json::{Value, json};
@@ -46,6 +47,36 @@ pub fn judge(cell: &Cell) {
             out.stderr
         );
     }
+}
+
+/// Masks every word of a stored history, because a hidden file may have any word as a value.
+pub fn assert_masking_keeps_the_outcome(cell: &Cell) {
+    let copy = with_newest_rules(&dir_of(cell));
+    // The fingerprint of a known violation quotes a log, so it does not match the masked line.
+    let result = copy.path().join(RESULT);
+    let mut stored: Value = serde_json::from_slice(&fs::read(&result).unwrap()).unwrap();
+    stored["known"] = json!([]);
+    fs::write(result, stored.to_string()).unwrap();
+    let path = copy.path().join("history.jsonl");
+    let text = fs::read_to_string(&path).unwrap();
+    let word = Regex::new(r"[A-Za-z][\w-]{3,}").unwrap();
+    let words = BTreeSet::from_iter(word.find_iter(&text).map(|word| word.as_str()));
+    let mask = Mask::of_words(words.into_iter().take(2000)).unwrap();
+    let verdicts = || {
+        let out = schism(copy.path(), &["check", "--json", "."]);
+        let result: Value = serde_json::from_str(&out.stdout).expect(&out.stderr);
+        let properties = result["properties"].as_array().unwrap().iter();
+        let verdicts = properties.map(|it| format!("{} {}", it["name"], it["verdict"]));
+        (out.code, Vec::from_iter(verdicts))
+    };
+    let before = verdicts();
+    systems::withheld::hide_in_file(&mask, &path).unwrap();
+    assert_eq!(
+        verdicts(),
+        before,
+        "{}",
+        schism(copy.path(), &["check", "."]).stdout
+    );
 }
 
 /// Edits outages into every stored history that has writes.

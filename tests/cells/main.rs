@@ -35,6 +35,10 @@ fn main() {
         trials.push(trial(&format!("corpus::{name}"), move || {
             corpus::judge(&stored)
         }));
+        let masked = cell.clone();
+        trials.push(trial(&format!("corpus::masked::{name}"), move || {
+            corpus::assert_masking_keeps_the_outcome(&masked)
+        }));
         trials
             .push(trial(&format!("run::{name}"), move || run(&cell)).with_ignored_flag(is_ignored));
     }

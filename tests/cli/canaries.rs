@@ -125,7 +125,11 @@ fn a_lasting_copy_gives_its_servers_the_real_value() {
     );
     fs::rename(dir.path().join("in"), dir.path().join("moved")).unwrap();
     let out = schism(dir.path(), &assess);
-    assert!(out.stderr.contains("Correct their paths"), "{}", out.stderr);
+    assert!(
+        out.stderr.contains("their paths in its file"),
+        "{}",
+        out.stderr
+    );
 }
 
 #[test]

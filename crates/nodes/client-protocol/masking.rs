@@ -1,12 +1,15 @@
 //! Finds secrets in text and files, also where they were escaped or encoded, and masks them.
 
+use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::fs::{self, File};
 use std::io;
+use std::ops::Range;
 use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::path::Path;
-use std::sync::{Mutex, PoisonError, Weak};
+use std::sync::{Mutex, OnceLock, PoisonError, Weak};
 
+use aho_corasick::AhoCorasick;
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD_NO_PAD, URL_SAFE_NO_PAD};
 use regex::bytes::{Regex, RegexBuilder};
@@ -19,6 +22,10 @@ const GROWTH_MAX: usize = 32;
 const WORD_BYTES_MIN: usize = 4;
 /// The encodings of a shorter text occur by chance.
 const ENCODED_BYTES_MIN: usize = 8;
+/// Programs shorten long values. For example, pytest prints twelve characters of each end.
+const FRAGMENT_BYTES: usize = 10;
+/// A fragment with one of these may be a part of any path, address or sentence.
+const NOT_IN_FRAGMENT: &[u8] = b" ./:@,";
 
 /// The masks of all secrets of this process, for [`excerpt`].
 pub static MASKS: Mutex<Vec<Weak<Mask>>> = Mutex::new(Vec::new());
@@ -42,63 +49,122 @@ pub fn mask_before_cut(text: &mut [u8], cut: usize) {
 }
 
 /// Matches every recognized encoding of a set of secrets.
+///
+/// One pattern for hundreds of secrets would be too large for a DFA, and take minutes for a megabyte.
+/// Each form therefore has its own, which runs only on a text that has the form's anchor.
 #[derive(Clone)]
 pub struct Mask {
-    pattern: Regex,
+    forms: Vec<Form>,
+    /// The anchor of each form, in the same order.
+    anchors: AhoCorasick,
+    fragments: AhoCorasick,
     /// An upper bound on the length of a match.
     longest: usize,
+}
+
+/// A secret in one encoding, which may also be escaped.
+#[derive(Clone)]
+struct Form {
+    text: String,
+    is_whole_word: bool,
+    pattern: OnceLock<Regex>,
+}
+
+impl Form {
+    fn new(text: String) -> Form {
+        Form {
+            text,
+            is_whole_word: false,
+            pattern: OnceLock::new(),
+        }
+    }
+
+    /// Its longest run of letters and digits, which no escaping changes.
+    fn anchor(&self) -> &str {
+        let runs = self.text.split(|c: char| !c.is_ascii_alphanumeric());
+        runs.max_by_key(|run| run.len()).unwrap_or_default()
+    }
+
+    fn pattern(&self) -> &Regex {
+        self.pattern.get_or_init(|| {
+            let mut pattern = String::from_iter(self.text.chars().map(escaped_char_pattern));
+            if self.is_whole_word {
+                pattern = format!(r"\b{{start-half}}{pattern}\b{{end-half}}");
+            }
+            let mut builder = RegexBuilder::new(&pattern);
+            let pattern = builder.unicode(false).size_limit(usize::MAX).build();
+            pattern.expect("every character is escaped")
+        })
+    }
 }
 
 impl Mask {
     /// Compiles the mask; `None` if there are no secrets.
     pub fn new<'a>(secrets: impl Iterator<Item = &'a str>) -> Option<Mask> {
         let secrets = secrets.filter(|secret| !secret.is_empty());
-        Mask::of_forms(secrets.flat_map(encoded_forms).collect(), &[])
+        let forms = secrets.flat_map(encoded_forms).map(Form::new);
+        Mask::of_forms(forms.collect(), &[])
     }
 
     /// Like [`Mask::new`], for texts that may be short. A short one is matched only as a whole word
-    /// and in no encoding, because it would otherwise match much unrelated text.
+    /// and in no encoding, because it would otherwise match much unrelated text. Of a long one,
+    /// fragments are matched too.
     pub fn of_words<'a>(texts: impl Iterator<Item = &'a str>) -> Option<Mask> {
-        let (short, long): (Vec<_>, Vec<_>) = texts
-            .filter(|text| text.len() >= WORD_BYTES_MIN)
-            .partition(|text| text.len() < ENCODED_BYTES_MIN);
-        let mut forms = Vec::from_iter(long.into_iter().flat_map(encoded_forms));
-        forms.extend(short.iter().copied().map(str::to_owned));
-        Mask::of_forms(forms, &short)
+        let mut forms = Vec::new();
+        let mut fragments = Vec::new();
+        for text in texts.filter(|text| text.len() >= WORD_BYTES_MIN) {
+            if text.len() < ENCODED_BYTES_MIN {
+                forms.push(Form {
+                    is_whole_word: true,
+                    ..Form::new(text.to_owned())
+                });
+            } else {
+                forms.extend(encoded_forms(text).into_iter().map(Form::new));
+                fragments.extend(text.as_bytes().windows(FRAGMENT_BYTES));
+            }
+        }
+        fragments.retain(|bytes| {
+            bytes.iter().all(|byte| !NOT_IN_FRAGMENT.contains(byte))
+                && str::from_utf8(bytes).is_ok()
+        });
+        Mask::of_forms(forms, &fragments)
     }
 
-    fn of_forms(mut forms: Vec<String>, whole_words: &[&str]) -> Option<Mask> {
-        // The longest first, because one secret may begin with another.
-        forms.sort_by_key(|form| std::cmp::Reverse(form.len()));
-        let longest = forms.first()?.len() * GROWTH_MAX;
-        let pattern = |form: &String| {
-            let pattern = String::from_iter(form.chars().map(escaped_char_pattern));
-            if whole_words.contains(&form.as_str()) {
-                format!(r"\b{{start-half}}{pattern}\b{{end-half}}")
-            } else {
-                pattern
-            }
-        };
-        let patterns: Vec<String> = forms.iter().map(pattern).collect();
-        let mut builder = RegexBuilder::new(&patterns.join("|"));
-        let pattern = builder.unicode(false).size_limit(usize::MAX).build();
+    fn of_forms(forms: Vec<Form>, fragments: &[&[u8]]) -> Option<Mask> {
+        const FITS: &str = "the secrets are shorter than 200 MB";
         Some(Mask {
-            pattern: pattern.expect("every character is escaped"),
-            longest,
+            longest: forms.iter().map(|form| form.text.len()).max()? * GROWTH_MAX,
+            anchors: AhoCorasick::new(forms.iter().map(Form::anchor)).expect(FITS),
+            fragments: AhoCorasick::new(fragments).expect(FITS),
+            forms,
         })
+    }
+
+    /// The ranges of the matches, which may overlap.
+    fn find(&self, text: &[u8]) -> Vec<Range<usize>> {
+        let fragments = self.fragments.find_overlapping_iter(text);
+        let mut ranges = Vec::from_iter(fragments.map(|found| found.range()));
+        let mut searched = BTreeSet::new();
+        for anchor in self.anchors.find_overlapping_iter(text) {
+            if searched.insert(anchor.pattern()) {
+                let pattern = self.forms[anchor.pattern().as_usize()].pattern();
+                ranges.extend(pattern.find_iter(text).map(|found| found.range()));
+            }
+        }
+        ranges
     }
 
     /// Replaces every byte of each match with an asterisk.
     pub fn mask_text(&self, text: &str) -> String {
-        let stars = |found: &regex::bytes::Captures<'_>| vec![b'*'; found[0].len()];
-        String::from_utf8_lossy(&self.pattern.replace_all(text.as_bytes(), stars)).into_owned()
+        let mut bytes = text.as_bytes().to_vec();
+        self.mask_beginning(&mut bytes, text.len());
+        String::from_utf8_lossy(&bytes).into_owned()
     }
 
     /// Masks every secret that begins before `end`, in place.
     pub fn mask_beginning(&self, text: &mut [u8], end: usize) {
         let searched = text.len().min(end + self.longest);
-        let found = self.pattern.find_iter(&text[..searched]);
-        for range in Vec::from_iter(found.map(|found| found.range())) {
+        for range in self.find(&text[..searched]) {
             text[range].fill(b'*');
         }
     }
@@ -116,18 +182,25 @@ impl Mask {
                     more => read += more,
                 }
             }
-            for found in self.pattern.find_iter(&buffer[..read]) {
+            // A secret may span two reads, so the next read repeats the end of this one.
+            let is_last = read < buffer.len();
+            let end = if is_last { read } else { read - self.longest };
+            let mut found = self.find(&buffer[..read]);
+            found.retain(|range| range.start < end);
+            if !found.is_empty() {
+                for range in found {
+                    buffer[range].fill(b'*');
+                }
                 let file = match &mut writable {
                     Some(file) => file,
                     none => none.insert(open_unshared_for_writing(path)?),
                 };
-                file.write_all_at(&vec![b'*'; found.len()], from + found.start() as u64)?;
+                file.write_all_at(&buffer[..read], from)?;
             }
-            if read < buffer.len() {
+            if is_last {
                 return Ok(());
             }
-            // A secret may span two reads.
-            from += (read - self.longest) as u64;
+            from += end as u64;
         }
     }
 }
@@ -228,6 +301,25 @@ mod tests {
         }
         let history = r#"{"f":"leader","key":"leader/4"}"#;
         assert_eq!(mask.mask_text(history), history);
+    }
+
+    #[test]
+    fn a_shortened_value_is_masked_and_a_similar_path_is_not() {
+        let texts = ["0123456789abcdefghijklmnopqrstuvwxyz", "/var/lib/app/data"];
+        let mask = Mask::of_words(texts.into_iter()).unwrap();
+        assert_eq!(
+            mask.mask_text("'0123456789ab...nopqrstuvwxyz' in /var/lib/app/log"),
+            "'************...*************' in /var/lib/app/log"
+        );
+    }
+
+    #[test]
+    fn a_secret_needs_no_letter_and_may_begin_with_another() {
+        let mask = Mask::new(["!$?#!$?#", "plainword", "plainword-2"].into_iter()).unwrap();
+        assert_eq!(
+            mask.mask_text("a !$?%23!$?# plainword-2"),
+            "a ********** ***********"
+        );
     }
 
     #[test]

@@ -26,7 +26,7 @@ static KEY: OnceLock<Key> = OnceLock::new();
 /// A value was encrypted with another key, or has been edited.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "a value was encrypted on another host or by another user: write the value in its place, or set {KEY_VARIABLE} to their key, which is in ~/.local/state/schism/key"
+    "a value was encrypted on another host or by another user: write the value in its place, or set {KEY_VARIABLE} to their key, which is in schism/key below their $XDG_STATE_HOME or ~/.local/state"
 )]
 pub struct OtherKey;
 
@@ -130,6 +130,14 @@ fn key() -> &'static Key {
 /// Whether a later command can decrypt what this one encrypts.
 pub fn is_key_stored() -> bool {
     key().is_stored
+}
+
+/// The cause and the remedy, for a message.
+pub fn why_key_is_not_stored() -> String {
+    format!(
+        "their key cannot be kept in {}: set XDG_STATE_HOME to a writable directory, or {KEY_VARIABLE} to a long random text",
+        key_path().display()
+    )
 }
 
 /// The key itself, for the guest of an exact run.

@@ -76,6 +76,8 @@ pub struct Secrets {
     /// The variables of `[environment]`, which are passed on like secrets but not masked.
     unmasked: Vec<String>,
     mask: Option<Arc<Mask>>,
+    /// Also matches fragments of the secrets, which may be ordinary words, and so count as withheld values.
+    fragments: Option<Arc<Mask>>,
     withheld: Option<Arc<Withheld>>,
 }
 
@@ -93,6 +95,7 @@ impl Secrets {
             variables: Vec::new(),
             unmasked: Vec::new(),
             mask: None,
+            fragments: None,
             withheld: None,
         }
     }
@@ -167,7 +170,10 @@ impl Secrets {
             self.variables.push(variable);
         }
         let secrets = self.masked_variables().map(|(_, secret)| secret.as_str());
-        self.mask = Mask::new(secrets).map(Arc::new);
+        let secrets = Vec::from_iter(secrets);
+        let whole = Mask::new(secrets.iter().copied());
+        self.fragments = Mask::of_words(secrets.into_iter()).map(Arc::new);
+        self.mask = whole.map(Arc::new);
         let mut masks = MASKS.lock().unwrap_or_else(PoisonError::into_inner);
         masks.retain(|mask| mask.strong_count() > 0);
         masks.extend(self.mask.as_ref().map(Arc::downgrade));
@@ -195,6 +201,7 @@ impl Secrets {
             .withheld
             .iter()
             .flat_map(|withheld| withheld.mask.clone());
+        let own = own.chain(self.fragments.clone());
         own.chain(withheld::masks_of_process()).collect()
     }
 
@@ -354,6 +361,9 @@ mod tests {
             hidden,
             r#"ü: ***************, {"error":"*****************"}"#
         );
+        let long = fetch_secrets(&[("key", "echo 0123456789abcdef")]).await;
+        let shortened = long.unwrap().hide("0123456789a...".to_owned());
+        assert_eq!(shortened, "***********...");
 
         let dir = tempfile::tempdir().unwrap();
         let other = tempfile::tempdir().unwrap();

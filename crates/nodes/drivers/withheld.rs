@@ -111,7 +111,10 @@ impl Withheld {
 }
 
 /// Masks withheld values in a file of a run.
-pub(crate) fn hide_in_file(mask: &Mask, path: &Path) -> io::Result<()> {
+///
+/// # Errors
+/// If the file may still contain one.
+pub fn hide_in_file(mask: &Mask, path: &Path) -> io::Result<()> {
     if path
         .extension()
         .is_none_or(|extension| extension != "jsonl")
@@ -125,7 +128,7 @@ pub(crate) fn hide_in_file(mask: &Mask, path: &Path) -> io::Result<()> {
         .next()
         .filter(|line| line.starts_with(r#"{"schism":"#));
     let (header, events) = text.split_at(header.map_or(0, str::len));
-    let masked = mask_in_json_strings(mask, events);
+    let masked = mask_in_json_strings(mask, events, header);
     if masked != events {
         fs::write(path, [header, &masked].concat())?;
     }
@@ -143,9 +146,22 @@ fn is_structure(text: &str) -> bool {
     })
 }
 
+/// Whether a JSON string is one that schism records and checkers compare: the name of a process, the
+/// end of a program, or the failure of a client.
+fn is_recorded_by_schism(before: &str, text: &str) -> bool {
+    static FIELD: LazyLock<Regex> = LazyLock::new(|| {
+        Regex::new(r"^((signal|exit status) [0-9]{1,3}|client died|client is dead|no answer)$")
+            .expect("a valid pattern")
+    });
+    let is_process =
+        before.ends_with(r#","p":"#) && is_structure(text.trim_end_matches(char::is_numeric));
+    is_process || FIELD.is_match(text)
+}
+
 /// Masks the strings of JSON lines, except for their structure and the codes of errors. A value such as
-/// `register` or `timeout` would otherwise change what a history means.
-fn mask_in_json_strings<'a>(mask: &Mask, lines: &'a str) -> Cow<'a, str> {
+/// `register` or `timeout` would otherwise change what a history means. The strings of its header stay
+/// too, because checkers look for them in the events, as they do for the patterns of logs.
+fn mask_in_json_strings<'a>(mask: &Mask, lines: &'a str, header: &str) -> Cow<'a, str> {
     static STRING: LazyLock<Regex> = LazyLock::new(|| {
         Regex::new(r#"("error":"[a-z-]+:|")((?:[^"\\\n]|\\.)*)""#).expect("a valid pattern")
     });
@@ -156,7 +172,8 @@ fn mask_in_json_strings<'a>(mask: &Mask, lines: &'a str) -> Cow<'a, str> {
         }
         let text: String = serde_json::from_str(&format!("\"{content}\"")).unwrap_or_default();
         let mut masked = mask.mask_text(&text);
-        if masked == text {
+        let before = &lines[..found.get_match().start()];
+        if masked == text || header.contains(literal) || is_recorded_by_schism(before, &text) {
             return literal.to_owned();
         }
         if !text.contains(' ') {
@@ -206,7 +223,7 @@ mod tests {
     #[test]
     fn masking_keeps_error_codes_and_tells_values_apart() {
         let mask = Mask::of_words(["timeout", "1000", "2000", "token-83c2d5"].into_iter()).unwrap();
-        let masked = |line| mask_in_json_strings(&mask, line).into_owned();
+        let masked = |line| mask_in_json_strings(&mask, line, "").into_owned();
         assert_eq!(
             masked(r#"{"error":"timeout: read timeout","nodes":"1000,2000"}"#),
             r#"{"error":"timeout: read *******","nodes":"1000,2000"}"#

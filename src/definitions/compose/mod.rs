@@ -206,7 +206,7 @@ services:
         for (name, text) in [
             ("db.conf", "appendonly yes\nmasterauth canary-line\n"),
             ("plain.conf", "# canary-note\nappendfsync always\n"),
-            (".env", "A=canary-reference\n"),
+            (".env", "PEM='first\nsecond'\nA=canary-reference\n"),
             ("compose.yml", COMPOSE),
         ] {
             std::fs::write(dir.path().join(name), text).unwrap();

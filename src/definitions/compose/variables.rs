@@ -5,7 +5,6 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, anyhow, bail};
 
-use super::error::FLATTEN;
 use super::references::VariableReferences;
 use super::text::read_text;
 
@@ -196,7 +195,9 @@ impl Variables {
         let text = read_text(path).map_err(|error| anyhow!(error.in_words()))?;
         let outer = self.from_files.clone();
         let mut entries = Vec::new();
-        for (number, line) in (1..).zip(text.lines().map(str::trim)) {
+        let mut lines = (1..).zip(text.lines());
+        while let Some((number, line)) = lines.next() {
+            let line = line.trim();
             if line.is_empty() || line.starts_with('#') {
                 continue;
             }
@@ -209,7 +210,7 @@ impl Variables {
                 continue;
             };
             let value = self
-                .parse_env_value(value)
+                .parse_env_value(value, lines.by_ref().map(|(_, line)| line))
                 .with_context(|| format!("{}:{number}", path.display()))?;
             let name = name.trim().to_owned();
             self.from_files.insert(name.clone(), value.clone());
@@ -219,11 +220,17 @@ impl Variables {
         Ok(entries)
     }
 
-    fn parse_env_value(&mut self, text: &str) -> anyhow::Result<String> {
+    /// A quoted value takes as many of the `following` lines as it needs.
+    fn parse_env_value<'a>(
+        &mut self,
+        text: &str,
+        following: impl Iterator<Item = &'a str>,
+    ) -> anyhow::Result<String> {
         let mut chars = text.trim_start().chars();
         let Some(quote @ ('"' | '\'')) = chars.next() else {
             return self.expand(text.split(" #").next().unwrap_or(text).trim());
         };
+        let mut chars = chars.chain(following.flat_map(|line| "\n".chars().chain(line.chars())));
         let mut value = String::new();
         while let Some(c) = chars.next() {
             match c {
@@ -240,8 +247,6 @@ impl Variables {
                 c => value.push(c),
             }
         }
-        Err(anyhow!(
-            "the quote does not end on this line: close it, or {FLATTEN}"
-        ))
+        Err(anyhow!("the quote does not end: close it"))
     }
 }

@@ -26,7 +26,7 @@ const COMMAND_WORDS: &str = "case done elif else esac eval exec export source th
 
 /// A word of a shell command with its quotes. A variable in parentheses is a word of its own.
 static SHELL_WORD: LazyLock<Regex> = LazyLock::new(|| {
-    Regex::new(r#"(?s)(?:[^\s;&|()<>'"\\]|\\.|'[^']*'|"(?:[^"\\]|\\.)*")+"#)
+    Regex::new(r#"(?s)(?:[^\s;&|()<>`'"\\]|\\.|'[^']*'|"(?:[^"\\]|\\.)*")+"#)
         .expect("a valid pattern")
 });
 /// The start of a word that sets a variable or an option.
@@ -169,7 +169,9 @@ impl<'a> Arguments<'a> {
             let option = std::mem::take(&mut last_option);
             let (key, start) = match ASSIGNMENT.captures(word.as_str()) {
                 // The padding of Base64 is no assignment.
-                Some(found) if !word.as_str().ends_with('=') => {
+                Some(found)
+                    if !word.as_str().ends_with('=') || command[word.end()..].starts_with('`') =>
+                {
                     let (whole, [key]) = found.extract();
                     (key, word.start() + whole.len())
                 }
@@ -185,12 +187,12 @@ impl<'a> Arguments<'a> {
         parts
     }
 
-    /// The private parts of a shell command. Its program need not be installed here.
+    /// The private parts of a shell command. A program at its start need not be installed here. After an
+    /// assignment it must be, because a stray space makes a value look like a program.
     fn private_parts_of_command(&self, command: &str) -> Vec<Private> {
         let mut parts = self.private_parts(command);
-        let program = SHELL_WORD.find_iter(command).find(|word| {
-            !ASSIGNMENT.is_match(word.as_str()) && !["env", "exec"].contains(&word.as_str())
-        });
+        let mut words = SHELL_WORD.find_iter(command);
+        let program = words.find(|word| !["env", "exec"].contains(&word.as_str()));
         if let Some(program) = program.filter(|word| !word.as_str().contains(['=', '\'', '"'])) {
             parts.retain(|part| part.span != program.range());
         }
@@ -353,6 +355,10 @@ mod tests {
                 "while true; do sh billing.py; done >$SCHISM_COPY.log",
                 "while true; do sh billing.py; done >$SCHISM_COPY.log",
             ),
+            ("A=`echo s3cr3t` sh", "A=`echo *` sh"),
+            ("TOKEN= s3cr3t sh", "* * sh"),
+            ("TOKEN=\"s3cr3t sh", "*\"* sh"),
+            ("TOKEN=ab&s3cr3t sh", "TOKEN=ab&* sh"),
             ("sh -c 'A=s3cr3t ./x' 'unclosed s3cr3t", "sh -c * '* *"),
         ] {
             let encrypted = arguments.encrypt_command(command).unwrap();

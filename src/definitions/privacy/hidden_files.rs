@@ -17,6 +17,11 @@ use crate::base::sharing::kind::is_hidden;
 const FILE_BYTES_MAX: u64 = 64 << 10;
 /// The files that mark a cache or a virtual environment of Python, whatever its name is.
 const MARKERS: [&str; 3] = ["CACHEDIR.TAG", "pyvenv.cfg", "conda-meta"];
+/// The usual values of a framework's `.env`. Logs have them for other reasons, and a mask in a known
+/// sentence would not hide them.
+const COMMON_VALUES: &str = "development production staging test testing \
+    array cache cookie daily database file memory public queue redis session single smtp stack sync \
+    etcd memcached mysql postgres postgresql sqlite zookeeper 2181 2379 3000 3306 5432 6379 8000 8080";
 
 /// The entries of development tools, installed packages and schism itself. Their ordinary words would be
 /// masked in every log.
@@ -27,6 +32,7 @@ static OF_TOOLS: LazyLock<Regex> = LazyLock::new(|| {
         r"\.(.*ignore|.*-versions?|nvmrc|editorconfig|idea|vscode|devcontainer|DS_Store|.*_history)",
         r"\.(.*cache|tox|nox|gradle|mvn|m2|cargo|rustup|pyenv|nvm|npm|yarn|next|terraform|local)",
         r"\.(eslint|prettier|babel|golangci|pre-commit|pylint|flake8|rubocop|coverage|clang-).*",
+        r".*\.mdc?|\..*rules|\.(changeset|husky|storybook)",
     ];
     Regex::new(&format!("^(?:{})$", names.join("|"))).expect("a valid pattern")
 });
@@ -67,7 +73,7 @@ fn texts_to_mask(dir: &Path, is_private: fn(&Path) -> bool) -> Vec<String> {
             || !OF_TOOLS.is_match(&entry.file_name().to_string_lossy())
                 && !(entry.file_type().is_dir() && is_marked(entry.path()))
     };
-    let vocabulary = Vocabulary::new(&[], "");
+    let vocabulary = Vocabulary::new(&[], COMMON_VALUES);
     let mut texts = Vec::new();
     // A program cannot read what this user cannot.
     for entry in WalkDir::new(dir).into_iter().filter_entry(is_own).flatten() {
@@ -92,9 +98,18 @@ fn texts_to_mask(dir: &Path, is_private: fn(&Path) -> bool) -> Vec<String> {
 /// What to mask for a file of unknown format.
 pub fn texts_of_file(text: &str, vocabulary: &Vocabulary) -> Vec<String> {
     let values = text.lines().flat_map(values_of_line);
-    values
-        .flat_map(|value| vocabulary.texts_to_mask(value))
+    let readings = values.flat_map(readings);
+    readings
+        .flat_map(|value| vocabulary.texts_to_mask(&value))
         .collect()
+}
+
+/// What a program may take a value to be. Libraries differ in their comments, quotes and escapes.
+fn readings(value: &str) -> BTreeSet<String> {
+    let before_comment = value.split('#').next().unwrap_or(value);
+    let unescaped: String = serde_json::from_str(&format!("\"{value}\"")).unwrap_or_default();
+    let all = [value, before_comment, value.trim_matches('`')].into_iter();
+    all.chain(unescaped.lines()).map(str::to_owned).collect()
 }
 
 fn values_of_line(line: &str) -> Vec<&str> {
@@ -113,9 +128,9 @@ fn values_of_line(line: &str) -> Vec<&str> {
     let found = VALUE.captures_iter(line);
     let values = Vec::from_iter(found.map(|found| found.extract::<1>().1[0]));
     // The first `=` or `:` may also be a part of the value, as in the last line of a key in Base64.
-    match line.split_once(char::is_whitespace) {
+    match line.rsplit_once(char::is_whitespace) {
         _ if !values.is_empty() => values,
-        Some((_, rest)) => vec![line, rest.trim_start()],
+        Some((_, last_word)) => vec![line, last_word],
         None => vec![line],
     }
 }
@@ -145,10 +160,25 @@ mod tests {
     }
 
     #[test]
+    fn a_value_is_masked_as_any_library_reads_it() {
+        for (line, read) in [
+            ("A=hunter2#comment", "hunter2"),
+            ("A=`it's so`", "it's so"),
+            (r#"A="a\"b\\c""#, r#"a"b\c"#),
+            (r#"A="first\nsecond""#, "second"),
+            ("db:5432:shop:ann:hunter2", "hunter2"),
+            ("machine db login ann password hunter2", "hunter2"),
+        ] {
+            let texts = texts_of_file(line, &Vocabulary::new(&[], ""));
+            assert!(texts.contains(&read.to_owned()), "{line}: {texts:?}");
+        }
+    }
+
+    #[test]
     fn hidden_files_count_at_any_depth_unless_they_belong_to_a_tool() {
         let dir = tempfile::tempdir().unwrap();
         for (name, text) in [
-            (".env", "A=top-value\nLEVEL=debug\nMAIN=main.py"),
+            (".env", "A=top-value\nLEVEL=debug\nLOG=stack\nMAIN=main.py"),
             ("api/.env.production", "A=nested-value"),
             (".secrets/mail/password", "bare-value"),
             ("main.py", "A=visible-value"),

@@ -153,7 +153,12 @@ impl Vocabulary {
         if parts.is_empty() {
             return Vec::new();
         }
-        parts.retain(|part| part.len() >= LEAST_BYTES && *part != value);
+        // The password of a URL, or of a line in `.pgpass`, may be short.
+        let is_password = |part: &str| {
+            value.contains(&format!(":{part}@"))
+                || value.ends_with(&format!(":{part}")) && !is_number(part)
+        };
+        parts.retain(|part| (part.len() >= LEAST_BYTES || is_password(part)) && *part != value);
         parts
             .into_iter()
             .chain([value])
@@ -223,6 +228,7 @@ mod tests {
             masked("root:long-word@db1.test"),
             ["long-word", "root:long-word@db1.test"]
         );
+        assert_eq!(masked("me:s3cr@db:6380"), ["s3cr", "me:s3cr@db:6380"]);
         assert!(masked("true").is_empty());
     }
 }

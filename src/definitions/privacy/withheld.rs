@@ -137,8 +137,13 @@ impl Withheld {
 
     /// The note that names the withheld values, if there are any.
     pub fn description(&self) -> Option<String> {
+        const NAMED_MAX: usize = 40;
         self.keys.first()?;
-        let keys = Vec::from_iter(self.keys.iter().map(String::as_str)).join(", ");
+        let named = self.keys.iter().take(NAMED_MAX).map(String::as_str);
+        let mut keys = Vec::from_iter(named).join(", ");
+        if self.keys.len() > NAMED_MAX {
+            keys = format!("{keys} and {} more", self.keys.len() - NAMED_MAX);
+        }
         Some(format!(
             "These values may be secrets, so the servers get them only when a run starts, and results mask them: {keys}."
         ))
