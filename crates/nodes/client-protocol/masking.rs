@@ -7,7 +7,7 @@ use std::io;
 use std::ops::Range;
 use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::path::Path;
-use std::sync::{Mutex, OnceLock, PoisonError, Weak};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
 
 use aho_corasick::AhoCorasick;
 use base64::Engine as _;
@@ -43,27 +43,45 @@ pub fn excerpt(text: &str, chars_max: usize) -> String {
 /// Masks the secrets of this process that begin before `cut`, so that either side can be dropped.
 pub fn mask_before_cut(text: &mut [u8], cut: usize) {
     let masks = MASKS.lock().unwrap_or_else(PoisonError::into_inner).clone();
-    for mask in masks.iter().filter_map(Weak::upgrade) {
+    if let Some(mask) = Mask::union(masks.iter().filter_map(Weak::upgrade)) {
         mask.mask_beginning(text, cut);
     }
 }
 
 /// Matches every recognized encoding of a set of secrets.
-///
-/// One pattern for hundreds of secrets would be too large for a DFA, and take minutes for a megabyte.
-/// Each form therefore has its own, which runs only on a text that has the form's anchor.
 #[derive(Clone)]
 pub struct Mask {
-    forms: Vec<Form>,
-    /// The anchor of each form, in the same order.
-    anchors: AhoCorasick,
-    fragments: AhoCorasick,
+    searchers: Vec<Arc<Searcher>>,
     /// An upper bound on the length of a match.
     longest: usize,
 }
 
+/// One pattern for hundreds of secrets would be too large for a DFA, and take minutes for a megabyte.
+/// Each form therefore has its own, which runs only on a text that has the form's anchor.
+struct Searcher {
+    forms: Vec<Form>,
+    /// The anchor of each form, in the same order.
+    anchors: AhoCorasick,
+    fragments: AhoCorasick,
+}
+
+impl Searcher {
+    /// The ranges of the matches, which may overlap.
+    fn find(&self, text: &[u8]) -> Vec<Range<usize>> {
+        let fragments = self.fragments.find_overlapping_iter(text);
+        let mut ranges = Vec::from_iter(fragments.map(|found| found.range()));
+        let mut searched = BTreeSet::new();
+        for anchor in self.anchors.find_overlapping_iter(text) {
+            if searched.insert(anchor.pattern()) {
+                let pattern = self.forms[anchor.pattern().as_usize()].pattern();
+                ranges.extend(pattern.find_iter(text).map(|found| found.range()));
+            }
+        }
+        ranges
+    }
+}
+
 /// A secret in one encoding, which may also be escaped.
-#[derive(Clone)]
 struct Form {
     text: String,
     is_whole_word: bool,
@@ -132,26 +150,36 @@ impl Mask {
 
     fn of_forms(forms: Vec<Form>, fragments: &[&[u8]]) -> Option<Mask> {
         const FITS: &str = "the secrets are shorter than 200 MB";
-        Some(Mask {
-            longest: forms.iter().map(|form| form.text.len()).max()? * GROWTH_MAX,
+        let longest = forms.iter().map(|form| form.text.len()).max()? * GROWTH_MAX;
+        let searcher = Searcher {
             anchors: AhoCorasick::new(forms.iter().map(Form::anchor)).expect(FITS),
             fragments: AhoCorasick::new(fragments).expect(FITS),
             forms,
+        };
+        Some(Mask {
+            searchers: vec![Arc::new(searcher)],
+            longest,
         })
     }
 
-    /// The ranges of the matches, which may overlap.
+    /// Matches what any of these masks does. One after another they would not, because a masked fragment of one
+    /// secret may be a part of another, whose rest would then stay.
+    pub fn union(masks: impl Iterator<Item = Arc<Mask>>) -> Option<Mask> {
+        let masks = Vec::from_iter(masks);
+        Some(Mask {
+            longest: masks.iter().map(|mask| mask.longest).max()?,
+            searchers: masks
+                .iter()
+                .flat_map(|mask| mask.searchers.clone())
+                .collect(),
+        })
+    }
+
     fn find(&self, text: &[u8]) -> Vec<Range<usize>> {
-        let fragments = self.fragments.find_overlapping_iter(text);
-        let mut ranges = Vec::from_iter(fragments.map(|found| found.range()));
-        let mut searched = BTreeSet::new();
-        for anchor in self.anchors.find_overlapping_iter(text) {
-            if searched.insert(anchor.pattern()) {
-                let pattern = self.forms[anchor.pattern().as_usize()].pattern();
-                ranges.extend(pattern.find_iter(text).map(|found| found.range()));
-            }
-        }
-        ranges
+        self.searchers
+            .iter()
+            .flat_map(|searcher| searcher.find(text))
+            .collect()
     }
 
     /// Replaces every byte of each match with an asterisk.

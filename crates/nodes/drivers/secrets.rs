@@ -212,7 +212,10 @@ impl Secrets {
             .iter()
             .cloned()
             .chain(self.masks_of_withheld_values());
-        masks.fold(text, |text, mask| mask.mask_text(&text))
+        match Mask::union(masks) {
+            Some(mask) => mask.mask_text(&text),
+            None => text,
+        }
     }
 
     /// Masks the secrets and withheld values in one file.
@@ -221,10 +224,8 @@ impl Secrets {
     /// If the file may still contain secrets.
     pub fn hide_in_file(&self, path: &Path) -> io::Result<()> {
         self.hide_secrets_in_file(path)?;
-        let masks = self.masks_of_withheld_values();
-        masks
-            .iter()
-            .try_for_each(|mask| withheld::hide_in_file(mask, path))
+        let mask = Mask::union(self.masks_of_withheld_values().into_iter());
+        mask.map_or(Ok(()), |mask| withheld::hide_in_file(&mask, path))
     }
 
     fn hide_secrets_in_file(&self, path: &Path) -> io::Result<()> {
