@@ -17,13 +17,13 @@ class Result:
     piece: str
     outcome: str
     commit: str
-    # The hash of the inputs.
-    inputs: str
+    # The hash of the code on which the piece ran.
+    code: str
     seed: int
     started: str
     seconds: int
     reason: str = ""
-    # The counts of a campaign's runs with these inputs, by seed, so that a repeated seed counts once.
+    # The counts of a campaign's runs on this code, by seed, so that a repeated seed counts once.
     counts: dict[str, Counts] = field(default_factory=dict)
 
 
@@ -39,9 +39,10 @@ def read() -> dict[str, Result]:
     return results
 
 
-def record(result: Result) -> None:
-    """Replaces the piece's line. The file is read again, because Git may have changed it meanwhile."""
-    results = read()
+def record(result: Result, names: list[str]) -> None:
+    """Replaces the piece's line, and drops the lines of pieces that are no longer among `names`."""
+    # The file is read again, because Git may have changed it meanwhile.
+    results = {name: earlier for name, earlier in read().items() if name in names}
     previous = results.get(result.piece)
     # A host that cannot run a piece says nothing about it, and above all must not erase a failure.
     if result.outcome == LEFT_OUT and previous and previous.outcome != LEFT_OUT:

@@ -10,9 +10,9 @@ import time
 from pathlib import Path
 
 import table
-from inputs import Inputs, working_files
 from ledger import FAILED, LEFT_OUT, Result
 from snapshot import results_dir
+from sources import identify, working_files
 from status import Status
 from table import Piece
 
@@ -70,7 +70,7 @@ def summarize(results: list[Result]) -> int:
 
 def run_due(pieces: list[Piece], selected: list[Piece], seconds: int, seed: int | None) -> int:
     deadline = time.monotonic() + seconds
-    status = Status(pieces, Inputs(Path("."), working_files()))
+    status = Status(pieces, identify(Path("."), working_files()))
     results = []
     if due_within(status, selected, seconds):
         # A piece that holds becomes due if the check before it runs, or if a file is edited during the build.
@@ -84,27 +84,27 @@ def run_due(pieces: list[Piece], selected: list[Piece], seconds: int, seed: int 
 def main() -> int:
     parser = argparse.ArgumentParser(prog="./test")
     commands = parser.add_subparsers(dest="command", required=True)
-    status_parser = commands.add_parser("status", description="Prints which checks hold, and fails unless all do.")
-    due = commands.add_parser("due", description="Runs the checks that fail, never ran or are stale, in that order.")
+    status_parser = commands.add_parser("status", description="Prints the state of the checks, and fails if one blocks a release.")
+    due = commands.add_parser("due", description="Runs the checks that do not hold: the failures, then whatever ran longest ago.")
     due.add_argument("--within", type=duration, required=True, metavar="DURATION", help="start no piece that would end later")
     nightly = commands.add_parser("nightly", description="Runs checks, whether they hold or not.")
     nightly.add_argument("--list", action="store_true", help="only print the steps")
     nightly.add_argument("--shard", type=shard, metavar="I/N", help="one of N parts of the steps, which take about as long")
     for command in (status_parser, due, nightly):
-        command.add_argument("names", nargs="*", metavar="STEP", help="steps, checks or pieces; by default all")
+        command.add_argument("names", nargs="*", metavar="STEP", help="steps, checks, pieces, or `release` for the release set; by default all")
     arguments = parser.parse_args()
 
     pieces = table.load()
     for name in arguments.names:
         if not any(piece.is_named(name) for piece in pieces):
-            parser.error(f"unknown step {name}; choose from: {' '.join(steps_of(pieces))}")
+            parser.error(f"unknown step {name}; choose from: {table.RELEASE} {' '.join(steps_of(pieces))}")
     selected = [piece for piece in pieces if not arguments.names or any(map(piece.is_named, arguments.names))]
     if arguments.command == "status":
         # A reader such as `head` may close the pipe early.
         signal.signal(signal.SIGPIPE, signal.SIG_DFL)
-        status = Status(pieces, Inputs(Path("."), working_files()))
+        status = Status(pieces, identify(Path("."), working_files()))
         status.print(selected)
-        return 1 if status.due(selected) else 0
+        return 1 if any(status.blocks_release(piece) for piece in selected) else 0
 
     seed_text = os.environ.get("SCHISM_NIGHTLY_SEED", "")
     if seed_text and not (seed_text.isdecimal() and 1 <= int(seed_text) <= SEED_MAX):

@@ -143,8 +143,8 @@ class Runner:
         result = Result(
             piece=piece.name,
             outcome=LEFT_OUT,
-            commit=status.inputs.commit_of(piece),
-            inputs=status.hash_of(piece),
+            commit=status.code.commit,
+            code=status.code.hash,
             seed=seed,
             started=datetime.now(UTC).strftime("%Y-%m-%dT%H:%M:%S.%f")[:-3] + "Z",
             seconds=0,
@@ -168,7 +168,7 @@ class Runner:
         self.record(job.result)
 
     def record(self, result: Result) -> None:
-        ledger.record(result)
+        ledger.record(result, [piece.name for piece in self.status.pieces])
         self.status.results = ledger.read()
         self.results.append(result)
         report(result)

@@ -9,8 +9,8 @@ import os
 import shutil
 from pathlib import Path
 
-from inputs import Inputs, working_files
 from ledger import Result
+from sources import Code, identify, working_files
 
 HOME = Path("target/checks")
 SOURCES = HOME / "sources"
@@ -74,7 +74,7 @@ def backdate_other_builds() -> None:
     TAKEN.touch()
 
 
-def take() -> Inputs:
+def take() -> Code:
     """Copies the build before the sources, so that Cargo rebuilds in the copy whatever was edited in between."""
     LIVE_BUILD.mkdir(parents=True, exist_ok=True)
     with open(LIVE_BUILD / ".cargo-lock", "a") as cargo_lock:
@@ -84,7 +84,7 @@ def take() -> Inputs:
     paths = working_files()
     mirror(Path("."), paths, SOURCES, kept="target")
     (SOURCES / "target").mkdir(exist_ok=True)
-    return Inputs(SOURCES, paths)
+    return identify(SOURCES, paths)
 
 
 def inside(command: list[str]) -> list[str]:

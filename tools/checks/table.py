@@ -1,7 +1,5 @@
 """Reads tests/checks.toml, whose first lines describe its keys, and splits its checks into pieces."""
 
-import hashlib
-import json
 import os
 import sys
 import tomllib
@@ -13,11 +11,14 @@ TABLE = Path("tests/checks.toml")
 PIECE_SECONDS_MAX = 600
 # From the least to the most.
 BUILDS = ["nothing", "programs", "tests"]
-REQUIRED_KEYS = {"name", "command", "inputs", "seconds"}
-OPTIONAL_KEYS = {"shards", "each", "needs", "build", "seed", "campaign", "limits", "after", "if-exists", "cores"}
+REQUIRED_KEYS = {"name", "command", "seconds"}
+OPTIONAL_KEYS = {"shards", "each", "needs", "build", "seed", "campaign", "limits", "after", "cores"}
+# The key of the table that lists the steps of the release set, and the name that selects them.
+RELEASE = "release"
 
-# Paths and patterns. Those that begin with `!` are exceptions to the others.
-FileSet = tuple[str, ...]
+
+def step_of(name: str) -> str:
+    return name.split("/")[0]
 
 
 @dataclass(frozen=True)
@@ -28,7 +29,6 @@ class Piece:
     check: str
     command: str
     variables: dict[str, str]
-    inputs: tuple[FileSet, ...]
     # The command that tests each prerequisite, by its name.
     needs: dict[str, str]
     build: str
@@ -39,23 +39,21 @@ class Piece:
     seed: int | None
     limits: dict[str, float]
     after: str | None
+    is_in_release_set: bool
 
     def is_named(self, name: str) -> bool:
-        """Whether this is the name of the piece, of its check or of its step."""
+        """Whether this is the name of the piece, of its check, of its step or of the release set that has it."""
+        if name == RELEASE:
+            return self.is_in_release_set
         return f"{self.name}/".startswith(f"{name}/")
 
     @property
     def step(self) -> str:
-        return self.name.split("/")[0]
+        return step_of(self.name)
 
     @property
     def share_of_host(self) -> float:
         return min(1, self.cores / len(os.sched_getaffinity(0))) if self.cores else 1
-
-    def definition_hash(self) -> str:
-        """Covers what the piece does. A new estimate leaves its result valid."""
-        definition = [self.command, self.variables, self.seed, self.limits]
-        return hashlib.sha256(json.dumps(definition).encode()).hexdigest()
 
 
 def variables_by_piece(check: dict[str, Any]) -> dict[str, dict[str, str]]:
@@ -92,7 +90,7 @@ def find_mistake(check: dict[str, Any], table: dict[str, Any]) -> str | None:
 
 
 def load() -> list[Piece]:
-    """The pieces of all checks that exist on this host, in the order of the table."""
+    """The pieces of all checks, in the order of the table."""
     try:
         table = tomllib.loads(TABLE.read_text())
     except tomllib.TOMLDecodeError as error:
@@ -101,8 +99,6 @@ def load() -> list[Piece]:
     for check in table["check"]:
         if mistake := find_mistake(check, table):
             sys.exit(f"{TABLE}: the check {check.get('name', 'without a name')}: {mistake}")
-        if not Path(check.get("if-exists", ".")).exists():
-            continue
         for name, variables in variables_by_piece(check).items():
             if name in pieces:
                 sys.exit(f"{TABLE}: two pieces have the name {name}")
@@ -111,7 +107,6 @@ def load() -> list[Piece]:
                 check=check["name"],
                 command=check["command"],
                 variables=variables,
-                inputs=tuple(tuple(table.get("inputs", {}).get(entry, [entry])) for entry in check["inputs"]),
                 needs={need: table["needs"][need] for need in check.get("needs", [])},
                 build=check.get("build", "programs"),
                 seconds=check["seconds"],
@@ -119,5 +114,8 @@ def load() -> list[Piece]:
                 seed=None if check.get("campaign") else check.get("seed", table["seed"]),
                 limits=check.get("limits", {}),
                 after=check.get("after"),
+                is_in_release_set=step_of(name) in table[RELEASE],
             )
+    if unknown := set(table[RELEASE]) - {piece.step for piece in pieces.values()}:
+        sys.exit(f"{TABLE}: `{RELEASE}` lists {min(unknown)}, which is no step")
     return list(pieces.values())

@@ -1,5 +1,5 @@
 #!/usr/bin/env -S python3 -B
-"""Tests the commands on a small repository, and the real table against the files that it must cover."""
+"""Tests the commands on a small repository, and the real table against what it must cover."""
 
 import json
 import os
@@ -12,7 +12,6 @@ import tomllib
 import unittest
 from pathlib import Path
 
-import inputs
 import rates
 import table
 
@@ -24,7 +23,7 @@ WAITING = "setsid sleep 600 & echo $! >target/pid.new; mv target/pid.new target/
 
 
 def check(name: str, command: str = "true", **keys: object) -> str:
-    keys = {"name": name, "command": command, "inputs": ["src"], "seconds": 1} | keys
+    keys = {"name": name, "command": command, "seconds": 1} | keys
     lines = []
     for key, value in keys.items():
         text = json.dumps(value, separators=(", ", " = "))
@@ -44,7 +43,7 @@ class Commands(unittest.TestCase):
         directory = tempfile.TemporaryDirectory()
         self.addCleanup(directory.cleanup)
         self.root = Path(directory.name, "repository")
-        for path, text in {"test": TEST_SCRIPT, "src/a": "1", "other": "1", ".gitignore": "/target\n", "target/debug/schism": "old"}.items():
+        for path, text in {"test": TEST_SCRIPT, "src/a": "1", ".gitignore": "/target\n", "target/debug/schism": "old"}.items():
             self.write(path, text)
         (self.root / "test").chmod(0o755)
         self.git("init", "--quiet")
@@ -62,8 +61,9 @@ class Commands(unittest.TestCase):
         self.git("add", "--all")
         self.git("commit", "--message=change", *options)
 
-    def set_table(self, *checks):
-        self.write("tests/checks.toml", 'seed = 7\n[needs]\ntool = "[ -e target/tool ]"\n' + "".join(checks))
+    def set_table(self, *checks, release=()):
+        head = f'seed = 7\nrelease = {json.dumps(release)}\n[needs]\ntool = "[ -e target/tool ]"\n'
+        self.write("tests/checks.toml", head + "".join(checks))
 
     def start(self, *arguments, seed=""):
         variables = os.environ | {"SCHISM_NIGHTLY_SEED": seed}
@@ -78,8 +78,8 @@ class Commands(unittest.TestCase):
     def call(self, code, *arguments, seed=""):
         return self.finish(code, self.start(*arguments, seed=seed))
 
-    def assert_states(self, expected):
-        output = self.call(int(set(expected.values()) != {"holds"}), "status")
+    def assert_states(self, expected, code=0):
+        output = self.call(code, "status")
         found = re.findall(r"^(holds|stale|fails|never run) +(\S+)", output, re.MULTILINE)
         self.assertEqual({name: state for state, name in found}, expected, output)
         return output
@@ -88,43 +88,76 @@ class Commands(unittest.TestCase):
         lines = (self.root / "tests/checks.jsonl").read_text().splitlines()
         return {result["piece"]: result for result in map(json.loads, lines)}
 
-    def run_due(self, code, within="1h"):
-        return re.findall(r"^\d\d:\d\d (\S+): about", self.call(code, "due", "--within", within), re.MULTILINE)
+    def run_due(self, code, within="1h", names=()):
+        return re.findall(r"^\d\d:\d\d (\S+): about", self.call(code, "due", "--within", within, *names), re.MULTILINE)
 
     def start_waiting(self, *arguments):
         process = self.start(*arguments)
         wait_until(lambda: (self.root / "target/pid").exists() or process.poll() is not None)
         return process, int((self.root / "target/pid").read_text())
 
-    def test_a_result_depends_on_inputs_and_command_but_not_on_commits(self):
-        self.set_table(check("a", inputs=["src", "tests/checks.*l", "other"]), check("b"))
-        self.assert_states({"a": "never run", "b": "never run"})
-        self.call(0, "nightly")
-        self.commit("--amend")
-        self.assert_states({"a": "holds", "b": "holds"})
-        self.write("other", "2")
-        self.assert_states({"a": "stale", "b": "holds"})
-        self.write("src/new", "1")
-        self.assert_states({"a": "stale", "b": "stale"})
-        (self.root / "src/new").unlink()
-        self.set_table(check("b", seconds=2))
-        self.assert_states({"b": "holds"})
-        self.set_table(check("b", "true; true"))
-        self.assert_states({"b": "stale"})
-
-    def test_a_result_of_uncommitted_inputs_is_marked_and_holds_only_for_them(self):
-        self.set_table(check("a"), check("b", inputs=["other"]))
+    def test_a_release_needs_its_set_to_have_passed_on_this_code(self):
+        self.set_table(check("a", shards=2), check("b"), release=["a"])
+        self.assert_states({"a/1": "never run", "a/2": "never run", "b": "never run"}, 1)
+        self.call(0, "nightly", "a/1")
+        self.assertRegex(self.call(1, "status"), r"a release waits .* for: a/2\n")
+        self.assertEqual(self.run_due(0, names=["release"]), ["a/2"])
+        self.assert_states({"a/1": "holds", "a/2": "holds", "b": "never run"})
         self.write("src/a", "2")
+        self.assert_states({"a/1": "stale", "a/2": "stale", "b": "never run"}, 1)
+
+    def test_in_the_rotation_only_a_failure_blocks_a_release(self):
+        self.set_table(check("a", "[ ! -e target/broken ]"), check("b"))
+        self.call(0, "nightly", "a")
+        self.write("src/a", "2")
+        self.assert_states({"a": "stale", "b": "never run"})
+        self.write("target/broken", "")
+        self.call(1, "nightly", "a")
+        self.assertRegex(self.assert_states({"a": "fails", "b": "never run"}, 1), r"a release waits .* for: a\n")
+
+    def test_a_piece_of_the_release_set_that_is_left_out_blocks_a_release(self):
+        self.set_table(check("a", needs=["tool"]), release=["a"])
+        self.call(3, "nightly", "release")
+        self.assert_states({"a": "never run"}, 1)
+
+    def test_a_result_depends_on_the_files_but_not_on_commits_or_reports(self):
+        self.set_table(check("a"))
         self.call(0, "nightly")
-        self.assertEqual([result["commit"].endswith("+uncommitted") for result in self.results().values()], [True, False])
+        self.write("CHANGELOG.md", "1")
+        self.write("docs/evidence/performance.md", "1")
+        self.commit("--amend")
+        self.assert_states({"a": "holds"})
+        self.write("docs/guides/new.md", "1")
+        self.assert_states({"a": "stale"})
+        (self.root / "docs/guides/new.md").unlink()
+        self.assert_states({"a": "holds"})
+        (self.root / "src/a").chmod(0o755)
+        self.assert_states({"a": "stale"})
+
+    def test_a_result_of_uncommitted_code_is_marked_and_holds_only_for_it(self):
+        self.set_table(check("a"), check("b"), check("c"))
+        self.commit()
+        self.call(0, "nightly", "a")
+        self.call(0, "nightly", "b")
+        self.write("src/a", "2")
+        self.call(0, "nightly", "c")
+        self.assertEqual([result["commit"].endswith("+uncommitted") for result in self.results().values()], [False, False, True])
         self.git("checkout", "src")
-        self.assert_states({"a": "stale", "b": "holds"})
+        self.assert_states({"a": "holds", "b": "holds", "c": "stale"})
+
+    def test_the_result_of_a_removed_check_is_dropped(self):
+        self.set_table(check("a"), check("b", "false"))
+        self.call(1, "nightly")
+        self.set_table(check("a"))
+        self.assert_states({"a": "stale"})
+        self.call(0, "nightly")
+        self.assertEqual(list(self.results()), ["a"])
 
     def test_a_failure_keeps_its_log_and_results_and_outlasts_an_edit(self):
         self.set_table(check("a", 'echo why; echo 1 >"$results/kept"; [ -e target/fixed ]; true'), check("b"))
         kept = self.root / re.search(r"FAILED: a with seed 7: exit 1; see (\S+)", self.call(1, "nightly"))[1]
         self.write("src/a", "2")
-        self.assert_states({"a": "fails", "b": "stale"})
+        self.assert_states({"a": "fails", "b": "stale"}, 1)
         self.write("target/fixed", "")
         self.call(0, "nightly", "a")
         self.assertEqual([(kept / name).read_text() for name in ("log", "kept")], ["why\n", "1\n"])
@@ -138,7 +171,7 @@ class Commands(unittest.TestCase):
         self.call(1, "nightly", "a")
         (self.root / "target/tool").unlink()
         self.call(3, "nightly", "a")
-        self.assert_states({"a": "fails", "b": "never run"})
+        self.assert_states({"a": "fails", "b": "never run"}, 1)
 
     def test_a_suite_that_skips_cells_is_left_out(self):
         warning = re.search(r'"(skipping .*)"', (ROOT / "src/commands/prepare.rs").read_text())[1]
@@ -146,21 +179,20 @@ class Commands(unittest.TestCase):
         self.call(3, "nightly")
         self.assert_states({"a": "never run"})
 
-    def test_due_runs_failed_then_new_then_the_stalest_and_only_what_fits(self):
-        old = [check("newer"), check("older"), check("holds", inputs=["other"]), check("failed", "false")]
+    def test_due_runs_failures_then_what_ran_longest_ago_and_only_what_fits(self):
+        old = [check("newer"), check("older"), check("holds"), check("failed", "false")]
         self.set_table(*old)
         self.call(0, "nightly", "older")
-        self.call(1, "nightly", "newer", "holds", "failed")
-        self.write("src/a", "2")
-        self.set_table(check("long", seconds=600), check("z"), *old, check("a"))
+        self.call(1, "nightly", "newer", "failed")
+        self.set_table(check("long", seconds=600), check("z"), *old, check("a"), release=["newer"])
+        self.call(0, "nightly", "holds")
         self.assertEqual(self.run_due(1, "9m"), ["failed", "z", "a", "older", "newer"])
         self.assertNotIn("long", self.results())
 
     def test_stored_results_are_judged_after_each_recording(self):
-        self.set_table(check("m/stored", after="m/run", inputs=["src", "other"]), check("m/run", shards=2))
+        self.set_table(check("m/stored", after="m/run"), check("m/run", shards=2))
         self.assertEqual(self.run_due(0), ["m/run/1", "m/run/2", "m/stored"])
-        self.write("other", "2")
-        self.assertEqual(self.run_due(0), ["m/stored"])
+        self.assertEqual(self.run_due(0), [])
         self.call(0, "nightly", "m/run/2")
         self.assertEqual(self.run_due(0), ["m/stored"])
 
@@ -211,7 +243,7 @@ class Commands(unittest.TestCase):
         wait_until((self.root / "target/ended").exists)
         self.assert_states({"a": "holds", "b": "never run"})
 
-    def test_a_campaign_adds_up_its_counts_for_the_same_inputs(self):
+    def test_a_campaign_adds_up_its_counts_for_the_same_code(self):
         command = """echo '{"slow": [3, 20]}' >"$results/counts.json" """
         self.set_table(check("c", command, campaign=True, limits={"slow": 0.05}))
         for seed in "112":
@@ -226,11 +258,11 @@ class Commands(unittest.TestCase):
         command = """echo '{"slow": [5, 30]}' >"$results/counts.json" """
         self.set_table(check("c", command, campaign=True, limits={"slow": 0.05}, shards=2), check("d", limits={"slow": 0.05}))
         self.assertIn("did not count slow", self.call(1, "nightly"))
-        self.assert_states({"c/1": "holds", "c/2": "fails", "d": "fails"})
+        self.assert_states({"c/1": "holds", "c/2": "fails", "d": "fails"}, 1)
 
     def test_steps_are_listed_and_sharded(self):
-        absent = check("d", **{"if-exists": "../absent"})
-        self.set_table(check("a", each=["x", "y"]), check("b/c"), check("c"), absent)
+        self.set_table(check("a", each=["x", "y"]), check("b/c"), check("c"), release=["a", "c"])
+        self.assertEqual(self.call(0, "nightly", "--list", "release"), "a\nc\n")
         self.assertEqual(self.call(0, "nightly", "--list"), "a\nb\nc\n")
         self.assertEqual([self.call(0, "nightly", "--list", "--shard", f"{n}/2") for n in (1, 2)], ["a\n", "b\nc\n"])
 
@@ -238,22 +270,17 @@ class Commands(unittest.TestCase):
         for bad, message in [
             (check("a", seconds=601), "split it"),
             (check("a", shard=2), "unknown key `shard`"),
-            (check("a", inputs=["scr"]), "no file matches the input scr"),
             (check("a") * 2, "two pieces"),
         ]:
             self.set_table(bad)
             self.assertIn(message, self.call(1, "nightly"))
+        self.set_table(check("a"), release=["b"])
+        self.assertIn("`release` lists b, which is no step", self.call(1, "status"))
         self.set_table(check("a"))
         self.assertIn("unknown step b", self.call(2, "nightly", "b"))
         self.assertIn("such as 90s", self.call(2, "due", "--within", "30"))
         self.write("tests/checks.jsonl", "<<<<<<< HEAD\n")
         self.assertIn("checks.jsonl:1", self.call(1, "status"))
-
-    def test_a_wrong_verdict_or_no_case_fails_the_cases(self):
-        self.write("cases/INDEX.tsv", "file\texpected\targuments\nh\tinvalid\t--checker x\n")
-        for code, schism, path in [(0, "/bin/false", "cases/INDEX.tsv"), (1, "/bin/true", "cases/INDEX.tsv"), (1, "/bin/true", "cases")]:
-            ended = subprocess.run([HERE / "cases.py", "--schism", schism, path], cwd=self.root, capture_output=True, check=False)
-            self.assertEqual(ended.returncode, code, ended)
 
 
 class Rates(unittest.TestCase):
@@ -269,15 +296,13 @@ class RealTable(unittest.TestCase):
         self.pieces = table.load()
         self.commands = "\n".join(piece.command for piece in self.pieces)
 
-    def test_every_pattern_matches_and_every_source_is_an_input_of_a_live_check(self):
-        files = inputs.working_files()
-        file_sets = {file_set for piece in self.pieces for file_set in piece.inputs}
-        patterns = {pattern.lstrip("!") for file_set in file_sets for pattern in file_set if not pattern.startswith(inputs.OUTSIDE)}
-        self.assertEqual([pattern for pattern in patterns if not inputs.select((pattern,), files)], [])
-        sources = inputs.select(("src", "crates", "checkers", "nemeses", "workloads", "!*/tests", "!*.md", "!*/tests.rs"), files)
-        (sweep,) = (piece for piece in self.pieces if piece.name == "sweeps/conclave")
-        covered = {path for file_set in sweep.inputs for path in inputs.select(file_set, files)}
-        self.assertEqual(set(sources) - covered, set())
+    def test_the_release_set_takes_at_most_90_minutes(self):
+        estimates = [piece.seconds for piece in self.pieces if piece.is_in_release_set]
+        self.assertTrue(estimates)
+        self.assertLessEqual(sum(estimates), 90 * 60, "move a step to the rotation")
+
+    def test_no_check_reads_outside_the_repository(self):
+        self.assertNotIn("../", self.commands)
 
     def test_every_step_of_the_tests_and_every_system_has_a_check(self):
         steps = set(re.findall(r"^([a-z]+) ", Path("tests/nightly.txt").read_text(), re.MULTILINE)) - {"gate"}
