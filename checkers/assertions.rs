@@ -78,7 +78,6 @@ fn condition(event: EventRef<'_>) -> Option<bool> {
 }
 
 /// Whether an assertion of this kind is to be satisfied at some time, and so is a milestone.
-#[doc(hidden)]
 pub fn is_goal(kind: &str) -> bool {
     matches!(kind, "sometimes" | "reachable")
 }

@@ -8,7 +8,6 @@ use liveness::params::{
 };
 use verdict::params::{Param, Takes};
 
-use crate::recovery::rules::Rules;
 use crate::registry::property::{Property, metrics};
 use crate::{Declaration, Evidence, Example, Functions, Scope, actors};
 
@@ -137,8 +136,8 @@ Then 501 ms pass between the completions of the two writes, and the bound is 500
         change: ("600", "601"),
     },
     laws: &[],
-    check: |history, _| (Rules::of(history).check_availability)(history),
-    violations: Some(|history, _| (Rules::of(history).availability_violations)(history)),
+    check: |history, _| liveness::availability::check(history),
+    violations: Some(|history, _| liveness::availability::violations(history)),
 };
 
 #[cfg(test)]

@@ -5,7 +5,7 @@ use rustc_hash::FxHashMap;
 use verdict::params::{Param, Takes};
 
 use crate::ident::Ident;
-use crate::recovery::rules;
+use crate::recovery;
 use crate::registry::property::{Property, metrics};
 use crate::words::{self, Story};
 use crate::{
@@ -94,7 +94,8 @@ fn check(history: &History, _budget: &Budget) -> Findings {
         .filter_map(|key| first_divergence(&last[key], ordered))
         .collect();
     let result = if let Some(&(a, b)) = diverged.first() {
-        let diverged = rules::downgrade_if_nodes_lagged(history, explain_divergence(history, a, b));
+        let diverged =
+            recovery::downgrade_if_nodes_lagged(history, explain_divergence(history, a, b));
         require_confirmation(history, diverged)
     } else if reads.is_empty() && history.ops_of(&["final-read"]).next().is_none() {
         not_applicable("there is no final read")

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use history::{EventRef, FaultEvent, History, Kind, Meaning, Operations, Outcome, Rule, ValueRef};
+use history::{EventRef, FaultEvent, History, Kind, Meaning, Operations, Outcome, ValueRef};
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use verdict::params::{self, Param, Takes};
@@ -249,8 +249,7 @@ impl<'h> CoverageCounts<'h> {
             let is_deposed = std::mem::replace(previous, op.outcome() == Outcome::Fail);
             // The unlock of a deposed holder is meant to fail.
             let is_unlock = is_deposed && meanings[op.invoke.f_id() as usize] == Meaning::Release;
-            *self.failed_attempts.entry(op.f()).or_default() +=
-                u64::from(!is_unlock || !history.header.follows(Rule::DEPOSED_UNLOCKS));
+            *self.failed_attempts.entry(op.f()).or_default() += u64::from(!is_unlock);
             match op.outcome() {
                 Outcome::Fail => self.fail += 1,
                 Outcome::Info => self.info += 1,
@@ -397,8 +396,7 @@ impl<'h> CoverageCounts<'h> {
 /// was killed since then is a new holder too, if it won the lock against another.
 pub fn handovers(history: &History) -> u64 {
     let (meanings, actors) = (history.meanings(), crate::Actors::of(history));
-    let mut kills = ClientFaults::of(history, &actors, &faults(history)).ended;
-    kills.retain(|_| history.header.follows(Rule::RESTARTED_HOLDERS));
+    let kills = ClientFaults::of(history, &actors, &faults(history)).ended;
     // For each lock: its holder, the index of the grant, and whether another thread has asked for it.
     let mut holders: FxHashMap<_, (u32, usize, bool)> = FxHashMap::default();
     let mut count = 0;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use history::{EventRef, History, Rule};
+use history::{EventRef, History};
 use rustc_hash::FxHashSet;
 use serde_json::Value;
 
@@ -144,9 +144,6 @@ fn describe_excused_exits(
     history: &History,
     causes: &[(EventRef<'_>, Cause<'_>)],
 ) -> Vec<BlindSpot> {
-    if !history.header.follows(Rule::NARROW_EXCUSES) {
-        return Vec::new();
-    }
     let by_faults = causes.iter().filter_map(|(exit, cause)| match cause {
         Cause::Excused(fault) => Some((*exit, format!("`{}`", fault.begin.f()))),
         Cause::Damage => Some((*exit, "damaged data".to_owned())),
@@ -448,10 +445,8 @@ mod tests {
         assert_valid(&once);
         assert!(once.blind_spots().any(|it| it.ends_with("`disk-error`")));
         let failed_restart = r#"60 observer exit - {"service":"db","how":"exit status 1"} @n1"#;
-        let mut history = script::history("register", &format!("{text}\n{failed_restart}"));
+        let history = script::history("register", &format!("{text}\n{failed_restart}"));
         assert_invalid(&CRASH.check(&history, &Budget::unlimited()));
-        history.header.extra.insert("rules".into(), 5.into());
-        assert_valid(&CRASH.check(&history, &Budget::unlimited()));
     }
 
     #[test]
@@ -468,13 +463,11 @@ mod tests {
                 2 observer exit - {{"service":"db","how":"{how}"}} @n1
                 3 observer exit-reason - {{"service":"db","nth":1,"memory_error":{is_logged}}} @n1"#
             );
-            let mut history = script::history("register", &text);
+            let history = script::history("register", &text);
             assert_eq!(
                 CRASH.check(&history, &Budget::unlimited()).verdict,
                 expected
             );
-            history.header.extra.insert("rules".into(), 7.into());
-            assert_valid(&CRASH.check(&history, &Budget::unlimited()));
         }
     }
 

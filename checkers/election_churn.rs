@@ -3,7 +3,6 @@
 use history::{EventRef, History};
 use verdict::params::{Param, Takes};
 
-use crate::recovery::rules;
 use crate::registry::property::{Property, metrics};
 use crate::words::{self, Story};
 use crate::{
@@ -70,7 +69,7 @@ Then there are three terms (5, 6 and 7) within a minute, and the limit is two.",
 };
 
 fn check(history: &History, _budget: &Budget) -> Findings {
-    rules::check_time_bounds(history, |host| check_election_rates(history, host))
+    analysis::host::check_time_bounds(history, |host| check_election_rates(history, host))
 }
 
 fn check_election_rates(history: &History, host: &Host) -> Findings {

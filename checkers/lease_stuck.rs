@@ -13,7 +13,6 @@ use crate::actors::{self, Actors};
 use crate::gravity::{Gravity, InForce};
 use crate::locks::claims;
 use crate::recovery::progress;
-use crate::recovery::rules::{self, Rules};
 use crate::registry::property::{Property, metrics};
 use crate::ties::{self, CLOCK_ERROR, TIES};
 use crate::words::{self, Story};
@@ -131,7 +130,7 @@ fn check(history: &History, budget: &Budget) -> Findings {
     if let Some(found) = claims::check_standstills(history) {
         return found;
     }
-    let checked = rules::check_time_bounds(history, |host| {
+    let checked = analysis::host::check_time_bounds(history, |host| {
         ties::check(history, budget, |history| check_refusals(history, host))
     });
     let orphans = || progress::violations_for(LEASE_STUCK.name, history).pop();
@@ -258,10 +257,8 @@ impl<'h> LockSweep<'h> {
             .iter()
             .filter(|fault| !fault.is_non_disruptive())
             .map(|fault| (fault.begin_time(), fault.end_time()));
-        let mut outages = extend_outages_to_next_response(
-            history,
-            (Rules::of(history).possible_quorum_losses)(history),
-        );
+        let mut outages =
+            extend_outages_to_next_response(history, liveness::possible_quorum_losses(history));
         // A degraded leader may be unable to commit an expiry.
         let degrading = faults
             .iter()

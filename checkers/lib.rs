@@ -9,7 +9,6 @@
 //! properties need is in the directories with a `mod.rs`, by subject.
 
 mod collections;
-#[doc(hidden)]
 pub mod impact;
 mod interpretation;
 mod locks;
@@ -20,7 +19,6 @@ mod run_records;
 #[cfg(test)]
 mod test_support;
 
-#[doc(hidden)]
 pub mod assertions;
 mod availability;
 mod bank;
@@ -60,7 +58,6 @@ mod wake_ups;
 mod watch;
 mod writes_follow_reads;
 
-#[doc(hidden)]
 pub use registry::bounds;
 
 #[cfg(test)]
@@ -68,11 +65,9 @@ use testing::script;
 use verdict::{actors, gravity, ident, shrink, ties, words};
 
 pub use ::linearizable;
-#[doc(hidden)]
 pub use analysis::damaged_nodes::DamagedNodes;
 pub use analysis::groups::SERVED_BY_GROUP;
 pub use analysis::leaders;
-#[doc(hidden)]
 pub use analysis::membership::UNUSED_SERVERS;
 pub use analysis::membership::{Membership, ROLE_NODES, role_nodes, servers};
 pub use analysis::unread_keys::unread_writes;
@@ -84,10 +79,7 @@ pub use interpretation::autodetect::suited;
 pub use interpretation::hints::mapping_hint;
 pub use interpretation::recheck::{findings_beside, run, run_beside};
 pub use interpretation::vocabulary::functions;
-#[doc(hidden)]
-pub use locks::claims::{
-    BROKEN_CALLS, FormsOfText, LEASE_LIMITS, MESSAGE, MISSED_GRANTS, SCRIPT_ENDED,
-};
+pub use locks::claims::{BROKEN_CALLS, LEASE_LIMITS, MESSAGE, MISSED_GRANTS, SCRIPT_ENDED};
 pub use recovery::{progress, suspicions};
 pub use registers::anomalies::{register_anomalies, register_violations};
 pub use registry::list::{CHECKERS, declaration, find, needs};
@@ -104,14 +96,13 @@ pub use verdict::{
 };
 
 /// The account of availability, for schism's own crates.
-#[doc(hidden)]
 pub mod account {
-    pub use liveness::availability::NOTE;
+    pub use analysis::error_codes::is_answered;
+    pub use liveness::availability::{NOTE, accounts};
     pub use liveness::failover;
     pub use liveness::params::{ELECTION_TIMEOUT_MIN, ROLE_QUORUMS, WORK_INTERVAL};
+    pub use liveness::updates::describe_update_outage;
     pub use liveness::{Account, Excuse, Part, Reason};
 
-    pub use crate::recovery::rules::{
-        KeptMajority, accounts, describe_update_outage, is_served, kept_majority,
-    };
+    pub use crate::recovery::{KeptMajority, kept_majority};
 }

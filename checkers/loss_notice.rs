@@ -8,7 +8,6 @@ use verdict::params::{Param, Takes};
 
 use crate::gravity::{InForce, gravest};
 use crate::locks::claims;
-use crate::recovery::rules;
 use crate::registry::property::{Property, metrics};
 use crate::ties::CLOCK_ERROR;
 use crate::words::{self, Story};
@@ -103,7 +102,7 @@ fn check(history: &History, _budget: &Budget) -> Findings {
     if claims::applies(history) {
         return claims::check_signals(history);
     }
-    rules::check_time_bounds(history, |host| check_by_holder_kind(history, host))
+    analysis::host::check_time_bounds(history, |host| check_by_holder_kind(history, host))
 }
 
 fn check_by_holder_kind(history: &History, host: &Host) -> Findings {

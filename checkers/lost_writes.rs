@@ -5,7 +5,7 @@
 
 use std::collections::hash_map::Entry;
 
-use history::{EventRef, History, NONE, Op, Outcome, Rule, ValueRef};
+use history::{EventRef, History, NONE, Op, Outcome, ValueRef};
 use rustc_hash::{FxHashMap, FxHashSet};
 use verdict::params;
 
@@ -13,7 +13,7 @@ use crate::collections::elements::{self, event_index};
 use crate::collections::sets::{Removals, Sets, last_read_per_node};
 use crate::ident::Ident;
 use crate::impact::Losses;
-use crate::recovery::rules;
+use crate::recovery;
 use crate::registers::anomalies::LOST_WRITE;
 use crate::registry::property::{Property, metrics};
 use crate::ties::{self, CLOCK_ERROR, TIES, Ties};
@@ -178,7 +178,7 @@ fn check_anomalies(history: &History, only: Option<Anomaly>) -> Findings {
         None => Findings::valid(),
         // A write that another node has may still be replicating.
         Some(loss) if found.lost == 0 && (found.unexpected == 0 || only == Some(Anomaly::Lost)) => {
-            rules::downgrade_if_nodes_lagged(history, explain_anomaly(history, loss, &reads))
+            recovery::downgrade_if_nodes_lagged(history, explain_anomaly(history, loss, &reads))
         }
         Some(loss) => explain_anomaly(history, loss, &reads),
     };
@@ -294,9 +294,7 @@ fn check_sets<'h>(history: &'h History, reads: &[(Op<'h>, usize)], found: &mut L
     let mut sets = Sets::of(history);
     let removals = Removals::of(history);
     let header = &history.header;
-    let failures_are_certain = header.is_of_run()
-        && header.follows(Rule::FAILED_ADDS)
-        && params::FAILS.word(header) == "certain";
+    let failures_are_certain = header.is_of_run() && params::FAILS.word(header) == "certain";
     // For each element: the numbers of reads that omit it and that should contain it, and the
     // 1-based index of the last read that contains it.
     let mut missing: Vec<(u32, u32)> = vec![(0, 0); sets.element_count()];
@@ -565,11 +563,7 @@ fn explain_anomaly<'h>(history: &History, loss: &Loss<'h>, reads: &[Op<'h>]) -> 
         story.add(invoked, format!("{who} invokes {} {value}", invoked.f()));
     }
     story.add(write, format!("it is acknowledged to {who}"));
-    let [alike, differing] = if history.header.follows(Rule::LOSS_EXTENT) {
-        nodes_by_loss(loss, write, reads)
-    } else {
-        Default::default()
-    };
+    let [alike, differing] = nodes_by_loss(loss, write, reads);
     // The summary gains only names, because a search recognizes a violation by its words.
     let on_all = match &alike[..] {
         [] | [_] => on.clone(),

@@ -13,7 +13,7 @@ mod group;
 mod log;
 mod replicas;
 
-use history::{History, Rule};
+use history::History;
 use verdict::params;
 
 use crate::collections::deliveries::DELIVERY;
@@ -147,9 +147,7 @@ fn violations(history: &History, _budget: &Budget) -> Vec<Violation> {
 /// Checks that every server has all messages. Applies only to histories recorded by the harness.
 fn check_replicas<'h>(history: &'h History, logs: &Logs<'h>) -> Option<Findings> {
     let header = &history.header;
-    let applies = header.is_of_run()
-        && header.follows(Rule::COMPLETE_LOG_REPLICAS)
-        && DELIVERY.word(header) != "at-most-once";
+    let applies = header.is_of_run() && DELIVERY.word(header) != "at-most-once";
     // Messages that no server has are reported as lost or unread instead.
     (applies && logs.found.lost.count == 0 && logs.found.unread == 0)
         .then(|| replicas::find_incomplete_replica(history, logs))?
@@ -159,7 +157,7 @@ fn reconstruct_and_check_logs(history: &History) -> Logs<'_> {
     let mut logs = Logs::of(history);
     consumers::check_send_and_poll_order(history, &mut logs);
     logs.check_messages();
-    if logs.is_read_committed() && history.header.follows(Rule::LOG_CYCLES) {
+    if logs.is_read_committed() {
         cycles::check_write_read_cycles(history, &mut logs);
     }
     if logs.has_group() {

@@ -13,7 +13,7 @@ mod term_regression;
 
 use std::collections::BTreeMap;
 
-use history::{EventRef, History, NONE, Rule};
+use history::{EventRef, History, NONE};
 use rustc_hash::{FxHashMap, FxHashSet};
 use verdict::params::{Param, Takes};
 
@@ -189,7 +189,7 @@ fn find_violations(
     let bound = history.header.param_ms(LEADERS_BOUND);
     let exceeded = bound.filter(|&bound| claims.longest_overlap() > bound);
     all.extend(exceeded.map(|bound| claims.explain(history, bound)));
-    if bound.is_none() && history.header.follows(Rule::PERSISTENT_RIVALS) {
+    if bound.is_none() {
         all.extend(rivals.persistent_violation());
     }
     all
@@ -206,13 +206,8 @@ fn unknown_reason(
     let undecidable = needs_terms
         .then(|| rivals.describe_undecidable_overlap())
         .flatten();
-    let unreadable = blind_spots::describe_unreadable_node(history).or_else(|| {
-        if !history.header.follows(Rule::PERSISTENT_RIVALS) {
-            undecidable.clone()
-        } else {
-            rivals.describe_overlap_at_end()
-        }
-    });
+    let unreadable =
+        blind_spots::describe_unreadable_node(history).or_else(|| rivals.describe_overlap_at_end());
     let unknown_reason = unreadable
         .or_else(|| conflicts::describe_conflicting_reports(history))
         .or_else(|| describe_unproven_leader(history, terms, claims));

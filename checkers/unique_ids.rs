@@ -1,6 +1,6 @@
 //! `unique-ids`: no id is returned twice.
 
-use history::{History, Op, Outcome, Rule};
+use history::{History, Op, Outcome};
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use crate::ident::Ident;
@@ -48,7 +48,7 @@ fn check(history: &History, _budget: &Budget) -> Findings {
     let mut first_by_id: FxHashMap<(Option<u32>, Ident), Op<'_>> = FxHashMap::default();
     let mut duplicate: Option<(Op<'_>, Op<'_>)> = None;
     let (mut tried, mut generated, mut duplicates, mut without, mut unanswered) = (0, 0, 0, 0, 0);
-    let has_keys = history.header.is_of_run() && history.header.follows(Rule::IDS_PER_KEY);
+    let has_keys = history.header.is_of_run();
     let mut keys = FxHashSet::default();
     for op in history.ops_of(&["generate"]) {
         tried += 1;

@@ -16,7 +16,7 @@ mod stream;
 mod tests;
 mod writes;
 
-use history::{History, Rule};
+use history::History;
 use verdict::params::{Param, Takes};
 
 use crate::registry::property::{Property, metrics};
@@ -194,23 +194,19 @@ fn check_watches(history: &History, budget: &Budget) -> (Findings, Vec<Violation
         .collect();
     broken.sort_by_key(|(_, (_, violation))| violation.item.event);
     let is_run = writes.is_some();
-    let checks_concurrent = history.header.follows(Rule::SHARED_REVISIONS);
-    let shared = || checks_concurrent.then(|| revisions::find_shared_revision(history))?;
-    let mut reused = is_run
+    let shared = || revisions::find_shared_revision(history);
+    // Once a revision stands for two changes, any guarantee of a stream may break as a consequence.
+    let cause = is_run
         .then(|| writes::find_reused_revision(history).or_else(shared))
         .flatten();
-    // Once a revision stands for two changes, any guarantee of a stream may break as a consequence.
-    let cause = reused.take_if(|_| history.header.follows(Rule::REUSED_REVISION_FIRST));
     let misread = is_run.then(|| old_reads::find_wrong_old_read(history));
-    let silent = (is_run && history.header.follows(Rule::SILENT_WATCHES))
-        .then(|| silence::find_silent_watch(history));
+    let silent = is_run.then(|| silence::find_silent_watch(history));
     let of_streams = broken.into_iter().map(|(guarantee, (stream, violation))| {
         explain_violation(history, guarantee, stream, violation)
     });
     let violations: Vec<Violation> = cause
         .into_iter()
         .chain(of_streams)
-        .chain(reused)
         .chain(misread.flatten())
         .chain(silent.flatten())
         .collect();

@@ -197,7 +197,6 @@ pub trait Targets: Send + Sync {
 
     /// Whether this active fault has removed a leader, and neither a failover nor the bound on outages
     /// has decided the result yet.
-    #[doc(hidden)]
     async fn is_failover_undecided(&self, _fault: u64) -> bool {
         false
     }

@@ -11,7 +11,7 @@ use serde_json::json;
 use crate::deployment::DeploymentError;
 use crate::effect::{ANY_EXIT, CRASH, Effect};
 use crate::evidence::{Evidence, Proof};
-use crate::fault::Injection;
+use crate::injection::Injection;
 use crate::installed::SIGKILL;
 use crate::processes::{ServiceTermination, combine_service_results};
 use crate::strike::Strike;

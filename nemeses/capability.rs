@@ -35,8 +35,7 @@ pub enum Capability {
 
 impl Capability {
     /// The capabilities that a fault with these parameters requires.
-    #[doc(hidden)]
-    pub fn needed_by(fault: &dyn Fault, params: &Params) -> Vec<Capability> {
+    pub fn needed_by(fault: &Fault, params: &Params) -> Vec<Capability> {
         let mut needed = Capability::needed_for(fault.effect(params));
         if fault.silences_nodes(params) {
             needed.push(Capability::Cut);
@@ -151,13 +150,9 @@ pub struct UnsupportedFaultError {
     pub lack: Lack,
 }
 
-/// The former name of [`UnsupportedFaultError`].
-#[deprecated(note = "use `UnsupportedFaultError`")]
-pub type Refused = UnsupportedFaultError;
-
 /// One error for each capability that a fault with these parameters requires and the cluster lacks.
 pub fn refuse(
-    fault: &dyn Fault,
+    fault: &Fault,
     params: &Params,
     capabilities: &Capabilities,
 ) -> Vec<UnsupportedFaultError> {

@@ -16,12 +16,11 @@ use serde::Serialize;
 
 use crate::effect::Effect;
 use crate::evidence::{Evidence, Proof};
-use crate::fault::Injection;
+use crate::injection::Injection;
 use crate::strike::Strike;
 
 /// How the effect of a fault on the system under test is counted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Contact {
     /// The packets that the fault dropped, delayed or duplicated, excluding probes.
     Packets,

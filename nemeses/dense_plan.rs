@@ -29,7 +29,6 @@ const TRIGGER: &str = "trigger";
 
 /// The events that a dense plan may use, and whether its end may move.
 #[derive(Debug, Clone, Default)]
-#[non_exhaustive]
 pub struct DenseOptions {
     /// Whether the system reports a leader.
     pub has_leader: bool,
@@ -45,8 +44,8 @@ pub struct DenseOptions {
 /// Draws a plan with version 4 of the generator.
 ///
 /// # Errors
-/// As [`random()`](crate::random).
-pub fn random_v4(
+/// As [`sparse_plan`](crate::sparse_plan).
+pub fn dense_plan(
     seed: u64,
     choices: &Choices,
     options: &DenseOptions,
@@ -366,14 +365,13 @@ mod tests {
             holders: false,
             from_ns: SECOND,
             until_ns: 20 * SECOND,
-            quiet_ns: None,
             max_harmed: None,
         }
     }
 
     fn draw(seed: u64, options: &DenseOptions) -> Vec<PlannedFault> {
         let choices = choices(&["freeze", "kill", "cut", "disk-slow"]);
-        random_v4(seed, &choices, options, &Roster::with_size(3, 1), &TIMING).unwrap()
+        dense_plan(seed, &choices, options, &Roster::with_size(3, 1), &TIMING).unwrap()
     }
 
     fn all_options() -> DenseOptions {
@@ -444,7 +442,7 @@ mod tests {
         let longest_ns = |ttl_ns| {
             let (roster, timing) = (Roster::with_size(1, 1), Timing { ttl_ns, ..TIMING });
             let choices = choices(&["kill"]);
-            let draw = |seed| random_v4(seed, &choices, &all_options(), &roster, &timing).unwrap();
+            let draw = |seed| dense_plan(seed, &choices, &all_options(), &roster, &timing).unwrap();
             let faults = (0..200).flat_map(draw);
             faults.filter_map(|fault| fault.for_ns).max().unwrap()
         };

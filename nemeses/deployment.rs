@@ -81,7 +81,6 @@ pub trait Deployment: Send + Sync {
     }
 
     /// Gives a node's name a new address, and the old one to the heir. Returns a description.
-    #[doc(hidden)]
     async fn move_address(&self, node: &str, _heir: Option<&str>) -> Result<String, String> {
         Err(format!("{node} has no host name"))
     }
@@ -111,7 +110,6 @@ pub trait Deployment: Send + Sync {
 
 /// A prerequisite that a fault needs from the system's definition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Requirement {
     /// The system must declare a data directory.
     DataDir,
@@ -135,7 +133,6 @@ pub enum Requirement {
 
 /// A way to remove a Kubernetes pod.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum PodRemoval {
     /// A deletion, with the pod's own grace period.
     Delete,

@@ -79,7 +79,7 @@ fn push_contact_table(page: &mut String) {
 }
 
 /// Appends a fault's own parameters, and a reference to the link parameters if it takes them.
-fn push_fault_params(page: &mut String, fault: &dyn Fault) {
+fn push_fault_params(page: &mut String, fault: &Fault) {
     let (shared, own): (Vec<Param>, Vec<Param>) = fault.params().iter().partition(|param| {
         fault.target_kind() != TargetKind::Nodes
             && LINK_PARAMS.iter().any(|link| link.name == param.name)
@@ -99,7 +99,7 @@ fn push_fault_params(page: &mut String, fault: &dyn Fault) {
 }
 
 /// The effect fields in a fault's history events, with default parameters.
-fn format_effect_fields(fault: &dyn Fault) -> String {
+fn format_effect_fields(fault: &Fault) -> String {
     let params = Params::resolve(&declared(fault), []).unwrap_or_default();
     let fields = effect_fields(fault.effect(&params)).into_iter();
     let fields = fields.map(|(name, value)| format!("\"{name}\": {value}"));

@@ -27,7 +27,7 @@ use crate::active_faults::ActiveFaults;
 use crate::contact::with_affected_operation_counter;
 use crate::deployment::Deployment;
 use crate::evidence::{Evidence, Proof};
-use crate::fault::Injection;
+use crate::injection::Injection;
 use crate::installed::Unhealed;
 use crate::ledger::{FaultOutcome, Ledger, Step};
 use crate::plan::{Plan, PlannedFault};
@@ -51,10 +51,6 @@ pub struct NemesisOutcome {
     /// The first error in writing the ledger.
     pub ledger: Option<std::io::Error>,
 }
-
-/// The former name of [`NemesisOutcome`].
-#[deprecated(note = "use `NemesisOutcome`")]
-pub type Finished = NemesisOutcome;
 
 /// Injects the faults of a plan and undoes them.
 pub struct Nemesis {
@@ -195,7 +191,6 @@ impl Nemesis {
     }
 
     /// Whether every fault of the plan has ended, or was skipped.
-    #[doc(hidden)]
     pub fn is_over(&self) -> bool {
         self.run.records().faults.iter().all(|record| record.over)
     }

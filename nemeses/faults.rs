@@ -40,7 +40,7 @@ use crate::fault::Fault;
 use crate::param_kinds::duration_param_kind;
 
 /// All faults, in the order in which they are listed.
-pub static FAULTS: &[&dyn Fault] = &[
+pub static FAULTS: &[&Fault] = &[
     &freeze::FAULT,
     &kill::FAULT,
     &restart::FAULT,
@@ -98,7 +98,7 @@ pub const ALIASES: &[(&str, &str)] = &[
 ];
 
 /// The fault with this name or alias. Store and compare [`Fault::name`], not the text passed in.
-pub fn find(name: &str) -> Option<&'static dyn Fault> {
+pub fn find(name: &str) -> Option<&'static Fault> {
     let name = canonical_name(name);
     FAULTS.iter().copied().find(|fault| fault.name() == name)
 }
@@ -110,7 +110,7 @@ pub fn canonical_name(name: &str) -> &str {
 }
 
 /// All parameters of a fault: its own and the common ones.
-pub fn declared(fault: &dyn Fault) -> Vec<Param> {
+pub fn declared(fault: &Fault) -> Vec<Param> {
     fault.params().iter().chain(COMMON).copied().collect()
 }
 

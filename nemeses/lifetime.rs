@@ -8,7 +8,6 @@ use serde::{Deserialize, Serialize};
 /// A condition that ends a fault, as written in the `until` key of a suite.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum Until {
     /// A line in a server's log matches this regular expression.
     Log(String),
@@ -35,7 +34,6 @@ impl fmt::Display for Until {
 
 /// The periodic repetition of a fault, as written in the `every` and `repeat` keys of a suite.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Every {
     /// The time between the starts of two occurrences.
     pub period_ns: u64,

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use crate::effect::Effect;
 use crate::error::Error;
 use crate::evidence::{Evidence, Proof};
-use crate::fault::Injection;
+use crate::injection::Injection;
 use crate::param_kinds::duration_param_kind;
 use crate::probe::{self, ExpectedState};
 use crate::strike::Strike;

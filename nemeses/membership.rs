@@ -10,7 +10,7 @@ use serde_json::json;
 
 use crate::deployment::DeploymentError;
 use crate::evidence::{Evidence, Proof};
-use crate::fault::Injection;
+use crate::injection::Injection;
 use crate::strike::Strike;
 
 pub(crate) const EVIDENCE: &str = "\

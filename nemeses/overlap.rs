@@ -78,7 +78,6 @@ impl PlannedFault {
     }
 
     /// Whether the call that triggers the fault is held until the fault is installed.
-    #[doc(hidden)]
     pub fn holds_call(&self) -> bool {
         let Some(Trigger {
             on, delay_ns: 0, ..

@@ -50,7 +50,7 @@ pub struct PlannedFault {
     /// The injection time, in nanoseconds since the run began.
     pub at_ns: u64,
     /// The kind of fault.
-    pub fault: &'static dyn Fault,
+    pub fault: &'static Fault,
     /// The duration in nanoseconds; `None` if the fault lasts until the run ends.
     pub for_ns: Option<u64>,
     /// Every parameter with its value.
@@ -68,10 +68,8 @@ pub struct PlannedFault {
     /// Whether a run can pass although this fault did not take effect.
     pub optional: bool,
     /// Whether the fault outlasts `for_ns` while the leader that it removed has not been replaced.
-    #[doc(hidden)]
     pub awaits_failover: bool,
     /// Whether its trigger counts events only from the step of the run's phases that starts it.
-    #[doc(hidden)]
     pub is_armed_by_phase: bool,
     pub(crate) target: Target,
 }
@@ -96,7 +94,7 @@ impl PlannedFault {
     /// # Errors
     /// As [`PlannedFault::resolve`].
     pub fn of(
-        fault: &'static dyn Fault,
+        fault: &'static Fault,
         raw: RawFault,
         roster: &Roster,
         timing: &Timing,
@@ -114,7 +112,7 @@ impl PlannedFault {
     /// # Errors
     /// As [`PlannedFault::resolve`].
     pub fn in_zones(
-        fault: &'static dyn Fault,
+        fault: &'static Fault,
         raw: RawFault,
         roster: &Roster,
         zones: &Zones,
@@ -214,7 +212,6 @@ impl PlannedFault {
     }
 
     /// For a fault with a function or file trigger, a `park` whose target is the nodes on which calls count.
-    #[doc(hidden)]
     pub fn watched(&self, roster: &Roster) -> Option<Result<PlannedFault, Error>> {
         let target = match &self.trigger.as_ref()?.on {
             TriggerEvent::Function(on) => &on.target,

@@ -11,7 +11,7 @@ use tokio::time::sleep;
 
 use crate::deployment::{DeploymentError, PodRemoval};
 use crate::evidence::{Evidence, Proof};
-use crate::fault::Injection;
+use crate::injection::Injection;
 use crate::installed::{SIGKILL, any_still_alive};
 use crate::processes::{
     ServiceError, combine_service_results, describe_processes, process_states_json,

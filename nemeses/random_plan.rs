@@ -1,10 +1,10 @@
 //! Generates random plans (faults, targets, times and durations) from a seed. A seed gives the same
-//! plan on every host and in every later version; a golden test enforces this.
+//! plan on every host; a golden test enforces this.
 //!
 //! Durations are relative to the system's timeouts: some faults end before a follower starts an
 //! election, some outlast the election timeout, some the lease, and some far outlast both. The
 //! first fault makes its target unresponsive for longer than both, so that no plan passes
-//! trivially. This is version 3; `legacy.rs` has the earlier ones, and `dense_plan.rs` version 4.
+//! trivially. Suites call this version 3, and the plans of `dense_plan.rs` versions 4 and 5.
 
 use std::collections::BTreeMap;
 
@@ -23,29 +23,26 @@ use crate::timing::Timing;
 pub struct Choices {
     /// The faults, each with its targets. An empty list means [`Fault::random_targets`]. Targets
     /// that this cluster can never match are skipped.
-    pub faults: Vec<(&'static dyn Fault, Vec<String>)>,
+    pub faults: Vec<(&'static Fault, Vec<String>)>,
     /// Whether clients hold locks, so that `holder` is among the default targets.
     pub holders: bool,
     /// The earliest start of a fault, in nanoseconds since the run began.
     pub from_ns: u64,
     /// The latest end of a fault, in nanoseconds since the run began.
     pub until_ns: u64,
-    /// The mean time between faults, in nanoseconds. The default is the longer of lease and
-    /// election timeout, so that the cluster can recover.
-    pub quiet_ns: Option<u64>,
     /// The maximum number of servers affected at once.
     pub max_harmed: Option<usize>,
 }
 
-/// Draws a plan with version 3 of the generator, which weights all faults equally, varies their
-/// parameters and keeps to a rate. Faults overlap only as in version 2.
+/// Draws a plan that weights all faults equally, varies their parameters and keeps to a rate.
 ///
 /// With `every_ns`, that is the mean time from one fault to the next, and durations are shortened
 /// to fit. Data is only ever damaged on one server: more could destroy every copy.
 ///
 /// # Errors
-/// As [`random()`](crate::random()).
-pub fn random_v3(
+/// [`Error::Spec`] or [`Error::Target`] for an invalid target, [`Error::NothingToDraw`] if no fault
+/// applies or there is no time for one.
+pub fn sparse_plan(
     seed: u64,
     choices: &Choices,
     every_ns: Option<u64>,
@@ -59,7 +56,6 @@ pub fn random_v3(
     let mut dice = Seed::new(seed).dice("plan/3");
     let damaged = dice.pick(&roster.servers).cloned();
     let longest_ns = timing.longest_ns();
-    let quiet_ns = choices.quiet_ns.unwrap_or(longest_ns);
     let time_ns = choices.until_ns.saturating_sub(choices.from_ns);
     if time_ns < 2 * longest_ns {
         return Err(run_too_short_error(time_ns));
@@ -112,7 +108,7 @@ pub fn random_v3(
                 let due_ns = choices.from_ns + faults.len() as u64 * every_ns;
                 (due_ns + dice.below(every_ns / 4)).max(busy_ns + every_ns / 8)
             }
-            (None, None) => busy_ns + dice.between(quiet_ns, 2 * quiet_ns),
+            (None, None) => busy_ns + dice.between(longest_ns, 2 * longest_ns),
         };
         if is_first {
             for_ns = for_ns.min(until_ns - at_ns);
@@ -162,7 +158,7 @@ pub fn random_v3(
 /// A fault and target that a random plan can draw.
 #[derive(Clone)]
 pub(crate) struct FaultCandidate {
-    pub(crate) fault: &'static dyn Fault,
+    pub(crate) fault: &'static Fault,
     pub(crate) target: String,
     pub(crate) effect: Effect,
     /// Whether the fault can make its target unresponsive for longer than the system's timeouts.
@@ -270,7 +266,6 @@ fn format_ms(ns: u64) -> String {
 mod tests {
     use super::*;
     use crate::faults::{FAULTS, find};
-    use crate::legacy::random;
 
     const TIMING: Timing = Timing {
         ttl_ns: Some(3_000_000_000),
@@ -289,16 +284,19 @@ mod tests {
             holders: true,
             from_ns: 5_000_000_000,
             until_ns: seconds * 1_000_000_000,
-            quiet_ns: None,
             max_harmed,
         }
     }
 
-    fn format_faults(faults: &[RawFault]) -> Vec<String> {
-        let text = |part: &Option<String>| part.clone().unwrap_or_default();
-        let line = |raw: &RawFault| {
-            let (target, lasts) = (text(&raw.target), text(&raw.lasts));
-            format!("{} {} {target} {lasts}", raw.at, raw.fault)
+    fn format_faults(faults: &[PlannedFault]) -> Vec<String> {
+        let line = |fault: &PlannedFault| {
+            let lasts = params::format_ns(fault.for_ns.unwrap());
+            format!(
+                "{} {} {} {lasts}",
+                params::format_ns(fault.at_ns),
+                fault.fault.name(),
+                fault.target
+            )
         };
         faults.iter().map(line).collect()
     }
@@ -310,18 +308,17 @@ mod tests {
             faults: names.map(|name| (find(name).unwrap(), Vec::new())).into(),
             ..all_fault_choices(60, None)
         };
-        let faults = random(7, &choices, &Roster::with_size(3, 1), &TIMING).unwrap();
+        let faults = sparse_plan(7, &choices, None, &Roster::with_size(3, 1), &TIMING).unwrap();
         assert_eq!(
             format_faults(&faults),
             [
-                "5000ms cut partial 5234ms",
-                "12400ms cut halves 1645ms",
-                "13222ms kill minority 4495ms",
-                "15470ms lossy isolate 4527ms",
-                "23286ms cut flapping 4812ms",
-                "32550ms freeze leader 1790ms",
-                "38730ms kill minority 1773ms",
-                "44915ms freeze follower 8746ms",
+                "5s kill one 5.534s",
+                "16.205s slow one-way 427ms",
+                "21.405s freeze follower 1.700s",
+                "28.601s lossy halves 1.972s",
+                "34.413s cut partial 4.534s",
+                "44.595s freeze holder 571ms",
+                "50.188s lossy one-way 377ms",
             ]
         );
     }
@@ -332,9 +329,7 @@ mod tests {
             for (servers, max_harmed) in [(1, None), (3, Some(1)), (5, Some(2)), (5, None)] {
                 let choices = all_fault_choices(90, max_harmed);
                 let roster = Roster::with_size(servers, 1);
-                let faults = random(seed, &choices, &roster, &TIMING).unwrap();
-                let resolve = |raw| PlannedFault::resolve(raw, &roster, &TIMING).unwrap();
-                let faults: Vec<_> = faults.into_iter().map(resolve).collect();
+                let faults = sparse_plan(seed, &choices, None, &roster, &TIMING).unwrap();
                 let ends = faults
                     .iter()
                     .map(|planned| planned.at_ns + planned.for_ns.unwrap());
@@ -359,7 +354,9 @@ mod tests {
 
     #[test]
     fn an_impossible_plan_fails_with_a_reason() {
-        let draw = |choices, servers| random(7, &choices, &Roster::with_size(servers, 1), &TIMING);
+        let draw = |choices, servers| {
+            sparse_plan(7, &choices, None, &Roster::with_size(servers, 1), &TIMING)
+        };
         let error = draw(all_fault_choices(6, None), 3).unwrap_err();
         assert!(error.to_string().contains("1s is too short"), "{error}");
         let error = draw(all_fault_choices(60, Some(0)), 1);

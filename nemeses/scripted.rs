@@ -8,9 +8,8 @@ use serde_json::Value;
 
 use crate::deployment::Requirement;
 use crate::effect::Effect;
-use crate::fault::Fault;
+use crate::fault::{Fault, Mechanism};
 use crate::param_kinds::{duration_param_kind, int_param_kind};
-use crate::spec::{FaultSpec, Mechanism};
 
 /// The declaration of a user-defined fault.
 #[derive(Debug, Clone, PartialEq)]
@@ -28,14 +27,14 @@ pub struct ScriptedFault {
 impl ScriptedFault {
     /// Converts the declaration to a `'static` fault, as plans require. Each distinct declaration
     /// is allocated once and never freed.
-    pub fn intern(self) -> &'static dyn Fault {
-        static ALL: Mutex<Vec<(&ScriptedFault, &FaultSpec)>> = Mutex::new(Vec::new());
+    pub fn intern(self) -> &'static Fault {
+        static ALL: Mutex<Vec<(&ScriptedFault, &Fault)>> = Mutex::new(Vec::new());
         let mut all = ALL.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(&(_, fault)) = all.iter().find(|(declared, _)| **declared == self) {
             return fault;
         }
         let declared: &'static ScriptedFault = Box::leak(Box::new(self));
-        let fault: &'static FaultSpec = Box::leak(Box::new(FaultSpec {
+        let fault: &'static Fault = Box::leak(Box::new(Fault {
             name: &declared.name,
             about: "runs commands from the system's definition",
             evidence: "Its `verify` command must succeed during the fault, and fail after `heal`.",

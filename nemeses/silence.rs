@@ -10,7 +10,7 @@ use cluster::LinkPolicy;
 use params::{Param, ParamKind, Params};
 
 use crate::evidence::{Evidence, Proof};
-use crate::fault::Injection;
+use crate::injection::Injection;
 use crate::probe::{ExpectedState, verify_link_state};
 use crate::strike::Strike;
 

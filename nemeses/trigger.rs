@@ -12,7 +12,6 @@ use tokio::sync::{oneshot, watch};
 /// An event that can start a fault, as written in the `on` key of a suite.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum TriggerEvent {
     /// Another server became the leader.
     LeaderChange,
@@ -32,11 +31,9 @@ pub enum TriggerEvent {
     PhaseHeal(String),
     /// A step of the run's phases has stopped waiting for the trigger of the fault with this name.
     #[serde(skip_deserializing)]
-    #[doc(hidden)]
     PhaseCancel(String),
     /// The fault with this name is over, whether or not it took effect.
     #[serde(skip_deserializing)]
-    #[doc(hidden)]
     Over(String),
     /// A server makes a call on its data directory.
     #[serde(untagged)]
@@ -46,18 +43,15 @@ pub enum TriggerEvent {
     Op(OpTrigger),
     /// A message between a client and a server is on its way.
     #[serde(untagged)]
-    #[doc(hidden)]
     Step(StepTrigger),
     /// A goroutine is about to run a function.
     #[serde(untagged)]
-    #[doc(hidden)]
     Function(FunctionTrigger),
 }
 
 /// The `nth` history event of one function and type.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct OpTrigger {
     /// The function, such as `write`.
     pub op: String,
@@ -84,7 +78,6 @@ impl OpTrigger {
 /// The type of an operation's history event.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum OpType {
     /// The operation was invoked.
     Invoke,

@@ -8,7 +8,6 @@ use std::collections::BTreeMap;
 use serde_json::Value;
 
 /// The client checks of a workload.
-#[non_exhaustive]
 pub struct ClientChecks {
     /// The steps, executed in order.
     pub steps: Vec<Step>,
@@ -24,14 +23,12 @@ pub struct ClientChecks {
     /// The client function that reads back the number written by the latest update.
     pub read_back: Option<&'static str>,
     /// The client function that returns a list with the argument of every update that took effect.
-    #[doc(hidden)]
     pub list_updates: Option<&'static str>,
     /// Another workload that may use the same function names with different semantics. If a client
     /// supports both, failed steps show only that it was not written for this workload.
     pub resembles: Option<&'static str>,
     /// Whether a function's result shows that the client implements this workload, and not only
     /// another with the same function names. A wrong result of the right form shows it too.
-    #[doc(hidden)]
     pub is_own_reply: Option<fn(&str, &Value) -> bool>,
 }
 
@@ -72,7 +69,6 @@ impl ClientChecks {
 
 /// A request that `client-test` sends to the client.
 #[derive(Debug, Clone)]
-#[non_exhaustive]
 pub struct Request {
     /// The client thread that sends the request.
     pub thread: u64,
@@ -150,7 +146,6 @@ impl Request {
 pub type Judge = Box<dyn Fn(&Value, &Results) -> Result<(), String>>;
 
 /// A request and its expected reply: one row of the table that `client-test` prints.
-#[non_exhaustive]
 pub struct Step {
     /// The row's label, by which later steps find its result.
     pub what: &'static str,
@@ -189,7 +184,6 @@ impl Step {
 
 /// Whether and for how long a step's request is repeated.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Repeat {
     /// The request is sent once.
     Never,

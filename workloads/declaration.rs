@@ -12,7 +12,6 @@ type MemberReads = fn(&Params, &History) -> Box<dyn Generator>;
 /// A workload's metadata: its functions, how their progress is tracked, and the settings that a
 /// suite may derive or vary.
 #[derive(Debug, Clone, Default)]
-#[non_exhaustive]
 pub struct Declaration {
     /// The workload's functions, and whether progress is tracked per key. A run records this in its
     /// history.
@@ -21,7 +20,6 @@ pub struct Declaration {
     /// one thread per server for reads.
     pub reads_servers: bool,
     /// Whether it follows a script, whose end ends the run. Its own checkers then judge its progress.
-    #[doc(hidden)]
     pub is_scripted: bool,
     /// Whether its final reads remove the data that they read.
     pub has_consuming_reads: bool,

@@ -36,7 +36,6 @@ pub const FAULT_ENDED: &str = "fault-ended";
 
 /// The function name of the unsolicited update with the result of an `acquire` that was granted
 /// after it had timed out. The thread then releases that lock.
-#[doc(hidden)]
 pub const LATE_GRANT: &str = "late-grant";
 
 /// The time between the end of a fault and the handover after it, in nanoseconds.

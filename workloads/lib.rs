@@ -43,13 +43,11 @@ mod workload;
 mod wr;
 
 pub use combine::{Combined, PHASE, combine, combined_placement};
-#[doc(hidden)]
 pub use conversation::{CONVERSATION, FAULT_BEGAN, HOLDER_GRANT, SCRIPTS, TAKES_OVER};
 pub use declaration::Declaration;
 pub use driver::{Driver, Step};
 pub use error::Error;
 pub use generator::Generator;
-#[doc(hidden)]
 pub use holder::LATE_GRANT;
 pub use holder::{CLIENT_EXITED, FAULT_ENDED, HANDOVER_DELAY_NS, TARGETED, is_grant, is_loss};
 pub use names::intern;

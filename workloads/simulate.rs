@@ -105,10 +105,6 @@ pub enum StopReason {
     Stuck,
 }
 
-/// The former name of [`StopReason`].
-// A type alias would not let `use Ended::*` import the variants.
-pub use StopReason as Ended;
-
 /// The events of a simulation, and why it stopped.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Trace {

@@ -26,7 +26,6 @@ const MEMBER_READS_MAX: usize = 20;
 
 /// One function of a user-defined workload.
 #[derive(Debug, Clone)]
-#[non_exhaustive]
 pub struct Function {
     /// The name of the client function.
     pub name: &'static str,
@@ -80,7 +79,6 @@ impl Function {
 
 /// The definition of a user-defined workload.
 #[derive(Debug, Clone, Default)]
-#[non_exhaustive]
 pub struct Definition {
     /// The name used in suites.
     pub name: &'static str,

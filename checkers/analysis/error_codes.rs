@@ -1,13 +1,12 @@
 //! Classifies the errors of client operations.
 
-use history::{Meaning, Op, Operations, Outcome, Rule, split_function};
+use history::{Meaning, Op, Operations, Outcome, split_function};
 
 /// The error of a client that is still blocked in an earlier call.
 pub const CLIENT_BLOCKED: &str = "client-blocked";
 /// The error with which a follower rejects a request.
 pub const REDIRECT: &str = "not-leader";
 /// The error with which a server rejects a client's credentials, or a request that they do not permit.
-#[doc(hidden)]
 pub const UNAUTHORIZED: &str = "unauthorized";
 
 /// Errors that arise in the client.
@@ -99,10 +98,8 @@ fn may_be_lock_function(op: &Op<'_>) -> bool {
         "append", "dequeue", "generate", "remove", "send", "transfer", "txn",
     ];
     let f = split_function(op.f()).1;
-    !op.invoke.history().header.follows(Rule::DECLARED_REFUSALS)
-        || matches!(
-            op.invoke.meaning(),
-            Meaning::Acquire | Meaning::Renew | Meaning::Release
-        )
-        || Meaning::of_name(f) == Meaning::Other && !WRITES.contains(&f)
+    matches!(
+        op.invoke.meaning(),
+        Meaning::Acquire | Meaning::Renew | Meaning::Release
+    ) || Meaning::of_name(f) == Meaning::Other && !WRITES.contains(&f)
 }

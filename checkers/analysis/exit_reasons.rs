@@ -1,6 +1,6 @@
 //! Matches exits with the reasons that a run found for them in the logs.
 
-use history::{EventRef, History, Rule, ValueRef};
+use history::{EventRef, History, ValueRef};
 use rustc_hash::FxHashMap;
 
 /// The values of the `exit-reason` events, by the index of their exit.
@@ -42,8 +42,7 @@ impl<'h> ExitReasons<'h> {
     }
 
     pub fn quotation(&self, exit: EventRef<'_>) -> Option<Quotation<'h>> {
-        let is_quoted = exit.history().header.follows(Rule::QUOTED_EXITS);
-        let reason = self.0.get(&exit.index()).filter(|_| is_quoted)?;
+        let reason = self.0.get(&exit.index())?;
         Some(Quotation {
             file: reason.get("file")?.as_str()?,
             text: reason.get("text")?.as_str()?,
@@ -55,9 +54,8 @@ impl<'h> ExitReasons<'h> {
     /// is how a memory-mapped file reports a disk error.
     pub fn is_memory_error(&self, exit: EventRef<'_>) -> bool {
         let how = exit.value().get("how").and_then(ValueRef::as_str);
-        exit.history().header.follows(Rule::MEMORY_ERRORS)
-            && (matches!(how, Some("signal 11" | "exit status 139"))
-                || self.has_flag(exit, "memory_error"))
+        (matches!(how, Some("signal 11" | "exit status 139"))
+            || self.has_flag(exit, "memory_error"))
     }
 
     fn has_flag(&self, exit: EventRef<'_>, name: &str) -> bool {

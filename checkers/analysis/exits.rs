@@ -1,6 +1,6 @@
 //! Determines which observed process exits are explained by a fault.
 
-use history::{EventRef, FaultEvent, History, Rule, ValueRef, is_crash_signal};
+use history::{EventRef, FaultEvent, History, ValueRef, is_crash_signal};
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use crate::damaged_nodes::DamagedNodes;
@@ -92,9 +92,8 @@ fn fault_declares_exit(fault: &Fault<'_>, how: &str) -> bool {
 }
 
 /// Whether an exit after SIGTERM has the status of an error, which may also be that of a crash.
-fn is_failed_shutdown(history: &History, how: &str) -> bool {
+fn is_failed_shutdown(how: &str) -> bool {
     matches!(how, "exit status 1" | "exit status 2")
-        && history.header.follows(Rule::FAILED_SHUTDOWNS)
 }
 
 /// The faults that may stop the services of one node, indexed by time.
@@ -148,7 +147,7 @@ fn attribute_exits_to_faults(history: &History) -> Vec<(EventRef<'_>, Cause<'_>)
                 time <= end || time - end - covered_ns(&stalls, end, time) <= RECORDING_DELAY_MAX
             };
             let how = text_field(event, "how");
-            let is_crash = is_crash_signal(how) && history.header.follows(Rule::NARROW_EXCUSES);
+            let is_crash = is_crash_signal(how);
             let is_memory_error = reasons.is_memory_error(event);
             let begun = &of_node.faults[..of_node.first_begins.partition_point(|&at| at <= time)];
             let latest = begun.iter().rfind(|fault| {
@@ -158,8 +157,7 @@ fn attribute_exits_to_faults(history: &History) -> Vec<(EventRef<'_>, Cause<'_>)
             });
             // Healing waits for the exits that a fault merely allows, so they precede the next fault.
             let is_superseded = |fault: &Fault<'_>| {
-                history.header.follows(Rule::SUPERSEDED_EXCUSES)
-                    && fault.degrades_processes()
+                fault.degrades_processes()
                     && !fault_declares_exit(fault, how)
                     && latest.is_some_and(|next| fault.end_time() < next.begin_time())
             };
@@ -190,7 +188,7 @@ fn attribute_exits_to_faults(history: &History) -> Vec<(EventRef<'_>, Cause<'_>)
                 .find(|fault| explained.insert((node, service, fault.begin.index())));
             let cause = match fault {
                 None => Cause::Unexplained,
-                Some(fault) if fault.may_kill(node) && is_failed_shutdown(history, how) => Cause::Excused(**fault),
+                Some(fault) if fault.may_kill(node) && is_failed_shutdown(how) => Cause::Excused(**fault),
                 Some(fault) if how == "signal 9" || fault_declares_exit(fault, how) => Cause::Stopped,
                 Some(fault) => Cause::Excused(**fault),
             };

@@ -13,7 +13,7 @@ mod untyped;
 
 use std::ops::Deref;
 
-use history::{FaultEvent, History, Programs, RecordedFault, Rule, ValueRef};
+use history::{FaultEvent, History, Programs, RecordedFault, ValueRef};
 use quorum::{Effect, Kind};
 use rustc_hash::FxHashMap;
 
@@ -82,7 +82,6 @@ impl<'h> Fault<'h> {
     }
 
     /// The earliest time at which the fault can have had an effect.
-    #[doc(hidden)]
     pub fn begin_time(&self) -> u64 {
         match self.period {
             Some((from, _)) => from,
@@ -100,30 +99,20 @@ impl<'h> Fault<'h> {
         if !self.event().is_instant() {
             return healed;
         }
-        let reaction = match self.begin.history().header.param_ms(ELECTION_TIMEOUT) {
-            Some(election) => election,
-            None if self.has_finishing_effects() => REACTION_DEFAULT_NS,
-            None => u64::MAX,
-        };
+        let election = self.begin.history().header.param_ms(ELECTION_TIMEOUT);
+        let reaction = election.unwrap_or(REACTION_DEFAULT_NS);
         healed.min(self.begin.time().saturating_add(reaction))
     }
 
-    fn has_finishing_effects(&self) -> bool {
-        self.begin.history().header.follows(Rule::FINISHED_EFFECTS)
-    }
-
     /// When the fault had an effect on processes or links. Damaged data is no such effect.
-    #[doc(hidden)]
     pub fn effect_spans(&self) -> Spans {
         let (begin, end) = (self.begin_time(), self.end_time());
         let mut spans = Spans::new();
-        if self.has_finishing_effects() {
-            for effect in self.effects() {
-                let from = effect.from_ns.unwrap_or(begin);
-                let to = effect.until_ns.unwrap_or(end);
-                if effect.kind != Kind::Damaged {
-                    spans.push((from, to.max(from)));
-                }
+        for effect in self.effects() {
+            let from = effect.from_ns.unwrap_or(begin);
+            let to = effect.until_ns.unwrap_or(end);
+            if effect.kind != Kind::Damaged {
+                spans.push((from, to.max(from)));
             }
         }
         if spans.is_empty() {
@@ -155,7 +144,6 @@ impl<'h> Fault<'h> {
     }
 
     /// The function at which the fault delays a goroutine, if it does.
-    #[doc(hidden)]
     pub fn parked_function(&self) -> Option<&'h str> {
         self.event().parked_function()
     }
@@ -191,7 +179,7 @@ impl<'h> Fault<'h> {
         let effects = parsed
             .and_then(Result::ok)
             .unwrap_or_else(|| untyped::effects(self));
-        if self.damage_time().is_some() && self.has_finishing_effects() {
+        if self.damage_time().is_some() {
             return damage::with_ends(self, effects);
         }
         effects
@@ -269,7 +257,6 @@ pub fn faults<'h>(history: &'h History) -> Vec<Fault<'h>> {
 
 /// Like [`faults`], with one entry for each period in which a fault had an effect. Its `begin_time` and
 /// `end_time` are those of the period.
-#[doc(hidden)]
 pub fn active_periods(history: &History) -> Vec<Fault<'_>> {
     let mut periods = Vec::new();
     for fault in faults(history) {

@@ -46,7 +46,6 @@ pub struct View<'h> {
 }
 
 impl<'h> View<'h> {
-    #[doc(hidden)]
     pub fn of(event: EventRef<'h>) -> View<'h> {
         let mut view = View {
             event,
@@ -81,7 +80,6 @@ impl<'h> View<'h> {
     }
 
     /// Whether the node responded, and did not say that it is not ready.
-    #[doc(hidden)]
     pub fn is_ready(&self) -> bool {
         !self.is_silent() && bool_field(self.event, "ready") != Some(false)
     }
@@ -99,7 +97,6 @@ impl<'h> View<'h> {
     }
 
     /// Whether the node no longer has a replica of the group.
-    #[doc(hidden)]
     pub fn has_left_group(&self) -> bool {
         bool_field(self.event, "replica") == Some(false)
     }
@@ -121,7 +118,6 @@ pub fn views(history: &History) -> impl Iterator<Item = View<'_>> {
 }
 
 /// The events of [`views`].
-#[doc(hidden)]
 pub fn status_events(history: &History) -> impl Iterator<Item = EventRef<'_>> {
     let seen = history.harness_events();
     let seen = seen.filter(|event| event.is_observer() && event.f() == "leader");
@@ -133,7 +129,6 @@ pub fn status_events(history: &History) -> impl Iterator<Item = EventRef<'_>> {
 }
 
 /// The event indexes of each group's observations, in the order of [`views`].
-#[doc(hidden)]
 pub fn status_events_by_group(history: &History) -> BTreeMap<Option<u32>, Vec<usize>> {
     let mut groups: BTreeMap<Option<u32>, Vec<usize>> = BTreeMap::new();
     let mut has_unnamed_group = false;
@@ -155,7 +150,6 @@ pub fn status_events_by_group(history: &History) -> BTreeMap<Option<u32>, Vec<us
 /// own claim is needed. A report about a node that is not polled is the best evidence available,
 /// and counts for the first term in which that node is named.
 #[derive(Default)]
-#[doc(hidden)]
 pub struct LeaderProofFilter<'h> {
     polled: FxHashSet<&'h str>,
     first_term: FxHashMap<(Option<u32>, Ident), i128>,
@@ -163,7 +157,6 @@ pub struct LeaderProofFilter<'h> {
 
 impl<'h> LeaderProofFilter<'h> {
     /// Whether a status response proves who led its term. Call in the order of [`views`].
-    #[doc(hidden)]
     pub fn proves_leader(&mut self, view: &View<'h>) -> bool {
         if self.polled.is_empty() {
             self.polled.extend(servers(view.event.history()));
@@ -204,7 +197,6 @@ pub fn sampling(history: &History) -> (u64, u64) {
 }
 
 /// A period in which a node reported itself as leader at every poll.
-#[doc(hidden)]
 pub struct Claim<'h> {
     pub first: EventRef<'h>,
     pub last: EventRef<'h>,
@@ -214,7 +206,6 @@ pub struct Claim<'h> {
 
 /// The periods in which nodes claimed to lead. A claim ends when the node reports anything else,
 /// does not respond, or is not polled before its last response expires.
-#[doc(hidden)]
 pub fn claims(history: &History) -> Vec<Claim<'_>> {
     let (validity, _) = sampling(history);
     let mut claims: Vec<Claim<'_>> = Vec::new();
@@ -358,7 +349,6 @@ impl<'h> Leaders<'h> {
 
     /// The parts of a fault's duration in which one of its targets led; the whole duration if no
     /// leader is known.
-    #[doc(hidden)]
     pub fn periods_led_by_target(&self, fault: &Fault<'_>) -> Spans {
         let (begin, end) = (fault.begin_time(), fault.end_time());
         if self.leaderships.is_empty() {

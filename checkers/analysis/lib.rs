@@ -3,11 +3,6 @@
 //!
 //! This crate is internal. `checkers` re-exports the items that are stable.
 
-#![expect(
-    missing_docs,
-    reason = "the items are public only to schism's own crates"
-)]
-
 pub mod damaged_nodes;
 pub mod error_codes;
 pub mod exit_reasons;

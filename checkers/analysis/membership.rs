@@ -4,7 +4,7 @@
 //! event with `members` replaces them. The change itself precedes that event, while the nodes that
 //! join or leave count as degraded.
 
-use history::{History, MemberRead, Rule, ValueRef};
+use history::{History, MemberRead, ValueRef};
 
 use crate::fields::param_names;
 use crate::host_problems;
@@ -19,15 +19,12 @@ pub fn role_nodes(history: &History) -> impl Iterator<Item = &str> {
 }
 
 /// The function of the observer event that lists the servers which took no part in a run.
-#[doc(hidden)]
 pub const UNUSED_SERVERS: &str = "unused-servers";
 
 /// The servers that neither a client nor another server used.
-#[doc(hidden)]
 pub fn unused_servers(history: &History) -> Vec<&str> {
     let mut events = history.harness_events();
     let event = events.rfind(|event| event.is_observer() && event.f() == UNUSED_SERVERS);
-    let event = event.filter(|_| history.header.follows(Rule::UNUSED_SERVERS));
     let names = event.and_then(|event| event.value().as_list());
     names
         .into_iter()
@@ -85,20 +82,17 @@ impl<'h> Membership<'h> {
         }
     }
 
-    #[doc(hidden)]
     pub fn members_at(&self, time: u64) -> &[&'h str] {
         let changes = self.configurations[1..].partition_point(|&(from, _)| from <= time);
         &self.configurations[changes].1
     }
 
     /// When each configuration began.
-    #[doc(hidden)]
     pub fn change_times(&self) -> impl Iterator<Item = u64> {
         self.configurations.iter().map(|&(from, _)| from)
     }
 
     /// The servers that are unused, have left at this time, or have not joined yet.
-    #[doc(hidden)]
     pub fn absent_at(&self, time: u64) -> impl Iterator<Item = &'h str> {
         let members = self.members_at(time);
         let candidates = if members.len() < self.servers.len() {

@@ -3,15 +3,10 @@
 use super::AVAILABILITY;
 use crate::{Budget, Checker, Verdict, script};
 
-/// The verdict, on which the current rules and those of 0.3.0 must agree.
-#[track_caller]
-fn check_under_both_rules(text: &str) -> Verdict {
-    let mut history = script::history("register", text);
-    let current = AVAILABILITY.check(&history, &Budget::unlimited());
-    history.header.extra.insert("rules".to_owned(), 5.into());
-    let legacy = AVAILABILITY.check(&history, &Budget::unlimited());
-    assert_eq!(current.verdict, legacy.verdict, "{text}\n{current:?}");
-    current.verdict
+fn verdict_of(text: &str) -> Verdict {
+    AVAILABILITY
+        .check(&script::history("register", text), &Budget::unlimited())
+        .verdict
 }
 
 #[test]
@@ -31,7 +26,7 @@ fn a_writer_whose_read_hangs_is_not_idle() {
             3002 nemesis kill - {{"id":1,"phase":"end","target":"n1,n2"}}
             3010-3020 B write x 3 -> 3"#
         );
-        check_under_both_rules(&text)
+        verdict_of(&text)
     };
     assert_eq!(verdict("A read x null -> info timeout"), Verdict::Invalid);
     assert_eq!(verdict("C read x null -> info timeout"), Verdict::Valid);
@@ -50,7 +45,7 @@ fn a_lost_majority_excuses_no_outage_but_idle_clients_do() {
             3002 nemesis kill - {{"id":1,"phase":"end","target":"n1,n2"}}
             3010-3020 A write x 3 -> 3"#
         );
-        check_under_both_rules(&text)
+        verdict_of(&text)
     };
     let bound = "param outage_bound_ms 2000";
     assert_eq!(verdict("", 30), Verdict::Valid);

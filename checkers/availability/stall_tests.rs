@@ -114,7 +114,7 @@ fn reads_of_a_departing_member_need_not_recur_but_later_reads_must_succeed() {
             text += &format!("{}-{} {i} {request} @n1\n", i * 50, i * 50 + 5);
         }
         let mut history = script::history("", &text);
-        history.header = history.header.clone().with_end().with_rules();
+        history.header = history.header.clone().with_end();
         let stalls = stalls(&history, Window::new(30_000_000_000, 10_000_000_000));
         Vec::from_iter(stalls.into_iter().map(|stall| stall.description))
     };
@@ -137,7 +137,7 @@ fn a_function_that_was_never_served_prevents_a_pass_if_it_fails_beside_other_wri
             text += &format!("{}-{} {i} {request} @n1\n", i * 50, i * 50 + 5);
         }
         let mut history = script::history("", &text);
-        history.header = history.header.clone().with_end().with_rules();
+        history.header = history.header.clone().with_end();
         let stalls = stalls(&history, Window::new(30_000_000_000, 10_000_000_000));
         assert_eq!(violation_title(&stalls), None);
         Vec::from_iter(stalls.into_iter().map(|stall| stall.description))
@@ -176,7 +176,7 @@ fn a_holder_must_write_after_the_time_limit() {
             text += &format!("\n{at}-{} A put L 1 -> 1", at + 5);
         }
         let mut history = script::history("", &text);
-        history.header = history.header.clone().with_end().with_rules();
+        history.header = history.header.clone().with_end();
         let stalls = stalls(&history, Window::new(20_500_000_000, 10_000_000_000));
         Vec::from_iter(stalls.into_iter().map(|stall| stall.description))
     };

@@ -6,11 +6,11 @@
 
 use std::collections::BTreeMap;
 
-use history::{EventRef, History, Kind, MemberRead, Op, Outcome, Rule};
+use history::{EventRef, History, Kind, MemberRead, Op, Outcome};
 use rustc_hash::FxHashSet;
 
 use crate::ident::integer_at;
-use crate::recovery::rules;
+use crate::recovery;
 use crate::words::{self, Story};
 use crate::{Findings, Reason, Subject, ViolationKind};
 use analysis::host_problems::workload_stop_event;
@@ -44,9 +44,6 @@ struct Ledger<'h> {
 /// Checks the final balances; `None` unless the history is a complete harness run.
 pub(super) fn check_ledger(history: &History) -> Option<Findings> {
     let header = &history.header;
-    if !header.follows(Rule::BANK_LEDGER) {
-        return None;
-    }
     let accounts = header.params.get("accounts")?.as_array()?.iter();
     let ledger = Ledger {
         history,
@@ -76,7 +73,7 @@ impl<'h> Ledger<'h> {
         let may_lag = wrong.len() < last.len();
         match wrong.into_iter().next() {
             Some(wrong) if may_lag => {
-                return rules::downgrade_if_nodes_lagged(self.history, wrong);
+                return recovery::downgrade_if_nodes_lagged(self.history, wrong);
             }
             Some(wrong) => return wrong,
             None => {}

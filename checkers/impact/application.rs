@@ -2,7 +2,7 @@
 //! leaders, and which work was done twice.
 
 use analysis::faults::{Fault, faults};
-use history::{EventRef, History, Kind, Meaning, Rule};
+use history::{EventRef, History, Kind, Meaning};
 use liveness::impact::{ApplicationImpact, Impact, application_work, is_observed};
 
 use crate::words::ms;
@@ -40,7 +40,7 @@ impl<'h> Work<'h> {
 impl<'h> ApplicationWork<'h> {
     /// `None` unless the history is that of an observed application.
     pub fn of(history: &'h History) -> Option<ApplicationWork<'h>> {
-        if !is_observed(history) || !history.header.follows(Rule::KEPT_LEADERS) {
+        if !is_observed(history) {
             return None;
         }
         let is_checked = |name: &str| history.header.checkers.iter().any(|other| other == name);

@@ -1,6 +1,6 @@
 //! Attributes lost writes to faults, and corrects the outages that those writes had hidden.
 
-use history::{History, Programs, Rule};
+use history::{History, Programs};
 use liveness::impact::{Impact, measure_without};
 
 use crate::words::ms;
@@ -21,7 +21,7 @@ impl Losses {
     pub(super) fn add_to(mut self, history: &History, impacts: &mut [Impact]) {
         self.replies.sort_unstable();
         let replies_by_impact = self.attribute(history, impacts);
-        if self.replies.is_empty() || !history.header.follows(Rule::SURVIVING_WRITES) {
+        if self.replies.is_empty() {
             return;
         }
         let usual_pause = usual_pause(history);

@@ -6,8 +6,7 @@
 mod application;
 mod losses;
 
-use history::{History, Meaning, Rule};
-#[doc(hidden)]
+use history::{History, Meaning};
 pub use liveness::impact::ApplicationImpact;
 pub use liveness::impact::{Cause, Impact, Outage, Resumed, Slowdown};
 use liveness::impact::{has_writes, withdraw_continued_service};
@@ -15,7 +14,6 @@ pub use liveness::probes::{
     FIRST_KEY as FIRST_PROBE_KEY, INTERVAL_NS as PROBE_INTERVAL_NS, KEYS as PROBE_KEYS, Probe,
 };
 
-#[doc(hidden)]
 pub use self::application::{ApplicationWork, Work};
 pub(crate) use self::losses::Losses;
 use crate::words::ms;
@@ -37,7 +35,7 @@ pub fn measure(history: &History) -> Vec<Impact> {
     let mut combined = each.reduce(combine_all).unwrap_or_default();
     // One workload's writes do not show that those of another continued.
     for (is_writer, impacts) in &workloads {
-        if *is_writer && history.header.follows(Rule::OBSERVED_SERVICE) {
+        if *is_writer {
             for (all, own) in combined.iter_mut().zip(impacts) {
                 if own.outage.is_none() {
                     withdraw_continued_service(all);

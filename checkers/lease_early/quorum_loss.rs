@@ -7,7 +7,6 @@
 use history::{History, Kind, Meaning, is_grant};
 use rustc_hash::FxHashMap;
 
-use crate::recovery::rules::Rules;
 use analysis::leaders::views;
 use analysis::membership::Membership;
 use analysis::spans::{Spans, complement, join};
@@ -17,7 +16,7 @@ const LENGTH_MIN: u64 = 1_000_000_000;
 
 pub(super) fn periods_without_quorum(history: &History) -> Spans {
     let membership = Membership::of(history);
-    let mut possible = complement(&(Rules::of(history).certain_quorum_losses)(history));
+    let mut possible = complement(&liveness::certain_quorum_losses(history));
     possible.extend(instants_with_proven_quorum(history, &membership));
     let mut periods = complement(&join(possible));
     periods.retain(|(from, to)| to - from >= LENGTH_MIN);

@@ -1,7 +1,7 @@
 //! Checks a history against a model: parses its operations, decides linearizability and explains
 //! any violation.
 
-use history::{History, Rule};
+use history::History;
 use verdict::gravity::{self, InForce};
 use verdict::{Budget, Checked, Count, Findings, Reason, ties};
 
@@ -63,9 +63,7 @@ fn check_in_event_order<M: Model>(history: &History, budget: &Budget) -> Finding
         .iter()
         .flat_map(|part| &part.ops)
         .filter(|timed| timed.ret != NEVER);
-    let is_blind = counts.certain > 0
-        && history.header.follows(Rule::OBSERVED_STATE)
-        && !completed.any(|timed| model.observes(&timed.op));
+    let is_blind = counts.certain > 0 && !completed.any(|timed| model.observes(&timed.op));
     let result = counts.add_to_result(history, result);
     if is_blind {
         result.count(OBSERVING, 0)

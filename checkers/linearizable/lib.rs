@@ -74,18 +74,6 @@ pub use specification::{
     Specification, Transition, check_specification, check_specification_further,
 };
 
-/// The former name of [`RecordedOp`].
-#[deprecated(note = "use `RecordedOp`")]
-pub type Asked<'h> = RecordedOp<'h>;
-
-/// The former name of [`CounterexampleOp`].
-#[deprecated(note = "use `CounterexampleOp`")]
-pub type Told<O> = CounterexampleOp<O>;
-
-/// The former name of [`ExplainFn`].
-#[deprecated(note = "use `ExplainFn`")]
-pub type Why = ExplainFn;
-
 use history::{Header, History};
 use verdict::{
     Budget, Checked, Checker, Counterexample, Declaration, Evidence, Example, Findings, Functions,

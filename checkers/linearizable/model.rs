@@ -114,7 +114,6 @@ pub trait Model: Sized + Sync {
 
     /// Like [`Model::summarize`], from the description of only the first operation. A core can span
     /// the whole history, whose descriptions would take several times its memory.
-    #[doc(hidden)]
     fn summarize_counts(
         &self,
         _first: &str,

@@ -9,7 +9,7 @@ mod tests;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use history::{Access, Header, History, Operations, Rule};
+use history::{Access, Header, History, Operations};
 use serde_json::Value;
 use verdict::numbers::Numbers;
 use verdict::words::{self, Story};
@@ -47,7 +47,6 @@ pub trait Specification: Send {
 
 /// One outcome of a call.
 #[derive(Debug, Clone, PartialEq)]
-#[non_exhaustive]
 pub struct Transition {
     /// The state after the call.
     pub state: Value,
@@ -216,11 +215,7 @@ fn check_in_event_order(model: &SpecifiedModel<'_>, history: &History, budget: &
         _ if !constrains => {
             Some("the model accepted every call and every result, so it cannot fail")
         }
-        _ if history.header.follows(Rule::OBSERVED_STATE)
-            && !model.steps().observes_state(latest) =>
-        {
-            Some(UNOBSERVED)
-        }
+        _ if !model.steps().observes_state(latest) => Some(UNOBSERVED),
         _ => None,
     };
     let reason = undecided.or(vacuous.map(|why| Reason::Coverage(why.to_owned())));

@@ -10,7 +10,7 @@ use analysis::groups::GroupNames;
 use analysis::host_problems::workload_end_time;
 use analysis::spans::{Spans, covered_ns, difference, join, within};
 use analysis::unknown::not_applicable;
-use history::{History, Lease, Rule};
+use history::{History, Lease};
 use verdict::words::{ms, span};
 use verdict::{
     BlindSpot, BlindSpotKind, Count, Findings, Reason as Undecided, Subject, Violation,
@@ -117,7 +117,7 @@ impl Audit {
         let (mut audit, bound) = (Audit::default(), write_bound(history));
         let writes = Unit::of_writes("write", Scope::Anywhere, &detector.requests.all);
         audit.has_writes = detector.requests.all.iter().any(|it| it.is_write);
-        if history.header.follows(Rule::REFUSED_CREDENTIALS) && lacks_permission(detector) {
+        if lacks_permission(detector) {
             audit.doubt = Some(Undecided::Coverage(format!(
                 "no write succeeded, and the servers answered `{UNAUTHORIZED}`: check the client's credentials and permissions"
             )));
@@ -148,9 +148,7 @@ impl Audit {
             audit.judge_recovery(detector, &recovery);
         }
         audit.judge_leaders(detector, &writes);
-        if history.header.follows(Rule::FAILOVERS) {
-            audit.judge_failovers(detector);
-        }
+        audit.judge_failovers(detector);
         audit
     }
 
@@ -308,9 +306,6 @@ impl Audit {
         gaps: &[Account],
     ) {
         let history = detector.cluster.history;
-        if !history.header.follows(Rule::FINISHED_EFFECTS) {
-            return;
-        }
         let repaired = LazyCell::new(|| {
             Detector::of_cluster(Cluster::with_damage_repaired(history), detector.now, &[])
         });
@@ -380,12 +375,7 @@ impl Audit {
         self.blind_spot = Some(format!(
             "writes whose replies name no `group` were not checked per group; some kept failing for up to {failing}"
         ));
-        let is_strict = bound.strictness == Strictness::Explicit
-            && detector
-                .cluster
-                .history
-                .header
-                .follows(Rule::CHECKED_BOUNDS);
+        let is_strict = bound.strictness == Strictness::Explicit;
         let margin = if is_strict { 0 } else { detector.far_margin() };
         if bound
             .ns

@@ -4,7 +4,7 @@
 //! the same facts afterwards.
 
 use analysis::groups::GroupNames;
-use history::{History, Rule};
+use history::History;
 use quorum::Leader;
 use verdict::words::span;
 
@@ -150,7 +150,6 @@ impl Evidence<'_, '_> {
     /// Whether only the excuse of a recovery keeps this time within the bound, although no election
     /// began in it. That may be a slow failover or none at all, and only a longer fault can tell.
     fn rests_on_unused_recovery(&self, vacancy: &Account) -> bool {
-        let header = &self.detector.cluster.history.header;
         let terms = &self.detector.timeline_of(self.removal.group).terms;
         let has_election = terms
             .iter()
@@ -159,7 +158,7 @@ impl Evidence<'_, '_> {
         let is_over_bound = vacancy
             .bound
             .is_some_and(|bound| waited > bound.saturating_add(MARGIN));
-        header.follows(Rule::UNUSED_RECOVERIES) && !has_election && is_over_bound
+        !has_election && is_over_bound
     }
 
     fn judge(&self) -> Option<Failover> {
@@ -226,7 +225,6 @@ pub fn is_undecided(history: &History, fault: u64) -> bool {
 }
 
 /// Like [`is_undecided`], but gives up on the clients once a successor has served probe writes for this long.
-#[doc(hidden)]
 pub fn is_undecided_within(history: &History, fault: u64, service_ns: u64) -> bool {
     let detector = Detector::of(history, history.end(), &[]);
     evidence(&detector).iter().any(|evidence| {
@@ -238,7 +236,7 @@ pub fn is_undecided_within(history: &History, fault: u64, service_ns: u64) -> bo
 
 /// Describes a failover for which a run without `availability` waited in vain.
 pub fn describe_missing(history: &History) -> Option<String> {
-    if !history.header.follows(Rule::FAILOVERS) || !is_judged_by_status(history) {
+    if !is_judged_by_status(history) {
         return None;
     }
     let detector = Detector::of(history, history.end(), &[]);

@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::BuildHasher;
 
-use history::{Access, History, Op, Operations, Outcome, Rule, ValueRef};
+use history::{Access, History, Op, Operations, Outcome, ValueRef};
 use rustc_hash::{FxBuildHasher, FxHashSet};
 
-use crate::final_state::FinalStateAt;
+use crate::cluster::final_state;
 use crate::readiness::rounds;
 use crate::suspicion::{Experiment, Suspicion, Symptom, story_of};
 use analysis::error_codes::{error_code, has_own_code, is_answered, is_unexplained_refusal};
@@ -28,7 +28,7 @@ fn final_ops(history: &History) -> impl Iterator<Item = Op<'_>> {
 }
 
 /// The final reads that no server has answered.
-pub fn refused_final_reads(history: &History, final_state: FinalStateAt) -> Vec<Suspicion> {
+pub fn refused_final_reads(history: &History) -> Vec<Suspicion> {
     let (Some(experiment), Some(declared)) =
         (Experiment::of(history), Operations::of(&history.header))
     else {
@@ -115,13 +115,7 @@ pub fn missing_data(history: &History) -> Option<Suspicion> {
         _ if is_behind || has_short_log => (Symptom::Behind, experiment.bounds.stuck_ns),
         Some(ns) if differs && !by_key.any(|all| has_hole(history, all)) => (Symptom::Behind, ns),
         _ => {
-            let has_skipped = |read: &Op<'_>| {
-                if history.header.follows(Rule::EMPTIED_SETS) {
-                    has_hole(history, std::slice::from_ref(read))
-                } else {
-                    has_inner_hole(history, read)
-                }
-            };
+            let has_skipped = |read: &Op<'_>| has_hole(history, std::slice::from_ref(read));
             let is_skipped = !differs && reads.iter().any(has_skipped);
             let own_ns = experiment.bounds.skipped_ns.filter(|_| is_skipped);
             (
@@ -178,16 +172,6 @@ fn digest_of(value: ValueRef<'_>) -> u64 {
         Some(items) => items.map(hash).fold(0, u64::wrapping_add),
         None => hash(value),
     }
-}
-
-/// Whether a read has a hole, and also the first element of its set.
-fn has_inner_hole(history: &History, read: &Op<'_>) -> bool {
-    let mut adds = history.ops_of(&["add"]);
-    let first = adds.find(|add| add.is_ok() && add.key_id() == read.key_id());
-    let first = first.map(|add| Ident::of(add.input()));
-    let items = read.output().and_then(|it| it.as_list());
-    items.is_some_and(|mut all| all.any(|it| Some(Ident::of(it)) == first))
-        && has_hole(history, std::slice::from_ref(read))
 }
 
 /// Whether these reads of one set all lack an element, although one of them has an element that was

@@ -1,10 +1,5 @@
 //! The state of the cluster at the end of a run, after all healable faults were healed.
 
-use history::History;
-
-/// Finds the state of the cluster at a time.
-pub type FinalStateAt = fn(&History, u64) -> FinalState<'_>;
-
 /// The cluster after healing. Times are in nanoseconds.
 pub struct FinalState<'h> {
     /// When the first fault began; `u64::MAX` without one.

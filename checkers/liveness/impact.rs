@@ -14,7 +14,7 @@ use analysis::groups::GroupNames;
 use analysis::host::runnable::RunnableTime;
 use analysis::host_problems::workload_end_time;
 use analysis::spans::covered_ns;
-use history::{History, Meaning, Rule};
+use history::{History, Meaning};
 use verdict::words::ms;
 
 use self::clients::Clients;
@@ -63,7 +63,7 @@ fn end_of_writes(history: &History) -> u64 {
     let window = Window::of(history).map(|it| it.until_ns);
     let stopped = window.or_else(|| workload_end_time(history));
     let stopped = stopped.unwrap_or(history.end());
-    if !is_observed(history) || !history.header.follows(Rule::OBSERVED_SERVICE) {
+    if !is_observed(history) {
         return stopped;
     }
     let ends = history.ops().filter_map(|op| op.end());
@@ -91,7 +91,6 @@ pub fn measure(history: &History) -> Vec<Impact> {
 
 /// Like [`measure`], as if the writes had been refused whose replies are the events `lost`. Those
 /// indices must be sorted.
-#[doc(hidden)]
 pub fn measure_without<'h>(history: &'h History, lost: &[usize]) -> Vec<Impact> {
     let sets = fault_sets(history);
     let Some(first) = sets.first() else {
@@ -128,11 +127,10 @@ pub fn measure_without<'h>(history: &'h History, lost: &[usize]) -> Vec<Impact> 
         .service_times()
         .get(2)
         .is_some_and(|&at| at < first.from);
-    let needs_evidence = history.header.follows(Rule::OBSERVED_SERVICE);
     let of_guarded = || Outages::of(&leadership, &guarded, &sets, now);
     let of_resource = if is_steady {
         Some(of_guarded())
-    } else if needs_evidence && !guarded.requests.is_empty() {
+    } else if !guarded.requests.is_empty() {
         Some(of_guarded().without_interruptions())
     } else {
         None
@@ -143,10 +141,7 @@ pub fn measure_without<'h>(history: &'h History, lost: &[usize]) -> Vec<Impact> 
         let own = own.filter(|it| names.group_of(it.op) == Some(name));
         outages(&Unit::of_writes("write", Scope::Group(name), own))
     }));
-    let clients = history
-        .header
-        .follows(Rule::SURVIVING_WRITES)
-        .then(|| Clients::of(&requests.all, &writes, first.from, outages));
+    let clients = Clients::of(&requests.all, &writes, first.from, outages);
     let of_application = Outages::of_application(history, first.from, now);
     let host = RunnableTime::of(history);
     let measure_set = |set: &FaultSet<'_>| {
@@ -161,23 +156,19 @@ pub fn measure_without<'h>(history: &'h History, lost: &[usize]) -> Vec<Impact> 
         let in_groups = of_groups.iter().filter_map(|it| it.during(set, causes));
         impact.outage = overall.max_by_key(|it| (it.resumed != Resumed::Uninterrupted, it.ms));
         impact.worst_group = in_groups.max_by_key(|it| (it.resumed, it.ms));
-        if needs_evidence && (is_resource_unseen || impact.outage.is_none()) {
+        if is_resource_unseen || impact.outage.is_none() {
             withdraw_continued_service(&mut impact);
         }
         if let Some(outages) = &of_application {
             impact.outage = outages.during(set, &impact.faults);
-        } else if let Some(clients) = &clients {
+        } else {
             impact.worst_clients = clients.worst_outage(set, &impact);
             impact.slowdown = clients.slowdown(set);
         }
         let outage_ms = impact.worst_outage().map_or(0, |it| it.ms);
         let resumed = set.from.saturating_add(outage_ms.saturating_mul(1_000_000));
         let to = set.healed.min(now).max(resumed);
-        if history.header.follows(Rule::MATERIAL_DELAYS) {
-            note_host_delay(&mut impact, &host, set.from, to);
-        } else {
-            impact.busy_host = host_delay_ns(&host, set.from, to) > HOST_DELAY_MAX;
-        }
+        note_host_delay(&mut impact, &host, set.from, to);
         impact
     };
     sets.iter().map(measure_set).collect()

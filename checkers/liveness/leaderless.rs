@@ -8,7 +8,6 @@ use std::collections::BTreeMap;
 use analysis::groups::GroupNames;
 use analysis::leaders::{Leaders, View};
 use analysis::spans::{Spans, difference, join, within};
-use history::Rule;
 use quorum::{Cause, Leader};
 
 use crate::detector::Detector;
@@ -28,7 +27,7 @@ impl Leaderless {
         let cluster = &detector.cluster;
         let mut found = Leaderless::default();
         // A history that lists no servers has no quorums, so only a majority of the reports can decide.
-        if !cluster.history.header.follows(Rule::TIMELINE_LEADERS) || cluster.nodes.is_empty() {
+        if cluster.nodes.is_empty() {
             let first = writes.requests.first().map_or(0, |it| it.start);
             let last = writes.requests.iter().map(|it| it.end).max().unwrap_or(0);
             for group in Leaders::per_group(cluster.history) {

@@ -17,11 +17,6 @@
 //! Times are in nanoseconds. This crate is internal, and `checkers` re-exports what is stable and has
 //! the tests.
 
-#![expect(
-    missing_docs,
-    reason = "the items are public only to schism's own crates"
-)]
-
 mod account;
 pub mod availability;
 mod cluster;
@@ -46,6 +41,7 @@ pub mod streaks;
 pub mod suspicion;
 mod timeline;
 mod units;
+pub mod updates;
 mod window;
 pub mod writes;
 

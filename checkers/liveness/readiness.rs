@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use verdict::Subject;
 
-use crate::final_state::FinalStateAt;
+use crate::cluster::final_state;
 use crate::suspicion::{Experiment, Suspicion, Symptom, story_of};
 use analysis::exits::unexplained_exits;
 use verdict::words;
@@ -18,7 +18,6 @@ const EXITS_MIN: u64 = 2;
 
 /// One reason why the cluster is not ready.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Unready {
     /// What is wrong.
     pub symptom: Symptom,
@@ -30,15 +29,12 @@ pub struct Unready {
     #[serde(default)]
     pub exits: u64,
     /// Whether the server is behind the others, and has advanced since it was last asked.
-    #[doc(hidden)]
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub catching_up: bool,
     /// An error that the server keeps logging.
-    #[doc(hidden)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub logged: Option<String>,
     /// Whether that error says that the server cannot rejoin by itself.
-    #[doc(hidden)]
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub logs_stuck: bool,
 }
@@ -100,7 +96,7 @@ pub fn crashed_nodes(history: &History) -> Vec<Subject> {
 }
 
 /// The suspicions of the last round of readiness checks, one for each node.
-pub fn unready_servers(history: &History, final_state: FinalStateAt) -> Vec<Suspicion> {
+pub fn unready_servers(history: &History) -> Vec<Suspicion> {
     let rounds = rounds(history);
     let (Some(experiment), Some((last, reasons))) = (Experiment::of(history), rounds.last()) else {
         return Vec::new();

@@ -1,7 +1,7 @@
 //! The faults that remove a leader and leave a quorum, so that another server has to take over.
 
 use analysis::faults::{Fault, faults};
-use history::{Rule, ValueRef};
+use history::ValueRef;
 use quorum::{Cause, Group, Kind, Leader};
 
 use crate::cluster::{Cluster, Episode, Period};
@@ -88,9 +88,7 @@ pub(crate) fn removals<'h>(
             .rfind(|it| it.begin_time() <= from && it.id() == episode.fault && it.verified)?;
         let is_removed = |node: &&str| {
             // The partition of a leader may end while its kill keeps it away.
-            let is_stopped = cluster.history.header.follows(Rule::SUCCESSIVE_REMOVALS)
-                && pair[0].conditions.is_up(node)
-                && !pair[1].conditions.is_up(node);
+            let is_stopped = pair[0].conditions.is_up(node) && !pair[1].conditions.is_up(node);
             let was_in = !is_out(cluster, &pair[0], group, node);
             (was_in || is_stopped) && is_out(cluster, &pair[1], group, node)
         };

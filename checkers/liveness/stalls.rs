@@ -17,7 +17,6 @@ use verdict::Subject;
 use verdict::words::{self, Story};
 
 use crate::account::Account;
-use crate::cluster::final_state;
 use crate::demand::STREAK_MIN;
 use crate::detector::{Bound, Detector};
 use crate::final_reads::refused_final_reads;
@@ -43,7 +42,7 @@ pub fn stalls(history: &History, window: Window) -> Vec<Suspicion> {
 pub(crate) fn detector_at(history: &History, now: u64) -> Detector<'_> {
     let is_asserted = asserts(history, "server-recovery");
     let unready = if is_asserted {
-        unready_servers(history, final_state)
+        unready_servers(history)
     } else {
         Vec::new()
     };
@@ -116,7 +115,7 @@ impl<'a, 'h> Recovery<'a, 'h> {
 
     /// The suspicions with their accounts, the widest scope first.
     pub(crate) fn stalls(&self) -> Vec<(Suspicion, Account)> {
-        let reads = refused_final_reads(self.history, final_state).into_iter();
+        let reads = refused_final_reads(self.history).into_iter();
         let decided = self.signs().into_iter().map(|it| self.decide(it));
         decided
             .chain(reads.map(|it| (it, Account::default())))

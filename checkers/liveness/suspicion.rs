@@ -18,7 +18,6 @@ pub const MARGIN_NS: u64 = 1_500_000_000;
 
 /// How long a subject may make no progress after healing, in nanoseconds.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Bounds {
     /// For data that is lost rather than late, and for symptoms that can prove nothing.
     pub settle_ns: u64,
@@ -27,15 +26,12 @@ pub struct Bounds {
     /// For a server to become ready.
     pub start_ns: u64,
     /// For a write that one server has to reach another that has later ones; by default `settle_ns`.
-    #[doc(hidden)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub spread_ns: Option<u64>,
     /// For a write that every server lacks, although all have later ones; by default `settle_ns`.
-    #[doc(hidden)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub skipped_ns: Option<u64>,
     /// For a server that keeps logging that it cannot rejoin; by default `start_ns`.
-    #[doc(hidden)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub logged_ns: Option<u64>,
 }
@@ -52,7 +48,6 @@ impl Bounds {
 /// What a subject fails to do.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum Symptom {
     /// A server is not ready.
     NotReady,
@@ -84,7 +79,6 @@ pub enum Symptom {
 
 /// A subject that does not do what it should, and how far the experiment on it has come.
 #[derive(Debug, Clone)]
-#[non_exhaustive]
 pub struct Suspicion {
     /// What it fails to do.
     pub symptom: Symptom,
@@ -101,7 +95,6 @@ pub struct Suspicion {
 }
 
 impl Suspicion {
-    #[doc(hidden)]
     pub fn new(symptom: Symptom, subject: Subject, description: String) -> Suspicion {
         Suspicion {
             symptom,
@@ -114,14 +107,12 @@ impl Suspicion {
     }
 
     /// Marks a suspicion that no time can confirm. It stays open for `bound_ns`, since it may clear.
-    #[doc(hidden)]
     pub fn unprovable(mut self, elapsed_ns: u64, bound_ns: u64) -> Suspicion {
         self.is_open = elapsed_ns < bound_ns;
         self
     }
 
     /// Confirms the suspicion if the subject could run for `bound_ns` without making progress.
-    #[doc(hidden)]
     pub fn decide(mut self, runnable_ns: u64, bound_ns: u64, story: Story) -> Suspicion {
         self.is_open = runnable_ns < bound_ns.saturating_add(MARGIN_NS);
         let bound = words::span(bound_ns);
@@ -137,7 +128,6 @@ impl Suspicion {
     }
 
     /// The violation, if the suspicion is confirmed.
-    #[doc(hidden)]
     pub fn confirmed(&self) -> Option<Violation> {
         let mut violation = Violation::from(self.violation.clone()?);
         (violation.kind, violation.subject) = (Some(self.kind()), self.subject.clone());
@@ -180,7 +170,6 @@ impl Suspicion {
     }
 
     /// The result of a checker that cannot pass because this suspicion was not decided.
-    #[doc(hidden)]
     pub fn undecided(&self) -> Findings {
         Findings::unknown(Reason::Coverage(format!(
             "{}: {}",
@@ -225,7 +214,6 @@ impl<'h> Experiment<'h> {
     }
 
     /// `None` for a history without experiments, such as an imported one.
-    #[doc(hidden)]
     pub fn of(history: &'h History) -> Option<Experiment<'h>> {
         let mut events = history.harness_events();
         let begin = events.find(|event| event.is_observer() && event.f() == BOUNDS)?;

@@ -1,6 +1,5 @@
 //! How long a run kept its workload going after healing.
 
-use analysis::host;
 use history::{Event, EventRef, History, Kind, Process, ValueRef};
 use serde_json::json;
 
@@ -9,7 +8,6 @@ const PROGRESS: &str = "progress";
 
 /// The part of a run in which progress is judged, in nanoseconds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Window {
     /// The end of the window. All healable faults have been healed by then.
     pub until_ns: u64,
@@ -37,7 +35,6 @@ impl Window {
     }
 
     /// The window that a run recorded at its time limit, before it waited for any stalled unit.
-    #[doc(hidden)]
     pub fn first(history: &History) -> Option<Window> {
         history.harness_events().find_map(Window::from_event)
     }
@@ -46,11 +43,6 @@ impl Window {
         let value = (event.is_observer() && event.f() == PROGRESS).then(|| event.value())?;
         let ns = |name| value.get(name).and_then(ValueRef::as_u64);
         Some(Window::new(ns("until_ns")?, ns("within_ns")?))
-    }
-
-    /// The recovery time elapsed since `from_ns`, excluding host stalls, in nanoseconds.
-    pub fn elapsed_since(self, from_ns: u64, history: &History) -> u64 {
-        host::with_all_problems_excluded(history).undisturbed_time(from_ns, self.until_ns)
     }
 
     /// Converts the window to an observer event, whose time the recorder sets.

@@ -15,13 +15,13 @@ use analysis::faults::{Fault, ProcessEffect, active_periods};
 use analysis::holds::{Drift, End, Hold, Holds, RENEWS, verdict_without_grants};
 use analysis::host::downgrade_for_host_problem;
 use analysis::host::runnable::RunnableTime;
-use history::{EventRef, History, Lease, Rule};
+use history::{EventRef, History, Lease};
 
 pub use self::counts::{BROKEN_CALLS, LEASE_LIMITS, MISSED_GRANTS};
 pub use self::standstills::SCRIPT_ENDED;
 pub(crate) use self::standstills::check_standstills;
 use self::standstills::thread_name;
-pub use self::wire::{FormsOfText, MESSAGE};
+pub use self::wire::MESSAGE;
 use crate::words::{self, Story};
 use crate::{Findings, Subject, ViolationKind, actors};
 
@@ -252,9 +252,7 @@ impl<'h> Claims<'h> {
         let granted = loser.granted.time();
         self.faults_on(loser, granted).any(|fault| {
             let delayed_since = fault.begin_time().max(loser.acquire.start());
-            !self.history.header.follows(Rule::TIMELY_GRANTS)
-                || winner.granted.time() <= granted
-                || granted.saturating_sub(delayed_since) >= self.ttl
+            winner.granted.time() <= granted || granted.saturating_sub(delayed_since) >= self.ttl
         })
     }
 

@@ -37,23 +37,18 @@ fn an_acknowledged_element_that_is_missing_is_reported() {
 #[test]
 fn an_element_whose_add_failed_is_a_violation_in_a_run() {
     let text = SET.replace("[1,2] @n2", "[1,2,3] @n2");
-    let check_run = |text: &str, rules: u64| {
+    let check_run = |text: &str| {
         let mut history = script::history("set", text);
-        let extra = &mut history.header.extra;
-        extra.extend([
-            ("end".into(), "marked".into()),
-            ("rules".into(), rules.into()),
-        ]);
+        history.header = history.header.clone().with_end();
         LOST_WRITES.check(&history, &Budget::unlimited())
     };
     assert_eq!(
-        violation_summary(&check_run(&text, 7)),
+        violation_summary(&check_run(&text)),
         "Final read on n2 returned 3, although its add failed"
     );
-    assert_valid(&check_run(SET, 7));
-    assert_valid(&check_run(&format!("param fails \"uncertain\"\n{text}"), 7));
-    // A stored run keeps its verdict, and an imported history that of its own tool.
-    assert_valid(&check_run(&text, 6));
+    assert_valid(&check_run(SET));
+    assert_valid(&check_run(&format!("param fails \"uncertain\"\n{text}")));
+    // An imported history keeps the verdict of its own tool.
     let imported = check_script(&text);
     assert_valid(&imported);
     assert_eq!(imported.counted("failed_but_present"), Some(1));
@@ -140,24 +135,20 @@ fn a_lost_write_names_the_servers_that_lack_it() {
         2-3 A write x 2 -> 2
         4-5 R final-read x null -> 1 @n1
         6-7 R final-read x null -> 1 @n2";
-    for (text, rules, summary, note) in [
+    for (text, summary, note) in [
         (
             SET.replace("1,2", "1"),
-            6,
             "on n1 and n2",
             "server that was read",
         ),
-        (SET.replace("1,2", "1"), 5, "on n1", "lacks 2"),
-        (SET.replace("[1,2]", "[1]"), 6, "on n2", "unlike on n1"),
+        (SET.replace("[1,2]", "[1]"), "on n2", "unlike on n1"),
         (
             register.to_owned(),
-            6,
             "n1 and n2 returned the older 1",
             "was read",
         ),
     ] {
-        let mut history = script::history("set", &text);
-        history.header.extra.insert("rules".into(), rules.into());
+        let history = script::history("set", &text);
         let shown = LOST_WRITES
             .check(&history, &Budget::unlimited())
             .counterexample

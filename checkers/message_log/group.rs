@@ -116,7 +116,7 @@ mod tests {
 
     fn check(text: &str) -> Checked {
         let mut history = script::history("log", text);
-        history.header = history.header.clone().with_rules().with_end();
+        history.header = history.header.clone().with_end();
         MESSAGE_LOG.check(&history, &Budget::unlimited())
     }
 

@@ -1,6 +1,6 @@
 //! Finds a lock that treats a client as its owner, although another client has held it since.
 
-use history::{History, Meaning, NONE, Outcome, Rule};
+use history::{History, Meaning, NONE, Outcome};
 use rustc_hash::{FxHashMap, FxHashSet};
 use verdict::params::{Param, Takes};
 
@@ -29,7 +29,7 @@ pub(super) fn find_accepted_request(
 ) -> Option<Violation> {
     let header = &history.header;
     let checks_release = RELEASE.word(header) == "checks-owner";
-    let checks_renewal = header.is_of_run() && header.follows(Rule::FORMER_OWNERS);
+    let checks_renewal = header.is_of_run();
     if !checks_release && !checks_renewal {
         return None;
     }

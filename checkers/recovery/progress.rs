@@ -5,16 +5,10 @@
 //! inconclusive.
 
 use history::History;
-pub use liveness::Window;
 pub use liveness::suspicion::Suspicion as Stall;
+pub use liveness::{Window, stalls};
 
 use crate::Violation;
-use crate::recovery::rules::Rules;
-
-/// Finds what did not recover after the faults, widest scope first. Host stalls are excluded.
-pub fn stalls(history: &History, window: Window) -> Vec<Stall> {
-    (Rules::of(history).stalls)(history, window)
-}
 
 /// The confirmed stalls that the named checker reports.
 pub(crate) fn violations_for(checker: &str, history: &History) -> Vec<Violation> {

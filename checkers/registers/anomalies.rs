@@ -11,7 +11,7 @@ mod repeats;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use history::{History, Op, Outcome, Rule, ValueRef};
+use history::{History, Op, Outcome, ValueRef};
 
 use crate::words::{self, Story};
 use crate::{Counterexample, Subject, Violation, ViolationKind};
@@ -75,12 +75,10 @@ pub fn register_violations(history: &History) -> Vec<Violation> {
         .map(|anomaly| (servers.classify_read(anomaly), anomaly))
         .collect();
     named.sort_by_key(|(_, anomaly)| anomaly.observer.end());
-    if header.follows(Rule::REPEATED_WRITES) {
-        let repeated = repeats::reads_of_repeated_writes(history, &registers, &anomalous_reads);
-        for (kind, anomaly) in &mut named {
-            if *kind == LOST_WRITE && repeated.contains(&anomaly.observer.invoke.index()) {
-                *kind = REPEATED_WRITE;
-            }
+    let repeated = repeats::reads_of_repeated_writes(history, &registers, &anomalous_reads);
+    for (kind, anomaly) in &mut named {
+        if *kind == LOST_WRITE && repeated.contains(&anomaly.observer.invoke.index()) {
+            *kind = REPEATED_WRITE;
         }
     }
     let mut seen = BTreeSet::new();

@@ -3,7 +3,7 @@
 //! A checker may pass on other evidence than its bound is about, so a pass alone does not show that.
 
 use analysis::leaders::views;
-use history::{Header, History, Rule};
+use history::{Header, History};
 use liveness::writes::WriteClassifier;
 use serde_json::Value;
 
@@ -70,9 +70,7 @@ fn is_set(header: &Header, param: &str) -> bool {
     let recorded = header.extra.get(FIELD).and_then(Value::as_array);
     // Only a run derives bounds.
     recorded.is_some_and(|all| all.iter().any(|it| it == param))
-        || !header.is_of_run()
-            && header.follows(Rule::CHECKED_BOUNDS)
-            && header.params.get(param).is_some_and(|it| !it.is_null())
+        || !header.is_of_run() && header.params.get(param).is_some_and(|it| !it.is_null())
 }
 
 fn spelled(param: &str) -> String {

@@ -9,7 +9,6 @@ use crate::Checker;
 use crate::registry::list::CHECKERS;
 
 pub use crate::registry::spelling::{setting_name, to_header};
-pub use verdict::params::Refused;
 pub use verdict::params::{
     CAS_FAIL, FAILS, INITIAL, NIL_READS, Param, ParamError, READS, STARTS_EMPTY, Takes, check,
 };

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeSet;
 
-use history::{History, Process, Rule};
+use history::{History, Process};
 
 use crate::words::slug;
 use crate::{Counterexample, ViolationKind, log_pattern};
@@ -36,9 +36,7 @@ pub fn detail(
             .summary
             .rsplit_once(": ")
             .map(|(_, how)| slug(how)),
-        _ if crate::find(property).is_none()
-            && history.header.follows(Rule::CUSTOM_FINGERPRINTS) =>
-        {
+        _ if crate::find(property).is_none() => {
             Some(normalize_custom_message(&counterexample.summary, history))
         }
         _ => None,
@@ -47,14 +45,12 @@ pub fn detail(
 
 /// A summary without the bound or the quoted log that follows it. [`Counterexample`] is released and
 /// stored, and has no field for the parts.
-#[doc(hidden)]
 pub fn main_clause(summary: &str) -> &str {
     summary.split(';').next().unwrap_or_default()
 }
 
 /// What was not served, from a summary with an account. Its form is
 /// `[TITLE: ]WHAT[ (failures: ...)][: EXCUSES, TIME counted]; BOUND`.
-#[doc(hidden)]
 pub fn unserved(summary: &str) -> &str {
     let gap = main_clause(summary);
     let counted = gap.strip_suffix(" counted");

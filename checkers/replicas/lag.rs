@@ -6,7 +6,6 @@ use crate::Subject;
 use history::{EventRef, History, ValueRef};
 
 use super::replica::{IDLE_NS, Replica, STALLED, answers, early_answer, group_of};
-use crate::recovery::rules::Rules;
 use crate::words;
 use analysis::damaged_nodes::DamagedNodes;
 use liveness::suspicion::{Experiment, Suspicion, Symptom, story_of};
@@ -27,7 +26,7 @@ pub fn lagging_replicas(history: &History) -> Vec<Suspicion> {
     );
     let (damaged, state) = (
         DamagedNodes::of(history),
-        (Rules::of(history).final_state)(history, history.end()),
+        liveness::final_state(history, history.end()),
     );
     let is_intact = |node: &str| damaged.damaged_since(node).is_none();
     let suspect = |(&node, &event): (&&str, &EventRef<'_>)| {

@@ -9,7 +9,6 @@ const EXECUTION: &str = "execution";
 /// One execution of a cell's command.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Execution {
     /// The argument of its `execute` operation.
     pub number: u64,

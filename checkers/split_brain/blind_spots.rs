@@ -39,7 +39,7 @@ pub(super) fn describe_unreadable_node(history: &History) -> Option<String> {
     let nodes = polls_by_node(history);
     let mut faults = active_periods(history);
     faults.retain(Fault::affects_servers);
-    let kept_majority = crate::recovery::rules::kept_majority(history);
+    let kept_majority = crate::recovery::kept_majority(history);
     let stalls = host::disturbed_periods(history);
     let is_never_readable = nodes.values().all(|polls| polls.last_readable.is_none());
     let (membership, damaged) = (Membership::of(history), DamagedNodes::of(history));

@@ -5,10 +5,9 @@
 
 use std::collections::BTreeMap;
 
-use history::{History, Rule};
+use history::History;
 use rustc_hash::FxHashMap;
 
-use super::LEADERS_BOUND;
 use crate::words::{self, Story};
 use crate::{Subject, Violation, ViolationKind};
 use analysis::faults::{ELECTION_TIMEOUT, active_periods};
@@ -157,7 +156,7 @@ impl<'c, 'h> ClaimOverlaps<'c, 'h> {
     /// Whether the claims are all that the run checks, so that no operation can show their harm.
     pub(super) fn are_only_evidence(&self) -> bool {
         let header = &self.history.header;
-        header.workload == "status" && header.follows(Rule::RIVALS_WITHOUT_TERMS)
+        header.workload == "status"
     }
 
     /// Describes the first overlap that is not an ordinary failover, that is, not a short one after
@@ -181,16 +180,8 @@ impl<'c, 'h> ClaimOverlaps<'c, 'h> {
                 || covered_ns(&failovers, from, to) == 0
                 || self.are_only_evidence() && self.faults.iter().any(fills)
         })?;
-        let advice = if self.history.header.follows(Rule::RIVALS_WITHOUT_TERMS) {
-            "; set the checker parameter `overlapping-leaders-bound` to the longest overlap \
-                 that is harmless"
-                .to_owned()
-        } else {
-            format!(
-                ", and no term shows that one was deposed; report `term` in `status`, or set the \
-             checker parameter {LEADERS_BOUND}"
-            )
-        };
+        let advice = "; set the checker parameter `overlapping-leaders-bound` to the longest overlap \
+                 that is harmless";
         Some(format!(
             "{} both claimed to lead for {} from {}{advice}",
             rivalry.format_rival_names(),

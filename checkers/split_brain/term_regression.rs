@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use history::{EventRef, History, Rule, ValueRef};
+use history::{EventRef, History, ValueRef};
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use crate::words::{self, Story};
@@ -44,10 +44,9 @@ impl<'h> TermRegression<'h> {
             is_proof,
             seen,
         };
-        let applies = history.header.follows(Rule::MAJORITY_TERMS);
         search
             .find_new_leader_in_old_term()
-            .or_else(|| applies.then(|| search.find_majority_in_old_term())?)
+            .or_else(|| search.find_majority_in_old_term())
     }
 
     pub(super) fn explain(&self, history: &History) -> Violation {

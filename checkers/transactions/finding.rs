@@ -139,7 +139,6 @@ fn split_vertex(vertex: &str) -> (&str, Option<&str>) {
 
 /// A counterexample of `append` or `wr`.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Finding {
     /// The anomaly's name: `G-single`.
     pub anomaly: String,

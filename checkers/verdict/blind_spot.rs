@@ -57,7 +57,6 @@ fn service(text: &str) -> Option<Subject> {
 
 /// Why a verdict covers less than it seems to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum BlindSpotKind {
     /// An optional fault did not take effect.
     MissedFault,
@@ -90,7 +89,6 @@ pub enum BlindSpotKind {
 /// A limit of a verdict. It is displayed as the sentence for
 /// [`blind_spot`](crate::CheckResult::blind_spot).
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct BlindSpot {
     /// The kind of limit.
     pub kind: BlindSpotKind,

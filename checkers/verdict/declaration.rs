@@ -4,7 +4,6 @@
 /// The client functions that a checker understands. An imported history with other functions gets
 /// no verdict until the user maps them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Functions {
     /// Any function: the checker ignores client operations, or selects the relevant ones itself.
     Any,
@@ -26,7 +25,6 @@ impl Functions {
 
 /// A situation that a run must create, because no violation can be observed without it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Situation {
     /// Clients compete for a lock.
     Contention,
@@ -42,7 +40,6 @@ pub enum Situation {
 
 /// Which test cases (cells) of a suite run a checker by default.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Scope {
     /// Test cases whose workload lists the checker.
     Workload,
@@ -56,7 +53,6 @@ pub enum Scope {
 
 /// The requirements of a checker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Declaration {
     /// The client functions that the checker understands.
     pub functions: Functions,

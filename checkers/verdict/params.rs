@@ -133,10 +133,6 @@ pub enum ParamError {
     },
 }
 
-/// The former name of [`ParamError`].
-// A type alias would not let `use Refused::*` import the variants.
-pub use ParamError as Refused;
-
 fn unknown_param_message(name: &str, reader: Option<&str>, suggestion: Option<&str>) -> String {
     match reader {
         Some(reader) => {

@@ -2,7 +2,6 @@
 
 /// The part of a run that a violation, a suspicion or a blind spot concerns.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Subject {
     /// The system as a whole, or several of its parts.
     System,

@@ -66,7 +66,6 @@ impl fmt::Display for ViolationKind {
 
 /// A counterexample with its kind and subject; see `Story::violation`.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Violation {
     /// The kind; `None` if the checker gave only a [`Counterexample`].
     pub kind: Option<ViolationKind>,

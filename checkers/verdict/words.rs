@@ -69,7 +69,6 @@ pub fn number(number: Option<i128>) -> String {
 }
 
 /// Formats a count with the words that agree with it: `1 element is`, `2 elements are`.
-#[doc(hidden)]
 pub fn counted(count: impl std::fmt::Display, one: &str, many: &str) -> String {
     let count = count.to_string();
     format!("{count} {}", if count == "1" { one } else { many })

@@ -10,16 +10,15 @@ const WRITES: &str = r#"1-2 p write a 1 -> {"revision":10}
     7-8 p write-read-at a {"value":4,"revision":11} -> {"revision":14,"value":1}
     9 w event - {"revision":10,"key":"a","value":1}"#;
 
-fn check_with_rules(rules: u64, more: &str) -> Checked {
+fn check_run(more: &str) -> Checked {
     let mut history = script::history("watch", &format!("{WRITES}\n{more}"));
     history.header = history.header.clone().with_end();
-    history.header.extra.insert("rules".into(), rules.into());
     WATCH.check(&history, &Budget::unlimited())
 }
 
 fn check_read(revision: u64, value: &str, more: &str) -> Checked {
     let read = format!(r#"20-21 r read-at a {{"revision":{revision}}} -> {{"value":{value}}}"#);
-    check_with_rules(3, &format!("{read}\n{more}"))
+    check_run(&format!("{read}\n{more}"))
 }
 
 #[test]
@@ -51,15 +50,15 @@ fn an_indeterminate_write_explains_a_read_only_where_it_fits() {
 #[test]
 fn the_read_of_a_transaction_is_checked() {
     let txn = r#"20-21 q write-read-at a {"value":5,"revision":10} -> {"revision":15,"value":1}"#;
-    assert_valid(&check_with_rules(3, txn));
-    assert_invalid(&check_with_rules(3, &txn.replace(":1}", ":5}")));
+    assert_valid(&check_run(txn));
+    assert_invalid(&check_run(&txn.replace(":1}", ":5}")));
 }
 
 #[test]
 fn a_refused_transaction_must_have_no_effect() {
     let txn = |outcome| format!(r#"3-4 q write-read-at a {{"value":3,"revision":2}} -> {outcome}"#);
     let event = r#"10 v event - {"revision":12,"key":"a","value":3}"#;
-    let with_event = |outcome| check_with_rules(3, &format!("{}\n{event}", txn(outcome)));
+    let with_event = |outcome| check_run(&format!("{}\n{event}", txn(outcome)));
     assert_valid(&with_event("info timeout"));
     assert!(violation_summary(&with_event("fail compacted")).starts_with("Unwritten event"));
     assert_invalid(&check_read(12, "3", &txn("fail compacted")));
@@ -69,18 +68,14 @@ fn a_refused_transaction_must_have_no_effect() {
 fn concurrent_writes_must_not_share_a_revision() {
     let concurrent = r#"3-4 q write c 9 -> {"revision":11}"#;
     assert_eq!(
-        violation_summary(&check_with_rules(3, concurrent)),
+        violation_summary(&check_run(concurrent)),
         "Reused revision: two writes got revision 11"
     );
-    assert_valid(&check_with_rules(2, concurrent));
 }
 
 #[test]
-fn a_reused_revision_is_reported_before_what_a_watcher_saw_except_in_earlier_runs() {
+fn a_reused_revision_is_reported_before_what_a_watcher_saw() {
     let more = r#"20-21 p write a 5 -> {"revision":14}
         22 w event - {"revision":14,"key":"a","value":5}"#;
-    let is_first = |rules| {
-        violation_summary(&check_with_rules(rules, more)).contains("a write got revision 14")
-    };
-    assert_eq!([7, 8].map(is_first), [false, true]);
+    assert!(violation_summary(&check_run(more)).contains("a write got revision 14"));
 }

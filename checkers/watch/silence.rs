@@ -2,13 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use history::{EventRef, History, Op, Rule};
+use history::{EventRef, History, Op};
 use verdict::params::{Param, Takes};
 
 use super::end_marker::{ends_watch, last_revision};
 use super::missed_write::kind_of_write;
 use crate::ident::integer_at;
-use crate::recovery::rules::Rules;
 use crate::words::{self, Story};
 use crate::{Subject, Violation, ViolationKind};
 use analysis::damaged_nodes::DamagedNodes;
@@ -90,8 +89,7 @@ fn find_silence(history: &History, selects: fn(&Watch<'_>) -> bool) -> Option<Si
                 .checked_sub(from_ns)
                 .filter(|&ns| ns > bound_ns)?;
             let node = watch.open.node().unwrap_or("its server");
-            let silent_ns =
-                (Rules::of(history).counted_silence)(history, node, (from_ns, poll.start()));
+            let silent_ns = liveness::counted_silence(history, node, (from_ns, poll.start()));
             if silent_ns <= bound_ns
                 || damaged.damaged_since(node).is_some()
                 || was_partitioned(history, &watch)
@@ -136,8 +134,7 @@ fn watches(history: &History) -> Vec<Watch<'_>> {
                     next,
                     active_ns: op.end().unwrap_or(op.start()),
                     empty: None,
-                    has_extra_watches: history.header.follows(Rule::EXTRA_WATCHES)
-                        && integer_at(op.input(), "extra") > Some(0),
+                    has_extra_watches: integer_at(op.input(), "extra") > Some(0),
                 });
             }
         } else if let Some(&at) = open.get(&op.process_id()) {
@@ -199,18 +196,15 @@ mod tests {
 
     #[test]
     fn silence_behind_extra_watches_is_inconclusive() {
-        let check = |extra: u32, rules: u64| {
+        let check = |extra: u32| {
             let open = format!(r#"multi-watch - {{"from":5,"extra":{extra}}}"#);
             let text = SILENT.replace(r#"watch - {"from":5}"#, &open);
             let mut history = script::history("watch", &text);
             history.header = history.header.clone().with_end();
-            history.header.extra.insert("rules".into(), rules.into());
             WATCH.check(&history, &Budget::unlimited())
         };
-        assert_inconclusive(&check(900, 3));
-        assert_invalid(&check(0, 3));
-        // A stored run keeps its verdict.
-        assert_invalid(&check(900, 2));
+        assert_inconclusive(&check(900));
+        assert_invalid(&check(0));
     }
 
     #[test]
@@ -239,7 +233,6 @@ mod tests {
                 9000 nemesis f - {{"id":1,"phase":"end","target":"{node}"}}"#
                 ),
             );
-            history.header = history.header.clone().with_rules();
             history.header.nodes = ["n1", "n2", "n3"].map(String::from).to_vec();
             find_silent_watch(&history).is_some()
         };

@@ -8,7 +8,7 @@ use serde_json::json;
 
 use super::Nemesis;
 use crate::evidence::Proof;
-use crate::fault::Injection;
+use crate::injection::Injection;
 use crate::lifetime::Until;
 use crate::plan::PlannedFault;
 use crate::run::{FaultRecord, Takeover};

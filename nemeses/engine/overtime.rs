@@ -19,7 +19,6 @@ const WAIT_DIVISOR: u64 = 30;
 
 impl Nemesis {
     /// By how much the plan has been postponed, in nanoseconds.
-    #[doc(hidden)]
     pub fn overtime_ns(&self) -> u64 {
         self.overtime().total_ns
     }

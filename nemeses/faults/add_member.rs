@@ -2,10 +2,10 @@
 
 use crate::deployment::Requirement;
 use crate::effect::Effect;
+use crate::fault::{Fault, Mechanism};
 use crate::membership::{self, MembershipChange};
-use crate::spec::{FaultSpec, Mechanism};
 
-pub(super) static FAULT: FaultSpec = FaultSpec {
+pub(super) static FAULT: Fault = Fault {
     name: "add-member",
     about: "adds spare nodes to the cluster, as many as its target selects, and removes them \
         later",

@@ -5,10 +5,10 @@ use std::num::NonZeroU64;
 use cluster::LinkPolicy;
 use params::Param;
 
+use crate::fault::{Fault, Mechanism};
 use crate::links::{self, CLIENTS, DIRECTION, NODE, PORT};
 use crate::param_kinds::int_param_kind;
 use crate::probe::{ExpectedState, Symptom};
-use crate::spec::{FaultSpec, Mechanism};
 
 /// The bandwidth limit. Above the maximum, probes cannot distinguish it from a busy agent.
 const KBPS: Param = Param {
@@ -21,7 +21,7 @@ const EVIDENCE: &str = "\
 Probes must arrive at no more than 1.5 times the limit. A limited link does not count toward a
 connected majority. The fault is unavailable on SSH hosts.";
 
-pub(super) static FAULT: FaultSpec = FaultSpec {
+pub(super) static FAULT: Fault = Fault {
     name: "bandwidth",
     about: "limits the bandwidth of links; packets that would queue for over a second are dropped",
     evidence: EVIDENCE,

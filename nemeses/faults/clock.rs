@@ -12,18 +12,18 @@ use crate::clock_jumps::{
 };
 use crate::effect::Effect;
 use crate::evidence::{Evidence, Proof};
-use crate::fault::Injection;
+use crate::fault::{Fault, Mechanism};
+use crate::injection::Injection;
 use crate::processes::{
     PROCESS, ServiceError, combine_service_results, describe_processes, process_states_json,
 };
-use crate::spec::{FaultSpec, Mechanism};
 use crate::strike::Strike;
 
 const EVIDENCE: &str = "\
 Each process must read a wall clock that is off by `offset`, and an unchanged monotonic clock. See
 [Process clocks](#process-clocks).";
 
-pub(super) static FAULT: FaultSpec = FaultSpec {
+pub(super) static FAULT: Fault = Fault {
     name: "clock",
     about: "skews the wall clock of a service or client, and restores it later",
     evidence: EVIDENCE,

@@ -7,9 +7,9 @@ use params::Param;
 
 use crate::actions::ServiceState;
 use crate::effect::Effect;
+use crate::fault::{Fault, Mechanism};
 use crate::param_kinds::int_param_kind;
 use crate::processes::PROCESS;
-use crate::spec::{FaultSpec, Mechanism};
 
 const PERCENT: Param = Param {
     name: "percent",
@@ -22,7 +22,7 @@ const EVIDENCE: &str = "\
 schism measures the clock's rate in each process. Healing steps the clock to the true time, so a
 fast clock jumps back. See [Process clocks](#process-clocks).";
 
-pub(super) static FAULT: FaultSpec = FaultSpec {
+pub(super) static FAULT: Fault = Fault {
     name: "clock-drift",
     about: "runs the wall clock of a service or client fast or slow, and restores it later",
     evidence: EVIDENCE,

@@ -7,8 +7,8 @@ use params::{Param, ParamKind};
 use crate::actions::ServiceState;
 use crate::deployment::Requirement;
 use crate::effect::Effect;
+use crate::fault::{Fault, Mechanism};
 use crate::links;
-use crate::spec::{FaultSpec, Mechanism};
 
 const PORT: Param = Param {
     about: "limits only these listening ports, such as \"2379,2380\" (at most 8); empty for all",
@@ -25,7 +25,7 @@ const EVIDENCE: &str = "\
 The target can still connect to other nodes and itself. The fault is unavailable on SSH hosts, on
 Kubernetes and in random plans.";
 
-pub(super) static FAULT: FaultSpec = FaultSpec {
+pub(super) static FAULT: Fault = Fault {
     name: "connection-limit",
     about: "keeps other nodes from opening TCP connections to the target, while existing ones work",
     evidence: EVIDENCE,

@@ -6,14 +6,14 @@ use params::{Param, ParamKind};
 
 use crate::actions::ServiceState;
 use crate::disk;
+use crate::fault::{Fault, Mechanism};
 use crate::param_kinds::int_param_kind;
-use crate::spec::{FaultSpec, Mechanism};
 
 const EVIDENCE: &str = "\
 At least one file with data must match `files`, and every such file must change. Preallocated zeros
 do not count as data. See [Damaged data](#damaged-data).";
 
-pub(super) static FAULT: FaultSpec = FaultSpec {
+pub(super) static FAULT: Fault = Fault {
     name: "corrupt",
     about: "kills the services, flips bits in data files or truncates them, and restarts the services",
     evidence: EVIDENCE,

@@ -5,11 +5,11 @@ use async_trait::async_trait;
 use cluster::LinkPolicy;
 
 use crate::evidence::{Evidence, Proof};
-use crate::fault::Injection;
+use crate::fault::{Fault, Mechanism};
+use crate::injection::Injection;
 use crate::ledger::Step;
 use crate::links::{CLIENTS, DIRECTION, DOWN, LinkFault, NODE, PORT, UP};
 use crate::probe::ExpectedState;
-use crate::spec::{FaultSpec, Mechanism};
 use crate::strike::Strike;
 
 const EVIDENCE: &str = "\
@@ -20,7 +20,7 @@ With `port`, schism cannot tell which nodes can still cooperate, so the history 
 `impaired` and claims no connected majority. A [pass](verdicts.md#what-a-pass-requires) then
 requires neither a takeover of an isolated holder's lock nor a read from an isolated server.";
 
-pub(super) static FAULT: FaultSpec = FaultSpec {
+pub(super) static FAULT: Fault = Fault {
     name: "cut",
     about: "partitions the network: links silently drop all traffic in one or both directions",
     evidence: EVIDENCE,

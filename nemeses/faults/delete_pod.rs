@@ -2,14 +2,14 @@
 
 use crate::deployment::{PodRemoval, Requirement};
 use crate::effect::Effect;
+use crate::fault::{Fault, Mechanism};
 use crate::pods;
-use crate::spec::{FaultSpec, Mechanism};
 
 const EVIDENCE: &str = "\
 The pod gets its own grace period, and its processes must exit. Data outside persistent volumes is
 lost. The fault lasts until [Kubernetes](kubernetes.md) runs the replacement, whatever `for` says.";
 
-pub(super) static FAULT: FaultSpec = FaultSpec {
+pub(super) static FAULT: Fault = Fault {
     name: "delete-pod",
     about: "deletes a server's Kubernetes pod, and continues the test with the pod that \
         replaces it",

@@ -6,13 +6,13 @@ use params::{Param, ParamKind};
 
 use crate::actions::ServiceState;
 use crate::disk;
-use crate::spec::{FaultSpec, Mechanism};
+use crate::fault::{Fault, Mechanism};
 
 const EVIDENCE: &str = "\
 A failed call has no effect: without `discard`, a later sync can still make the data durable. See
 [Disk faults](#disk-faults).";
 
-pub(super) static FAULT: FaultSpec = FaultSpec {
+pub(super) static FAULT: Fault = Fault {
     name: "disk-error",
     about: "fails syncs, writes or reads in the data directory with EIO",
     evidence: EVIDENCE,

@@ -6,14 +6,14 @@ use params::{Param, ParamKind};
 
 use crate::actions::ServiceState;
 use crate::disk;
-use crate::spec::{FaultSpec, Mechanism};
+use crate::fault::{Fault, Mechanism};
 
 const EVIDENCE: &str = "\
 The directory reports no free space, even after files are removed, but the host's disk is not
 filled. Creating a file fails, as does writing beyond its length and allocated space. See
 [Disk faults](#disk-faults).";
 
-pub(super) static FAULT: FaultSpec = FaultSpec {
+pub(super) static FAULT: Fault = Fault {
     name: "disk-full",
     about: "fails allocations in the data directory with ENOSPC",
     evidence: EVIDENCE,

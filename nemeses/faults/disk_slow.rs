@@ -8,14 +8,14 @@ use params::Param;
 
 use crate::actions::ServiceState;
 use crate::disk;
+use crate::fault::{Fault, Mechanism};
 use crate::param_kinds::duration_param_kind;
-use crate::spec::{FaultSpec, Mechanism};
 
 const EVIDENCE: &str = "\
 Directory operations and the writeback of memory-mapped pages are never delayed. A kill discards a
 waiting call, and a pause or clock fault completes it early. See [Disk faults](#disk-faults).";
 
-pub(super) static FAULT: FaultSpec = FaultSpec {
+pub(super) static FAULT: Fault = Fault {
     name: "disk-slow",
     about: "delays or stalls syncs, writes or reads in the data directory",
     evidence: EVIDENCE,

@@ -6,7 +6,7 @@ use params::{Param, ParamKind};
 
 use crate::actions::ServiceState;
 use crate::deployment::Requirement;
-use crate::spec::{FaultSpec, Mechanism};
+use crate::fault::{Fault, Mechanism};
 
 const ANSWER: Param = Param {
     name: "answer",
@@ -20,7 +20,7 @@ schism verifies it with a lookup on each target. A service may exit, but not pan
 restarted after healing. The fault needs the local backend and [host names](names.md). Random plans
 do not draw it.";
 
-pub(super) static FAULT: FaultSpec = FaultSpec {
+pub(super) static FAULT: Fault = Fault {
     name: "dns",
     about: "makes the target's DNS lookups of the cluster's host names fail, hang or return \
         old addresses",

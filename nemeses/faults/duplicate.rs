@@ -5,9 +5,9 @@ use std::ops::RangeInclusive;
 use cluster::LinkPolicy;
 use params::{Param, ParamKind};
 
+use crate::fault::{Fault, Mechanism};
 use crate::links::{self, CLIENTS, DIRECTION, NODE, PORT};
 use crate::probe::{ExpectedState, Symptom};
-use crate::spec::{FaultSpec, Mechanism};
 
 const PROBABILITY: Param = Param {
     name: "probability",
@@ -21,7 +21,7 @@ const VERIFIABLE: RangeInclusive<f64> = 0.05..=1.0;
 const EVIDENCE: &str = "\
 A probe must arrive twice on each link. The fault is unavailable on SSH hosts.";
 
-pub(super) static FAULT: FaultSpec = FaultSpec {
+pub(super) static FAULT: Fault = Fault {
     name: "duplicate",
     about: "duplicates packets on links; TCP discards the copies, UDP delivers them",
     evidence: EVIDENCE,

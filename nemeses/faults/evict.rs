@@ -2,14 +2,14 @@
 
 use crate::deployment::{PodRemoval, Requirement};
 use crate::effect::Effect;
+use crate::fault::{Fault, Mechanism};
 use crate::pods;
-use crate::spec::{FaultSpec, Mechanism};
 
 const EVIDENCE: &str = "\
 It works like `delete-pod`, but through the Eviction API. If a PodDisruptionBudget forbids the
 eviction, the fault is unverified.";
 
-pub(super) static FAULT: FaultSpec = FaultSpec {
+pub(super) static FAULT: Fault = Fault {
     name: "evict",
     about: "evicts a server's Kubernetes pod, and continues the test with the pod that \
         replaces it",

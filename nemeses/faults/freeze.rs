@@ -11,19 +11,19 @@ use serde_json::json;
 
 use crate::effect::Effect;
 use crate::evidence::{Evidence, Proof};
-use crate::fault::Injection;
+use crate::fault::{Fault, Mechanism};
+use crate::injection::Injection;
 use crate::processes::{
     COMMAND, PROCESS, ServiceError, combine_service_results, describe_processes,
     process_states_json,
 };
-use crate::spec::{FaultSpec, Mechanism};
 use crate::strike::Strike;
 
 const EVIDENCE: &str = "\
 schism sends SIGSTOP, also to child processes, and verifies in `/proc` that every thread has
 stopped.";
 
-pub(super) static FAULT: FaultSpec = FaultSpec {
+pub(super) static FAULT: Fault = Fault {
     name: "freeze",
     about: "pauses all processes of a service or client, and resumes them later",
     evidence: EVIDENCE,

@@ -6,11 +6,11 @@ use std::time::Duration;
 use params::{Param, ParamKind};
 
 use crate::effect::{ANY_EXIT, Effect};
+use crate::fault::{Fault, Mechanism};
 use crate::installed::SIGKILL;
 use crate::pods;
 use crate::processes::{COMMAND, PROCESS, ServiceTermination};
 use crate::silence::{SILENT, SilentHost};
-use crate::spec::{FaultSpec, Mechanism};
 
 const RESTART: Param = Param {
     name: "restart",
@@ -28,7 +28,7 @@ A crashed process resets its connections, so its peers notice at once. A host th
 and they need their timeouts: `silent` cuts all links of the nodes before the kill, verifies them like a
 [partition](#cut), and restores them before the restart. It is unavailable with `--attach`.";
 
-pub(super) static FAULT: FaultSpec = FaultSpec {
+pub(super) static FAULT: Fault = Fault {
     name: "kill",
     about: "kills all processes of a service or client with SIGKILL, and restarts it later",
     evidence: EVIDENCE,

@@ -9,9 +9,9 @@ use params::Param;
 
 use crate::actions::ServiceState;
 use crate::effect::Effect;
+use crate::fault::{Fault, Mechanism};
 use crate::links;
 use crate::param_kinds::duration_param_kind;
-use crate::spec::{FaultSpec, Mechanism};
 
 const PORT: Param = Param {
     about: "affects only connections to these ports, such as \"2379\" (at most 8); empty for all",
@@ -32,7 +32,7 @@ For 100 ms at a time, schism drops incoming data on the TCP connections that the
 other nodes, so it rarely catches a connection that serves a single request. Requirements and the
 check of each socket are those of `reset`.";
 
-pub(super) static FAULT: FaultSpec = FaultSpec {
+pub(super) static FAULT: Fault = Fault {
     name: "lose-reply",
     about: "lets the requests of its targets through, but drops the replies and resets those \
         connections",

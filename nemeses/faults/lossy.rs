@@ -3,9 +3,9 @@
 use cluster::LinkPolicy;
 use params::{Param, ParamKind};
 
+use crate::fault::{Fault, Mechanism};
 use crate::links::{self, CLIENTS, DIRECTION, NODE, PORT};
 use crate::probe::ExpectedState;
-use crate::spec::{FaultSpec, Mechanism};
 
 const LOSS: Param = Param {
     name: "loss",
@@ -20,7 +20,7 @@ const EVIDENCE: &str = "\
 schism sends probes, and the network must report drops on every link. With `loss = 1`, no probe may
 arrive.";
 
-pub(super) static FAULT: FaultSpec = FaultSpec {
+pub(super) static FAULT: Fault = Fault {
     name: "lossy",
     about: "causes random packet loss on links",
     evidence: EVIDENCE,

@@ -15,10 +15,10 @@ use crate::clock_jumps::{
 };
 use crate::effect::Effect;
 use crate::evidence::{Evidence, Proof};
-use crate::fault::Injection;
+use crate::fault::{Fault, Mechanism};
+use crate::injection::Injection;
 use crate::param_kinds::{duration_param_kind, int_param_kind};
 use crate::processes::combine_service_results;
-use crate::spec::{FaultSpec, Mechanism};
 use crate::strike::Strike;
 
 const OFFSET: Param = Param {
@@ -44,7 +44,7 @@ fails verification. A node that loses contact with schism for ten seconds restor
 Each node needs its own host, with `--backend vm` or `--machines`. The clock of the machine that
 runs schism is never set.";
 
-pub(super) static FAULT: FaultSpec = FaultSpec {
+pub(super) static FAULT: Fault = Fault {
     name: "machine-clock",
     about: "makes the clock of a node's whole host jump, oscillate or drift, and restores it \
         later",

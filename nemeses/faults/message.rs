@@ -6,7 +6,7 @@ use params::{Param, ParamKind};
 use crate::actions::ServiceState;
 use crate::deployment::Requirement;
 use crate::effect::Effect;
-use crate::spec::{FaultSpec, Mechanism};
+use crate::fault::{Fault, Mechanism};
 
 const ACTION: Param = Param {
     name: "action",
@@ -23,7 +23,7 @@ The [selected message](sweep.md#faults-at-a-message) must still be undelivered w
 Any protocol over TCP works, including TLS. The fault is unavailable on SSH hosts, on Kubernetes and
 in random plans.";
 
-pub(super) static FAULT: FaultSpec = FaultSpec {
+pub(super) static FAULT: Fault = Fault {
     name: "message",
     about: "loses or delays one request or reply of a client, which the trigger `on = { step = \
         ... }` selects",

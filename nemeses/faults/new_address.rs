@@ -8,10 +8,10 @@ use params::{Param, ParamKind};
 use crate::actions::ServiceState;
 use crate::deployment::Requirement;
 use crate::evidence::Proof;
-use crate::fault::Injection;
+use crate::fault::{Fault, Mechanism};
+use crate::injection::Injection;
 use crate::installed::SIGKILL;
 use crate::processes::ServiceTermination;
-use crate::spec::{FaultSpec, Mechanism};
 use crate::strike::Strike;
 
 const TAKEOVER: Param = Param {
@@ -25,7 +25,7 @@ const EVIDENCE: &str = "\
 schism verifies the kill and every node's addresses. The server keeps its new address after healing.
 The fault needs the local backend and [host names](names.md). Random plans do not draw it.";
 
-pub(super) static FAULT: FaultSpec = FaultSpec {
+pub(super) static FAULT: Fault = Fault {
     name: "new-address",
     about: "kills a server, points its host name at a new IP address, and restarts it with its \
         data",

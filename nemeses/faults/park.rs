@@ -5,14 +5,14 @@ use cluster::actions::Action;
 use crate::actions::ServiceState;
 use crate::deployment::Requirement;
 use crate::effect::Effect;
-use crate::spec::{FaultSpec, Mechanism};
+use crate::fault::{Fault, Mechanism};
 
 const EVIDENCE: &str = "\
 schism verifies that the goroutine stays at the function. Other goroutines run, but the parked one
 may hold a mutex, so its node is allowed to be unavailable. Random plans do not draw `park`. See
 [code points](code-points.md).";
 
-pub(super) static FAULT: FaultSpec = FaultSpec {
+pub(super) static FAULT: Fault = Fault {
     name: "park",
     about: "delays one goroutine of a Go program as it enters the function that the trigger \
         `on = { function = ... }` names",

@@ -6,7 +6,7 @@ use params::{Param, ParamKind};
 
 use crate::actions::ServiceState;
 use crate::disk;
-use crate::spec::{FaultSpec, Mechanism};
+use crate::fault::{Fault, Mechanism};
 
 const EVIDENCE: &str = "\
 schism verifies that its probe file keeps a synced write and loses an unsynced one. The report names
@@ -22,7 +22,7 @@ Creating, renaming, removing or shortening a file is durable at once. As on ext4
 never-synced file is renamed over another, the power loss brings back the old content, unless the
 new file or a directory was synced since. See [Disk faults](#disk-faults).";
 
-pub(super) static FAULT: FaultSpec = FaultSpec {
+pub(super) static FAULT: Fault = Fault {
     name: "power-loss",
     about: "kills the services, drops the writes that they had not synced, and restarts them later",
     evidence: EVIDENCE,

@@ -2,10 +2,10 @@
 
 use crate::deployment::Requirement;
 use crate::effect::Effect;
+use crate::fault::{Fault, Mechanism};
 use crate::membership::{self, MembershipChange};
-use crate::spec::{FaultSpec, Mechanism};
 
-pub(super) static FAULT: FaultSpec = FaultSpec {
+pub(super) static FAULT: Fault = Fault {
     name: "remove-member",
     about: "removes servers from the cluster and stops them, and adds them back later",
     evidence: membership::EVIDENCE,

@@ -6,10 +6,10 @@ use std::time::Duration;
 use cluster::LinkPolicy;
 use params::{Param, ParamKind};
 
+use crate::fault::{Fault, Mechanism};
 use crate::links::{self, CLIENTS, DIRECTION, NODE, PORT};
 use crate::param_kinds::duration_param_kind;
 use crate::probe::{ExpectedState, Symptom};
-use crate::spec::{FaultSpec, Mechanism};
 
 const PROBABILITY: Param = Param {
     name: "probability",
@@ -29,7 +29,7 @@ const DELAY: Param = Param {
 const EVIDENCE: &str = "\
 Probes must arrive out of order on each link. The fault is unavailable on SSH hosts.";
 
-pub(super) static FAULT: FaultSpec = FaultSpec {
+pub(super) static FAULT: Fault = Fault {
     name: "reorder",
     about: "reorders packets on links; TCP restores the order within each connection",
     evidence: EVIDENCE,

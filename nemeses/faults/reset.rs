@@ -8,9 +8,9 @@ use params::Param;
 
 use crate::actions::ServiceState;
 use crate::effect::Effect;
+use crate::fault::{Fault, Mechanism};
 use crate::links;
 use crate::param_kinds::duration_param_kind;
-use crate::spec::{FaultSpec, Mechanism};
 
 const PORT: Param = Param {
     about: "resets only connections with one of these local or remote ports, such as \
@@ -31,7 +31,7 @@ Every connected socket must lose its peer, even within the node; listening socke
 Verification fails if a target has no connection within 3 s. The fault needs Linux 5.6 or later, and
 permission to use ptrace.";
 
-pub(super) static FAULT: FaultSpec = FaultSpec {
+pub(super) static FAULT: Fault = Fault {
     name: "reset",
     about: "resets the TCP connections of services, once or repeatedly; both ends get ECONNRESET",
     evidence: EVIDENCE,

@@ -6,10 +6,10 @@ use std::time::Duration;
 use params::Param;
 
 use crate::effect::Effect;
+use crate::fault::{Fault, Mechanism};
 use crate::installed::SIGTERM;
 use crate::param_kinds::duration_param_kind;
 use crate::processes::{PROCESS, ServiceTermination};
-use crate::spec::{FaultSpec, Mechanism};
 
 const GRACE: Param = Param {
     name: "grace",
@@ -31,7 +31,7 @@ pub(super) const EXITS: &[&str] = &[
 const EVIDENCE: &str = r#"All its processes get the signal, unless the system sets `stops-children`. It is verified like `kill`.
 For an immediate restart, set `for = "1ms"`."#;
 
-pub(super) static FAULT: FaultSpec = FaultSpec {
+pub(super) static FAULT: Fault = Fault {
     name: "restart",
     about: "stops a service gracefully with SIGTERM, and restarts it later",
     evidence: EVIDENCE,

@@ -6,14 +6,14 @@ use params::Param;
 
 use crate::actions::ServiceState;
 use crate::disk;
+use crate::fault::{Fault, Mechanism};
 use crate::param_kinds::duration_param_kind;
-use crate::spec::{FaultSpec, Mechanism};
 
 const EVIDENCE: &str = "\
 The services are paused while schism takes the copy, which must differ from the data that it later
 replaces. See [Damaged data](#damaged-data).";
 
-pub(super) static FAULT: FaultSpec = FaultSpec {
+pub(super) static FAULT: Fault = Fault {
     name: "rollback",
     about: "kills the services and restarts them on an earlier copy of their data",
     evidence: EVIDENCE,

@@ -10,11 +10,11 @@ use super::restart::EXITS;
 use crate::deployment::Requirement;
 use crate::effect::Effect;
 use crate::evidence::Proof;
-use crate::fault::Injection;
+use crate::fault::{Fault, Mechanism};
+use crate::injection::Injection;
 use crate::installed::SIGTERM;
 use crate::param_kinds::duration_param_kind;
 use crate::processes::ServiceTermination;
-use crate::spec::{FaultSpec, Mechanism};
 use crate::strike::Strike;
 
 const GRACE: Param = Param {
@@ -45,7 +45,7 @@ faults = [{ fault = "rolling-restart", system-params = { bin = "/opt/etcd-3.5/et
 faults = [{ fault = "upgrade", params = { to = "etcd@3.5.16" } }]
 ```"#;
 
-pub(super) static FAULT: FaultSpec = FaultSpec {
+pub(super) static FAULT: Fault = Fault {
     name: "rolling-restart",
     about: "restarts servers one at a time, optionally with changed `system-params` or a new \
         version",

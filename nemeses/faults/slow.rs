@@ -5,10 +5,10 @@ use std::time::Duration;
 use cluster::LinkPolicy;
 use params::{Param, Params};
 
+use crate::fault::{Fault, Mechanism};
 use crate::links::{self, CLIENTS, DIRECTION, NODE, PORT};
 use crate::param_kinds::duration_param_kind;
 use crate::probe::ExpectedState;
-use crate::spec::{FaultSpec, Mechanism};
 
 /// The added latency. Even at the maximum, probes arrive within the step timeout.
 const DELAY: Param = Param {
@@ -33,7 +33,7 @@ at least half that long. On SSH hosts, `port` is not supported.
 Raise `op-timeout` if a few round trips would exceed it. Slow links can
 [excuse a gap in service](verdicts.md#reasons).";
 
-pub(super) static FAULT: FaultSpec = FaultSpec {
+pub(super) static FAULT: Fault = Fault {
     name: "slow",
     about: "adds latency to links",
     evidence: EVIDENCE,

@@ -4,7 +4,7 @@
 use cluster::actions::Action;
 
 use crate::actions::ServiceState;
-use crate::spec::{FaultSpec, Mechanism};
+use crate::fault::{Fault, Mechanism};
 
 const EVIDENCE: &str = "\
 It needs `--backend vm`. The guest's kernel stops too, so the node acknowledges no packets, and even
@@ -14,7 +14,7 @@ guest does not respond. The pause does not count as a host stall.
 It cannot overlap another fault on its node, or any network fault, membership change or rolling
 restart, because those need the guest. The later fault waits.";
 
-pub(super) static FAULT: FaultSpec = FaultSpec {
+pub(super) static FAULT: Fault = Fault {
     name: "suspend",
     about: "pauses a node's whole virtual machine, and resumes it later",
     evidence: EVIDENCE,

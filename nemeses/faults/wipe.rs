@@ -5,12 +5,12 @@ use cluster::actions::damage::Damage;
 
 use crate::actions::ServiceState;
 use crate::disk;
-use crate::spec::{FaultSpec, Mechanism};
+use crate::fault::{Fault, Mechanism};
 
 const EVIDENCE: &str = "\
 The directory must have contained data. See [Damaged data](#damaged-data).";
 
-pub(super) static FAULT: FaultSpec = FaultSpec {
+pub(super) static FAULT: Fault = Fault {
     name: "wipe",
     about: "kills the services and restarts them on an empty data directory",
     evidence: EVIDENCE,

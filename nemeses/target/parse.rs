@@ -111,13 +111,8 @@ impl TargetParser<'_> {
     }
 
     fn parse_nodes(&self, text: &str) -> Option<NodeTarget> {
-        match ROLES.iter().find(|(word, _)| *word == text) {
-            // A system may have a role of this name, which suites of earlier releases target.
-            Some((_, NodeTarget::Followers)) => {
-                return self.parse_role_target(text).or(Some(NodeTarget::Followers));
-            }
-            Some((_, role)) => return Some(role.clone()),
-            None => {}
+        if let Some((_, role)) = ROLES.iter().find(|(word, _)| *word == text) {
+            return Some(role.clone());
         }
         if let Some(Ok(number @ 1..)) = text.strip_prefix("follower ").map(str::parse::<u8>) {
             return Some(NodeTarget::NthFollower(number.into()));

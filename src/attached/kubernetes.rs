@@ -172,7 +172,7 @@ impl AttachedPods {
             image: self.selection.agent_image.clone(),
             targets,
         };
-        cluster::create_in_pods_with(spec, &pods, &self.selection.agents).await
+        cluster::create_in_pods(spec, &pods, &self.selection.agents).await
     }
 
     /// Deploys or finds this many servers, adds their Secrets to the system, and creates the nodes of

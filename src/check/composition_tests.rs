@@ -78,10 +78,9 @@ impl Run {
 
 fn as_run(script: &str) -> History {
     let mut history = testing::script::history("register", script);
-    history.header.system = Some("db".to_owned());
+    history.header = history.header.with_end();
     history.header.params.insert("min_ok".to_owned(), json!(1));
     history.header.asserts = Some(Vec::new());
-    history.header = history.header.with_rules();
     history
 }
 

@@ -17,7 +17,7 @@ use std::time::Duration;
 use anyhow::anyhow;
 use checkers::{Budget, Checker, Findings, Reason};
 use history::clock::Clock;
-use history::{EventRef, Header, History, Meaning, Rule};
+use history::{EventRef, Header, History, Meaning};
 use policy::{Expect, Judgement, Property, RunStatus};
 use report::result::{Outcome, RunResult};
 
@@ -91,7 +91,7 @@ pub fn rejudge(history: &History, properties: Vec<Property>, run: &RunResult) ->
     let expect = run
         .expect
         .as_deref()
-        .and_then(|text| Expect::parse_with(text, custom.keys()).ok());
+        .and_then(|text| Expect::parse(text, custom.keys()).ok());
     let status = RunStatus {
         harness: &run.harness,
         interrupted: run.outcome == Outcome::Interrupted,
@@ -192,7 +192,7 @@ pub async fn run_checkers(
             }
         };
         watchdog.abort();
-        // Histories of earlier releases may assert a property by its alias.
+        // A header may assert a property by its alias.
         let is_its_name =
             |name: &String| name == checker.name() || checker.aliases().contains(&name.as_str());
         let asserted = asserts.iter().any(is_its_name);
@@ -200,8 +200,7 @@ pub async fn run_checkers(
         let results = checked
             .into_iter()
             .map(|it| to_property_result(checker.name(), asserted, it, took, history));
-        let is_stored = !history.header.follows(Rule::SEPARATE_WORKLOADS);
-        properties.extend(results.filter(|it| is_stored || seen.insert(it.fingerprint.clone())));
+        properties.extend(results.filter(|it| seen.insert(it.fingerprint.clone())));
     }
     properties
 }

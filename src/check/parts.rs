@@ -1,7 +1,7 @@
 //! Gives each checker only the operations of its own workload, if a run had several.
 
 use checkers::{BlindSpot, BlindSpotKind, Count, Findings, Reason, Scope, Verdict, account};
-use history::{History, Rule, WorkloadPart};
+use history::{History, WorkloadPart};
 
 /// The counts of an account, whose subjects are the same in every workload.
 const COUNTS_BY_REASON: [&str; 2] = ["gap_part", "excused"];
@@ -24,8 +24,7 @@ pub fn check_each_workload(
     mut check: impl FnMut(&History) -> Vec<Findings>,
 ) -> Vec<Findings> {
     let mut parts = WorkloadPart::all_of(&history.header);
-    let is_of_each = scope_of(checker) == Some(Scope::Clients)
-        && history.header.follows(Rule::SEPARATE_WORKLOADS);
+    let is_of_each = scope_of(checker) == Some(Scope::Clients);
     if parts.is_empty() || sees_all_workloads(checker) && !is_of_each {
         return check(history);
     }

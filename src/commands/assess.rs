@@ -94,7 +94,6 @@ pub async fn assess(args: AssessArgs) -> CommandResult {
         known: load_known(args.known.as_deref(), &subject.base)?,
         notes: input.notes,
         withholds_values: true,
-        counts_warnings: true,
         unfinished: Some("no run has finished".to_owned()),
         ..Assessment::default()
     };
@@ -106,7 +105,6 @@ pub async fn assess(args: AssessArgs) -> CommandResult {
         regressions::Record::enable_failing(&dir).map_err(harness_error)?;
     }
     assessment.known = new.known;
-    assessment.counts_warnings = true;
     say(&format!(
         "assessing {}, results in {}",
         new.system,

@@ -128,6 +128,7 @@ pub enum Command {
         file: SchemaOf,
     },
     /// Benchmark the harness.
+    #[command(hide = true)]
     Bench(BenchArgs),
     /// Create a system definition and suite: a scaffold, a copy of a built-in system, or a
     /// conversion of a Compose file or of configuration files.
@@ -141,6 +142,7 @@ pub enum Command {
     /// Remove containers left behind by a killed run.
     Clean(CleanArgs),
     /// Run a built-in client, with JSON lines on standard input and output.
+    #[command(hide = true)]
     Client(ClientArgs),
     /// Print a variable of a Compose environment file; converted systems use it.
     #[command(hide = true)]
@@ -174,7 +176,7 @@ pub enum Command {
     #[command(hide = true)]
     Holder(HolderArgs),
     /// Run a component of conclave, the built-in coordination service.
-    #[command(subcommand)]
+    #[command(subcommand, hide = true)]
     Conclave(ConclaveCommand),
     /// Run a client that responds immediately, for `bench drive`.
     #[command(name = ECHO_CLIENT, hide = true)]
@@ -770,7 +772,7 @@ pub struct ClientTestArgs {
     #[arg(long, value_delimiter = ',', add = ArgValueCandidates::new(completion::workloads))]
     pub workload: Vec<String>,
     /// Set a system parameter; may be repeated. The value is JSON or a plain string.
-    #[arg(long = "system-param", alias = "param", value_name = "NAME=VALUE")]
+    #[arg(long = "system-param", value_name = "NAME=VALUE")]
     pub param: Vec<String>,
 }
 
@@ -778,11 +780,7 @@ pub struct ClientTestArgs {
 #[derive(Debug, Args)]
 pub struct ClientArgs {
     /// The system to connect to.
-    #[arg(required_unless_present = "system")]
-    pub name: Option<String>,
-    /// Deprecated spelling of the name.
-    #[arg(long, hide = true, conflicts_with = "name")]
-    pub system: Option<String>,
+    pub name: String,
 }
 
 /// Arguments of `schism holder`.

@@ -10,11 +10,7 @@ use crate::commands::cli::{ClientArgs, HolderArgs};
 
 /// Runs a built-in client on standard input and output.
 pub fn client(args: &ClientArgs) -> Exit {
-    let name = args
-        .name
-        .as_deref()
-        .or(args.system.as_deref())
-        .unwrap_or_default();
+    let name = args.name.as_str();
     let Some(program) = PROGRAMS.iter().find(|program| program.name == name) else {
         let known = PROGRAMS.iter().map(|program| program.name);
         return usage_error(params::Error::unknown("client", name, known));

@@ -244,7 +244,7 @@ impl TestCluster<'_> {
         spec.seed = 1;
         spec.shared.push(system_dir.clone());
 
-        let cluster = cluster::create_with(&spec, &node_needs(cell))
+        let cluster = cluster::create(&spec, &node_needs(cell))
             .await
             .map_err(error_in("cluster"))?;
         deploy::bind_systems_to_cluster(cell, dir.path(), &cluster);

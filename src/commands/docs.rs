@@ -7,7 +7,7 @@ use report::result::Exit;
 use super::usage_error;
 use crate::base::output;
 use crate::commands::cli::{DocsArgs, SchemaOf};
-use crate::commands::manual::{PAGES, all_pages, current_topic, generated_files};
+use crate::commands::manual::{PAGES, all_pages, generated_files};
 
 /// Prints a page, lists all of them, or writes the generated ones.
 pub fn docs(args: &DocsArgs) -> Exit {
@@ -28,7 +28,7 @@ pub fn docs(args: &DocsArgs) -> Exit {
         return Exit::Passed;
     };
     let pages = all_pages();
-    let Some(page) = pages.get(current_topic(topic)) else {
+    let Some(page) = pages.get(topic) else {
         let known = pages.keys().map(String::as_str);
         return usage_error(params::Error::unknown("topic", topic, known));
     };

@@ -134,7 +134,7 @@ fn registry_table(what: ListWhat) -> Option<(&'static [&'static str], Vec<Vec<St
     })
 }
 
-fn fault_row(fault: &dyn nemeses::Fault) -> Vec<String> {
+fn fault_row(fault: &nemeses::Fault) -> Vec<String> {
     let mut about = fault.about().to_owned();
     for (alias, _) in nemeses::ALIASES.iter().filter(|one| one.1 == fault.name()) {
         about += &format!(" (alias `{alias}`)");

@@ -155,14 +155,6 @@ pub static PAGES: &[Page] = pages! {
     }
 };
 
-/// The page that a topic names. A topic of an earlier release names the page that replaced it.
-pub fn current_topic(topic: &str) -> &str {
-    match topic {
-        "raft-service" => "tutorial",
-        other => other,
-    }
-}
-
 /// The topic and text of every generated page.
 fn generated_pages() -> impl Iterator<Item = (String, String)> {
     let pages = PAGES.iter().filter_map(|page| match page.text {

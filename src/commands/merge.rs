@@ -49,7 +49,7 @@ pub fn merge(args: &MergeArgs) -> Exit {
 }
 
 fn merge_suite_runs(args: &MergeArgs) -> Exit {
-    let (dir, night) = match merge::merge_run(&args.dirs, &args.results, args.run_id.as_deref()) {
+    let (dir, night) = match merge::merge(&args.dirs, &args.results, args.run_id.as_deref()) {
         Ok(merged) => merged,
         Err(error) => {
             output::error(&error);

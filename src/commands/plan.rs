@@ -13,9 +13,8 @@ use crate::run::preflight;
 /// Lists the cells with their ids, which depend only on the suite.
 pub async fn plan(args: &PlanArgs) -> CommandResult {
     let overrides = super::parse_params(&args.system_param, "--system-param")?;
-    let mut suite = crate::definitions::suite::load_without_digest(&args.spec, &overrides)
+    let suite = crate::definitions::suite::load_without_digest(&args.spec, &overrides)
         .map_err(super::spec_error)?;
-    suite.warn_of_old_generators(args.seed);
     // The process is about to exit, and freeing thousands of cells would delay that.
     let suite = std::mem::ManuallyDrop::new(suite);
     let mut interrupt = interrupt::listen();

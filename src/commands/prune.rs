@@ -28,8 +28,7 @@ pub fn prune(args: &PruneArgs) -> Exit {
         let kind = Kind::of(dir).filter(|_| is_own && args.all_kinds && !store::is_locked(dir))?;
         Some((kinds::read(dir, |_| None).ok()?, kind.files))
     };
-    let nights = match prune::prunable_with(&args.results, keep, results::wall_clock(), read_other)
-    {
+    let nights = match prune::prunable(&args.results, keep, results::wall_clock(), read_other) {
         Ok(nights) => nights,
         Err(error) => {
             return harness_error(format_args!(

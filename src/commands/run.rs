@@ -32,7 +32,6 @@ pub async fn run(mut args: RunArgs) -> CommandResult {
     let follow_up = follow_up?;
     let interrupt = interrupt::listen();
     let mut suite = load_selected_suite(&args, &interrupt).await?;
-    suite.warn_of_old_generators(args.seed);
     if args.dry_run {
         return Ok(crate::run::attach::print_dry_run(&suite, args.seed));
     }

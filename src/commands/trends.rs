@@ -60,7 +60,7 @@ pub fn trends(args: &TrendsArgs) -> Exit {
 }
 
 fn print_impact(args: &TrendsArgs) -> Exit {
-    let mut impact = ImpactTrends::measure_with(&args.suite, args.last, kinds::read_any);
+    let mut impact = ImpactTrends::measure(&args.suite, args.last, kinds::read_any);
     let accepted = args.accept.then(|| impact.accept());
     for line in terminal::lines(&impact) {
         output::line(printable(&line));
@@ -101,10 +101,7 @@ pub fn compare(args: &CompareArgs) -> Exit {
         &*printable(&b.name),
         "differences",
     ];
-    super::print_table(
-        &head,
-        compare::cells_with_files(&a, &b, Some([&args.a, &args.b])),
-    );
+    super::print_table(&head, compare::cells(&a, &b, Some([&args.a, &args.b])));
     let impact = compare::impact(&a, &b);
     if !impact.is_empty() {
         super::print_table(&["fault", "median and range", "first", "second"], impact);

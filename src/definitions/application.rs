@@ -79,7 +79,11 @@ impl Program {
     /// The name of its script, or else of its executable. An argument might be a secret.
     pub fn name(&self) -> String {
         let mut words = self.words();
-        words.retain(|word| !word.contains('=') && !["exec", "env"].contains(&word.as_str()));
+        words.retain(|word| {
+            !word.contains('=')
+                && !word.starts_with('-')
+                && !["exec", "env"].contains(&word.as_str())
+        });
         let is_script = |word: &&String| {
             let extension = Path::new(word).extension().unwrap_or_default();
             Path::new(word).is_file() && SCRIPTS.split(' ').any(|known| extension == known)

@@ -57,9 +57,9 @@ impl Verifiable for Assessment {
                 &run.now.run,
                 run.history.as_deref().ok(),
                 &system,
-                (!self.is_legacy()).then(|| writes.unwrap_or_default()),
+                writes.unwrap_or_default(),
             );
-            // A later release may word the verdict differently.
+            // The run may be older than the report, and word its verdict differently.
             now.sentence.clone_from(&run.stored.sentence);
             // The history has neither of these.
             now.has_second_target = recorded.has_second_target;

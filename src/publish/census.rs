@@ -74,8 +74,10 @@ pub(super) async fn verify<R: Comparable>(
         }
     }
     verifier.prefix.clear();
-    let about = verifier.read_about(dir);
-    verifier.compare_pages(dir, R::pages(&records, &about));
+    if !verifier.has_other_version() {
+        let about = verifier.read_about(dir);
+        verifier.compare_pages(dir, R::pages(&records, &about));
+    }
     for name in folders(dir).iter().filter(|it| !names.contains(it)) {
         let has = |file| dir.join(name).join(file).is_file();
         if has(R::FILES[0]) || has(CENSUS) {

@@ -1,5 +1,6 @@
 //! Recomputes the results of stored runs from their histories.
 
+use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -51,8 +52,7 @@ pub(super) fn in_parallel<T: Send + 'static>(
     stream::iter(rechecks.map(tokio::spawn)).buffered(cores().clamp(2, PARALLEL_MAX))
 }
 
-/// Recomputes a run's verdicts, counts and counterexamples from its history, and its impact if it
-/// states one. A report of an earlier release states none, and its pages must gain no numbers.
+/// Recomputes a run's verdicts, counts, counterexamples and impact from its history.
 pub(super) async fn recheck(dir: PathBuf, stored: RunResult, permission: Permission) -> Rechecked {
     let mut now = PublishedRun::new(stored.clone());
     let mut unconfirmed = Vec::new();
@@ -103,15 +103,12 @@ async fn recompute(
         property.took_ms = stored.map_or(0, |stored| stored.took_ms);
     }
     let judged = check::rejudge(&history, properties, run);
-    let has_impact = run.impact().is_some();
     run.properties = judged.properties;
     run.coverage = judged.coverage;
     run.harness = judged.harness;
     run.outcome = judged.outcome;
     run.as_expected = judged.as_expected;
-    if has_impact {
-        run.set_impact(&checkers::impact::measure(&history));
-    }
+    run.set_impact(&checkers::impact::measure(&history));
     run.sentence = published::sentence(run);
     Ok(history)
 }
@@ -141,7 +138,38 @@ fn fall_back_to_recorded_result(
     (!is_confirmed).then_some(why)
 }
 
+/// The asserted violations of a run.
+fn fingerprints(run: &RunResult) -> BTreeSet<&str> {
+    let violated = run
+        .properties
+        .iter()
+        .filter(|property| property.asserted && property.is_violated());
+    violated
+        .map(|property| property.fingerprint.as_deref().unwrap_or(&property.name))
+        .collect()
+}
+
+fn describe_verdict(run: &RunResult) -> String {
+    match Vec::from_iter(fingerprints(run)).join(", ") {
+        list if list.is_empty() => run.outcome.word().to_owned(),
+        list => format!("{} ({list})", run.outcome.word()),
+    }
+}
+
 impl Rechecked {
+    /// Describes both verdicts, unless they have the same outcome and the same asserted violations.
+    pub fn changed_verdict(&self) -> Option<String> {
+        let (stored, now) = (&self.stored, &self.now.run);
+        let is_same = stored.outcome == now.outcome && fingerprints(stored) == fingerprints(now);
+        (!is_same).then(|| {
+            format!(
+                "it is recorded as {}, but today's rules give {}",
+                describe_verdict(stored),
+                describe_verdict(now)
+            )
+        })
+    }
+
     /// The system that the run's plan names.
     pub fn system(&self) -> Result<std::sync::Arc<System>, Failure> {
         let plan = table_of_plan(&self.stored.plan)?;

@@ -68,9 +68,7 @@ impl Verifiable for Search {
             ("summary.md", indented),
         ];
         for (name, table) in pages {
-            // Earlier releases called a run a trial.
-            let page = evidence.page(name).replace("in a trial", "in a run");
-            if !page.contains(&table) {
+            if !evidence.page(name).contains(&table) {
                 verifier.report(name, mismatch("its table differs from the runs"));
             }
         }

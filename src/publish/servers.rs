@@ -46,7 +46,7 @@ impl Verifiable for ServerSweep {
                 history: run.history.as_deref().ok(),
             };
             let mut now = stored.measure(activity, &batch.points, &*run.system()?);
-            // A later release may word the verdict differently.
+            // The run may be older than the report, and word its verdict differently.
             now.sentence.clone_from(&run.stored.sentence);
             let plan = table_of_plan(&run.stored.plan)?;
             let has_points = batch.points.iter().enumerate().all(|(at, &point)| {

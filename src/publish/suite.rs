@@ -14,7 +14,6 @@ use super::evidence::Evidence;
 use super::recheck::{Rechecked, mismatch, unconfirmed};
 use super::verifier::{Verifiable, Verifier};
 use crate::base::error::Failure;
-use crate::base::output;
 
 struct SuiteReport {
     about: About,
@@ -33,6 +32,10 @@ pub(super) async fn verify(dir: &Path, verifier: &mut Verifier) -> Result<(), Fa
     let manifest = Manifest::read(dir)
         .map_err(|why| verifier.report(MANIFEST, mismatch(why)))
         .unwrap_or_default();
+    // Every report with an archive has a manifest.
+    if !dir.join(MANIFEST).exists() && dir.join(EVIDENCE).exists() {
+        verifier.report(MANIFEST, mismatch("it is missing"));
+    }
     let evidence = Evidence::open(dir, manifest.as_ref().is_some_and(Manifest::is_archived));
     let Ok(evidence) = evidence.map_err(|why| verifier.report(EVIDENCE, unconfirmed(why))) else {
         return Ok(());
@@ -66,69 +69,46 @@ impl Verifiable for SuiteReport {
         false
     }
 
-    fn comparison(&self, _: &Path) -> impl FnMut(usize, &Rechecked) -> Result<(), Failure> {
-        |index, run| {
-            let id = &self.ids[index];
-            let why =
-                result_differences(run.stored.clone(), &run.now.run, self.is_current).join("; ");
-            if why.is_empty() {
-                return Ok(());
-            }
-            if self.is_current || !self.about.voided.contains_key(id) {
-                return Err(mismatch(why));
-            }
-            let cell = &run.stored.cell;
-            output::warning(format_args!("{cell} ({id}), which is voided: {why}"));
+    fn is_current(&self, _: &Evidence) -> bool {
+        self.is_current
+    }
+
+    fn is_voided(&self, run: &RunResult) -> bool {
+        self.about.voided.contains_key(&run.id)
+    }
+
+    /// Publishing rewrote the plans, and the report's own digests cover them.
+    fn check_plan(&self, _: &Rechecked) -> Result<(), Failure> {
+        Ok(())
+    }
+
+    /// Publishing rewrote the results from the histories, so they must agree in full.
+    fn check_result(&self, run: &Rechecked) -> Result<(), Failure> {
+        let reasons = result_differences(&run.stored, &run.now.run);
+        if reasons.is_empty() {
             Ok(())
+        } else {
+            Err(mismatch(reasons.join("; ")))
         }
     }
 
-    /// Publishing rewrote the results and plans. The results are the report's record, which
-    /// [`Self::comparison`] compares in full, and the report's own digests cover the plans.
-    fn check_result(&self, _: &Rechecked) -> Result<(), Failure> {
-        Ok(())
+    /// The results are the report's only record.
+    fn comparison(&self, _: &Path) -> impl FnMut(usize, &Rechecked) -> Result<(), Failure> {
+        |_, _| Ok(())
     }
 
     fn check_pages(&self, evidence: &Evidence, runs: Vec<PublishedRun>, verifier: &mut Verifier) {
         if let Ok(Some(manifest)) = Manifest::read(&evidence.dir) {
-            verifier.has_other_wording |= !self.is_current;
             for (page, why) in manifest.differences(&evidence.dir, self.about.clone(), runs) {
                 verifier.report(page, mismatch(why));
             }
-            return;
         }
-        // Without a manifest, the pages cannot be rendered again.
-        let is_violated = |kept: &PublishedRun| {
-            kept.run.outcome == policy::Outcome::Violation
-                && !self.about.voided.contains_key(&kept.run.id)
-        };
-        let has_violation = runs.iter().any(is_violated);
-        for name in PAGES {
-            let page = evidence.page(name);
-            // Only releases that write a manifest link to plan files.
-            if page.contains("/plan.toml") || evidence.dir.join(EVIDENCE).exists() {
-                return verifier.report(MANIFEST, mismatch("it is missing"));
-            }
-            if has_violation && !page.contains("✗ violated") {
-                verifier.report(
-                    name,
-                    mismatch("it shows no violation, but the histories do"),
-                );
-            }
-        }
-        output::eprintln(format_args!(
-            "warning: this report has no {MANIFEST}, so the counts and wording of its pages were not compared with its histories; publish it again for that"
-        ));
     }
 }
 
-/// The differences between a stored result and the recomputed one. Another version of schism may
-/// count differently, and decide unasserted properties differently.
-fn result_differences(mut stored: RunResult, now: &RunResult, is_current: bool) -> Vec<String> {
-    stored
-        .properties
-        .retain(|property| is_current || property.asserted);
-    let mut reasons = published::differences(&stored, &now.properties);
+/// The differences between a stored result and the recomputed one.
+fn result_differences(stored: &RunResult, now: &RunResult) -> Vec<String> {
+    let mut reasons = published::differences(stored, &now.properties);
     if reasons.is_empty() && (now.outcome, now.as_expected) != (stored.outcome, stored.as_expected)
     {
         reasons.push(format!(
@@ -144,9 +124,8 @@ fn result_differences(mut stored: RunResult, now: &RunResult, is_current: bool) 
             .flat_map(|checked| checked.counts.clone())
             .collect()
     };
-    if is_current
-        && reasons.is_empty()
-        && let Some((stated, right)) = counts(&stored)
+    if reasons.is_empty()
+        && let Some((stated, right)) = counts(stored)
             .into_iter()
             .zip(counts(now))
             .find(|(stated, right)| stated != right)
@@ -156,7 +135,7 @@ fn result_differences(mut stored: RunResult, now: &RunResult, is_current: bool) 
             stated.name, stated.number, right.number
         ));
     }
-    if is_current && stored.impact() != now.impact() {
+    if stored.impact() != now.impact() {
         reasons.push("its recorded impact differs from the one that its history gives".to_owned());
     }
     reasons

@@ -174,7 +174,7 @@ fn check_excuse(
     let status = Status::beside_known(known, result, |it| {
         definition
             .as_ref()?
-            .documented_behaviour_with(it, &faults, &result.system.params)
+            .documented_behaviour(it, &faults, &result.system.params)
     });
     let worst = status.undocumented().map(|it| &it.fingerprint);
     match worst.filter(|it| known_entry(known, it).is_none()) {

@@ -1,6 +1,9 @@
 //! Checks a record against its runs and its pages, and prints each problem.
+//!
+//! Only the version that wrote a report can derive its figures and pages again. Of any other report, each
+//! run is judged by today's rules, and compared with its stored outcome.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 use std::fs;
 use std::path::{Component, Path};
@@ -9,7 +12,7 @@ use checkers::Verdict;
 use futures_util::StreamExt;
 use report::night::folders;
 use report::published::{self, EVIDENCE, FileStatus, HISTORY, PublishedRun, RUNS, page_difference};
-use report::result::{Exit, PLAN, RunResult};
+use report::result::{Exit, Outcome, PLAN, RunResult};
 use report::{plural, printable, results};
 
 use super::evidence::Evidence;
@@ -19,9 +22,6 @@ use crate::base::output;
 use crate::check::custom::Permission;
 use crate::runner::store::{self, Record};
 use crate::strategies::pages::{About, PAGES, WRITTEN_BY};
-
-/// What precedes the version in [`WRITTEN_BY`].
-const BEFORE_VERSION: &str = "Written by schism ";
 
 /// A record that rests on runs.
 pub(super) trait Verifiable {
@@ -42,12 +42,27 @@ pub(super) trait Verifiable {
     /// Returns a function that compares a run with the record, given its index in [`Self::runs`].
     fn comparison(&self, root: &Path) -> impl FnMut(usize, &Rechecked) -> Result<(), Failure>;
 
-    /// Compares a run's files with each other. By default they are as the run wrote them, so a
-    /// checker that was interrupted or ran out of time then may reach a verdict now.
-    fn check_result(&self, run: &Rechecked) -> Result<(), Failure> {
+    /// Whether this version of schism wrote the pages. A record that was killed may have none.
+    fn is_current(&self, evidence: &Evidence) -> bool {
+        let pages = PAGES.map(|name| evidence.page(name));
+        pages.iter().any(|page| page.contains(WRITTEN_BY)) || pages.iter().all(String::is_empty)
+    }
+
+    /// Whether the report says that this run does not count.
+    fn is_voided(&self, _run: &RunResult) -> bool {
+        false
+    }
+
+    fn check_plan(&self, run: &Rechecked) -> Result<(), Failure> {
         if results::digest(&run.dir.join(PLAN)).ok().as_ref() != run.stored.digests.get(PLAN) {
             return Err(mismatch("its plan does not match the recorded digest"));
         }
+        Ok(())
+    }
+
+    /// Compares a run's result with its history. By default the result is as the run wrote it, so a
+    /// checker that was interrupted or ran out of time then may reach a verdict now.
+    fn check_result(&self, run: &Rechecked) -> Result<(), Failure> {
         let mut decided = run.stored.clone();
         decided
             .properties
@@ -65,7 +80,8 @@ pub(super) struct Verifier {
     /// Precedes each problem, to say which of several records has it.
     pub prefix: String,
     pub exit: Exit,
-    pub has_other_wording: bool,
+    /// The recomputed outcomes of the runs that another version has published.
+    other_outcomes: Vec<Outcome>,
     /// The part of the conclusion about digests.
     files: String,
     runs: usize,
@@ -81,7 +97,7 @@ impl Verifier {
             permission,
             prefix: String::new(),
             exit: Exit::Passed,
-            has_other_wording: false,
+            other_outcomes: Vec::new(),
             files: String::new(),
             runs: 0,
             confirmed: 0,
@@ -144,6 +160,7 @@ impl Verifier {
         });
         let mut rechecks = in_parallel(rechecks).enumerate();
         let mut compare = record.comparison(root);
+        let is_current = record.is_current(evidence);
         let mut seen = BTreeSet::new();
         let mut runs = Vec::new();
         while let Some((index, rechecked)) = rechecks.next().await {
@@ -157,14 +174,38 @@ impl Verifier {
                     mismatch("the report cites this run, but its result is missing or unreadable"),
                 ),
                 Ok(Some(run)) => {
-                    let agreement = record.check_result(&run).and(compare(index, &run));
+                    let agreement = record.check_plan(&run).and(if is_current {
+                        record.check_result(&run).and(compare(index, &run))
+                    } else {
+                        self.compare_verdicts(record, &run)
+                    });
                     runs.push(self.judge(name, run, agreement));
                 }
             }
         }
         self.runs += names.len();
         self.check_omissions(record, root);
-        record.check_pages(evidence, runs, self);
+        if is_current {
+            record.check_pages(evidence, runs, self);
+        }
+    }
+
+    /// Today's rules neither confirm nor refute what another version said, so a difference is undecided.
+    fn compare_verdicts(
+        &mut self,
+        record: &impl Verifiable,
+        run: &Rechecked,
+    ) -> Result<(), Failure> {
+        self.other_outcomes.push(run.now.run.outcome);
+        match run.changed_verdict() {
+            Some(why) if record.is_voided(&run.stored) => {
+                let RunResult { cell, id, .. } = &run.stored;
+                output::warning(printable(&format!("{cell} ({id}), which is voided: {why}")));
+                Ok(())
+            }
+            Some(why) => Err(unconfirmed(why)),
+            None => Ok(()),
+        }
     }
 
     fn judge(
@@ -216,18 +257,17 @@ impl Verifier {
             let difference = match fs::read_to_string(dir.join(name)) {
                 Err(error) => Some(error.to_string()),
                 Ok(page) if page == computed => None,
-                Ok(page) => match [&page, &computed].map(|it| it.rsplit_once(BEFORE_VERSION)) {
-                    [Some(stated), Some(right)] if !page.contains(WRITTEN_BY) => {
-                        self.has_other_wording = true;
-                        page_difference(stated.0, right.0, r"[✓✗≈~·?]|\d+")
-                    }
-                    _ => page_difference(&page, &computed, r"[^<>\r\n]+"),
-                },
+                Ok(page) => page_difference(&page, &computed, r"[^<>\r\n]+"),
             };
             if let Some(why) = difference {
                 self.report(name, mismatch(why));
             }
         }
+    }
+
+    /// Whether another version of schism wrote any of the records so far.
+    pub fn has_other_version(&self) -> bool {
+        !self.other_outcomes.is_empty()
     }
 
     /// Prints how much was confirmed, and returns the exit code.
@@ -237,10 +277,16 @@ impl Verifier {
             let why = "the author left them out, so their figures cannot be measured again";
             self.report(runs, unconfirmed(why));
         }
-        if self.has_other_wording {
-            output::warning(
-                "another version of schism made this report: its verdicts and numbers were compared, but not its wording",
-            );
+        if self.has_other_version() {
+            let mut counts = BTreeMap::<_, usize>::new();
+            for outcome in &self.other_outcomes {
+                *counts.entry(outcome.word()).or_default() += 1;
+            }
+            let counts = counts.iter().map(|(word, count)| format!("{count} {word}"));
+            output::line(format_args!(
+                "Another version of schism wrote this report, and only that version can compare its pages. Today's rules give: {}.",
+                Vec::from_iter(counts).join(", ")
+            ));
         }
         let runs = plural(self.runs as u64, "run");
         output::line(format_args!(

@@ -26,7 +26,7 @@ pub(super) fn history_header(
 ) -> Header {
     let cell = &run.cell;
     let params = &cell.workload_params;
-    let mut header = Header::new(cell.workload.name(), &cell.checkers()).with_rules();
+    let mut header = Header::new(cell.workload.name(), &cell.checkers());
     header.system = Some(format!("{} {version}", cell.system.name()));
     header.nodes.clone_from(&run.layout.servers);
     header.asserts = Some(cell.checks.asserts.clone());

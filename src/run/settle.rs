@@ -309,8 +309,7 @@ mod tests {
                 7-8 B final-read - null -> {second} @n2
                 20-20 B final-read - null -> {second} @n2"#
             );
-            let mut history = testing::script::history("set", &text);
-            history.header = history.header.clone().with_rules();
+            let history = testing::script::history("set", &text);
             let found = suspect_final_reads(&history, &["lost-writes"]);
             found[0].violation.is_some()
         };

@@ -66,7 +66,7 @@ impl Testbed {
                         .create_cluster(&spec, &needs.isolated, &cell.system, cell.cluster.nodes)
                         .await
                 }
-                None => Ok((cluster::create_with(&spec, &needs).await?, None)),
+                None => Ok((cluster::create(&spec, &needs).await?, None)),
             }
         };
         let created = tokio::time::timeout(within, created).await;

@@ -20,7 +20,6 @@ mod cells;
 mod chart;
 pub mod comparison;
 mod experiments;
-mod legacy;
 mod margins;
 pub mod method;
 pub mod page;

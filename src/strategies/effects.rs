@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use checkers::leaders::Leaders;
-use history::{FaultEvent, History, Programs, RecordedFault, Rule, ValueRef};
+use history::{FaultEvent, History, Programs, RecordedFault, ValueRef};
 use nemeses::{Contact as Counted, Requirement};
 use report::result::RunResult;
 use serde::{Deserialize, Serialize};
@@ -47,12 +47,11 @@ fn is_effective(fault: &RecordedFault<'_>) -> bool {
 /// Whether a fault missed the system, for a reason that its plan could change. A clock fault that missed
 /// short-lived programs may have caught a few of them by chance.
 pub fn has_misplaced_fault(history: &History) -> bool {
-    let ignores_count = history.header.follows(Rule::MISSED_PROGRAMS);
     history
         .faults()
         .iter()
         .map(contact_of)
-        .any(|contact| contact.remedy.is_some() && (ignores_count || contact.count == Some(0)))
+        .any(|contact| contact.remedy.is_some())
 }
 
 /// The faults that affected the system, and the blind spots of those whose effect could not be

@@ -94,7 +94,7 @@ impl<'r> Circumstances<'r> {
         {
             return Some(CLOCK_JUMP.to_owned());
         }
-        let about = cell.system.documented_behaviour_with(
+        let about = cell.system.documented_behaviour(
             self.fingerprint,
             &self.causes(),
             &cell.system_params,

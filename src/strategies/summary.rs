@@ -33,10 +33,10 @@ pub fn write(dir: &Path, night: &Night, impact: &ImpactTrends, exit: Exit) {
     impact.store_latest().unwrap_or_else(output::warning);
     let record = impact.latest();
     write_for_programs(dir, night, &record, exit);
-    let text = report::index::markdown_compared(night, exit, &record);
+    let text = report::index::markdown(night, exit, &record);
     put(dir, "summary.md", Ok(text));
     let trends = Trends::read(dir.parent().unwrap_or(dir), NIGHTS_SHOWN);
-    let page = report::index::render_compared(night, exit, &trends, impact, None);
+    let page = report::index::render(night, exit, &trends, impact, None);
     put(dir, "index.html", Ok(page));
     if identity::supersedes(dir, &dir.with_file_name(LATEST)) {
         link_latest(dir).unwrap_or_else(output::warning);
@@ -85,10 +85,10 @@ pub fn conclude<R: Summarized>(dir: &Path, record: &R, exit: Exit) -> Exit {
 }
 
 fn write_for_programs(dir: &Path, night: &Night, record: &Record, exit: Exit) {
-    let json = json::render_compared(night, exit, record);
+    let json = json::render(night, exit, record);
     put(dir, "summary.json", json);
-    put(dir, "junit.xml", junit::render_compared(night, record));
-    let metrics = prometheus::render_compared(night, exit, record);
+    put(dir, "junit.xml", junit::render(night, record));
+    let metrics = prometheus::render(night, exit, record);
     put(dir, "metrics.prom", Ok(metrics));
 }
 

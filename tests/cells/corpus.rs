@@ -6,7 +6,6 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use client_protocol::masking::Mask;
-use history::Header;
 use regex::Regex;
 use serde_json::{Value, json};
 
@@ -25,8 +24,7 @@ fn dir_of(cell: &Cell) -> PathBuf {
     corpus_dir().join(&cell.suite).join(&cell.id)
 }
 
-/// Asserts that a stored run has its cell's outcome and its recorded violations, under the rules
-/// that it recorded and under the newest ones.
+/// Asserts that a stored run has its cell's outcome and its recorded violations.
 pub fn judge(cell: &Cell) {
     let stored = dir_of(cell);
     assert!(
@@ -36,22 +34,19 @@ pub fn judge(cell: &Cell) {
         cell.id
     );
     let recorded = violations(&fs::read_to_string(stored.join(RESULT)).unwrap());
-    let newest = with_newest_rules(&stored);
-    for (rules, dir) in [("recorded", stored.as_path()), ("newest", newest.path())] {
-        let out = schism(dir, &["check", "--json", "."]);
-        assert_eq!(
-            (out.code, &violations(&out.stdout)),
-            (cell.exit_code(), &recorded),
-            "under the {rules} rules: {}{}",
-            schism(dir, &["check", "."]).stdout,
-            out.stderr
-        );
-    }
+    let out = schism(&stored, &["check", "--json", "."]);
+    assert_eq!(
+        (out.code, &violations(&out.stdout)),
+        (cell.exit_code(), &recorded),
+        "{}{}",
+        schism(&stored, &["check", "."]).stdout,
+        out.stderr
+    );
 }
 
 /// Masks every word of a stored history, because a hidden file may have any word as a value.
 pub fn assert_masking_keeps_the_outcome(cell: &Cell) {
-    let copy = with_newest_rules(&dir_of(cell));
+    let copy = unpacked_copy(&dir_of(cell));
     // The fingerprint of a known violation quotes a log, so it does not match the masked line.
     let result = copy.path().join(RESULT);
     let mut stored: Value = serde_json::from_slice(&fs::read(&result).unwrap()).unwrap();
@@ -111,18 +106,11 @@ fn violations(json: &str) -> BTreeSet<String> {
         .collect()
 }
 
-/// A copy of a stored run whose header names the newest rules.
-fn with_newest_rules(stored: &Path) -> tempfile::TempDir {
-    let text = String::from_utf8(history::read_unpacked(&stored.join(HISTORY)).unwrap()).unwrap();
-    let (header, events) = text.split_once('\n').unwrap();
-    let header = serde_json::from_str::<Header>(header).unwrap().with_rules();
-    let header = serde_json::to_string(&header).unwrap();
+/// A copy of a stored run whose history is not compressed.
+fn unpacked_copy(stored: &Path) -> tempfile::TempDir {
     let copy = tempfile::tempdir().unwrap();
-    fs::write(
-        copy.path().join("history.jsonl"),
-        format!("{header}\n{events}"),
-    )
-    .unwrap();
+    let text = history::read_unpacked(&stored.join(HISTORY)).unwrap();
+    fs::write(copy.path().join("history.jsonl"), text).unwrap();
     fs::copy(stored.join(RESULT), copy.path().join(RESULT)).unwrap();
     copy
 }

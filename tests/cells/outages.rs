@@ -82,7 +82,7 @@ fn with_outage(
     (kind, error, latency): (Kind, &str, u64),
 ) -> History {
     let history = moment.history();
-    let mut header = history.header.clone().with_rules();
+    let mut header = history.header.clone();
     header.params.entry("bound_ms").or_insert(BOUND_MS.into());
     let bound = header
         .param_ms("availability_bound_ms")

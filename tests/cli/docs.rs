@@ -43,8 +43,6 @@ fn a_page_is_printed_and_a_misspelt_name_gets_a_suggestion() {
         "{}",
         page.stdout
     );
-    let replaced = assert_exits(0, &dir, &["docs", "raft-service"]);
-    assert_contains(&replaced.stdout, &["# Tutorial"]);
     let wrong = assert_exits(2, &dir, &["docs", "checker"]);
     assert_contains(&wrong.stderr, &["did you mean `checkers`"]);
 }

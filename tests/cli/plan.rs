@@ -97,23 +97,3 @@ fn flags_and_either_spelling_override_the_settings_of_a_suite() {
         &["snapshot-every = 77", "availability_bound_ms = 7000"],
     );
 }
-
-#[test]
-fn a_seed_that_selects_an_old_plan_generator_gets_a_warning() {
-    for (version, seed, warns) in [
-        ("", "7", true),
-        (", version = 1", "7", false),
-        ("", "9000010000000000", false),
-    ] {
-        let dir = crate::files::dir_with_suite(format!(
-            "name = 't'\n[[cell]]\nid = 'a'\nsystem = 'conclave'\nrandom-faults = {{ faults = ['cut']{version} }}"
-        ));
-        let out = assert_exits(0, &dir, &["plan", "s.toml", "--seed", seed]);
-        assert_eq!(
-            out.stderr.contains("selects version 1"),
-            warns,
-            "{}",
-            out.stderr
-        );
-    }
-}

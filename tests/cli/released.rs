@@ -96,7 +96,7 @@ fn a_result_from_a_newer_version_asks_for_an_upgrade() {
 fn a_client_command_is_tested_against_mock_servers_and_a_real_node() {
     let program = env!("CARGO_BIN_EXE_schism");
     let mut args = split_args("client-test --workload register --");
-    args.extend([program, "client", "--system", "conclave"]);
+    args.extend([program, "client", "conclave"]);
     let table = assert_exits(0, fixtures_dir(), &args).stdout;
     assert_contains(&table, &["does not retry", "read by another"]);
 
@@ -106,13 +106,4 @@ fn a_client_command_is_tested_against_mock_servers_and_a_real_node() {
     let table = assert_exits(1, fixtures_dir(), &args).stdout;
     assert!(table.contains("expected `info`"), "{table}");
     assert_exits(2, fixtures_dir(), &["client-test", "conclave", "register"]);
-}
-
-/// Checks that the enum names of release 29a657c still allow variant imports, which a type alias
-/// would not.
-#[expect(unused_imports, reason = "it only has to compile")]
-mod renamed_enumerations {
-    use report::published::Fate::*;
-    use verdict::params::Refused::*;
-    use workloads::simulate::Ended::*;
 }

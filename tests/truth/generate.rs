@@ -150,7 +150,7 @@ pub fn generate_case(seed: u64) -> Case {
 }
 
 /// The faults that the local backend can inject.
-fn injectable_faults() -> impl Iterator<Item = &'static dyn Fault> {
+fn injectable_faults() -> impl Iterator<Item = &'static Fault> {
     let all = nemeses::FAULTS.iter().copied();
     all.filter(|fault| !is_key_never_generated(&format!("faults.{}", fault.name())))
 }
@@ -230,7 +230,7 @@ fn draw_workload(dice: &mut Dice) -> Value {
 
 /// Chooses the system under test: conclave, unless the workload or a randomly required fault needs
 /// a real system. Returns the required fault, if any.
-fn draw_testbed(dice: &mut Dice, case: &mut Case) -> Option<&'static dyn Fault> {
+fn draw_testbed(dice: &mut Dice, case: &mut Case) -> Option<&'static Fault> {
     let (workload, params) = case.workload();
     let has_leases = case.has_protected_resource();
     let real = || {

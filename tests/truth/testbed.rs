@@ -113,7 +113,7 @@ impl Testbed {
     }
 
     /// Whether a fault can be injected without voiding the guarantees that are checked.
-    pub fn tolerates_fault(&self, fault: &dyn Fault, has_leases: bool) -> bool {
+    pub fn tolerates_fault(&self, fault: &Fault, has_leases: bool) -> bool {
         let system = self.system();
         let is_met = |requirement: &Requirement| match requirement {
             Requirement::Step

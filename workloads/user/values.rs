@@ -6,7 +6,6 @@ use crate::random::Random;
 
 /// How an argument is chosen.
 #[derive(Debug, Clone, PartialEq)]
-#[non_exhaustive]
 pub enum ValueRule {
     /// Always this value.
     Constant(Value),

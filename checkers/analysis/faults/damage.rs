@@ -43,7 +43,6 @@ fn restoration_time(fault: &Fault<'_>, node: &str) -> Option<u64> {
 impl Fault<'_> {
     /// When a node that this fault restarted first served a request or named a leader, if it did so
     /// before `until`.
-    #[doc(hidden)]
     pub fn rejoin_time(&self, node: &str, until: u64) -> Option<u64> {
         let history = self.begin.history();
         let restarted = self.begin.time();

@@ -2,7 +2,6 @@
 
 use analysis::leaders::View;
 use analysis::spans::within;
-use history::Rule;
 use verdict::{Reason as Undecided, Subject, Violation};
 
 use super::Audit;
@@ -50,10 +49,7 @@ impl Audit {
         let Leaderless { certain, possible } = Leaderless::of(detector, writes);
         let account = |what, gap| detector.account_of(what, gap, &Demand::constant(), bound);
         let gaps = Vec::from_iter(certain.into_iter().map(|it| account("no leader", it)));
-        if bound.ns.is_some()
-            && history.header.follows(Rule::TIMELINE_LEADERS)
-            && !detector.cluster.nodes.is_empty()
-        {
+        if bound.ns.is_some() && !detector.cluster.nodes.is_empty() {
             let claims = detector.cluster.views().filter(View::is_claim);
             self.leader_claims = Some(claims.count() as u64);
             let unknown = Vec::from_iter(

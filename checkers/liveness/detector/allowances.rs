@@ -1,6 +1,5 @@
 //! The time that a gap is granted for recoveries and elections.
 
-use history::Rule;
 use quorum::{Kind, Leader};
 
 use super::{Detector, RECOVERY_ELECTIONS};
@@ -101,8 +100,7 @@ impl<'h> Detector<'h> {
             is_stop(episode) && !episode.is_brief(self.election)
         });
         let start = term.saturating_sub(self.election);
-        let Some(change) = change.filter(|_| self.cluster.history.header.follows(Rule::FAILOVERS))
-        else {
+        let Some(change) = change else {
             return Some(start);
         };
         let previous = timeline.terms[..timeline.terms.partition_point(|&at| at < term)].last();

@@ -6,7 +6,6 @@ use serde::{Deserialize, Serialize};
 /// figure that the run cannot show is `None`, which means "not measured".
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Impact {
     /// The faults, in the order in which they began.
     pub faults: Vec<Cause>,
@@ -49,20 +48,16 @@ pub struct Impact {
     /// Whether the host was starved or stalled, which may have lengthened the times noticeably.
     pub busy_host: bool,
     /// For how much of the outage it was, if at all.
-    #[doc(hidden)]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub host_delay_ms: Option<u64>,
     /// What the faults did to an observed application. The figures about leaders above are the servers'.
-    #[doc(hidden)]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub application: Option<ApplicationImpact>,
 }
 
 /// The figures about the replicas of an observed application.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct ApplicationImpact {
     /// Whether a fault hit the replica that was working.
     pub hit_leader: bool,
@@ -79,7 +74,6 @@ pub struct ApplicationImpact {
 /// One fault of an [`Impact`].
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Cause {
     /// The fault's number in the plan; `None` in a history of another tool.
     pub id: Option<u64>,
@@ -94,7 +88,6 @@ pub struct Cause {
 /// The median latency of the acknowledged writes.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Slowdown {
     /// Before the first fault of the run.
     pub usual_ms: u64,
@@ -105,7 +98,6 @@ pub struct Slowdown {
 /// The time between two consecutive writes.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Outage {
     /// The consensus group; `None` for the whole system.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -118,7 +110,6 @@ pub struct Outage {
     /// By how much the system's real outage may have been shorter, because no fresh write was sent.
     pub precision_ms: u64,
     /// When it began, since the start of the run; `None` if writes continued.
-    #[doc(hidden)]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub begin_ms: Option<u64>,
     /// Whether probe writes measured it.
@@ -126,7 +117,6 @@ pub struct Outage {
     /// When writes resumed.
     pub resumed: Resumed,
     /// The fault after whose repair writes resumed, if another one was still in place.
-    #[doc(hidden)]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub repaired: Option<Cause>,
 }
@@ -134,7 +124,6 @@ pub struct Outage {
 /// When writes resumed, from the best case to the worst.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum Resumed {
     /// The time is only the usual pause between two writes.
     #[default]

@@ -6,7 +6,6 @@ use analysis::faults::Fault;
 use analysis::groups::GroupNames;
 use analysis::leaders::{Claim, Leaders, claims};
 use analysis::spans::{Spans, covered_ns, join};
-use history::Rule;
 use quorum::{Cause as Impairment, Leader};
 use verdict::words::ms;
 
@@ -118,15 +117,11 @@ impl<'a, 'h> Leadership<'a, 'h> {
 
     /// Whether another fault kept the leader away when this one was repaired.
     fn is_taken_over(&self, removal: &Removal<'_>) -> bool {
-        self.cluster
-            .history
-            .header
-            .follows(Rule::SUCCESSIVE_REMOVALS)
-            && self.removals.iter().any(|other| {
-                (other.group, other.leader) == (removal.group, removal.leader)
-                    && other.from <= removal.to
-                    && removal.to < other.to
-            })
+        self.removals.iter().any(|other| {
+            (other.group, other.leader) == (removal.group, removal.leader)
+                && other.from <= removal.to
+                && removal.to < other.to
+        })
     }
 
     fn cause(&self, fault: &Fault<'_>) -> Cause {
@@ -158,9 +153,7 @@ fn elections(cluster: &Cluster<'_>, timelines: &[Timeline<'_>], rivalry: &Spans)
     if cluster.views().any(|it| it.known_term().is_some()) {
         let groups = Leaders::per_group(cluster.history);
         // An applied term names no leader, but it rises only once a newly elected one has committed.
-        if cluster.history.header.follows(Rule::APPLIED_TERMS)
-            && cluster.views().all(|view| view.term.is_none())
-        {
+        if cluster.views().all(|view| view.term.is_none()) {
             let rises = groups.iter().flat_map(|group| group.terms.iter().skip(1));
             return rises.map(|rise| rise.at).collect();
         }
@@ -202,7 +195,7 @@ fn forwarding_times(
             early_servers.extend(server);
         }
     }
-    if early_servers.len() < 2 || !cluster.history.header.follows(Rule::FORWARDED_WRITES) {
+    if early_servers.len() < 2 {
         return Spans::new();
     }
     let mut times = Spans::new();

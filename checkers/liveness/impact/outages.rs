@@ -2,7 +2,7 @@
 
 use analysis::faults::Fault;
 use analysis::spans::{Spans, within};
-use history::{EventRef, History, Kind, Meaning, Rule};
+use history::{EventRef, History, Kind, Meaning};
 use rustc_hash::FxHashSet;
 use verdict::words::ms;
 
@@ -45,7 +45,7 @@ pub(super) struct Outages {
     /// The longest pause that the rate of writes explains.
     usual: u64,
     interruptions: Vec<Interruption>,
-    /// `None` in a history from before [`Rule::OBSERVED_SERVICE`], and for an application with a rhythm.
+    /// `None` for an application with a rhythm.
     pace: Option<Pace>,
 }
 
@@ -66,11 +66,9 @@ impl Outages {
             [first, .., last] => (last.0 - first.0) / (early.len() as u64 - 1),
             _ => 0,
         };
-        let pace = history.header.follows(Rule::OBSERVED_SERVICE).then(|| {
-            let writes = acknowledged(unit, &services);
-            let faulty = sets.iter().map(|set| (set.from, set.healed)).collect();
-            Pace::of(writes, &faulty, is_observed(history), now)
-        });
+        let writes = acknowledged(unit, &services);
+        let faulty = sets.iter().map(|set| (set.from, set.healed)).collect();
+        let pace = Some(Pace::of(writes, &faulty, is_observed(history), now));
         let gaps = Gaps {
             unit,
             waiting: (unit.requests.iter().copied())
@@ -104,7 +102,7 @@ impl Outages {
     /// The gaps in the work of an observed application, which reports no request that waits. Work was due
     /// when it kept silent for much longer than before the faults. `None` if it had no such rhythm.
     pub(super) fn of_application(history: &History, first_fault: u64, now: u64) -> Option<Outages> {
-        if !is_observed(history) || !history.header.follows(Rule::OBSERVED_SERVICE) {
+        if !is_observed(history) {
             return None;
         }
         let served = Vec::from_iter(application_work(history).map(|event| event.time()));
@@ -167,10 +165,7 @@ impl Outages {
         if let Some(longest) = own.max_by_key(|it| (it.is_open, it.to - it.from)) {
             outage.ms = ms(longest.to - longest.from);
             outage.precision_ms = outage.ms - ms(longest.proven.1 - longest.proven.0);
-            let mut headers = set.faults.iter().map(|it| &it.begin.history().header);
-            if headers.any(|header| header.follows(Rule::MATERIAL_DELAYS)) {
-                outage.begin_ms = Some(ms(longest.from));
-            }
+            outage.begin_ms = Some(ms(longest.from));
             let awaited = longest.awaited_repair(set);
             outage.resumed = match awaited {
                 _ if longest.is_open => Resumed::Never,
@@ -234,9 +229,8 @@ pub(super) fn guarded_writes<'h>(history: &History, all: &[Request<'h>]) -> Vec<
     if !meanings.contains(&Meaning::Guarded) {
         return Vec::new();
     }
-    let counts_waits = history.header.follows(Rule::OBSERVED_SERVICE);
     let writes = all.iter().filter_map(|it| {
-        let has_waited = counts_waits && it.end.saturating_sub(it.op.start()) > PROMPT;
+        let has_waited = it.end.saturating_sub(it.op.start()) > PROMPT;
         let reply = match (meanings[it.op.invoke.f_id() as usize], it.op.is_ok()) {
             (Meaning::Guarded, true) => Reply::Served,
             (Meaning::Guarded | Meaning::Acquire, false) => Reply::Refused,
@@ -268,8 +262,7 @@ impl Interruption {
         // If writes stop only shortly before the repair, the repair is what stopped them.
         let half = (repair - fault.begin_time()) / 2;
         let recent = PROMPT.min(half);
-        let is_brief = fault.begin.history().header.follows(Rule::BRIEF_PAUSES)
-            && repair < self.from.saturating_add(SECOND.min(half));
+        let is_brief = repair < self.from.saturating_add(SECOND.min(half));
         !is_brief
             && fault.begin_time() < self.from.midpoint(self.to)
             && self.proven.0.saturating_add(recent) < repair
@@ -280,8 +273,7 @@ impl Interruption {
     /// Whether writes resumed while one of the faults was still in effect.
     fn ends_under_fault(&self, set: &FaultSet<'_>) -> bool {
         set.faults.iter().any(|fault| {
-            fault.begin.history().header.follows(Rule::NAMED_REPAIRS)
-                && fault.begin_time() < self.to
+            fault.begin_time() < self.to
                 && self.to < repair_time(fault)
                 && has_effect_until(fault, self.to)
         })

@@ -1,7 +1,6 @@
 //! Finds what has stopped working, and accounts for the time. Nothing here gives a verdict.
 
 use analysis::spans::{covered_ns, join};
-use history::Rule;
 use quorum::Kind;
 use verdict::{Subject, words};
 
@@ -138,7 +137,6 @@ impl<'h> Recovery<'_, 'h> {
         if unit.scope != Scope::Anywhere
             || !unit.targets_system
             || unit.last_served(self.detector.now).is_some()
-            || !self.history.header.follows(Rule::UNSERVED_FUNCTIONS)
         {
             return None;
         }

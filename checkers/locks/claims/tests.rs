@@ -167,10 +167,9 @@ fn a_grant_during_the_fault_excuses_a_late_signal_only_if_it_may_have_been_lost_
     assert!(with(2500, 2400).is_empty());
 }
 
-/// A count of `lease-stuck` under a version of the rules; `None` if the history is valid.
-fn unmet(count: &str, rules: u64, text: &str) -> Option<u64> {
-    let mut history = script::history("conversation", &format!("{HEADER}\n{text}"));
-    history.header.extra.insert("rules".into(), rules.into());
+/// A count of `lease-stuck`; `None` if the history is valid.
+fn unmet(count: &str, text: &str) -> Option<u64> {
+    let history = script::history("conversation", &format!("{HEADER}\n{text}"));
     let checked = crate::find("lease-stuck")
         .unwrap()
         .check(&history, &Budget::unlimited());
@@ -218,8 +217,7 @@ fn a_conversation_passes_only_if_its_calls_work_until_the_fault() {
         ),
     ] {
         let text = format!("{before}\n{call}");
-        assert_eq!(unmet("broken_calls", 8, &text), broken, "{call}");
-        assert_eq!(unmet("broken_calls", 7, &text), None, "{call}");
+        assert_eq!(unmet("broken_calls", &text), broken, "{call}");
     }
     let idle_rival = format!("{rival}\n{holder}\n2600-2610 B acquire L null -> info unknown");
     assert!(judge(&idle_rival).is_empty());
@@ -253,7 +251,7 @@ fn a_fault_on_a_refusal_that_overtook_the_release_is_no_pass() {
     let missed = |request_ms: u64, rest: &str| {
         let calls = "0-10 B acquire L null -> null\n980-990 B release L null -> null";
         let poll = message("request", "SET", request_ms) + &message("reply", "SET", 1000);
-        unmet("missed_grants", 8, &format!("{calls}\n{poll}{rest}"))
+        unmet("missed_grants", &format!("{calls}\n{poll}{rest}"))
     };
     let rival_at =
         |ms| format!("20-5000 A acquire L null -> fail held\n1001-{ms} C acquire L null -> null\n");

@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 
 use analysis::holds::{Hold, RENEWS};
-use history::{History, Rule, ValueRef};
+use history::History;
 use serde::Deserialize;
 
 use crate::actors;
@@ -16,8 +16,6 @@ use crate::actors;
 pub const MESSAGE: &str = "message";
 /// Without a decoder, requests whose sizes differ by no more than this count as the same command.
 const SIZE_TOLERANCE: usize = 8;
-/// Words up to this length are mostly counts and lengths, which vary with the lock's name.
-const FRAMING_CHARS_MAX: usize = 4;
 
 #[derive(Deserialize)]
 struct Message {
@@ -33,28 +31,6 @@ struct Message {
     /// The numbers that requests of the same kind share: a coarse one, and a fine one.
     #[serde(default)]
     form: Vec<usize>,
-    /// Only runs of schism 0.4.0 are judged by it.
-    #[serde(default)]
-    text: String,
-}
-
-/// Numbers the requests of schism 0.4.0, which recorded their text in place of their form.
-#[derive(Default)]
-pub struct FormsOfText(Vec<String>);
-
-impl FormsOfText {
-    /// Requests share a number if they have the same long words before the lock's name, such as the
-    /// digest of a script. Without such words there is none.
-    pub fn form(&mut self, text: &str, key: &str) -> Vec<usize> {
-        let text = text.to_lowercase();
-        let key = key.to_lowercase();
-        let words = text.split(' ').take_while(|it| !it.contains(&key));
-        let words = String::from_iter(words.filter(|it| it.len() > FRAMING_CHARS_MAX));
-        if !words.is_empty() && !self.0.contains(&words) {
-            self.0.push(words.clone());
-        }
-        Vec::from_iter(self.0.iter().position(|it| *it == words).map(|at| at + 1))
-    }
 }
 
 /// The messages of a holder's node, without keep-alives.
@@ -63,7 +39,6 @@ struct Exchange<'a> {
     replies: Vec<Message>,
     hold: &'a Hold<'a>,
     first_acquire_end: u64,
-    has_forms: bool,
     renews_itself: bool,
 }
 
@@ -72,20 +47,12 @@ impl<'a> Exchange<'a> {
     fn of(history: &History, hold: &'a Hold<'a>) -> Option<Exchange<'a>> {
         let node_of = |process| actors::node(history, process).map(|(node, _)| node);
         let node = node_of(hold.granted.process());
-        let (mut requests, replies): (Vec<_>, Vec<_>) = history
+        let (requests, replies): (Vec<_>, Vec<_>) = history
             .harness_events()
             .filter(|it| it.is_observer() && it.f() == MESSAGE && it.node() == node)
             .filter_map(|it| serde_json::from_value::<Message>(it.value().to_json()).ok())
             .filter(|it| !it.keep_alive)
             .partition(|it| it.direction == "request");
-        let has_forms = history.header.follows(Rule::REQUEST_IDENTITIES);
-        if !has_forms {
-            let key = hold.acquire.invoke.key().and_then(ValueRef::as_str);
-            let mut forms = FormsOfText::default();
-            for request in requests.iter_mut().filter(|it| !it.text.is_empty()) {
-                request.form = forms.form(&request.text, key.unwrap_or_default());
-            }
-        }
         let first = history
             .ops_of(&["acquire"])
             .find(|op| op.is_ok() && node_of(op.invoke.process()) == node)?;
@@ -94,7 +61,6 @@ impl<'a> Exchange<'a> {
             replies,
             hold,
             first_acquire_end: first.end()?,
-            has_forms,
             renews_itself: RENEWS.word(&history.header) == "background",
         })
     }
@@ -114,11 +80,10 @@ impl<'a> Exchange<'a> {
             .iter()
             .filter(|it| it.step == "renew" && !it.command.is_empty());
         let renewals = Vec::from_iter(renewals);
-        let levels = if self.has_forms { 0..2 } else { 0..1 };
         let mut found =
-            Vec::from_iter(levels.filter_map(|level| self.deciding_request(&renewals, level)));
+            Vec::from_iter((0..2).filter_map(|level| self.deciding_request(&renewals, level)));
         // A library that renews only when it is asked may use one request for both.
-        if found.is_empty() && self.has_forms && !self.renews_itself {
+        if found.is_empty() && !self.renews_itself {
             found.extend(self.deciding_request(&[], 0));
         }
         found
@@ -138,7 +103,7 @@ impl<'a> Exchange<'a> {
             .clone()
             .rfind(|it| it.at_ns <= end && self.is_answered(it, end))?;
         // A random word can make a renewal unlike all others, so to differ from them is not enough.
-        let needs_form = self.has_forms && renewals.iter().any(|it| it.command == first.command);
+        let needs_form = renewals.iter().any(|it| it.command == first.command);
         let is_alike = |it: &Message| {
             it.command == first.command
                 && (!needs_form || form(it) == form(first))
@@ -176,28 +141,18 @@ pub(super) fn deciding_request_since(
 
 /// Whether the holder's messages were recorded, and yet do not show which request decided its grant.
 pub(super) fn hides_decision(history: &History, hold: &Hold<'_>) -> bool {
-    Exchange::of(history, hold).is_some_and(|it| it.has_forms && it.deciding_requests().is_empty())
+    Exchange::of(history, hold).is_some_and(|it| it.deciding_requests().is_empty())
 }
 
 #[cfg(test)]
 mod tests {
-    use serde_json::{Value, json};
+    use serde_json::json;
 
     use crate::{Budget, Findings, script};
 
+    /// A is frozen in its acquire while B gets the lock, and then sends a late request. It takes the
+    /// forms of an acquire, a renewal and that request.
     fn judge(renews: &str, acquire: [u8; 2], renew: [u8; 2], late: [u8; 2]) -> Findings {
-        judge_under(
-            8,
-            renews,
-            "form",
-            [acquire, renew, late].map(|it| json!(it)),
-        )
-    }
-
-    /// A is frozen in its acquire while B gets the lock, and then sends a late request. `values` are
-    /// those of `field` in an acquire, a renewal and that request.
-    fn judge_under(rules: u64, renews: &str, field: &str, values: [Value; 3]) -> Findings {
-        let [acquire, renew, late] = &values;
         let mut text = format!(
             r#"nodes n1
             param evidence "claims"
@@ -220,12 +175,11 @@ mod tests {
             for direction in ["request", "reply"] {
                 let value = json!({"at_ns": ms * 1_000_000, "delivered_ns": ms * 1_000_000, "connection": 1,
                     "direction": direction, "command": "POST", "keep_alive": false, "bytes": 9, "step": step,
-                    "text": format!("random{ms}"), field: content});
+                    "text": format!("random{ms}"), "form": content});
                 text += &format!("\n9000 observer message - {value} @c1");
             }
         }
-        let mut history = script::history("conversation", &text);
-        history.header.extra.insert("rules".into(), rules.into());
+        let history = script::history("conversation", &text);
         crate::find("mutual-exclusion")
             .unwrap()
             .findings(&history, &Budget::unlimited())
@@ -249,15 +203,6 @@ mod tests {
                 is_wrong,
                 "{renews} {renew:?} {late:?}"
             );
-        }
-    }
-
-    #[test]
-    fn a_stored_run_tells_them_apart_by_their_text() {
-        for (late, is_wrong) in [("grant $1 L 7050", true), ("extend $1 L 7050", false)] {
-            let texts = ["grant $2 WL", "extend $1 L 7300", late];
-            let found = judge_under(7, "background", "text", texts.map(Value::from));
-            assert_eq!(found.counterexample.is_some(), is_wrong, "{late}");
         }
     }
 

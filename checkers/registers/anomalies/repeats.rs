@@ -127,12 +127,8 @@ mod tests {
         9-10 B read x null -> 2
         21-22 B read x null -> 1";
 
-    fn kinds(text: &str, rules: u64) -> String {
-        let mut history = script::history("register", text);
-        history
-            .header
-            .extra
-            .insert("rules".to_owned(), rules.into());
+    fn kinds(text: &str) -> String {
+        let history = script::history("register", text);
         let kinds = register_violations(&history)
             .into_iter()
             .filter_map(|one| one.kind);
@@ -141,16 +137,15 @@ mod tests {
 
     #[test]
     fn a_write_that_is_acknowledged_after_it_was_replaced_was_repeated() {
-        assert_eq!(kinds(RETRIED, 4), "repeated-write");
-        assert_eq!(kinds(RETRIED, 3), "lost-write");
+        assert_eq!(kinds(RETRIED), "repeated-write");
     }
 
     #[test]
     fn an_unanswered_write_was_repeated_only_if_another_key_was_not_rolled_back() {
         let unanswered = RETRIED.replacen("-> 1", "-> info timeout", 1);
-        let with = |y| kinds(&format!("{unanswered}\n23-24 B read y null -> {y}"), 4);
+        let with = |y| kinds(&format!("{unanswered}\n23-24 B read y null -> {y}"));
         assert_eq!([with("7"), with("null")], ["repeated-write", "lost-write"]);
-        assert_eq!(kinds(&unanswered, 4), "lost-write");
+        assert_eq!(kinds(&unanswered), "lost-write");
     }
 
     #[test]
@@ -161,9 +156,9 @@ mod tests {
             RETRIED.replace("null -> 2", "null -> 1"),
             format!("{RETRIED}\n15 observer exit - null @n1"),
         ] {
-            assert_eq!(kinds(&text, 4), "lost-write", "{text}");
+            assert_eq!(kinds(&text), "lost-write", "{text}");
         }
         let both = format!("{RETRIED}\n23-24 B write x 3 -> 3\n25-26 B read x null -> 1");
-        assert_eq!(kinds(&both, 4), "repeated-write lost-write");
+        assert_eq!(kinds(&both), "repeated-write lost-write");
     }
 }

@@ -186,7 +186,7 @@ fn a_restarted_client_begins_a_new_session() {
 
 #[test]
 fn a_server_that_lost_data_excuses_an_outage_only_until_it_works_again() {
-    let with = |end: &str, rejoins: bool, rules: u64| {
+    let with = |end: &str, rejoins: bool| {
         let mut lines = vec![
             "nodes n1 n2 n3\nparam election_timeout_ms 1000\nparam bound_ms 2000".to_owned(),
             format!(
@@ -210,20 +210,17 @@ fn a_server_that_lost_data_excuses_an_outage_only_until_it_works_again() {
                 ));
             }
         }
-        let mut history = script::history("register", &lines.join("\n"));
-        history.header.extra.insert("rules".into(), rules.into());
+        let history = script::history("register", &lines.join("\n"));
         check("availability", &history).verdict
     };
     let restored = r#","restored_ns":{"n3":1900000000}"#;
-    assert_eq!(with("", false, 9), Valid);
-    assert!(matches!(with("", true, 9), Unknown(_)));
-    assert_eq!(with(restored, true, 9), Invalid);
-    assert_eq!(with("", true, 8), Valid);
-    assert_eq!(with(restored, true, 8), Valid);
+    assert_eq!(with("", false), Valid);
+    assert!(matches!(with("", true), Unknown(_)));
+    assert_eq!(with(restored, true), Invalid);
 }
 
 #[test]
-fn a_stored_run_keeps_the_excuse_of_a_finished_rolling_restart() {
+fn a_finished_rolling_restart_excuses_nothing() {
     let effects = r#""effects":[{"kind":"changing","nodes":["n1"],"until_ns":1500000000}]"#;
     let text = format!(
         r#"nodes n1 n2 n3
@@ -234,9 +231,8 @@ fn a_stored_run_keeps_the_excuse_of_a_finished_rolling_restart() {
         status_event(0, "n1", "n1", 1),
         fault_events("n1", &format!("{DEGRADED},{effects}")),
     );
-    for (rules, expected) in [(8, Valid), (9, Invalid)] {
-        let mut history = script::history("register", &text);
-        history.header.extra.insert("rules".into(), rules.into());
-        assert_eq!(check("lease-stuck", &history).verdict, expected);
-    }
+    assert_eq!(
+        check("lease-stuck", &script::history("register", &text)).verdict,
+        Invalid
+    );
 }

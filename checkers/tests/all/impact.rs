@@ -677,7 +677,7 @@ fn a_run_without_requests_of_its_own_still_needs_a_new_leader() {
             ..FAILOVER
         }
         .simulate("");
-        history.header = history.header.with_rules().with_end();
+        history.header = history.header.with_end();
         assert_eq!(failover::describe_missing(&history).is_some(), is_missing);
     }
 }

@@ -155,23 +155,14 @@ fn a_wait_for_a_blocking_lock_is_an_outage_of_the_protected_writes() {
 }
 
 #[test]
-fn a_stored_run_keeps_its_published_figure() {
-    let writes = repeated("A put r 1 -> 1", 500, 10_001..END + 1);
-    let mut history = with_fault("observed", &[OBSERVED, &writes]);
-    history.header.extra.insert("rules".into(), 8.into());
-    assert_eq!(outage(&history).unwrap().resumed, Resumed::Uninterrupted);
-}
-
-#[test]
 fn an_outage_names_its_repair_if_another_fault_remains() {
     let restart = kill(2, "n2", 12_000..12_500);
-    for (resumes, rules, repaired) in [(13_500, 9, Some(2)), (23_000, 9, None), (13_500, 8, None)] {
+    for (resumes, repaired) in [(13_500, Some(2)), (23_000, None)] {
         let mut lines = repeated("A write x 1 -> 1", 100, 12_000..resumes);
         for ms in (12_000..resumes).step_by(100) {
             lines += &format!("{ms}-{ms} A write x 1 -> fail unavailable\n");
         }
-        let mut history = with_fault("register", &[&lines, &restart]);
-        history.header.extra.insert("rules".into(), rules.into());
+        let history = with_fault("register", &[&lines, &restart]);
         let found = outage(&history).unwrap();
         assert_eq!(found.resumed, Resumed::AfterRepair);
         assert_eq!(found.repaired.and_then(|fault| fault.id), repaired);

@@ -16,7 +16,7 @@ const RUN: &str = r#"nodes n1 n2
 
 fn run_of(parts: &[&str]) -> History {
     let mut history = script::history("", &format!("{RUN}\n{}", parts.join("\n")));
-    history.header = history.header.clone().with_end().with_rules();
+    history.header = history.header.clone().with_end();
     history
 }
 

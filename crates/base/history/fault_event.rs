@@ -93,7 +93,6 @@ impl<'h> FaultEvent<'h> {
     }
 
     /// Whether the fault's nodes also drop all packets, like hosts that have failed.
-    #[doc(hidden)]
     pub fn is_silent(self) -> bool {
         self.0.get("silent").and_then(ValueRef::as_bool) == Some(true)
     }

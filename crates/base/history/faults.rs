@@ -16,7 +16,6 @@ const HEALING: &[&str] = &[
 
 /// One fault, as the nemesis recorded it.
 #[derive(Clone, Copy)]
-#[non_exhaustive]
 pub struct RecordedFault<'h> {
     /// The event that began the fault.
     pub begin: EventRef<'h>,

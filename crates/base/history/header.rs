@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-use crate::rules::{self, Rule};
+use crate::upgrade;
 
 /// The version of the file format that this code writes and reads.
 pub const FORMAT_VERSION: u64 = 1;
@@ -13,9 +13,6 @@ pub(crate) const END: &str = "end";
 
 /// The value of the header field [`END`].
 pub(crate) const MARKED: &str = "marked";
-
-/// The header field that holds the rules version.
-const RULES: &str = "rules";
 
 /// The header field that lists the properties with an entry in the cell's `known`.
 const KNOWN: &str = "known";
@@ -72,27 +69,8 @@ impl Header {
     #[must_use]
     pub fn with_end(mut self) -> Header {
         self.extra.insert(END.to_owned(), MARKED.into());
+        upgrade::mark_as_current(&mut self);
         self
-    }
-
-    /// Records the current version of the verdict rules.
-    #[must_use]
-    pub fn with_rules(mut self) -> Header {
-        self.extra.insert(RULES.to_owned(), rules::LATEST.into());
-        self
-    }
-
-    /// The version of the verdict rules that apply, so that a stored run keeps its verdict. Runs of
-    /// schism 0.1 recorded none and have version 1. Imported histories get the current rules.
-    pub fn rules(&self) -> u64 {
-        let unrecorded = if self.is_of_run() { 1 } else { rules::LATEST };
-        let recorded = self.extra.get(RULES).and_then(Value::as_u64);
-        recorded.unwrap_or(unrecorded)
-    }
-
-    /// Whether the history is judged by this rule.
-    pub fn follows(&self, rule: Rule) -> bool {
-        self.rules() >= rule.since
     }
 
     /// Records the properties that have a known violation.
@@ -111,8 +89,7 @@ impl Header {
 
     /// Whether `schism run` recorded the history.
     pub fn is_of_run(&self) -> bool {
-        // Early versions did not mark the end.
-        self.extra.contains_key(END) || self.system.is_some() && self.params.contains_key("min_ok")
+        self.extra.contains_key(END)
     }
 
     /// The duration parameter `name`, converted from milliseconds to nanoseconds.

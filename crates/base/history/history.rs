@@ -94,7 +94,6 @@ impl History {
     }
 
     /// The nemesis and observer events in order. Many analyses read only these few.
-    #[doc(hidden)]
     pub fn harness_events(&self) -> impl DoubleEndedIterator<Item = EventRef<'_>> {
         let indices = self.harness.get_or_init(|| {
             let own = (0..)

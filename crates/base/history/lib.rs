@@ -34,11 +34,11 @@ mod meaning;
 mod member_reads;
 mod operations;
 mod ops;
-mod rules;
 mod source;
 pub mod symbols;
 mod syntax;
 pub mod txn;
+pub mod upgrade;
 pub mod values;
 mod workloads;
 pub mod writer;
@@ -50,7 +50,6 @@ pub use directory::has_history;
 pub use error::Error;
 pub use event::{Event, Kind, Process};
 pub use exits::is_crash_signal;
-#[doc(hidden)]
 pub use fault_event::{FaultEvent, FaultPhase, Programs};
 pub use faults::RecordedFault;
 pub use formats::{
@@ -58,13 +57,11 @@ pub use formats::{
 };
 pub use header::Header;
 pub use history::{EventRef, History, NONE, Op, Outcome};
-#[doc(hidden)]
 pub use lease::Lease;
 pub use mapping::{Mapping, MappingError};
 pub use meaning::{FUNCTIONS, Meaning, NUMBERED, is_grant};
 pub use member_reads::{MEMBER_READ, MemberRead};
 pub use operations::{Access, Keys, Operation, Operations};
-pub use rules::Rule;
 pub use txn::{Mop, MopKind, MopValue, Txn, Word};
 pub use values::{Packed, ValueRef};
 pub use workloads::{WorkloadPart, each_workload, qualified_function, split_function};

@@ -13,7 +13,6 @@ pub const MEMBER_READ: &str = "member-read";
 
 /// An interval in which a server's state was read just before its removal from the cluster.
 #[derive(Clone, Copy)]
-#[non_exhaustive]
 pub struct MemberRead<'h> {
     /// The server that is about to be removed.
     pub node: &'h str,

@@ -14,7 +14,6 @@ const OPERATIONS: &str = "operations";
 /// How a function accesses the system under test.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum Access {
     /// Changes no stored state.
     Read,
@@ -28,7 +27,6 @@ pub enum Access {
 
 /// One function of a workload.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Operation {
     /// How the function accesses the system.
     pub access: Access,
@@ -68,7 +66,6 @@ impl Operation {
 /// Where an operation's key is found, for tracking progress per key.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum Keys {
     /// Progress is not tracked per key: there are no keys, or they change during a run.
     #[default]
@@ -84,7 +81,6 @@ pub enum Keys {
 /// The functions of a workload, and the location of their keys. Progress is tracked separately for
 /// each function, key, addressed server, and group named in responses.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Operations {
     /// The functions by name.
     pub functions: BTreeMap<String, Operation>,

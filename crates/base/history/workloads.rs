@@ -4,7 +4,7 @@
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-use crate::{Header, History, HistoryBuilder, MEMBER_READ, Rule};
+use crate::{Header, History, HistoryBuilder, MEMBER_READ};
 
 /// The header field that lists the [`WorkloadPart`]s.
 const WORKLOADS: &str = "workloads";
@@ -18,7 +18,7 @@ pub fn each_workload<T>(
     mut find: impl FnMut(Option<&str>, &History) -> Vec<T>,
 ) -> Vec<T> {
     let parts = WorkloadPart::all_of(&history.header);
-    if parts.is_empty() || !history.header.follows(Rule::SEPARATE_WORKLOADS) {
+    if parts.is_empty() {
         return find(None, history);
     }
     // The checkers report a history that cannot be split.
@@ -41,7 +41,6 @@ pub fn split_function(function: &str) -> (Option<&str>, &str) {
 
 /// One of the workloads of a history.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct WorkloadPart {
     /// The workload's name.
     pub name: String,
@@ -77,12 +76,11 @@ impl WorkloadPart {
         header.extra.remove(WORKLOADS);
         header.params.extend(self.params.clone());
         header.params.retain(|_, value| !value.is_null());
-        let is_separate = header.follows(Rule::SEPARATE_WORKLOADS);
         let (mut builder, mut indices) = (HistoryBuilder::new(header), Vec::new());
         for event in whole.events() {
             let (workload, own) = split_function(event.f());
-            let is_shared = event.is_nemesis()
-                || event.is_observer() && !(is_separate && OBSERVED_PER_WORKLOAD.contains(&own));
+            let is_shared =
+                event.is_nemesis() || event.is_observer() && !OBSERVED_PER_WORKLOAD.contains(&own);
             if is_shared || workload == qualifier {
                 let mut copy = event.to_event();
                 if !is_shared {

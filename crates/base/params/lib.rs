@@ -8,12 +8,10 @@
 mod duration;
 pub mod encrypted;
 mod params;
-#[doc(hidden)]
 pub mod shell;
 mod spec_error;
 mod suggest;
 
-#[doc(hidden)]
 pub use duration::{MS, SECOND};
 pub use duration::{exact_ns, format_ns, parse_duration};
 pub use params::{Param, ParamKind, Params};

@@ -150,7 +150,6 @@ impl Conditions {
     }
 
     /// Records that these nodes do not even refuse a connection, although they were killed.
-    #[doc(hidden)]
     pub fn silence(&mut self, nodes: &[String]) {
         self.killed.retain(|node| !nodes.contains(node));
     }

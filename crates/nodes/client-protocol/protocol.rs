@@ -32,7 +32,6 @@ pub const CHECK_ACCESS: &str = "check-access";
 pub const REPLICA_STATE: &str = "replica-state";
 
 /// The optional function that stores a value of a given size, which no workload reads.
-#[doc(hidden)]
 pub const FILL: &str = "fill";
 
 const QUOTED_CHARS_MAX: usize = 300;
@@ -47,12 +46,7 @@ pub struct ProtocolError {
     pub line: String,
 }
 
-/// The former name of [`ProtocolError`].
-#[deprecated(note = "use `ProtocolError`")]
-pub type Malformed = ProtocolError;
-
 impl ProtocolError {
-    #[doc(hidden)]
     pub fn new(problem: impl ToString, line: &[u8]) -> ProtocolError {
         let line = String::from_utf8_lossy(line);
         let shown = crate::masking::excerpt(&line, QUOTED_CHARS_MAX);
@@ -176,7 +170,6 @@ pub enum Reply<'a> {
 
 /// The server and group that served or refused a request, if its reply names them.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct ServedBy {
     /// The server.
     pub node: Option<String>,
@@ -211,14 +204,12 @@ pub enum Renews {
 /// What a successful `release` proves, as the `release` key of a client's handshake declares.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum Release {
     /// It succeeds only if the client still owns the lock.
     ChecksOwner,
 }
 
 /// How a client uses its lock library, as its handshake declares.
-#[doc(hidden)]
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct LockUse {
     /// `acquire` honors `wait_ms`.
@@ -243,7 +234,6 @@ enum Loss {
 
 /// The keys of a client's handshake for which [`ClientHello`] has no field.
 #[derive(Debug, Clone, Default)]
-#[doc(hidden)]
 pub struct HelloExtensions {
     pub release: Option<Release>,
     pub lock_use: LockUse,
@@ -251,7 +241,6 @@ pub struct HelloExtensions {
 
 impl HelloExtensions {
     /// Adds the keys to the last line of `out`, which must be a handshake response.
-    #[doc(hidden)]
     pub fn add_to_last_hello(&self, out: &mut Vec<u8>) {
         out.truncate(out.len() - b"}\n".len());
         if let Some(release) = &self.release {
@@ -284,10 +273,6 @@ pub struct ClientEvent<'a> {
     /// The event's payload.
     pub value: Value,
 }
-
-/// The former name of [`ClientEvent`].
-#[deprecated(note = "use `ClientEvent`")]
-pub type Unasked<'a> = ClientEvent<'a>;
 
 /// A string that borrows from the line unless it has escapes. (serde borrows a `Cow` only as a
 /// direct field, not inside an `Option`.)
@@ -489,7 +474,6 @@ impl<'a> Reply<'a> {
     }
 
     /// Parses a line, and also returns the keys for which [`Reply`] has no field.
-    #[doc(hidden)]
     pub fn parse_with_extensions(
         line: &'a [u8],
     ) -> Result<(Reply<'a>, ServedBy, HelloExtensions), ProtocolError> {
@@ -655,7 +639,6 @@ impl Reply<'_> {
 
 impl ServedBy {
     /// Adds `node` and `group` to the last line of `out`, which must be a response.
-    #[doc(hidden)]
     pub fn add_to_last_response(&self, out: &mut Vec<u8>) {
         out.truncate(out.len() - b"}\n".len());
         for (key, name) in [(",\"node\":", &self.node), (",\"group\":", &self.group)] {

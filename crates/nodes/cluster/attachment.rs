@@ -31,7 +31,6 @@ pub struct ServiceControl {
 
 /// The main process and network state of a running service.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Inspection {
     /// Its main process.
     pub main: ProcessState,

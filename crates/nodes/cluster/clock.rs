@@ -77,7 +77,6 @@ impl RemoteClock {
 }
 
 /// A response or event with timestamps from the sender's monotonic clock.
-#[doc(hidden)]
 pub trait Timed {
     fn for_each_timestamp(&mut self, change: &mut dyn FnMut(&mut u64));
 }

@@ -87,7 +87,6 @@ impl Cluster {
 
     /// Some nodes of a local cluster, each with its name here and its new name, for one of several runs
     /// that share servers. The link matrix remains that of the whole cluster.
-    #[doc(hidden)]
     pub fn part(&self, names: Vec<(String, String)>) -> Cluster {
         let nodes = names
             .iter()

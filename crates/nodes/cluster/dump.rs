@@ -4,7 +4,6 @@ use serde::{Deserialize, Serialize};
 
 /// What the threads of one process were doing.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct ProcessDump {
     /// Its id, in the node's pid namespace.
     pub pid: i32,

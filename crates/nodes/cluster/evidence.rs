@@ -103,7 +103,6 @@ pub struct ClockEvidence {
 
 /// How a service has used its clocks since they were skewed. Counts are approximate.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct ClockUsage {
     /// Reads of the wall clock through the vDSO.
     pub wall_reads: u64,

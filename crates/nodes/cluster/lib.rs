@@ -23,7 +23,6 @@ pub mod clock;
 mod cluster;
 mod dump;
 mod evidence;
-#[doc(hidden)]
 pub mod go;
 mod interruptions;
 pub mod kubectl;
@@ -49,14 +48,13 @@ pub use backends::files::own_program;
 pub use backends::local::bench;
 pub use backends::local::capabilities::{Capability, WALL_CLOCKS, capabilities};
 pub use backends::machines::pods::{
-    AgentPods, PodAgents, PodOptions, TargetPod, create_in_pods, create_in_pods_with,
-    executable_path_in_image,
+    AgentPods, PodAgents, PodOptions, TargetPod, create_in_pods, executable_path_in_image,
 };
 pub use backends::machines::{CUT_LINKS, MACHINE_CLOCK, NODE_NETWORKS, SLOW_LINKS, look};
 pub use backends::trial::try_out;
 pub use backends::vm::image::GuestImage;
 pub use backends::vm::suspension::Guest;
-pub use backends::{create, create_attached, create_for, create_isolating, create_with};
+pub use backends::{create, create_attached};
 pub use channel::{PipeReader, PipeWriter};
 pub use cluster::{Cluster, Events};
 pub use dump::ProcessDump;
@@ -77,13 +75,11 @@ pub use protocol::{
 pub use remedy::Remedy;
 pub use rhythm::{BEAT, Rhythm, on_each_beat};
 pub use spec::{Backend, ClusterSpec, Engine, Machine, NodeNeeds, Role};
-#[doc(hidden)]
 pub use tap::Tap;
 pub use traffic::{LinkTraffic, Traffic};
 pub use vitals::{Gap, Vitals};
 
 /// The parts of the VM backend and the agent that the exact guest shares. Not a stable interface.
-#[doc(hidden)]
 pub mod vm {
     pub use crate::agent::dump::dump_node;
     pub use crate::backends::local::namespaces::die_with_parent;

@@ -43,7 +43,6 @@ impl Network {
     }
 
     /// Adds policies to the baseline, before any fault.
-    #[doc(hidden)]
     pub async fn extend_baseline(&self, matrix: &LinkMatrix) -> Result<Applied, Error> {
         let extended = self.with_baseline(matrix)?;
         *self.baseline() = Some(extended);
@@ -104,7 +103,6 @@ impl Network {
     }
 
     /// The tap on the node with this index. Only the emulated network has taps.
-    #[doc(hidden)]
     pub fn tap(&self, node: usize) -> Result<crate::tap::Tap, Error> {
         let missing = || Error::Spec("steps need the emulated network".to_owned());
         let switch = self.fabric.switch().ok_or_else(missing)?.clone();

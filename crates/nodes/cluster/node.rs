@@ -89,7 +89,6 @@ struct Inner {
 
 /// The Kubernetes pod that currently runs a node's services.
 #[derive(Debug, Clone)]
-#[non_exhaustive]
 pub struct NodePod {
     /// The agent in the pod's network, on its host. The node passes it the requests for faults.
     pub agent: Node,
@@ -552,7 +551,6 @@ impl Node {
     ///
     /// # Errors
     /// [`Error::Refused`] if the path leaves the node's directory.
-    #[doc(hidden)]
     pub async fn unflushed(
         &self,
         path: &str,

@@ -38,11 +38,9 @@ impl ServiceSpec {
     pub const EVENT_SOURCE: &str = "schism-events";
 
     /// With this variable in `env`, SIGTERM goes only to the main process, unless that is still `sh`.
-    #[doc(hidden)]
     pub const STOPS_CHILDREN: &str = "SCHISM_STOPS_CHILDREN";
 
     /// With this variable in `env`, the output goes to its log through a terminal, so that it is not buffered.
-    #[doc(hidden)]
     pub const USES_TERMINAL: &str = "SCHISM_USES_TERMINAL";
 }
 

@@ -33,7 +33,6 @@ pub struct ClusterSpec {
 
 /// The nodes' requirements beyond their [`ClusterSpec`]. Each backend reads its own fields.
 #[derive(Debug, Clone, Default)]
-#[non_exhaustive]
 pub struct NodeNeeds {
     /// The actions that the nodes will run.
     pub actions: Vec<Action>,
@@ -45,6 +44,16 @@ pub struct NodeNeeds {
     pub images: BTreeMap<String, String>,
     /// Additional host names that resolve to a node inside containers, by node.
     pub host_names: BTreeMap<String, Vec<String>>,
+}
+
+impl NodeNeeds {
+    /// For a cluster whose faults are not known in advance, so that its containers get every privilege.
+    pub fn unconfined() -> NodeNeeds {
+        NodeNeeds {
+            privileges: crate::Privileges::UNCONFINED,
+            ..NodeNeeds::default()
+        }
+    }
 }
 
 /// The maximum number of nodes that the emulated network can address.

@@ -12,7 +12,6 @@ use crate::emulation::protocol::{SwitchRequest, TapRequest};
 use crate::error::Error;
 
 /// A tap sees the connections that its node opens after the first request.
-#[doc(hidden)]
 #[derive(Debug, Clone)]
 pub struct Tap {
     pub(crate) switch: Arc<Peer>,

@@ -53,10 +53,6 @@ pub struct NodeStatus {
     pub last_index: u64,
 }
 
-/// The former name of [`NodeStatus`].
-#[deprecated(note = "use `NodeStatus`")]
-pub type Belief = NodeStatus;
-
 /// The interface through which request handlers reach the node's thread.
 #[derive(Clone, Debug)]
 pub struct Handle {

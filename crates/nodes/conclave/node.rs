@@ -17,12 +17,12 @@ use crate::peers::Outbox;
 use crate::pending::{ReadReply, Reads, Refusal, WriteReply, Writes};
 use crate::raft::{self, Entry, Position, Raft, Ready, Role, Snapshot};
 use crate::storage::{Disk, ENTRIES_KEPT, stage_snapshot};
-use slog::{Logger, info, warn};
 use std::path::Path;
 use std::sync::{Arc, RwLock};
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, MissedTickBehavior, interval};
+use tracing::{info, warn};
 
 /// The maximum number of pending writes; further writes are refused.
 const WRITES_MAX: usize = 20_000;
@@ -63,7 +63,6 @@ pub struct Node {
     outbox: Outbox,
     inputs: mpsc::UnboundedSender<Input>,
     status: watch::Sender<NodeStatus>,
-    log: Logger,
     writes: Writes,
     reads: Reads,
     leases: Leases,
@@ -91,11 +90,10 @@ impl Node {
         config: Config,
         outbox: Outbox,
         inputs: mpsc::UnboundedSender<Input>,
-        log: Logger,
     ) -> Result<(Node, Handle), Error> {
         let opened = Disk::open(directory, config.switches)?;
         if opened.torn > 0 {
-            warn!(log, "truncated a torn log tail"; "bytes" => opened.torn);
+            warn!(bytes = %opened.torn, "truncated a torn log tail");
         }
         let machine = match &opened.snapshot {
             Some(snapshot) => decode_snapshot(snapshot, directory)?,
@@ -122,7 +120,6 @@ impl Node {
             outbox,
             inputs,
             status,
-            log,
             writes: Writes::default(),
             reads: Reads::default(),
             leases,
@@ -171,7 +168,7 @@ impl Node {
 
     fn tick(&mut self, pause: Duration) {
         if pause > self.config.heartbeat {
-            info!(self.log, "process stalled"; "ms" => pause.as_millis() as u64);
+            info!(ms = %pause.as_millis() as u64, "process stalled");
             self.leases.wait();
         }
         self.raft.tick();
@@ -179,7 +176,7 @@ impl Node {
         self.writes.time_out(now, self.config.request_timeout);
         self.reads.time_out(now, self.config.request_timeout);
         for (session, generation) in self.leases.over() {
-            info!(self.log, "session timed out"; "session" => session, "generation" => generation);
+            info!(session = %session, generation = %generation, "session timed out");
             if self
                 .propose(&Command::Expire {
                     session,
@@ -203,7 +200,7 @@ impl Node {
                     self.raft.compact(index.saturating_sub(ENTRIES_KEPT));
                     self.disk
                         .rewrite(self.raft.log(), &self.raft.hard_state())?;
-                    info!(self.log, "took a snapshot"; "index" => index);
+                    info!(index = %index, "took a snapshot");
                 }
             }
             Input::Write(command, reply) => self.handle_write(command, reply),
@@ -294,7 +291,7 @@ impl Node {
         let status = node_status(&self.raft);
         let old = *self.status.borrow();
         if (old.role, old.term) != (status.role, status.term) {
-            info!(self.log, "is {} in term {}", status.role, status.term);
+            info!("is {} in term {}", status.role, status.term);
         }
         self.status
             .send_if_modified(|old| std::mem::replace(old, status) != status);
@@ -317,7 +314,7 @@ impl Node {
         self.outbox.send(ready.messages);
         if let Some(snapshot) = &ready.snapshot {
             let index = snapshot.last.index;
-            info!(self.log, "installing the leader's snapshot"; "index" => index);
+            info!(index = %index, "installing the leader's snapshot");
             let machine = decode_snapshot(snapshot, self.disk.directory())?;
             self.disk.install(snapshot, &self.raft.hard_state())?;
             *self.machine.write().unwrap_or_else(|p| p.into_inner()) = machine;

@@ -13,7 +13,6 @@
 use crate::handle::Input;
 use crate::raft::{Body, Message};
 use nix::sys::socket::{setsockopt, sockopt::TcpUserTimeout};
-use slog::{Logger, info, warn};
 use std::collections::HashMap;
 use std::io;
 use std::sync::{Arc, Mutex};
@@ -23,6 +22,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
 use tokio::task::AbortHandle;
 use tokio::time::{sleep, timeout};
+use tracing::{info, warn};
 
 const MAGIC: &[u8; 8] = b"conclave";
 /// The capacity of each peer's message queue.
@@ -43,10 +43,6 @@ pub struct PeerConfig {
     /// The election timeout, from which the connection timeouts are derived.
     pub election_timeout: Duration,
 }
-
-/// The former name of [`PeerConfig`].
-#[deprecated(note = "use `PeerConfig`")]
-pub type Terms = PeerConfig;
 
 /// The sending ends of the per-peer message queues.
 #[derive(Debug)]
@@ -103,14 +99,13 @@ pub async fn dial(
     config: PeerConfig,
     mut queue: mpsc::Receiver<Message>,
     inputs: mpsc::UnboundedSender<Input>,
-    log: Logger,
 ) {
     let mut reachable = true;
     while !queue.is_closed() {
         let connected = timeout(config.election_timeout / 2, connect(&address, peer, config)).await;
         let result = match connected.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
             Ok(stream) => {
-                info!(log, "connected to a peer"; "peer" => peer);
+                info!(peer = %peer, "connected to a peer");
                 reachable = true;
                 send_queued(stream, &mut queue, &inputs).await
             }
@@ -119,7 +114,7 @@ pub async fn dial(
         if let Err(error) = result
             && std::mem::replace(&mut reachable, false)
         {
-            info!(log, "lost a peer"; "peer" => peer, "error" => %error);
+            info!(peer = %peer, error = %error, "lost a peer");
         }
         // The queued messages are stale; Raft will resend what is still needed.
         while let Ok(message) = queue.try_recv() {
@@ -191,24 +186,23 @@ pub async fn accept(
     listener: TcpListener,
     config: PeerConfig,
     inputs: mpsc::UnboundedSender<Input>,
-    log: Logger,
 ) {
     let readers: Arc<Mutex<HashMap<u64, AbortHandle>>> = Arc::default();
     loop {
         let stream = match listener.accept().await {
             Ok((stream, _)) => stream,
             Err(error) => {
-                warn!(log, "cannot accept a peer"; "error" => %error);
+                warn!(error = %error, "cannot accept a peer");
                 sleep(BACKOFF).await;
                 continue;
             }
         };
-        let (inputs, log, readers) = (inputs.clone(), log.clone(), Arc::clone(&readers));
+        let (inputs, readers) = (inputs.clone(), Arc::clone(&readers));
         tokio::spawn(async move {
             let mut stream = BufReader::with_capacity(64 << 10, stream);
             let from = match read_handshake(&mut stream, config).await {
                 Ok(from) => from,
-                Err(error) => return warn!(log, "refused a connection"; "error" => %error),
+                Err(error) => return warn!(error = %error, "refused a connection"),
             };
             let reading = tokio::spawn(async move {
                 while let Ok(message) = read_message(&mut stream, from, config.me).await {

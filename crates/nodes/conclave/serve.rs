@@ -8,13 +8,13 @@ use crate::peers::{self, PeerConfig};
 use crate::routes::Routes;
 use crate::{trace, web};
 use clap::Args;
-use slog::{Logger, info};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::str::FromStr;
 use std::time::Duration;
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, oneshot};
+use tracing::info;
 
 /// A node's name and one of its addresses, written `n1=10.9.0.1:7101`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -174,7 +174,7 @@ pub fn serve(args: ServeArgs) -> Result<(), Error> {
 }
 
 async fn run_node(args: ServeArgs, cluster: Membership) -> Result<(), Error> {
-    let log = trace::logger(&args.name);
+    trace::start(&args.name);
     let clients =
         web::bind(&cluster.listen_address(args.listen_clients.as_ref(), &cluster.clients)?).await?;
     let peers =
@@ -192,11 +192,11 @@ async fn run_node(args: ServeArgs, cluster: Membership) -> Result<(), Error> {
         snapshot_every: args.snapshot_every,
         switches: args.switches,
     };
-    let (node, handle) = Node::open(&args.data_dir, config, outbox, inputs.clone(), log.clone())?;
+    let (node, handle) = Node::open(&args.data_dir, config, outbox, inputs.clone())?;
     let stopped = spawn_node(node, input_receiver)?;
-    connect_peers(&args, &cluster, queues, peers, &inputs, &log);
+    connect_peers(&args, &cluster, queues, peers, &inputs);
     let switches = args.switches.flags().join(",");
-    info!(log, "serves"; "switches" => switches);
+    info!(switches = %switches, "serves");
     let routes = Routes {
         handle,
         id: cluster.me,
@@ -235,7 +235,6 @@ fn connect_peers(
     queues: peers::Queues,
     listener: TcpListener,
     inputs: &mpsc::UnboundedSender<Input>,
-    log: &Logger,
 ) {
     let election_timeout = Duration::from_millis(args.election_timeout_ms);
     let peer_config = PeerConfig {
@@ -245,19 +244,7 @@ fn connect_peers(
     };
     for (id, queue) in queues {
         let address = cluster.peers[&id].clone();
-        tokio::spawn(peers::dial(
-            id,
-            address,
-            peer_config,
-            queue,
-            inputs.clone(),
-            log.clone(),
-        ));
+        tokio::spawn(peers::dial(id, address, peer_config, queue, inputs.clone()));
     }
-    tokio::spawn(peers::accept(
-        listener,
-        peer_config,
-        inputs.clone(),
-        log.clone(),
-    ));
+    tokio::spawn(peers::accept(listener, peer_config, inputs.clone()));
 }

@@ -54,10 +54,6 @@ pub struct RecoveredState {
     pub torn: u64,
 }
 
-/// The former name of [`RecoveredState`].
-#[deprecated(note = "use `RecoveredState`")]
-pub type Opened = RecoveredState;
-
 impl Disk {
     /// Opens or creates a node's data directory, and recovers its state.
     ///

@@ -1,16 +1,13 @@
 //! Fault primitives that are sent to an agent as data. `agent/actions/` implements them.
 
 pub mod clock_drift;
-#[doc(hidden)]
 pub mod code_point;
 pub mod damage;
 pub mod disk;
 pub mod file_trigger;
-#[doc(hidden)]
 pub mod names;
 pub mod reset;
 pub mod script;
-#[doc(hidden)]
 pub mod step;
 
 use serde::{Deserialize, Serialize};
@@ -19,7 +16,6 @@ use serde_json::Value;
 /// A fault primitive with its arguments.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum Action {
     /// Shell commands from a system definition.
     Script(script::Script),
@@ -38,23 +34,16 @@ pub enum Action {
     /// A trigger that holds a call on the data directory. It is not a fault itself.
     FileTrigger(file_trigger::FileTrigger),
     /// A trigger that holds a client's message in the switch. It is not a fault itself.
-    #[doc(hidden)]
     StepTrigger(step::StepTrigger),
     /// A fault on the message that a step trigger holds, which the switch performs.
-    #[doc(hidden)]
     Message(step::MessageFault),
     /// A trigger that holds a goroutine. It is not a fault itself.
-    #[doc(hidden)]
     FunctionTrigger(code_point::FunctionTrigger),
     /// A delay of the goroutine that a function trigger holds.
-    #[doc(hidden)]
     Park,
     /// A count of the calls of all Go functions, from `Arm` to `Verify`. It is not a fault.
-    #[doc(hidden)]
     Profile,
-    #[doc(hidden)]
     Names(names::Names),
-    #[doc(hidden)]
     ConnectionLimit(names::ConnectionLimit),
 }
 
@@ -70,7 +59,6 @@ impl Action {
 /// A stage in the lifecycle of an action.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum Stage {
     /// Before services start: sets up what the action needs, or refuses with a remedy. Idempotent.
     Prepare,

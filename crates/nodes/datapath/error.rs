@@ -130,7 +130,6 @@ pub enum Error {
 }
 
 impl Error {
-    #[doc(hidden)]
     pub fn io(what: impl Into<String>) -> impl FnOnce(io::Error) -> Self {
         let what = what.into();
         move |source| Self::Io { what, source }
@@ -183,7 +182,6 @@ pub struct Refusal {
 }
 
 impl Refusal {
-    #[doc(hidden)]
     pub fn new(kind: RefusalKind, message: impl Into<String>) -> Self {
         Self {
             kind,
@@ -191,23 +189,19 @@ impl Refusal {
         }
     }
 
-    #[doc(hidden)]
     pub fn unsupported(message: impl Into<String>) -> Self {
         Self::new(RefusalKind::Unsupported, message)
     }
 
     /// For a variant of a non-exhaustive request that the crate `cluster` has no code for.
-    #[doc(hidden)]
     pub fn unknown_request() -> Self {
         Refusal::unsupported("the agent does not know this request")
     }
 
-    #[doc(hidden)]
     pub fn not_verified(message: impl Into<String>) -> Self {
         Self::new(RefusalKind::NotVerified, message)
     }
 
-    #[doc(hidden)]
     pub fn io(what: impl Into<String>) -> impl FnOnce(io::Error) -> Self {
         let what = what.into();
         move |error| Self::new(RefusalKind::Io, format!("cannot {what}: {error}"))

@@ -19,7 +19,6 @@ pub const VARIABLE: &str = "SCHISM_FAULT_JOURNAL";
 
 /// One JSON line of the journal, written after the change and before the reply to the controller.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Entry {
     /// `CLOCK_MONOTONIC`, in nanoseconds.
     pub at_ns: u64,
@@ -32,7 +31,6 @@ pub struct Entry {
 /// A change to a service or to the network.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum Change {
     /// A service entered or left a faulty state.
     Service {
@@ -52,7 +50,6 @@ pub enum Change {
 /// A faulty state of a service.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum ServiceState {
     /// The service's processes are stopped.
     Paused,
@@ -65,7 +62,6 @@ pub enum ServiceState {
 }
 
 /// Appends an entry if the journal is on. A write error is logged and does not fail the fault.
-#[doc(hidden)]
 pub fn record(change: impl FnOnce() -> Change) {
     let Some(path) = std::env::var_os(VARIABLE) else {
         return;

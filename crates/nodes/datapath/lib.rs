@@ -5,26 +5,19 @@
 //! unoptimized. It is not a stable interface, except for what `cluster` re-exports.
 
 // The three hot paths.
-#[doc(hidden)]
 pub mod channel;
-#[doc(hidden)]
 pub mod disk;
-#[doc(hidden)]
 pub mod emulation;
 
 pub mod actions;
-#[doc(hidden)]
 pub mod blocking;
 pub mod clock;
-#[doc(hidden)]
 pub mod envelope;
 pub mod error;
-#[doc(hidden)]
 pub mod frame;
 pub mod journal;
 pub mod links;
 pub mod lock;
 pub mod ports;
 pub mod traffic;
-#[doc(hidden)]
 pub mod tree;

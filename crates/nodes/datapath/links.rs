@@ -185,7 +185,6 @@ impl LinkMatrix {
     }
 
     /// All policies that impair a link.
-    #[doc(hidden)]
     pub fn policies(&self, from: usize, to: usize) -> impl Iterator<Item = LinkPolicy> {
         let layers = self.layers.get(&(from, to)).into_iter().flatten();
         let all = std::iter::once(self.at(from, to)).chain(layers);
@@ -210,7 +209,6 @@ impl LinkMatrix {
     }
 
     /// All impairing policies, with the source and destination indices of their links.
-    #[doc(hidden)]
     pub fn impaired_links(&self) -> Result<Vec<(u16, u16, LinkPolicy)>, Error> {
         let n = self.names.len();
         let mut impaired = Vec::new();
@@ -268,7 +266,6 @@ pub struct LinkCounters {
 }
 
 impl LinkCounters {
-    #[doc(hidden)]
     pub fn new(nodes: usize) -> Self {
         Self {
             nodes,
@@ -287,7 +284,6 @@ impl LinkCounters {
         &self.links[from * self.nodes + to]
     }
 
-    #[doc(hidden)]
     pub fn at_mut(&mut self, from: usize, to: usize) -> &mut LinkCount {
         &mut self.links[from * self.nodes + to]
     }

@@ -100,11 +100,6 @@ pub static PROGRAMS: &[&Program] = &[
     &crate::client::NONE,
 ];
 
-/// Always false, because every built-in system has been run. It remains for compatibility.
-pub fn is_untested(_name: &str) -> bool {
-    false
-}
-
 /// The system with this name.
 pub fn find(name: &str) -> Option<Arc<System>> {
     static LOADED: [OnceLock<Arc<System>>; DEFINITIONS.len() + LIBRARIES.len()] =

@@ -206,10 +206,6 @@ const SLICE: Duration = Duration::from_millis(100);
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TimedOut;
 
-/// The former name of [`OpTimeout`].
-#[deprecated(note = "use `OpTimeout`")]
-pub type Patience = OpTimeout;
-
 impl OpTimeout {
     /// A timeout with `left` remaining.
     pub fn new(left: Duration) -> OpTimeout {

@@ -42,10 +42,6 @@ pub struct Handshake {
     pub client: Box<dyn Fn(u64) -> Box<dyn Client>>,
 }
 
-/// The former name of [`Handshake`].
-#[deprecated(note = "use `Handshake`")]
-pub type Greeted = Handshake;
-
 /// A client program that [`run`] can drive.
 #[async_trait(?Send)]
 pub trait Greet {

@@ -223,7 +223,6 @@ impl Folder {
     }
 
     /// The name and content of each visible file.
-    #[doc(hidden)]
     pub fn files(&self) -> impl Iterator<Item = (&Path, &[u8])> {
         let files = self.files.iter();
         files.map(|(name, entry)| (name.as_path(), entry.bytes.as_slice()))

@@ -22,7 +22,6 @@ mod error;
 mod etcd;
 mod folder;
 pub mod holder;
-#[doc(hidden)]
 pub mod host_names;
 pub mod http;
 pub mod init;
@@ -40,14 +39,12 @@ mod template;
 pub mod transport;
 mod vault;
 mod watch;
-#[doc(hidden)]
 pub mod withheld;
 
 pub use client_protocol::{lines, protocol};
-#[doc(hidden)]
 pub use modules::replaces_go_module;
 
-pub use crate::built_in::{PROGRAMS, SYSTEMS, VAULT, find, is_untested, names};
+pub use crate::built_in::{PROGRAMS, SYSTEMS, VAULT, find, names};
 pub use crate::error::Error;
 pub use crate::folder::{Folder, FolderError, HiddenCopies, PYTHON_MODULE};
 pub use crate::server::{Server, Service};

@@ -57,7 +57,6 @@ pub enum LookError {
 
 impl LookError {
     /// Whether `schism install` has yet to install the selected version.
-    #[doc(hidden)]
     pub fn needs_install_command(&self) -> bool {
         matches!(self, LookError::Version { said, .. } if said.starts_with(NOT_INSTALLED))
     }
@@ -97,10 +96,6 @@ pub struct SystemInfo {
     /// The client program's handshake response.
     pub client: ClientHello,
 }
-
-/// The former name of [`SystemInfo`].
-#[deprecated(note = "use `SystemInfo`")]
-pub type Seen = SystemInfo;
 
 impl SystemInfo {
     /// Whether the client supports a function.
@@ -161,7 +156,6 @@ impl System {
     }
 
     /// The version that `[software]` selects, if the system has no command that reports one.
-    #[doc(hidden)]
     pub fn implied_version(&self, params: &Params) -> Option<String> {
         let selected = self.selected_version(params)?;
         matches!(self.version_line(params, "schism"), Ok(None)).then(|| selected.to_owned())

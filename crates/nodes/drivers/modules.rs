@@ -85,7 +85,6 @@ fn imports_go_module(line: &str) -> bool {
 }
 
 /// Whether a line of a `go.mod` says where the module is.
-#[doc(hidden)]
 pub fn replaces_go_module(line: &str) -> bool {
     line.contains("=>") && line.split_whitespace().find(|&word| word != "replace") == Some("schism")
 }

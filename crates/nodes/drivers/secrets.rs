@@ -61,7 +61,6 @@ pub enum SecretError {
 
 /// Whether a variable's value may appear in results.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Exposure {
     /// It is a secret.
     Masked,

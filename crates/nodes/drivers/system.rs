@@ -225,19 +225,16 @@ impl System {
     }
 
     /// Whether a history keeps the payloads of its clients' messages, which may have credentials.
-    #[doc(hidden)]
     pub fn records_payloads(&self) -> bool {
         self.records_payloads
     }
 
     /// Whether the services emit assertions through an Antithesis SDK.
-    #[doc(hidden)]
     pub fn has_assertions(&self) -> bool {
         self.has_assertions
     }
 
     /// Whether the main process of each service stops the others in a graceful shutdown.
-    #[doc(hidden)]
     pub fn stops_children(&self) -> bool {
         self.stops_children
     }
@@ -279,20 +276,17 @@ impl System {
     }
 
     /// Regular expressions for the lines with which a server says that it cannot rejoin by itself.
-    #[doc(hidden)]
     pub fn stuck_log(&self) -> &[String] {
         &self.stuck_log
     }
 
     /// Regular expressions for the lines that explain a failure, the most telling first.
-    #[doc(hidden)]
     pub fn cause_log(&self) -> &[String] {
         &self.cause_log
     }
 
     /// Whether this is a copy of configuration files whose servers get placeholders in place of its
     /// private values. It is known once the secrets are fetched.
-    #[doc(hidden)]
     pub fn lacks_withheld_values(&self) -> bool {
         self.withheld_line.is_some() && !self.secrets().has_withheld_values()
     }
@@ -481,7 +475,6 @@ impl System {
     }
 
     /// The text of `system.toml` as it was written, without what it inherits.
-    #[doc(hidden)]
     pub fn written_text(&self) -> &str {
         self.extension
             .as_ref()

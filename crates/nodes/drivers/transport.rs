@@ -18,7 +18,6 @@ use crate::protocol::{
 
 /// How a client violated the protocol.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum TransportError {
     /// A line is too long or cannot be parsed.
     #[error(transparent)]
@@ -84,7 +83,6 @@ impl<T> Transport<T> {
     }
 
     /// The `acquire`, `loss` and `variants` keys of the client's handshake.
-    #[doc(hidden)]
     pub fn lock_use(&self) -> &LockUse {
         &self.extensions.lock_use
     }

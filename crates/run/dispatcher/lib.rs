@@ -4,11 +4,6 @@
 //! It is apart from the rest of the controller so that a release build can optimize it alone. It knows
 //! nothing of suites and cells. This crate is internal.
 
-#![expect(
-    missing_docs,
-    reason = "the items are public only to schism's own crates"
-)]
-
 pub mod drive;
 pub mod holders;
 pub mod keys;

@@ -3,7 +3,7 @@
 use analysis::faults::Fault;
 use checkers::account::{KeptMajority, kept_majority};
 use history::{
-    EventRef, FaultEvent, History, Kind, Meaning, Process, Programs, RecordedFault, Rule, ValueRef,
+    EventRef, FaultEvent, History, Kind, Meaning, Process, Programs, RecordedFault, ValueRef,
 };
 
 use crate::faults::optional::OptionalFaults;
@@ -121,8 +121,8 @@ impl<'h> Evidence<'h> {
             recorded.text("target")?;
             let effects = Fault::of(*recorded).effects().into_iter();
             let links = Vec::from_iter(effects.flat_map(|effect| effect.links));
-            let counts_from_last_exit = self.history.header.follows(Rule::SLOW_STOPS)
-                && FaultEvent::begin(recorded).programs() == Some(Programs::Ended)
+            let counts_from_last_exit = FaultEvent::begin(recorded).programs()
+                == Some(Programs::Ended)
                 && recorded.end_time() >= self.stopped_ns;
             Some(Injection {
                 nodes: if links.is_empty() {

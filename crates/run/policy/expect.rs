@@ -28,18 +28,11 @@ pub enum ExpectError {
 
 impl Expect {
     /// Parses an `expect` value: `valid` or `invalid:stale-writes,split-brain`.
+    /// `custom` has the names of the custom checkers.
     ///
     /// # Errors
     /// If the text has neither form, or names an unknown property.
-    pub fn parse(text: &str) -> Result<Expect, ExpectError> {
-        Expect::parse_with(text, std::iter::empty())
-    }
-
-    /// Like [`Expect::parse`], and also accepts the names of custom checkers.
-    ///
-    /// # Errors
-    /// As [`Expect::parse`].
-    pub fn parse_with<'a>(
+    pub fn parse<'a>(
         text: &str,
         custom: impl Iterator<Item = &'a String> + Clone,
     ) -> Result<Expect, ExpectError> {

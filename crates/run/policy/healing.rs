@@ -8,7 +8,6 @@ use crate::evidence::Evidence;
 /// A fault that the system under test refused to heal, for example by not readmitting a removed
 /// member.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct RefusedHeal {
     /// The fault's number in the plan.
     pub id: u64,

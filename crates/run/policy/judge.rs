@@ -2,7 +2,7 @@
 
 use checkers::{BlindSpot, Checked, Reason, Verdict};
 use chrono::NaiveDate;
-use history::{History, Rule, WorkloadPart};
+use history::{History, WorkloadPart};
 
 use crate::evidence::Evidence;
 use crate::workloads::{describe_each, describe_low_coverage, describe_unread_keys};
@@ -51,9 +51,6 @@ pub fn judge(
     run: &RunStatus<'_>,
 ) -> Judgement {
     Known::mark(&mut properties, run.known, run.day);
-    if let Some(history) = history {
-        Known::mark_by_summary(&mut properties, run.known, run.day, history);
-    }
     let at = properties
         .iter()
         .position(|property| property.name == "coverage");
@@ -213,7 +210,7 @@ fn unmet_obligations(evidence: &Evidence<'_>, properties: &[Property]) -> Vec<St
     if down.is_empty() {
         unmet_obligations.extend(crate::healing::describe_refused_heals(evidence));
         unmet_obligations.extend(recovery::unmet_obligations(evidence));
-    } else if history.header.follows(Rule::NARROW_KNOWN) && !down.iter().any(|one| one.is_red()) {
+    } else if !down.iter().any(|one| one.is_red()) {
         unmet_obligations.extend(recovery::unmet_beside_known_failure(evidence));
     } else {
         return unmet_obligations;
@@ -319,7 +316,7 @@ mod tests {
         let property = |(name, verdict): (&str, _)| property(name, checked(verdict));
         let names = ["stale-writes", "linearizable"];
         let properties: Vec<Property> = names.into_iter().zip(verdicts).map(property).collect();
-        let expect = Expect::parse(expect).expect("an expectation");
+        let expect = Expect::parse(expect, [].iter()).expect("an expectation");
         decide_outcome(
             &properties,
             &checked(coverage),

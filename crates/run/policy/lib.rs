@@ -33,7 +33,6 @@ pub use faults::optional::OptionalFaults;
 pub use fingerprint::covers;
 pub use healing::RefusedHeal;
 pub use judge::{ASSERTS_ALL, Judgement, RunStatus, judge};
-#[doc(hidden)]
 pub use obligations::ASSUMED_ELECTION_NS;
 pub use obligations::{
     Exposure, FaultObligation, MissedFault, Obligations, Observation, Recovery, Scenario,

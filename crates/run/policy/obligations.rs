@@ -87,7 +87,6 @@ pub enum Scenario {
 
 /// What a fault needs in order to owe a [`Scenario`] that its plan did not foresee.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Exposure {
     /// The ids of the faults that pause, kill or partition their targets without a break.
     pub silencing: Vec<u64>,

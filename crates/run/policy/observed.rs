@@ -2,9 +2,7 @@
 //! continued after the faults, a deposed lock holder reported its actions, and a pause occurred just before a
 //! write.
 
-use history::{
-    EventRef, FaultEvent, History, Kind, Meaning, Op, Outcome, Programs, Rule, ValueRef,
-};
+use history::{EventRef, FaultEvent, History, Kind, Meaning, Op, Outcome, Programs, ValueRef};
 
 use crate::evidence::{Evidence, Injection};
 use crate::scenario::is_scenario_missed;
@@ -14,10 +12,7 @@ use crate::{FaultObligation, Scenario};
 pub const EVENT_SOURCES: &str = "sources";
 
 pub(crate) fn is_run_of_observed_application(history: &History) -> bool {
-    // Earlier releases did not record the sources.
-    let header = &history.header;
-    header.params.contains_key(EVENT_SOURCES)
-        || !header.follows(Rule::RECORDED_EVENT_SOURCES) && header.workload == "observed"
+    history.header.params.contains_key(EVENT_SOURCES)
 }
 
 pub(crate) fn unmet_obligations(evidence: &Evidence<'_>) -> Vec<String> {
@@ -26,7 +21,7 @@ pub(crate) fn unmet_obligations(evidence: &Evidence<'_>) -> Vec<String> {
     let reason = if is_scenario_missed(evidence, Scenario::Takeover, had_failover_during_fault) {
         "no other node took over the work during the fault on the holder: make `for` outlast the \
          application's lease and startup, and give it work throughout the run"
-    } else if has_one_holder && evidence.history.header.follows(Rule::KEPT_LEADERS) {
+    } else if has_one_holder {
         return Vec::new();
     } else if evidence.obligations.handover && has_one_holder {
         "one holder did all the work, so no failover was tested: the cell needs a fault with \
@@ -63,7 +58,6 @@ fn has_one_holder(evidence: &Evidence<'_>, work: &[EventRef<'_>]) -> bool {
 pub(crate) fn blind_spot(evidence: &Evidence<'_>) -> Option<String> {
     let history = evidence.history;
     let is_kept = is_run_of_observed_application(history)
-        && history.header.follows(Rule::KEPT_LEADERS)
         && has_one_holder(evidence, &application_work_events(history));
     is_kept.then(|| "the application kept its leader, so no failover was tested".to_owned())
 }
@@ -133,10 +127,7 @@ fn all_pauses_missed_write_window(evidence: &Evidence<'_>) -> bool {
             .events()
             .any(|event| event.kind() == Kind::Ok && is(event))
     };
-    if !history.header.follows(Rule::WRITE_WINDOW)
-        || !has(|event| event.meaning() == Meaning::Renew)
-        || !has(is_write_or_job_execution)
-    {
+    if !has(|event| event.meaning() == Meaning::Renew) || !has(is_write_or_job_execution) {
         return false;
     }
     let faults = evidence.obligations.faults.iter();

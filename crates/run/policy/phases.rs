@@ -8,7 +8,6 @@ use crate::Observation;
 
 /// How far a run came in its steps.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct PhaseProgress {
     /// The number of steps.
     pub planned: usize,

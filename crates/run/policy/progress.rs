@@ -2,7 +2,7 @@
 //! workload made progress after healing.
 
 use checkers::progress::{self, Window};
-use history::{Operations, RecordedFault, Rule};
+use history::{Operations, RecordedFault};
 use params::format_ns;
 
 use crate::Property;
@@ -20,18 +20,13 @@ pub(crate) fn describe_workload_stalls(
 ) -> Option<String> {
     let history = evidence.history;
     let mut stalls = progress::stalls(history, Window::of(history)?);
-    let is_narrow = history.header.follows(Rule::NARROW_KNOWN);
-    let violated = || {
-        properties
-            .iter()
-            .filter(|one| one.is_red() || one.is_violated() && !is_narrow)
-    };
+    let violated = || properties.iter().filter(|one| one.is_red());
     // A known stall explains itself, and the symptoms that no experiment can confirm.
     let is_known = |stall: &progress::Stall| {
         let mut known = properties.iter().filter(|one| one.known.is_some());
         known.any(|one| one.fingerprint == stall.fingerprint(&one.name))
     };
-    if is_narrow && stalls.iter().any(is_known) {
+    if stalls.iter().any(is_known) {
         stalls.retain(|stall| stall.violation.is_none() && stall.is_open);
     }
     // A stuck lock or a lost wake-up explains missing requests, but not failing ones.
@@ -52,11 +47,7 @@ pub(crate) fn describe_workload_stalls(
             "did not recover"
         },
         named.join("; "),
-        if history.header.follows(Rule::EXPERIMENTS) {
-            stalls[0].remedy()
-        } else {
-            "see the logs, or raise `settle`"
-        }
+        stalls[0].remedy()
     ))
 }
 

@@ -1,8 +1,7 @@
 //! The inputs of a verdict: checker results, known violations and harness stages.
 
-use checkers::{Checked, Reason, Verdict, prose};
+use checkers::{Checked, Reason, Verdict};
 use chrono::NaiveDate;
-use history::History;
 use serde::{Deserialize, Serialize};
 
 /// A tracked violation, which is reported and counted but does not fail the run.
@@ -61,32 +60,6 @@ impl Known {
                 if !property.checked.notes.contains(&warning) {
                     property.checked.notes.push(warning);
                 }
-            }
-        }
-    }
-
-    /// Marks the violations of built-in checkers that match by the fingerprint that releases
-    /// without kinds derived from their summary, which could depend on the name of a key.
-    pub(crate) fn mark_by_summary(
-        properties: &mut [Property],
-        known: &[Known],
-        day: NaiveDate,
-        history: &History,
-    ) {
-        for property in properties {
-            if property.known.is_none()
-                && checkers::find(&property.name).is_some()
-                && let Some(counterexample) = &property.checked.counterexample
-                && let Some(fingerprint) = &property.fingerprint
-            {
-                let mut former = prose::kind(counterexample, history).fingerprint(&property.name);
-                if let Some(detail) = fingerprint.splitn(3, ':').nth(2) {
-                    former = format!("{former}:{detail}");
-                }
-                let matches = |known: &&Known| {
-                    day <= known.expires && crate::covers(&known.fingerprint, &former)
-                };
-                property.known = known.iter().find(matches).cloned();
             }
         }
     }
@@ -163,35 +136,6 @@ pub struct Stage {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_fingerprint_that_depended_on_a_key_name_still_matches() {
-        let known = [Known {
-            fingerprint: "stale-writes:stale".to_owned(),
-            issue: String::new(),
-            owner: String::new(),
-            expires: NaiveDate::MAX,
-        }];
-        for (key, is_known) in [("write", true), ("r", false)] {
-            let text = format!(r#"{{"i":0,"t":0,"p":1,"type":"invoke","f":"put","key":"{key}"}}"#);
-            let text = format!(
-                "{}\n{text}\n",
-                r#"{"schism":1,"kind":"history","workload":"lock"}"#
-            );
-            let history = history::read_bytes(text.as_bytes()).unwrap().history;
-            let mut property = crate::tests::violated_property("stale-writes");
-            property.fingerprint = Some("stale-writes:stale-write-accepted".to_owned());
-            property.checked.counterexample.as_mut().unwrap().summary =
-                format!("Stale write accepted: A wrote {key}");
-            let status = crate::RunStatus {
-                known: &known,
-                ..Default::default()
-            };
-            let judged = crate::judge(Some(&history), vec![property], &status).properties;
-            assert_eq!(judged[0].is_red(), !is_known);
-            assert_eq!(known[0].covers(&judged[0]), is_known);
-        }
-    }
 
     #[test]
     fn a_known_custom_violation_must_match_its_exact_fingerprint() {

@@ -119,7 +119,7 @@ fn served_request_after_faults(evidence: &Evidence<'_>) -> bool {
 
     let newest_first = evidence.history.ops().rev();
     let mut recent = newest_first.take_while(|op| op.start() >= since_ns);
-    recent.any(|op| targets_system(op) && checkers::account::is_served(&op))
+    recent.any(|op| targets_system(op) && checkers::account::is_answered(&op))
 }
 
 /// When a fault last restarted the programs of each node.

@@ -243,7 +243,7 @@ fn only_optional_assertions_may_be_inapplicable_and_they_are_listed() {
 
 #[test]
 fn an_expected_violation_does_not_mask_other_failures() {
-    let expect = Expect::parse("invalid:stale-writes").unwrap();
+    let expect = Expect::parse("invalid:stale-writes", [].iter()).unwrap();
     let control = RunStatus {
         expect: Some(&expect),
         ..RunStatus::default()

@@ -12,13 +12,8 @@ use crate::{Cell, changes, text};
 
 /// One row for each cell of either suite run: its id, both outcomes and other differences. Cells
 /// with different outcomes come first. Two single runs are compared even if their cells differ.
-pub fn cells(a: &Night, b: &Night) -> Vec<Vec<String>> {
-    cells_with_files(a, b, None)
-}
-
-/// Like [`cells`]. Given the directories of both sides, it also compares the files of their systems.
-#[doc(hidden)]
-pub fn cells_with_files(a: &Night, b: &Night, dirs: Option<[&Path; 2]>) -> Vec<Vec<String>> {
+/// With their `dirs`, the stored files are compared too.
+pub fn cells(a: &Night, b: &Night, dirs: Option<[&Path; 2]>) -> Vec<Vec<String>> {
     let rows = pairs(a, b)
         .into_iter()
         .map(|(cell, sides)| cell_comparison_row(&cell, sides, dirs));
@@ -28,7 +23,6 @@ pub fn cells_with_files(a: &Night, b: &Night, dirs: Option<[&Path; 2]>) -> Vec<V
 }
 
 /// What differs between the setups of two searches, sweeps or assessments, which all of their rows share.
-#[doc(hidden)]
 pub fn shared_changes(a: &Night, b: &Night, dirs: [&Path; 2]) -> Vec<String> {
     let rows = pairs(a, b)
         .into_iter()
@@ -64,7 +58,6 @@ fn pairs<'a>(a: &'a Night, b: &'a Night) -> Vec<(String, [Option<&'a Run>; 2])> 
 }
 
 /// One row for each figure of each fault: the fault, the figure, and its median and range on both sides.
-#[doc(hidden)]
 pub fn impact(a: &Night, b: &Night) -> Vec<Vec<String>> {
     let pairs = pairs(a, b);
     let mut rows = Vec::new();

@@ -15,7 +15,6 @@ pub const DIRECTORY: &str = "diagnostics";
 
 /// What a file contains.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
 pub enum Content {
     /// A stack dump, as a language runtime printed it.
     Stacks,

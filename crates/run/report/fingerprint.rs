@@ -4,16 +4,13 @@
 //! `split-brain:two-leaders-at-once`, `crash:unexpected-exit-of-db:signal-11`.
 
 use checkers::{Counterexample, Violation, prose};
-use history::{History, Rule};
+use history::History;
 
-/// The fingerprint of a violation of this property. Without a kind, or in a run that predates
-/// kinds, it is the [`precise_fingerprint`].
+/// The fingerprint of a violation of this property. Without a kind, it is the [`precise_fingerprint`].
 pub fn violation_fingerprint(property: &str, violation: &Violation, history: &History) -> String {
     match &violation.kind {
-        Some(kind) if history.header.follows(Rule::TYPED_FINGERPRINTS) => {
-            refine(kind.fingerprint(property), violation.detail.clone())
-        }
-        _ => precise_fingerprint(property, &violation.clone().into(), history),
+        Some(kind) => refine(kind.fingerprint(property), violation.detail.clone()),
+        None => precise_fingerprint(property, &violation.clone().into(), history),
     }
 }
 
@@ -53,27 +50,16 @@ mod tests {
     use crate::fixtures;
 
     #[test]
-    fn custom_fingerprints_use_the_full_message_except_in_old_histories() {
-        let (_, mut history) = fixtures::stale_write_run();
-        for (rules, message, expected) in [
-            (2, "order 7 was late", "ours:order:was-late"),
-            (
-                2,
-                "order 8 was late\norder 9 was late",
-                "ours:order:was-late",
-            ),
-            (
-                2,
-                "order 7 was charged twice",
-                "ours:order:was-charged-twice",
-            ),
-            (2, "Billing: c1 lost a1f3.", "ours:billing:lost"),
-            (2, "3 orders vanished", "ours:orders-vanished"),
-            (2, "negative balance", "ours:negative-balance"),
-            (1, "order 7 was late", "ours:order"),
+    fn custom_fingerprints_use_the_full_message() {
+        let (_, history) = fixtures::stale_write_run();
+        for (message, expected) in [
+            ("order 7 was late", "ours:order:was-late"),
+            ("order 8 was late\norder 9 was late", "ours:order:was-late"),
+            ("order 7 was charged twice", "ours:order:was-charged-twice"),
+            ("Billing: c1 lost a1f3.", "ours:billing:lost"),
+            ("3 orders vanished", "ours:orders-vanished"),
+            ("negative balance", "ours:negative-balance"),
         ] {
-            let extra = &mut history.header.extra;
-            extra.insert("rules".to_owned(), rules.into());
             let counterexample = Counterexample {
                 summary: message.to_owned(),
                 rows: Vec::new(),

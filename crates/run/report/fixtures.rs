@@ -324,7 +324,6 @@ fn register_run_asserting(cell: &str, asserted: &[&str]) -> (RunResult, History)
 /// the start of the pause until `recovery_s`.
 pub fn lost_quorum_run(recovery_s: u64) -> (RunResult, History) {
     let mut script = HistoryScript::new("register", 3);
-    script.header = script.header.with_rules();
     let params = &mut script.header.params;
     params.insert("election_timeout_ms".to_owned(), json!(1000));
     for n in 0..300 {

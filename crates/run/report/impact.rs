@@ -163,7 +163,6 @@ pub fn loss_text(impact: &Impact) -> Option<String> {
 }
 
 /// What the outage does not show: single clients that waited longer, and slow writes.
-#[doc(hidden)]
 pub fn hidden_costs(impact: &Impact) -> Vec<String> {
     let mut costs = Vec::new();
     if let Some(outage) = &impact.worst_clients {

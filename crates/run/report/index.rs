@@ -31,17 +31,6 @@ pub fn render(
     night: &Night,
     exit: Exit,
     trends: &Trends,
-    unfinished: Option<&SuiteProgress>,
-) -> String {
-    render_compared(night, exit, trends, &ImpactTrends::default(), unfinished)
-}
-
-/// Like [`render`], with the impact over time and its regressions.
-#[doc(hidden)]
-pub fn render_compared(
-    night: &Night,
-    exit: Exit,
-    trends: &Trends,
     impact: &ImpactTrends,
     unfinished: Option<&SuiteProgress>,
 ) -> String {
@@ -135,13 +124,8 @@ fn missing_result_row(cell: &str, night: &Night, unfinished: Option<&SuiteProgre
 }
 
 /// Renders the page as Markdown, with failures first and within GitHub's size limit.
-pub fn markdown(night: &Night, exit: Exit) -> String {
-    markdown_compared(night, exit, &Record::default())
-}
-
-/// Like [`markdown()`], with the regressions.
-#[doc(hidden)]
-pub fn markdown_compared(night: &Night, exit: Exit, record: &Record) -> String {
+/// `record` has its regressions.
+pub fn markdown(night: &Night, exit: Exit, record: &Record) -> String {
     let cells = night.cells();
     let suite = markdown::text(&night.planned.suite);
     let mut out = format!("## {}: {suite}\n\n", finished_run_headline(&cells, exit).0);
@@ -416,9 +400,15 @@ mod tests {
         assert_eq!(numbers("stale_accepted"), [Some(2), Some(0)]);
         assert_eq!(numbers("stale_refused"), [Some(0), Some(2)]);
         let night = fixtures::suite_run_of(runs.to_vec());
-        let page = render(&night, night.exit(), &Trends::default(), None);
+        let page = render(
+            &night,
+            night.exit(),
+            &Trends::default(),
+            &Default::default(),
+            None,
+        );
         assert!(page.contains("✗ VIOLATION") && page.contains("frozen-holder/naive/report.html"));
-        let page = markdown(&night, night.exit());
+        let page = markdown(&night, night.exit(), &Default::default());
         let row = "| stale-writes: stale accepted | 2 | 0 |";
         assert!(page.contains(row), "{page}");
     }
@@ -450,7 +440,7 @@ mod tests {
             .collect();
         runs.push(named(&fixtures::stale_write_run().0, "red".to_owned()));
         let night = fixtures::suite_run_of(runs);
-        let page = markdown(&night, night.exit());
+        let page = markdown(&night, night.exit(), &Default::default());
         assert!(page.len() <= 1 << 20, "{}", page.len());
         let position = |words: &str| page.find(words).expect(words);
         assert!(

@@ -29,7 +29,6 @@ pub fn record(run: &Path) -> Result<(), Error> {
 }
 
 /// The files in a run's directory that the run wrote, as sorted relative paths.
-#[doc(hidden)]
 pub fn generated_files(run: &Path) -> io::Result<Vec<PathBuf>> {
     let own = GeneratedRunFiles::read_inventory(run.to_owned());
     let mut files = files_below(run)?;
@@ -139,7 +138,6 @@ fn is_listed_in(file: &Path, names: &str) -> bool {
 }
 
 /// Lists all non-directories below a directory, as sorted relative paths. Links are not followed.
-#[doc(hidden)]
 pub fn files_below(dir: &Path) -> io::Result<Vec<PathBuf>> {
     let (mut files, mut pending) = (Vec::new(), vec![PathBuf::new()]);
     while let Some(parent) = pending.pop() {

@@ -52,7 +52,6 @@ impl Label {
     }
 
     /// What follows the words, if anything: `, but writes stopped until the repair`.
-    #[doc(hidden)]
     pub fn caveat(&self) -> String {
         (self.stoppage).map_or_else(String::new, |stoppage| format!(", but {stoppage}"))
     }

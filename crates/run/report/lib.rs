@@ -31,17 +31,14 @@
 //! Architecture invariant: this crate imports none that creates clusters or injects faults, so a
 //! report can be regenerated from its files on any host.
 
-#[doc(hidden)]
 pub mod cell_impact;
 mod changes;
 pub mod compare;
-#[doc(hidden)]
 pub mod conversation;
 mod counts;
 pub mod diagnostics;
 mod fingerprint;
 pub mod html;
-#[doc(hidden)]
 pub mod impact;
 pub mod index;
 pub mod inventory;
@@ -54,7 +51,6 @@ mod ordered;
 mod plot;
 pub mod prune;
 pub mod published;
-#[doc(hidden)]
 pub mod regressions;
 pub mod result;
 pub mod results;
@@ -74,7 +70,6 @@ mod fixtures;
 
 pub use fingerprint::{fingerprint, precise_fingerprint, violation_fingerprint};
 pub use label::Label;
-#[doc(hidden)]
 pub use link::to_path as link_to;
 pub use sentence::sentence;
 pub use text::{format_thousands, plural, printable};

@@ -128,10 +128,6 @@ pub struct SuitePlan {
     pub deadline: Option<DateTime<Utc>>,
 }
 
-/// The former name of [`SuitePlan`].
-#[deprecated(note = "use `SuitePlan`")]
-pub type Planned = SuitePlan;
-
 impl SuitePlan {
     /// Creates a plan that starts now.
     pub fn now(suite: &str, cells: Vec<String>, shard: Option<Shard>) -> SuitePlan {
@@ -368,7 +364,6 @@ impl Night {
     }
 
     /// Measures the impact of the runs that have none, from their histories below `dir`.
-    #[doc(hidden)]
     pub fn with_impact(mut self, dir: &Path) -> Night {
         crate::cell_impact::measure_old_runs(&mut self, dir);
         self
@@ -540,7 +535,6 @@ pub fn folders(dir: &Path) -> Vec<String> {
 }
 
 /// The wanted directories in and below these, without those inside a wanted one.
-#[doc(hidden)]
 pub fn find_dirs(dirs: &[PathBuf], is_wanted: &dyn Fn(&Path) -> bool) -> Vec<PathBuf> {
     const LEVELS_MAX: usize = 6;
     let mut found = Vec::new();

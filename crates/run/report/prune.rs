@@ -23,16 +23,11 @@ use crate::results::{PUBLISHED, is_night, is_suite};
 const RUNNING_MAX: TimeDelta = TimeDelta::hours(48);
 
 /// The suite runs below `results` that can be deleted while each suite keeps `keep` passing ones.
+/// `read_other` gives the summary and the files of any other record, such as a search.
 ///
 /// # Errors
 /// If a published report cannot be read, because the runs that it cites are then unknown.
-pub fn prunable(results: &Path, keep: usize, now: DateTime<Utc>) -> io::Result<Vec<PathBuf>> {
-    prunable_with(results, keep, now, |_| None)
-}
-
-/// Like [`prunable`], and among the directories for which `read_other` gives a summary and the files of a record.
-#[doc(hidden)]
-pub fn prunable_with(
+pub fn prunable(
     results: &Path,
     keep: usize,
     now: DateTime<Utc>,
@@ -177,7 +172,7 @@ mod tests {
         symlink(&elsewhere, results.join("s/20261101T030000Z-link")).unwrap();
         symlink(dir.path(), results.join("t")).unwrap();
         let prunable = || {
-            let dirs = prunable(&results, 2, now).unwrap();
+            let dirs = prunable(&results, 2, now, |_| None).unwrap();
             let relative = |dir: &PathBuf| dir.strip_prefix(results.join("s")).unwrap().to_owned();
             let mut names: Vec<PathBuf> = dirs.iter().map(relative).collect();
             names.sort();

@@ -20,7 +20,6 @@
 mod by_system;
 mod claims;
 mod conclusions;
-#[doc(hidden)]
 pub mod document;
 mod facts;
 mod files;
@@ -43,30 +42,19 @@ use std::path::{Path, PathBuf};
 use checkers::Verdict;
 
 pub use facts::{About, Claim, Facts, Finding, Setting};
-pub use files::{FileStatus, compare_sums, foreign_file, forget_others, keep, kept, write_sums};
-#[doc(hidden)]
+pub use files::{FileStatus, compare_sums, foreign_file, forget_others, keep, kept};
 pub use files::{is_unfinished, replace_files, write_files};
 pub use layout::{
     ABOUT, CLAIMS, EVIDENCE, HISTORY, PAGES, RUNS, SUITE, SUMS, SYSTEM_SOURCE, history_of,
 };
-#[doc(hidden)]
 pub use manifest::page_difference;
 pub use manifest::{MANIFEST, Manifest, cited_runs};
 pub use replay::Definitions;
-#[doc(hidden)]
 pub use replay::rewrite_definition_paths;
 pub use report::{NO_RESULT, OTHER_SHARD, PublishedRun, Report};
 
 use crate::night::Night;
 use crate::result::{Property, RunResult};
-
-/// The former name of [`FileStatus`].
-// A type alias would not let `use Fate::*` import the variants.
-pub use FileStatus as Fate;
-
-/// The former name of [`PublishedRun`].
-#[deprecated(note = "use `PublishedRun`")]
-pub type Kept = PublishedRun;
 
 /// All runs of a suite run, with their directories.
 pub fn runs_of(dir: &Path, night: Night) -> Vec<(PathBuf, RunResult)> {

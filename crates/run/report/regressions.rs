@@ -3,7 +3,6 @@
 //! The marks are computed from the run files each time. `rule.rs` decides them, `record.rs` stores
 //! those that a suite run ended with, and `page.rs` and `terminal.rs` plot them.
 
-#[doc(hidden)]
 pub mod page;
 mod record;
 pub(crate) mod rule;
@@ -50,14 +49,8 @@ impl ImpactTrends {
         ImpactTrends::of(suite, read_nights(suite, shown, None, Night::read), shown)
     }
 
-    /// Like [`ImpactTrends::read`], but also reads the histories of runs that stored no impact.
-    pub fn measure(suite: &Path, shown: usize) -> ImpactTrends {
-        ImpactTrends::measure_with(suite, shown, Night::read)
-    }
-
     /// Like [`ImpactTrends::measure`], for any strategy.
-    #[doc(hidden)]
-    pub fn measure_with(suite: &Path, shown: usize, read: ReadNight) -> ImpactTrends {
+    pub fn measure(suite: &Path, shown: usize, read: ReadNight) -> ImpactTrends {
         let mut nights = read_nights(suite, shown, None, read);
         for night in &mut nights {
             cell_impact::measure_old_runs(night, &suite.join(&night.name));
@@ -71,7 +64,6 @@ impl ImpactTrends {
     }
 
     /// Like [`ImpactTrends::until`], for any strategy.
-    #[doc(hidden)]
     pub fn until_with(dir: &Path, night: &Night, read: ReadNight) -> ImpactTrends {
         if night.planned.shard.is_some() {
             return ImpactTrends::default();

@@ -33,23 +33,18 @@ pub const EXACT: &str = "exact";
 
 /// The key in [`RunResult::environment`] for the plan's parameters that are not at their defaults, as
 /// dotted keys with `, ` between them.
-#[doc(hidden)]
 pub const CHANGED_SETTINGS: &str = "changed settings";
 
 /// The key in [`RunResult::environment`] for the system parameters that nothing read, with `, ` between them.
-#[doc(hidden)]
 pub const UNUSED_PARAMETERS: &str = "unused parameters";
 
 /// Like [`UNUSED_PARAMETERS`], for those that only schism read, to derive its bounds.
-#[doc(hidden)]
 pub const DECLARED_PARAMETERS: &str = "declared parameters";
 
 /// The key in [`RunResult::environment`] of a run that sent no probe writes, although its cell accepts `probe = true`.
-#[doc(hidden)]
 pub const UNUSED_PROBE: &str = "probe writes";
 
 /// The key in [`RunResult::environment`] for the ids of the faults that were drawn at random, in JSON.
-#[doc(hidden)]
 pub const RANDOM_FAULTS: &str = "random faults";
 
 /// The key in [`RunResult::environment`] of a run whose parameters and commands have only harmless text.
@@ -63,7 +58,6 @@ pub const BASELINE: &str = "baseline";
 pub const ARTIFACTS: &str = "artifacts";
 
 /// The file with the plan of a run.
-#[doc(hidden)]
 pub const PLAN: &str = "plan.toml";
 
 /// The file with every event of a run whose `history.jsonl` is condensed.
@@ -188,7 +182,6 @@ impl RunResult {
     }
 
     /// Whether this property's violations have accounts in their summaries, unlike older results.
-    #[doc(hidden)]
     pub fn has_accounts(&self, property: &str) -> bool {
         let mut counts = self.availability().flat_map(|checked| &checked.counts);
         property == AVAILABILITY && counts.any(|count| count.name == "gap_part")
@@ -223,7 +216,6 @@ impl RunResult {
     }
 
     /// The worst impacts, each as a line for a report.
-    #[doc(hidden)]
     pub fn impact_lines(&self) -> Vec<String> {
         let lines = crate::impact::lines(&self.impacts());
         lines.iter().map(|line| text::truncate_long(line)).collect()

@@ -144,7 +144,6 @@ pub fn digest(path: &Path) -> io::Result<String> {
 }
 
 /// SHA-256 of the rest of a stream, in hexadecimal.
-#[doc(hidden)]
 pub fn digest_of_stream(mut stream: impl io::Read) -> io::Result<String> {
     let mut hash = digest_io::IoWrapper(Sha256::new());
     io::copy(&mut stream, &mut hash)?;
@@ -157,7 +156,6 @@ pub fn digest_of(text: &[u8]) -> String {
 }
 
 /// Bytes in hexadecimal.
-#[doc(hidden)]
 pub fn to_hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
@@ -205,7 +203,6 @@ pub fn read_result(dir: &Path) -> Result<Option<RunResult>, Error> {
 ///
 /// # Errors
 /// The errors of [`read_result`].
-#[doc(hidden)]
 pub fn read_measured_result(dir: &Path) -> Result<Option<RunResult>, Error> {
     let mut result = read_result(dir)?;
     if let Some(run) = &mut result {
@@ -215,7 +212,6 @@ pub fn read_measured_result(dir: &Path) -> Result<Option<RunResult>, Error> {
 }
 
 /// Measures a missing impact from the history in the run's directory, and notes which faults were random.
-#[doc(hidden)]
 pub fn fill_impact(run: &mut RunResult, dir: &Path) {
     // Results are untrusted input: a link may lead out of them, and a small file may unpack to any size.
     let options = history::Options {

@@ -53,13 +53,7 @@ pub struct Suite {
 
 /// Renders the list of suites with their latest outcomes. `others` are the directories that are not
 /// suites.
-pub fn suites(suites: &[Suite], others: &[String]) -> String {
-    suites_in(None, suites, others)
-}
-
-/// Like [`suites`]. Given their parent directory, it shows which suite runs failed on a regression.
-#[doc(hidden)]
-pub fn suites_in(dir: Option<&Path>, suites: &[Suite], others: &[String]) -> String {
+pub fn suites(dir: Option<&Path>, suites: &[Suite], others: &[String]) -> String {
     let body = html! {
         (banner("Results", &text::plural(suites.len() as u64, "suite")))
         main {
@@ -119,13 +113,7 @@ fn describe_latest(night: &Night, suite: &Suite) -> String {
 }
 
 /// Renders the page that lists a suite's runs.
-pub fn suite(suite: &Suite) -> String {
-    suite_with_impact(suite, &ImpactTrends::default())
-}
-
-/// Like [`suite`], with the impact over time and its regressions.
-#[doc(hidden)]
-pub fn suite_with_impact(suite: &Suite, impact: &ImpactTrends) -> String {
+pub fn suite(suite: &Suite, impact: &ImpactTrends) -> String {
     let Suite {
         name, path, trends, ..
     } = suite;
@@ -163,13 +151,7 @@ pub fn suite_with_impact(suite: &Suite, impact: &ImpactTrends) -> String {
 }
 
 /// Renders two suite runs or two runs side by side.
-pub fn compared(a: Side<'_>, b: Side<'_>) -> String {
-    compared_with_files(a, b, None)
-}
-
-/// Like [`compared`]. Given the directories of both sides, it also compares the files of their systems.
-#[doc(hidden)]
-pub fn compared_with_files(a: Side<'_>, b: Side<'_>, dirs: Option<[&Path; 2]>) -> String {
+pub fn compared(a: Side<'_>, b: Side<'_>, dirs: Option<[&Path; 2]>) -> String {
     let impact = compare::impact(a.night, b.night);
     let runs = match (a.night.runs.as_slice(), b.night.runs.as_slice()) {
         ([a], [b]) => Some([&a.result, &b.result]),
@@ -199,7 +181,7 @@ pub fn compared_with_files(a: Side<'_>, b: Side<'_>, dirs: Option<[&Path; 2]>) -
                 }
             } } }
             h2 { "Cells" }
-            (table(["cell", "first", "second", "differences"], compare::cells_with_files(a.night, b.night, dirs)))
+            (table(["cell", "first", "second", "differences"], compare::cells(a.night, b.night, dirs)))
             @if !impact.is_empty() {
                 h2 { "Impact" small { "median and range" } }
                 (table(["fault", "figure", "first", "second"], impact))

@@ -94,7 +94,6 @@ fn wrap_options(width: usize) -> textwrap::Options<'static> {
 }
 
 /// Wraps a paragraph, and indents all its lines but the first. Paths and URLs stay whole.
-#[doc(hidden)]
 pub fn wrap_hanging(text: &str, width: usize) -> String {
     let options = wrap_options(width).subsequent_indent("  ");
     format!("{}\n", textwrap::fill(text, options.break_words(false)))
@@ -181,7 +180,6 @@ fn with_worst_impact(verdict: &str, impacts: &[Impact], width: usize) -> String 
 }
 
 /// Renders the verdict on a history with the impact of its faults; nothing if it has none.
-#[doc(hidden)]
 pub fn headline(judged: &policy::Judgement, impacts: &[Impact], width: usize) -> String {
     let label = Label::new(judged.outcome, judged.as_expected, impacts);
     let mut out = with_worst_impact(&colorize(&label.to_string(), label.style), impacts, width);

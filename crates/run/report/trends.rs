@@ -44,10 +44,6 @@ pub struct ViolationTrend<'a> {
     pub rate: Rate,
 }
 
-/// The former name of [`ViolationTrend`].
-#[deprecated(note = "use `ViolationTrend`")]
-pub type Seen<'a> = ViolationTrend<'a>;
-
 /// A cell's run before or at the first occurrence of a violation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Side<'a> {
@@ -95,7 +91,6 @@ impl Trends {
     }
 
     /// Reads the latest wanted directories of any strategy.
-    #[doc(hidden)]
     pub fn read_with(
         suite: &Path,
         nights_max: usize,

@@ -36,7 +36,7 @@ struct Recording(Vec<(u64, Value)>);
 
 impl Recording {
     /// `heal` is the command that undoes a user-defined fault.
-    async fn of(fault: &'static dyn Fault, lasts: &str, heal: Option<&str>) -> Recording {
+    async fn of(fault: &'static Fault, lasts: &str, heal: Option<&str>) -> Recording {
         let cluster = FakeCluster::new(4, 0);
         let raw = simple_fault("1s", fault.name(), "n4", lasts);
         let planned = PlannedFault::of(fault, raw, &roster(&cluster), &Timing::default());
@@ -121,7 +121,7 @@ impl Recording {
         self.verdict("lease-stuck", &leader, lines)
     }
 
-    fn assert_excuses_nothing(&self, fault: &'static dyn Fault) {
+    fn assert_excuses_nothing(&self, fault: &'static Fault) {
         let case = format!("{fault:?}: {:?}", self.0);
         let failover = self.verdict_on_missing_failover();
         if fault.damages_data() {
@@ -137,7 +137,7 @@ impl Recording {
         assert_eq!(self.verdict_on_stuck_lease(), Verdict::Invalid, "{case}");
     }
 
-    fn assert_is_in_effect(&self, fault: &'static dyn Fault) {
+    fn assert_is_in_effect(&self, fault: &'static Fault) {
         let verdict = self.verdict_on_two_leaders();
         assert_ne!(verdict, Verdict::Invalid, "{fault:?}: {:?}", self.0);
     }
@@ -150,7 +150,7 @@ fn status(ms: u64, node: &str, leader: Option<&str>) -> String {
     )
 }
 
-fn user_defined(effect: Effect) -> &'static dyn Fault {
+fn user_defined(effect: Effect) -> &'static Fault {
     let fault = ScriptedFault {
         name: "maintenance".to_owned(),
         target: "leader".to_owned(),

@@ -107,7 +107,9 @@ impl Testbed {
             backend: Backend::Local,
             shared: Vec::new(),
         };
-        let cluster = cluster::create(&spec).await.expect("a cluster");
+        let cluster = cluster::create(&spec, &cluster::NodeNeeds::unconfined())
+            .await
+            .expect("a cluster");
         for node in cluster.nodes() {
             node.start(&peer::service(node, cluster.nodes()))
                 .await

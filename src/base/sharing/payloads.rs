@@ -3,8 +3,9 @@
 //! A run has them if its system sets `record-payloads`. schism 0.4.0 always recorded them, as `text`, and
 //! compared requests by that text. Such a request gets a `form` instead, so the verdict stays the same.
 
-use checkers::{FormsOfText, MESSAGE};
-use history::Rule;
+use checkers::MESSAGE;
+use history::Header;
+use history::upgrade::RequestForms;
 use regex::bytes::Regex;
 use serde_json::{Value, json};
 
@@ -17,20 +18,12 @@ pub fn remove(history: &[u8]) -> Option<Vec<u8>> {
     let is_message = Regex::new(&format!(r#""f": ?"{MESSAGE}""#)).expect("a valid pattern");
     is_message.find(history)?;
     let lines = history.split_inclusive(|&it| it == b'\n');
-    let header = history::read_bytes(lines.clone().next()?)
-        .ok()
-        .map(|it| it.history.header);
-    let has_raw_text = header
+    let header: Option<Header> = serde_json::from_slice(lines.clone().next()?).ok();
+    let key = lines.clone().find_map(acquired_key);
+    let mut forms = header
         .as_ref()
-        .is_none_or(|it| !it.follows(Rule::REQUEST_IDENTITIES));
-    let key = header
-        .as_ref()
-        .and_then(|it| it.param_str(workloads::HOLDER_KEY))
-        .map(str::to_owned);
-    let key = key
-        .or_else(|| lines.clone().find_map(acquired_key))
-        .unwrap_or_default();
-    let mut forms = FormsOfText::default();
+        .and_then(|header| RequestForms::of(header, key.as_deref()));
+    let has_raw_text = header.is_none() || forms.is_some();
     let mut public = Vec::with_capacity(history.len());
     for line in lines {
         let Some(name) = is_message.find(line) else {
@@ -51,11 +44,10 @@ pub fn remove(history: &[u8]) -> Option<Vec<u8>> {
             message.remove("payload");
             let text = original["value"]["text"].as_str().unwrap_or_default();
             if has_raw_text && !text.is_empty() {
-                message.insert("text".to_owned(), json!(""));
-                if original["value"]["direction"] == "request" && original["value"]["command"] != ""
-                {
-                    message.insert("form".to_owned(), json!(forms.form(text, &key)));
+                if let Some(forms) = &mut forms {
+                    forms.add_to(message);
                 }
+                message.insert("text".to_owned(), json!(""));
             }
         }
         if event == original {
@@ -110,7 +102,7 @@ mod tests {
         let public = remove(&stored).unwrap();
         assert_eq!(
             values(&public),
-            [1, 2, 1].map(|it| json!({"direction": "request", "text": "", "form": [it]}))
+            [1, 2, 1].map(|it| json!({"direction": "request", "text": "", "form": [it, it]}))
         );
         assert_eq!(remove(&public), None);
         let damaged = remove(&stored[..stored.len() - 3]).unwrap();

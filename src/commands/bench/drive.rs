@@ -73,7 +73,7 @@ async fn measure_with_echo_clients(clients: usize, seconds: u64) -> anyhow::Resu
     let names: Vec<String> = (1..=clients).map(|number| format!("c{number}")).collect();
     let mut spec = deploy::cluster_spec(names, dir.path().join("nodes"), &Backend::Local);
     spec.seed = 1;
-    let cluster = cluster::create(&spec).await?;
+    let cluster = cluster::create(&spec, &cluster::NodeNeeds::unconfined()).await?;
     let exe = own_executable()?;
     let spec = deploy::shell_service(
         "client",

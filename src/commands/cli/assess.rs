@@ -23,7 +23,7 @@ pub struct AssessArgs {
     #[arg(long)]
     pub dry_run: bool,
     /// The number of servers, if the files do not say.
-    #[arg(long = "servers", alias = "nodes", value_name = "N", value_parser = clap::value_parser!(u32).range(1..=25))]
+    #[arg(long = "servers", value_name = "N", value_parser = clap::value_parser!(u32).range(1..=25))]
     pub nodes: Option<u32>,
     /// The number of servers in each zone, in the order of the members, such as `2,1`.
     #[arg(long, value_name = "N,N", value_delimiter = ',', value_parser = clap::value_parser!(u8).range(1..=25))]

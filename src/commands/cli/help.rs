@@ -26,20 +26,10 @@ const GROUPS: &[(&str, &[&str])] = &[
         "Control a cluster",
         &["up", "exec", "fault", "heal", "status"],
     ),
-    (
-        "Define a system",
-        &["init", "client-test", "client", "conclave"],
-    ),
+    ("Define a system", &["init", "client-test"]),
     (
         "Set up the host",
-        &[
-            "doctor",
-            "install",
-            "image",
-            "clean",
-            "bench",
-            "completions",
-        ],
+        &["doctor", "install", "image", "clean", "completions"],
     ),
     ("Reference", &["list", "docs", "schema"]),
 ];

@@ -53,7 +53,7 @@ impl CheckSession<'_> {
         let params = Params::resolve(workload.params(), []).ok()?;
         let one = CellWorkload { workload, params };
         let operations = one.declaration().operations;
-        let mut header = Header::new(one.name(), &[]).with_rules();
+        let mut header = Header::new(one.name(), &[]);
         header.params = workload.header_params(&one.params);
         header.params.extend([operations.to_param()]);
         let then = &find_user_workload(&cell.system, workload.name())?.then;

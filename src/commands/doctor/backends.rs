@@ -89,7 +89,7 @@ impl BackendStatus {
     }
 
     /// Each fault, with the missing capability if it is unsupported.
-    pub fn fault_support(&self) -> impl Iterator<Item = (&'static dyn Fault, Option<Lack>)> {
+    pub fn fault_support(&self) -> impl Iterator<Item = (&'static Fault, Option<Lack>)> {
         nemeses::FAULTS.iter().map(|&fault| {
             let refused = nemeses::refuse(fault, &default_params(fault), &self.can);
             let lack = refused.into_iter().next().map(|refused| refused.lack);
@@ -97,7 +97,7 @@ impl BackendStatus {
         })
     }
 
-    fn fault_refusal_reason(&self, fault: &dyn Fault) -> Option<Lack> {
+    fn fault_refusal_reason(&self, fault: &Fault) -> Option<Lack> {
         let refused = self.refused.iter().find(|one| one.0 == fault.name());
         let without_pods =
             crate::definitions::suite::needs_pods(fault).then_some(preflight::NEEDS_PODS);

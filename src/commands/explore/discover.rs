@@ -496,8 +496,8 @@ async fn choose_faults(args: &ExploreArgs, space: &mut Space) -> Result<Vec<Stri
 }
 
 /// The faults that some trial can draw, each with the cell of such a trial.
-fn possible_faults(space: &Space) -> anyhow::Result<Vec<(&'static dyn Fault, Cell)>> {
-    let mut possible: Vec<(&'static dyn Fault, Cell)> = Vec::new();
+fn possible_faults(space: &Space) -> anyhow::Result<Vec<(&'static Fault, Cell)>> {
+    let mut possible: Vec<(&'static Fault, Cell)> = Vec::new();
     let mut errors = Vec::new();
     for cell in space.plain_cells() {
         match cell {
@@ -536,9 +536,9 @@ fn possible_faults(space: &Space) -> anyhow::Result<Vec<(&'static dyn Fault, Cel
 /// For each fault, why the backend cannot inject it.
 async fn refusals_by_fault(
     space: &Space,
-    faults: &[(&'static dyn Fault, Cell)],
+    faults: &[(&'static Fault, Cell)],
 ) -> Result<Vec<Option<String>>, Exit> {
-    let id = |fault: &dyn Fault| format!("fault/{}", fault.name());
+    let id = |fault: &Fault| format!("fault/{}", fault.name());
     let cells = faults.iter().map(|(fault, cell)| Cell {
         id: id(*fault),
         nemesis: NemesisPlan {

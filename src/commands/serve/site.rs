@@ -138,7 +138,7 @@ impl Site {
         if is_suite_dir(dir) {
             let suite = read_suite(dir, &inside, NIGHTS_SHOWN);
             return Reply::Page {
-                html: pages::suite_with_impact(&suite, &ImpactTrends::read(dir, NIGHTS_SHOWN)),
+                html: pages::suite(&suite, &ImpactTrends::read(dir, NIGHTS_SHOWN)),
                 is_live: is_live(&suite),
             };
         }
@@ -151,7 +151,7 @@ impl Site {
                 .map(|name| read_suite(&dir.join(name), name, OVERVIEW_RUNS))
                 .collect();
             return Reply::Page {
-                html: pages::suites_in(Some(dir), &suites, &others),
+                html: pages::suites(Some(dir), &suites, &others),
                 is_live: suites.iter().any(is_live),
             };
         }
@@ -184,7 +184,7 @@ impl Site {
             );
         };
         let side = |(path, night)| Side { path, night };
-        Reply::page(pages::compared_with_files(
+        Reply::page(pages::compared(
             side((&a.0, &a.1)),
             side((&b.0, &b.1)),
             Some([&a.2, &b.2]),
@@ -264,7 +264,7 @@ fn render_suite_run_page(dir: &Path) -> Option<Reply> {
     let is_live = unfinished.as_ref().is_some_and(|run| run.is_going_on);
     let impact = ImpactTrends::until(dir, &night);
     let exit = Record::stored_exit(dir, &night);
-    let html = report::index::render_compared(&night, exit, &trends, &impact, unfinished.as_ref());
+    let html = report::index::render(&night, exit, &trends, &impact, unfinished.as_ref());
     Some(Reply::Page { html, is_live })
 }
 

@@ -187,12 +187,18 @@ impl<'a> Arguments<'a> {
         parts
     }
 
-    /// The private parts of a shell command. A program at its start need not be installed here. After an
-    /// assignment it must be, because a stray space makes a value look like a program.
+    /// The private parts of a shell command. Its program need not be installed here. After an assignment
+    /// it must then be a path, because a stray space makes a value look like a program.
     fn private_parts_of_command(&self, command: &str) -> Vec<Private> {
         let mut parts = self.private_parts(command);
-        let mut words = SHELL_WORD.find_iter(command);
-        let program = words.find(|word| !["env", "exec"].contains(&word.as_str()));
+        let words = SHELL_WORD.find_iter(command);
+        let words = words.filter(|word| !["env", "exec"].contains(&word.as_str()));
+        let first = words
+            .enumerate()
+            .find(|(_, word)| !ASSIGNMENT.is_match(word.as_str()));
+        let is_path = |word: &str| word.trim_start_matches(['.', '~']).starts_with('/');
+        let program = first.filter(|(index, word)| *index == 0 || is_path(word.as_str()));
+        let program = program.map(|(_, word)| word);
         if let Some(program) = program.filter(|word| !word.as_str().contains(['=', '\'', '"'])) {
             parts.retain(|part| part.span != program.range());
         }

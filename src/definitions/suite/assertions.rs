@@ -230,7 +230,7 @@ impl SuiteResolver<'_> {
         cell: &Cell,
     ) -> Result<Option<Expect>, SpecError> {
         let Some(text) = raw else { return Ok(None) };
-        Expect::parse_with(text.get_ref(), cell.checks.custom_checkers.keys())
+        Expect::parse(text.get_ref(), cell.checks.custom_checkers.keys())
             .map(Some)
             .map_err(|error| {
                 self.error_at(text.span(), error.to_string())

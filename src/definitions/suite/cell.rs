@@ -154,7 +154,7 @@ impl Cell {
     /// Validates a fault as written against the cell's nodes, zones and timeouts.
     pub fn plan_fault(
         &self,
-        fault: &'static dyn nemeses::Fault,
+        fault: &'static nemeses::Fault,
         raw: nemeses::RawFault,
     ) -> Result<PlannedFault, nemeses::Error> {
         PlannedFault::in_zones(

@@ -52,7 +52,7 @@ impl Cell {
 
     /// The targets from which a random plan draws; none for the fault's own list. Clients are
     /// targets if they hold locks, or if there are no links between servers to test.
-    pub(super) fn random_targets(&self, fault: &'static dyn Fault) -> Vec<String> {
+    pub(super) fn random_targets(&self, fault: &'static Fault) -> Vec<String> {
         if self.schedule.generator != Some(DENSE_WITH_CLIENTS) || self.command.is_some() {
             return Vec::new();
         }
@@ -133,13 +133,13 @@ impl Cell {
 }
 
 /// Whether a fault needs the layer that intercepts calls on the data directory.
-pub fn uses_disk_layer(fault: &dyn Fault) -> bool {
+pub fn uses_disk_layer(fault: &Fault) -> bool {
     let defaults = Params::resolve(&nemeses::declared(fault), []).unwrap_or_default();
     matches!(fault.action(&defaults), Some(Action::Disk(_)))
 }
 
 /// Whether a fault with these parameters leaves a system that does not sync untouched.
-pub fn affects_only_syncs(fault: &dyn Fault, params: &Params) -> bool {
+pub fn affects_only_syncs(fault: &Fault, params: &Params) -> bool {
     params
         .iter()
         .any(|(name, value)| name == OPERATIONS && value == "sync")
@@ -240,7 +240,7 @@ mod tests {
                 "{ faults = ['kill'], version = 4, rate = 9 }",
                 "has no `rate`",
             ),
-            ("{ faults = 'all', version = 2 }", "needs version 3"),
+            ("{ faults = 'all', version = 2 }", "3 to 5"),
         ] {
             let error = parse_cell(&format!("random-faults = {random}")).unwrap_err();
             assert!(error.message.contains(expected), "{error}");

@@ -12,7 +12,7 @@ use systems::hooks::DeclaredEffect;
 
 use super::{Cell, NemesisPlan, VAULT};
 
-pub fn default_params(fault: &dyn Fault) -> Params {
+pub fn default_params(fault: &Fault) -> Params {
     Params::resolve(&nemeses::declared(fault), []).unwrap_or_default()
 }
 
@@ -91,7 +91,7 @@ impl Cell {
 
     /// The fault with this name. The system's own come first, so that a new built-in fault does not
     /// change an existing suite.
-    pub fn find_fault(&self, name: &str) -> Option<&'static dyn Fault> {
+    pub fn find_fault(&self, name: &str) -> Option<&'static Fault> {
         let Some(custom) = self.system.fault(name) else {
             return nemeses::find(name);
         };
@@ -110,7 +110,7 @@ impl Cell {
     }
 
     /// The built-in and user-defined faults that a random plan can inject into this cell's cluster.
-    pub fn drawable_faults(&self) -> Vec<&'static dyn Fault> {
+    pub fn drawable_faults(&self) -> Vec<&'static Fault> {
         let built_in = nemeses::FAULTS.iter().map(|fault| fault.name());
         let built_in = built_in.filter(|name| self.system.fault(name).is_none());
         let names = built_in.chain(self.system.faults().map(|(name, _)| name));
@@ -119,7 +119,7 @@ impl Cell {
     }
 
     /// The built-in faults that apply to the system, but that a scenario or a trigger must aim.
-    pub fn aimed_faults(&self) -> impl Iterator<Item = &'static dyn Fault> {
+    pub fn aimed_faults(&self) -> impl Iterator<Item = &'static Fault> {
         nemeses::FAULTS.iter().copied().filter(|&it| {
             it.random_targets().is_empty()
                 && self.system.fault(it.name()).is_none()
@@ -146,7 +146,7 @@ impl Cell {
     }
 
     /// Whether a random plan can inject this fault into the cell's cluster.
-    pub fn can_draw(&self, fault: &'static dyn Fault) -> bool {
+    pub fn can_draw(&self, fault: &'static Fault) -> bool {
         let defaults = Params::resolve(&nemeses::declared(fault), []).unwrap_or_default();
         let renders = self.system.fault(fault.name()).is_none_or(|custom| {
             let params = defaults.merged(&self.system_params);
@@ -176,7 +176,7 @@ impl Cell {
     }
 
     /// Every fault that a run may inject, with each set of parameters that it may have.
-    pub fn possible_faults(&self) -> impl Iterator<Item = (&'static dyn Fault, Params)> {
+    pub fn possible_faults(&self) -> impl Iterator<Item = (&'static Fault, Params)> {
         let written = self
             .nemesis
             .faults
@@ -248,7 +248,7 @@ impl Cell {
 
     /// The number of spare nodes that the cell's faults can use at once.
     pub(super) fn spares_needed(&self) -> usize {
-        let adds = |fault: &dyn Fault| fault.requirements().contains(&Requirement::Spare);
+        let adds = |fault: &Fault| fault.requirements().contains(&Requirement::Spare);
         let written = self
             .nemesis
             .faults
@@ -270,18 +270,18 @@ impl Cell {
 }
 
 /// Whether a fault affects a node's whole host, and so needs a host for each node.
-pub fn needs_own_host(fault: &dyn Fault) -> bool {
+pub fn needs_own_host(fault: &Fault) -> bool {
     let defaults = Params::resolve(&nemeses::declared(fault), []).unwrap_or_default();
     fault.stops_agent() || matches!(fault.effect(&defaults), Effect::MachineClockMoved { .. })
 }
 
 /// Whether a fault works only on Kubernetes.
-pub fn needs_pods(fault: &dyn Fault) -> bool {
+pub fn needs_pods(fault: &Fault) -> bool {
     fault.requirements().contains(&Requirement::Pods)
 }
 
 /// The error and remedy if a system's definition lacks a requirement of a fault.
-pub fn unmet_requirement(fault: &dyn Fault, system: &System) -> Option<(String, &'static str)> {
+pub fn unmet_requirement(fault: &Fault, system: &System) -> Option<(String, &'static str)> {
     let (what, remedy) = fault
         .requirements()
         .iter()

@@ -3,9 +3,7 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-use nemeses::{
-    FAULTS_BEFORE_V3, Fault, Plan, PlannedFault, RawFault as NemesisFault, Requirement, Roster,
-};
+use nemeses::{Fault, Plan, PlannedFault, RawFault as NemesisFault, Requirement, Roster};
 use params::{Params, SpecError, did_you_mean};
 use toml::Spanned;
 
@@ -13,7 +11,7 @@ use super::context::{SuiteResolver, toml_to_json};
 use super::dense::DENSE;
 use super::fault_catalog::{needs_own_host, needs_pods, unmet_requirement};
 use super::raw::{RawCell, RawFault, RawFaultNames, RawRandom};
-use super::schedule::{DerivedTimes, FRESH_SEEDS};
+use super::schedule::DerivedTimes;
 use super::usage::SettingUsage;
 use super::{Cell, VAULT, fields};
 use crate::base::error::error_text;
@@ -120,11 +118,7 @@ impl SuiteResolver<'_> {
         Ok(())
     }
 
-    fn find_fault(
-        &self,
-        name: &Spanned<String>,
-        cell: &Cell,
-    ) -> Result<&'static dyn Fault, SpecError> {
+    fn find_fault(&self, name: &Spanned<String>, cell: &Cell) -> Result<&'static Fault, SpecError> {
         let custom = Vec::from_iter(cell.system.faults().map(|(name, _)| name));
         let known = custom
             .into_iter()
@@ -330,8 +324,10 @@ impl SuiteResolver<'_> {
             .filter(|param| matches!(param.name, "down" | "up"))
         {
             if let Some(value) = raw.params.get(param.name) {
-                let is_used =
-                    planned.is_flapping() || toml_to_json(value.get_ref()) == param.default();
+                // The plan of a run has whatever a random plan drew.
+                let is_used = planned.is_flapping()
+                    || raw.hit.is_some()
+                    || toml_to_json(value.get_ref()) == param.default();
                 usage.record_use(value.span(), is_used, || {
                     format!(
                         "`{}` needs a flapping target, such as \"flapping {}\"",
@@ -414,24 +410,13 @@ impl SuiteResolver<'_> {
             }
             cell.nemesis.random_faults.push(fault.name().to_owned());
         }
-        if version.is_some() {
-            cell.schedule.generator = Some(self.parse_count(version.as_ref(), &fields::VERSION)?);
+        if let Some(version) = version {
+            let parsed = self.parse_count(Some(version), &fields::VERSION);
+            let remedy = "remove `version`; to repeat an earlier run, use its plan.toml";
+            cell.schedule.generator = Some(parsed.map_err(|error| error.help(remedy))?);
         }
         if rate.is_some() {
             cell.schedule.rate = Some(self.parse_count(rate.as_ref(), &fields::RATE)? as u64);
-        }
-        let newer = cell
-            .nemesis
-            .random_faults
-            .iter()
-            .find(|name| !FAULTS_BEFORE_V3.contains(&name.as_str()));
-        if let Some(what) = newer.map(String::as_str).or(rate.as_ref().map(|_| "rate"))
-            && *cell.schedule.generator.get_or_insert(3) < 3
-        {
-            return Err(self.error_at(
-                raw.span(),
-                format!("`{what}` needs version 3 of the generator: remove `version`"),
-            ));
         }
         if let Some(version @ DENSE..) = cell.schedule.generator {
             if let Some(rate) = rate {
@@ -443,7 +428,7 @@ impl SuiteResolver<'_> {
             }
             cell.prepare_for_dense_plan();
         }
-        match cell.with_drawn_plan(cell.seed.unwrap_or(FRESH_SEEDS.start)) {
+        match cell.with_drawn_plan(cell.seed.unwrap_or_default()) {
             Ok(_) => Ok(()),
             Err(error) => Err(self
                 .nemesis_error(&error, raw.span())

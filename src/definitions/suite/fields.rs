@@ -106,8 +106,8 @@ pub const FOR: Param = duration_param(
 );
 pub const VERSION: Param = int_param(
     "version",
-    [3, 1, 5],
-    "the version of the algorithm. Versions 4 and 5 draw [dense plans](faults.md#random-plans). Versions 1 and 2 do not vary a fault's parameters. In version 1, a fault may also block the next fault or remove its target",
+    [3, 3, 5],
+    "the algorithm: 3 draws faults one after another, and 4 and 5 draw [dense plans](faults.md#random-plans)",
 );
 pub const FAULT_JITTER: Param = duration_param(
     "fault-jitter",

@@ -117,13 +117,6 @@ impl Suite {
         self.warnings.push(Warning { cell, message });
     }
 
-    /// Warns of each cell whose seed, or else the given one, selects an old plan generator.
-    pub fn warn_of_old_generators(&mut self, seed: Option<u64>) {
-        for cell in &self.cells {
-            self.warnings.extend(cell.old_generator_warning(seed));
-        }
-    }
-
     fn with_digest(mut self) -> Suite {
         self.identity.suite_digest = Some(plan_file::suite_digest(&self.cells));
         self

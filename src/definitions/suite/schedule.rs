@@ -3,41 +3,24 @@
 //! Derived times follow the lease. A system may grant a longer one than requested, so a run derives
 //! them again after the first grant.
 
-use std::ops::Range;
-
 use nemeses::{Choices, DenseOptions, Plan, PlannedFault, Timing};
 use params::SECOND;
 use params::{Params, exact_ns, format_ns};
 use random::Seed;
 use serde::{Deserialize, Serialize};
 
+use super::Cell;
 use super::lifetime::derived_duration_ns;
 use super::scaled::ScaledTimes;
-use super::{Cell, Warning};
 
 /// How long the workload runs before a fault that has no `at`.
 pub const WARM_UP_NS: u64 = 2 * SECOND;
 /// How long a standby of an observed application may take to notice a free lock and start working.
 const APPLICATION_TAKEOVER_NS: u64 = 5 * SECOND;
 
-/// The seeds that schism chooses. Each version of the plan generator has its own range, so that any
-/// recorded seed replays its plan; all other seeds select version 1. They fit in the 53 bits of a
-/// JSON number.
-pub(super) const FRESH_SEEDS: Range<u64> = V2_SEEDS.end..9_000_020_000_000_000;
-const V2_SEEDS: Range<u64> = 9_000_000_000_000_000..9_000_010_000_000_000;
-
-/// A seed for a cell that has none.
+/// A seed for a cell that has none. It fits in the 53 bits of a JSON number.
 pub fn fresh_seed() -> u64 {
-    FRESH_SEEDS.start + Seed::fresh().number() % (FRESH_SEEDS.end - FRESH_SEEDS.start)
-}
-
-/// The version of the plan generator that a seed selects.
-fn generator_of(seed: u64) -> usize {
-    match seed {
-        _ if FRESH_SEEDS.contains(&seed) => 3,
-        _ if V2_SEEDS.contains(&seed) => 2,
-        _ => 1,
-    }
+    Seed::fresh().number() >> 11
 }
 
 /// Which times of a cell are derived, and the settings that they are derived from.
@@ -328,19 +311,6 @@ impl Cell {
         })
     }
 
-    /// A warning if the cell's seed, or else the given one, selects an old plan generator.
-    pub(super) fn old_generator_warning(&self, given: Option<u64>) -> Option<Warning> {
-        let seed = self.seed.or(given)?;
-        let is_implicit = self.schedule.generator.is_none() && self.schedule.dense.is_none();
-        (is_implicit && !self.nemesis.random_faults.is_empty() && !FRESH_SEEDS.contains(&seed)).then(|| {
-            self.warning(format!(
-                "the seed {seed} selects version {} of the plan generator, which varies no fault \
-                 parameters; set `version = 4` in `random-faults`, unless you are replaying an earlier run",
-                generator_of(seed)
-            ))
-        })
-    }
-
     fn random_plan(&self, seed: u64) -> Result<Vec<PlannedFault>, nemeses::Error> {
         if self.nemesis.random_faults.is_empty() {
             return Ok(Vec::new());
@@ -355,57 +325,32 @@ impl Cell {
             holders: self.has_holders(),
             from_ns: WARM_UP_NS.min(until_ns / 10),
             until_ns,
-            quiet_ns: None,
             max_harmed: self.nemesis.max_harmed,
         };
         let roster = self.roster();
         let timing = self.effective_timing();
-        // Version 1 draws for the fixed default limit that its stored seeds ran with.
-        let (fixed_ns, fitted_ns) = if self.schedule.derives_time_limit {
-            (
-                20 * SECOND,
-                self.times
-                    .time_limit
-                    .max(WARM_UP_NS + 6 * timing.longest_ns()),
-            )
-        } else {
-            (self.times.time_limit, self.times.time_limit)
-        };
         let stream = Seed::new(seed).part("plan").number();
         if let Some(options) = &self.schedule.dense {
             let choices = Choices {
                 from_ns: SECOND.min(self.times.time_limit / 4),
                 ..choices(self.dense_plan_end_ns())
             };
-            return nemeses::random_v4(stream, &choices, options, &roster, &timing);
+            return nemeses::dense_plan(stream, &choices, options, &roster, &timing);
         }
-        let version = self.schedule.generator.unwrap_or(generator_of(seed));
-        if version == 3 {
-            let every_ns = self.schedule.rate.map(|rate| 60 * SECOND / rate);
+        let every_ns = self.schedule.rate.map(|rate| 60 * SECOND / rate);
+        let mut until_ns = self.times.time_limit;
+        if self.schedule.derives_time_limit {
             // A derived limit has time for each kind of fault.
             let each_ns = every_ns.unwrap_or(3 * timing.longest_ns());
-            let overheads = faults.iter().map(|&(fault, _)| {
+            let mut all_ns = WARM_UP_NS + 3 * timing.longest_ns();
+            for &(fault, _) in &faults {
                 let defaults = Params::resolve(&nemeses::declared(fault), []).unwrap_or_default();
-                fault.overhead(&defaults).as_nanos() as u64
-            });
-            let all_ns = overheads
-                .map(|overhead_ns| each_ns + 2 * overhead_ns)
-                .sum::<u64>()
-                + WARM_UP_NS
-                + 3 * timing.longest_ns();
-            let until_ns = fitted_ns.max(all_ns * u64::from(self.schedule.derives_time_limit));
-            return nemeses::random_v3(stream, &choices(until_ns), every_ns, &roster, &timing);
+                all_ns += each_ns + 2 * fault.overhead(&defaults).as_nanos() as u64;
+            }
+            until_ns = until_ns
+                .max(all_ns)
+                .max(WARM_UP_NS + 6 * timing.longest_ns());
         }
-        let drawn = if version == 2 {
-            nemeses::random_v2(stream, &choices(fitted_ns), &roster, &timing)
-        } else {
-            let draw =
-                |until_ns| nemeses::random(stream, &choices(until_ns), &roster, &self.timing());
-            draw(fixed_ns).or_else(|_| draw(fitted_ns))
-        };
-        drawn?
-            .into_iter()
-            .map(|raw| PlannedFault::resolve(raw, &roster, &timing))
-            .collect()
+        nemeses::sparse_plan(stream, &choices(until_ns), every_ns, &roster, &timing)
     }
 }

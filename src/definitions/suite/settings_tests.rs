@@ -157,55 +157,20 @@ fn default_thread_count_scales_with_servers_and_locks() {
 }
 
 #[test]
-fn new_random_plans_target_leader_or_holder_only_while_no_fault_is_active() {
-    let overlaps = |version: &str| {
-        let rest = format!(
-            "time-limit = '80s'\nrandom-faults = {{ faults = ['cut', 'kill', 'freeze']{version} }}"
-        );
-        let cell = parse_cell("lock", &rest);
-        let roster = cell.roster();
-        schedule::FRESH_SEEDS.take(200).any(|seed| {
-            cell.with_drawn_plan(seed)
-                .unwrap()
-                .nemesis
-                .faults
-                .windows(2)
-                .any(|pair| {
-                    let needs_role = pair[1].needs_leader(&roster) || pair[1].needs_holder(&roster);
-                    needs_role && pair[1].at_ns < pair[0].at_ns + pair[0].for_ns.unwrap()
-                })
-        })
-    };
-    assert!(!overlaps(""));
-    assert!(overlaps(", version = 1"));
-    assert!(schedule::FRESH_SEEDS.contains(&fresh_seed()));
-}
-
-#[test]
-fn version_2_draws_the_same_plan_in_every_release() {
-    let cell = parse_cell(
-        "register",
-        "random-faults = { faults = ['freeze', 'lossy'], version = 2 }",
-    );
-    let faults = cell.with_drawn_plan(7).unwrap().obligations().faults;
-    let plan = faults.iter().map(|fault| {
-        format!(
-            "{} for {}",
-            fault.label,
-            params::format_ns(fault.for_ns.unwrap())
-        )
-    });
-    assert_eq!(
-        plan.collect::<Vec<_>>(),
-        [
-            "freeze follower at 2s for 2.522s",
-            "lossy isolate at 5.612s for 2.204s",
-            "lossy one-way at 9.410s for 1.641s",
-            "freeze minority at 13.020s for 703ms",
-            "freeze leader at 14.999s for 319ms",
-            "freeze leader at 16.596s for 1.904s"
-        ]
-    );
+fn random_plans_target_leader_or_holder_only_while_no_fault_is_active() {
+    let rest = "time-limit = '80s'\nrandom-faults = { faults = ['cut', 'kill', 'freeze'] }";
+    let cell = parse_cell("lock", rest);
+    let roster = cell.roster();
+    for seed in 0..200 {
+        let faults = cell.with_drawn_plan(seed).unwrap().nemesis.faults;
+        for [earlier, later] in faults.array_windows() {
+            let needs_role = later.needs_leader(&roster) || later.needs_holder(&roster);
+            assert!(
+                !needs_role || later.at_ns >= earlier.at_ns + earlier.for_ns.unwrap(),
+                "{seed}"
+            );
+        }
+    }
 }
 
 #[test]

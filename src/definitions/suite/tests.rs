@@ -178,36 +178,6 @@ proptest! {
     }
 }
 
-#[test]
-fn version_1_draws_the_same_plan_in_every_release() {
-    let cell = parse_single_cell(
-        "name = \"s\"\n[[cell]]\nid = \"a\"\nworkload = \"register\"\nsystem = \"conclave\"\n\
-         time-limit = \"20s\"\nfaults = [{ at = \"1s\", fault = \"kill\", target = \"n2\" }]\n\
-         random-faults = { faults = [\"freeze\", \"lossy\"] }\n",
-    );
-    let plan = |seed| -> Vec<String> {
-        let faults = cell.with_drawn_plan(seed).unwrap().nemesis.faults;
-        let line = |raw: RawFault| {
-            let [target, lasts] = [raw.target, raw.lasts].map(Option::unwrap_or_default);
-            format!("{} {} {target} {lasts}", raw.at, raw.fault)
-        };
-        faults.iter().map(|fault| line(fault.to_raw())).collect()
-    };
-    assert_eq!(
-        plan(7),
-        [
-            "1s kill n2 2s",
-            "2s freeze follower 2.914s",
-            "5.808s lossy halves 2.907s",
-            "9.558s freeze leader 1.779s",
-            "12.212s freeze minority 2.677s",
-            "13.551s freeze minority 2.650s",
-            "16.731s freeze follower 1.954s",
-        ]
-    );
-    assert_ne!(plan(8), plan(7));
-}
-
 const MATRIX: &str = r#"
     name = "s"
     [defaults]

@@ -38,7 +38,7 @@ pub(super) fn removes_pods(fault: &str) -> bool {
 }
 
 /// What a built-in fault may harm wherever it runs, by its declaration.
-fn declared_permission(fault: &dyn Fault) -> Permission {
+fn declared_permission(fault: &Fault) -> Permission {
     let params = default_params(fault);
     let effect = fault.effect(&params);
     let is_of_processes =
@@ -63,7 +63,7 @@ fn declared_permission(fault: &dyn Fault) -> Permission {
 }
 
 /// How a fault may make the kubelet restart a container that then loses data.
-fn restart_risk(fault: &dyn Fault, losses: &[RestartLoss]) -> Option<String> {
+fn restart_risk(fault: &Fault, losses: &[RestartLoss]) -> Option<String> {
     let ends_process = matches!(fault.effect(&default_params(fault)), Effect::Ended { .. });
     let loss = (losses.iter()).find(|loss| ends_process || loss.has_liveness_probe)?;
     let how = if ends_process {
@@ -78,7 +78,7 @@ fn restart_risk(fault: &dyn Fault, losses: &[RestartLoss]) -> Option<String> {
 }
 
 /// Why a fault needs `allow-faults` on pods that schism has not deployed.
-pub fn risk_on_pods(fault: &dyn Fault, losses: &[RestartLoss]) -> Option<String> {
+pub fn risk_on_pods(fault: &Fault, losses: &[RestartLoss]) -> Option<String> {
     if let Permission::OptIn(risk) = declared_permission(fault) {
         return Some(risk);
     }
@@ -92,7 +92,7 @@ pub fn risk_on_pods(fault: &dyn Fault, losses: &[RestartLoss]) -> Option<String>
 fn fault_permission(
     cell: &Cell,
     file: &AttachFile,
-    fault: &dyn Fault,
+    fault: &Fault,
     pods: Option<&AttachedPods>,
 ) -> Permission {
     match cell.system.fault(fault.name()) {

@@ -1,7 +1,7 @@
 //! Finds out whether nodes support the actions of a suite, by preparing them on a temporary cluster.
 
 use cluster::actions::{Action, ActionCall, Stage};
-use cluster::{Backend, Node};
+use cluster::{Backend, Node, NodeNeeds};
 
 use crate::base::output;
 use crate::definitions::suite::{Suite, Warning};
@@ -51,7 +51,11 @@ pub async fn probe_actions(backend: &Backend, actions: &[Action]) -> Vec<Option<
     };
     let nodes = (1..=count).map(|number| format!("n{number}")).collect();
     let spec = cluster_spec(nodes, dir.path().to_owned(), backend);
-    let Ok(cluster) = cluster::create_for(&spec, actions).await else {
+    let needs = NodeNeeds {
+        actions: actions.to_vec(),
+        ..NodeNeeds::unconfined()
+    };
+    let Ok(cluster) = cluster::create(&spec, &needs).await else {
         return Vec::new();
     };
     let mut reasons = Vec::new();

@@ -68,8 +68,7 @@ pub fn row(all: &Assessment, result: &EventResult, mut title: Line) -> Vec<Line>
     if sign == wording::WARNING {
         coloured = columns_with_warning(all, result);
     }
-    // The record of 0.5.0 keeps the page that `verify` compares.
-    for risk in all.risks(result).into_iter().filter(|_| !all.is_legacy()) {
+    for risk in all.risks(result) {
         match column_of(all, risk) {
             Some(column) => coloured.push(column),
             None => title.push(Span::Verdict(style, short_name(risk).to_owned())),
@@ -87,12 +86,6 @@ pub fn row(all: &Assessment, result: &EventResult, mut title: Line) -> Vec<Line>
 pub fn summary(all: &Assessment, result: &EventResult) -> Line {
     let [sign, style] = wording::sign(all, result);
     let [_, outage, loss, done_twice] = wording::row(all, result);
-    if all.is_legacy() {
-        return vec![
-            Span::Verdict(style, format!("{sign} {outage}")),
-            Span::Below(format!("lost: {loss}")),
-        ];
-    }
     let stop = match outage.as_str() {
         "no" => "no outage".to_owned(),
         "until repair" => short_name(Risk::NoService).to_owned(),

@@ -14,27 +14,19 @@ fn cost(all: &Assessment, event: &str) -> Line {
     let Some(result) = shown(all).find(|it| it.event.title == event) else {
         // The event may not exist in this system, as the loss of a supporting service.
         let exists = all.events.iter().any(|result| result.event.title == event);
-        return line(if exists || all.is_legacy() {
-            "not tried"
-        } else {
-            "–"
-        });
+        return line(if exists { "not tried" } else { "–" });
     };
     cells::summary(all, result)
 }
 
-/// The title of each risk. A page of 0.5.0 has its change beside it.
+/// The title of each risk.
 fn list_of_risks(all: &Assessment) -> Block {
-    let mut items = Vec::new();
-    for (result, title) in at_risk(all) {
-        let [.., change] = wording::row(all, result);
-        if all.is_legacy() && !change.is_empty() {
-            items.push(line(format!("{title}. Change: {change}.")));
-        } else {
-            items.push(line(title + "."));
-        }
-    }
-    Block::List(items)
+    Block::List(
+        at_risk(all)
+            .into_iter()
+            .map(|(_, title)| line(title + "."))
+            .collect(),
+    )
 }
 
 /// The advised changes, and with and without them the rows that had a risk or got worse.
@@ -75,12 +67,7 @@ fn table_of_events(named: &[&(String, Assessment)], rules: &str) -> Vec<Block> {
             events.push(&result.event.title);
         }
     }
-    let first_title = if assessments().all(Assessment::is_legacy) {
-        "writes stop if"
-    } else {
-        "if"
-    };
-    let titles = [first_title.to_owned()]
+    let titles = ["if".to_owned()]
         .into_iter()
         .chain(named.iter().map(|(name, _)| name.clone()));
     let rows = events.iter().map(|&event| {
@@ -98,7 +85,6 @@ fn table_of_events(named: &[&(String, Assessment)], rules: &str) -> Vec<Block> {
 /// The HTML page and the Markdown page of assessments, each with the name of its directory.
 pub fn pages(named: &[(String, Assessment)], about: &About) -> [String; 2] {
     let assessments = || named.iter().map(|(_, assessment)| assessment);
-    let is_legacy = assessments().all(Assessment::is_legacy);
     let (services, clusters): (Vec<_>, Vec<_>) = named
         .iter()
         .partition(|(_, assessment)| assessment.application.is_some());
@@ -117,11 +103,9 @@ pub fn pages(named: &[(String, Assessment)], about: &About) -> [String; 2] {
         for set in &all.change_sets {
             blocks.extend(blocks_of_changes(all, set));
         }
-        if !all.is_legacy() {
-            blocks.push(table_of_method(all));
-        }
+        blocks.push(table_of_method(all));
     }
-    if let Some((name, all)) = named.first().filter(|_| !is_legacy) {
+    if let Some((name, all)) = named.first() {
         blocks.extend([
             Block::Section("Method".to_owned()),
             Block::Text(line(method::METHOD)),

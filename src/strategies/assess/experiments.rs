@@ -30,7 +30,7 @@ impl Experiments<'_> {
             .read_or_run(cell, self.dir, place)
             .await?
             .ok_or(Stopped)?;
-        let mut sample = Sample::of(place, &result, history.as_ref(), &cell.system, Some(writes));
+        let mut sample = Sample::of(place, &result, history.as_ref(), &cell.system, writes);
         if sample.is_of_application {
             if let Some(history) = &history {
                 sample.logged = application::quotes(history, &sample);

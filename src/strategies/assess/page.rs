@@ -12,7 +12,7 @@ use super::advice::{self, Difference};
 use super::record::{AdvisedChange, Assessment, ChangeSet, EventResult};
 use super::risks::fingerprint;
 use super::sample::Sample;
-use super::{application, cells, chart, legacy, method, timeline, wording};
+use super::{application, cells, chart, method, timeline, wording};
 use crate::base::output;
 use crate::definitions::configuration::{Note, NoteKind};
 use crate::runner::progress::format_minutes;
@@ -167,9 +167,6 @@ fn blocks_of_set(all: &Assessment, set: &ChangeSet) -> Vec<Block> {
 }
 
 fn facts_of_risk(all: &Assessment, result: &EventResult) -> Vec<Fact> {
-    if all.is_legacy() {
-        return legacy::facts_of_risk(all, result);
-    }
     let mut facts = advice::facts_of_runs(all, result);
     let Some(set) = all.change_set_of(result) else {
         return facts;
@@ -197,14 +194,12 @@ fn names_for_known(all: &Assessment) -> Option<Block> {
         }
     }
     let title = "The names of these risks, for --known";
-    (!names.is_empty() && !all.is_legacy())
-        .then(|| collapsible_section(title, "names", vec![Block::Code(names)]))
+    (!names.is_empty()).then(|| collapsible_section(title, "names", vec![Block::Code(names)]))
 }
 
 /// An application's own lines take the place of a timeline.
 fn timeline_of(all: &Assessment, result: &EventResult) -> Option<Block> {
-    let is_wanted =
-        !all.is_legacy() && all.application.is_none() && !result.event.faults.is_empty();
+    let is_wanted = all.application.is_none() && !result.event.faults.is_empty();
     let run = wording::evidence(all, result).filter(|_| is_wanted)?;
     Some(Block::Counterexample(timeline::lines(run.impact.as_ref()?)))
 }
@@ -241,7 +236,7 @@ fn blocks(all: &Assessment) -> Vec<Block> {
             "An event may lose the writes of {time}."
         )));
     }
-    if all.counts_warnings && !is_application {
+    if !is_application {
         rules.push(Span::Text(WARNING_RULE.to_owned()));
     }
     let mut blocks = vec![
@@ -259,12 +254,6 @@ fn blocks(all: &Assessment) -> Vec<Block> {
             .map(|it| file_link("A run that shows it", &format!("{}/report.html", it.dir)));
         blocks.push(Block::Text(Vec::from_iter(evidence)));
         blocks.extend(quoted_logs(all, result).map(Block::Code));
-        if all.is_legacy() {
-            blocks.extend(legacy::blocks_of_changes(all, result));
-        }
-    }
-    if all.is_legacy() {
-        blocks.push(Block::Section("How long writes stop".to_owned()));
     }
     blocks.push(Block::Figure(chart::outages(all), String::new()));
     if !all.margins.is_empty() {
@@ -281,7 +270,7 @@ fn document(all: &Assessment) -> Document {
     let notes = Vec::from_iter(
         all.notes
             .iter()
-            .filter(|it| !(all.counts_warnings && is_remark(it)))
+            .filter(|it| !is_remark(it))
             .map(|it| (it.kind.to_string(), it.text.clone())),
     );
     let notes = (!notes.is_empty()).then(|| {
@@ -322,7 +311,7 @@ fn document(all: &Assessment) -> Document {
         footer: line(WRITTEN_BY),
         ..Document::default()
     };
-    if !all.is_legacy() && !document.remarks.is_empty() {
+    if !document.remarks.is_empty() {
         let remarks = table_of(std::mem::take(&mut document.remarks));
         let section = Block::Section("Warnings and limits".to_owned());
         document.blocks.extend([section, remarks]);
@@ -333,7 +322,7 @@ fn document(all: &Assessment) -> Document {
 /// The HTML page and the Markdown page that `verify` expects beside the record.
 pub fn published_pages(all: &Assessment, about: &About) -> [String; 2] {
     let mut document = document(all);
-    if all.is_published && !all.is_legacy() {
+    if all.is_published {
         document.blocks.extend([
             Block::Section("Method".to_owned()),
             Block::Text(line(method::METHOD)),

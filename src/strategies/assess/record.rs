@@ -55,10 +55,6 @@ pub struct Assessment {
     /// may have any text.
     #[serde(default)]
     pub withholds_values: bool,
-    /// Whether its pages count warnings, and advise one set of changes. Those of 0.5.0 do not, and
-    /// `verify` renders them again.
-    #[serde(default)]
-    pub counts_warnings: bool,
     /// The first has no fault, and shows whether the cluster works at all.
     pub events: Vec<EventResult>,
     pub margins: Vec<Margin>,
@@ -258,11 +254,6 @@ impl ChangeSet {
 impl Assessment {
     pub fn event(&self, id: &str) -> Option<&EventResult> {
         self.events.iter().find(|result| result.event.id == id)
-    }
-
-    /// Whether schism 0.5.0 stored it.
-    pub fn is_legacy(&self) -> bool {
-        !self.counts_warnings
     }
 
     /// Whether the copies of its application work side by side anyway, and claim no lead.

@@ -303,15 +303,10 @@ impl Assessment {
     /// The reason of a failed start that no change has explained. The copy may be at fault, so it is no risk.
     pub fn unexplained_start(&self) -> Option<&String> {
         let first = &self.events[0];
-        let is_explained = if self.is_legacy() {
-            let mut changes = first.changes.iter().flatten();
-            changes.any(|change| !self.targets.confirmed(first, change).is_empty())
-        } else {
-            // Nothing else is tried on a cluster that does not start.
-            let sets = self.change_sets.iter();
-            let mut changes = sets.flat_map(|set| set.changes.iter().chain(&set.alternatives));
-            changes.any(|change| self.is_confirmed(change))
-        };
+        // Nothing else is tried on a cluster that does not start.
+        let sets = self.change_sets.iter();
+        let mut changes = sets.flat_map(|set| set.changes.iter().chain(&set.alternatives));
+        let is_explained = changes.any(|change| self.is_confirmed(change));
         first
             .runs
             .iter()

@@ -2,7 +2,6 @@
 
 use checkers::impact::{ApplicationImpact, Impact, Resumed};
 use history::History;
-use report::impact::worst_first;
 use report::result::{Outcome, RunResult};
 use serde::{Deserialize, Serialize};
 use systems::System;
@@ -64,25 +63,27 @@ pub struct Violation {
 }
 
 impl Sample {
-    /// `writes` is what its event expects; `None` selects the impact as 0.5.0 did, to verify its records.
+    /// `writes` is what its event expects.
     pub fn of(
         dir: &str,
         result: &RunResult,
         history: Option<&History>,
         system: &System,
-        writes: Option<Writes>,
+        writes: Writes,
     ) -> Sample {
         let impacts = history.map(checkers::impact::measure).unwrap_or_default();
-        let is_of_application = writes.is_some() && system.events().is_some();
+        let is_of_application = system.events().is_some();
         let application = combined_figures(&impacts);
-        let mut impact = match writes {
-            // Every fault on an application's leader must lead to a takeover.
-            Some(_) if application.is_some_and(|it| it.hit_leader) => {
-                worst_impact(impacts, Writes::MeetTarget)
-            }
-            Some(writes) => worst_impact(impacts, writes),
-            None => worst_first(&impacts).first().copied().cloned(),
-        };
+        // Every fault on an application's leader must lead to a takeover.
+        let has_hit_leader = application.is_some_and(|figures| figures.hit_leader);
+        let mut impact = worst_impact(
+            impacts,
+            if has_hit_leader {
+                Writes::MeetTarget
+            } else {
+                writes
+            },
+        );
         if let Some(impact) = &mut impact {
             impact.application = application;
         }
@@ -109,11 +110,7 @@ impl Sample {
             });
         }
         let refusal = history.is_some_and(has_restored_data).then(|| Refusal {
-            procedure: system.documented_behaviour_with(
-                REFUSED_START,
-                &faults,
-                &result.system.params,
-            ),
+            procedure: system.documented_behaviour(REFUSED_START, &faults, &result.system.params),
         });
         // The history of an application begins when it works.
         let has_not_worked = is_of_application && history.is_none();

@@ -7,7 +7,7 @@ use report::published::document::{Fact, labelled_lines};
 use super::advice::{self, Difference};
 use super::record::{AdvisedChange, Assessment, ChangeSet, EventResult};
 use super::risks::Status;
-use super::{legacy, page, wording};
+use super::{page, wording};
 use crate::base::output;
 use crate::runner::progress::display_path;
 
@@ -85,11 +85,7 @@ fn table_of_differences(all: &Assessment, titles: [&str; 2], rows: &[Difference]
 }
 
 fn risk(all: &Assessment, result: &EventResult, title: &str) -> String {
-    let mut facts = if all.is_legacy() {
-        legacy::facts_of_risk(all, result)
-    } else {
-        advice::facts_of_runs(all, result)
-    };
+    let mut facts = advice::facts_of_runs(all, result);
     if let Some(set) = all.change_set_of(result) {
         facts.extend(advice::facts_of_fate(all, set, result));
     }

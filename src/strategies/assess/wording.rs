@@ -8,7 +8,6 @@ use report::plural;
 use report::published::document::Fact;
 use report::result::Exit;
 
-use super::legacy;
 use super::record::{Application, Assessment, EventResult, Margin};
 use super::risks::Status;
 use super::sample::{Sample, has_awaited_repair};
@@ -66,9 +65,6 @@ fn deserves_warning(result: &EventResult) -> bool {
 
 /// The events with a warning, and the warnings about the files.
 pub fn count_warnings(all: &Assessment) -> usize {
-    if all.is_legacy() {
-        return 0;
-    }
     let events = all.events.iter().filter(|it| sign(all, it)[0] == WARNING);
     let notes = all.notes.iter().filter(|it| it.kind == NoteKind::Warning);
     events.count() + notes.count() + usize::from(all.hides_two_leaders())
@@ -77,7 +73,7 @@ pub fn count_warnings(all: &Assessment) -> usize {
 /// The sign of an event, and its CSS class.
 pub fn sign(all: &Assessment, result: &EventResult) -> [&'static str; 2] {
     match all.status(result) {
-        Status::Met if all.counts_warnings && deserves_warning(result) => [WARNING, "warn"],
+        Status::Met if deserves_warning(result) => [WARNING, "warn"],
         Status::Met if awaited_repair(result) => ["✓", "expected"],
         Status::Met => ["✓", "good"],
         Status::AtRisk(_) if all.unexplained_start().is_some() => ["?", "warn"],
@@ -139,7 +135,6 @@ fn harm_to_application(all: &Assessment, result: &EventResult) -> [String; 2] {
 /// The texts of the [`columns`]; the first begins with the sign.
 pub fn row(all: &Assessment, result: &EventResult) -> [String; 4] {
     let change = match all.status(result) {
-        Status::AtRisk(_) if all.is_legacy() => legacy::change_of(all, result),
         Status::AtRisk(_) => match all.change_set_of(result) {
             Some(set) => set.describe_changes_for(all, result),
             None => String::new(),
@@ -234,12 +229,9 @@ pub fn is_shown(all: &Assessment, result: &EventResult) -> bool {
 
 /// `If the leader crashes, acknowledged writes are lost`. It names only the event's worst risk.
 pub fn title_of_risk(all: &Assessment, result: &EventResult) -> String {
-    let mut risks = all.risks(result);
-    if !all.is_legacy() {
-        risks = risks.into_iter().take(1).collect();
-    }
+    let risks = all.risks(result).into_iter().take(1).collect();
     let risks = describe_risks(all, &risks);
-    if result.event.faults.is_empty() && !all.is_legacy() {
+    if result.event.faults.is_empty() {
         return format!("Without any failure, {risks}");
     }
     format!("If {}, {risks}", result.event.title)
@@ -351,7 +343,7 @@ pub fn remarks(all: &Assessment) -> Vec<Fact> {
         let runs = plural(impacts.len() as u64, "run");
         facts.push(fact("busy host", format!("{busy} of {runs} had to wait for this host, which may lengthen outages; --jobs 1 loads it least")));
     }
-    if all.exit() == Exit::Passed || all.is_published && !all.is_legacy() {
+    if all.exit() == Exit::Passed || all.is_published {
         facts.push(fact("not tested", untested(all)));
     }
     facts
@@ -404,11 +396,7 @@ pub fn totals(all: &Assessment) -> String {
     } else if all.unexplained_start().is_some() {
         return "the cluster did not start, so nothing was tried".to_owned();
     } else if all.risks(&all.events[0]).contains(&Risk::NoStart) {
-        return if all.is_legacy() {
-            "the cluster does not start; make the change, and assess it again".to_owned()
-        } else {
-            "the cluster does not start".to_owned()
-        };
+        return "the cluster does not start".to_owned();
     }
     let count = |wanted| {
         all.events
@@ -436,7 +424,7 @@ pub fn totals(all: &Assessment) -> String {
     if all.is_incomplete() {
         text += "; the copy may lack settings";
     }
-    if all.counts_warnings && all.unfinished.is_some() {
+    if all.unfinished.is_some() {
         text += "; unfinished";
     }
     text.extend(all.shard.map(|it| format!("; this is only shard {it}")));
@@ -465,10 +453,7 @@ mod tests {
         let quiet = || run(700, json!({"fault": "kill", "target": "n1"}));
         let mut lossy = quiet();
         lossy.impact.as_mut().unwrap().lost_writes = Some(3);
-        let mut all = Assessment {
-            counts_warnings: true,
-            ..Assessment::default()
-        };
+        let mut all = Assessment::default();
         all.targets.lost_writes_max = Some(10);
         for sample in [quiet(), quiet(), lossy, run(4500, Value::Null)] {
             all.events.push(EventResult {
@@ -483,8 +468,6 @@ mod tests {
         assert_eq!(remarks(&all).last().unwrap().0, "not tested");
         all.unfinished = Some("it was stopped".to_owned());
         assert!(totals(&all).ends_with("2 warnings; unfinished"));
-        all.counts_warnings = false;
-        assert_eq!(signs(&all), "✓✓✓✓", "a page of 0.5.0 keeps its signs");
     }
 
     #[test]

@@ -46,8 +46,7 @@ async fn has_independent_servers(space: &Space, observer: Observer<'_>) -> bool 
         .starting_at("0s")
         .lasting("1s")
         .with_param("delay", "20ms");
-    let is_on_links =
-        |&fault: &&dyn Fault| fault.contact(&default_params(fault)) == Contact::Packets;
+    let is_on_links = |&fault: &&Fault| fault.contact(&default_params(fault)) == Contact::Packets;
     match first_cell(space, &[delay]) {
         Ok(cell) if space.faults.iter().any(is_on_links) && space.hosts.attacher.is_none() => {
             (observer.run(&cell).await).is_ok_and(|run| run.has_misplaced_fault)
@@ -58,7 +57,7 @@ async fn has_independent_servers(space: &Space, observer: Observer<'_>) -> bool 
 
 /// Removes the faults of host names if the cluster's DNS does not work here, as on a host with nscd.
 async fn fit_name_faults(space: &mut Space, observer: Observer<'_>) -> Option<String> {
-    let needs_names = |fault: &&dyn Fault| fault.requirements().contains(&Requirement::Names);
+    let needs_names = |fault: &&Fault| fault.requirements().contains(&Requirement::Names);
     let mut cell = first_cell(space, &[])
         .ok()
         .filter(|_| space.faults.iter().any(needs_names))?;

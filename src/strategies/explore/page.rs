@@ -16,6 +16,7 @@ use super::summary::Group;
 use super::text::{describe_related, finding_card};
 use crate::runner::progress::format_minutes;
 use crate::runner::store::shown_options;
+use crate::strategies::pages::WRITTEN_BY;
 
 /// The size of the chart, and the margin for its labels.
 const WIDTH: usize = 1000;
@@ -75,7 +76,7 @@ pub(super) fn document(search: &Search) -> Document {
         ),
         footer: vec![
             file_link("trials.jsonl", "trials.jsonl"),
-            Span::Text("has every run.".to_owned()),
+            Span::Text(format!("has every run. {WRITTEN_BY}")),
         ],
         ..Document::default()
     }

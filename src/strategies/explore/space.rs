@@ -58,7 +58,7 @@ pub struct Space {
     /// The system's version; empty if its programs are on other hosts.
     pub version: String,
     pub workloads: Vec<WorkloadChoice>,
-    pub faults: Vec<&'static dyn Fault>,
+    pub faults: Vec<&'static Fault>,
     pub scenarios: Vec<Scenario>,
     /// The first trials of scenarios, by their index.
     pub opening: Vec<(usize, Side)>,

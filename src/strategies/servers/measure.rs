@@ -135,7 +135,7 @@ impl Stored<'_> {
                 .map(|(history, shown)| {
                     Circumstances::of(history, &result.plan, &fingerprint, shown).causes()
                 });
-            let documented = system.documented_behaviour_with(
+            let documented = system.documented_behaviour(
                 &fingerprint,
                 &causes.unwrap_or_default(),
                 &result.system.params,

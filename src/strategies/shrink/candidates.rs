@@ -112,7 +112,7 @@ pub(super) fn without_triggering_faults(cell: &Cell) -> Vec<Candidate> {
 /// Replaces each fault that stops a service and affects its disk by one that only stops it.
 pub(super) fn with_intact_disks(cell: &Cell) -> Vec<Candidate> {
     let simplify = |planned: &PlannedFault| {
-        let is_simpler = |fault: &&&dyn Fault| {
+        let is_simpler = |fault: &&&Fault| {
             fault.requirements().is_empty()
                 && fault.effect(&default_params(**fault)) == planned.effect()
         };

@@ -419,7 +419,7 @@ impl Session<'_> {
             ..
         } = self.base;
         Status::beside_known(&self.sweep.known, result, |it| {
-            system.documented_behaviour_with(it, &faults, system_params)
+            system.documented_behaviour(it, &faults, system_params)
         })
     }
 

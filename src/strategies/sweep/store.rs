@@ -107,7 +107,7 @@ mod tests {
         );
         assert!(create(&results[0], &sweep).is_err(), "it exists");
         assert!(
-            report::prune::prunable(&results[0], 0, report::results::wall_clock())
+            report::prune::prunable(&results[0], 0, report::results::wall_clock(), |_| None)
                 .unwrap()
                 .is_empty()
         );

@@ -1,8 +1,7 @@
 //! Draws the faults of a cell, and a time limit that leaves room for them and for recovery.
 
 use nemeses::{
-    Contact, Effect, FAULTS_BEFORE_V3, Fault, Plan, PlannedFault, Requirement, Roster, TargetKind,
-    Timing,
+    Contact, Effect, Fault, Plan, PlannedFault, Requirement, Roster, TargetKind, Timing,
 };
 use params::ParamKind;
 use random::Dice;
@@ -36,7 +35,7 @@ struct FaultPlanner {
     roster: Roster,
     timing: Timing,
     max_harmed: Option<usize>,
-    faults: Vec<&'static dyn Fault>,
+    faults: Vec<&'static Fault>,
     /// The percentage of faults that pause the lock holder, which provokes stale writes.
     pause_holder_percent: u64,
     /// Whether text parameters may name conclave's processes, ports and settings.
@@ -59,7 +58,7 @@ struct Schedule {
 
 /// Adds `faults` or `random-faults` to the cell, and usually `time-limit`. If `only` is set, no
 /// other fault is used.
-pub fn add_faults(dice: &mut Dice, case: &mut Case, only: Option<&'static dyn Fault>) {
+pub fn add_faults(dice: &mut Dice, case: &mut Case, only: Option<&'static Fault>) {
     let mut planner = FaultPlanner::from_case(case);
     // Raft survives the loss of one follower's data while the other servers are up to date.
     let damaging: Vec<_> = super::injectable_faults()
@@ -135,9 +134,6 @@ fn draw_random_faults(dice: &mut Dice, planner: &FaultPlanner) -> Value {
         .collect();
     let mut table = json!({ "faults": names });
     if dice.chance_percent(25) {
-        let is_old = names.iter().all(|name| FAULTS_BEFORE_V3.contains(name));
-        table["version"] = dice.between(if is_old { 1 } else { 3 }, 3).into();
-    } else if dice.chance_percent(25) {
         table["rate"] = dice.one_of(&[10, 20]).into();
     }
     table
@@ -272,7 +268,7 @@ impl FaultPlanner {
     }
 
     /// Draws a fault and its target; `None` means the default target.
-    fn draw_fault_and_target(&self, dice: &mut Dice) -> (&'static dyn Fault, Option<&'static str>) {
+    fn draw_fault_and_target(&self, dice: &mut Dice) -> (&'static Fault, Option<&'static str>) {
         if self.is_single {
             let fault = self.faults[0];
             let target = dice.one_of(fault.random_targets());

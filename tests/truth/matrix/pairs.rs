@@ -152,12 +152,12 @@ pub struct DefectFaultPair {
     /// `WORKLOAD/DEFECT` or `FAULT/DEFECT`, and then `+TRANSFORMATION` for each.
     pub id: String,
     pub profile: WorkloadProfile,
-    pub fault: &'static dyn Fault,
+    pub fault: &'static Fault,
     pub defect: Defect,
     pub transformations: Vec<Transformation>,
 }
 
-pub fn default_effect(fault: &dyn Fault) -> Effect {
+pub fn default_effect(fault: &Fault) -> Effect {
     let params = Params::resolve(&nemeses::declared(fault), []);
     fault.effect(&params.expect("the defaults are valid"))
 }
@@ -303,7 +303,7 @@ impl Matrix {
         &mut self,
         row: &str,
         profile: &WorkloadProfile,
-        fault: &'static dyn Fault,
+        fault: &'static Fault,
         defect: Defect,
         derived_reason: Option<&'static str>,
     ) {

@@ -2,11 +2,9 @@
 //!
 //! It cannot show how that change affects a live run, which for example stops at a violation.
 
-use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 
-use history::Header;
 use history::clock::Clock;
 use report::result::Property;
 use serde::Deserialize;
@@ -15,8 +13,6 @@ use crate::error::Result;
 use crate::order;
 use crate::run::{Case, Runner, run_dir};
 use crate::summary::Report;
-
-const RESULT: &str = "result.json";
 
 /// The output of `schism check --json`.
 #[derive(Deserialize)]
@@ -48,11 +44,10 @@ pub async fn check(runner: &Runner, case: &Case) -> Report {
 
 async fn check_and_fill_report(schism: &Path, report: &mut Report) -> Result<()> {
     let run = run_dir(&report.dir).ok_or("the run is gone")?;
-    let copy = copy_with_newest_rules(&run)?;
     #[expect(clippy::disallowed_methods, reason = "starts the binary under test")]
     let output = tokio::process::Command::new(schism)
         .args(["check", "--json", "--run-custom-checkers"])
-        .arg(copy.path())
+        .arg(std::path::absolute(&run)?)
         .current_dir(&report.dir)
         .kill_on_drop(true)
         .output()
@@ -67,23 +62,4 @@ async fn check_and_fill_report(schism: &Path, report: &mut Report) -> Result<()>
     report.violated.dedup();
     report.sentence = format!("checked again: {}", run.display());
     Ok(())
-}
-
-/// A history names the rules under which it was recorded, and `schism check` would apply those.
-fn copy_with_newest_rules(run: &Path) -> Result<tempfile::TempDir> {
-    let files = ["history.jsonl", "history.jsonl.zst"].map(|name| run.join(name));
-    let file: PathBuf = files
-        .into_iter()
-        .find(|file| file.exists())
-        .ok_or("the run has no history")?;
-    let text = String::from_utf8(history::read_unpacked(&file)?)?;
-    let (header, events) = text.split_once('\n').ok_or("the history is empty")?;
-    let header = serde_json::to_string(&serde_json::from_str::<Header>(header)?.with_rules())?;
-    let copy = tempfile::tempdir()?;
-    fs::write(
-        copy.path().join("history.jsonl"),
-        format!("{header}\n{events}"),
-    )?;
-    fs::copy(run.join(RESULT), copy.path().join(RESULT))?;
-    Ok(copy)
 }

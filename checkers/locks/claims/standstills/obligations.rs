@@ -3,7 +3,7 @@
 
 use analysis::faults::{Fault, faults};
 use analysis::holds::is_refused_as_held;
-use history::{History, Kind, Lease, Op, Outcome, Rule};
+use history::{History, Kind, Lease, Op, Outcome};
 
 use super::{SCRIPT_ENDED, SUBJECT, end_of, handover, is_granted, is_of_subject, thread_name};
 use crate::locks::claims::counts::{BROKEN_CALLS, MISSED_GRANTS};
@@ -25,14 +25,13 @@ const LOSSES: [&str; 3] = ["not-held", "stale-token", "deadline-passed"];
 /// An undecided result for the first unmet obligation. `ops` are the calls on the shared lock.
 pub(super) fn first_unmet(history: &History, ops: &[Op<'_>]) -> Option<Findings> {
     let faults = faults(history);
-    if history.header.follows(Rule::WORKING_CONVERSATIONS)
-        && let Some(unmet) = failed_call(history, ops, &faults)
-            .or_else(|| vain_wait(history, ops, &faults))
-            .or_else(|| surviving_holder(history, ops, &faults))
+    if let Some(unmet) = failed_call(history, ops, &faults)
+        .or_else(|| vain_wait(history, ops, &faults))
+        .or_else(|| surviving_holder(history, ops, &faults))
     {
         return Some(unmet);
     }
-    (history.header.follows(Rule::MISSED_WINDOWS) && handover::hit_refusal(history, ops)).then(|| {
+    (handover::hit_refusal(history, ops)).then(|| {
         let why = "the fault missed the handover: it hit the reply to a request that overtook the holder's release; run the test again";
         undecided(why.to_owned()).count(MISSED_GRANTS, 1)
     })

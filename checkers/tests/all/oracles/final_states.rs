@@ -152,7 +152,7 @@ proptest! {
     fn lost_writes_matches_the_oracle(steps in final_state_steps(), is_of_run: bool) {
         let mut header = header("set", Value::Null);
         if is_of_run {
-            header = header.with_end().with_rules();
+            header = header.with_end();
         }
         let sample = history(header, &steps);
         prop_assert_eq!(is_invalid("lost-writes", &sample), has_lost_or_unwritten_value(&sample));

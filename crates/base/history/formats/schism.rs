@@ -19,6 +19,7 @@ use crate::header::{END, FORMAT_VERSION, Header, MARKED};
 use crate::history::History;
 use crate::line::LineReader;
 use crate::source::{Line as TextLine, Source};
+use crate::upgrade;
 
 pub(super) struct Schism;
 
@@ -81,7 +82,7 @@ impl Reader for Schism {
                     let why = "the history has no end marker: the recorder was killed, or events are missing";
                     source.record_damage(Damage::Cut(why.to_owned()));
                 }
-                return Ok(history);
+                return upgrade::to_current(history);
             };
             if read_line_with_serde(source, line, index, &mut builder)? {
                 index += 1;

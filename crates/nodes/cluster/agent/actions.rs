@@ -85,7 +85,6 @@ impl Actions {
             Action::FileTrigger(trigger) => {
                 disk::run_trigger_stage(trigger, call, &self.disk).await
             }
-            _ => Err(Refusal::unknown_request()),
         }?;
         if is_fault && call.stage == Stage::Heal {
             lock(&self.undo).remove(&call.fault);

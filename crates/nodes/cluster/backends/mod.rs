@@ -9,7 +9,6 @@ pub(crate) mod machines;
 pub(crate) mod trial;
 pub(crate) mod vm;
 
-use crate::actions::Action;
 use crate::cluster::Cluster;
 use crate::error::Error;
 use crate::spec::{Backend, ClusterSpec, NodeNeeds};
@@ -19,43 +18,7 @@ use crate::spec::{Backend, ClusterSpec, NodeNeeds};
 /// # Errors
 /// [`Error::Spec`] before anything is created. Later errors name the stage that failed, and leave
 /// nothing behind.
-pub async fn create(spec: &ClusterSpec) -> Result<Cluster, Error> {
-    create_for(spec, &[]).await
-}
-
-/// Like [`create`], and gives the nodes the privileges that these actions need.
-///
-/// # Errors
-/// As [`create`].
-pub async fn create_for(spec: &ClusterSpec, actions: &[Action]) -> Result<Cluster, Error> {
-    create_isolating(spec, actions, &[]).await
-}
-
-/// Like [`create_for`]. On SSH hosts, the `isolated` nodes get their own network namespaces and
-/// addresses, as all nodes do on other backends. If any node is isolated, at most one per host may
-/// remain in the host's network.
-///
-/// # Errors
-/// As [`create`].
-pub async fn create_isolating(
-    spec: &ClusterSpec,
-    actions: &[Action],
-    isolated: &[String],
-) -> Result<Cluster, Error> {
-    let needs = NodeNeeds {
-        actions: actions.to_vec(),
-        isolated: isolated.to_vec(),
-        privileges: containers::Privileges::UNCONFINED,
-        ..NodeNeeds::default()
-    };
-    create_with(spec, &needs).await
-}
-
-/// Like [`create_isolating`], but containers get only the privileges that `needs` requires.
-///
-/// # Errors
-/// As [`create`].
-pub async fn create_with(spec: &ClusterSpec, needs: &NodeNeeds) -> Result<Cluster, Error> {
+pub async fn create(spec: &ClusterSpec, needs: &NodeNeeds) -> Result<Cluster, Error> {
     spec.validate()?;
     match &spec.backend {
         Backend::Local => local::create(spec).await,
@@ -67,7 +30,7 @@ pub async fn create_with(spec: &ClusterSpec, needs: &NodeNeeds) -> Result<Cluste
 
 /// Creates a cluster on SSH hosts whose `attached` nodes can [attach](crate::Node::attach) to
 /// running services. Every host must have the [marker](crate::attachment::MARKER). `isolated` is as
-/// for [`create_isolating`], and must not include an attached node.
+/// in [`NodeNeeds`], and must not include an attached node.
 ///
 /// # Errors
 /// As [`create`].

@@ -34,7 +34,7 @@ pub async fn try_out(backend: Backend, exe: Option<PathBuf>) -> Result<String, E
         shared: Vec::new(),
     };
     // The error already includes the sandbox's log.
-    let cluster = super::create(&spec).await?;
+    let cluster = super::create(&spec, &crate::NodeNeeds::unconfined()).await?;
     if is_local {
         // The paths are no longer needed, and an unlinked directory cannot be left behind.
         trial_dir.remove();

@@ -8,7 +8,6 @@ use serde::{Deserialize, Serialize};
 /// The `nth` call of a function in one process.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct FunctionTrigger {
     pub function: String,
     #[serde(default = "super::file_trigger::first")]

@@ -8,7 +8,6 @@ use serde::{Deserialize, Serialize};
 /// A kind of damage to the data directory.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum Damage {
     /// Changes every matching file that holds data.
     Corrupt {
@@ -26,7 +25,6 @@ pub enum Damage {
 /// A change to the data of a file. Preallocated zeros do not count as data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum Corruption {
     /// Flips this many distinct bits.
     Flip(u64),
@@ -50,7 +48,6 @@ impl Damage {
 
 /// Why the value of `key` is not a usable glob pattern.
 #[derive(Debug, thiserror::Error)]
-#[doc(hidden)]
 pub enum GlobError {
     #[error("`{key}` must be relative to the data directory, such as \"*.wal\"; found `{pattern}`")]
     NotRelative { key: &'static str, pattern: String },
@@ -62,7 +59,6 @@ pub enum GlobError {
 }
 
 /// Parses the glob pattern that is the value of `key`.
-#[doc(hidden)]
 pub fn parse_glob(key: &'static str, files: &str) -> Result<Pattern, GlobError> {
     // A file trigger may wait for a sync of the data directory itself.
     if (key, files) != ("file", ".") && files.split('/').any(|part| matches!(part, "" | "." | ".."))
@@ -76,7 +72,6 @@ pub fn parse_glob(key: &'static str, files: &str) -> Result<Pattern, GlobError> 
 }
 
 /// Whether a pattern matches a relative path or its file name.
-#[doc(hidden)]
 pub fn glob_matches(pattern: &Pattern, path: &Path) -> bool {
     let name = path.file_name();
     pattern.matches_path(path) || name.is_some_and(|name| pattern.matches_path(name.as_ref()))

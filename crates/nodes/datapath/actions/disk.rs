@@ -5,13 +5,11 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 /// The FUSE device, which the disk layer needs.
-#[doc(hidden)]
 pub const DEVICE: &str = "/dev/fuse";
 
 /// A fault of the disk under the data directory.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum Disk {
     /// Drops the writes that were not synced. The services must have exited.
     PowerLoss {
@@ -29,7 +27,6 @@ pub enum Disk {
 /// The effect of a disk fault on file system calls.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum Impairment {
     /// Calls are delayed.
     Slow {
@@ -67,7 +64,6 @@ pub enum Impairment {
 /// A class of file system calls.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum Operations {
     /// `fsync`, `fdatasync`, `msync` and synchronous writes.
     Sync,

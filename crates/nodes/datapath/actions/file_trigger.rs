@@ -17,7 +17,6 @@ pub const HOLD_MAX: Duration = Duration::from_secs(2);
 /// The `nth` call of one kind on matching files of a data directory.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct FileTrigger {
     /// A glob pattern for file names or paths relative to the data directory.
     pub file: String,
@@ -38,7 +37,6 @@ pub struct FileTrigger {
 }
 
 /// How often a server made one kind of call on one path.
-#[doc(hidden)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CallCount {
     pub call: FileCall,
@@ -77,7 +75,6 @@ impl FileTrigger {
 /// A kind of call that changes a file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum FileCall {
     /// A write, but not the writeback of mapped pages.
     Write,
@@ -111,7 +108,6 @@ impl fmt::Display for FileCall {
 
 /// How long a call was held, and what became of it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Hold {
     /// The time for which the call was held.
     pub held_ns: u64,
@@ -120,7 +116,6 @@ pub struct Hold {
 }
 
 impl Hold {
-    #[doc(hidden)]
     pub fn new(held_ns: u64, end: HoldEnd) -> Hold {
         Hold { held_ns, end }
     }
@@ -129,7 +124,6 @@ impl Hold {
 /// Why a call is no longer held.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum HoldEnd {
     /// The controller released it.
     Released,

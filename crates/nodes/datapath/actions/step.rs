@@ -11,13 +11,11 @@ use serde::{Deserialize, Serialize};
 /// The step of a waiting client from the moment at which another one releases the lock.
 pub const HANDOVER: &str = "handover";
 /// Announced like a step when that release has ended. The step remains [`HANDOVER`].
-#[doc(hidden)]
 pub const RELEASED: &str = "handover: released";
 
 /// The `nth` request or reply that a client exchanges with one server during a step.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct StepTrigger {
     /// The function that the client was last asked to perform, or [`HANDOVER`].
     pub step: String,

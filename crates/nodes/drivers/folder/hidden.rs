@@ -16,7 +16,6 @@ pub(super) const LIST: &str = ".schism-hidden.json";
 
 /// The copies of hidden entries in the directory of a build.
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct HiddenCopies {
     /// The entries that were left out, because they exceed the size limit of a directory.
     pub too_large: Vec<PathBuf>,

@@ -25,15 +25,8 @@ impl Documented {
 }
 
 impl System {
-    /// Like [`System::documented_behaviour_with`], but without the entries that depend on parameters.
-    #[doc(hidden)]
-    pub fn documented_behaviour(&self, fingerprint: &str, faults: &[&str]) -> Option<String> {
-        self.documented_behaviour_with(fingerprint, faults, &Params::default())
-    }
-
     /// The sentence and the URL of the entry that covers a violation after these faults.
-    #[doc(hidden)]
-    pub fn documented_behaviour_with(
+    pub fn documented_behaviour(
         &self,
         fingerprint: &str,
         faults: &[&str],
@@ -42,8 +35,7 @@ impl System {
         self.documented_loss(fingerprint, faults, params, 0)
     }
 
-    /// Like [`System::documented_behaviour_with`], for a run that lost the writes of `lost_ns` nanoseconds.
-    #[doc(hidden)]
+    /// Like [`System::documented_behaviour`], for a run that lost the writes of `lost_ns` nanoseconds.
     pub fn documented_loss(
         &self,
         fingerprint: &str,
@@ -66,7 +58,6 @@ impl System {
     ///
     /// # Errors
     /// The first unknown name.
-    #[doc(hidden)]
     pub fn check_documented_faults(&self, known: &[&str]) -> Result<(), SpecError> {
         let mut named = self.documented.iter().flat_map(|it| &it.faults);
         let Some(name) = named.find(|it| !known.contains(&it.get_ref().as_str())) else {
@@ -120,13 +111,24 @@ mod tests {
     #[test]
     fn an_entry_covers_whole_parts_of_a_fingerprint_after_one_of_its_faults() {
         let system = parse_definition(LIBRARY).unwrap();
-        let found = system.documented_behaviour("loss-notice:late-signal", &["kill", "cut"]);
+        let found = system.documented_behaviour(
+            "loss-notice:late-signal",
+            &["kill", "cut"],
+            &params::Params::default(),
+        );
         assert_eq!(found.unwrap(), "It is late. https://example.com");
         assert_eq!(
-            system.documented_behaviour("loss-notice:late-signal", &["kill"]),
+            system.documented_behaviour(
+                "loss-notice:late-signal",
+                &["kill"],
+                &params::Params::default()
+            ),
             None
         );
-        assert_eq!(system.documented_behaviour("loss-notices", &["cut"]), None);
+        assert_eq!(
+            system.documented_behaviour("loss-notices", &["cut"], &params::Params::default()),
+            None
+        );
         assert_eq!(
             system
                 .check_documented_faults(&["kill"])
@@ -148,11 +150,8 @@ mod tests {
             let params = system
                 .params([("appendonly".to_owned(), appendonly.into())])
                 .unwrap();
-            let found = system.documented_behaviour_with(
-                "lost-writes:lost-write",
-                &["server-restart"],
-                &params,
-            );
+            let found =
+                system.documented_behaviour("lost-writes:lost-write", &["server-restart"], &params);
             assert_eq!(
                 found.is_some(),
                 is_covered,

@@ -13,7 +13,6 @@ use crate::protocol::{CHECK_ACCESS, FILL};
 
 impl System {
     /// The function with which a probe may write keys of its own, and the workload that defines it.
-    #[doc(hidden)]
     pub fn probe_function(&self) -> Option<(&'static str, &'static str)> {
         self.probe.map(|function| match function {
             ProbeFunction::Write => ("write", "register"),

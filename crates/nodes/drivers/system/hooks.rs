@@ -68,7 +68,6 @@ impl System {
     }
 
     /// The hook that prints a server's effective settings, if any.
-    #[doc(hidden)]
     pub fn settings_hook(&self) -> Option<&Hook> {
         self.settings.as_ref()
     }
@@ -79,13 +78,11 @@ impl System {
     }
 
     /// The source of observed operations, if it is a log that patterns match.
-    #[doc(hidden)]
     pub fn matched_log(&self) -> Option<&EventSource> {
         self.events().filter(|source| source.works.is_some())
     }
 
     /// Whether that log is the output of this service on this node.
-    #[doc(hidden)]
     pub fn is_output_matched(&self, node: &str, service: &str) -> bool {
         self.matched_log().is_some_and(|source| {
             let followed = source.follow.as_deref().unwrap_or_default();
@@ -95,7 +92,6 @@ impl System {
 
     /// The role whose nodes run the observed application. Without a client, no status tells the servers
     /// apart from it, so they are its replicas.
-    #[doc(hidden)]
     pub fn application_role(&self) -> Option<&str> {
         let source = self.events()?;
         if source.works.is_none() && self.client.get_ref() == super::schema::NO_CLIENT {

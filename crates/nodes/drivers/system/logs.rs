@@ -14,7 +14,6 @@ const RECORD_HEADER_BYTES: usize = 16;
 
 /// What the name of a file says about it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum LogName {
     /// The output of a service, or a file that the system lists.
     Log,

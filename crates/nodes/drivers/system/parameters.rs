@@ -139,7 +139,6 @@ impl System {
 
     /// How long two servers may both claim to lead, in nanoseconds: one `election-timeout`, if the
     /// parameter `exclusive-leader` is true.
-    #[doc(hidden)]
     pub fn leader_overlap_ns_max(&self, params: &Params) -> Option<u64> {
         find_param(params, EXCLUSIVE_LEADER).filter(|value| **value == true)?;
         self.timing(params).election_timeout_min
@@ -184,7 +183,6 @@ impl System {
     }
 
     /// Whether the parameter `by-name` makes a start script, a file or the clients use host names.
-    #[doc(hidden)]
     pub fn can_use_names(&self) -> bool {
         let (params, cluster) = (
             host_names::switched_on(&self.defaults),
@@ -317,7 +315,6 @@ impl System {
 
     /// The parameters that no server or client receives: those that only schism's bounds use, and those
     /// that nothing uses. Attached servers get none of the definition's start scripts and files.
-    #[doc(hidden)]
     pub fn declared_and_unused_parameters(&self, is_attached: bool) -> (Vec<&str>, Vec<&str>) {
         let is_received = |variable: &str| {
             self.commands_use(variable) || !is_attached && self.servers_use(variable)

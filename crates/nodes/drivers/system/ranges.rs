@@ -18,7 +18,6 @@ pub(super) type RawRanges = BTreeMap<Spanned<String>, Spanned<toml::Value>>;
 
 /// The values that a search may give to a parameter.
 #[derive(Debug, Clone, PartialEq)]
-#[non_exhaustive]
 pub enum ValueRange {
     /// The only value with which the system keeps its promises.
     Fixed(Value),

@@ -12,7 +12,7 @@ use crate::template::BUILT_IN;
 
 const NODES_MAX: usize = 25;
 /// Names that nodes, targets and template variables already use, so roles cannot.
-const RESERVED: &str = "n c vault server servers client clients spare leader follower one minority majority all \
+const RESERVED: &str = "n c vault server servers client clients spare leader follower followers one minority majority all \
     holder trigger halves isolate bridge partial flapping role roles folder member joins joining";
 
 /// Whether a name is valid for a role, ignoring conflicts with parameters.

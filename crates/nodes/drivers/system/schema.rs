@@ -159,7 +159,6 @@ pub(super) type Names = Spanned<Shorthand<String, Vec<String>>>;
 /// One entry of `[services]`.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
-#[non_exhaustive]
 pub struct ServiceDefinition {
     pub(super) start: Spanned<String>,
     #[serde(default)]
@@ -189,21 +188,18 @@ impl ServiceDefinition {
     }
 
     /// Whether the service is restarted however it exits.
-    #[doc(hidden)]
     pub fn may_always_exit(&self) -> bool {
         self.expected_exits().iter().any(|exit| exit == ANY_EXIT)
     }
 }
 
 /// The entry of `restart` for every exit that no SIGKILL caused.
-#[doc(hidden)]
 pub const ANY_EXIT: &str = "any";
 
 /// The role name of the server nodes `n1`, `n2`, ...
 pub const SERVERS: &str = "servers";
 /// A group of nodes other than the servers.
 #[derive(Debug, Clone)]
-#[non_exhaustive]
 pub struct Role {
     /// The role's name.
     pub name: String,
@@ -249,7 +245,6 @@ impl Placement {
 /// The hook that runs once, when the services of a new cluster have been started.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct Setup {
     /// The script, which is retried until it succeeds.
     pub run: Hook,
@@ -275,7 +270,6 @@ impl Setup {
 /// its log that match patterns.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct EventSource {
     /// A log file in the node's directory. It is piped to `run` if that is set, and otherwise
     /// contains the events.
@@ -294,11 +288,9 @@ pub struct EventSource {
     #[serde(default, deserialize_with = "deserialize_patterns")]
     pub ignore: RegexSet,
     /// Matches the line of one unit of work. Its groups name the unit.
-    #[doc(hidden)]
     #[serde(default, deserialize_with = "deserialize_pattern")]
     pub works: Option<Regex>,
     /// Matches the line with which a replica says that it has become the leader.
-    #[doc(hidden)]
     #[serde(default, deserialize_with = "deserialize_pattern")]
     pub leads: Option<Regex>,
 }
@@ -318,7 +310,6 @@ fn deserialize_patterns<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Re
 /// A user-defined fault.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct CustomFault {
     /// The script that injects the fault.
     pub inject: Hook,
@@ -355,7 +346,6 @@ pub enum DeclaredEffect {
 /// The commands that change and list the members of a cluster.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct Membership {
     /// Registers the new member with the cluster before it starts; `None` if nodes join by
     /// themselves.

@@ -3,7 +3,6 @@
 //! The version is the ordinary parameter `version`, so plans, upgrades and controls need nothing
 //! else. This module names an installation and finds it on a node; `schism install` creates it.
 
-#[doc(hidden)]
 pub mod patches;
 
 use std::collections::BTreeMap;
@@ -35,7 +34,6 @@ const IN_CACHE: &str = "schism/software";
 
 /// One way to install a version: packages by registry, and a build.
 #[derive(Debug, Clone, PartialEq, Eq, serde::Serialize)]
-#[non_exhaustive]
 pub struct Source {
     /// `GROUP:ARTIFACT:VERSION`, or `!GROUP:ARTIFACT` to exclude a dependency.
     pub maven: Vec<String>,
@@ -51,11 +49,9 @@ pub struct Source {
     /// `MODULE@VERSION`.
     pub go: Vec<String>,
     /// The URL of a release archive. Like `checksums`, it does not count for the key if it is absent.
-    #[doc(hidden)]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub archive: Option<String>,
     /// The URL of a list that has the archive's digest, as `sha256sum` prints it.
-    #[doc(hidden)]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub checksums: Option<String>,
     /// Digests that must be among those of the downloaded packages.
@@ -66,7 +62,6 @@ pub struct Source {
 
 impl Source {
     /// Whether `build` applies the selected patches, as it must to sources that it fetches itself.
-    #[doc(hidden)]
     pub fn applies_patches_itself(&self) -> bool {
         self.build
             .as_ref()
@@ -98,7 +93,6 @@ impl Source {
 
 /// One version of a system's software, installed or not.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Installation {
     /// `NAME@VERSION`.
     pub label: String,
@@ -108,7 +102,6 @@ pub struct Installation {
     /// The sources, in the order in which they are tried.
     pub sources: Vec<Source>,
     /// The selected patches.
-    #[doc(hidden)]
     pub patches: Vec<Patch>,
 }
 
@@ -173,7 +166,6 @@ fn check_version_syntax(version: &str) -> Result<(), InvalidVersion> {
 }
 
 /// A version without the name of a fork that it begins with: `9.1` for `valkey-9.1`.
-#[doc(hidden)]
 pub fn without_fork(version: &str) -> &str {
     match version.split_once('-') {
         Some((name, rest))

@@ -132,13 +132,6 @@ impl Driver {
         open.or_else(|| Some(&mut self.overdue.get_mut(&id)?.0))
     }
 
-    fn is_doubtful_failure(&mut self, id: u64, error: &str) -> bool {
-        let op = self.pending_op(id).map(|open| (open.op.thread, open.op.f));
-        op.is_some_and(|(thread, f)| {
-            self.names[self.threads[thread].client].is_doubtful_failure(f, error)
-        })
-    }
-
     fn handle_response(
         &mut self,
         id: u64,
@@ -147,9 +140,6 @@ impl Driver {
     ) {
         let (kind, value, error) = match result {
             Ok(value) => (Kind::Ok, Some(value), None),
-            Err(Failure::Definite(error)) if self.is_doubtful_failure(id, &error) => {
-                (Kind::Info, None, Some(error))
-            }
             Err(Failure::Definite(error)) => (Kind::Fail, None, Some(error)),
             Err(Failure::Indefinite(error)) => (Kind::Info, None, Some(error)),
         };

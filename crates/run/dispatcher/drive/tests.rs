@@ -182,26 +182,6 @@ async fn conforming_client_has_no_protocol_errors() {
 }
 
 #[tokio::test]
-async fn a_write_that_an_old_module_took_for_a_read_is_indeterminate() {
-    for (f, error, kind) in [
-        ("get", "timeout", "Info"),
-        ("get", "unavailable: ConnectionError()", "Info"),
-        ("get", "unavailable", "Fail"),
-        ("get", "empty: no ticket", "Fail"),
-        ("read", "timeout", "Fail"),
-    ] {
-        let (mut fixture, mut client) = Fixture::new(20_000_000_000);
-        fixture.driver.names[0].writes_named_as_reads = vec!["get"];
-        let reply = async {
-            let line = serde_json::json!({"x": "fail", "id": client.next_request_id().await, "error": error});
-            client.send_output(&format!("{line}\n")).await;
-        };
-        let (_, history) = fixture.run(op(f).repeat().limit(1).boxed(), reply).await;
-        assert_eq!(completion_summaries(&history), [format!("{kind}: {error}")]);
-    }
-}
-
-#[tokio::test]
 async fn responses_may_be_split_or_batched() {
     let (stats, history) = drive_fake_client(repeated_reads(2), async |client| {
         let id = client.next_request_id().await;

@@ -212,7 +212,7 @@ mod tests {
             ("n1-n2", json!([["n1", "n2"], ["n2", "n1"]]), 1),
             ("n1>n2,c1>n1", json!([["n1", "n2"], ["c1", "n1"]]), 0),
         ] {
-            let mut builder = HistoryBuilder::new(Header::new("register", &[]).with_rules());
+            let mut builder = HistoryBuilder::new(Header::new("register", &[]));
             for phase in ["begin", "end"] {
                 let value = json!({
                     "id": 1, "phase": phase, "verified": true, "target": target,

@@ -6,7 +6,6 @@ use crate::Observation;
 
 /// The faults of a plan that need not take effect.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct OptionalFaults {
     /// The faults' numbers in the plan.
     pub ids: Vec<u64>,

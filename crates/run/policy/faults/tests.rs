@@ -48,7 +48,7 @@ impl Run<'_> {
                 events.push(fault_event((number + step) * self.lasted_ms, "kill", value));
             }
         }
-        let mut builder = HistoryBuilder::new(Header::new("register", &[]).with_rules());
+        let mut builder = HistoryBuilder::new(Header::new("register", &[]));
         for event in &events {
             builder.push(event).unwrap();
         }

@@ -1,7 +1,6 @@
 //! Checks that each fault began when it was meant to, by the field `late` of its events.
 
 use checkers::BlindSpot;
-use history::Rule;
 use params::{MS, format_ns};
 use serde::Deserialize;
 
@@ -19,9 +18,6 @@ struct Lateness {
 /// is a blind spot, except that an optional one may wait.
 pub(super) fn find_late_faults(evidence: &Evidence<'_>) -> IneffectiveFaults {
     let mut found = IneffectiveFaults::default();
-    if !evidence.history.header.follows(Rule::MISSED_WINDOWS) {
-        return found;
-    }
     for fault in &evidence.obligations.faults {
         let late = evidence.occurrences(fault).find_map(|recorded| {
             serde_json::from_value(recorded.begin.value().get("late")?.to_json()).ok()

@@ -38,7 +38,6 @@ fn unmet_obligations_for(source: &str, ops: &[(u64, &str, Kind)]) -> String {
 fn unmet_obligations_of(source: &str, mut events: Vec<Event>) -> String {
     events.sort_by_key(|event| event.time);
     let mut header = Header::new("observed", &[]);
-    header.extra.insert("rules".to_owned(), 2.into());
     let params = json!({"threads": 2, "clients": {"0": "n1", "1": "n2"}, "sources": [source]});
     if let Value::Object(params) = params {
         header.params.extend(params);

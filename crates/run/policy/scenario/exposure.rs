@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use checkers::leaders::views;
-use history::{Kind, Meaning, Rule};
+use history::{Kind, Meaning};
 use quorum::{Conditions, Effect, Group};
 
 use crate::evidence::{Evidence, Injection, is_grant};
@@ -122,15 +122,13 @@ fn silenced_holder(evidence: &Evidence<'_>, injection: &Injection<'_>) -> bool {
             holders.remove(&key);
         }
     }
-    if evidence.history.header.follows(Rule::GUARDED_LOCKS) {
-        // A takeover shows in a write, and a lock such as that of a tablet guards none.
-        let writes = evidence
-            .history
-            .events()
-            .filter(|it| it.meaning() == Meaning::Guarded);
-        let guarded = BTreeSet::from_iter(writes.map(|it| it.key_id()));
-        holders.retain(|key, _| guarded.contains(key));
-    }
+    // A takeover shows in a write, and a lock such as that of a tablet guards none.
+    let writes = evidence
+        .history
+        .events()
+        .filter(|it| it.meaning() == Meaning::Guarded);
+    let guarded = BTreeSet::from_iter(writes.map(|it| it.key_id()));
+    holders.retain(|key, _| guarded.contains(key));
     holders
         .iter()
         .any(|(key, holder)| is_silenced(holder) && rivals.contains(key))

@@ -79,9 +79,9 @@ fn a_pass_shows_counts_and_claims_no_proof() {
 }
 
 #[test]
-fn a_gap_is_drawn_with_its_counted_and_excused_time_unless_the_run_is_older() {
+fn a_gap_is_drawn_with_its_counted_and_excused_time() {
     for (recovery_s, is_violation) in [(12, false), (28, true)] {
-        let (run, mut history) = fixtures::lost_quorum_run(recovery_s);
+        let (run, history) = fixtures::lost_quorum_run(recovery_s);
         let page = render(&run, &history, None);
         for part in ["<title>without a quorum (fault 1): 5.00–", "</svg>excused"] {
             assert!(page.contains(part), "{part}");
@@ -89,8 +89,6 @@ fn a_gap_is_drawn_with_its_counted_and_excused_time_unless_the_run_is_older() {
         for part in ["class=\"seg counted over\"", "Over the bound: "] {
             assert_eq!(page.contains(part), is_violation, "{part}");
         }
-        history.header.extra.insert("rules".to_owned(), 6.into());
-        assert!(!render(&run, &history, None).contains("in service"));
     }
 }
 
@@ -115,8 +113,8 @@ fn a_summary_has_the_account_once_unless_the_run_passed() {
         let night = fixtures::suite_run_of(vec![run.clone()]);
         let trends = crate::trends::Trends::default();
         let pages = [
-            crate::index::render(&night, night.exit(), &trends, None),
-            crate::index::markdown(&night, night.exit()),
+            crate::index::render(&night, night.exit(), &trends, &Default::default(), None),
+            crate::index::markdown(&night, night.exit(), &Default::default()),
         ];
         assert!(!pages.concat().contains("<img"));
         let brief = crate::terminal::brief_suite(&night.cells(), 2000);
@@ -322,7 +320,7 @@ fn every_text_of_the_run_is_escaped() {
         nights: vec![night.clone(), night.clone()],
         skipped: Vec::new(),
     };
-    let index = crate::index::render(&night, night.exit(), &trends, None);
+    let index = crate::index::render(&night, night.exit(), &trends, &Default::default(), None);
     assert_eq!(index.matches("<script>").count(), 1);
 }
 
@@ -473,7 +471,7 @@ fn pages_fit_and_zoom_in_a_real_browser() {
         nights: vec![night.clone(), other],
         skipped: Vec::new(),
     };
-    let index = crate::index::render(&night, night.exit(), &trends, None);
+    let index = crate::index::render(&night, night.exit(), &trends, &Default::default(), None);
     let pages = [render(&run, &history, None), index];
     let frames = maud::html! {
         @for page in &pages { @for width in [400, 1280] {

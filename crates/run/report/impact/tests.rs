@@ -141,17 +141,23 @@ fn every_format_has_the_impact_and_admits_a_stoppage() {
         };
         let pages = [
             html::render(&run, &history, None),
-            index::render(&night, night.exit(), &Default::default(), None),
+            index::render(
+                &night,
+                night.exit(),
+                &Default::default(),
+                &Default::default(),
+                None,
+            ),
         ];
         for page in &pages {
             assert_eq!(page.contains(r#"<header class="warn">"#), has_stopped);
         }
         for text in pages.into_iter().chain([
             markdown::render(&run),
-            index::markdown(&night, night.exit()),
+            index::markdown(&night, night.exit(), &Default::default()),
             terminal::brief_suite(&night.cells(), 100),
             terminal::suite(&night.cells(), 2000),
-            junit::render(&night).unwrap(),
+            junit::render(&night, &Default::default()).unwrap(),
             published.markdown(),
         ]) {
             assert!(text.contains("writes stopped for 12.7 s"), "{text}");

@@ -10,7 +10,6 @@ pub fn error(cell: &str, message: &str) -> String {
 
 /// The verdict and impact of a run: an error if it failed, and a warning if it passed although writes
 /// did not resume by themselves.
-#[doc(hidden)]
 pub fn annotation(run: &RunResult) -> Option<String> {
     let label = Label::of(run);
     let (level, verdict) = match Exit::of([run.counts_as()]) {

@@ -135,16 +135,11 @@ impl<'a> From<ViolationRate<'a>> for RateSummary<'a> {
 }
 
 /// Renders the summary. `exit` is the suite run's exit code.
+/// `record` has its regressions.
 ///
 /// # Errors
 /// If serialization fails.
-pub fn render(night: &Night, exit: Exit) -> Result<String, Error> {
-    render_compared(night, exit, &Record::default())
-}
-
-/// Like [`render`], with the regressions.
-#[doc(hidden)]
-pub fn render_compared(night: &Night, exit: Exit, record: &Record) -> Result<String, Error> {
+pub fn render(night: &Night, exit: Exit, record: &Record) -> Result<String, Error> {
     let (found, of) = night.controls();
     let summary = Summary {
         schema: SCHEMA,

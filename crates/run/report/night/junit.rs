@@ -12,16 +12,11 @@ use crate::results::Error;
 use crate::{Label, sentence};
 
 /// Renders the report. The name of a test is the id of its cell: no seed, no version.
+/// `record` has its regressions.
 ///
 /// # Errors
 /// If serialization fails.
-pub fn render(night: &Night) -> Result<String, Error> {
-    render_compared(night, &Record::default())
-}
-
-/// Like [`render`], with a failed test for each regression that fails the suite run.
-#[doc(hidden)]
-pub fn render_compared(night: &Night, record: &Record) -> Result<String, Error> {
+pub fn render(night: &Night, record: &Record) -> Result<String, Error> {
     let mut suite = TestSuite::new(night.planned.suite.as_str());
     suite.set_timestamp(night.planned.started);
     suite.set_time(Duration::from_millis(night.duration_ms()));

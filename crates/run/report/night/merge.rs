@@ -39,18 +39,11 @@ pub fn find(dirs: &[PathBuf]) -> Vec<PathBuf> {
 }
 
 /// Merges the suite runs in these directories into one below `results`, and returns its path.
+/// With a `run_id`, only the shards of that run are merged.
 ///
 /// # Errors
 /// See [`MergeError`].
-pub fn merge(dirs: &[PathBuf], results: &Path) -> Result<(PathBuf, Night), MergeError> {
-    merge_run(dirs, results, None)
-}
-
-/// Like [`merge`], but with a `run_id` it takes only the shards that have that id.
-///
-/// # Errors
-/// See [`MergeError`].
-pub fn merge_run(
+pub fn merge(
     dirs: &[PathBuf],
     results: &Path,
     run_id: Option<&str>,

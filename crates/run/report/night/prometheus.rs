@@ -10,13 +10,8 @@ use crate::regressions::Record;
 use crate::result::Exit;
 
 /// Renders the metrics. `exit` is the suite run's exit code.
-pub fn render(night: &Night, exit: Exit) -> String {
-    render_compared(night, exit, &Record::default())
-}
-
-/// Like [`render`], with the regressions.
-#[doc(hidden)]
-pub fn render_compared(night: &Night, exit: Exit, record: &Record) -> String {
+/// `record` has its regressions.
+pub fn render(night: &Night, exit: Exit, record: &Record) -> String {
     let mut out = String::new();
     let suite = format!("suite=\"{}\"", escape(&night.planned.suite));
     let mut gauge = |name: &str, help: &str, samples: &[(String, f64)]| {

@@ -52,10 +52,6 @@ pub struct ViolationRate<'a> {
     pub first_after_ms: Option<u64>,
 }
 
-/// The former name of [`ViolationRate`].
-#[deprecated(note = "use `ViolationRate`")]
-pub type Shown<'a> = ViolationRate<'a>;
-
 /// Formats as `split-brain:two-leaders-at-once in 3 of 10 runs (11 to 60 %), first after 42 s`.
 impl fmt::Display for ViolationRate<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

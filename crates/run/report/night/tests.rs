@@ -168,8 +168,8 @@ fn summaries_render_with_overflowing_times() {
     result.duration_ms = u64::MAX;
     result.started = DateTime::<Utc>::MAX_UTC;
     let night = fixtures::suite_run_of(vec![result]);
-    assert!(json::render(&night, night.exit()).is_ok());
-    assert!(junit::render(&night).is_ok());
+    assert!(json::render(&night, night.exit(), &Default::default()).is_ok());
+    assert!(junit::render(&night, &Default::default()).is_ok());
 }
 
 fn replace_random_value(value: &mut serde_json::Value, by: &serde_json::Value) {
@@ -218,12 +218,12 @@ fn summaries_render_from_randomly_corrupted_results() {
         let exit = night.exit();
         let trends = crate::trends::Trends::read(dir.path(), 9);
         let rendered = std::panic::catch_unwind(|| {
-            json::render(&night, exit).unwrap();
-            junit::render(&night).unwrap();
-            prometheus::render(&night, exit);
-            crate::index::markdown(&night, exit);
-            crate::index::render(&night, exit, &trends, None);
-            crate::compare::cells(&night, &night);
+            json::render(&night, exit, &Default::default()).unwrap();
+            junit::render(&night, &Default::default()).unwrap();
+            prometheus::render(&night, exit, &Default::default());
+            crate::index::markdown(&night, exit, &Default::default());
+            crate::index::render(&night, exit, &trends, &Default::default(), None);
+            crate::compare::cells(&night, &night, None);
         });
         assert!(rendered.is_ok(), "{value:#}");
     }
@@ -248,7 +248,7 @@ fn merge_skips_names_that_escape_the_results_directory() {
     plan("in/report", "s");
     fs::create_dir_all(at("in/torn")).unwrap();
     fs::write(at("in/torn/night.json"), "{\"suite\":").unwrap();
-    let (merged, night) = merge::merge(&[at("in")], &at("results")).unwrap();
+    let (merged, night) = merge::merge(&[at("in")], &at("results"), None).unwrap();
     assert_eq!(merged, at("results/s/20261218T030000Z-good"));
     assert_eq!(
         (night.exit(), night.skipped.len()),
@@ -256,8 +256,12 @@ fn merge_skips_names_that_escape_the_results_directory() {
         "{:?}",
         night.skipped
     );
-    assert!(junit::render(&night).unwrap().contains(r#"type="damaged""#));
+    assert!(
+        junit::render(&night, &Default::default())
+            .unwrap()
+            .contains(r#"type="damaged""#)
+    );
     assert_eq!(folders(dir.path()), ["in", "results"]);
     assert_eq!(folders(&at("results")), ["s"]);
-    assert!(merge::merge(&[at("in/torn")], &at("results")).is_err());
+    assert!(merge::merge(&[at("in/torn")], &at("results"), None).is_err());
 }

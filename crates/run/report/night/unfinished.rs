@@ -25,10 +25,6 @@ pub struct SuiteProgress {
     pub is_going_on: bool,
 }
 
-/// The former name of [`SuiteProgress`].
-#[deprecated(note = "use `SuiteProgress`")]
-pub type Unfinished = SuiteProgress;
-
 impl SuiteProgress {
     /// Reads the progress from the directory of a suite run; `None` if it has finished.
     pub fn of(dir: &Path, night: &Night, now: DateTime<Utc>) -> Option<SuiteProgress> {

@@ -84,7 +84,7 @@ impl Report {
         evidence: &Path,
         archive: &[u8],
     ) -> Result<Option<PathBuf>, Error> {
-        let pages = self.pages_and_manifest(evidence, true)?;
+        let pages = self.pages_and_manifest(evidence)?;
         let files = pages.iter().map(|(name, text)| (&**name, text.as_bytes()));
         let files = Vec::from_iter([(EVIDENCE, archive)].into_iter().chain(files));
         let own = unmodified_generated_files(dir);
@@ -131,7 +131,6 @@ impl Report {
 ///
 /// # Errors
 /// If a file cannot be read, written or removed.
-#[doc(hidden)]
 pub fn replace_files(report: &Path, staged: &Path) -> Result<Option<PathBuf>, Error> {
     let mut names = Vec::new();
     collect_files(staged, "", &mut names)?;
@@ -145,7 +144,6 @@ pub fn replace_files(report: &Path, staged: &Path) -> Result<Option<PathBuf>, Er
 ///
 /// # Errors
 /// If a file cannot be read, written or removed.
-#[doc(hidden)]
 pub fn write_files(report: &Path, staged: &Path) -> Result<Option<PathBuf>, Error> {
     let mut names = Vec::new();
     collect_files(staged, "", &mut names)?;
@@ -256,20 +254,6 @@ pub fn keep(from: &Path, run: &RunResult, report: &Path, bytes_max: u64) -> Resu
         fs::remove_file(&packed).map_err(Error::io_at(&packed))?;
     }
     Ok(())
-}
-
-/// Writes the digests of the files of a report.
-///
-/// # Errors
-/// If a file cannot be read or written.
-pub fn write_sums(report: &Path) -> Result<(), Error> {
-    let mut files = Vec::new();
-    collect_files(report, "", &mut files)?;
-    let own = [ABOUT, MANIFEST, RUNS, replay::SYSTEMS]
-        .into_iter()
-        .chain(PAGES);
-    files.retain(|name| own.clone().any(|own| Path::new(name).starts_with(own)));
-    write_whole(&report.join(SUMS), sums_of(report, files)?.as_bytes())
 }
 
 fn sums_of(report: &Path, mut files: Vec<String>) -> Result<String, Error> {

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use super::facts::{About, Facts};
 use super::layout::{DETAILS, PAGES, RUNS, history_of};
 use super::report::{PublishedRun, Report};
-use crate::results::{Error, write_whole};
+use crate::results::Error;
 
 /// The manifest's file name.
 pub const MANIFEST: &str = "report.json";
@@ -36,27 +36,14 @@ pub struct Manifest {
 }
 
 impl Report {
-    /// Writes the pages and the manifest into a directory that has the runs.
-    ///
-    /// # Errors
-    /// If a file cannot be written.
-    pub fn write(&self, dir: &Path) -> Result<(), Error> {
-        let mut files = self.pages_and_manifest(dir, false)?.into_iter();
-        files.try_for_each(|(name, text)| write_whole(&dir.join(name), text.as_bytes()))
-    }
-
     /// The paths and texts of the pages and the manifest, for the runs that are kept in `dir`.
-    pub(super) fn pages_and_manifest(
-        &self,
-        dir: &Path,
-        archived: bool,
-    ) -> Result<Vec<(String, String)>, Error> {
+    pub(super) fn pages_and_manifest(&self, dir: &Path) -> Result<Vec<(String, String)>, Error> {
         let runs = || self.runs.iter().map(|entry| (entry.run.id.clone(), entry));
         let without_history =
             runs().filter(|(id, _)| history_of(&dir.join(RUNS).join(id)).is_none());
         let manifest = Manifest {
             schism: VERSION.to_owned(),
-            archived,
+            archived: true,
             runs: runs().map(|(id, _)| id).collect(),
             facts: self.facts.clone(),
             absent: self.absent.clone(),
@@ -68,24 +55,12 @@ impl Report {
                 .map(|(id, entry)| (id, entry.stories.clone()))
                 .collect(),
         };
-        let mut files = self.pages(archived);
+        let mut files = self.pages_by_system();
         files.push((
             MANIFEST.to_owned(),
             serde_json::to_string_pretty(&manifest)?,
         ));
         Ok(files)
-    }
-
-    fn pages(&self, archived: bool) -> Vec<(String, String)> {
-        if archived {
-            self.pages_by_system()
-        } else {
-            PAGES
-                .map(str::to_owned)
-                .into_iter()
-                .zip([self.html(), self.markdown()])
-                .collect()
-        }
     }
 }
 
@@ -119,8 +94,7 @@ impl Manifest {
         self.schism == VERSION
     }
 
-    /// Renders the pages from these runs, and describes where the published ones differ. If another
-    /// version rendered them, only verdicts and numbers are compared.
+    /// Renders the pages from these runs, and describes where the published ones differ.
     pub fn differences(
         mut self,
         dir: &Path,
@@ -134,21 +108,15 @@ impl Manifest {
                 entry.stories = self.stories.remove(&entry.run.id).unwrap_or_default();
             }
         }
-        let unit = if self.is_current() {
-            r"[^<>|\r\n]+"
-        } else {
-            r"[✓✗?] [a-zA-Z]+|\d+"
-        };
-        let archived = self.archived;
         let report = Report {
             about,
             runs,
             ..self.into_report()
         };
-        let pages = report.pages(archived).into_iter();
+        let pages = report.pages_by_system().into_iter();
         let differences = pages.filter_map(|(name, computed)| {
             let published = std::fs::read_to_string(dir.join(&name)).unwrap_or_default();
-            let difference = page_difference(&published, &computed, unit)?;
+            let difference = page_difference(&published, &computed, r"[^<>|\r\n]+")?;
             let front = PAGES.into_iter().find(|page| *page == name);
             let (place, subject) = front.map_or((DETAILS, &*name), |page| (page, "it"));
             Some((place, format!("{subject} {difference}")))

@@ -106,7 +106,6 @@ impl Record {
     }
 
     /// Whether the suite run in `dir` fails on a regression.
-    #[doc(hidden)]
     pub fn is_failing_enabled(dir: &Path) -> bool {
         Record::read(dir).is_ok_and(|record| record.fail_on_regression)
     }
@@ -125,7 +124,6 @@ impl Record {
     }
 
     /// The exit code of a command that would have `exit` without its regressions.
-    #[doc(hidden)]
     pub fn worsen(&self, exit: Exit) -> Exit {
         let exits = self.failures().into_iter().map(|it| {
             if it.first.busy_host {
@@ -138,7 +136,6 @@ impl Record {
     }
 
     /// The regressions, except those that only a busy host showed.
-    #[doc(hidden)]
     pub fn marked(&self) -> impl Iterator<Item = &Regression> {
         self.regressions.iter().filter(|it| !it.busy_host)
     }

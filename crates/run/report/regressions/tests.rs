@@ -190,7 +190,7 @@ fn repeated_runs_give_a_median_and_a_range_and_no_unmeasured_figure() {
         cell_impact::describe_repeated(&night)[0].1[0],
         "writes stopped: 1.2 s (1.1 s to 1.9 s)"
     );
-    let metrics = prometheus::render(&night, night.exit());
+    let metrics = prometheus::render(&night, night.exit(), &Default::default());
     assert!(
         metrics.contains("fault=\"kill:leader\",stat=\"max\"} 1.9\n"),
         "{metrics}"
@@ -260,9 +260,9 @@ fn a_regression_fails_the_merge_and_names_the_changed_line() {
     }
     let shard = write_night(dir.path(), 2, 4000, Some("1/2"));
     assert_eq!(conclude(&shard), Exit::Passed);
-    let (merged, night) = merge::merge(&[shard], dir.path()).unwrap();
+    let (merged, night) = merge::merge(&[shard], dir.path(), None).unwrap();
     assert_eq!(conclude(&merged), Exit::Violation);
-    let xml = junit::render_compared(&night, &Record::read(&merged).unwrap()).unwrap();
+    let xml = junit::render(&night, &Record::read(&merged).unwrap()).unwrap();
     for part in [
         "type=\"regression\"",
         "db.conf in system.toml, line 2: timeout=1000 → timeout=4000",
@@ -282,7 +282,7 @@ fn a_regression_outlasts_pruning_and_the_shown_nights_until_it_is_accepted() {
         }
     }
     assert_eq!(conclude(&night(70, 4000)), Exit::Violation);
-    let old = prune::prunable(dir.path(), 1, results::wall_clock()).unwrap();
+    let old = prune::prunable(dir.path(), 1, results::wall_clock(), |_| None).unwrap();
     assert!(!old.is_empty());
     old.iter().for_each(|it| fs::remove_dir_all(it).unwrap());
     assert_eq!(conclude(&night(71, 4000)), Exit::Violation);

@@ -48,18 +48,15 @@ pub(super) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Environm
 
 impl RunResult {
     /// What each fault cost; `None` if it has not been measured, as in a result of an earlier release.
-    #[doc(hidden)]
     pub fn impact(&self) -> Option<Vec<Impact>> {
         read(&self.environment)
     }
 
-    #[doc(hidden)]
     pub fn set_impact(&mut self, impact: &[Impact]) {
         write(&mut self.environment, impact);
     }
 
     /// How to measure these outages of the run precisely, if its cell can.
-    #[doc(hidden)]
     pub fn precision_hint(&self, impacts: &[Impact]) -> Option<&'static str> {
         if !self.environment.contains_key(super::UNUSED_PROBE) {
             return None;

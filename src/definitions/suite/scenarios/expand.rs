@@ -36,7 +36,7 @@ pub struct Choices<'a> {
     /// Varies alternatives and times. Without it, the first alternatives that apply are used.
     pub dice: Option<&'a mut Dice>,
     /// The only faults that may be used; by default all. Then they are all optional.
-    pub faults: Option<&'a [&'static dyn Fault]>,
+    pub faults: Option<&'a [&'static Fault]>,
     pub has_leader: bool,
     /// Whether file triggers are unavailable.
     pub lacks_disk_layer: bool,

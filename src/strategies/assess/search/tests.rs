@@ -115,10 +115,7 @@ impl Finished {
 
 /// Assesses the events `e1`, `e2` and so on, four runs at a time, with targets of 3 s and 2 lost writes.
 fn assess(cluster: &Cluster, events: usize, mut run: impl FnMut(&WantedRun) -> Costs) -> Finished {
-    let mut all = Assessment {
-        counts_warnings: true,
-        ..Assessment::default()
-    };
+    let mut all = Assessment::default();
     all.targets.outage_ms_max = Some(3000);
     all.targets.lost_writes_max = Some(2);
     for number in 0..=events {

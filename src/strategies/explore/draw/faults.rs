@@ -21,9 +21,9 @@ pub(super) fn pick_untested_fault(
     dice: &mut Dice,
     space: &Space,
     search: &Search,
-) -> Option<&'static dyn Fault> {
+) -> Option<&'static Fault> {
     let untested = search.untested_faults();
-    let is_due = |fault: &&dyn Fault| {
+    let is_due = |fault: &&Fault| {
         let feature = format!("{FAULT_FEATURE}{}", fault.name());
         let trials = search.trials.iter();
         let planned = trials.filter(|trial| trial.features.contains(&feature));
@@ -64,7 +64,7 @@ impl Family {
     }
 }
 
-fn family_of(fault: &dyn Fault) -> Family {
+fn family_of(fault: &Fault) -> Family {
     match fault.effect(&default_params(fault)) {
         _ if fault.damages_data() => Family::Damage,
         _ if fault.is_gradual() => Family::Reconfiguration,

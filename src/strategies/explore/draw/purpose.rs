@@ -31,7 +31,7 @@ pub(super) enum Purpose<'s> {
     /// A workload's first random plan. It may be its only trial, so it has a fault.
     FirstOf(&'s WorkloadChoice),
     /// A random plan, with a fault that it must have.
-    Random(Option<&'static dyn Fault>),
+    Random(Option<&'static Fault>),
     /// A trial that reached a milestone, with a further fault aimed at it.
     Milestone(&'s str, &'s Trial),
     /// The scenario and servers of a trial that reached a milestone, with other workloads.

@@ -33,7 +33,7 @@ pub(super) async fn fit_disk_faults(
     observer: Observer<'_>,
     named: &[String],
 ) -> Vec<String> {
-    let needs_syncs = |fault: &dyn Fault| affects_only_syncs(fault, &default_params(fault));
+    let needs_syncs = |fault: &Fault| affects_only_syncs(fault, &default_params(fault));
     if !space.faults.iter().any(|&it| needs_syncs(it))
         || !makes_no_calls(space, observer, "sync").await
     {
@@ -44,7 +44,7 @@ pub(super) async fn fit_disk_faults(
         "faults on syncs alone: no server synced its data directory in 2 s under load, so a power loss may lose acknowledged writes".to_owned(),
     ];
     let is_removable =
-        |fault: &dyn Fault| needs_syncs(fault) && named.iter().all(|it| it != fault.name());
+        |fault: &Fault| needs_syncs(fault) && named.iter().all(|it| it != fault.name());
     if space.faults.iter().any(|&it| is_removable(it))
         && makes_no_calls(space, observer, "all").await
     {

@@ -61,7 +61,6 @@ pub(super) async fn run_stage(
             }
             "wall clocks are unpatched".to_owned()
         }
-        _ => return Err(Refusal::unknown_request()),
     };
     Ok(summary.into())
 }

@@ -53,7 +53,6 @@ pub(super) async fn run_stage(
         }
         Stage::Install => data_dir::require_services_stopped(node, call).await?,
         Stage::Arm | Stage::Verify | Stage::Heal => {}
-        _ => return Err(Refusal::unknown_request()),
     }
     let data = data_dir::resolve_data_dir(node, call).map(|dir| DataDir {
         dir,
@@ -168,7 +167,6 @@ impl DataDir {
                         });
                 ("corrupted the matching files", result)
             }
-            _ => return Err(Refusal::unknown_request()),
         };
         copies.undamaged = Some(current);
         result.map_err(Refusal::io("change the data directory"))?;
@@ -202,7 +200,6 @@ impl DataDir {
                     .keys()
                     .all(|name| changed.contains(*name)),
             ),
-            _ => return Err(Refusal::unknown_request()),
         };
         if !holds {
             return Err(Refusal::not_verified(format!(
@@ -299,7 +296,6 @@ fn corrupt(
             let end = extents.last().map_or(0, |last| last.offset + last.len);
             return file.set_len(end.saturating_sub(bytes));
         }
-        _ => return Err(io::ErrorKind::Unsupported.into()),
     };
     // Floyd's sampling: a bit that was chosen twice would be intact.
     let total: u64 = extents.iter().map(|extent| extent.len * 8).sum();

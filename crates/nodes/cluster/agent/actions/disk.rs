@@ -52,7 +52,6 @@ pub(super) async fn run_stage(
         Disk::PowerLoss { torn } => run_power_loss_stage(node, call, layer, dir, torn).await,
         Disk::Impair(impairment) => run_impairment_stage(node, call, layer, dir, impairment).await,
         Disk::Sync | Disk::Mount => Ok(ActionReport::default()),
-        _ => Err(Refusal::unknown_request()),
     }
 }
 
@@ -61,7 +60,6 @@ async fn prepare_layer(disk: Disk, layer: FuseLayer) -> Result<ActionReport, Ref
         Disk::PowerLoss { .. } => layer.require_sync_interception()?,
         Disk::Impair(_) | Disk::Mount => {}
         Disk::Sync => run_blocking(move || layer.sync()).await?,
-        _ => return Err(Refusal::unknown_request()),
     }
     Ok("the disk layer is mounted".to_owned().into())
 }
@@ -220,7 +218,6 @@ async fn run_impairment_stage(
             }
         }
         Stage::Prepare | Stage::Arm => Ok(ActionReport::default()),
-        _ => Err(Refusal::unknown_request()),
     }
 }
 

@@ -106,7 +106,6 @@ pub(super) async fn run_stage(
             }
             "resets have stopped"
         }
-        _ => return Err(Refusal::unknown_request()),
     };
     Ok(summary.to_owned().into())
 }

@@ -4,13 +4,12 @@ use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 
-use super::command::{ContainerOwner, bind_mount, run_for_stdout};
+use super::command::run_for_stdout;
 use crate::error::Error;
 use crate::spec::Engine;
 
 /// A container image, as the engine describes it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Image {
     /// The name by which the image was requested.
     pub name: String,
@@ -119,36 +118,6 @@ impl Engine {
             entrypoint: config.entrypoint.unwrap_or_default(),
             cmd: config.cmd.unwrap_or_default(),
         })
-    }
-
-    /// The command line that runs the image's own `/bin/sh` in a new container, in `dir`, with the
-    /// `shared` paths mounted and the named environment variables passed through.
-    #[deprecated(note = "use `ContainerLauncher::shell`, which needs no shell in the image")]
-    pub fn shell<'a>(
-        &self,
-        dir: &Path,
-        shared: &[&Path],
-        variables: impl Iterator<Item = &'a str>,
-    ) -> Vec<String> {
-        let mut args = vec![self.command.clone()];
-        args.extend(ContainerOwner::for_new_cluster().run_args("shell"));
-        args.extend(
-            [
-                "--security-opt=seccomp=unconfined",
-                "--security-opt=label=disable",
-            ]
-            .map(str::to_owned),
-        );
-        args.extend(
-            shared
-                .iter()
-                .chain([&dir])
-                .map(|path| bind_mount(path, path)),
-        );
-        args.extend(variables.map(|name| format!("--env={name}")));
-        args.push(format!("--workdir={}", dir.display()));
-        args.extend(["--entrypoint=/bin/sh", &self.image].map(str::to_owned));
-        args
     }
 }
 

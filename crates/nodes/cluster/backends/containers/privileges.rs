@@ -6,7 +6,6 @@ use crate::actions::{Action, disk};
 
 /// The privileges that the nodes of a cluster need. The default is none.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Privileges {
     /// Whether a client runs in a chroot with the host's programs.
     pub host_view: bool,

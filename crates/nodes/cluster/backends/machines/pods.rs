@@ -74,17 +74,6 @@ pub async fn executable_path_in_image() -> Result<String, Error> {
 pub async fn create_in_pods(
     spec: &ClusterSpec,
     pods: &AgentPods,
-) -> Result<(Cluster, PodAgents), Error> {
-    create_in_pods_with(spec, pods, &PodOptions::default()).await
-}
-
-/// Like [`create_in_pods`], with options for the pods.
-///
-/// # Errors
-/// As [`create`](crate::create).
-pub async fn create_in_pods_with(
-    spec: &ClusterSpec,
-    pods: &AgentPods,
     options: &PodOptions,
 ) -> Result<(Cluster, PodAgents), Error> {
     spec.validate()?;

@@ -78,10 +78,6 @@ impl Guest {
             Stage::Recheck => self.verify_unresponsive(),
             Stage::Heal => self.resume(),
             Stage::VerifyHealed => self.verify_resumed().await,
-            _ => Err(Error::Refused {
-                peer: self.node.name().to_owned(),
-                refusal: Refusal::unknown_request(),
-            }),
         }
     }
 

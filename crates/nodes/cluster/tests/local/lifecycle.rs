@@ -236,10 +236,14 @@ pub(crate) async fn invalid_sandbox_executable_is_an_error() {
     let dir = tempfile::tempdir().expect("a directory");
     let mut spec = cluster_spec(2, dir.path());
     spec.exe = Some("/no/such/program".into());
-    let missing = cluster::create(&spec).await.expect_err("an error");
+    let missing = cluster::create(&spec, &cluster::NodeNeeds::unconfined())
+        .await
+        .expect_err("an error");
     assert!(matches!(missing, Error::Io { .. }), "{missing}");
     spec.exe = Some("/bin/true".into());
-    let wrong = cluster::create(&spec).await.expect_err("an error");
+    let wrong = cluster::create(&spec, &cluster::NodeNeeds::unconfined())
+        .await
+        .expect_err("an error");
     assert!(matches!(wrong, Error::Sandbox { .. }), "{wrong}");
 }
 
@@ -271,9 +275,12 @@ const UP: &str = "up";
 
 /// Creates a cluster and keeps it busy until killed.
 pub(crate) async fn run_controller(dir: &str) {
-    let cluster = cluster::create(&cluster_spec(3, Path::new(dir)))
-        .await
-        .expect("a cluster");
+    let cluster = cluster::create(
+        &cluster_spec(3, Path::new(dir)),
+        &cluster::NodeNeeds::unconfined(),
+    )
+    .await
+    .expect("a cluster");
     let (n1, n2) = (&cluster.nodes()[0], &cluster.nodes()[1]);
     let _client = n2
         .spawn(&shell_service("client", "exec cat"))

@@ -86,7 +86,7 @@ impl TestCluster {
     pub(crate) async fn new(nodes: usize) -> Self {
         let dir = tempfile::tempdir().expect("a directory");
         let spec = cluster_spec(nodes, dir.path());
-        let cluster = match cluster::create(&spec).await {
+        let cluster = match cluster::create(&spec, &cluster::NodeNeeds::unconfined()).await {
             Ok(cluster) => cluster,
             Err(error) => {
                 let log = std::fs::read_to_string(dir.path().join("sandbox.log"));

@@ -51,7 +51,6 @@ const ARCHITECTURE: &str = if cfg!(target_arch = "x86_64") {
 /// What a cluster's policies may require of the agents' pods. Values are as in a pod's manifest.
 #[derive(Debug, Clone, Default, serde::Deserialize)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
-#[non_exhaustive]
 pub struct PodOptions {
     /// The `requests` and `limits` of each pod's container.
     pub resources: BTreeMap<String, BTreeMap<String, Value>>,

@@ -1,16 +1,17 @@
-//! The check of progress after healing in schism 0.1.
+//! The check of progress after healing in a history without a [`Window`].
 
 use history::{History, Meaning, Op};
-use liveness::Window;
 use params::format_ns;
+
+use crate::Window;
 
 const RECENT_NS: u64 = 3_000_000_000;
 /// The minimum number of failed updates that indicates an outage; fewer may all have gone to
 /// followers.
 const FAILED_UPDATES_MIN: usize = 20;
 
-/// Detects a system or resource that serves reads but no longer accepts updates. Applies only to
-/// runs of schism 0.1, which recorded no progress window.
+/// Detects a system or resource that serves reads but no longer accepts updates. A history with a
+/// progress window has suspicions for that.
 pub fn describe_update_outage(
     history: &History,
     since_ns: u64,
