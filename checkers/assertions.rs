@@ -10,7 +10,7 @@ use history::{EventRef, History};
 use crate::registry::property::{Property, metrics};
 use crate::words::{self, Story};
 use crate::{
-    Budget, Declaration, Evidence, Example, Findings, Functions, Reason, Subject, Violation,
+    Budget, CheckResult, Declaration, Evidence, Example, Functions, Reason, Subject, Violation,
     ViolationKind,
 };
 
@@ -124,7 +124,7 @@ fn failures(history: &History) -> (Failures<'_>, Failures<'_>) {
     (counted, excused)
 }
 
-fn check(history: &History, _budget: &Budget) -> Findings {
+fn check(history: &History, _budget: &Budget) -> CheckResult {
     let mut evaluated = BTreeMap::new();
     for event in records(history).filter(|it| it.error().is_none()) {
         *evaluated
@@ -132,12 +132,12 @@ fn check(history: &History, _budget: &Budget) -> Findings {
             .or_default() |= condition(event).is_some();
     }
     let (counted, excused) = failures(history);
-    let unknown = |why: &str| Findings::unknown(Reason::Coverage(why.to_owned()));
+    let unknown = |why: &str| CheckResult::unknown(Reason::Coverage(why.to_owned()));
     let mut result = match (
         counted.into_values().min_by_key(|it| it.index()),
         records(history).find_map(|it| it.error()),
     ) {
-        (Some(first), _) => Findings::invalid(explain(history, first)),
+        (Some(first), _) => CheckResult::invalid(explain(history, first)),
         (None, Some(why)) => unknown(why),
         _ if evaluated.is_empty() => unknown(
             "no program emitted an assertion: check that the build does not compile them away, and that `start` keeps the environment",
@@ -147,7 +147,7 @@ fn check(history: &History, _budget: &Budget) -> Findings {
                 "the programs declared assertions and evaluated none: use a workload that reaches them",
             )
         }
-        _ => Findings::valid(),
+        _ => CheckResult::valid(),
     };
     for message in excused.keys() {
         result = result.blind_spot(format!(
@@ -205,8 +205,8 @@ mod tests {
     use crate::test_support::oracle;
     use crate::{Checker, Verdict, script};
 
-    fn judge(text: &str) -> Findings {
-        ASSERTIONS.findings(&script::history("set", text), &Budget::unlimited())
+    fn judge(text: &str) -> CheckResult {
+        ASSERTIONS.check(&script::history("set", text), &Budget::unlimited())
     }
 
     fn record(ms: u64, kind: &str, condition: &str) -> String {

@@ -14,8 +14,8 @@ use crate::ident::integer;
 use crate::registry::property::{Property, metrics};
 use crate::words::{self, Story};
 use crate::{
-    Budget, Declaration, Evidence, Example, Findings, Functions, Law, Reason, Situation, Subject,
-    ViolationKind,
+    Budget, CheckResult, Declaration, Evidence, Example, Functions, Law, Reason, Situation,
+    Subject, ViolationKind,
 };
 use analysis::unknown::not_applicable;
 
@@ -87,7 +87,7 @@ Then the first read sums to 10, and the second to 11.",
     }),
 };
 
-fn check(history: &History, _budget: &Budget) -> Findings {
+fn check(history: &History, _budget: &Budget) -> CheckResult {
     let rules = BalanceRules::of(history);
     let mut found = BalanceFindings::default();
     let mut first_reads: Vec<Option<(i128, EventRef<'_>)>> = Vec::new();
@@ -121,13 +121,15 @@ fn check(history: &History, _budget: &Budget) -> Findings {
     let malformed = malformed.filter(|_| found.tried && history.header.is_of_run());
     let result = match (&found.first, malformed) {
         (Some(wrong), _) => wrong.explain(history),
-        (_, Some(read)) => Findings::unknown(Reason::Coverage(format!(
+        (_, Some(read)) => CheckResult::unknown(Reason::Coverage(format!(
             "a read by {} returned {} instead of the balances; a client must answer `fail` if it has none",
             words::who(read),
             words::value(read.value())
         ))),
-        _ if found.reads > 0 => ledger::check_ledger(history).unwrap_or_else(Findings::valid),
-        _ if found.tried => Findings::unknown(Reason::Coverage("no balances were read".to_owned())),
+        _ if found.reads > 0 => ledger::check_ledger(history).unwrap_or_else(CheckResult::valid),
+        _ if found.tried => {
+            CheckResult::unknown(Reason::Coverage("no balances were read".to_owned()))
+        }
         _ => not_applicable("there are no accounts"),
     };
     result
@@ -340,7 +342,7 @@ fn describe_missing_accounts<'n>(
 }
 
 impl InvalidRead<'_> {
-    fn explain(&self, history: &History) -> Findings {
+    fn explain(&self, history: &History) -> CheckResult {
         let mut story = Story::default();
         let read = self.read;
         let invoke = read.partner().unwrap_or(read);
@@ -376,7 +378,7 @@ impl InvalidRead<'_> {
             _ => WRONG_BALANCES,
         };
         let summary = format!("{WRONG_BALANCES}{of} read by {who}: {}", self.description);
-        Findings::invalid(story.violation(kind, subject, summary))
+        CheckResult::invalid(story.violation(kind, subject, summary))
     }
 }
 
@@ -384,9 +386,9 @@ impl InvalidRead<'_> {
 mod tests {
     use super::*;
     use crate::test_support::assertions::*;
-    use crate::{Checked, Checker, Verdict, script};
+    use crate::{CheckResult, Checker, Verdict, script};
 
-    fn check_script(text: &str) -> Checked {
+    fn check_script(text: &str) -> CheckResult {
         BANK.check(&script::history("bank", text), &Budget::unlimited())
     }
 

@@ -8,7 +8,7 @@ use crate::registers::causality::{self, Level, Sessions};
 use crate::registers::sessions;
 use crate::registry::property::{Property, metrics};
 use crate::{
-    Budget, Declaration, Evidence, Example, Findings, Functions, Reason, Situation, Violation,
+    Budget, CheckResult, Declaration, Evidence, Example, Functions, Reason, Situation, Violation,
 };
 use analysis::unknown::not_applicable;
 
@@ -81,10 +81,10 @@ value of `q` too.",
     violations: Some(violations),
 };
 
-fn check(history: &History, budget: &Budget) -> Findings {
+fn check(history: &History, budget: &Budget) -> CheckResult {
     let registers = match Registers::of(history, budget) {
         Ok(registers) => registers,
-        Err(reason) => return Findings::unknown(reason),
+        Err(reason) => return CheckResult::unknown(reason),
     };
     let level = match LEVEL.word(&history.header) {
         "cc" => Level::Causal,
@@ -98,7 +98,7 @@ fn check(history: &History, budget: &Budget) -> Findings {
     } else {
         let of = Sessions::of(&registers);
         match causality::causal_order(&registers, &of, level, budget) {
-            Err(limit) => Findings::unknown(Reason::exhausted(
+            Err(limit) => CheckResult::unknown(Reason::exhausted(
                 limit,
                 format!(
                     "{} sessions, {} reads and writes",
@@ -110,8 +110,8 @@ fn check(history: &History, budget: &Budget) -> Findings {
                 orders = found.missed;
                 match (&found.violation, registers.describe_ambiguity(history)) {
                     (Some(violation), _) => causality::explain(history, &registers, &of, violation),
-                    (None, Some(why)) => Findings::unknown(Reason::Coverage(why)),
-                    (None, None) => Findings::valid(),
+                    (None, Some(why)) => CheckResult::unknown(Reason::Coverage(why)),
+                    (None, None) => CheckResult::valid(),
                 }
             }
         }
@@ -127,9 +127,9 @@ fn violations(history: &History, budget: &Budget) -> Vec<Violation> {
 mod tests {
     use super::*;
     use crate::test_support::assertions::*;
-    use crate::{Checked, Checker, script};
+    use crate::{CheckResult, Checker, script};
 
-    fn check_script(text: &str) -> Checked {
+    fn check_script(text: &str) -> CheckResult {
         CAUSAL.check(&script::history("register", text), &Budget::unlimited())
     }
 

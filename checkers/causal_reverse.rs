@@ -8,7 +8,7 @@ use crate::ident::Ident;
 use crate::registry::property::{Property, metrics};
 use crate::ties::{self, Ties};
 use crate::words::{self, Story};
-use crate::{Budget, Declaration, Evidence, Example, Findings, Functions, Law, Reason, Subject};
+use crate::{Budget, CheckResult, Declaration, Evidence, Example, Functions, Law, Reason, Subject};
 use analysis::fields::param_names;
 use analysis::unknown::not_applicable;
 
@@ -60,7 +60,7 @@ Then C sees 2 without 1, although the write of 1 was acknowledged before the wri
     violations: None,
 };
 
-fn check(history: &History, budget: &Budget) -> Findings {
+fn check(history: &History, budget: &Budget) -> CheckResult {
     let header = &history.header;
     let more = param_names(header, params::READS.name);
     let names: Vec<&str> = ["read", "final-read"].into_iter().chain(more).collect();
@@ -74,7 +74,7 @@ fn check(history: &History, budget: &Budget) -> Findings {
         };
         if let Err(limit) = budget.spend(1 + list.as_list().map_or(0, |items| items.len() as u64)) {
             let text = format!("{} reads checked", scan.reads);
-            return Findings::unknown(Reason::exhausted(limit, text));
+            return CheckResult::unknown(Reason::exhausted(limit, text));
         }
         scan.check_read(op, list);
     }
@@ -82,7 +82,7 @@ fn check(history: &History, budget: &Budget) -> Findings {
         return not_applicable("no read returned a list of written values");
     }
     let result = match scan.first {
-        None => Findings::valid(),
+        None => CheckResult::valid(),
         Some(reversal) => explain_reversal(history, &reversal),
     };
     let acknowledged = written
@@ -242,7 +242,7 @@ impl<'w, 'h> ReadScan<'w, 'h> {
     }
 }
 
-fn explain_reversal(history: &History, reversal: &Reversal<'_>) -> Findings {
+fn explain_reversal(history: &History, reversal: &Reversal<'_>) -> CheckResult {
     let mut story = Story::default();
     let [missing, seen] = reversal.invoke;
     let (reader, writer) = (words::who(reversal.read), words::who(seen));
@@ -266,16 +266,16 @@ fn explain_reversal(history: &History, reversal: &Reversal<'_>) -> Findings {
         "{reader} read {second} but not {first}, whose write was acknowledged before that of {second} \
          began"
     );
-    Findings::invalid(story.violation(kind, Subject::client(reversal.read), summary))
+    CheckResult::invalid(story.violation(kind, Subject::client(reversal.read), summary))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::test_support::assertions::*;
-    use crate::{Checked, Checker, script};
+    use crate::{CheckResult, Checker, script};
 
-    fn check_script(text: &str) -> Checked {
+    fn check_script(text: &str) -> CheckResult {
         CAUSAL_REVERSE.check(&script::history("set", text), &Budget::unlimited())
     }
 

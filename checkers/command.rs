@@ -7,7 +7,7 @@ use crate::registry::property::{Property, metrics};
 use crate::run_records::executions::Execution;
 use crate::words::{self, Story};
 use crate::{
-    BlindSpot, BlindSpotKind, Budget, Declaration, Evidence, Example, Findings, Functions, Law,
+    BlindSpot, BlindSpotKind, Budget, CheckResult, Declaration, Evidence, Example, Functions, Law,
     Reason, Subject, Violation, ViolationKind,
 };
 use analysis::faults::faults;
@@ -68,20 +68,20 @@ fn failures(history: &History) -> impl Iterator<Item = Op<'_>> {
     all.filter(|op| op.outcome() == Outcome::Fail)
 }
 
-fn check(history: &History, _budget: &Budget) -> Findings {
+fn check(history: &History, _budget: &Budget) -> CheckResult {
     let executions = Vec::from_iter(history.ops_of(&[EXECUTE]));
     if executions.is_empty() {
         return not_applicable("no command was executed");
     }
     let undecided = executions.iter().find(|op| op.outcome() == Outcome::Info);
     let mut result = match (violations(history).next(), undecided) {
-        (Some(failed), _) => Findings::invalid(failed),
-        (None, Some(op)) => Findings::unknown(Reason::Coverage(format!(
+        (Some(failed), _) => CheckResult::invalid(failed),
+        (None, Some(op)) => CheckResult::unknown(Reason::Coverage(format!(
             "execution {} has no result: {}",
             words::value(op.input()),
             op.error().unwrap_or("it did not finish")
         ))),
-        (None, None) => Findings::valid(),
+        (None, None) => CheckResult::valid(),
     };
     let uncovered = faults(history).into_iter().find(|fault| {
         let is_within = |op: &Op<'_>| {
@@ -157,7 +157,7 @@ mod tests {
             let fault = r#"10 nemesis cut - {"id":1,"phase":"begin","target":"n1"}
                 20 nemesis cut - {"id":1,"phase":"end","target":"n1"}"#;
             let found = check(&format!("{fault}\n{execution} A execute - 1 -> 1"));
-            found.blind_spots().count()
+            found.blind_spot_texts().count()
         };
         assert_eq!([blind_spots("11-19"), blind_spots("9-19")], [0, 1]);
     }

@@ -9,7 +9,7 @@ use crate::recovery;
 use crate::registry::property::{Property, metrics};
 use crate::words::{self, Story};
 use crate::{
-    Budget, Declaration, Evidence, Example, Findings, Functions, Reason, Situation, Subject,
+    Budget, CheckResult, Declaration, Evidence, Example, Functions, Reason, Situation, Subject,
     ViolationKind,
 };
 use analysis::exits;
@@ -62,7 +62,7 @@ Then n2 lacks the element 1, which n1 has.",
     violations: None,
 };
 
-fn check(history: &History, _budget: &Budget) -> Findings {
+fn check(history: &History, _budget: &Budget) -> CheckResult {
     let reads: Vec<Op<'_>> = history
         .ops_of(&["final-read"])
         .filter(|op| op.is_ok() && op.node().is_some() && !op.is_member_read())
@@ -102,9 +102,9 @@ fn check(history: &History, _budget: &Budget) -> Findings {
     } else if history.header.nodes.len() == 1 && nodes.len() == 1 {
         not_applicable("there is only one node")
     } else if let Some(missing) = describe_missing_reads(history, &nodes) {
-        Findings::unknown(Reason::Coverage(missing))
+        CheckResult::unknown(Reason::Coverage(missing))
     } else {
-        Findings::valid()
+        CheckResult::valid()
     };
     result
         .count("final_reads", reads.len() as u64)
@@ -235,7 +235,7 @@ fn describe_difference(a: Op<'_>, b: Op<'_>) -> String {
     )
 }
 
-fn explain_divergence(history: &History, a: Op<'_>, b: Op<'_>) -> Findings {
+fn explain_divergence(history: &History, a: Op<'_>, b: Op<'_>) -> CheckResult {
     let mut story = Story::default();
     let mut end = 0;
     for read in [a, b] {
@@ -258,16 +258,16 @@ fn explain_divergence(history: &History, a: Op<'_>, b: Op<'_>) -> Findings {
         _ => FINAL_READS,
     };
     let summary = format!("{FINAL_READS}{of} differ: {}", describe_difference(a, b));
-    Findings::invalid(story.violation(kind, subject, summary))
+    CheckResult::invalid(story.violation(kind, subject, summary))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::test_support::assertions::*;
-    use crate::{Checked, Checker, Verdict, script};
+    use crate::{CheckResult, Checker, Verdict, script};
 
-    fn check_script(text: &str) -> Checked {
+    fn check_script(text: &str) -> CheckResult {
         CONVERGENCE.check(&script::history("set", text), &Budget::unlimited())
     }
 

@@ -19,8 +19,8 @@ use crate::registry::property::{Property, metrics};
 use crate::ties::{self, CLOCK_ERROR, TIES};
 use crate::words::{self, Story};
 use crate::{
-    Budget, Declaration, Evidence, Example, Exhausted, Findings, Functions, Law, Reason, Situation,
-    Subject, ViolationKind,
+    Budget, CheckResult, Declaration, Evidence, Example, Exhausted, Functions, Law, Reason,
+    Situation, Subject, ViolationKind,
 };
 use analysis::unknown::not_applicable;
 
@@ -84,32 +84,32 @@ The read can return only 2 or 5, depending on whether the addition of 3 took eff
     violations: None,
 };
 
-fn check(history: &History, budget: &Budget) -> Findings {
+fn check(history: &History, budget: &Budget) -> CheckResult {
     ties::check(history, budget, |history| check_counters(history, budget))
 }
 
 /// Checks all reads, taking the order of events as real-time order.
-fn check_counters(history: &History, budget: &Budget) -> Findings {
+fn check_counters(history: &History, budget: &Budget) -> CheckResult {
     if history.ops_of(&["add"]).next().is_none() {
         return not_applicable("nothing was added");
     }
     let mut found = match CounterFindings::of(history, budget) {
         Ok(found) => found,
-        Err(reason) => return Findings::unknown(reason),
+        Err(reason) => return CheckResult::unknown(reason),
     };
     let result = match (found.first.take(), found.exhausted) {
         (Some(wrong), _) => wrong.explain(history),
-        (_, Some(limit)) => Findings::unknown(Reason::exhausted(
+        (_, Some(limit)) => CheckResult::unknown(Reason::exhausted(
             limit,
             "all reads are within their bounds, but not all sums were verified".to_owned(),
         )),
         _ if found.reads == 0 => {
-            Findings::unknown(Reason::Coverage("the counter was never read".to_owned()))
+            CheckResult::unknown(Reason::Coverage("the counter was never read".to_owned()))
         }
-        _ if allows_lagging_reads(history) && !found.has_final_read => Findings::unknown(
+        _ if allows_lagging_reads(history) && !found.has_final_read => CheckResult::unknown(
             Reason::Coverage("lagging reads are allowed, and there is no final read".to_owned()),
         ),
-        _ => Findings::valid().note(
+        _ => CheckResult::valid().note(
             "not exact: each read was checked independently; `linearizable` \
              with the model `counter` checks them together",
         ),
@@ -330,7 +330,7 @@ fn non_integer_reason(event: EventRef<'_>) -> Reason {
 }
 
 impl BoundedRead<'_> {
-    fn explain(&self, history: &History) -> Findings {
+    fn explain(&self, history: &History) -> CheckResult {
         let mut story = Story::default();
         let BoundedRead {
             read,
@@ -385,7 +385,7 @@ impl BoundedRead<'_> {
             format!("{low} to {high}")
         };
         let summary = format!("{WRONG_COUNT}{of}: {who} read {value} instead of {bounds}");
-        Findings::invalid(story.violation(
+        CheckResult::invalid(story.violation(
             WRONG_COUNT,
             Subject::key(history, op_key_id(read)),
             summary,
@@ -397,9 +397,9 @@ impl BoundedRead<'_> {
 mod tests {
     use super::*;
     use crate::test_support::assertions::*;
-    use crate::{Checked, Checker, Verdict, script};
+    use crate::{CheckResult, Checker, Verdict, script};
 
-    fn check_script(text: &str) -> Checked {
+    fn check_script(text: &str) -> CheckResult {
         COUNTER.check(&script::history("counter", text), &Budget::unlimited())
     }
 

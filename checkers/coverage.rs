@@ -14,8 +14,8 @@ use crate::ident::Ident;
 use crate::registry::property::{Property, metrics};
 use crate::run_records::condensed::{condensed, condensed_by_function};
 use crate::{
-    BlindSpot, BlindSpotKind, Budget, Count, Declaration, Evidence, Example, Findings, Functions,
-    Reason, Subject,
+    BlindSpot, BlindSpotKind, Budget, CheckResult, Count, Declaration, Evidence, Example,
+    Functions, Reason, Subject,
 };
 use analysis::error_codes::{error_code, is_assumed_refusal};
 use analysis::faults::{ClientFaults, Fault, faults};
@@ -113,25 +113,25 @@ Then only one operation has succeeded and `min_ok` requires two, so the verdict 
     violations: None,
 };
 
-fn check(history: &History, _budget: &Budget) -> Findings {
+fn check(history: &History, _budget: &Budget) -> CheckResult {
     let coverage = CoverageCounts::of(history);
     let shortfalls = coverage.shortfalls(history);
     let result = if shortfalls.is_empty() {
-        Findings::valid()
+        CheckResult::valid()
     } else {
-        Findings::unknown(Reason::Coverage(shortfalls.join("; ")))
+        CheckResult::unknown(Reason::Coverage(shortfalls.join("; ")))
     };
     let result = coverage.add_counts(result, handovers(history));
-    let result = describe_restarts(history).fold(result, Findings::blind_spot);
+    let result = describe_restarts(history).fold(result, CheckResult::blind_spot);
     let recorded = observations(history, BLIND_SPOT).filter_map(ValueRef::as_str);
-    let mut result = recorded.fold(result, Findings::blind_spot);
+    let mut result = recorded.fold(result, CheckResult::blind_spot);
     let assumed = history.ops().filter(is_assumed_refusal);
     for (f, code) in BTreeSet::from_iter(assumed.map(|op| (op.f(), error_code(&op))))
         .into_iter()
         .take(3)
     {
         let code = code.unwrap_or_default();
-        result = result.blind_spot(format_args!(
+        result = result.blind_spot(format!(
             "`{code}` counted as a normal refusal of `{f}`, which is not steady and lists no `refusals`"
         ));
     }
@@ -366,7 +366,7 @@ impl<'h> CoverageCounts<'h> {
         shortfalls
     }
 
-    fn add_counts(&self, result: Findings, handovers: u64) -> Findings {
+    fn add_counts(&self, result: CheckResult, handovers: u64) -> CheckResult {
         let mut result = result
             .count("ok", self.ok())
             .count("fail", self.fail)
@@ -471,7 +471,7 @@ fn describe_restarts(history: &History) -> impl Iterator<Item = BlindSpot> {
 mod tests {
     use super::*;
     use crate::test_support::assertions::*;
-    use crate::{Checked, Checker, Verdict, script};
+    use crate::{CheckResult, Checker, Verdict, script};
 
     #[test]
     fn a_restarted_holder_that_beats_a_rival_is_a_handover() {
@@ -487,7 +487,7 @@ mod tests {
         );
     }
 
-    fn check_with_params(params: &str) -> Checked {
+    fn check_with_params(params: &str) -> CheckResult {
         let text = format!(
             "{params}\n{}",
             r#"
@@ -525,13 +525,13 @@ mod tests {
 
     #[test]
     fn the_restart_of_an_unready_server_is_a_blind_spot() {
-        assert_eq!(check_with_params("").blind_spots().count(), 0);
+        assert_eq!(check_with_params("").blind_spot_texts().count(), 0);
         let found = check_with_params(
             r#"2 nemesis disk-full - {"id":9,"phase":"begin","target":"n1,n2"}
             3 nemesis disk-full - {"id":9,"phase":"end","unready":["n2"]}"#,
         );
         let expected = "n2 stayed unready after `disk-full`, so schism restarted it";
-        assert!(found.blind_spots().eq([expected]));
+        assert!(found.blind_spot_texts().eq([expected]));
     }
 
     #[test]

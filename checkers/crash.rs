@@ -10,8 +10,8 @@ use crate::log_pattern::normalize;
 use crate::registry::property::{Property, metrics};
 use crate::words::{self, Story};
 use crate::{
-    BlindSpot, BlindSpotKind, Budget, Declaration, Evidence, Example, Findings, Functions, Reason,
-    Scope, Subject, Violation,
+    BlindSpot, BlindSpotKind, Budget, CheckResult, Declaration, Evidence, Example, Functions,
+    Reason, Scope, Subject, Violation,
 };
 use analysis::exit_reasons::ExitReasons;
 use analysis::exits::{
@@ -83,7 +83,7 @@ Then the fault kills n2, so nothing explains the exit on n1.",
     violations: Some(violations),
 };
 
-fn check(history: &History, _budget: &Budget) -> Findings {
+fn check(history: &History, _budget: &Budget) -> CheckResult {
     let observed = || history.events().filter(|event| event.is_observer());
     let watched: FxHashSet<(&str, &str)> = observed()
         .filter(|event| event.f() == "start")
@@ -99,26 +99,26 @@ fn check(history: &History, _budget: &Budget) -> Findings {
         .filter(|&&exit| is_checked_exit(exit))
         .partition(|&&exit| host::problem_causing_exit(history, exit).is_some());
     let result = if let Some(&first) = crashes.first() {
-        Findings::invalid(explain_crash(history, &ExitReasons::of(history), first))
+        CheckResult::invalid(explain_crash(history, &ExitReasons::of(history), first))
     } else if let Some(&first) = by_host.first() {
         let why = host::problem_causing_exit(history, first).unwrap_or_default();
-        Findings::unknown(Reason::Host(format!("{}: {why}", describe_exit(first))))
+        CheckResult::unknown(Reason::Host(format!("{}: {why}", describe_exit(first))))
     } else if let Some((exit, _)) = causes
         .iter()
         .find(|(_, cause)| matches!(cause, Cause::PossibleDamage))
     {
-        Findings::unknown(Reason::Coverage(format!(
+        CheckResult::unknown(Reason::Coverage(format!(
             "{}; the server had accepted wiped or older data earlier, which may or may not be the cause: see its log",
             describe_exit(*exit)
         )))
     } else if watched.is_empty() {
         not_applicable("process exits were not monitored")
     } else {
-        Findings::valid()
+        CheckResult::valid()
     };
     describe_excused_exits(history, &causes)
         .into_iter()
-        .fold(result, Findings::blind_spot)
+        .fold(result, CheckResult::blind_spot)
         .count("watched", watched.len() as u64)
         .count("exits", causes.len() as u64)
         .count("by_faults", (causes.len() - unexplained.len()) as u64)
@@ -244,15 +244,16 @@ fn explain_crash(history: &History, reasons: &ExitReasons<'_>, exit: EventRef<'_
             summary,
         )
         .with_detail(detail(reasons, exit))
+        .with_gist(describe_exit(exit))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::test_support::assertions::*;
-    use crate::{Checked, Checker, Verdict, script};
+    use crate::{CheckResult, Checker, Verdict, script};
 
-    fn check_script(text: &str) -> Checked {
+    fn check_script(text: &str) -> CheckResult {
         CRASH.check(&script::history("register", text), &Budget::unlimited())
     }
 
@@ -292,7 +293,7 @@ mod tests {
     }
 
     /// Checks a history in which `db` exits at `at_ms`, with a fault on its node from 1 s to 3 s.
-    fn check_exit_with_fault(begin: &str, end: &str, at_ms: u64, how: &str) -> Checked {
+    fn check_exit_with_fault(begin: &str, end: &str, at_ms: u64, how: &str) -> CheckResult {
         check_script(&format!(
             r#"0 observer start - {{"service":"db"}} @n1
             1000 nemesis f - {{"id":1,"phase":"begin","target":"n1","programs":"degraded",{begin}}}
@@ -311,7 +312,7 @@ mod tests {
             let excused = check_exit_with_fault(errors, "", 2000, how);
             assert_valid(&excused);
             assert_eq!(
-                excused.blind_spots().collect::<Vec<_>>(),
+                excused.blind_spot_texts().collect::<Vec<_>>(),
                 [format!(
                     "db on n1 exited at 2.000 s with {how}, excused by `f`"
                 )]
@@ -443,7 +444,10 @@ mod tests {
             50 nemesis disk-error - {"id":2,"phase":"end","target":"n1"}"#;
         let once = check_script(text);
         assert_valid(&once);
-        assert!(once.blind_spots().any(|it| it.ends_with("`disk-error`")));
+        assert!(
+            once.blind_spot_texts()
+                .any(|it| it.ends_with("`disk-error`"))
+        );
         let failed_restart = r#"60 observer exit - {"service":"db","how":"exit status 1"} @n1"#;
         let history = script::history("register", &format!("{text}\n{failed_restart}"));
         assert_invalid(&CRASH.check(&history, &Budget::unlimited()));

@@ -6,7 +6,7 @@ use verdict::params::{Param, Takes};
 use crate::registry::property::{Property, metrics};
 use crate::words::{self, Story};
 use crate::{
-    Budget, Declaration, Evidence, Example, Findings, Functions, Scope, Subject, ViolationKind,
+    Budget, CheckResult, Declaration, Evidence, Example, Functions, Scope, Subject, ViolationKind,
 };
 use analysis::host::Host;
 use analysis::leaders::{Leaders, View, views};
@@ -68,11 +68,11 @@ Then there are three terms (5, 6 and 7) within a minute, and the limit is two.",
     violations: None,
 };
 
-fn check(history: &History, _budget: &Budget) -> Findings {
+fn check(history: &History, _budget: &Budget) -> CheckResult {
     analysis::host::check_time_bounds(history, |host| check_election_rates(history, host))
 }
 
-fn check_election_rates(history: &History, host: &Host) -> Findings {
+fn check_election_rates(history: &History, host: &Host) -> CheckResult {
     let observations = views(history).count() as u64;
     if observations == 0 {
         return not_applicable("the history has no leader observations");
@@ -105,7 +105,7 @@ fn check_election_rates(history: &History, host: &Host) -> Findings {
     } else if max_terms.is_none() && max_changes.is_none() {
         not_applicable("neither max_terms nor max_leader_changes was given")
     } else {
-        Findings::valid()
+        CheckResult::valid()
     };
     result
         .count("observations", observations)
@@ -168,7 +168,7 @@ fn explain_churn(
     window: &PeakWindow,
     what: &str,
     max: u64,
-) -> Findings {
+) -> CheckResult {
     let mut story = Story::default();
     let within = &steps[window.from..window.to];
     for &(_, _, event) in within.iter().take(4).chain(within.iter().rev().take(4)) {
@@ -194,17 +194,17 @@ fn explain_churn(
         window.sum,
         words::span(lasted)
     );
-    Findings::invalid(story.violation(TOO_MANY_ELECTIONS, Subject::System, summary))
+    CheckResult::invalid(story.violation(TOO_MANY_ELECTIONS, Subject::System, summary))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::test_support::assertions::*;
-    use crate::{Checked, Checker, script};
+    use crate::{CheckResult, Checker, script};
     use std::fmt::Write as _;
 
-    fn check_with_params(params: &str, gap_ms: u64) -> Checked {
+    fn check_with_params(params: &str, gap_ms: u64) -> CheckResult {
         let mut text = params.to_owned();
         for term in 0..10u64 {
             let (at, leader) = (term * gap_ms, term % 2);

@@ -7,7 +7,7 @@ use crate::ident::Ident;
 use crate::registry::property::{Property, metrics};
 use crate::words::{self, Story};
 use crate::{
-    Budget, Declaration, Evidence, Example, Findings, Functions, Law, Situation, Subject,
+    Budget, CheckResult, Declaration, Evidence, Example, Functions, Law, Situation, Subject,
     ViolationKind,
 };
 use analysis::unknown::not_applicable;
@@ -47,7 +47,7 @@ Then n1 and n2 both run the job `j` for 12:00.",
     violations: None,
 };
 
-fn check(history: &History, _budget: &Budget) -> Findings {
+fn check(history: &History, _budget: &Budget) -> CheckResult {
     let (mut tried, mut runs, mut named, mut unanswered) = (0, 0, 0, 0);
     for op in history.ops_of(&["run"]) {
         tried += 1;
@@ -60,7 +60,7 @@ fn check(history: &History, _budget: &Budget) -> Findings {
     }
     let repeated = repeated_runs(history);
     let result = match repeated.first() {
-        None => Findings::valid(),
+        None => CheckResult::valid(),
         Some(&[first, second]) => explain_duplicate_run(history, first, second),
     };
     result
@@ -101,7 +101,7 @@ pub(crate) fn job_name(history: &History, run: Op<'_>) -> String {
     })
 }
 
-fn explain_duplicate_run(history: &History, first: Op<'_>, second: Op<'_>) -> Findings {
+fn explain_duplicate_run(history: &History, first: Op<'_>, second: Op<'_>) -> CheckResult {
     let mut story = Story::default();
     let firing = firing_time(first).map_or_else(String::new, words::value);
     let job = job_name(history, first);
@@ -118,7 +118,7 @@ fn explain_duplicate_run(history: &History, first: Op<'_>, second: Op<'_>) -> Fi
         words::who(first.invoke),
         words::who(second.invoke)
     );
-    Findings::invalid(story.violation(
+    CheckResult::invalid(story.violation(
         DUPLICATE_RUN,
         Subject::key(history, first.key_id()),
         summary,
@@ -130,9 +130,9 @@ mod tests {
     use super::*;
     use crate::test_support::assertions::*;
     use crate::test_support::oracle;
-    use crate::{Checked, Checker, script};
+    use crate::{CheckResult, Checker, script};
 
-    fn check_script(text: &str) -> Checked {
+    fn check_script(text: &str) -> CheckResult {
         JOB_ONCE.check(&script::history("job", text), &Budget::unlimited())
     }
 

@@ -8,7 +8,7 @@ use crate::job_once::{firing_time, job_name};
 use crate::registry::property::{Property, metrics};
 use crate::words::{self, Story};
 use crate::{
-    Budget, Declaration, Evidence, Example, Findings, Functions, Law, Situation, Subject,
+    Budget, CheckResult, Declaration, Evidence, Example, Functions, Law, Situation, Subject,
     ViolationKind,
 };
 use analysis::unknown::not_applicable;
@@ -46,7 +46,7 @@ Then firings 6 and 8 have run, but firing 7 has not.",
     violations: None,
 };
 
-fn check(history: &History, _budget: &Budget) -> Findings {
+fn check(history: &History, _budget: &Budget) -> CheckResult {
     // The firings that may have run, each with a successful run if it has one.
     let mut firings: BTreeMap<(u32, i64), Option<Op<'_>>> = BTreeMap::new();
     for op in history
@@ -86,12 +86,12 @@ fn check(history: &History, _budget: &Budget) -> Findings {
         }
     }
     result
-        .unwrap_or_else(Findings::valid)
+        .unwrap_or_else(CheckResult::valid)
         .count("intervals", intervals)
         .count("skipped", skipped)
 }
 
-fn explain_skipped_runs(history: &History, runs: [(i64, Op<'_>); 2], missing: u64) -> Findings {
+fn explain_skipped_runs(history: &History, runs: [(i64, Op<'_>); 2], missing: u64) -> CheckResult {
     let mut story = Story::default();
     for (firing, op) in runs {
         let note = format!("{} runs firing {firing}", words::who(op.invoke));
@@ -103,7 +103,11 @@ fn explain_skipped_runs(history: &History, runs: [(i64, Op<'_>); 2], missing: u6
         "{SKIPPED_FIRING}: {} did not run for {missing} of the firings between {from} and {to}",
         job_name(history, op)
     );
-    Findings::invalid(story.violation(SKIPPED_FIRING, Subject::key(history, op.key_id()), summary))
+    CheckResult::invalid(story.violation(
+        SKIPPED_FIRING,
+        Subject::key(history, op.key_id()),
+        summary,
+    ))
 }
 
 #[cfg(test)]

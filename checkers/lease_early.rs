@@ -16,7 +16,7 @@ use crate::registry::property::{Property, metrics};
 use crate::ties::CLOCK_ERROR;
 use crate::words::{self, Story};
 use crate::{
-    Budget, Count, Declaration, Evidence, Example, Findings, Functions, Law, Subject,
+    Budget, CheckResult, Count, Declaration, Evidence, Example, Functions, Law, Subject,
     ViolationKind, actors,
 };
 use analysis::holds::{self, ClockError, Drift, Hold, Holds, Renewal};
@@ -93,12 +93,12 @@ is 1 ms early.",
     check,
     violations: Some(|history, _| {
         let outages = LeaseSurvival::of(history, &Holds::of(history));
-        let lost = outages.and_then(|it| it.merge_into(Findings::valid()).counterexample);
+        let lost = outages.and_then(|it| it.merge_into(CheckResult::valid()).counterexample);
         Vec::from_iter(lost.filter(|_| history.header.has_known_violation("lease-early")))
     }),
 };
 
-fn check(history: &History, _budget: &Budget) -> Findings {
+fn check(history: &History, _budget: &Budget) -> CheckResult {
     if claims::applies(history) {
         return claims::check_healthy_holders(history);
     }
@@ -342,7 +342,11 @@ fn find_early_expiries<'h>(
     found
 }
 
-fn explain_early_expiry(history: &History, holds: &Holds<'_>, early: &EarlyExpiry<'_>) -> Findings {
+fn explain_early_expiry(
+    history: &History,
+    holds: &Holds<'_>,
+    early: &EarlyExpiry<'_>,
+) -> CheckResult {
     let hold = &holds.holds[early.hold];
     let holder = words::who(hold.granted);
     let on = words::on_key(history, hold.key);
@@ -396,7 +400,7 @@ fn explain_early_expiry(history: &History, holds: &Holds<'_>, early: &EarlyExpir
         }
     };
     story.add_faults(history, hold.granted.index()..early.event.index());
-    Findings::invalid(story.violation(EARLY_EXPIRY, Subject::key(history, hold.key), summary))
+    CheckResult::invalid(story.violation(EARLY_EXPIRY, Subject::key(history, hold.key), summary))
 }
 
 #[cfg(test)]

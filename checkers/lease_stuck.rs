@@ -17,7 +17,7 @@ use crate::registry::property::{Property, metrics};
 use crate::ties::{self, CLOCK_ERROR, TIES};
 use crate::words::{self, Story};
 use crate::{
-    Budget, Count, Declaration, Evidence, Example, Findings, Functions, Law, Reason, Subject,
+    Budget, CheckResult, Count, Declaration, Evidence, Example, Functions, Law, Reason, Subject,
     ViolationKind,
 };
 use analysis::faults::active_periods;
@@ -126,7 +126,7 @@ at 1601 ms must not be refused.",
     }),
 };
 
-fn check(history: &History, budget: &Budget) -> Findings {
+fn check(history: &History, budget: &Budget) -> CheckResult {
     if let Some(found) = claims::check_standstills(history) {
         return found;
     }
@@ -135,16 +135,16 @@ fn check(history: &History, budget: &Budget) -> Findings {
     });
     let orphans = || progress::violations_for(LEASE_STUCK.name, history).pop();
     match checked.counterexample.is_none().then(orphans).flatten() {
-        Some(orphan) => Findings {
+        Some(orphan) => CheckResult {
             counts: checked.counts,
-            ..Findings::invalid(orphan)
+            ..CheckResult::invalid(orphan)
         },
         None => checked,
     }
 }
 
 /// Checks every refusal, taking the order of events as real-time order.
-fn check_refusals(history: &History, host: &Host) -> Findings {
+fn check_refusals(history: &History, host: &Host) -> CheckResult {
     if RENEWS.word(&history.header) == "background" {
         let why = "clients renew their leases in the background, so expiry times are unknown";
         return not_applicable(why);
@@ -154,7 +154,7 @@ fn check_refusals(history: &History, host: &Host) -> Findings {
     let Some(factor) = configured.as_f64().filter(|&factor| factor >= 1.0) else {
         let name = EXPIRY_FACTOR.name;
         let why = format!("`{name}`: expected a number, 1 or more, found {configured}");
-        return Findings::unknown(Reason::Parameter(why));
+        return CheckResult::unknown(Reason::Parameter(why));
     };
     let mut sweep = LockSweep::new(history, host, factor);
     for event in history.events() {
@@ -172,13 +172,13 @@ fn check_refusals(history: &History, host: &Host) -> Findings {
             "if the system keeps expired locks by design, declare that with the params \
              `lease-expiry-factor` and `lock-delay` in its system.toml",
         ),
-        (None, Some((by, key))) => Findings::unknown(Reason::Coverage(format!(
+        (None, Some((by, key))) => CheckResult::unknown(Reason::Coverage(format!(
             "the lock{} was still refused {} after its lease expired, but the history ends within \
              the default slack; lengthen the fault and `time-limit`, or set `slack`",
             words::on_key(history, key),
             words::span(by)
         ))),
-        (None, None) => Findings::valid(),
+        (None, None) => CheckResult::valid(),
     };
     result
         .count("grants", sweep.grants)
@@ -475,7 +475,7 @@ fn extend_outages_to_next_response(history: &History, mut outages: Spans) -> Spa
     outages
 }
 
-fn explain_stuck_lock(history: &History, stuck: &StuckLock<'_>) -> Findings {
+fn explain_stuck_lock(history: &History, stuck: &StuckLock<'_>) -> CheckResult {
     let mut story = Story::default();
     let on = words::on_key(history, stuck.key);
     let mut from = stuck.refused.invoke.index();
@@ -528,7 +528,7 @@ fn explain_stuck_lock(history: &History, stuck: &StuckLock<'_>) -> Findings {
         },
         "Lock",
     );
-    Findings::invalid(story.violation(kind.clone(), Subject::key(history, stuck.key), format!("{kind}{on} stuck: refused to {who} {late} after its last grant or renewal ({ttl}slack {})",
+    CheckResult::invalid(story.violation(kind.clone(), Subject::key(history, stuck.key), format!("{kind}{on} stuck: refused to {who} {late} after its last grant or renewal ({ttl}slack {})",
         words::span(stuck.slack)
     )))
 }

@@ -77,11 +77,11 @@ pub use crash::client_crashes;
 pub use interpretation::assumed_reads::ASSUMED_READS;
 pub use interpretation::autodetect::suited;
 pub use interpretation::hints::mapping_hint;
-pub use interpretation::recheck::{findings_beside, run, run_beside};
+pub use interpretation::recheck::{run, run_beside};
 pub use interpretation::vocabulary::functions;
 pub use locks::claims::{BROKEN_CALLS, LEASE_LIMITS, MESSAGE, MISSED_GRANTS, SCRIPT_ENDED};
 pub use recovery::{progress, suspicions};
-pub use registers::anomalies::{register_anomalies, register_violations};
+pub use registers::anomalies::register_violations;
 pub use registry::list::{CHECKERS, declaration, find, needs};
 pub use registry::{docs, params, prose};
 pub use run_records::condensed::CONDENSED;
@@ -90,15 +90,15 @@ pub use split_brain::rivals::rival_leaders_limit;
 pub use transactions::{Edge as TransactionEdge, Finding as TransactionFinding};
 pub use verdict::actors::{Actors, node as node_of_process};
 pub use verdict::{
-    BlindSpot, BlindSpotKind, Budget, CheckResult, Checked, Checker, Count, Counterexample,
-    Declaration, Evidence, Example, Exhausted, Findings, Functions, Law, Metric, Param, Reason,
-    Row, Scope, Setting, Situation, Subject, Unit, Verdict, Violation, ViolationKind, Witness,
+    BlindSpot, BlindSpotKind, Budget, CheckResult, Checker, Count, Declaration, EdgeKind, Evidence,
+    Example, Exhausted, Functions, Law, Metric, Param, Reason, Row, Scope, Setting, Situation,
+    Subject, TransactionAnomaly, Unit, Verdict, Violation, ViolationKind,
 };
 
 /// The account of availability, for schism's own crates.
 pub mod account {
     pub use analysis::error_codes::is_answered;
-    pub use liveness::availability::{NOTE, accounts};
+    pub use liveness::availability::accounts;
     pub use liveness::failover;
     pub use liveness::params::{ELECTION_TIMEOUT_MIN, ROLE_QUORUMS, WORK_INTERVAL};
     pub use liveness::updates::describe_update_outage;

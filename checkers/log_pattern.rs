@@ -11,8 +11,8 @@ use verdict::params::{Param, Takes};
 use crate::registry::property::metrics;
 use crate::words::{Story, counted};
 use crate::{
-    BlindSpot, BlindSpotKind, Budget, Checked, Checker, Counterexample, Declaration, Evidence,
-    Example, Findings, Functions, Law, Metric, Reason, Scope, Subject, Violation, ViolationKind,
+    BlindSpot, BlindSpotKind, Budget, CheckResult, Checker, Declaration, Evidence, Example,
+    Functions, Law, Metric, Reason, Scope, Subject, Violation, ViolationKind,
 };
 use analysis::fields::{list_items, param_names};
 use analysis::host;
@@ -132,16 +132,7 @@ Then no log of n1 matches the required pattern `ready`."
         &[]
     }
 
-    fn check(&self, history: &History, budget: &Budget) -> Checked {
-        self.findings(history, budget).convert()
-    }
-
-    fn violations(&self, history: &History, budget: &Budget) -> Vec<Counterexample> {
-        let all = self.typed_violations(history, budget);
-        all.into_iter().map(Into::into).collect()
-    }
-
-    fn findings(&self, history: &History, _budget: &Budget) -> Findings {
+    fn check(&self, history: &History, _budget: &Budget) -> CheckResult {
         let lists =
             [MUST_NOT, MUST, RESOURCE_MUST_NOT].map(|param| param_names(&history.header, param));
         let count: usize = lists.iter().map(Vec::len).sum();
@@ -151,9 +142,9 @@ Then no log of n1 matches the required pattern `ready`."
         let logs = latest_logs(history);
         let findings = PatternFindings::of(history, &logs);
         let result = match findings.violations.into_iter().next() {
-            Some(violation) => Findings::invalid(violation),
-            None if findings.gaps.is_empty() => Findings::valid(),
-            None => Findings::unknown(Reason::Coverage(findings.gaps.join("; "))),
+            Some(violation) => CheckResult::invalid(violation),
+            None if findings.gaps.is_empty() => CheckResult::valid(),
+            None => CheckResult::unknown(Reason::Coverage(findings.gaps.join("; "))),
         };
         let explained = logs
             .iter()
@@ -166,7 +157,7 @@ Then no log of n1 matches the required pattern `ready`."
                 format!("{} on {}: {line:.120}", log.file, log.node),
             ))
         });
-        let result = excused.fold(result, Findings::blind_spot);
+        let result = excused.fold(result, CheckResult::blind_spot);
         let result = match explained.fold(0, u64::saturating_add) {
             0 => result,
             matches => result.note(format!(
@@ -181,7 +172,7 @@ Then no log of n1 matches the required pattern `ready`."
             .count("nodes_without_log", findings.nodes_without_log)
     }
 
-    fn typed_violations(&self, history: &History, _budget: &Budget) -> Vec<Violation> {
+    fn violations(&self, history: &History, _budget: &Budget) -> Vec<Violation> {
         PatternFindings::of(history, &latest_logs(history)).violations
     }
 }
@@ -315,15 +306,6 @@ pub fn normalize(line: &str) -> String {
     words.filter(is_stable).collect::<Vec<_>>().join("-")
 }
 
-/// The forbidden log line in a `log-pattern` counterexample, if it has one.
-pub fn matched_line(violation: &Counterexample) -> Option<&str> {
-    let mut notes = violation
-        .rows
-        .iter()
-        .filter_map(|row| row.note.strip_prefix("line "));
-    Some(notes.next()?.split_once(": ")?.1)
-}
-
 /// The latest search results for each log file.
 fn latest_logs(history: &History) -> Vec<Log<'_>> {
     let mut logs: Vec<Log<'_>> = Vec::new();
@@ -431,7 +413,7 @@ mod tests {
     use crate::test_support::assertions::*;
     use crate::{Verdict, script};
 
-    fn check_with_params(params: &str, text: &str) -> Checked {
+    fn check_with_params(params: &str, text: &str) -> CheckResult {
         let text = format!("nodes n1 n2\n{params}\n{text}");
         let history = script::history("register", &text);
         crate::run(&LogPattern, &history, &Budget::unlimited())

@@ -12,7 +12,7 @@ use crate::collections::elements;
 use crate::registry::property::{Property, metrics};
 use crate::words::{self, Story};
 use crate::{
-    Budget, Declaration, Evidence, Example, Findings, Functions, Law, Reason, Subject,
+    Budget, CheckResult, Declaration, Evidence, Example, Functions, Law, Reason, Subject,
     ViolationKind,
 };
 use analysis::fields::list_items;
@@ -77,7 +77,7 @@ Then B sees only the write of key 1, and C sees only the write of key 2.",
     violations: None,
 };
 
-fn check(history: &History, _budget: &Budget) -> Findings {
+fn check(history: &History, _budget: &Budget) -> CheckResult {
     let mut found = ForkAnalysis::default();
     let mut mops: Vec<MicroOp<'_>> = Vec::new();
     let mut ops = 0u64;
@@ -104,12 +104,12 @@ fn check(history: &History, _budget: &Budget) -> Findings {
         not_applicable("there are no transactions of reads and writes")
     } else if let Some(key) = &found.rewritten {
         let why = format!("key {key} is written more than once");
-        Findings::unknown(Reason::NotApplicable(why))
+        CheckResult::unknown(Reason::NotApplicable(why))
     } else if found.count_groups_with_several_reads() == 0 {
         let why = "no keys were read together more than once";
-        Findings::unknown(Reason::Coverage(why.to_owned()))
+        CheckResult::unknown(Reason::Coverage(why.to_owned()))
     } else {
-        Findings::valid()
+        CheckResult::valid()
     };
     result
         .count("writes", found.writes)
@@ -345,7 +345,7 @@ fn keys_seen_only_by(a: &[MicroOp<'_>], b: &[MicroOp<'_>]) -> Vec<String> {
         .collect()
 }
 
-fn explain_fork(history: &History, &(a, b): &(EventRef<'_>, EventRef<'_>)) -> Findings {
+fn explain_fork(history: &History, &(a, b): &(EventRef<'_>, EventRef<'_>)) -> CheckResult {
     let mut story = Story::default();
     let (mut of_a, mut of_b) = (Vec::new(), Vec::new());
     for (response, mops) in [(a, &mut of_a), (b, &mut of_b)] {
@@ -386,18 +386,18 @@ fn explain_fork(history: &History, &(a, b): &(EventRef<'_>, EventRef<'_>)) -> Fi
     let summary = format!(
         "{FORK}: {who_a} saw the write to {of_a} before that to {of_b}, {who_b} the other way round"
     );
-    Findings::invalid(story.violation(FORK, Subject::System, summary))
+    CheckResult::invalid(story.violation(FORK, Subject::System, summary))
 }
 
 impl UnwrittenRead<'_> {
-    fn explain(&self) -> Findings {
+    fn explain(&self) -> CheckResult {
         let mut story = Story::default();
         let who = words::who(self.read);
         let (key, value) = (&self.key, &self.value);
         story.add(self.read, format!("{who} reads {value} of key {key}"));
         let kind = story.kind_involving(self.read.history(), &["read"]);
         let summary = format!("{who} read {value} of key {key}, which nobody wrote");
-        Findings::invalid(story.violation(kind, Subject::client(self.read), summary))
+        CheckResult::invalid(story.violation(kind, Subject::client(self.read), summary))
     }
 }
 
@@ -405,9 +405,9 @@ impl UnwrittenRead<'_> {
 mod tests {
     use super::*;
     use crate::test_support::assertions::*;
-    use crate::{Checked, Checker, script};
+    use crate::{CheckResult, Checker, script};
 
-    fn check_script(text: &str) -> Checked {
+    fn check_script(text: &str) -> CheckResult {
         LONG_FORK.check(&script::history("txn", text), &Budget::unlimited())
     }
 

@@ -12,7 +12,7 @@ use crate::registry::property::{Property, metrics};
 use crate::ties::CLOCK_ERROR;
 use crate::words::{self, Story};
 use crate::{
-    Budget, Count, Declaration, Evidence, Example, Findings, Functions, Subject, ViolationKind,
+    Budget, CheckResult, Count, Declaration, Evidence, Example, Functions, Subject, ViolationKind,
     actors,
 };
 use analysis::holds::{self, ClockError, Drift, End, Hold, Holds};
@@ -98,14 +98,14 @@ A's lease expires at 1100 ms at the latest, so an `act` at 2101 ms exceeds the b
     violations: None,
 };
 
-fn check(history: &History, _budget: &Budget) -> Findings {
+fn check(history: &History, _budget: &Budget) -> CheckResult {
     if claims::applies(history) {
         return claims::check_signals(history);
     }
     analysis::host::check_time_bounds(history, |host| check_by_holder_kind(history, host))
 }
 
-fn check_by_holder_kind(history: &History, host: &Host) -> Findings {
+fn check_by_holder_kind(history: &History, host: &Host) -> CheckResult {
     let check = |evidence: FindLastUse| check_notice_delays(history, host, evidence);
     match history.header.param_str("holder") {
         None => check(last_lock_use),
@@ -146,7 +146,7 @@ fn last_lock_use<'h>(hold: &Hold<'h>) -> Option<EventRef<'h>> {
         .max_by_key(|event| event.index())
 }
 
-fn check_notice_delays(history: &History, host: &Host, evidence: FindLastUse) -> Findings {
+fn check_notice_delays(history: &History, host: &Host, evidence: FindLastUse) -> CheckResult {
     let holds = Holds::of(history);
     if holds.holds.is_empty() {
         return holds::verdict_without_grants(history, "no lock was granted");
@@ -200,7 +200,7 @@ fn check_notice_delays(history: &History, host: &Host, evidence: FindLastUse) ->
         faults.gravity((late.granted.time(), late.evidence.time()), late.running_ns)
     });
     let result = match worst {
-        None => Findings::valid(),
+        None => CheckResult::valid(),
         Some(found) => explain_late_notice(history, &found),
     };
     result
@@ -256,7 +256,7 @@ fn next_holder_indices(holds: &Holds<'_>, clocks: ClockError) -> Vec<Option<usiz
     next
 }
 
-fn explain_late_notice(history: &History, late: &LateNotice<'_>) -> Findings {
+fn explain_late_notice(history: &History, late: &LateNotice<'_>) -> CheckResult {
     let mut story = Story::default();
     let holder = words::who(late.granted);
     let on = words::on_key(history, late.key);
@@ -292,16 +292,16 @@ fn explain_late_notice(history: &History, late: &LateNotice<'_>) -> Findings {
     let summary = format!(
         "{LOST_LOCK}{on} noticed too late: {holder} kept using it for {running_ns}{frozen} after {lost}"
     );
-    Findings::invalid(story.violation(LOST_LOCK, Subject::key(history, late.key), summary))
+    CheckResult::invalid(story.violation(LOST_LOCK, Subject::key(history, late.key), summary))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::test_support::assertions::*;
-    use crate::{Checked, Checker, Reason, Verdict, script};
+    use crate::{CheckResult, Checker, Reason, Verdict, script};
 
-    fn check_script(text: &str) -> Checked {
+    fn check_script(text: &str) -> CheckResult {
         LOSS_NOTICE.check(&script::history("lock", text), &Budget::unlimited())
     }
 

@@ -19,8 +19,8 @@ use crate::registry::property::{Property, metrics};
 use crate::ties::{self, CLOCK_ERROR, TIES, Ties};
 use crate::words::{self, Story};
 use crate::{
-    Budget, Declaration, Evidence, Example, Findings, Functions, Law, Reason, Situation, Subject,
-    Violation, ViolationKind,
+    Budget, CheckResult, Declaration, Evidence, Example, Functions, Law, Reason, Situation,
+    Subject, Violation, ViolationKind,
 };
 use analysis::membership::undisturbed_member_reads;
 use analysis::unknown::not_applicable;
@@ -99,7 +99,7 @@ Then the final read of n1 lacks the element 2, whose `add` was acknowledged.",
     violations: Some(violations),
 };
 
-fn check(history: &History, budget: &Budget) -> Findings {
+fn check(history: &History, budget: &Budget) -> CheckResult {
     let checked = ties::check(history, budget, |history| check_anomalies(history, None));
     match checked.counted("unexpected") {
         Some(0) => require_confirmation(history, checked),
@@ -146,7 +146,7 @@ enum Anomaly {
 
 /// Checks for `only` one kind of anomaly or for both, taking the order of events as real-time
 /// order.
-fn check_anomalies(history: &History, only: Option<Anomaly>) -> Findings {
+fn check_anomalies(history: &History, only: Option<Anomaly>) -> CheckResult {
     let mut found = LossFindings {
         only,
         ..LossFindings::default()
@@ -161,7 +161,7 @@ fn check_anomalies(history: &History, only: Option<Anomaly>) -> Findings {
     }
     let reads = final_reads(history);
     if reads.is_empty() {
-        return Findings::unknown(Reason::Coverage("there is no final read".to_owned()))
+        return CheckResult::unknown(Reason::Coverage("there is no final read".to_owned()))
             .count("acknowledged", acknowledged as u64)
             .count("final_reads", 0);
     }
@@ -175,7 +175,7 @@ fn check_anomalies(history: &History, only: Option<Anomaly>) -> Findings {
     );
     check_registers(history, &reads, &mut found);
     let result = match &found.first {
-        None => Findings::valid(),
+        None => CheckResult::valid(),
         // A write that another node has may still be replicating.
         Some(loss) if found.lost == 0 && (found.unexpected == 0 || only == Some(Anomaly::Lost)) => {
             recovery::downgrade_if_nodes_lagged(history, explain_anomaly(history, loss, &reads))
@@ -535,7 +535,7 @@ fn nodes_by_loss<'h>(loss: &Loss<'h>, write: EventRef<'h>, reads: &[Op<'h>]) -> 
     })
 }
 
-fn explain_anomaly<'h>(history: &History, loss: &Loss<'h>, reads: &[Op<'h>]) -> Findings {
+fn explain_anomaly<'h>(history: &History, loss: &Loss<'h>, reads: &[Op<'h>]) -> CheckResult {
     let mut story = Story::default();
     let on = loss
         .read
@@ -556,7 +556,11 @@ fn explain_anomaly<'h>(history: &History, loss: &Loss<'h>, reads: &[Op<'h>]) -> 
             None => "which nobody wrote",
         };
         let summary = format!("{UNWRITTEN_VALUE}{on} returned {value}, {why}");
-        return Findings::invalid(story.violation(UNWRITTEN_VALUE, Subject::Value(value), summary));
+        return CheckResult::invalid(story.violation(
+            UNWRITTEN_VALUE,
+            Subject::Value(value),
+            summary,
+        ));
     };
     let who = words::who(write);
     if let Some(invoked) = write.partner() {
@@ -590,7 +594,7 @@ fn explain_anomaly<'h>(history: &History, loss: &Loss<'h>, reads: &[Op<'h>]) -> 
     };
     story.add(loss.read, note + &extent);
     story.add_faults(history, 0..write.index());
-    Findings::invalid(story.violation(LOST_WRITE, Subject::Value(value), summary))
+    CheckResult::invalid(story.violation(LOST_WRITE, Subject::Value(value), summary))
 }
 
 #[cfg(test)]

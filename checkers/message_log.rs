@@ -20,7 +20,8 @@ use crate::collections::deliveries::DELIVERY;
 use crate::registry::property::{Property, metrics};
 use crate::words::counted;
 use crate::{
-    Budget, Declaration, Evidence, Example, Findings, Functions, Law, Reason, Situation, Violation,
+    Budget, CheckResult, Declaration, Evidence, Example, Functions, Law, Reason, Situation,
+    Violation,
 };
 use analysis::unknown::not_applicable;
 
@@ -106,14 +107,14 @@ it is lost.",
     violations: Some(violations),
 };
 
-fn check(history: &History, _budget: &Budget) -> Findings {
+fn check(history: &History, _budget: &Budget) -> CheckResult {
     let logs = reconstruct_and_check_logs(history);
     if logs.messages.is_empty() {
         return not_applicable("no messages were sent or polled");
     }
     let found = &logs.found;
     let result = match found.anomalies().next() {
-        Some(anomaly) => Findings::invalid(counterexample::explain(history, &logs, anomaly)),
+        Some(anomaly) => CheckResult::invalid(counterexample::explain(history, &logs, anomaly)),
         None => check_replicas(history, &logs)
             .unwrap_or_else(|| verdict_without_anomalies(history, &logs)),
     };
@@ -145,7 +146,7 @@ fn violations(history: &History, _budget: &Budget) -> Vec<Violation> {
 }
 
 /// Checks that every server has all messages. Applies only to histories recorded by the harness.
-fn check_replicas<'h>(history: &'h History, logs: &Logs<'h>) -> Option<Findings> {
+fn check_replicas<'h>(history: &'h History, logs: &Logs<'h>) -> Option<CheckResult> {
     let header = &history.header;
     let applies = header.is_of_run() && DELIVERY.word(header) != "at-most-once";
     // Messages that no server has are reported as lost or unread instead.
@@ -167,9 +168,9 @@ fn reconstruct_and_check_logs(history: &History) -> Logs<'_> {
 }
 
 /// The verdict of a history without anomalies: `unknown` if some messages are unaccounted for.
-fn verdict_without_anomalies(history: &History, logs: &Logs<'_>) -> Findings {
+fn verdict_without_anomalies(history: &History, logs: &Logs<'_>) -> CheckResult {
     let found = &logs.found;
-    let unknown = |why: String| Findings::unknown(Reason::Coverage(why));
+    let unknown = |why: String| CheckResult::unknown(Reason::Coverage(why));
     if found.missing > 0 {
         return unknown(format!(
             "{} missing, which {} may have consumed",
@@ -216,7 +217,7 @@ fn verdict_without_anomalies(history: &History, logs: &Logs<'_>) -> Findings {
             )
         ));
     }
-    Findings::valid()
+    CheckResult::valid()
 }
 
 pub(crate) fn has_log_operations(history: &History) -> bool {
@@ -235,9 +236,9 @@ mod tests {
     use super::*;
     use crate::test_support::assertions::*;
     use crate::test_support::oracle;
-    use crate::{Checked, Checker, Verdict, script};
+    use crate::{CheckResult, Checker, Verdict, script};
 
-    fn check_script(text: &str) -> Checked {
+    fn check_script(text: &str) -> CheckResult {
         let history = script::history("log", text);
         crate::run(&MESSAGE_LOG, &history, &Budget::unlimited())
     }

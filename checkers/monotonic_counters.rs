@@ -17,7 +17,7 @@ use crate::registers::constraints::{Before, Constraints};
 use crate::registry::property::{Property, metrics};
 use crate::words::{self, Story};
 use crate::{
-    Budget, Declaration, Evidence, Example, Findings, Functions, Law, Reason, Subject,
+    Budget, CheckResult, Declaration, Evidence, Example, Functions, Law, Reason, Subject,
     ViolationKind,
 };
 use analysis::unknown::not_applicable;
@@ -76,7 +76,7 @@ Then the values of `x` put A's read before B's, and the values of `y` put B's re
     violations: None,
 };
 
-fn check(history: &History, budget: &Budget) -> Findings {
+fn check(history: &History, budget: &Budget) -> CheckResult {
     let mut observations = CounterObservations::of(history);
     let increments = history
         .ops_of(FUNCTIONS)
@@ -93,14 +93,14 @@ fn check(history: &History, budget: &Budget) -> Findings {
     let constraints =
         observations.build_order_constraints(ORDER.word(&history.header) == "realtime");
     let result = match constraints.find_cycle(budget) {
-        Ok(None) => Findings::valid(),
+        Ok(None) => CheckResult::valid(),
         Ok(Some(cycle)) => observations.explain(history, &cycle),
         Err(limit) => {
             let text = format!(
                 "searching {} operations for a cycle",
                 observations.ops.len()
             );
-            Findings::unknown(Reason::exhausted(limit, text))
+            CheckResult::unknown(Reason::exhausted(limit, text))
         }
     };
     result
@@ -223,7 +223,7 @@ impl<'h> CounterObservations<'h> {
         integer(response.get(self.names[counter as usize])?)
     }
 
-    fn explain(&self, history: &History, cycle: &[Before<Dependency>]) -> Findings {
+    fn explain(&self, history: &History, cycle: &[Before<Dependency>]) -> CheckResult {
         let is_op = |node: u32| (node as usize) < self.ops.len();
         let ops: Vec<(u32, Dependency)> = cycle
             .iter()
@@ -260,7 +260,7 @@ impl<'h> CounterObservations<'h> {
         }
         story.add_faults_within(history);
         let summary = format!("{NO_ORDER}: {}", reasons.join(", but "));
-        Findings::invalid(story.violation(NO_ORDER, Subject::System, summary))
+        CheckResult::invalid(story.violation(NO_ORDER, Subject::System, summary))
     }
 
     fn response(&self, op: u32) -> EventRef<'h> {
@@ -283,12 +283,12 @@ impl<'h> CounterObservations<'h> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Checked;
+    use crate::CheckResult;
     use crate::script;
     use crate::test_support::assertions::*;
     use crate::test_support::oracle;
 
-    fn check_script(text: &str) -> Checked {
+    fn check_script(text: &str) -> CheckResult {
         let history = script::history("counters", text);
         crate::run(&MONOTONIC_COUNTERS, &history, &Budget::unlimited())
     }

@@ -4,7 +4,7 @@ use history::History;
 
 use crate::registers::sessions::{self, Guarantee};
 use crate::registry::property::Property;
-use crate::{Budget, Declaration, Example, Findings, Functions, Law, Situation, Violation};
+use crate::{Budget, CheckResult, Declaration, Example, Functions, Law, Situation, Violation};
 
 pub(crate) static MONOTONIC_READS: Property = Property {
     name: "monotonic-reads",
@@ -35,7 +35,7 @@ Then B reads 2 and afterwards 1, although A wrote 1 before 2.",
     violations: Some(violations),
 };
 
-fn check(history: &History, budget: &Budget) -> Findings {
+fn check(history: &History, budget: &Budget) -> CheckResult {
     sessions::check_guarantee(history, budget, Guarantee::MonotonicReads)
 }
 
@@ -47,9 +47,9 @@ fn violations(history: &History, budget: &Budget) -> Vec<Violation> {
 mod tests {
     use super::*;
     use crate::test_support::assertions::*;
-    use crate::{Checked, Checker, script};
+    use crate::{CheckResult, Checker, script};
 
-    fn check_script(text: &str) -> Checked {
+    fn check_script(text: &str) -> CheckResult {
         MONOTONIC_READS.check(&script::history("register", text), &Budget::unlimited())
     }
 

@@ -18,7 +18,7 @@ use crate::registry::property::{Property, metrics};
 use crate::ties::CLOCK_ERROR;
 use crate::words::{self, Story};
 use crate::{
-    Budget, Count, Declaration, Evidence, Example, Findings, Functions, Law, Reason, Situation,
+    Budget, CheckResult, Count, Declaration, Evidence, Example, Functions, Law, Reason, Situation,
     Subject, Violation, ViolationKind, actors,
 };
 use analysis::holds::{self, ClockError, Drift, End, Hold, Holds};
@@ -87,7 +87,7 @@ drift).",
     violations: Some(violations),
 };
 
-fn check(history: &History, _budget: &Budget) -> Findings {
+fn check(history: &History, _budget: &Budget) -> CheckResult {
     if claims::applies(history) {
         return claims::check_exclusion(history);
     }
@@ -115,7 +115,10 @@ fn violations(history: &History, budget: &Budget) -> Vec<Violation> {
 }
 
 /// Checks a history, and reports the most severe violation that `is_wanted` selects.
-fn check_selected_violations(history: &History, is_wanted: fn(&Conflict<'_>) -> bool) -> Findings {
+fn check_selected_violations(
+    history: &History,
+    is_wanted: fn(&Conflict<'_>) -> bool,
+) -> CheckResult {
     let holds = Holds::of(history);
     let acts = guarded_ops_by_key(&holds.acts);
     if holds.holds.is_empty() {
@@ -159,7 +162,7 @@ fn check_selected_violations(history: &History, is_wanted: fn(&Conflict<'_>) -> 
         .max_by_key(|&(gravity, at, _)| (gravity, at));
     let result = match worst {
         None => former_owners::find_accepted_request(history, &holds, clocks)
-            .map(Findings::invalid)
+            .map(CheckResult::invalid)
             .or_else(|| check_uncertain_hold_ends(&holds, &acts, drift, clocks))
             .unwrap_or_else(|| holds.verdict_without_violation(drift, clocks)),
         Some((.., violation)) => explain_violation(history, &holds, (drift, clocks), &violation),
@@ -180,7 +183,7 @@ fn check_uncertain_hold_ends(
     acts: &FxHashMap<u32, Vec<Act<'_>>>,
     drift: Drift,
     clocks: ClockError,
-) -> Option<Findings> {
+) -> Option<CheckResult> {
     let has_uncertain_end = |hold: &Hold<'_>| hold.latest_end(drift) > hold.certain_end(drift);
     if !holds.holds.iter().any(has_uncertain_end) {
         return None;
@@ -206,7 +209,7 @@ fn check_uncertain_hold_ends(
             end.f()
         ),
     };
-    Some(Findings::unknown(Reason::Coverage(format!(
+    Some(CheckResult::unknown(Reason::Coverage(format!(
         "{who} may still have held the lock when another node used it: {remedy}"
     ))))
 }
@@ -312,7 +315,7 @@ fn explain_violation(
     holds: &Holds<'_>,
     (drift, clocks): (Drift, ClockError),
     violation: &Conflict<'_>,
-) -> Findings {
+) -> CheckResult {
     let mut story = Story::default();
     let lasts = |index: usize| {
         let hold = &holds.holds[index];
@@ -372,7 +375,7 @@ fn explain_violation(
             let both = clocks
                 .earliest_local_time(end)
                 .saturating_sub(b.granted.time());
-            Findings::invalid(story.violation(
+            CheckResult::invalid(story.violation(
                 TWO_HOLDERS,
                 Subject::key(history, b.key),
                 format!(
@@ -415,7 +418,7 @@ fn explain_violation(
                 history,
                 holds.holds[from].granted.index()..act.invoke.index(),
             );
-            Findings::invalid(story.violation(
+            CheckResult::invalid(story.violation(
                 ViolationKind::involving([]),
                 Subject::client(act.invoke),
                 format!(
@@ -431,11 +434,11 @@ fn explain_violation(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Checked;
+    use crate::CheckResult;
     use crate::test_support::assertions::*;
     use crate::{Checker, script};
 
-    fn check_script(text: &str) -> Checked {
+    fn check_script(text: &str) -> CheckResult {
         MUTUAL_EXCLUSION.check(&script::history("lock", text), &Budget::unlimited())
     }
 

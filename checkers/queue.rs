@@ -12,8 +12,8 @@ use crate::registry::property::{Property, metrics};
 use crate::ties::{self, CLOCK_ERROR, TIES};
 use crate::words::{self, Story};
 use crate::{
-    Budget, Declaration, Evidence, Example, Findings, Functions, Law, Reason, Subject, Violation,
-    ViolationKind,
+    Budget, CheckResult, Declaration, Evidence, Example, Functions, Law, Reason, Subject,
+    Violation, ViolationKind,
 };
 use analysis::unknown::not_applicable;
 
@@ -62,7 +62,7 @@ Then B dequeues 2, which nobody enqueued.",
     violations: Some(violations),
 };
 
-fn check(history: &History, budget: &Budget) -> Findings {
+fn check(history: &History, budget: &Budget) -> CheckResult {
     ties::check(history, budget, |history| check_anomalies(history, None))
 }
 
@@ -71,7 +71,7 @@ fn violations(history: &History, budget: &Budget) -> Vec<Violation> {
 }
 
 /// Checks for `only` one kind of anomaly or for all, taking the order of events as real-time order.
-fn check_anomalies(history: &History, only: Option<Anomaly>) -> Findings {
+fn check_anomalies(history: &History, only: Option<Anomaly>) -> CheckResult {
     let guarantees = DeliveryGuarantees::of(&history.header);
     let mut elements = Elements::of(history, FUNCTIONS);
     let mut counts: Vec<(u32, u32)> = Vec::new();
@@ -135,14 +135,14 @@ struct DeliveryFindings {
 }
 
 impl DeliveryFindings {
-    fn to_verdict(&self, history: &History, elements: &mut Elements) -> Findings {
+    fn to_verdict(&self, history: &History, elements: &mut Elements) -> CheckResult {
         let result = match &self.first {
             Some(invalid) => invalid.explain(history, elements),
             None if !self.tried => not_applicable("the history has no queue operations"),
             None if self.delivered == 0 => {
-                Findings::unknown(Reason::Coverage("nothing was delivered".to_owned()))
+                CheckResult::unknown(Reason::Coverage("nothing was delivered".to_owned()))
             }
-            None => Findings::valid(),
+            None => CheckResult::valid(),
         };
         result
             .count("enqueues", self.enqueues)
@@ -153,7 +153,7 @@ impl DeliveryFindings {
 }
 
 impl InvalidDelivery {
-    fn explain(&self, history: &History, elements: &mut Elements) -> Findings {
+    fn explain(&self, history: &History, elements: &mut Elements) -> CheckResult {
         let mut story = Story::default();
         deliveries::add_element_rows(&mut story, history, elements, self.element, self.event);
         story.add_faults_within(history);
@@ -175,7 +175,7 @@ impl InvalidDelivery {
                 format_occurrence_count(self.enqueued)
             )
         };
-        Findings::invalid(story.violation(kind, Subject::Value(value.clone()), summary))
+        CheckResult::invalid(story.violation(kind, Subject::Value(value.clone()), summary))
     }
 }
 
@@ -190,9 +190,9 @@ fn format_occurrence_count(number: u32) -> String {
 mod tests {
     use super::*;
     use crate::test_support::assertions::*;
-    use crate::{Checked, Checker, script};
+    use crate::{CheckResult, Checker, script};
 
-    fn check_script(text: &str) -> Checked {
+    fn check_script(text: &str) -> CheckResult {
         QUEUE.check(&script::history("queue", text), &Budget::unlimited())
     }
 

@@ -4,7 +4,7 @@ use history::History;
 
 use crate::registers::sessions::{self, Guarantee};
 use crate::registry::property::Property;
-use crate::{Budget, Declaration, Example, Findings, Functions, Law, Situation, Violation};
+use crate::{Budget, CheckResult, Declaration, Example, Functions, Law, Situation, Violation};
 
 pub(crate) static READ_YOUR_WRITES: Property = Property {
     name: "read-your-writes",
@@ -34,7 +34,7 @@ Then A reads 1 after it has itself overwritten that value with 2.",
     violations: Some(violations),
 };
 
-fn check(history: &History, budget: &Budget) -> Findings {
+fn check(history: &History, budget: &Budget) -> CheckResult {
     sessions::check_guarantee(history, budget, Guarantee::ReadYourWrites)
 }
 
@@ -46,9 +46,9 @@ fn violations(history: &History, budget: &Budget) -> Vec<Violation> {
 mod tests {
     use super::*;
     use crate::test_support::assertions::*;
-    use crate::{Checked, Checker, Verdict, script};
+    use crate::{CheckResult, Checker, Verdict, script};
 
-    fn check_script(text: &str) -> Checked {
+    fn check_script(text: &str) -> CheckResult {
         READ_YOUR_WRITES.check(&script::history("register", text), &Budget::unlimited())
     }
 

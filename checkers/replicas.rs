@@ -12,8 +12,8 @@ use self::replica::{IDLE_NS, Replica, answers, group_of, number};
 use crate::registry::property::{Property, metrics};
 use crate::words::{self, Story};
 use crate::{
-    BlindSpot, BlindSpotKind, Budget, Declaration, Evidence, Example, Findings, Functions, Reason,
-    Scope, Situation, Subject, Violation, ViolationKind,
+    BlindSpot, BlindSpotKind, Budget, CheckResult, Declaration, Evidence, Example, Functions,
+    Reason, Scope, Situation, Subject, Violation, ViolationKind,
 };
 use analysis::damaged_nodes::DamagedNodes;
 use analysis::host;
@@ -87,7 +87,7 @@ enum Cause {
     Unexplained,
 }
 
-fn check(history: &History, _budget: &Budget) -> Findings {
+fn check(history: &History, _budget: &Budget) -> CheckResult {
     let last: BTreeMap<&str, EventRef<'_>> = answers(history).collect();
     if last.is_empty() {
         return not_applicable(
@@ -131,7 +131,7 @@ fn check(history: &History, _budget: &Budget) -> Findings {
         }
         (_, Some(one)) => one
             .confirmed()
-            .map_or_else(|| one.undecided(), Findings::invalid),
+            .map_or_else(|| one.undecided(), CheckResult::invalid),
         (_, None) => report_omissions(&omissions, compared),
     };
     let entries = last.values().map(|&event| number(event, "entries")).max();
@@ -195,7 +195,7 @@ fn find_contradiction<'r, 'h>(
     })
 }
 
-fn report_omissions(omissions: &[Omission<'_>], compared: usize) -> Findings {
+fn report_omissions(omissions: &[Omission<'_>], compared: usize) -> CheckResult {
     let describe = |one: &Omission<'_>| {
         BlindSpot::new(
             BlindSpotKind::UncomparedReplica,
@@ -210,7 +210,7 @@ fn report_omissions(omissions: &[Omission<'_>], compared: usize) -> Findings {
         (!all.is_empty()).then(|| all.join("; "))
     };
     let checked = if let Some(why) = with_cause(Cause::Unexplained) {
-        Findings::unknown(Reason::Coverage(format!(
+        CheckResult::unknown(Reason::Coverage(format!(
             "{why}; see its log, or raise `settle`"
         )))
     } else if let Some(why) = with_cause(Cause::Busy) {
@@ -218,14 +218,14 @@ fn report_omissions(omissions: &[Omission<'_>], compared: usize) -> Findings {
     } else if compared == 0 {
         not_applicable("no two running servers store the same data")
     } else {
-        Findings::valid()
+        CheckResult::valid()
     };
     with_cause(Cause::Excused)
         .into_iter()
-        .fold(checked, Findings::blind_spot)
+        .fold(checked, CheckResult::blind_spot)
 }
 
-fn report_divergence<'h>(history: &History, a: &Replica<'h>, b: &Replica<'h>) -> Findings {
+fn report_divergence<'h>(history: &History, a: &Replica<'h>, b: &Replica<'h>) -> CheckResult {
     let counterexample = explain_divergence(history, a, b);
     let until = a.event.time();
     let from = until.saturating_sub(a.unchanged_ns.min(b.unchanged_ns));
@@ -234,12 +234,12 @@ fn report_divergence<'h>(history: &History, a: &Replica<'h>, b: &Replica<'h>) ->
         && host::with_all_problems_excluded(history).running_time(from, until)
             < IDLE_NS.min(until - from)
     {
-        return Findings::unknown(Reason::Host(format!(
+        return CheckResult::unknown(Reason::Host(format!(
             "{}; but a host problem may have kept nodes from catching up",
             counterexample.summary
         )));
     }
-    host::downgrade_if_disk_full(history, Findings::invalid(counterexample))
+    host::downgrade_if_disk_full(history, CheckResult::invalid(counterexample))
 }
 
 fn explain_divergence<'h>(history: &History, a: &Replica<'h>, b: &Replica<'h>) -> Violation {
@@ -297,7 +297,7 @@ mod tests {
     use testing::made::build;
 
     use super::*;
-    use crate::Checked;
+    use crate::CheckResult;
     use crate::test_support::assertions::*;
     use crate::test_support::oracle;
     use crate::{Checker, Verdict, script};
@@ -305,7 +305,7 @@ mod tests {
     const LONG_NS: u64 = 10_000_000_000;
 
     /// Checks the answers of `n1`, `n2` and so on, after other events. A string is an error.
-    fn check_after(events: &str, answers: &[Value]) -> Checked {
+    fn check_after(events: &str, answers: &[Value]) -> CheckResult {
         let before = script::history("", events);
         let mut events: Vec<Event> = before.events().map(EventRef::to_event).collect();
         for (node, answer) in (1..).zip(answers) {
@@ -404,7 +404,7 @@ mod tests {
         for (events, third) in [("", json!("down")), (wipe, answer(2, 0, LONG_NS))] {
             let found = check_after(events, &[answer(9, 1, 0), answer(9, 1, 0), third]);
             assert_valid(&found);
-            assert!(found.notes[0].starts_with("blind spot: n3 was not compared"));
+            assert!(found.blind_spots[0].text.starts_with("n3 was not compared"));
         }
     }
 

@@ -16,7 +16,7 @@ use crate::registry::property::{Property, metrics};
 use crate::shrink::ddmin;
 use crate::words::{self, ROWS_MAX, Story};
 use crate::{
-    Budget, Checker, Declaration, Evidence, Example, Exhausted, Findings, Functions, Reason,
+    Budget, CheckResult, Checker, Declaration, Evidence, Example, Exhausted, Functions, Reason,
     Situation, Subject, Verdict, Violation, ViolationKind,
 };
 use analysis::unknown::not_applicable;
@@ -102,10 +102,10 @@ at least one of the reads must see a write.",
     violations: Some(violations),
 };
 
-fn check(history: &History, budget: &Budget) -> Findings {
+fn check(history: &History, budget: &Budget) -> CheckResult {
     let registers = match Registers::of(history, budget) {
         Ok(registers) => registers,
-        Err(reason) => return Findings::unknown(reason),
+        Err(reason) => return CheckResult::unknown(reason),
     };
     let mut choices = 0;
     let is_linearizable = registers.unwritten.is_none() && is_linearizable(history, budget);
@@ -114,7 +114,7 @@ fn check(history: &History, budget: &Budget) -> Findings {
     } else if registers.is_empty() {
         return not_applicable("no register was read or written");
     } else if is_linearizable {
-        Findings::valid()
+        CheckResult::valid()
     } else {
         check_registers(history, &registers, budget, &mut choices)
     };
@@ -181,7 +181,7 @@ fn check_registers(
     registers: &Registers,
     budget: &Budget,
     choices: &mut u64,
-) -> Findings {
+) -> CheckResult {
     let by_key = SCOPE.word(&history.header) == "key";
     let parts: Vec<Registers> = if by_key {
         let indices = registers.by_key();
@@ -206,7 +206,7 @@ fn check_registers(
                 } else {
                     "not decided".to_owned()
                 };
-                return Findings::unknown(Reason::exhausted(
+                return CheckResult::unknown(Reason::exhausted(
                     limit,
                     format!("{of}, {choices} choices tried"),
                 ));
@@ -214,14 +214,14 @@ fn check_registers(
         }
     }
     match registers.describe_ambiguity(history) {
-        Some(why) => Findings::unknown(Reason::Coverage(why)),
-        None => Findings::valid(),
+        Some(why) => CheckResult::unknown(Reason::Coverage(why)),
+        None => CheckResult::valid(),
     }
 }
 
 /// Shrinks a set of accesses that has no valid order, and builds the counterexample. Omitting
 /// accesses only removes constraints, provided that the writes of the remaining reads are kept.
-fn explain_inconsistency(history: &History, part: &Registers, budget: &Budget) -> Findings {
+fn explain_inconsistency(history: &History, part: &Registers, budget: &Budget) -> CheckResult {
     let fails_in = |part: &Registers, indices: &[u32]| {
         budget.spend(0).ok()?;
         let closed = part.with_observed_writes(indices);
@@ -261,7 +261,7 @@ fn explain_inconsistency(history: &History, part: &Registers, budget: &Budget) -
         "{NO_ORDER} {} operations keeps that of each session and explains the reads",
         small.len()
     );
-    let result = Findings::invalid(story.violation(NO_ORDER, Subject::System, summary));
+    let result = CheckResult::invalid(story.violation(NO_ORDER, Subject::System, summary));
     if small.len() > ROWS_MAX {
         result.note(format!(
             "of the {} operations, the last {ROWS_MAX} are shown",
@@ -310,11 +310,11 @@ fn shortest_failing_suffix(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Checked;
+    use crate::CheckResult;
     use crate::script;
     use crate::test_support::assertions::*;
 
-    fn check_script(text: &str) -> Checked {
+    fn check_script(text: &str) -> CheckResult {
         SEQUENTIAL.check(&script::history("register", text), &Budget::unlimited())
     }
 

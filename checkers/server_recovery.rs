@@ -4,7 +4,7 @@ use history::History;
 
 use crate::recovery::suspicions::unready_servers;
 use crate::registry::property::{Property, metrics};
-use crate::{Budget, Declaration, Evidence, Example, Findings, Functions, Scope, Violation};
+use crate::{Budget, CheckResult, Declaration, Evidence, Example, Functions, Scope, Violation};
 use analysis::unknown::not_applicable;
 use liveness::readiness::rounds;
 
@@ -49,13 +49,13 @@ Then n1 fails every readiness check for 8 ms, and the time limit (`start_ns`) is
     violations: Some(violations),
 };
 
-fn check(history: &History, budget: &Budget) -> Findings {
+fn check(history: &History, budget: &Budget) -> CheckResult {
     let rounds = rounds(history);
     let violation = violations(history, budget).into_iter().next();
     let checked = match (violation, rounds.last().map(|last| last.1.first())) {
-        (Some(violation), _) => Findings::invalid(violation),
+        (Some(violation), _) => CheckResult::invalid(violation),
         (None, None) => not_applicable("the run did not wait for a recovery"),
-        (None, Some(None)) => Findings::valid(),
+        (None, Some(None)) => CheckResult::valid(),
         // Recovery is also an obligation, so the policy decides whether the run can pass.
         (None, Some(Some(reason))) => not_applicable(&reason.why),
     };

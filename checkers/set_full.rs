@@ -16,7 +16,7 @@ use crate::registry::property::{Property, metrics};
 use crate::ties::{self, CLOCK_ERROR, TIES, Ties};
 use crate::words::{self, Story};
 use crate::{
-    Budget, Count, Declaration, Evidence, Example, Findings, Functions, Law, Reason, Situation,
+    Budget, CheckResult, Count, Declaration, Evidence, Example, Functions, Law, Reason, Situation,
     Subject, Violation, ViolationKind,
 };
 use analysis::fields::list_items;
@@ -106,7 +106,7 @@ Then the element 1, which was acknowledged and read, is missing from the last re
     violations: Some(violations),
 };
 
-fn check(history: &History, budget: &Budget) -> Findings {
+fn check(history: &History, budget: &Budget) -> CheckResult {
     ties::check(history, budget, check_sets)
 }
 
@@ -117,7 +117,7 @@ fn violations(history: &History, budget: &Budget) -> Vec<Violation> {
                 .into_iter()
                 .nth(kind)
                 .flatten();
-            found.unwrap_or_else(Findings::valid)
+            found.unwrap_or_else(CheckResult::valid)
         })
     };
     (0..KINDS)
@@ -128,7 +128,7 @@ fn violations(history: &History, budget: &Budget) -> Vec<Violation> {
 const KINDS: usize = 4;
 
 /// The first lost, stale, unexpected and duplicated element.
-fn first_anomaly_of_each_kind(history: &History) -> [Option<Findings>; KINDS] {
+fn first_anomaly_of_each_kind(history: &History) -> [Option<CheckResult>; KINDS] {
     let mut sets = Sets::of(history);
     let reads = Reads::of(history, &mut sets);
     let mut found = SetFindings::default();
@@ -157,7 +157,7 @@ fn first_anomaly_of_each_kind(history: &History) -> [Option<Findings>; KINDS] {
 }
 
 /// Checks all sets, taking the order of events as real-time order.
-fn check_sets(history: &History) -> Findings {
+fn check_sets(history: &History) -> CheckResult {
     if !Removals::of(history).is_empty() {
         return not_applicable("the history removes elements; use `lost-writes`");
     }
@@ -482,7 +482,7 @@ impl<'h> SetFindings<'h> {
         by_node
     }
 
-    fn verdict(&self, history: &History, reads: &Reads<'h>, is_strict: bool) -> Findings {
+    fn verdict(&self, history: &History, reads: &Reads<'h>, is_strict: bool) -> CheckResult {
         if let Some(missing) = &self.first_lost {
             return missing.explain(history, reads, true);
         }
@@ -494,14 +494,14 @@ impl<'h> SetFindings<'h> {
         }
         if self.stable == 0 {
             let why = "no read returned an added element";
-            return Findings::unknown(Reason::Coverage(why.to_owned()));
+            return CheckResult::unknown(Reason::Coverage(why.to_owned()));
         }
-        Findings::valid()
+        CheckResult::valid()
     }
 }
 
 impl InvalidElement<'_> {
-    fn explain(&self, history: &History) -> Findings {
+    fn explain(&self, history: &History) -> CheckResult {
         let mut story = Story::default();
         let (who, value) = (words::who(self.read), &self.value);
         let (kind, what) = if self.is_duplicate {
@@ -515,12 +515,12 @@ impl InvalidElement<'_> {
         story.add(self.read, format!("the read by {who} has {what}"));
         story.add_faults(history, 0..self.read.index());
         let summary = format!("{kind}: the read by {who} has {what}");
-        Findings::invalid(story.violation(kind, Subject::Value(value.clone()), summary))
+        CheckResult::invalid(story.violation(kind, Subject::Value(value.clone()), summary))
     }
 }
 
 impl MissingElement<'_> {
-    fn explain(&self, history: &History, reads: &Reads<'_>, is_lost: bool) -> Findings {
+    fn explain(&self, history: &History, reads: &Reads<'_>, is_lost: bool) -> CheckResult {
         let mut story = Story::default();
         let known = history.event(self.known);
         let response = self.read.completion.unwrap_or(self.read.invoke);
@@ -556,7 +556,7 @@ impl MissingElement<'_> {
         };
         let kind = if is_lost { LOST_ELEMENT } else { STALE_READ };
         let summary = format!("{kind}: {how} and is missing from the later read by {reader}{on}");
-        Findings::invalid(story.violation(kind, Subject::Value(value), summary))
+        CheckResult::invalid(story.violation(kind, Subject::Value(value), summary))
     }
 
     /// The formatted value of an element whose add was never acknowledged.
@@ -574,9 +574,9 @@ impl MissingElement<'_> {
 mod tests {
     use super::*;
     use crate::test_support::assertions::*;
-    use crate::{Checked, Checker, Verdict, script};
+    use crate::{CheckResult, Checker, Verdict, script};
 
-    fn check_script(text: &str) -> Checked {
+    fn check_script(text: &str) -> CheckResult {
         SET_FULL.check(&script::history("set", text), &Budget::unlimited())
     }
 

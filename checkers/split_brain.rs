@@ -23,7 +23,7 @@ use crate::ident::Ident;
 use crate::registry::property::{Property, metrics};
 use crate::words::{self, Story};
 use crate::{
-    Budget, Count, Declaration, Evidence, Example, Findings, Functions, Law, Reason, Scope,
+    Budget, CheckResult, Count, Declaration, Evidence, Example, Functions, Law, Reason, Scope,
     Subject, Violation, ViolationKind, actors,
 };
 use analysis::damaged_nodes::DamagedNodes;
@@ -131,7 +131,7 @@ Then n1 and n2 both claim to lead in term 5.",
     violations: Some(violations),
 };
 
-fn check(history: &History, _budget: &Budget) -> Findings {
+fn check(history: &History, _budget: &Budget) -> CheckResult {
     let holds = Holds::of(history);
     let terms = Terms::of(history, &holds);
     let (observations, grants) = (terms.observations, holds.holds.len() as u64);
@@ -140,13 +140,13 @@ fn check(history: &History, _budget: &Budget) -> Findings {
     let rivals = ClaimOverlaps::of(history, &claims.claims);
     let found = find_violations(history, &terms, &claims, &rivals);
     let result = if let Some(first) = found.into_iter().next() {
-        Findings::invalid(first)
+        CheckResult::invalid(first)
     } else if let Some(reason) = unknown_reason(history, &terms, &claims, &rivals) {
-        Findings::unknown(reason)
+        CheckResult::unknown(reason)
     } else if observations == 0 && terms.first.is_empty() {
         not_applicable("no node reported a leader, and no leadership was granted with a term")
     } else {
-        Findings::valid()
+        CheckResult::valid()
     };
     let believed = holder_overlap(history, &holds);
     claims
@@ -423,7 +423,7 @@ impl<'h> Claims<'h> {
     }
 
     /// Adds a note about overlapping leadership claims, unless terms or a bound were checked.
-    fn add_overlap_note(&self, result: Findings, is_checked: bool) -> Findings {
+    fn add_overlap_note(&self, result: CheckResult, is_checked: bool) -> CheckResult {
         if self.overlap_total.episodes == 0 || is_checked {
             return result;
         }

@@ -23,7 +23,7 @@ use crate::registry::property::{Property, metrics};
 use crate::ties::{self, CLOCK_ERROR, TIES, Ties};
 use crate::words::{self, Story};
 use crate::{
-    Budget, Count, Declaration, Evidence, Example, Findings, Functions, Law, Reason, Situation,
+    Budget, CheckResult, Count, Declaration, Evidence, Example, Functions, Law, Reason, Situation,
     Subject, Violation, ViolationKind, actors,
 };
 use analysis::holds::{self, Hold, Holds};
@@ -107,7 +107,7 @@ Then the resource accepts A's write with token 33, although it has already accep
     violations: Some(violations),
 };
 
-fn check(history: &History, budget: &Budget) -> Findings {
+fn check(history: &History, budget: &Budget) -> CheckResult {
     ties::check(history, budget, |history| check_fencing(history, None).0)
 }
 
@@ -152,7 +152,7 @@ enum Anomaly<'f> {
 
 /// Checks for `only` one kind of violation or for all, taking the order of events as real-time
 /// order. Also returns when each stale write was accepted.
-fn check_fencing(history: &History, only: Option<Anomaly<'_>>) -> (Findings, Vec<u64>) {
+fn check_fencing(history: &History, only: Option<Anomaly<'_>>) -> (CheckResult, Vec<u64>) {
     if fencing::declared_fencing(&history.header) == Some(false) {
         return (
             not_applicable("the locks have no fencing tokens"),
@@ -242,16 +242,16 @@ fn check_fencing(history: &History, only: Option<Anomaly<'_>>) -> (Findings, Vec
     } else if let Some(why) =
         describe_suspect().or_else(|| undecided::describe_misnumbered_grant(history, &holds))
     {
-        Findings::unknown(Reason::Coverage(why))
+        CheckResult::unknown(Reason::Coverage(why))
     } else {
-        Findings::valid()
+        CheckResult::valid()
     };
     let notes = sequences.keys_with_invalid_seq().map(|key| {
         let of = words::of_key(history, key);
         format!("the `seq` numbers{of} contradict real time or repeat, and were not used")
     });
     let result = notes
-        .fold(result, Findings::note)
+        .fold(result, CheckResult::note)
         .count("guarded_ok", accepted.count() as u64)
         .count("stale_accepted", stale.len() as u64)
         .count("stale_refused", refused as u64)
@@ -271,7 +271,7 @@ fn explain_most_severe(
     grants: &[&Hold<'_>],
     stale: &[StaleWrite<'_>],
     disorder: &[(&Hold<'_>, &Hold<'_>)],
-) -> Option<Findings> {
+) -> Option<CheckResult> {
     let faults = InForce::of(history);
     let worst = gravest(stale, |found| {
         let (since, now) = (found.since, found.event.time());
@@ -335,7 +335,7 @@ fn explain_stale_write(
     history: &History,
     grants: &[&Hold<'_>],
     found: &StaleWrite<'_>,
-) -> Findings {
+) -> CheckResult {
     let mut story = Story::default();
     let on = words::on_key(history, found.op.key_id().unwrap_or(NONE));
     let (old, new) = (found.token, found.newer.token);
@@ -402,10 +402,10 @@ fn explain_stale_write(
     };
     let kind = STALE.of(&format!("{what} accepted"));
     let summary = format!("{STALE} {what} accepted: {who} {action} {under}");
-    Findings::invalid(story.violation(kind, Subject::key(history, found.op.key_id()), summary))
+    CheckResult::invalid(story.violation(kind, Subject::key(history, found.op.key_id()), summary))
 }
 
-fn explain_token_order(history: &History, first: &Hold<'_>, second: &Hold<'_>) -> Findings {
+fn explain_token_order(history: &History, first: &Hold<'_>, second: &Hold<'_>) -> CheckResult {
     let mut story = Story::default();
     let on = words::on_key(history, second.key);
     let (before, after) = (words::number(first.token), words::number(second.token));
@@ -440,7 +440,7 @@ fn explain_token_order(history: &History, first: &Hold<'_>, second: &Hold<'_>) -
             words::who(first.granted)
         )
     };
-    Findings::invalid(story.violation(kind, Subject::key(history, second.key), summary))
+    CheckResult::invalid(story.violation(kind, Subject::key(history, second.key), summary))
 }
 
 #[cfg(test)]

@@ -10,7 +10,7 @@ use verdict::params::{Param, Takes};
 
 use crate::registry::property::{Property, metrics};
 use crate::run_records::condensed::condensed_by_function;
-use crate::{Budget, Count, Declaration, Evidence, Example, Findings, Functions, Reason, Scope};
+use crate::{Budget, CheckResult, Count, Declaration, Evidence, Example, Functions, Reason, Scope};
 
 const MIN_OK: &str = "min_ok_per_function";
 const MIN_SHARE: &str = "min_ok_percent";
@@ -62,7 +62,7 @@ Then no `read` has succeeded, and the verdict is `unknown`.",
     violations: None,
 };
 
-fn check(history: &History, _budget: &Budget) -> Findings {
+fn check(history: &History, _budget: &Budget) -> CheckResult {
     let mut by_function: BTreeMap<&str, [u64; 3]> = BTreeMap::new();
     for op in history.ops() {
         let outcome = match op.outcome() {
@@ -78,11 +78,11 @@ fn check(history: &History, _budget: &Budget) -> Findings {
     }
     let shortfalls = describe_shortfalls(history, &by_function);
     let mut result = if by_function.is_empty() {
-        Findings::unknown(Reason::Coverage("no operations were invoked".to_owned()))
+        CheckResult::unknown(Reason::Coverage("no operations were invoked".to_owned()))
     } else if shortfalls.is_empty() {
-        Findings::valid()
+        CheckResult::valid()
     } else {
-        Findings::unknown(Reason::Coverage(shortfalls.join("; ")))
+        CheckResult::unknown(Reason::Coverage(shortfalls.join("; ")))
     };
     for (name, outcome) in [("ok", 0), ("fail", 1), ("info", 2)] {
         let sum = by_function.values().map(|counts| counts[outcome]).sum();
@@ -120,9 +120,9 @@ fn describe_shortfalls(history: &History, by_function: &BTreeMap<&str, [u64; 3]>
 mod tests {
     use super::*;
     use crate::test_support::assertions::*;
-    use crate::{Checked, Checker, Verdict, script};
+    use crate::{CheckResult, Checker, Verdict, script};
 
-    fn check_with_params(params: &str) -> Checked {
+    fn check_with_params(params: &str) -> CheckResult {
         let text = r#"
             0-1 A write x 1 -> 1
             2-3 A write x 2 -> fail refused

@@ -12,8 +12,8 @@ use crate::registry::property::{Property, metrics};
 use crate::ties::{self, CLOCK_ERROR, TIES};
 use crate::words::{self, Story};
 use crate::{
-    Budget, Declaration, Evidence, Example, Findings, Functions, Law, Reason, Subject, Violation,
-    ViolationKind,
+    Budget, CheckResult, Declaration, Evidence, Example, Functions, Law, Reason, Subject,
+    Violation, ViolationKind,
 };
 use analysis::unknown::not_applicable;
 
@@ -78,7 +78,7 @@ is lost.",
     violations: Some(violations),
 };
 
-fn check(history: &History, budget: &Budget) -> Findings {
+fn check(history: &History, budget: &Budget) -> CheckResult {
     ties::check(history, budget, |history| check_anomalies(history, None))
 }
 
@@ -87,7 +87,7 @@ fn violations(history: &History, budget: &Budget) -> Vec<Violation> {
 }
 
 /// Checks for `only` one kind of anomaly or for all, taking the order of events as real-time order.
-fn check_anomalies(history: &History, only: Option<Anomaly>) -> Findings {
+fn check_anomalies(history: &History, only: Option<Anomaly>) -> CheckResult {
     let guarantees = DeliveryGuarantees::of(&history.header);
     let mut queues = queue_states(history);
     let mut elements = Elements::of(history, FUNCTIONS);
@@ -278,13 +278,13 @@ fn verdict_without_violation(
     history: &History,
     guarantees: DeliveryGuarantees,
     sums: &QueueTotals,
-) -> Findings {
+) -> CheckResult {
     if history.ops_of(&["enqueue"]).next().is_none() {
         return not_applicable("nothing was enqueued");
     }
     if sums.acknowledged == 0 && sums.delivered == 0 {
         let nothing = "no enqueue was acknowledged and nothing was delivered";
-        return Findings::unknown(Reason::Coverage(nothing.to_owned()));
+        return CheckResult::unknown(Reason::Coverage(nothing.to_owned()));
     }
     let mut reasons = Vec::new();
     if guarantees.no_loss && sums.unaccounted > 0 {
@@ -300,9 +300,9 @@ fn verdict_without_violation(
         ));
     }
     if reasons.is_empty() {
-        Findings::valid()
+        CheckResult::valid()
     } else {
-        Findings::unknown(Reason::Coverage(reasons.join("; ")))
+        CheckResult::unknown(Reason::Coverage(reasons.join("; ")))
     }
 }
 
@@ -311,7 +311,7 @@ fn explain_excess_delivery(
     elements: &mut Elements,
     element: usize,
     account: ElementCounts,
-) -> Findings {
+) -> CheckResult {
     let mut story = Story::default();
     let mut value = String::new();
     let last = last_delivery_index(history, elements, element, &mut value);
@@ -328,7 +328,7 @@ fn explain_excess_delivery(
             account.delivered
         ),
     };
-    Findings::invalid(story.violation(kind, Subject::Value(value), summary))
+    CheckResult::invalid(story.violation(kind, Subject::Value(value), summary))
 }
 
 /// The event index of an element's last delivery. Stores the formatted element in `name`.
@@ -359,7 +359,7 @@ fn explain_loss(
     elements: &mut Elements,
     queue: &Queue,
     element: usize,
-) -> Findings {
+) -> CheckResult {
     let mut story = Story::default();
     let end = queue.emptied.unwrap_or(0);
     let enqueues_element = |op: &Op<'_>, elements: &mut Elements| {
@@ -388,16 +388,16 @@ fn explain_loss(
     let summary = format!(
         "{LOST_ELEMENT}: the enqueue of {value} was acknowledged, and it was never delivered{others}"
     );
-    Findings::invalid(story.violation(LOST_ELEMENT, Subject::Value(value), summary))
+    CheckResult::invalid(story.violation(LOST_ELEMENT, Subject::Value(value), summary))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::test_support::assertions::*;
-    use crate::{Checked, Checker, script};
+    use crate::{CheckResult, Checker, script};
 
-    fn check_script(text: &str) -> Checked {
+    fn check_script(text: &str) -> CheckResult {
         TOTAL_QUEUE.check(&script::history("queue", text), &Budget::unlimited())
     }
 

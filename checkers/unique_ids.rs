@@ -7,7 +7,7 @@ use crate::ident::Ident;
 use crate::registry::property::{Property, metrics};
 use crate::words::{self, Story};
 use crate::{
-    Budget, Declaration, Evidence, Example, Findings, Functions, Law, Subject, ViolationKind,
+    Budget, CheckResult, Declaration, Evidence, Example, Functions, Law, Subject, ViolationKind,
 };
 use analysis::unknown::not_applicable;
 
@@ -44,7 +44,7 @@ Then A and B both get the id `\"a\"`.",
     violations: None,
 };
 
-fn check(history: &History, _budget: &Budget) -> Findings {
+fn check(history: &History, _budget: &Budget) -> CheckResult {
     let mut first_by_id: FxHashMap<(Option<u32>, Ident), Op<'_>> = FxHashMap::default();
     let mut duplicate: Option<(Op<'_>, Op<'_>)> = None;
     let (mut tried, mut generated, mut duplicates, mut without, mut unanswered) = (0, 0, 0, 0, 0);
@@ -72,9 +72,9 @@ fn check(history: &History, _budget: &Budget) -> Findings {
     }
     let result = match duplicate {
         None if generated > 1 && keys.len() as u64 == generated => {
-            Findings::valid().open("no key returned two ids: use fewer keys, or none".to_owned())
+            CheckResult::valid().open("no key returned two ids: use fewer keys, or none".to_owned())
         }
-        None => Findings::valid(),
+        None => CheckResult::valid(),
         Some((first, second)) => explain_duplicate_id(history, first, second),
     };
     result
@@ -84,7 +84,7 @@ fn check(history: &History, _budget: &Budget) -> Findings {
         .count("unanswered", unanswered)
 }
 
-fn explain_duplicate_id(history: &History, first: Op<'_>, second: Op<'_>) -> Findings {
+fn explain_duplicate_id(history: &History, first: Op<'_>, second: Op<'_>) -> CheckResult {
     let mut story = Story::default();
     let id = second.output().map_or_else(String::new, words::value);
     let mut end = 0;
@@ -99,7 +99,7 @@ fn explain_duplicate_id(history: &History, first: Op<'_>, second: Op<'_>) -> Fin
         words::who(first.invoke),
         words::who(second.invoke)
     );
-    Findings::invalid(story.violation(DUPLICATE_ID, Subject::Value(id), summary))
+    CheckResult::invalid(story.violation(DUPLICATE_ID, Subject::Value(id), summary))
 }
 
 #[cfg(test)]
@@ -107,9 +107,9 @@ mod tests {
     use super::*;
     use crate::test_support::assertions::*;
     use crate::test_support::oracle;
-    use crate::{Checked, Checker, script};
+    use crate::{CheckResult, Checker, script};
 
-    fn check_script(text: &str) -> Checked {
+    fn check_script(text: &str) -> CheckResult {
         UNIQUE_IDS.check(&script::history("ids", text), &Budget::unlimited())
     }
 

@@ -9,7 +9,7 @@ use crate::actors::{Actors, THREADS};
 use crate::registry::property::{Property, metrics};
 use crate::words::{self, Story};
 use crate::{
-    Budget, Declaration, Evidence, Example, Findings, Functions, Law, Reason, Subject,
+    Budget, CheckResult, Declaration, Evidence, Example, Functions, Law, Reason, Subject,
     ViolationKind,
 };
 use analysis::unknown::not_applicable;
@@ -64,7 +64,7 @@ Then A's departure wakes both B and C, and the default limit is one wake-up.",
     violations: None,
 };
 
-fn check(history: &History, _budget: &Budget) -> Findings {
+fn check(history: &History, _budget: &Budget) -> CheckResult {
     let actors = Actors::of(history);
     let mut candidates = BTreeSet::new();
     let mut departures: BTreeMap<(u32, i64), Vec<EventRef<'_>>> = BTreeMap::new();
@@ -96,11 +96,11 @@ fn check(history: &History, _budget: &Budget) -> Findings {
         Some((&(_, token), woken)) if woken.len() as u64 > limit => {
             explain_excess_wake_ups(token, woken, limit)
         }
-        _ if candidates <= limit => Findings::unknown(Reason::Coverage(format!(
+        _ if candidates <= limit => CheckResult::unknown(Reason::Coverage(format!(
             "too few candidates waited ({candidates}) to exceed `max-wake-ups` ({limit}); lower \
              it, or use more `processes`"
         ))),
-        _ => Findings::valid(),
+        _ => CheckResult::valid(),
     };
     result
         .count("candidates", candidates)
@@ -119,7 +119,7 @@ fn election_and_token(op: Op<'_>) -> Option<(u32, i64)> {
     Some((op.key_id().unwrap_or(NONE), token))
 }
 
-fn explain_excess_wake_ups(token: i64, woken: &[EventRef<'_>], limit: u64) -> Findings {
+fn explain_excess_wake_ups(token: i64, woken: &[EventRef<'_>], limit: u64) -> CheckResult {
     let mut story = Story::default();
     for &event in woken.iter().take(SHOWN) {
         story.add(event, format!("{} wakes up", words::who(event)));
@@ -128,7 +128,7 @@ fn explain_excess_wake_ups(token: i64, woken: &[EventRef<'_>], limit: u64) -> Fi
         "{HERD_EFFECT}: {} wake-ups after the candidate with token {token} left; the limit is {limit}",
         woken.len()
     );
-    Findings::invalid(story.violation(HERD_EFFECT, Subject::System, summary))
+    CheckResult::invalid(story.violation(HERD_EFFECT, Subject::System, summary))
 }
 
 #[cfg(test)]

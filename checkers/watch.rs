@@ -22,7 +22,7 @@ use verdict::params::{Param, Takes};
 use crate::registry::property::{Property, metrics};
 use crate::words::{self, Story};
 use crate::{
-    Budget, Declaration, Evidence, Example, Findings, Functions, Law, Reason, Subject, Violation,
+    Budget, CheckResult, Declaration, Evidence, Example, Functions, Law, Reason, Subject, Violation,
 };
 
 use guarantees::{Breach, Expected, GUARANTEES, Guarantee, GuaranteeFindings};
@@ -131,7 +131,7 @@ Then the watcher skips revision 11, which was committed.",
     violations: Some(violations),
 };
 
-fn check(history: &History, budget: &Budget) -> Findings {
+fn check(history: &History, budget: &Budget) -> CheckResult {
     check_watches(history, budget).0
 }
 
@@ -158,14 +158,14 @@ impl<'s> GuaranteeTotals<'s> {
 }
 
 /// The result, and the first violation of each guarantee, earliest first.
-fn check_watches(history: &History, budget: &Budget) -> (Findings, Vec<Violation>) {
+fn check_watches(history: &History, budget: &Budget) -> (CheckResult, Vec<Violation>) {
     let known = Commits::of(history);
     let writes = Writes::of(history);
     let all = streams(history);
     let events: usize = all.iter().map(Stream::event_count).sum();
     if events == 0 {
         let reason = Reason::NotApplicable("no watcher saw an event".to_owned());
-        return (Findings::unknown(reason), Vec::new());
+        return (CheckResult::unknown(reason), Vec::new());
     }
     let mut totals: [GuaranteeTotals<'_>; GUARANTEES.len()] = Default::default();
     let mut at_end = 0;
@@ -173,7 +173,7 @@ fn check_watches(history: &History, budget: &Budget) -> (Findings, Vec<Violation
         if let Err(limit) = budget.spend((GUARANTEES.len() * stream.items.len()) as u64) {
             let text = format!("{index} of {} streams checked", all.len());
             return (
-                Findings::unknown(Reason::exhausted(limit, text)),
+                CheckResult::unknown(Reason::exhausted(limit, text)),
                 Vec::new(),
             );
         }
@@ -211,14 +211,14 @@ fn check_watches(history: &History, budget: &Budget) -> (Findings, Vec<Violation
         .chain(silent.flatten())
         .collect();
     let mut result = match violations.first() {
-        Some(first) => Findings::invalid(first.clone()),
+        Some(first) => CheckResult::invalid(first.clone()),
         None if is_run => (describe_malformed_event(history, &all)
             .or_else(|| silence::describe_ambiguous_silence(history))
             .or_else(|| end_marker::describe_undelivered_marker(history)))
-        .map_or_else(Findings::valid, |why| {
-            Findings::unknown(Reason::Coverage(why))
+        .map_or_else(CheckResult::valid, |why| {
+            CheckResult::unknown(Reason::Coverage(why))
         }),
-        None => Findings::valid(),
+        None => CheckResult::valid(),
     };
     if known.is_empty() {
         result = result.note("no committed revision is known: completeness was not checked");

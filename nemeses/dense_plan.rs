@@ -3,7 +3,7 @@
 //! A plan is a series of episodes. Each has one fault, which starts at a time, a file call or a
 //! client operation, and half of them have a second fault: inside the first, on the next leader, or
 //! during recovery. Every fault is optional, because another one may take its target away. Like the
-//! other versions, it gives a seed the same plan on every host and in every later release.
+//! other versions, it gives a seed the same plan on every host.
 
 use std::collections::BTreeMap;
 

@@ -47,7 +47,7 @@ pub fn markdown() -> String {
             TargetKind::FlappingLinks => "links, optionally flapping",
         };
         let (name, about, evidence) = (fault.name(), fault.about(), fault.evidence());
-        let (default, events) = (fault.default_target(), format_effect_fields(*fault));
+        let (default, events) = (fault.default_target(), format_effect_fields(fault));
         let _ = write!(
             page,
             "\n## {name}\n\n`{name}` {about}.\n\n\
@@ -55,7 +55,7 @@ pub fn markdown() -> String {
              - [Event fields](faults.md#events-in-the-history): `{events}`\n\n\
              {evidence}\n\n"
         );
-        push_fault_params(&mut page, *fault);
+        push_fault_params(&mut page, fault);
     }
     page
 }
@@ -64,7 +64,7 @@ pub fn markdown() -> String {
 fn push_contact_table(page: &mut String) {
     let mut groups: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for fault in FAULTS {
-        let defaults = Params::resolve(&declared(*fault), []).unwrap_or_default();
+        let defaults = Params::resolve(&declared(fault), []).unwrap_or_default();
         let counted = fault.contact(&defaults).describe();
         groups
             .entry(counted)

@@ -152,7 +152,7 @@ mod tests {
     #[test]
     fn target_kind_matches_effect_and_parameters() {
         for fault in FAULTS {
-            let declared = declared(*fault);
+            let declared = declared(fault);
             let effect = fault.effect(&Params::resolve(&declared, []).unwrap());
             let nodes = fault.target_kind() == TargetKind::Nodes;
             assert_eq!(effect.hits_programs(), nodes, "{}", fault.name());
@@ -166,10 +166,10 @@ mod tests {
     fn every_fault_has_docs_valid_defaults_and_distinct_parameters() {
         for fault in FAULTS {
             assert!(!fault.about().is_empty() && !fault.evidence().is_empty());
-            for param in declared(*fault) {
+            for param in declared(fault) {
                 param.check(&param.default()).unwrap();
             }
-            let names: Vec<&str> = declared(*fault).iter().map(|param| param.name).collect();
+            let names: Vec<&str> = declared(fault).iter().map(|param| param.name).collect();
             let distinct: BTreeSet<&str> = names.iter().copied().collect();
             assert_eq!(distinct.len(), names.len(), "{}: {names:?}", fault.name());
         }

@@ -212,13 +212,13 @@ pub(crate) fn valid_fault_candidates(
                 lasts: Some("end".to_owned()),
                 ..RawFault::default()
             };
-            let planned = PlannedFault::of(*fault, raw, roster, timing).and_then(|one| {
+            let planned = PlannedFault::of(fault, raw, roster, timing).and_then(|one| {
                 Plan::new(roster.clone(), seed, vec![one.clone()], choices.max_harmed)?;
                 Ok(one)
             });
             match planned {
                 Ok(planned) => options.push(FaultCandidate {
-                    fault: *fault,
+                    fault,
                     target,
                     effect: planned.effect(),
                     needs_leader: planned.needs_leader(roster),

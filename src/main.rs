@@ -36,7 +36,7 @@ use clap::{CommandFactory, Parser};
 use base::output;
 use commands::cli::{Cli, Command, ConclaveCommand};
 use commands::{bench, cli, completion, exit_code_of};
-use report::result::Exit;
+use records::result::Exit;
 use run::up::{self, control::Request};
 
 fn main() -> ExitCode {

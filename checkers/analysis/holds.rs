@@ -308,7 +308,7 @@ impl<'h> Holds<'h> {
     }
 
     /// The verdict without a violation: `valid`, or `unknown` if no lease was ever certainly valid.
-    pub fn verdict_without_violation<W>(&self, drift: Drift, clocks: ClockError) -> CheckResult<W> {
+    pub fn verdict_without_violation(&self, drift: Drift, clocks: ClockError) -> CheckResult {
         if self
             .holds
             .iter()
@@ -397,7 +397,7 @@ pub fn ttl_of(value: ValueRef<'_>) -> Option<u64> {
 
 /// The result for a history without the grants that a checker needs. If clients requested a lock
 /// and never got it, the property applies but was not tested.
-pub fn verdict_without_grants<W>(history: &History, why: &str) -> CheckResult<W> {
+pub fn verdict_without_grants(history: &History, why: &str) -> CheckResult {
     let meanings = history.meanings();
     let is_acquire = |op: &Op<'_>| meanings[op.invoke.f_id() as usize] == Meaning::Acquire;
     let mut acquires = history.ops().filter(is_acquire).peekable();

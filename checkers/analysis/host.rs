@@ -27,7 +27,7 @@ use history::{EventRef, History, MemberRead, ValueRef};
 use crate::exits::unexplained_exits;
 use crate::host_problems::{HostProblem, problems, workload_end_time};
 use crate::spans::{Spans, covered_ns, join};
-use verdict::{Findings, Reason, Verdict, Violation, words};
+use verdict::{CheckResult, Reason, Verdict, Violation, words};
 
 /// A stall of this length may depose a leader, so the service needs time to recover from it.
 const DISRUPTIVE_STALL: u64 = 300_000_000;
@@ -157,7 +157,7 @@ impl Host {
 /// The check first runs with all host problems excused; a violation then is real. If it passes, it
 /// runs again, excluding only the time in which nothing ran at all. A violation or a doubt in the
 /// second run cannot be attributed to the system or to the host.
-pub fn check_time_bounds(history: &History, check: impl Fn(&Host) -> Findings) -> Findings {
+pub fn check_time_bounds(history: &History, check: impl Fn(&Host) -> CheckResult) -> CheckResult {
     let timeline = HostTimeline::of(history);
     let excused = check(&timeline.with_all_problems_excluded());
     let lets_run_pass = matches!(
@@ -182,7 +182,7 @@ pub fn check_time_bounds(history: &History, check: impl Fn(&Host) -> Findings) -
 }
 
 /// Turns a violation into `unknown`, with the host problem that may explain it.
-pub fn downgrade_for_host_problem(mut checked: Findings, problem: &str) -> Findings {
+pub fn downgrade_for_host_problem(mut checked: CheckResult, problem: &str) -> CheckResult {
     if let Some(violation) = checked.counterexample.take() {
         let why = format!("{}; but {problem}", violation.summary);
         checked.verdict = Verdict::Unknown(Reason::Host(why));
@@ -227,7 +227,7 @@ pub fn problem_causing_exit(history: &History, exit: EventRef<'_>) -> Option<&'s
 }
 
 /// Turns a violation into `unknown` if the host's disk was full.
-pub fn downgrade_if_disk_full(history: &History, checked: Findings) -> Findings {
+pub fn downgrade_if_disk_full(history: &History, checked: CheckResult) -> CheckResult {
     let was_full = || problems(history).any(|problem| problem.why == "disk-full");
     match &checked.counterexample {
         Some(_) if checked.verdict == Verdict::Invalid && was_full() => {
@@ -241,7 +241,7 @@ pub fn downgrade_if_disk_full(history: &History, checked: Findings) -> Findings 
 /// reads count only if the nodes ran undisturbed for [`AFTERMATH`], and for at least four fifths of
 /// the time since the workload stopped. This is for histories without experiments, which would
 /// decide it.
-pub fn downgrade_if_nodes_lagged(history: &History, checked: Findings) -> Findings {
+pub fn downgrade_if_nodes_lagged(history: &History, checked: CheckResult) -> CheckResult {
     let end = workload_end_time(history).unwrap_or(0);
     let may_lag = |violation: &Violation| {
         let shown = violation.rows.iter().map(|row| history.event(row.event));

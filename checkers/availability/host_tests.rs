@@ -1,6 +1,6 @@
 //! Tests how host problems change the verdict on a gap.
 
-use crate::Checked;
+use crate::CheckResult;
 use crate::availability::AVAILABILITY;
 use crate::test_support::assertions::*;
 use crate::{Budget, Checker, script};
@@ -14,7 +14,7 @@ const GAP: &str = r#"
         1100-5200 A write x 3 -> 3
         6000-6100 A write x 4 -> 4"#;
 
-fn check_gap_with(events: &str) -> Checked {
+fn check_gap_with(events: &str) -> CheckResult {
     let history = script::history("register", &format!("{GAP}\n{events}"));
     AVAILABILITY.check(&history, &Budget::unlimited())
 }
@@ -26,7 +26,7 @@ fn host_event(why: &str, from_ms: u64, until_ms: u64) -> String {
     )
 }
 
-fn is_blamed_on_host(checked: &Checked) -> bool {
+fn is_blamed_on_host(checked: &CheckResult) -> bool {
     matches!(checked.verdict, Verdict::Unknown(Reason::Host(_)))
 }
 

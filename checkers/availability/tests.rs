@@ -4,9 +4,9 @@ use std::ops::Range;
 
 use super::*;
 use crate::test_support::assertions::*;
-use crate::{Budget, Checked, Checker, Verdict, script};
+use crate::{Budget, CheckResult, Checker, Verdict, script};
 
-fn check_script(text: &str) -> Checked {
+fn check_script(text: &str) -> CheckResult {
     AVAILABILITY.check(&script::history("register", text), &Budget::unlimited())
 }
 
@@ -446,7 +446,7 @@ fn a_suspended_bound_is_reported_and_does_not_hide_a_long_outage() {
     let brief = checked(2000..5000, 1000..6000);
     assert_valid(&brief);
     assert_eq!(brief.counted("suspended_gap"), Some(1952));
-    assert_eq!(brief.blind_spots().count(), 1);
+    assert_eq!(brief.blind_spot_texts().count(), 1);
     assert_inconclusive(&checked(1100..12_500, 1000..12_900));
     assert_valid(&checked(2000..5000, 1000..19_000));
 }
@@ -482,7 +482,7 @@ fn an_instant_fault_lasts_one_election_timeout() {
 }
 
 /// Group `a` on n1 and n3 always serves. Group `b` on n2 and n4 refuses from 2 s to 12 s.
-fn check_two_groups(killed: &str, voters: Option<[&str; 3]>, names_groups: bool) -> Checked {
+fn check_two_groups(killed: &str, voters: Option<[&str; 3]>, names_groups: bool) -> CheckResult {
     check_script(&two_groups(killed, voters, names_groups))
 }
 
@@ -541,7 +541,11 @@ fn each_group_must_serve_while_its_voters_have_a_majority() {
     assert_inconclusive(&check_two_groups("n2", voters, false));
     let guessed = check_two_groups("n2", None, true);
     assert_ne!(guessed.verdict, Verdict::Invalid);
-    assert!(guessed.blind_spots().any(|spot| spot.contains("`voters`")));
+    assert!(
+        guessed
+            .blind_spot_texts()
+            .any(|spot| spot.contains("`voters`"))
+    );
 }
 
 #[test]

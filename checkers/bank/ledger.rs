@@ -12,7 +12,7 @@ use rustc_hash::FxHashSet;
 use crate::ident::integer_at;
 use crate::recovery;
 use crate::words::{self, Story};
-use crate::{Findings, Reason, Subject, ViolationKind};
+use crate::{CheckResult, Reason, Subject, ViolationKind};
 use analysis::host_problems::workload_stop_event;
 use analysis::membership::undisturbed_member_reads;
 use liveness::final_reads::require_confirmation;
@@ -42,7 +42,7 @@ struct Ledger<'h> {
 }
 
 /// Checks the final balances; `None` unless the history is a complete harness run.
-pub(super) fn check_ledger(history: &History) -> Option<Findings> {
+pub(super) fn check_ledger(history: &History) -> Option<CheckResult> {
     let header = &history.header;
     let accounts = header.params.get("accounts")?.as_array()?.iter();
     let ledger = Ledger {
@@ -55,7 +55,7 @@ pub(super) fn check_ledger(history: &History) -> Option<Findings> {
 }
 
 impl<'h> Ledger<'h> {
-    fn check_final_balances(&self, stopped: EventRef<'h>) -> Findings {
+    fn check_final_balances(&self, stopped: EventRef<'h>) -> CheckResult {
         let reads = self
             .history
             .ops_of(&["read"])
@@ -64,9 +64,9 @@ impl<'h> Ledger<'h> {
         let last: BTreeMap<Option<&str>, Op<'h>> = reads.map(|op| (op.node(), op)).collect();
         if last.is_empty() {
             let why = "the balances were not read after healing, so transfers may have been lost";
-            return Findings::unknown(Reason::Coverage(why.to_owned()));
+            return CheckResult::unknown(Reason::Coverage(why.to_owned()));
         }
-        let wrong: Vec<Findings> = last
+        let wrong: Vec<CheckResult> = last
             .values()
             .filter_map(|&read| self.check_final_read(read))
             .collect();
@@ -79,15 +79,15 @@ impl<'h> Ledger<'h> {
             None => {}
         }
         if let Some(member) = self.find_member_with_inconsistent_read() {
-            return Findings::unknown(Reason::Coverage(format!(
+            return CheckResult::unknown(Reason::Coverage(format!(
                 "before its removal, {member} returned balances that match no recent state: it lost transfers, or lags by more than {}",
                 params::format_ns(LAG_MAX_NS)
             )));
         }
         let transfers = self.history.ops_of(&["transfer"]);
         match transfers.filter(|op| op.outcome() == Outcome::Info).count() {
-            ..MASKING_MIN => Findings::valid(),
-            count => Findings::valid().blind_spot(format!(
+            ..MASKING_MIN => CheckResult::valid(),
+            count => CheckResult::valid().blind_spot(format!(
                 "{count} transfers have an unknown outcome, which may hide a few lost ones"
             )),
         }
@@ -113,7 +113,7 @@ impl<'h> Ledger<'h> {
     }
 
     /// Checks a read made after the last transfer, and returns its violation, if any.
-    fn check_final_read(&self, read: Op<'h>) -> Option<Findings> {
+    fn check_final_read(&self, read: Op<'h>) -> Option<CheckResult> {
         let (found, response) = (self.balances(read)?, read.completion?);
         let mut expected = vec![self.opening; found.len()];
         let (mut acknowledged, mut last, mut uncertain) = (0, None, Vec::new());
@@ -162,7 +162,7 @@ impl<'h> Ledger<'h> {
             "{WRONG_TRANSFERS}: the final balances read through {server} do not follow from \
              the {acknowledged} acknowledged transfers and any of the {count} indeterminate ones"
         );
-        Some(Findings::invalid(story.violation(
+        Some(CheckResult::invalid(story.violation(
             WRONG_TRANSFERS,
             Subject::node(read.node()),
             summary,

@@ -5,7 +5,7 @@ use verdict::params::{self, Param, Takes};
 
 use crate::collections::elements::{self, Elements};
 use crate::words::{self, Story};
-use crate::{Budget, Findings, Violation, ties};
+use crate::{Budget, CheckResult, Violation, ties};
 use analysis::fields::list_items;
 
 pub(crate) const FUNCTIONS: &[&str] = &["enqueue", "dequeue", "drain"];
@@ -40,7 +40,7 @@ impl Anomaly {
 pub(crate) fn violations_by_kind(
     history: &History,
     budget: &Budget,
-    check: fn(&History, Option<Anomaly>) -> Findings,
+    check: fn(&History, Option<Anomaly>) -> CheckResult,
 ) -> Vec<Violation> {
     [Anomaly::Unexpected, Anomaly::Duplicate, Anomaly::Lost]
         .into_iter()

@@ -77,10 +77,11 @@ impl<'h> ApplicationWork<'h> {
             let leader = earlier.last().map(|work| work.node);
             let successor = during.iter().find(|work| Some(work.node) != leader);
             let mut own_faults = faults.iter().filter(|fault| is_within(fault.begin_time()));
-            let mut figures = ApplicationImpact::default();
-            figures.hit_leader =
-                leader.is_some_and(|node| own_faults.any(|fault| hits(fault, node)));
-            figures.takeover_ms = successor.map(|work| ms(work.event.time()) - window.start);
+            let mut figures = ApplicationImpact {
+                hit_leader: leader.is_some_and(|node| own_faults.any(|fault| hits(fault, node))),
+                takeover_ms: successor.map(|work| ms(work.event.time()) - window.start),
+                ..ApplicationImpact::default()
+            };
             if let Some(stale) = &self.stale {
                 let stale = Vec::from_iter(stale.iter().copied().filter(|&time| is_within(time)));
                 figures.two_leaders_ms = Some(overlap_ms(during, &stale));

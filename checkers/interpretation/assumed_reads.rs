@@ -5,7 +5,7 @@ use history::{History, Op, Outcome};
 use rustc_hash::FxHashSet;
 use verdict::params::READS;
 
-use crate::Findings;
+use crate::CheckResult;
 use crate::ident::Ident;
 use analysis::fields::param_names;
 
@@ -16,9 +16,9 @@ pub const ASSUMED_READS: &str = "assumed_reads";
 /// values until the first fault and invented one later. `check` is the checker that found it.
 pub(crate) fn recheck(
     history: &History,
-    found: Findings,
-    check: impl Fn(&History) -> Findings,
-) -> Findings {
+    found: CheckResult,
+    check: impl Fn(&History) -> CheckResult,
+) -> CheckResult {
     let assumed = param_names(&history.header, ASSUMED_READS);
     if assumed.is_empty() || assumed.iter().any(|f| invents_values(history, f)) {
         return found;

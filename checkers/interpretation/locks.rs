@@ -8,7 +8,7 @@ use rustc_hash::FxHashSet;
 
 use crate::interpretation::autodetect;
 use crate::mutual_exclusion::MUTUAL_EXCLUSION;
-use crate::{Budget, Checker, Findings, Functions, Reason, Verdict};
+use crate::{Budget, CheckResult, Checker, Functions, Reason, Verdict};
 
 /// Fields that may name a lock.
 const KEYS: &[&str] = &[
@@ -39,8 +39,8 @@ pub(crate) fn check_all_interpretations(
     checker: &dyn Checker,
     history: &History,
     budget: &Budget,
-    check: &dyn Fn(&History) -> Findings,
-) -> Findings {
+    check: &dyn Fn(&History) -> CheckResult,
+) -> CheckResult {
     let found = check(history);
     let is_model = checker.name() == "linearizable";
     let applies = history.is_imported()
@@ -58,7 +58,7 @@ pub(crate) fn check_all_interpretations(
             "{limit} while comparing interpretations of the lock operations"
         ));
     }
-    let settle = |history: &History, found: Findings| {
+    let settle = |history: &History, found: CheckResult| {
         let ambiguity = match found.verdict {
             Verdict::Invalid if is_model => describe_ownership_ambiguity(history, check)
                 .or_else(|| describe_call_id_ambiguity(history, check))
@@ -120,7 +120,7 @@ fn is_inferred_model(history: &History, name: &str) -> bool {
 fn is_valid_with_model(
     model: &str,
     history: &History,
-    check: &dyn Fn(&History) -> Findings,
+    check: &dyn Fn(&History) -> CheckResult,
 ) -> bool {
     let mut other = history.clone();
     other.header.params.insert("model".to_owned(), model.into());
@@ -176,7 +176,7 @@ pub(crate) fn candidate_lock_name_paths(
 /// it.
 fn describe_ownership_ambiguity(
     history: &History,
-    check: &dyn Fn(&History) -> Findings,
+    check: &dyn Fn(&History) -> CheckResult,
 ) -> Option<String> {
     for path in [".value.client", ".value.owner"] {
         if !history.is_mapped(path)
@@ -203,7 +203,7 @@ fn describe_ownership_ambiguity(
 /// ids.
 fn describe_call_id_ambiguity(
     history: &History,
-    check: &dyn Fn(&History) -> Findings,
+    check: &dyn Fn(&History) -> CheckResult,
 ) -> Option<String> {
     let mut seen = FxHashSet::default();
     let is_new = |op: Op<'_>| op.input().as_u64().is_some_and(|id| seen.insert(id));
@@ -219,7 +219,7 @@ fn describe_call_id_ambiguity(
 /// expired.
 fn describe_refused_release_ambiguity(
     history: &History,
-    check: &dyn Fn(&History) -> Findings,
+    check: &dyn Fn(&History) -> CheckResult,
 ) -> Option<String> {
     let mut results = history
         .ops_of(&["release"])

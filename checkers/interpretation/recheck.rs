@@ -7,7 +7,7 @@
 use history::{History, HistoryBuilder};
 use serde_json::Value;
 use verdict::params::{INITIAL, STARTS_EMPTY};
-use verdict::{Budget, Checked, Checker, Findings, Verdict};
+use verdict::{Budget, CheckResult, Checker, Verdict};
 
 use crate::collections::deliveries::DELIVERY;
 use crate::counter::LAGGING_READS;
@@ -17,7 +17,7 @@ use crate::interpretation::{
 
 /// Runs one checker. A violation is rechecked under other interpretations of the history, and a
 /// pass requires minimum coverage: see [`verdict::weigh`].
-pub fn run(checker: &dyn Checker, history: &History, budget: &Budget) -> Checked {
+pub fn run(checker: &dyn Checker, history: &History, budget: &Budget) -> CheckResult {
     run_beside(checker, &[], history, budget)
 }
 
@@ -28,17 +28,7 @@ pub fn run_beside(
     requested: &[&dyn Checker],
     history: &History,
     budget: &Budget,
-) -> Checked {
-    findings_beside(checker, requested, history, budget).convert()
-}
-
-/// Like [`run_beside`], with the kind and subject of a violation.
-pub fn findings_beside(
-    checker: &dyn Checker,
-    requested: &[&dyn Checker],
-    history: &History,
-    budget: &Budget,
-) -> Findings {
+) -> CheckResult {
     let found = locks::check_all_interpretations(checker, history, budget, &|history| {
         let found = vocabulary::downgrade_if_ops_skipped(
             checker,
@@ -57,7 +47,11 @@ pub fn findings_beside(
 
 /// Runs a checker on a history, with the inferred initial state prepended if `starts_empty` is
 /// false.
-fn check_with_initial_state(checker: &dyn Checker, history: &History, budget: &Budget) -> Findings {
+fn check_with_initial_state(
+    checker: &dyn Checker,
+    history: &History,
+    budget: &Budget,
+) -> CheckResult {
     let starts_empty = history.header.params.get(STARTS_EMPTY.name);
     let extended = match starts_empty == Some(&false.into())
         && uses_param(checker, history, STARTS_EMPTY.name)
@@ -68,7 +62,7 @@ fn check_with_initial_state(checker: &dyn Checker, history: &History, budget: &B
     };
     match extended {
         Some((extended, before)) => {
-            let mut found = verdict::findings(checker, &extended, budget).without_first(before);
+            let mut found = verdict::find(checker, &extended, budget).without_first(before);
             // In a history without times, a note names the invocation by its index.
             for row in found.counterexample.iter_mut().flat_map(|it| &mut it.rows) {
                 if let Some(invoke) = history.event(row.event).partner() {
@@ -80,7 +74,7 @@ fn check_with_initial_state(checker: &dyn Checker, history: &History, budget: &B
             }
             found
         }
-        None => verdict::findings(checker, history, budget),
+        None => verdict::find(checker, history, budget),
     }
 }
 
@@ -99,8 +93,8 @@ fn recheck_violation(
     checker: &dyn Checker,
     history: &History,
     budget: &Budget,
-    found: Findings,
-) -> Findings {
+    found: CheckResult,
+) -> CheckResult {
     let is_valid = |other: &History| {
         check_with_initial_state(checker, other, budget).verdict == Verdict::Valid
     };
@@ -165,8 +159,8 @@ fn recheck_violation(
 /// Whether a recheck accepts the event that the first check blamed, and fails at a later one or on
 /// another key. Only then is its counterexample the better one: an initial state that was inferred
 /// from a corrupt read would move the blame to the correct reads before it.
-fn gets_further(history: &History, first: &Findings, recheck: &Findings) -> bool {
-    let blamed = |found: &Findings| {
+fn gets_further(history: &History, first: &CheckResult, recheck: &CheckResult) -> bool {
+    let blamed = |found: &CheckResult| {
         let rows = found.counterexample.as_ref()?.rows.iter();
         rows.map(|row| history.event(row.event))
             .rfind(|event| !event.is_nemesis())

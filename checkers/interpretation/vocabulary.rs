@@ -10,7 +10,7 @@ use verdict::params::{FAILS, READS};
 
 use crate::interpretation::hints;
 use crate::registry::list::CHECKERS;
-use crate::{Checker, Findings, Functions, Reason, Verdict};
+use crate::{CheckResult, Checker, Functions, Reason, Verdict};
 use analysis::fields::param_names;
 
 /// The lock functions that checkers understand without a declaration in the header.
@@ -112,8 +112,8 @@ pub(crate) fn downgrade_if_ops_skipped(
     checker: &dyn Checker,
     requested: &[&dyn Checker],
     history: &History,
-    found: Findings,
-) -> Findings {
+    found: CheckResult,
+) -> CheckResult {
     // The workload of a run declares its functions and chooses what is checked.
     if history.header.is_of_run() {
         return found;
@@ -144,7 +144,7 @@ pub(crate) fn downgrade_if_ops_skipped(
     if skipped.is_empty() {
         return found;
     }
-    let found = Findings {
+    let found = CheckResult {
         counterexample: None,
         ..found
     };

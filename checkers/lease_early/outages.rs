@@ -19,7 +19,7 @@ use super::quorum_loss;
 use crate::actors::Actors;
 use crate::lease_stuck::{EXPIRY_FACTOR, scale_ttl};
 use crate::words::{self, Story};
-use crate::{Findings, Reason, Subject, Verdict, Violation, ViolationKind};
+use crate::{CheckResult, Reason, Subject, Verdict, Violation, ViolationKind};
 use analysis::holds::{ClockError, Drift, Hold, Holds};
 use analysis::host_problems;
 use analysis::spans::{Spans, complement, covered_ns, join, within};
@@ -72,16 +72,16 @@ impl LeaseSurvival {
     }
 
     /// Merges these outcomes into the result of checking the ordinary deadlines.
-    pub(super) fn merge_into(self, ordinary: Findings) -> Findings {
+    pub(super) fn merge_into(self, ordinary: CheckResult) -> CheckResult {
         let result = match (&ordinary.verdict, self.violation, self.undecided) {
             (Verdict::Invalid, ..) | (Verdict::Unknown(_), None, _) => ordinary,
-            (_, Some(violation), _) => Findings::invalid(violation),
-            (_, None, Some(at)) => Findings::unknown(Reason::Coverage(format!(
+            (_, Some(violation), _) => CheckResult::invalid(violation),
+            (_, None, Some(at)) => CheckResult::unknown(Reason::Coverage(format!(
                 "a lease was found lost at {}, but may have expired after the quorum returned; \
                  raise `ttl`, or lower `op-timeout` and `renew-every`",
                 words::at(at)
             ))),
-            _ if self.survived == 0 => Findings::unknown(Reason::Coverage(
+            _ if self.survived == 0 => CheckResult::unknown(Reason::Coverage(
                 "no holder kept renewing through a loss of quorum that outlasted its lease; kill, \
                  pause or partition a majority for longer than `ttl`, raise `writes-per-hold`, and \
                  do not use `holder = \"deadline\"`"
@@ -308,7 +308,7 @@ impl<'a, 'h> OutageAnalysis<'a, 'h> {
 mod tests {
     use crate::lease_early::LEASE_EARLY;
     use crate::test_support::assertions::*;
-    use crate::{Budget, Checked, Checker, Verdict, script};
+    use crate::{Budget, CheckResult, Checker, Verdict, script};
 
     const LOST: &str = r#"
         nodes n1 n2 n3
@@ -322,7 +322,7 @@ mod tests {
         8000 nemesis kill - {"id":1,"phase":"end"}
         9000-9100 A renew L null -> fail not-held"#;
 
-    fn check_script(text: &str) -> Checked {
+    fn check_script(text: &str) -> CheckResult {
         LEASE_EARLY.check(&script::history("lock", text), &Budget::unlimited())
     }
 

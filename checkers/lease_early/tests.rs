@@ -2,9 +2,9 @@
 
 use super::*;
 use crate::test_support::assertions::*;
-use crate::{Checked, Checker, script};
+use crate::{CheckResult, Checker, script};
 
-fn check_script(text: &str) -> Checked {
+fn check_script(text: &str) -> CheckResult {
     LEASE_EARLY.check(&script::history("lock", text), &Budget::unlimited())
 }
 

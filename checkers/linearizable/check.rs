@@ -3,7 +3,7 @@
 
 use history::History;
 use verdict::gravity::{self, InForce};
-use verdict::{Budget, Checked, Count, Findings, Reason, ties};
+use verdict::{Budget, CheckResult, Count, Reason, ties};
 
 use crate::decide::{self, Decision, DecisionSummary};
 use crate::machine::NEVER;
@@ -18,26 +18,22 @@ pub(crate) const OBSERVING: &str = "observing";
 /// Checks a history against a built-in or custom model.
 ///
 /// Keys are checked on as many threads as the budget allows; the verdict does not depend on it.
-pub fn check<M: Model>(history: &History, budget: &Budget) -> Checked {
-    findings::<M>(history, budget).convert()
-}
-
-pub(crate) fn findings<M: Model>(history: &History, budget: &Budget) -> Findings {
+pub fn check<M: Model>(history: &History, budget: &Budget) -> CheckResult {
     ties::check(history, budget, |history| {
         check_in_event_order::<M>(history, budget)
     })
 }
 
 /// Checks a history, taking the order of its events as the real-time order.
-fn check_in_event_order<M: Model>(history: &History, budget: &Budget) -> Findings {
-    let valid = || Findings::valid().note(format!("the model is `{}`", M::NAME));
+fn check_in_event_order<M: Model>(history: &History, budget: &Budget) -> CheckResult {
+    let valid = || CheckResult::valid().note(format!("the model is `{}`", M::NAME));
     let model = match M::of_header(&history.header) {
         Ok(model) => model.knowing(history),
-        Err(error) => return Findings::unknown(Reason::Coverage(error)),
+        Err(error) => return CheckResult::unknown(Reason::Coverage(error)),
     };
     let parts = match parts::parse_subhistories(&model, history, budget) {
         Ok(parts) => parts,
-        Err(unknown) => return Findings::unknown(unknown),
+        Err(unknown) => return CheckResult::unknown(unknown),
     };
     let decided = decide::check_subhistories(&model, &parts, budget);
     let counts = CheckCounts::of::<M>(history, &parts, &decided, budget.threads());
@@ -52,7 +48,7 @@ fn check_in_event_order<M: Model>(history: &History, budget: &Budget) -> Finding
                 parts::describe_key(history, part.key),
                 part.ops.iter().filter(|timed| timed.ret != NEVER).count()
             );
-            Findings::unknown(Reason::exhausted(limit, text))
+            CheckResult::unknown(Reason::exhausted(limit, text))
         }
         Some((at, failure)) => explain_worst_violation(history, &model, &parts, budget)
             .unwrap_or_else(|| {
@@ -79,7 +75,7 @@ pub(crate) fn explain_worst_violation<M: Model>(
     model: &M,
     parts: &[Subhistory<M::Op>],
     budget: &Budget,
-) -> Option<Findings> {
+) -> Option<CheckResult> {
     let faults = InForce::of(history);
     let severity = |since: u32, still: u32| {
         let [since, still] = [since, still].map(|event| history.event(event as usize).time());
@@ -170,7 +166,7 @@ impl CheckCounts {
         all
     }
 
-    fn add_to_result(&self, history: &History, mut result: Findings) -> Findings {
+    fn add_to_result(&self, history: &History, mut result: CheckResult) -> CheckResult {
         result = result.count("keys", self.keys);
         for (f, &count) in history.functions().zip(&self.completed) {
             if count > 0 {

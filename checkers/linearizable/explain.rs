@@ -4,7 +4,7 @@
 
 use history::{History, Op, Outcome};
 use verdict::words::{self, ROWS_MAX, Story};
-use verdict::{Budget, Findings, Subject, ViolationKind};
+use verdict::{Budget, CheckResult, Subject, ViolationKind};
 
 use crate::decide::Decision;
 use crate::erased::{FailingSubhistory, ModelSubhistory};
@@ -19,7 +19,7 @@ pub(crate) fn explain_failure<M: Model>(
     part: &Subhistory<M::Op>,
     failure: &Decision,
     budget: &Budget,
-) -> Findings {
+) -> CheckResult {
     let part = ModelSubhistory {
         history,
         model,
@@ -34,7 +34,7 @@ fn explain_failure_erased(
     part: &dyn FailingSubhistory,
     failure: &Decision,
     budget: &Budget,
-) -> Findings {
+) -> CheckResult {
     let smallest = |known: Vec<usize>| {
         let returns = known.iter().map(|&index| part.op_interval(index).ret);
         let end = returns.max().unwrap_or(NEVER);
@@ -227,7 +227,7 @@ fn build_counterexample(
     failed_writes: &[usize],
     functions: &[&str],
     why: &str,
-) -> Findings {
+) -> CheckResult {
     let mut rows = Story::default();
     let mut why = why.to_owned();
     for &invocation in failed_writes {
@@ -283,7 +283,7 @@ fn build_counterexample(
     };
     let summary = format!("{}: {why}", parts::describe_key(history, part.key()));
     let result =
-        Findings::invalid(rows.violation(kind, Subject::key(history, part.key()), summary));
+        CheckResult::invalid(rows.violation(kind, Subject::key(history, part.key()), summary));
     if in_order.len() > ROWS_MAX {
         result.note(format!(
             "the counterexample has {} operations; the last {ROWS_MAX} are shown",

@@ -76,8 +76,8 @@ pub use specification::{
 
 use history::{Header, History};
 use verdict::{
-    Budget, Checked, Checker, Counterexample, Declaration, Evidence, Example, Findings, Functions,
-    Law, Metric, Param, Situation, Violation,
+    Budget, CheckResult, Checker, Declaration, Evidence, Example, Functions, Law, Metric, Param,
+    Situation, Violation,
 };
 
 /// An object behaves as if there were one copy of it.
@@ -175,20 +175,11 @@ Then B reads 1, although the write of 2 had completed before the read began."
         &[Law::Longer, Law::ByKey, Law::Lasting]
     }
 
-    fn check(&self, history: &History, budget: &Budget) -> Checked {
-        self.findings(history, budget).convert()
-    }
-
-    fn violations(&self, history: &History, budget: &Budget) -> Vec<Counterexample> {
-        let all = self.typed_violations(history, budget);
-        all.into_iter().map(Into::into).collect()
-    }
-
-    fn findings(&self, history: &History, budget: &Budget) -> Findings {
+    fn check(&self, history: &History, budget: &Budget) -> CheckResult {
         (models::of_header(&history.header).check)(history, budget)
     }
 
-    fn typed_violations(&self, history: &History, budget: &Budget) -> Vec<Violation> {
+    fn violations(&self, history: &History, budget: &Budget) -> Vec<Violation> {
         (models::of_header(&history.header).violations)(history, budget)
     }
 }

@@ -43,9 +43,9 @@ use std::sync::LazyLock;
 use history::{Header, History};
 use verdict::params::{self, Param, Takes};
 use verdict::ties::{CLOCK_ERROR, TIES};
-use verdict::{Budget, Findings, Violation};
+use verdict::{Budget, CheckResult, Violation};
 
-use crate::check::findings;
+use crate::check::check;
 use crate::model::Model;
 use crate::violations::find_violations;
 
@@ -72,7 +72,7 @@ pub struct Entry {
     /// The header parameters that the model's verdict depends on.
     pub params: &'static [Param],
     /// Checks a history against the model.
-    pub(crate) check: fn(&History, &Budget) -> Findings,
+    pub(crate) check: fn(&History, &Budget) -> CheckResult,
     /// Returns one counterexample for each kind of violation in a history.
     pub(crate) violations: fn(&History, &Budget) -> Vec<Violation>,
 }
@@ -85,7 +85,7 @@ impl Entry {
             about: M::ABOUT,
             method: M::METHOD,
             params: M::PARAMS,
-            check: findings::<M>,
+            check: check::<M>,
             violations: find_violations::<M>,
         }
     }

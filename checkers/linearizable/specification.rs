@@ -13,7 +13,7 @@ use history::{Access, Header, History, Operations};
 use serde_json::Value;
 use verdict::numbers::Numbers;
 use verdict::words::{self, Story};
-use verdict::{Budget, Checked, Reason, ties};
+use verdict::{Budget, CheckResult, Reason, ties};
 
 use self::steps::{CachedSteps, Call, StateSet};
 use crate::frontier::SearchOutcome;
@@ -91,13 +91,13 @@ impl<'s> SpecifiedModel<'s> {
         }
     }
 
-    fn check(&self, history: &History, budget: &Budget) -> Checked {
+    fn check(&self, history: &History, budget: &Budget) -> CheckResult {
         let checked = ties::check(history, budget, |history| {
             check_in_event_order(self, history, budget)
         });
         let steps = self.steps();
         match steps.failure() {
-            Some(reason) => Checked::unknown(reason),
+            Some(reason) => CheckResult::unknown(reason),
             None => checked.count("model_steps", steps.asked()),
         }
     }
@@ -149,7 +149,7 @@ pub fn check_specification(
     specification: &mut dyn Specification,
     history: &History,
     budget: &Budget,
-) -> Checked {
+) -> CheckResult {
     SpecifiedModel::new(specification, history, budget).check(history, budget)
 }
 
@@ -159,7 +159,7 @@ pub fn check_specification_further(
     specification: &mut dyn Specification,
     history: &History,
     budget: &Budget,
-    mut report: impl FnMut(Checked),
+    mut report: impl FnMut(CheckResult),
 ) {
     let mut model = SpecifiedModel::new(specification, history, budget);
     loop {
@@ -170,7 +170,7 @@ pub fn check_specification_further(
                 let why = format!(
                     "the model does not allow a call of `{f}`, so nothing after it was checked"
                 );
-                return report(Checked::unknown(Reason::Coverage(why)));
+                return report(CheckResult::unknown(Reason::Coverage(why)));
             }
             Some(f) => model.ignored.push(f),
             None => return report(checked),
@@ -179,10 +179,14 @@ pub fn check_specification_further(
     }
 }
 
-fn check_in_event_order(model: &SpecifiedModel<'_>, history: &History, budget: &Budget) -> Checked {
+fn check_in_event_order(
+    model: &SpecifiedModel<'_>,
+    history: &History,
+    budget: &Budget,
+) -> CheckResult {
     let parts = match parts::parse_subhistories(model, history, budget) {
         Ok(parts) => parts,
-        Err(reason) => return Checked::unknown(reason),
+        Err(reason) => return CheckResult::unknown(reason),
     };
     let mut undecided = None;
     for part in &parts {
@@ -220,7 +224,7 @@ fn check_in_event_order(model: &SpecifiedModel<'_>, history: &History, budget: &
     };
     let reason = undecided.or(vacuous.map(|why| Reason::Coverage(why.to_owned())));
     reason
-        .map_or_else(Checked::valid, Checked::unknown)
+        .map_or_else(CheckResult::valid, CheckResult::unknown)
         .count("keys", parts.len() as u64)
         .count("checked", completed)
 }
@@ -233,7 +237,7 @@ fn explain(
     part: &Subhistory<(Call, Option<u32>)>,
     index: usize,
     dead_end: DeadEnd<StateSet>,
-) -> Checked {
+) -> CheckResult {
     let (failed, mut steps) = (&part.ops[index], model.steps());
     let event = |at: u32| history.event(at as usize);
     let (mut story, mut shown) = (Story::default(), vec![index]);
@@ -273,7 +277,7 @@ fn explain(
         .lock()
         .unwrap_or_else(PoisonError::into_inner) = Some(call.f().to_owned());
     let on_key = key.map_or_else(String::new, |key| words::on_key(history, key));
-    Checked::invalid(story.finish(format!(
+    CheckResult::invalid(story.finish(format!(
         "Impossible result: {} by {}{on_key} contradicts the model in every order of the operations",
         call.f(),
         words::who(call)

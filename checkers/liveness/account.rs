@@ -181,15 +181,16 @@ pub(crate) fn describe_totals(totals: &[(Excuse, u64)]) -> Vec<String> {
     )
 }
 
+impl Account {
+    /// What was not served, and for how long.
+    pub fn headline(&self) -> String {
+        format!("{} for {}", self.what, span(self.length()))
+    }
+}
+
 impl fmt::Display for Account {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "{} for {}: {}",
-            self.what,
-            span(self.length()),
-            self.breakdown()
-        )?;
+        write!(f, "{}: {}", self.headline(), self.breakdown())?;
         self.bound
             .map_or(Ok(()), |ns| write!(f, "; the bound is {}", span(ns)))
     }

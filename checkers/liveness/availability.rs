@@ -13,7 +13,7 @@ use analysis::unknown::not_applicable;
 use history::{History, Lease};
 use verdict::words::{ms, span};
 use verdict::{
-    BlindSpot, BlindSpotKind, Count, Findings, Reason as Undecided, Subject, Violation,
+    BlindSpot, BlindSpotKind, CheckResult, Count, Reason as Undecided, Subject, Violation,
     ViolationKind,
 };
 
@@ -32,26 +32,24 @@ use crate::units::{Scope, Unit};
 use crate::window::Window;
 use crate::writes::{add_gap_counts, add_write_counts};
 
-/// The start of the note with the account of the worst gap.
-pub const NOTE: &str = "account: ";
 pub(crate) const PROPERTY: &str = "availability";
 /// How often one function must fail, while others are served, to rule out lost races.
 const FAILURES_MIN: usize = 10;
 /// Smaller totals are only the pauses between requests.
 const BLIND_SPOT_MIN: u64 = SECOND / 4;
 
-pub fn check(history: &History) -> Findings {
+pub fn check(history: &History) -> CheckResult {
     let audit = Audit::of(history);
     let has_bound = [AVAILABILITY_BOUND, BOUND, LEADERLESS_BOUND, OUTAGE_BOUND]
         .iter()
         .any(|it| history.header.param_ms(it).is_some());
     let result = match (audit.violations.first(), &audit.doubt) {
-        (Some(violation), _) => Findings::invalid(violation.clone()),
-        (None, Some(doubt)) => Findings::unknown(doubt.clone()),
+        (Some(violation), _) => CheckResult::invalid(violation.clone()),
+        (None, Some(doubt)) => CheckResult::unknown(doubt.clone()),
         _ if !audit.has_writes && audit.leader_claims.is_none() && audit.failovers == 0 => {
             return not_applicable("nothing was written");
         }
-        _ if has_bound => Findings::valid(),
+        _ if has_bound => CheckResult::valid(),
         _ => not_applicable(
             "there is no bound: declare `election-timeout` in system.toml, or set `availability-bound`",
         ),
@@ -177,6 +175,11 @@ impl Audit {
             _ if kind == OUTAGE => (Subject::System, format!("{kind}: {account}")),
             _ => (subject, format!("{kind}: {account}")),
         };
+        let gist = if kind == WRITE_GAP && gap.what == "no write" {
+            format!("{kind} for {}", verdict::words::span(gap.length()))
+        } else {
+            format!("{kind}: {}", gap.headline())
+        };
         let story = gap_story(detector.cluster.history, unit, gap);
         let has_ended = unit
             .last_served(u64::MAX)
@@ -186,8 +189,11 @@ impl Audit {
         } else {
             ", and the outage lasted until the end of the run".to_owned()
         };
-        self.violations
-            .push(story.violation(kind, subject, summary + &ending));
+        self.violations.push(
+            story
+                .violation(kind, subject, summary + &ending)
+                .with_gist(gist),
+        );
         self.others
             .extend((!self.gaps.contains(gap)).then(|| gap.clone()));
     }
@@ -210,7 +216,8 @@ impl Audit {
                 && !self.violations.is_empty()
                 && !history.header.has_known_violation(PROPERTY);
             if let Some(violation) = violation.filter(|_| !is_repeated) {
-                self.violations.push(violation);
+                let gist = format!("{}: {}", stall.kind(), stall.gist);
+                self.violations.push(violation.with_gist(gist));
                 let gap = [account.without_earlier_gaps()];
                 self.mark_reported(&gap);
                 self.others.extend(gap);
@@ -420,7 +427,7 @@ impl Audit {
     }
 
     /// Adds the account of the worst gap, and the totals of all excused time.
-    fn describe(&self, mut result: Findings, history: &History) -> Findings {
+    fn describe(&self, mut result: CheckResult, history: &History) -> CheckResult {
         let longest = self
             .gaps
             .iter()
@@ -455,8 +462,8 @@ impl Audit {
                 .counts
                 .extend(parts.map(|(id, ns)| Count::ms("gap_part", ms(ns)).of(id)));
             result
-                .notes
-                .extend(self.violations.is_empty().then(|| format!("{NOTE}{gap}")));
+                .accounts
+                .extend(self.violations.is_empty().then(|| gap.to_string()));
         }
         let long = self
             .gaps
@@ -484,7 +491,8 @@ impl Audit {
         self.blind_spot
             .iter()
             .chain(unseen)
-            .fold(result, Findings::blind_spot)
+            .cloned()
+            .fold(result, CheckResult::blind_spot)
     }
 }
 

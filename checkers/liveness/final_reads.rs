@@ -16,7 +16,7 @@ use analysis::log_operations::{LogOp, polled_messages, sends_and_polls};
 use analysis::unread_keys::stored_keys;
 use verdict::ident::Ident;
 use verdict::words::{self, Story};
-use verdict::{Findings, Subject, Verdict};
+use verdict::{CheckResult, Subject, Verdict};
 
 /// The functions that return a server's whole state.
 const STATE_READS: &[&str] = &["final-read", "read"];
@@ -192,7 +192,7 @@ fn has_hole(history: &History, reads: &[Op<'_>]) -> bool {
 }
 
 /// Makes a violation that rests on final reads `unknown`, unless the run confirmed it.
-pub fn require_confirmation(history: &History, checked: Findings) -> Findings {
+pub fn require_confirmation(history: &History, checked: CheckResult) -> CheckResult {
     let Some(violation) = &checked.counterexample else {
         return checked;
     };

@@ -7,7 +7,7 @@ use serde_json::json;
 
 use analysis::host::runnable::RunnableTime;
 use verdict::words::{self, Story};
-use verdict::{Counterexample, Findings, Reason, Subject, Violation, ViolationKind};
+use verdict::{CheckResult, Reason, Subject, Violation, ViolationKind};
 
 /// The function of the observer event that records the [`Bounds`].
 const BOUNDS: &str = "recovery-bounds";
@@ -85,11 +85,13 @@ pub struct Suspicion {
     /// What is under suspicion.
     pub subject: Subject,
     /// What was observed, and for how long.
+    pub gist: String,
+    /// The gist with its circumstances, such as the errors and the account of the time.
     pub description: String,
     /// Whether requests fail, as opposed to being too rare or failing their preconditions.
     pub is_refused: bool,
     /// The counterexample, if the suspicion is confirmed.
-    pub violation: Option<Counterexample>,
+    pub violation: Option<Violation>,
     /// Whether further requests may still clear or confirm it.
     pub is_open: bool,
 }
@@ -99,11 +101,19 @@ impl Suspicion {
         Suspicion {
             symptom,
             subject,
+            gist: description.clone(),
             description,
             is_refused: symptom == Symptom::Failing,
             violation: None,
             is_open: true,
         }
+    }
+
+    /// Adds the number of failed requests, and the error of the last one.
+    pub fn with_failures(mut self, count: usize, last_error: Option<&str>) -> Suspicion {
+        let last = last_error.unwrap_or("no answer");
+        self.description += &format!(" (failures: {count}, the last: {last})");
+        self
     }
 
     /// Marks a suspicion that no time can confirm. It stays open for `bound_ns`, since it may clear.
@@ -129,7 +139,7 @@ impl Suspicion {
 
     /// The violation, if the suspicion is confirmed.
     pub fn confirmed(&self) -> Option<Violation> {
-        let mut violation = Violation::from(self.violation.clone()?);
+        let mut violation = self.violation.clone()?;
         (violation.kind, violation.subject) = (Some(self.kind()), self.subject.clone());
         Some(violation)
     }
@@ -141,7 +151,7 @@ impl Suspicion {
             .map(|_| self.kind().fingerprint(property))
     }
 
-    fn kind(&self) -> ViolationKind {
+    pub(crate) fn kind(&self) -> ViolationKind {
         let (id, title) = match (self.symptom, &self.subject) {
             (Symptom::NotReady | Symptom::Unobserved, _) => {
                 ("a-server-never-became-ready", "A server never became ready")
@@ -170,8 +180,8 @@ impl Suspicion {
     }
 
     /// The result of a checker that cannot pass because this suspicion was not decided.
-    pub fn undecided(&self) -> Findings {
-        Findings::unknown(Reason::Coverage(format!(
+    pub fn undecided(&self) -> CheckResult {
+        CheckResult::unknown(Reason::Coverage(format!(
             "{}: {}",
             self.description,
             self.remedy()

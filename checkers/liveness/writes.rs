@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use analysis::error_codes::is_answered;
 use history::{Access, EventRef, History, Meaning, Op, Operation, Operations, Outcome};
 use serde_json::Value;
-use verdict::{Count, Findings};
+use verdict::{CheckResult, Count};
 
 /// Functions that count as writes regardless of their [`Meaning`], in a history that does not
 /// declare its operations.
@@ -77,7 +77,7 @@ fn infer_writes(history: &History) -> Vec<bool> {
 }
 
 /// Adds how many writes were invoked and served, in all and for each node.
-pub(crate) fn add_write_counts(result: Findings, history: &History) -> Findings {
+pub(crate) fn add_write_counts(result: CheckResult, history: &History) -> CheckResult {
     let functions = WriteClassifier::of(history);
     let mut by_node: BTreeMap<Option<&str>, (u64, u64)> = BTreeMap::new();
     for op in history.ops().filter(|op| functions.is_write(op)) {
@@ -95,11 +95,11 @@ pub(crate) fn add_write_counts(result: Findings, history: &History) -> Findings 
     let result = result
         .count("writes_ok", served)
         .count("writes_tried", tried);
-    rates.fold(result.with(rate(served, tried)), Findings::with)
+    rates.fold(result.with(rate(served, tried)), CheckResult::with)
 }
 
 /// Adds the outcomes of the requests that were invoked in a gap.
-pub fn add_gap_counts(result: Findings, history: &History, from: u64, to: u64) -> Findings {
+pub fn add_gap_counts(result: CheckResult, history: &History, from: u64, to: u64) -> CheckResult {
     let (mut refused, mut queued, mut reads, mut unanswered) = (0, 0, 0, 0);
     let functions = WriteClassifier::of(history);
     for op in history.ops().filter(|op| (from..to).contains(&op.start())) {

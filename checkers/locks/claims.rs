@@ -23,7 +23,7 @@ pub(crate) use self::standstills::check_standstills;
 use self::standstills::thread_name;
 pub use self::wire::MESSAGE;
 use crate::words::{self, Story};
-use crate::{Findings, Subject, ViolationKind, actors};
+use crate::{CheckResult, Subject, ViolationKind, actors};
 
 const TWO_HOLDERS: ViolationKind = ViolationKind::new("two-holders", "Two holders");
 const UNNOTICED_LOSS: ViolationKind = ViolationKind::new("unnoticed-loss", "Unnoticed loss");
@@ -49,7 +49,7 @@ struct Claims<'h> {
 }
 
 /// `mutual-exclusion`: no two holders that may both rely on the lock, and no claim that persists.
-pub(crate) fn check_exclusion(history: &History) -> Findings {
+pub(crate) fn check_exclusion(history: &History) -> CheckResult {
     let claims = Claims::of(history);
     let overlaps = claims.overlaps();
     let both = overlaps
@@ -77,7 +77,7 @@ pub(crate) fn check_exclusion(history: &History) -> Findings {
 }
 
 /// `lease-early`: a healthy holder keeps its lock.
-pub(crate) fn check_healthy_holders(history: &History) -> Findings {
+pub(crate) fn check_healthy_holders(history: &History) -> CheckResult {
     let claims = Claims::of(history);
     claims.conclude(
         claims
@@ -90,7 +90,7 @@ pub(crate) fn check_healthy_holders(history: &History) -> Findings {
 }
 
 /// `loss-notice`: a holder that runs is told of its loss before the successor's grant.
-pub(crate) fn check_signals(history: &History) -> Findings {
+pub(crate) fn check_signals(history: &History) -> CheckResult {
     let claims = Claims::of(history);
     claims.conclude(
         claims
@@ -121,13 +121,13 @@ impl<'h> Claims<'h> {
     }
 
     /// The first violation, or else the first doubt.
-    fn conclude(&self, found: impl Iterator<Item = Findings>, count: &str) -> Findings {
+    fn conclude(&self, found: impl Iterator<Item = CheckResult>, count: &str) -> CheckResult {
         if self.holds.holds.is_empty() {
             return verdict_without_grants(self.history, "no lock was granted");
         }
         let worst = found.min_by_key(|it| it.counterexample.is_none());
         worst
-            .unwrap_or_else(Findings::valid)
+            .unwrap_or_else(CheckResult::valid)
             .count(count, self.holds.holds.len() as u64)
     }
 
@@ -200,7 +200,7 @@ impl<'h> Claims<'h> {
             .collect()
     }
 
-    fn two_holders(&self, first: &Hold<'h>, second: &Hold<'h>) -> Option<Findings> {
+    fn two_holders(&self, first: &Hold<'h>, second: &Hold<'h>) -> Option<CheckResult> {
         let at = second.granted.time();
         let may_rely = |hold: &Hold<'h>| {
             if self.renews_itself {
@@ -240,7 +240,7 @@ impl<'h> Claims<'h> {
         ))
     }
 
-    fn unnoticed_loss(&self, loser: &Hold<'h>, winner: &Hold<'h>) -> Option<Findings> {
+    fn unnoticed_loss(&self, loser: &Hold<'h>, winner: &Hold<'h>) -> Option<CheckResult> {
         let claimed = loser.renewals.last()?.op.start();
         let healed = self.faults_on(loser, claimed).map(Fault::end_time).max()?;
         self.stale_claim(UNNOTICED_LOSS, (loser, winner), healed, self.ttl)
@@ -257,7 +257,7 @@ impl<'h> Claims<'h> {
     }
 
     /// No library can give a signal while it is paused or parked, or before a grant that arrives late.
-    fn late_signal(&self, loser: &Hold<'h>, winner: &Hold<'h>) -> Option<Findings> {
+    fn late_signal(&self, loser: &Hold<'h>, winner: &Hold<'h>) -> Option<CheckResult> {
         let is_unfair = |fault: &Fault<'_>| {
             fault.process_effect() == ProcessEffect::Frozen
                 || fault.parked_function().is_some()
@@ -278,7 +278,7 @@ impl<'h> Claims<'h> {
         (loser, winner): (&Hold<'h>, &Hold<'h>),
         from: u64,
         bound: u64,
-    ) -> Option<Findings> {
+    ) -> Option<CheckResult> {
         let (claim, from) = (
             loser.renewals.last()?.op,
             from.max(loser.granted.time()).max(winner.granted.time()),
@@ -297,7 +297,7 @@ impl<'h> Claims<'h> {
         Some(self.unless_host(found, self.host.between(from, claim.start()) <= bound))
     }
 
-    fn loss_without_fault(&self, hold: &Hold<'h>) -> Option<Findings> {
+    fn loss_without_fault(&self, hold: &Hold<'h>) -> Option<CheckResult> {
         let (end, _) = hold
             .end
             .filter(|(_, why)| matches!(why, End::Lost | End::RenewRefused))?;
@@ -343,7 +343,7 @@ impl<'h> Claims<'h> {
             })
     }
 
-    fn unless_host(&self, found: Findings, is_doubtful: bool) -> Findings {
+    fn unless_host(&self, found: CheckResult, is_doubtful: bool) -> CheckResult {
         if is_doubtful {
             downgrade_for_host_problem(found, &self.host.description)
         } else {
@@ -357,7 +357,7 @@ impl<'h> Claims<'h> {
         holds: &[&Hold<'h>],
         renewals: impl IntoIterator<Item = EventRef<'h>>,
         what: String,
-    ) -> Findings {
+    ) -> CheckResult {
         let mut story = Story::default();
         for hold in holds {
             let who = thread_name(hold.granted);
@@ -378,6 +378,10 @@ impl<'h> Claims<'h> {
         }
         story.add_faults_within(self.history);
         let summary = format!("{kind}: {what}");
-        Findings::invalid(story.violation(kind, Subject::key(self.history, holds[0].key), summary))
+        CheckResult::invalid(story.violation(
+            kind,
+            Subject::key(self.history, holds[0].key),
+            summary,
+        ))
     }
 }

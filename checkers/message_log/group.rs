@@ -101,7 +101,7 @@ fn record_consumption<'h>(
 mod tests {
     use super::super::MESSAGE_LOG;
     use crate::test_support::assertions::*;
-    use crate::{Budget, Checked, Checker, script};
+    use crate::{Budget, CheckResult, Checker, script};
 
     /// C and D share the log, and E reads all of it on its own.
     const SHARED: &str = r#"param offsets "committed"
@@ -114,7 +114,7 @@ mod tests {
         20-21 E poll - [["poll","x",0]] -> [["poll",{"x":[[0,7],[1,8],[2,9]]}]]"#;
     const BY_D: &str = r#"[["poll",{"x":[[1,8]]}]]"#;
 
-    fn check(text: &str) -> Checked {
+    fn check(text: &str) -> CheckResult {
         let mut history = script::history("log", text);
         history.header = history.header.clone().with_end();
         MESSAGE_LOG.check(&history, &Budget::unlimited())

@@ -8,7 +8,7 @@ use history::{EventRef, History, Op};
 
 use super::log::Logs;
 use crate::words::{self, Story};
-use crate::{Findings, Reason, Subject, ViolationKind};
+use crate::{CheckResult, Reason, Subject, ViolationKind};
 use analysis::host_problems;
 use analysis::log_operations::{LogOp, polled_messages, sends_and_polls};
 use analysis::membership::undisturbed_member_reads;
@@ -39,7 +39,7 @@ struct Replay<'h> {
 pub(super) fn find_incomplete_replica<'h>(
     history: &'h History,
     logs: &Logs<'h>,
-) -> Option<Findings> {
+) -> Option<CheckResult> {
     // Each server may have been catching up until its last replay.
     let mut finals: BTreeMap<&str, Vec<Op<'h>>> = BTreeMap::new();
     for op in history
@@ -103,7 +103,7 @@ fn replays_by_log<'h>(marker: EventRef<'h>, ops: &[Op<'h>]) -> BTreeMap<&'h str,
 }
 
 impl<'h> Replay<'h> {
-    fn check_completeness(self, logs: &Logs<'h>, node: &str, log: &str) -> Option<Findings> {
+    fn check_completeness(self, logs: &Logs<'h>, node: &str, log: &str) -> Option<CheckResult> {
         let history = self.marker.history();
         let order = &logs.order[logs.names.iter().position(|name| name == log)?];
         let mut due = order.iter().filter_map(|&(offset, message)| {
@@ -130,7 +130,7 @@ impl<'h> Replay<'h> {
                     self.last.start(),
                 );
                 if idle_ns < STUCK_NS || stalled_ns > idle_ns / 5 {
-                    return Some(Findings::unknown(Reason::Coverage(format!(
+                    return Some(CheckResult::unknown(Reason::Coverage(format!(
                         "{node} was not read up to offset {offset} of {log}: see its logs, or raise `settle`"
                     ))));
                 }
@@ -150,7 +150,7 @@ impl<'h> Replay<'h> {
         let summary = format!(
             "{INCOMPLETE_REPLICA}: {node} lacks the acknowledged message {value} at offset {offset} of {log}"
         );
-        Some(Findings::invalid(story.violation(
+        Some(CheckResult::invalid(story.violation(
             INCOMPLETE_REPLICA,
             Subject::node(node),
             summary,

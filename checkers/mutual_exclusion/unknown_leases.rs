@@ -12,7 +12,7 @@ use serde_json::Value;
 
 use super::TWO_HOLDERS;
 use crate::words::{self, Story};
-use crate::{Findings, Reason, Subject};
+use crate::{CheckResult, Reason, Subject};
 
 /// How late a holder may report that it used or released the lock.
 const REPORT_DELAY_NS: u64 = 250_000_000;
@@ -28,7 +28,7 @@ pub(super) fn applies(history: &History) -> bool {
     history.header.params.get("leases") == Some(&"unknown".into())
 }
 
-pub(super) fn check(history: &History, holds: &Holds<'_>) -> Findings {
+pub(super) fn check(history: &History, holds: &Holds<'_>) -> CheckResult {
     let (faults, runnable) = (active_periods(history), RunnableTime::of(history));
     let clocks = ClockError::of_header(history);
     let (mut overlaps, mut doubt) = (0, None);
@@ -50,12 +50,12 @@ pub(super) fn check(history: &History, holds: &Holds<'_>) -> Findings {
         }
     }
     match (doubt, overlaps) {
-        (Some(what), _) => Findings::unknown(Reason::Coverage(format!(
+        (Some(what), _) => CheckResult::unknown(Reason::Coverage(format!(
             "two nodes claimed the lock{what}, but a fault elsewhere or the host may have ended \
              its lease: {REMEDY}"
         ))),
-        (None, 0) => Findings::valid(),
-        (None, _) => Findings::valid().blind_spot(format!(
+        (None, 0) => CheckResult::valid(),
+        (None, _) => CheckResult::valid().blind_spot(format!(
             "at {overlaps} of the handovers, the former holder's lease is assumed to have expired: \
              {REMEDY}"
         )),
@@ -156,7 +156,7 @@ fn explain(
     history: &History,
     (former, next): (&Hold<'_>, &Hold<'_>),
     claim: EventRef<'_>,
-) -> Findings {
+) -> CheckResult {
     let mut story = Story::default();
     for grant in [former.granted, next.granted] {
         story.add(grant, format!("{} gets the lock", words::who(grant)));
@@ -168,19 +168,19 @@ fn explain(
     );
     story.add_faults(history, former.granted.index()..claim.index());
     let summary = format!("{TWO_HOLDERS}{}", describe(history, (former, next), claim));
-    Findings::invalid(story.violation(TWO_HOLDERS, Subject::key(history, next.key), summary))
+    CheckResult::invalid(story.violation(TWO_HOLDERS, Subject::key(history, next.key), summary))
 }
 
 #[cfg(test)]
 mod tests {
     use super::super::MUTUAL_EXCLUSION;
     use crate::test_support::assertions::*;
-    use crate::{Budget, Checked, Checker, script};
+    use crate::{Budget, CheckResult, Checker, script};
 
     const RELEASE: &str = "6000-6001 0 release L null -> null";
 
     /// n2 gets the lock of n1 at 3 s.
-    fn check(claim: &str, more: &str) -> Checked {
+    fn check(claim: &str, more: &str) -> CheckResult {
         let text = format!(
             r#"param leases "unknown"
             param clients {{"0":"n1","1":"n2"}}
@@ -223,7 +223,7 @@ mod tests {
         for claim in ["", r#"3500 0 lost L {"token":1}"#, "6000 0 lost - null"] {
             let found = check(claim, "");
             assert_valid(&found);
-            assert_eq!(found.blind_spots().count(), 1, "{claim}");
+            assert_eq!(found.blind_spot_texts().count(), 1, "{claim}");
         }
     }
 

@@ -7,7 +7,7 @@ use analysis::host;
 use analysis::spans::covered_ns;
 use history::{History, RecordedFault};
 
-use crate::Findings;
+use crate::CheckResult;
 
 /// Whether clients could reach a connected majority throughout a fault.
 pub type KeptMajority = Box<dyn Fn(&RecordedFault<'_>) -> bool>;
@@ -23,7 +23,7 @@ pub fn kept_majority(history: &History) -> KeptMajority {
 
 /// Turns a violation into `unknown` if a host problem may have kept nodes from catching up. A run
 /// decides that by an experiment.
-pub(crate) fn downgrade_if_nodes_lagged(history: &History, checked: Findings) -> Findings {
+pub(crate) fn downgrade_if_nodes_lagged(history: &History, checked: CheckResult) -> CheckResult {
     if history.header.is_of_run() {
         checked
     } else {

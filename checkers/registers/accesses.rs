@@ -22,7 +22,7 @@ use verdict::params::{self, Param, Takes};
 
 use crate::actors::{self, Actors};
 use crate::ident::Ident;
-use crate::{Budget, Findings, Reason, words};
+use crate::{Budget, CheckResult, Reason, words};
 use analysis::faults::{ClientFaults, faults};
 use analysis::fields::param_names;
 
@@ -204,7 +204,7 @@ impl Registers {
 
     /// Adds the counts of keys, sessions, reads, writes, indeterminate writes, and reads of another
     /// session's write.
-    pub(crate) fn add_counts(&self, result: Findings) -> Findings {
+    pub(crate) fn add_counts(&self, result: CheckResult) -> CheckResult {
         let count = |is: &dyn Fn(&Access) -> bool| {
             self.accesses.iter().filter(|&access| is(access)).count() as u64
         };

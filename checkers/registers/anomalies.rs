@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use history::{History, Op, Outcome, ValueRef};
 
 use crate::words::{self, Story};
-use crate::{Counterexample, Subject, Violation, ViolationKind};
+use crate::{Subject, Violation, ViolationKind};
 use analysis::fields::param_names;
 
 pub(crate) const LOST_WRITE: ViolationKind = ViolationKind::new("lost-write", "Lost write");
@@ -36,12 +36,6 @@ const REINTERPRETING: &[&str] = &[
 ];
 /// A server that accepts an update this soon after a read was not merely partitioned.
 const LIVE_WITHIN_NS: u64 = 500_000_000;
-
-/// The counterexamples of [`register_violations`].
-pub fn register_anomalies(history: &History) -> Vec<Counterexample> {
-    let all = register_violations(history);
-    all.into_iter().map(Into::into).collect()
-}
 
 /// The first occurrence of each kind of anomaly, earliest first; nothing for other workloads.
 pub fn register_violations(history: &History) -> Vec<Violation> {
@@ -348,9 +342,9 @@ mod tests {
     use super::*;
     use crate::script;
 
-    fn anomalies_after_two_writes(rest: &str) -> Vec<Counterexample> {
+    fn anomalies_after_two_writes(rest: &str) -> Vec<Violation> {
         let start = "1-2 A write x 1 -> 1 @n1\n3-4 B write x 2 -> 2 @n2\n";
-        register_anomalies(&script::history(
+        register_violations(&script::history(
             "register",
             &format!("{start}{}", rest.replace("; ", "\n")),
         ))

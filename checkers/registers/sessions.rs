@@ -25,7 +25,9 @@ use crate::registers::constraints::{Before, Constraints};
 use crate::registry::property::metrics;
 use crate::ties::{self, Ties};
 use crate::words::{self, Story};
-use crate::{Budget, Checker, Evidence, Exhausted, Findings, Metric, Reason, Subject, Violation};
+use crate::{
+    Budget, CheckResult, Checker, Evidence, Exhausted, Metric, Reason, Subject, Violation,
+};
 use analysis::unknown::not_applicable;
 
 /// The parameter that says which order of writes may be assumed.
@@ -107,10 +109,10 @@ pub(crate) fn check_guarantee(
     history: &History,
     budget: &Budget,
     guarantee: Guarantee,
-) -> Findings {
+) -> CheckResult {
     let registers = match Registers::of(history, budget) {
         Ok(registers) => registers,
-        Err(reason) => return Findings::unknown(reason),
+        Err(reason) => return CheckResult::unknown(reason),
     };
     if registers.is_empty() && registers.unwritten.is_none() {
         return not_applicable("no register was read or written");
@@ -178,9 +180,9 @@ impl<'r> GuaranteeCheck<'r> {
         }
     }
 
-    fn check_all_keys(&mut self) -> Findings {
+    fn check_all_keys(&mut self) -> CheckResult {
         let by_key = self.registers.by_key();
-        let mut result = Findings::valid();
+        let mut result = CheckResult::valid();
         let mut unknown_reason: Option<Reason> = None;
         for key in 0..self.registers.key_count() {
             if self.registers.ambiguous[key].is_some() {
@@ -223,8 +225,8 @@ impl<'r> GuaranteeCheck<'r> {
             .describe_ambiguity(self.history)
             .map(Reason::Coverage);
         match unknown_reason.or(ambiguous) {
-            Some(reason) => Findings::unknown(reason),
-            None if self.pairs == 0 => Findings::unknown(Reason::NotApplicable(
+            Some(reason) => CheckResult::unknown(reason),
+            None if self.pairs == 0 => CheckResult::unknown(Reason::NotApplicable(
                 self.guarantee.not_applicable_reason().to_owned(),
             )),
             None => result,
@@ -437,7 +439,7 @@ pub(crate) fn recheck_without_unwritten_reads(
     budget: &Budget,
 ) -> Vec<Violation> {
     let rest = without_unwritten_reads(history, budget);
-    Vec::from_iter(rest.and_then(|rest| checker.findings(&rest, budget).counterexample))
+    Vec::from_iter(rest.and_then(|rest| checker.check(&rest, budget).counterexample))
 }
 
 /// A copy of the history in which reads of unwritten values fail, if it has such reads.
@@ -467,7 +469,7 @@ pub(crate) fn explain_unwritten_read(
     history: &History,
     registers: &Registers,
     read: &Access,
-) -> Findings {
+) -> CheckResult {
     let mut story = Story::default();
     let op = history.event(read.event as usize).op();
     let who = words::who(op.invoke);
@@ -479,5 +481,5 @@ pub(crate) fn explain_unwritten_read(
     );
     let kind = story.kind_involving(history, &["read"]);
     let summary = format!("{who} read {value} of {key}, which nobody wrote");
-    Findings::invalid(story.violation(kind, Subject::key(history, op.key_id()), summary))
+    CheckResult::invalid(story.violation(kind, Subject::key(history, op.key_id()), summary))
 }

@@ -7,7 +7,7 @@ use history::{Header, History};
 use liveness::writes::WriteClassifier;
 use serde_json::Value;
 
-use crate::{Findings, Reason, Verdict};
+use crate::{CheckResult, Reason, Verdict};
 
 /// The header field that lists the bounds which the user set, as opposed to derived ones.
 const FIELD: &str = "bounds";
@@ -87,8 +87,8 @@ pub fn set_in(header: &Header) -> impl Iterator<Item = (String, &'static str)> {
 pub(crate) fn downgrade_if_unchecked(
     checker: &str,
     history: &History,
-    mut found: Findings,
-) -> Findings {
+    mut found: CheckResult,
+) -> CheckResult {
     for &(param, owner, need) in BOUNDS {
         if let Some((is_met, why)) = need
             && owner == checker

@@ -3,8 +3,7 @@
 use history::History;
 
 use crate::{
-    Budget, Checked, Checker, Counterexample, Declaration, Evidence, Example, Findings, Law,
-    Metric, Param, Violation,
+    Budget, CheckResult, Checker, Declaration, Evidence, Example, Law, Metric, Param, Violation,
 };
 
 /// Declares a checker's counts as a table, with rows such as `ms "gap" per "node": "description",`.
@@ -35,7 +34,7 @@ pub(crate) struct Property {
     pub(crate) evidence: &'static [Evidence],
     pub(crate) example: Example,
     pub(crate) laws: &'static [Law],
-    pub(crate) check: fn(&History, &Budget) -> Findings,
+    pub(crate) check: fn(&History, &Budget) -> CheckResult,
     /// `None` if the checker detects only one kind of violation.
     pub(crate) violations: Option<FindViolations>,
 }
@@ -81,20 +80,11 @@ impl Checker for Property {
         self.laws
     }
 
-    fn check(&self, history: &History, budget: &Budget) -> Checked {
-        (self.check)(history, budget).convert()
-    }
-
-    fn findings(&self, history: &History, budget: &Budget) -> Findings {
+    fn check(&self, history: &History, budget: &Budget) -> CheckResult {
         (self.check)(history, budget)
     }
 
-    fn violations(&self, history: &History, budget: &Budget) -> Vec<Counterexample> {
-        let all = self.typed_violations(history, budget);
-        all.into_iter().map(Into::into).collect()
-    }
-
-    fn typed_violations(&self, history: &History, budget: &Budget) -> Vec<Violation> {
+    fn violations(&self, history: &History, budget: &Budget) -> Vec<Violation> {
         self.violations
             .map_or_else(Vec::new, |find| find(history, budget))
     }

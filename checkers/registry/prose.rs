@@ -1,5 +1,5 @@
-//! Identifies a violation that has only a summary: that of a custom checker, of a `Checker` outside
-//! this workspace, or of a run whose fingerprints predate kinds.
+//! Identifies a violation that has only a summary: that of a custom checker, or of a model
+//! that a program of the user's specifies.
 //!
 //! The kind is the summary's words before the first one that varies between runs: a number, node,
 //! client or key. If that leaves nothing, it is the functions that the summary names.
@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use history::{History, Process};
 
 use crate::words::slug;
-use crate::{Counterexample, ViolationKind, log_pattern};
+use crate::{Violation, ViolationKind};
 
 /// Filler words that are dropped from the end of a fingerprint.
 const FILLER_WORDS: &[&str] = &["at", "by", "for", "from", "in", "of", "on", "the", "with"];
@@ -17,46 +17,17 @@ const FILLER_WORDS: &[&str] = &["at", "by", "for", "from", "in", "of", "on", "th
 const BEFORE_NAMES: &[&str] = &["key", "process"];
 
 /// The kind that a counterexample's summary suggests.
-pub fn kind(counterexample: &Counterexample, history: &History) -> ViolationKind {
+pub fn kind(counterexample: &Violation, history: &History) -> ViolationKind {
     match violation_kind(&counterexample.summary, history).as_str() {
         "" => ViolationKind::involving(functions_in_summary(counterexample, history)),
         name => ViolationKind::named(name),
     }
 }
 
-/// The normalized log line, the exit status, or the rest of a custom checker's message.
-pub fn detail(
-    property: &str,
-    counterexample: &Counterexample,
-    history: &History,
-) -> Option<String> {
-    match property {
-        "log-pattern" => log_pattern::matched_line(counterexample).map(log_pattern::normalize),
-        "crash" => counterexample
-            .summary
-            .rsplit_once(": ")
-            .map(|(_, how)| slug(how)),
-        _ if crate::find(property).is_none() => {
-            Some(normalize_custom_message(&counterexample.summary, history))
-        }
-        _ => None,
-    }
-}
-
-/// A summary without the bound or the quoted log that follows it. [`Counterexample`] is released and
-/// stored, and has no field for the parts.
-pub fn main_clause(summary: &str) -> &str {
-    summary.split(';').next().unwrap_or_default()
-}
-
-/// What was not served, from a summary with an account. Its form is
-/// `[TITLE: ]WHAT[ (failures: ...)][: EXCUSES, TIME counted]; BOUND`.
-pub fn unserved(summary: &str) -> &str {
-    let gap = main_clause(summary);
-    let counted = gap.strip_suffix(" counted");
-    let with_account = counted.and_then(|it| it.rsplit_once(": "));
-    let gap = with_account.map_or(gap, |it| it.0);
-    gap.split(" (failures: ").next().unwrap_or_default()
+/// The rest of the message of a checker that is not built in.
+pub fn detail(property: &str, counterexample: &Violation, history: &History) -> Option<String> {
+    let is_custom = crate::find(property).is_none();
+    is_custom.then(|| normalize_custom_message(&counterexample.summary, history))
 }
 
 /// The words of a custom checker's message after its [`violation_kind`], without numbers, ids and
@@ -81,10 +52,8 @@ fn normalize_custom_message(message: &str, history: &History) -> String {
 
 /// The kind of violation: the summary's words before the first one that varies between runs.
 fn violation_kind(summary: &str, history: &History) -> String {
-    // A quoted pattern comes from the configuration, so it is the same in every run. An account
-    // quotes a setting, but only after its numbers.
+    // A quoted name is the same in every run.
     if let Some((title, rest)) = summary.split_once(" `")
-        && !title.contains(" counted; the bound is ")
         && let Some((pattern, _)) = rest.split_once('`')
     {
         return slug(&format!("{title} {pattern}"));
@@ -119,10 +88,7 @@ fn is_node_client_or_key(word: &str, history: &History) -> bool {
 }
 
 /// The client functions that occur in both the counterexample's events and its summary.
-fn functions_in_summary<'h>(
-    counterexample: &Counterexample,
-    history: &'h History,
-) -> BTreeSet<&'h str> {
+fn functions_in_summary<'h>(counterexample: &Violation, history: &'h History) -> BTreeSet<&'h str> {
     let events = counterexample
         .rows
         .iter()

@@ -1,7 +1,7 @@
 //! Leaders and terms of different consensus groups are unrelated.
 
 use crate::test_support::assertions::*;
-use crate::{Budget, Checked, Verdict, script};
+use crate::{Budget, CheckResult, Verdict, script};
 use analysis::leaders::Leaders;
 
 const TWO_GROUPS: &str = r#"
@@ -13,7 +13,7 @@ const TWO_GROUPS: &str = r#"
     300 observer leader a {"leader":"n1","term":5} @n1
     300 observer leader b {"leader":"n3","term":6} @n3"#;
 
-fn check_script(checker: &str, text: &str) -> Checked {
+fn check_script(checker: &str, text: &str) -> CheckResult {
     let history = script::history("register", text);
     crate::find(checker)
         .unwrap()

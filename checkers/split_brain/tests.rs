@@ -5,10 +5,10 @@ use serde_json::Value;
 
 use super::*;
 use crate::test_support::assertions::*;
-use crate::{Checked, Checker, Verdict, script};
+use crate::{CheckResult, Checker, Verdict, script};
 use analysis::leaders::MALFORMED_STATUS;
 
-fn check_script(workload: &str, text: &str) -> Checked {
+fn check_script(workload: &str, text: &str) -> CheckResult {
     SPLIT_BRAIN.check(&script::history(workload, text), &Budget::unlimited())
 }
 

@@ -2,9 +2,9 @@
 
 use super::*;
 use crate::test_support::assertions::*;
-use crate::{Checked, Checker, Verdict, script};
+use crate::{CheckResult, Checker, Verdict, script};
 
-fn check_script(text: &str) -> Checked {
+fn check_script(text: &str) -> CheckResult {
     STALE_WRITES.check(&script::history("lock", text), &Budget::unlimited())
 }
 

@@ -5,7 +5,7 @@ use history::{History, NONE};
 
 use super::writes::Write;
 use crate::words::{self, Story};
-use crate::{Findings, Reason, Subject, ViolationKind};
+use crate::{CheckResult, Reason, Subject, ViolationKind};
 use analysis::fields::bool_field;
 use analysis::holds::Hold;
 
@@ -25,7 +25,7 @@ pub(super) fn check_accepted_writes(
     history: &History,
     writes: &[Write<'_>],
     grants: &[&Hold<'_>],
-) -> Option<Findings> {
+) -> Option<CheckResult> {
     let (op, proof) = ungranted_writes(writes).find_map(|write| Some((write.op, write.proof?)))?;
     let (who, f) = (words::who(op.invoke), op.f());
     let on = words::on_key(history, op.key_id().unwrap_or(NONE));
@@ -42,7 +42,7 @@ pub(super) fn check_accepted_writes(
     story.add(op.invoke, format!("{who} invokes {f}{on} without the lock"));
     story.add(proof, format!("that {f} is accepted"));
     let summary = format!("{UNGRANTED_WRITE}: {who} did {f}{on}, and had never been granted it");
-    Some(Findings::invalid(story.violation(
+    Some(CheckResult::invalid(story.violation(
         UNGRANTED_WRITE,
         Subject::key(history, op.key_id()),
         summary,
@@ -50,9 +50,9 @@ pub(super) fn check_accepted_writes(
 }
 
 /// The `unknown` verdict if a write without a grant may have been accepted.
-pub(super) fn check_possibly_accepted_writes(writes: &[Write<'_>]) -> Option<Findings> {
+pub(super) fn check_possibly_accepted_writes(writes: &[Write<'_>]) -> Option<CheckResult> {
     let write = ungranted_writes(writes).find(|write| write.may_be_accepted())?;
-    Some(Findings::unknown(Reason::Coverage(format!(
+    Some(CheckResult::unknown(Reason::Coverage(format!(
         "{} wrote without ever having been granted the lock, and it is unknown whether the write \
          was accepted",
         words::who(write.op.invoke)

@@ -21,8 +21,8 @@ use crate::report::{Criterion, Report, SESSION_ORDER, common_metrics, with_commo
 use crate::{cycles, input, levels};
 use verdict::params::Param;
 use verdict::{
-    Budget, Checked, Checker, Counterexample, Declaration, Evidence, Example, Exhausted, Findings,
-    Functions, Law, Metric, Reason, Situation, Violation,
+    Budget, CheckResult, Checker, Declaration, Evidence, Example, Exhausted, Functions, Law,
+    Metric, Reason, Situation, Violation,
 };
 
 use explain::Explainer;
@@ -104,36 +104,27 @@ strict serializability."
         &[Law::Lasting]
     }
 
-    fn check(&self, history: &History, budget: &Budget) -> Checked {
-        self.findings(history, budget).convert()
-    }
-
-    fn violations(&self, history: &History, budget: &Budget) -> Vec<Counterexample> {
-        let all = self.typed_violations(history, budget);
-        all.into_iter().map(Into::into).collect()
-    }
-
-    fn findings(&self, history: &History, budget: &Budget) -> Findings {
+    fn check(&self, history: &History, budget: &Budget) -> CheckResult {
         let txns = match Transactions::of_non_empty(history) {
             Ok(txns) => txns,
-            Err(reason) => return Findings::unknown(reason),
+            Err(reason) => return CheckResult::unknown(reason),
         };
         match check_level(&txns, budget) {
             Ok((checked, _)) => checked,
             Err(CheckError::Malformed(malformed)) => {
-                Findings::unknown(Reason::Coverage(malformed.to_string()))
+                CheckResult::unknown(Reason::Coverage(malformed.to_string()))
             }
             Err(CheckError::Exhausted(limit @ Exhausted::Memory(_))) => {
-                Findings::unknown(Reason::Memory(limit.to_string()))
+                CheckResult::unknown(Reason::Memory(limit.to_string()))
             }
             Err(CheckError::Exhausted(limit)) => {
                 let text = format!("{limit} while inferring dependencies");
-                Findings::unknown(Reason::Budget(text))
+                CheckResult::unknown(Reason::Budget(text))
             }
         }
     }
 
-    fn typed_violations(&self, history: &History, budget: &Budget) -> Vec<Violation> {
+    fn violations(&self, history: &History, budget: &Budget) -> Vec<Violation> {
         let txns = Transactions::of(history).ok();
         let found = txns.and_then(|txns| check_level(&txns, budget).ok());
         found.map(|(_, violations)| violations).unwrap_or_default()
@@ -152,7 +143,7 @@ enum CheckError {
 fn check_level(
     txns: &Transactions<'_>,
     budget: &Budget,
-) -> Result<(Findings, Vec<Violation>), CheckError> {
+) -> Result<(CheckResult, Vec<Violation>), CheckError> {
     budget.spend(txns.len() as u64)?;
     budget.hold(txns.heap_bytes())?;
     let mut lists = ListVersions::of(txns)?;

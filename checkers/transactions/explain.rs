@@ -2,11 +2,11 @@
 
 use history::{EventRef, Mop, MopKind, MopValue, Outcome, Word};
 use verdict::words::{self, ROWS_MAX, Story};
-use verdict::{Row, Subject, Violation, ViolationKind};
+use verdict::{EdgeKind, Row, Subject, TransactionAnomaly, Violation, ViolationKind};
 
 use super::anomalies::{Anomaly, AnomalyKind, OrderKind};
 use super::cycles::CycleAnomaly;
-use super::finding::short_cycle_text;
+use super::finding::{cycle_text, shortened};
 use super::graph::Dep;
 use super::input::{NEVER, Transactions};
 use super::report::AnomalyInstance;
@@ -31,6 +31,31 @@ impl TxnNames {
         format!("T{}", at + 1)
     }
 
+    /// The violation that a story tells, with the transaction of each row.
+    pub(crate) fn violation(
+        &self,
+        txns: &Transactions<'_>,
+        story: Story,
+        anomaly: Anomaly,
+        summary: String,
+        cycle: Vec<(String, EdgeKind)>,
+    ) -> Violation {
+        let mut violation =
+            story.violation(ViolationKind::named(anomaly), Subject::System, summary);
+        violation.anomaly = Some(TransactionAnomaly {
+            name: anomaly.to_string(),
+            cycle,
+        });
+        for row in &mut violation.rows {
+            let index = self
+                .txns
+                .iter()
+                .position(|&txn| txns.event(txn).index() == row.event);
+            row.transaction = index.map(|index| format!("T{}", index + 1));
+        }
+        violation
+    }
+
     /// Adds a context row for each named transaction that has no row, while there is room.
     pub(crate) fn add_missing_rows(
         &self,
@@ -42,7 +67,10 @@ impl TxnNames {
             let event = txns.event(txn);
             if rows.len() < ROWS_MAX && rows.iter().all(|row| row.event != event.index()) {
                 let note = format!("T{number} ({})", words::who(event));
-                rows.push(Row::context(event.index(), note));
+                rows.push(Row {
+                    transaction: Some(format!("T{number}")),
+                    ..Row::context(event.index(), note)
+                });
             }
         }
         rows.sort_by_key(|row| row.event);
@@ -110,11 +138,7 @@ pub(crate) fn anomaly_counterexample(
         story.add(event, format!("{name} ({}) {text}", words::who(event)));
     }
     let summary = format!("{}: T1 {action}", Anomaly::from(kind));
-    story.violation(
-        ViolationKind::named(Anomaly::from(kind)),
-        Subject::System,
-        summary,
-    )
+    names.violation(txns, story, kind.into(), summary, Vec::new())
 }
 
 /// Explains a cycle. `why` describes the data dependency between two transactions.
@@ -147,13 +171,9 @@ pub(crate) fn explain_cycle(
         let client = words::who(event);
         story.add(event, format!("{a} ({client}): {reason}, so {a} < {b}"));
     }
-    let (description, cycle) = (describe_cycle(found), short_cycle_text(order));
-    let summary = format!("{}: {description}; {cycle}", found.anomaly);
-    story.violation(
-        ViolationKind::named(found.anomaly),
-        Subject::System,
-        summary,
-    )
+    let (description, cycle) = (describe_cycle(found), shortened(order));
+    let summary = format!("{}: {description}; {}", found.anomaly, cycle_text(&cycle));
+    names.violation(txns, story, found.anomaly, summary, cycle)
 }
 
 /// Describes the length and the dependency kinds of a cycle.

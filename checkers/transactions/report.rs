@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use history::{Header, Outcome, Word};
 use verdict::params::{Param, Takes};
+use verdict::{CheckResult, Violation};
 use verdict::{Count, Exhausted, Metric, Reason};
-use verdict::{Findings, Violation};
 
 use super::anomalies::{Anomaly, AnomalyKind, OrderKind};
 use super::cycles::Cycles;
@@ -170,11 +170,11 @@ impl Report {
         forbidden.map(|(_, entry)| entry.example.clone()).collect()
     }
 
-    pub(crate) fn into_checked(self, criterion: Criterion) -> Findings {
+    pub(crate) fn into_checked(self, criterion: Criterion) -> CheckResult {
         let broken = |anomaly: &Anomaly| criterion.forbids(*anomaly);
         let worst = self.entries.keys().copied().find(broken);
         let mut result = match worst {
-            Some(worst) => Findings::invalid(self.entries[&worst].example.clone()),
+            Some(worst) => CheckResult::invalid(self.entries[&worst].example.clone()),
             None => self.verdict_without_violation(criterion),
         };
         for (anomaly, entry) in &self.entries {
@@ -197,16 +197,16 @@ impl Report {
         if let (Some(exhausted), Some(_)) = (self.exhausted, worst) {
             result = result.note(format!("{exhausted}; there may be more anomalies"));
         }
-        self.notes.into_iter().fold(result, Findings::note)
+        self.notes.into_iter().fold(result, CheckResult::note)
     }
 
-    fn verdict_without_violation(&self, criterion: Criterion) -> Findings {
+    fn verdict_without_violation(&self, criterion: Criterion) -> CheckResult {
         let undecided = self.undecided.iter().find(|open| criterion.forbids(**open));
-        Findings::unknown(match (self.exhausted, undecided) {
+        CheckResult::unknown(match (self.exhausted, undecided) {
             (Some(limit @ Exhausted::Memory(_)), _) => Reason::Memory(limit.to_string()),
             (Some(limit), _) => Reason::Budget(format!("{limit} while searching for cycles")),
             (None, Some(open)) => Reason::Budget(format!("the search for {open} was abandoned")),
-            (None, None) => return Findings::valid(),
+            (None, None) => return CheckResult::valid(),
         })
     }
 }
@@ -234,11 +234,11 @@ pub(crate) const fn common_metrics(keys: &'static str) -> [Metric; 8] {
 
 /// Adds the counts that both checkers report.
 pub(crate) fn with_common_counts(
-    checked: Findings,
+    checked: CheckResult,
     txns: &Transactions<'_>,
     reads: u64,
     edges: u64,
-) -> Findings {
+) -> CheckResult {
     let outcomes = |wanted: Outcome| {
         let same = txns.outcome.iter().filter(|&&outcome| outcome == wanted);
         same.count() as u64

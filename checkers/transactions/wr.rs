@@ -27,8 +27,8 @@ use crate::weak::{self, Visibility};
 use crate::{cycles, input, levels};
 use verdict::params::{INITIAL, NIL_READS, Param};
 use verdict::{
-    Budget, Checked, Checker, Counterexample, Declaration, Evidence, Example, Exhausted, Findings,
-    Functions, Law, Metric, Reason, Situation, Verdict, Violation,
+    Budget, CheckResult, Checker, Declaration, Evidence, Example, Exhausted, Functions, Law,
+    Metric, Reason, Situation, Verdict, Violation,
 };
 
 use explain::Explainer;
@@ -129,33 +129,24 @@ Then B reads the value 2, which no transaction wrote."
         &[Law::Lasting]
     }
 
-    fn check(&self, history: &History, budget: &Budget) -> Checked {
-        self.findings(history, budget).convert()
-    }
-
-    fn violations(&self, history: &History, budget: &Budget) -> Vec<Counterexample> {
-        let all = self.typed_violations(history, budget);
-        all.into_iter().map(Into::into).collect()
-    }
-
-    fn findings(&self, history: &History, budget: &Budget) -> Findings {
+    fn check(&self, history: &History, budget: &Budget) -> CheckResult {
         let txns = match Transactions::of_non_empty(history) {
             Ok(txns) => txns,
-            Err(reason) => return Findings::unknown(reason),
+            Err(reason) => return CheckResult::unknown(reason),
         };
         match check_level(&txns, budget) {
             Ok((checked, _)) => checked,
             Err(CheckError::Malformed(malformed)) => {
-                Findings::unknown(Reason::Coverage(malformed.to_string()))
+                CheckResult::unknown(Reason::Coverage(malformed.to_string()))
             }
-            Err(CheckError::Exhausted(limit)) => Findings::unknown(Reason::exhausted(
+            Err(CheckError::Exhausted(limit)) => CheckResult::unknown(Reason::exhausted(
                 limit,
                 "no violation was found up to that point".to_owned(),
             )),
         }
     }
 
-    fn typed_violations(&self, history: &History, budget: &Budget) -> Vec<Violation> {
+    fn violations(&self, history: &History, budget: &Budget) -> Vec<Violation> {
         let txns = Transactions::of(history).ok();
         let found = txns.and_then(|txns| check_level(&txns, budget).ok());
         found.map(|(_, violations)| violations).unwrap_or_default()
@@ -214,7 +205,7 @@ struct LevelCheck<'a, 'h> {
 fn check_level(
     txns: &Transactions<'_>,
     budget: &Budget,
-) -> Result<(Findings, Vec<Violation>), CheckError> {
+) -> Result<(CheckResult, Vec<Violation>), CheckError> {
     budget.spend(txns.len() as u64)?;
     budget.hold(txns.heap_bytes())?;
     let header = &txns.history.header;

@@ -1,62 +1,14 @@
 //! A blind spot as data: a tolerated failure, or something that was not checked.
-//!
-//! A result stores a blind spot as its sentence, which begins with its kind and subject. Only this
-//! module writes and reads that beginning.
 
 use std::fmt;
 
+use serde::{Deserialize, Serialize};
+
 use crate::Subject;
 
-/// The words before the subject, how to read the subject if there is one, and the words after it.
-type Lead = (
-    &'static str,
-    Option<fn(&str) -> Option<Subject>>,
-    &'static str,
-);
-
-/// How the sentence of each kind begins. Stored results depend on these words.
-#[rustfmt::skip]
-const LEADS: &[(BlindSpotKind, Lead)] = &[
-    (BlindSpotKind::MissedFault,       ("optional fault ", Some(fault), " ")),
-    (BlindSpotKind::WeakFault,         ("fault ", Some(fault), " ")),
-    (BlindSpotKind::UntestedFault,     ("no execution lay wholly within the ", None, "")),
-    (BlindSpotKind::UncheckedProperty, ("", Some(property), " was not checked: ")),
-    (BlindSpotKind::SuspendedBound,    ("the ", Some(property), " bound was suspended for ")),
-    (BlindSpotKind::SlowStart,         ("the ", Some(property), " bound did not apply for ")),
-    (BlindSpotKind::ExcusedTime,       ("the ", Some(property), " account excused ")),
-    (BlindSpotKind::UnknownQuorum,     ("", Some(property), " was not checked for ")),
-    (BlindSpotKind::UncomparedReplica, ("", Some(node), " was not compared: ")),
-    (BlindSpotKind::ForcedRestart,     ("", Some(node), " stayed unready after ")),
-    (BlindSpotKind::ExcusedLogLine,    ("a fault excused a fatal error in ", None, "")),
-    (BlindSpotKind::ExcusedExit,       ("", Some(service), " exited ")),
-];
-
-fn fault(text: &str) -> Option<Subject> {
-    text.parse().ok().map(Subject::Fault)
-}
-
-fn word(text: &str) -> Option<String> {
-    (!text.contains(' ')).then(|| text.to_owned())
-}
-
-fn property(text: &str) -> Option<Subject> {
-    word(text).map(Subject::Property)
-}
-
-fn node(text: &str) -> Option<Subject> {
-    word(text).map(Subject::Node)
-}
-
-fn service(text: &str) -> Option<Subject> {
-    let (name, node) = text.split_once(" on ")?;
-    Some(Subject::Service {
-        name: word(name)?,
-        node: word(node)?,
-    })
-}
-
 /// Why a verdict covers less than it seems to.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
 pub enum BlindSpotKind {
     /// An optional fault did not take effect.
     MissedFault,
@@ -86,15 +38,15 @@ pub enum BlindSpotKind {
     ExcusedTime,
 }
 
-/// A limit of a verdict. It is displayed as the sentence for
-/// [`blind_spot`](crate::CheckResult::blind_spot).
-#[derive(Debug, Clone, PartialEq, Eq)]
+/// A limit of a verdict.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BlindSpot {
     /// The kind of limit.
     pub kind: BlindSpotKind,
     /// What the limit concerns.
     pub subject: Subject,
-    details: String,
+    /// The whole sentence.
+    pub text: String,
 }
 
 impl BlindSpot {
@@ -116,60 +68,51 @@ impl BlindSpot {
 
     /// A blind spot whose sentence goes on with `details` after its kind and subject.
     pub fn new(kind: BlindSpotKind, subject: Subject, details: impl fmt::Display) -> BlindSpot {
-        let details = details.to_string();
+        let name = match &subject {
+            Subject::Fault(id) => id.to_string(),
+            Subject::Property(name) | Subject::Node(name) => name.clone(),
+            Subject::Service { name, node } => format!("{name} on {node}"),
+            _ => String::new(),
+        };
+        let text = match kind {
+            BlindSpotKind::MissedFault => format!("optional fault {name} {details}"),
+            BlindSpotKind::WeakFault => format!("fault {name} {details}"),
+            BlindSpotKind::UntestedFault => format!("no execution lay wholly within the {details}"),
+            BlindSpotKind::UncheckedProperty => format!("{name} was not checked: {details}"),
+            BlindSpotKind::SuspendedBound => {
+                format!("the {name} bound was suspended for {details}")
+            }
+            BlindSpotKind::SlowStart => format!("the {name} bound did not apply for {details}"),
+            BlindSpotKind::ExcusedTime => format!("the {name} account excused {details}"),
+            BlindSpotKind::UnknownQuorum => format!("{name} was not checked for {details}"),
+            BlindSpotKind::UncomparedReplica => format!("{name} was not compared: {details}"),
+            BlindSpotKind::ForcedRestart => format!("{name} stayed unready after {details}"),
+            BlindSpotKind::ExcusedLogLine => format!("a fault excused a fatal error in {details}"),
+            BlindSpotKind::ExcusedExit => format!("{name} exited {details}"),
+            BlindSpotKind::Other => details.to_string(),
+        };
         BlindSpot {
             kind,
             subject,
-            details,
+            text,
         }
     }
+}
 
-    /// Reads a blind spot of a stored result.
-    pub fn from_stored(text: &str) -> BlindSpot {
-        let known = LEADS
-            .iter()
-            .find_map(|&(kind, (before, read_subject, after))| {
-                let rest = text.strip_prefix(before)?;
-                let Some(read_subject) = read_subject else {
-                    return Some(BlindSpot::new(kind, Subject::System, rest));
-                };
-                let (subject, details) = rest.split_once(after)?;
-                Some(BlindSpot::new(kind, read_subject(subject)?, details))
-            });
-        known.unwrap_or_else(|| BlindSpot::new(BlindSpotKind::Other, Subject::System, text))
+impl From<String> for BlindSpot {
+    fn from(text: String) -> BlindSpot {
+        BlindSpot::new(BlindSpotKind::Other, Subject::System, text)
+    }
+}
+
+impl From<&str> for BlindSpot {
+    fn from(text: &str) -> BlindSpot {
+        text.to_owned().into()
     }
 }
 
 impl fmt::Display for BlindSpot {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if let Some((_, (before, _, after))) = LEADS.iter().find(|lead| lead.0 == self.kind) {
-            match &self.subject {
-                Subject::Fault(id) => write!(f, "{before}{id}{after}"),
-                Subject::Property(name) | Subject::Node(name) => write!(f, "{before}{name}{after}"),
-                Subject::Service { name, node } => write!(f, "{before}{name} on {node}{after}"),
-                _ => write!(f, "{before}{after}"),
-            }?;
-        }
-        f.write_str(&self.details)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_stored_blind_spot_keeps_its_kind_and_subject() {
-        for &(kind, (_, read, _)) in LEADS {
-            let subject =
-                read.and_then(|read| ["fault", "fault on n1", "3"].into_iter().find_map(read));
-            let details = "(cut): x was not checked: y exited 2 times";
-            let spot = BlindSpot::new(kind, subject.unwrap_or(Subject::System), details);
-            assert_eq!(BlindSpot::from_stored(&spot.to_string()), spot);
-        }
-        assert_eq!(
-            BlindSpot::from_stored("no model").kind,
-            BlindSpotKind::Other
-        );
+        f.write_str(&self.text)
     }
 }

@@ -2,13 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Count, Exhausted};
-
-/// The prefix of a note about a tolerated failure or something that was not checked.
-const BLIND_SPOT: &str = "blind spot: ";
-
-/// The prefix of a row that helps a reader, and is not part of the proof.
-const CONTEXT: &str = "context: ";
+use crate::{BlindSpot, Count, Exhausted, Violation};
 
 /// Whether a history satisfies a property.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -72,11 +66,8 @@ impl Reason {
 }
 
 /// The result of one checker, as it is stored and reported.
-pub type Checked = CheckResult<Counterexample>;
-
-/// The result of one checker: [`Checked`] or `Findings`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct CheckResult<W> {
+pub struct CheckResult {
     /// The verdict.
     #[serde(flatten)]
     pub verdict: Verdict,
@@ -84,10 +75,19 @@ pub struct CheckResult<W> {
     pub counts: Vec<Count>,
     /// The evidence of the violation; only with [`Verdict::Invalid`].
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub counterexample: Option<W>,
+    pub counterexample: Option<Violation>,
     /// Caveats for the reader, such as assumptions and omissions.
     #[serde(skip_serializing_if = "Vec::is_empty", default)]
     pub notes: Vec<String>,
+    /// How the time of the longest gaps in service was counted, unless they are a violation.
+    #[serde(skip_serializing_if = "Vec::is_empty", default)]
+    pub accounts: Vec<String>,
+    /// Tolerated failures, and what was not checked. Unlike notes, they are always shown with the verdict.
+    #[serde(skip_serializing_if = "Vec::is_empty", default)]
+    pub blind_spots: Vec<BlindSpot>,
+    /// Recommended changes to the suite.
+    #[serde(skip_serializing_if = "Vec::is_empty", default)]
+    pub warnings: Vec<String>,
     /// The parameters that the verdict depends on.
     #[serde(skip_serializing_if = "Vec::is_empty", default)]
     pub checked_with: Vec<Setting>,
@@ -104,39 +104,7 @@ pub struct Setting {
     pub given: bool,
 }
 
-/// The events that show a violation, in at most ten rows besides [context](Row::context).
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Counterexample {
-    /// One sentence that describes the violation.
-    pub summary: String,
-    /// The events, in history order.
-    pub rows: Vec<Row>,
-}
-
-/// One event of a counterexample.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Row {
-    /// Index of the event in the history.
-    pub event: usize,
-    /// The event's role in the violation.
-    pub note: String,
-}
-
-impl Row {
-    /// A row that shows an event which the other rows refer to. It is never marked as the
-    /// violation. Published reports omit it, so adding one keeps earlier reports verifiable.
-    pub fn context(event: usize, note: impl std::fmt::Display) -> Row {
-        let note = format!("{CONTEXT}{note}");
-        Row { event, note }
-    }
-
-    /// The note of a [context](Row::context) row; `None` for any other row.
-    pub fn context_note(&self) -> Option<&str> {
-        self.note.strip_prefix(CONTEXT)
-    }
-}
-
-impl<W> CheckResult<W> {
+impl CheckResult {
     /// A result without a violation.
     pub fn valid() -> Self {
         Self::new(Verdict::Valid)
@@ -148,7 +116,7 @@ impl<W> CheckResult<W> {
     }
 
     /// A violation.
-    pub fn invalid(counterexample: W) -> Self {
+    pub fn invalid(counterexample: Violation) -> Self {
         Self {
             counterexample: Some(counterexample),
             ..Self::new(Verdict::Invalid)
@@ -161,21 +129,10 @@ impl<W> CheckResult<W> {
             counts: Vec::new(),
             counterexample: None,
             notes: Vec::new(),
+            accounts: Vec::new(),
+            blind_spots: Vec::new(),
+            warnings: Vec::new(),
             checked_with: Vec::new(),
-        }
-    }
-
-    /// Converts between [`Checked`] and `Findings`.
-    pub fn convert<T>(self) -> CheckResult<T>
-    where
-        W: Into<T>,
-    {
-        CheckResult {
-            verdict: self.verdict,
-            counts: self.counts,
-            counterexample: self.counterexample.map(Into::into),
-            notes: self.notes,
-            checked_with: self.checked_with,
         }
     }
 
@@ -199,24 +156,28 @@ impl<W> CheckResult<W> {
         self
     }
 
-    /// Adds a blind spot: a note about a tolerated failure or something that was not checked.
-    /// Unlike other notes, blind spots are always shown with the verdict.
+    /// Adds a blind spot.
     #[must_use]
-    pub fn blind_spot(self, what: impl std::fmt::Display) -> Self {
-        self.note(format!("{BLIND_SPOT}{what}"))
+    pub fn blind_spot(mut self, spot: impl Into<BlindSpot>) -> Self {
+        self.blind_spots.push(spot.into());
+        self
     }
 
-    /// The notes about tolerated failures and things that were not checked.
-    pub fn blind_spots(&self) -> impl Iterator<Item = &str> {
-        let notes = self.notes.iter();
-        notes.filter_map(|note| note.strip_prefix(BLIND_SPOT))
+    /// The sentences of the blind spots.
+    pub fn blind_spot_texts(&self) -> impl Iterator<Item = &str> {
+        self.blind_spots.iter().map(|spot| spot.text.as_str())
     }
 
-    /// The notes that are not blind spots.
-    pub fn other_notes(&self) -> impl Iterator<Item = &String> {
-        self.notes
-            .iter()
-            .filter(|note| !note.starts_with(BLIND_SPOT))
+    /// Moves the notes, accounts, blind spots and warnings of another result here, except repeated ones.
+    pub fn take_remarks(&mut self, other: &mut CheckResult) {
+        fn take<T: PartialEq>(all: &mut Vec<T>, new: &mut Vec<T>) {
+            new.retain(|item| !all.contains(item));
+            all.append(new);
+        }
+        take(&mut self.notes, &mut other.notes);
+        take(&mut self.accounts, &mut other.accounts);
+        take(&mut self.blind_spots, &mut other.blind_spots);
+        take(&mut self.warnings, &mut other.warnings);
     }
 
     /// The named count for the whole history.

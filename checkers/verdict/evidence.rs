@@ -6,7 +6,7 @@
 
 use history::{Damage, History};
 
-use crate::{CheckResult, Checker, Law, Reason, Verdict, Witness};
+use crate::{CheckResult, Checker, Law, Reason, Verdict};
 
 /// A minimum count that a `valid` verdict requires.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -32,7 +32,7 @@ impl Evidence {
         about.join(", or ")
     }
 
-    fn observed_count<W: Witness>(&self, checked: &CheckResult<W>) -> u64 {
+    fn observed_count(&self, checked: &CheckResult) -> u64 {
         let counts = self.counts.iter();
         counts.filter_map(|name| checked.counted(name)).sum()
     }
@@ -40,11 +40,7 @@ impl Evidence {
 
 /// Downgrades a result to `unknown` if it has too little evidence or may be due to a truncated or
 /// corrupt history.
-pub fn weigh<W: Witness>(
-    checker: &dyn Checker,
-    history: &History,
-    checked: CheckResult<W>,
-) -> CheckResult<W> {
+pub fn weigh(checker: &dyn Checker, history: &History, checked: CheckResult) -> CheckResult {
     match checked.verdict {
         Verdict::Valid => downgrade_pass_without_evidence(checker, history, checked),
         Verdict::Invalid => downgrade_violation_if_history_damaged(checker, history, checked),
@@ -52,11 +48,11 @@ pub fn weigh<W: Witness>(
     }
 }
 
-fn downgrade_pass_without_evidence<W: Witness>(
+fn downgrade_pass_without_evidence(
     checker: &dyn Checker,
     history: &History,
-    checked: CheckResult<W>,
-) -> CheckResult<W> {
+    checked: CheckResult,
+) -> CheckResult {
     if let Some(damage) = history.damage() {
         let why = format!("{damage}; the readable part contains no violation");
         return checked.open(why);
@@ -79,11 +75,11 @@ fn downgrade_pass_without_evidence<W: Witness>(
     checked.open(why)
 }
 
-fn downgrade_violation_if_history_damaged<W: Witness>(
+fn downgrade_violation_if_history_damaged(
     checker: &dyn Checker,
     history: &History,
-    checked: CheckResult<W>,
-) -> CheckResult<W> {
+    checked: CheckResult,
+) -> CheckResult {
     let why = match history.damage() {
         Some(Damage::Garbled(_)) => "the corruption may explain the violation",
         Some(Damage::Cut(_)) if !checker.laws().contains(&Law::Lasting) => {
@@ -95,14 +91,14 @@ fn downgrade_violation_if_history_damaged<W: Witness>(
     checked.open(format!("{}; {why}", damage.unwrap_or_default()))
 }
 
-impl<W: Witness> CheckResult<W> {
+impl CheckResult {
     /// Makes the verdict `unknown` for this reason. The summary of any counterexample becomes a
     /// note.
     #[must_use]
     pub fn open(mut self, why: String) -> Self {
         let counterexample = self.counterexample.take();
         self.notes
-            .extend(counterexample.map(|counterexample| counterexample.summary().to_owned()));
+            .extend(counterexample.map(|counterexample| counterexample.summary));
         self.verdict = Verdict::Unknown(Reason::Coverage(why));
         self
     }
@@ -112,8 +108,8 @@ impl<W: Witness> CheckResult<W> {
     #[must_use]
     pub fn without_first(mut self, events: usize) -> Self {
         if let Some(counterexample) = &mut self.counterexample {
-            counterexample.rows_mut().retain(|row| row.event >= events);
-            for row in counterexample.rows_mut() {
+            counterexample.rows.retain(|row| row.event >= events);
+            for row in &mut counterexample.rows {
                 row.event -= events;
             }
         }

@@ -2,9 +2,8 @@
 //!
 //! - [`Checker`] is a named property and a pure function from a history to a result. It sees a
 //!   [`History`] and a [`Budget`], never a clock, a file or a cluster;
-//! - [`Checked`] is the result: `valid`, `invalid` with a [`Counterexample`], or `unknown` with a
+//! - [`CheckResult`] is the result: `valid`, `invalid` with a [`Violation`], or `unknown` with a
 //!   [`Reason`]. Running out of budget is `unknown`, never `valid`;
-//! - [`Findings`] is the same result with a typed [`Violation`], whose kind gives its fingerprint;
 //! - [`run`] runs a checker as users do: it validates the parameters first, a panic is `unknown`,
 //!   and so is a pass for which there is too little [`Evidence`];
 //! - [`params`] declares the parameters that a history header can set.
@@ -12,16 +11,16 @@
 //! ```
 //! use history::{History, Outcome};
 //! use verdict::words::Story;
-//! use verdict::{Checked, Verdict};
+//! use verdict::{CheckResult, Verdict};
 //!
 //! /// No operation fails.
-//! fn check(history: &History) -> Checked {
+//! fn check(history: &History) -> CheckResult {
 //!     let Some(refused) = history.ops().find(|op| op.outcome() == Outcome::Fail) else {
-//!         return Checked::valid();
+//!         return CheckResult::valid();
 //!     };
 //!     let mut story = Story::default();
 //!     story.add(refused.invoke, "invoked here");
-//!     Checked::invalid(story.finish(format!("{} was refused", refused.f())))
+//!     CheckResult::invalid(story.finish(format!("{} was refused", refused.f())))
 //! }
 //!
 //! let read = history::read_bytes(
@@ -60,14 +59,14 @@ use history::{Header, History};
 
 pub use blind_spot::{BlindSpot, BlindSpotKind};
 pub use budget::{Budget, Exhausted};
-pub use checked::{CheckResult, Checked, Counterexample, Reason, Row, Setting, Verdict};
+pub use checked::{CheckResult, Reason, Setting, Verdict};
 pub use counts::{Count, Metric, Unit};
 pub use declaration::{Declaration, Functions, Scope, Situation};
 pub use evidence::{Evidence, weigh};
 pub use example::{Example, Law};
 pub use params::Param;
 pub use subject::Subject;
-pub use violation::{Findings, Violation, ViolationKind, Witness};
+pub use violation::{EdgeKind, Row, TransactionAnomaly, Violation, ViolationKind};
 
 /// A named property, and the function that checks a history for it.
 pub trait Checker: Sync {
@@ -130,48 +129,29 @@ pub trait Checker: Sync {
     fn laws(&self) -> &'static [Law];
 
     /// Checks a history.
-    fn check(&self, history: &History, budget: &Budget) -> Checked;
+    fn check(&self, history: &History, budget: &Budget) -> CheckResult;
 
     /// One counterexample for each kind of violation in a history that [`check`](Self::check)
     /// found invalid, so that a known violation cannot hide a different one. It may repeat the one
     /// that `check` reports. A checker that detects a single kind returns nothing.
-    fn violations(&self, _history: &History, _budget: &Budget) -> Vec<Counterexample> {
+    fn violations(&self, _history: &History, _budget: &Budget) -> Vec<Violation> {
         Vec::new()
-    }
-
-    /// Like [`check`](Self::check), with the kind and subject of a violation. By default it has no
-    /// kind, and its fingerprint is derived from its summary.
-    fn findings(&self, history: &History, budget: &Budget) -> Findings {
-        self.check(history, budget).convert()
-    }
-
-    /// Like [`violations`](Self::violations), with their kinds and subjects.
-    fn typed_violations(&self, history: &History, budget: &Budget) -> Vec<Violation> {
-        self.violations(history, budget)
-            .into_iter()
-            .map(Into::into)
-            .collect()
     }
 }
 
 /// Runs one checker with [`find`], and downgrades an unsupported verdict with [`weigh`].
-pub fn run(checker: &dyn Checker, history: &History, budget: &Budget) -> Checked {
+pub fn run(checker: &dyn Checker, history: &History, budget: &Budget) -> CheckResult {
     weigh(checker, history, find(checker, history, budget))
 }
 
 /// Runs one checker without the evidence check, and records its effective parameters. An invalid
 /// parameter gives `unknown`, and a panic gives `unknown(bug)` without affecting other checkers.
-pub fn find(checker: &dyn Checker, history: &History, budget: &Budget) -> Checked {
-    findings(checker, history, budget).convert()
-}
-
-/// Like [`find`], with the kind and subject of a violation.
-pub fn findings(checker: &dyn Checker, history: &History, budget: &Budget) -> Findings {
+pub fn find(checker: &dyn Checker, history: &History, budget: &Budget) -> CheckResult {
     if let Err(refused) = params::check(checker, &history.header) {
-        return Findings::unknown(Reason::Parameter(refused.to_string()));
+        return CheckResult::unknown(Reason::Parameter(refused.to_string()));
     }
     let result = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
-        checker.findings(history, budget)
+        checker.check(history, budget)
     }));
     let result = result.unwrap_or_else(|panic| {
         let message = panic
@@ -179,9 +159,9 @@ pub fn findings(checker: &dyn Checker, history: &History, budget: &Budget) -> Fi
             .map(String::as_str)
             .or_else(|| panic.downcast_ref::<&str>().copied())
             .unwrap_or("no message");
-        Findings::unknown(Reason::Bug(message.to_owned()))
+        CheckResult::unknown(Reason::Bug(message.to_owned()))
     });
-    Findings {
+    CheckResult {
         checked_with: params::in_force(checker, &history.header),
         ..result
     }

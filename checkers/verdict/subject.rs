@@ -1,9 +1,13 @@
 //! What a finding is about.
 
+use serde::{Deserialize, Serialize};
+
 /// The part of a run that a violation, a suspicion or a blind spot concerns.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
 pub enum Subject {
     /// The system as a whole, or several of its parts.
+    #[default]
     System,
     /// A key, lock or job, as reports print it.
     Key(String),

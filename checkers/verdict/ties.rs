@@ -3,7 +3,7 @@
 use history::{EventRef, Header, History};
 
 use crate::params::{Param, Takes};
-use crate::{Budget, CheckResult, Reason, Verdict, Witness};
+use crate::{Budget, CheckResult, Reason, Verdict};
 
 /// How events that are close together are ordered in real time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -74,11 +74,11 @@ impl Ties {
 /// The order within one process is known even where timestamps are ambiguous. If the verdict
 /// depends on that order, it is `unknown`, because no single event order expresses both
 /// constraints.
-pub fn check<W: Witness>(
+pub fn check(
     history: &History,
     budget: &Budget,
-    check: impl Fn(&History) -> CheckResult<W>,
-) -> CheckResult<W> {
+    check: impl Fn(&History) -> CheckResult,
+) -> CheckResult {
     let found = check(history);
     let Ties::Concurrent { error_ns } = Ties::of(&history.header) else {
         return found;
@@ -93,10 +93,10 @@ pub fn check<W: Witness>(
     let late = history.answered_late_by_clocks(error_ns);
     let mut by_clocks = check(&late);
     if let Some(counterexample) = &mut by_clocks.counterexample {
-        for row in counterexample.rows_mut() {
+        for row in &mut counterexample.rows {
             row.event = late.event(row.event).recorded();
         }
-        counterexample.rows_mut().sort_by_key(|row| row.event);
+        counterexample.rows.sort_by_key(|row| row.event);
     }
     if by_clocks.verdict != Verdict::Valid {
         return by_clocks;

@@ -4,15 +4,16 @@ use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::fmt;
 
-use crate::{CheckResult, Counterexample, Row, Subject};
+use serde::{Deserialize, Serialize};
 
-/// The result of one checker, with the kind and subject of its violation.
-pub type Findings = CheckResult<Violation>;
+use crate::Subject;
 
-/// One way to violate a property. It is displayed as its title.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+/// One way to violate a property. It is displayed as its title, and stored as its id.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(transparent)]
 pub struct ViolationKind {
     id: Cow<'static, str>,
+    #[serde(skip)]
     title: &'static str,
 }
 
@@ -64,74 +65,122 @@ impl fmt::Display for ViolationKind {
     }
 }
 
-/// A counterexample with its kind and subject; see `Story::violation`.
-#[derive(Debug, Clone, PartialEq, Eq)]
+/// The evidence that a property does not hold; see `Story::violation`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Violation {
-    /// The kind; `None` if the checker gave only a [`Counterexample`].
-    pub kind: Option<ViolationKind>,
-    /// What the violation is about. It is never part of a fingerprint.
-    pub subject: Subject,
-    /// What distinguishes bugs of one kind, as the last part of a fingerprint: `signal-11`.
-    pub detail: Option<String>,
     /// One sentence that describes the violation.
     pub summary: String,
-    /// The events, in history order.
+    /// The events that show it, in history order. At most ten are no [context](Row::is_context).
     pub rows: Vec<Row>,
+    /// `None` if a program of the user's gave only a summary.
+    #[serde(skip_serializing_if = "Option::is_none", default)]
+    pub kind: Option<ViolationKind>,
+    /// What the violation is about. It is never part of a fingerprint.
+    #[serde(default)]
+    pub subject: Subject,
+    /// What distinguishes bugs of one kind, as the last part of a fingerprint: `signal-11`.
+    #[serde(skip_serializing_if = "Option::is_none", default)]
+    pub detail: Option<String>,
+    /// The summary without its circumstances, such as an account of the faults or a quoted log, if it has any.
+    #[serde(skip_serializing_if = "Option::is_none", default)]
+    pub gist: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none", default)]
+    pub anomaly: Option<TransactionAnomaly>,
 }
 
 impl Violation {
+    /// A violation without a kind.
+    pub fn new(summary: impl Into<String>, rows: Vec<Row>) -> Violation {
+        Violation {
+            summary: summary.into(),
+            rows,
+            ..Violation::default()
+        }
+    }
+
     /// Sets the [`detail`](Self::detail).
     #[must_use]
     pub fn with_detail(mut self, detail: String) -> Violation {
         self.detail = Some(detail);
         self
     }
+
+    /// Sets the [`gist`](Self::gist).
+    #[must_use]
+    pub fn with_gist(mut self, gist: String) -> Violation {
+        self.gist = Some(gist);
+        self
+    }
 }
 
-impl From<Counterexample> for Violation {
-    fn from(Counterexample { summary, rows }: Counterexample) -> Violation {
-        Violation {
-            kind: None,
-            subject: Subject::System,
-            detail: None,
-            summary,
-            rows,
+/// One event of a violation.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Row {
+    /// Index of the event in the history.
+    pub event: usize,
+    /// The event's role in the violation.
+    pub note: String,
+    /// Whether it only shows an event to which other rows refer, and is no part of the proof.
+    #[serde(skip_serializing_if = "std::ops::Not::not", default)]
+    pub is_context: bool,
+    /// The name of the event's transaction in the summary and the notes: `T1`.
+    #[serde(skip_serializing_if = "Option::is_none", default)]
+    pub transaction: Option<String>,
+}
+
+impl Row {
+    pub fn new(event: usize, note: impl Into<String>) -> Row {
+        Row {
+            event,
+            note: note.into(),
+            is_context: false,
+            transaction: None,
+        }
+    }
+
+    /// A row that is only [context](Row::is_context).
+    pub fn context(event: usize, note: impl Into<String>) -> Row {
+        Row {
+            is_context: true,
+            ..Row::new(event, note)
         }
     }
 }
 
-impl From<Violation> for Counterexample {
-    fn from(Violation { summary, rows, .. }: Violation) -> Counterexample {
-        Counterexample { summary, rows }
-    }
+/// A violation of an isolation level.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TransactionAnomaly {
+    /// Its established name: `G-single`.
+    pub name: String,
+    /// Each vertex, such as `T1` or `T1's reads`, with the edge that leaves it. Empty if it is no cycle.
+    pub cycle: Vec<(String, EdgeKind)>,
 }
 
-/// A [`Violation`] or a [`Counterexample`], for code that handles both.
-pub trait Witness: Into<Counterexample> + Into<Violation> {
-    /// The events that show the violation.
-    fn rows_mut(&mut self) -> &mut Vec<Row>;
-
-    /// The sentence that describes the violation.
-    fn summary(&self) -> &str;
+/// Why one transaction precedes another.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum EdgeKind {
+    Ww,
+    Wr,
+    Rw,
+    Session,
+    Realtime,
+    Visible,
+    /// From the reads of a transaction to its own writes.
+    Then,
 }
 
-impl Witness for Violation {
-    fn rows_mut(&mut self) -> &mut Vec<Row> {
-        &mut self.rows
-    }
-
-    fn summary(&self) -> &str {
-        &self.summary
-    }
-}
-
-impl Witness for Counterexample {
-    fn rows_mut(&mut self) -> &mut Vec<Row> {
-        &mut self.rows
-    }
-
-    fn summary(&self) -> &str {
-        &self.summary
+impl EdgeKind {
+    pub fn label(self) -> &'static str {
+        match self {
+            EdgeKind::Ww => "ww",
+            EdgeKind::Wr => "wr",
+            EdgeKind::Rw => "rw",
+            EdgeKind::Session => "session",
+            EdgeKind::Realtime => "realtime",
+            EdgeKind::Visible => "visible",
+            EdgeKind::Then => "then",
+        }
     }
 }
 

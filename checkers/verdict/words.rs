@@ -6,7 +6,7 @@ use history::{EventRef, FaultEvent, FaultPhase, History, NONE, Process, Programs
 
 use crate::actors;
 pub use crate::violation::slug;
-use crate::{Counterexample, Row, Subject, Violation, ViolationKind};
+use crate::{Row, Subject, Violation, ViolationKind};
 
 /// The maximum number of rows in a counterexample.
 pub const ROWS_MAX: usize = 10;
@@ -147,10 +147,7 @@ impl Story {
     /// Adds an event with a note on its role, unless it is already present or there is no room.
     pub fn add(&mut self, event: EventRef<'_>, note: impl Into<String>) {
         if self.rows.len() < ROWS_MAX && self.rows.iter().all(|row| row.event != event.index()) {
-            self.rows.push(Row {
-                event: event.index(),
-                note: note.into(),
-            });
+            self.rows.push(Row::new(event.index(), note));
         }
     }
 
@@ -201,17 +198,14 @@ impl Story {
         Violation {
             kind: Some(kind),
             subject,
-            ..self.finish(summary).into()
+            ..self.finish(summary)
         }
     }
 
     /// Builds a counterexample without a kind, with its rows in history order.
-    pub fn finish(mut self, summary: impl Into<String>) -> Counterexample {
+    pub fn finish(mut self, summary: impl Into<String>) -> Violation {
         self.rows.sort_by_key(|row| row.event);
-        Counterexample {
-            summary: summary.into(),
-            rows: self.rows,
-        }
+        Violation::new(summary, self.rows)
     }
 }
 

@@ -56,7 +56,7 @@ pub(super) fn add_missed_write(
 #[cfg(test)]
 mod tests {
     use crate::watch::WATCH;
-    use crate::{Budget, Checker, Row, script};
+    use crate::{Budget, Checker, script};
 
     /// The context notes of a watch from revision 10 whose poll returns these messages.
     fn context_notes(messages: &str) -> Vec<String> {
@@ -70,7 +70,10 @@ mod tests {
         let checked = WATCH.check(&script::history("watch", &text), &Budget::unlimited());
         let rows = checked.counterexample.expect("a violation").rows;
         assert!(rows.is_sorted_by_key(|row| row.event));
-        let notes = rows.iter().filter_map(Row::context_note);
+        let notes = rows
+            .iter()
+            .filter(|row| row.is_context)
+            .map(|row| row.note.as_str());
         notes.map(str::to_owned).collect()
     }
 

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::test_support::assertions::*;
-use crate::{Checked, Checker, script};
+use crate::{CheckResult, Checker, script};
 
 const WRITES: &str = r#"1-2 p write a 1 -> {"revision":10}
     3-4 p write b 2 -> {"revision":11}
@@ -10,13 +10,13 @@ const WRITES: &str = r#"1-2 p write a 1 -> {"revision":10}
     7-8 p write-read-at a {"value":4,"revision":11} -> {"revision":14,"value":1}
     9 w event - {"revision":10,"key":"a","value":1}"#;
 
-fn check_run(more: &str) -> Checked {
+fn check_run(more: &str) -> CheckResult {
     let mut history = script::history("watch", &format!("{WRITES}\n{more}"));
     history.header = history.header.clone().with_end();
     WATCH.check(&history, &Budget::unlimited())
 }
 
-fn check_read(revision: u64, value: &str, more: &str) -> Checked {
+fn check_read(revision: u64, value: &str, more: &str) -> CheckResult {
     let read = format!(r#"20-21 r read-at a {{"revision":{revision}}} -> {{"value":{value}}}"#);
     check_run(&format!("{read}\n{more}"))
 }

@@ -2,9 +2,9 @@
 
 use super::*;
 use crate::test_support::assertions::*;
-use crate::{Checked, Checker, Verdict, script};
+use crate::{CheckResult, Checker, Verdict, script};
 
-fn check_script(text: &str) -> Checked {
+fn check_script(text: &str) -> CheckResult {
     WATCH.check(&script::history("watch", text), &Budget::unlimited())
 }
 
@@ -196,7 +196,7 @@ fn a_notification_before_the_start_of_a_watch_is_not_a_gap() {
     assert_eq!(old_event.counted("not_resumed"), Some(1));
 }
 
-fn check_completed_run(text: &str) -> Checked {
+fn check_completed_run(text: &str) -> CheckResult {
     let mut history = script::history("watch", text);
     history.header = history.header.clone().with_end();
     WATCH.check(&history, &Budget::unlimited())

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use cluster::{Cluster, ClusterSpec};
-use report::results::short_id;
+use records::results::short_id;
 use systems::System;
 
 use super::health::HealthCheck;

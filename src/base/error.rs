@@ -3,7 +3,7 @@
 //! A module with a few definite causes has its own error type, and an error that is only shown is
 //! an [`anyhow::Error`]. Formatting the latter with `{}` drops its causes, so use [`error_text`].
 
-use report::result::Exit;
+use records::result::Exit;
 
 use super::output;
 
@@ -40,22 +40,7 @@ impl<E: Into<anyhow::Error>> From<E> for Failure {
 /// The exit code of `exec` and `replay` when schism itself fails, as with `env` and `docker run`.
 pub const FAILED: u8 = 125;
 
-/// The message of an error, followed by its causes, which are separated by colons.
-///
-/// Unlike `{:#}`, this does not repeat a cause that the message already ends with.
-pub fn error_text(error: impl Into<anyhow::Error>) -> String {
-    let error = error.into();
-    let mut text = String::new();
-    for cause in error.chain() {
-        let message = cause.to_string();
-        if text.is_empty() {
-            text = message;
-        } else if text != message && !text.ends_with(&format!(": {message}")) {
-            text = format!("{text}: {message}");
-        }
-    }
-    text
-}
+pub use params::error_text;
 
 #[cfg(test)]
 mod tests {

@@ -1,7 +1,7 @@
 //! Handles SIGINT and SIGTERM. The first signal requests a graceful shutdown with cleanup; the
 //! second terminates this process immediately, along with everything that it started.
 
-use report::result::Exit;
+use records::result::Exit;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 

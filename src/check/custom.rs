@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{anyhow, bail};
-use checkers::{Checked, Counterexample, Reason, Row, Verdict};
+use checkers::{CheckResult, Reason, Row, Verdict, Violation};
 use history::clock::Clock;
 use history::{Header, History, HistoryWriter};
 use params::encrypted::masked;
@@ -130,31 +130,25 @@ pub async fn run_checkers(
         let clock = Clock::start();
         let checked = match permission {
             Permission::Run => checker.check(name, history).await,
-            Permission::Skip => vec![Checked::unknown(Reason::Coverage(format!(
+            Permission::Skip => vec![CheckResult::unknown(Reason::Coverage(format!(
                 "not run: pass --run-custom-checkers to execute `{}`",
                 masked(&checker.command)
             )))],
         };
         properties.extend(checked.into_iter().map(|checked| {
-            super::to_property_result(
-                name,
-                asserts.contains(name),
-                checked.convert(),
-                clock.now(),
-                history,
-            )
+            super::to_property_result(name, asserts.contains(name), checked, clock.now(), history)
         }));
     }
     properties
 }
 
 impl CustomChecker {
-    async fn check(&self, name: &str, history: &Arc<History>) -> Vec<Checked> {
+    async fn check(&self, name: &str, history: &Arc<History>) -> Vec<CheckResult> {
         let all = self
             .run_in_temp_dir(name, history)
             .await
             .unwrap_or_else(|error| {
-                vec![Checked::unknown(match error.kind() {
+                vec![CheckResult::unknown(match error.kind() {
                     io::ErrorKind::TimedOut => {
                         Reason::Budget(format!("the command timed out after {}", self.timeout))
                     }
@@ -166,7 +160,7 @@ impl CustomChecker {
             .collect()
     }
 
-    fn qualify(&self, name: &str, checked: Checked, history: &History) -> Checked {
+    fn qualify(&self, name: &str, checked: CheckResult, history: &History) -> CheckResult {
         let checked = match (history.damage(), &checked.verdict) {
             (Some(damage), Verdict::Valid | Verdict::Invalid) => checked.open(format!(
                 "{damage}; a custom checker needs the whole history"
@@ -188,7 +182,7 @@ impl CustomChecker {
         &self,
         name: &str,
         history: &Arc<History>,
-    ) -> io::Result<Vec<Checked>> {
+    ) -> io::Result<Vec<CheckResult>> {
         let timeout = params::parse_duration(&self.timeout).map_err(io::Error::other)?;
         let time = Duration::from_nanos(timeout);
         let command = encryption::decrypt(&self.command).map_err(io::Error::other)?;
@@ -228,13 +222,13 @@ impl CustomChecker {
         let output = tokio::time::timeout(time, output).await??;
         let checked = interpret_output(&output, history);
         Ok(vec![checked.unwrap_or_else(|why| {
-            Checked::unknown(Reason::Bug(error_text(why)))
+            CheckResult::unknown(Reason::Bug(error_text(why)))
         })])
     }
 }
 
 /// The verdict in a checker's output, or why there is none.
-fn interpret_output(output: &process::Output, history: &History) -> anyhow::Result<Checked> {
+fn interpret_output(output: &process::Output, history: &History) -> anyhow::Result<CheckResult> {
     // Serde alone would also accept the fields as an array.
     let parsed = if output.stdout.trim_start().starts_with('{') {
         serde_json::from_str(&output.stdout).map_err(anyhow::Error::new)
@@ -257,15 +251,17 @@ fn interpret_output(output: &process::Output, history: &History) -> anyhow::Resu
     })?;
     let (result, count) = match parsed.masked() {
         CheckerOutput::Valid { checked: 0, .. } => (
-            Checked::unknown(Reason::Coverage("the command checked nothing".to_owned())),
+            CheckResult::unknown(Reason::Coverage("the command checked nothing".to_owned())),
             Some(0),
         ),
         CheckerOutput::Valid { checked, message } => (
-            message.into_iter().fold(Checked::valid(), Checked::note),
+            message
+                .into_iter()
+                .fold(CheckResult::valid(), CheckResult::note),
             Some(checked),
         ),
         CheckerOutput::Unknown { checked, message } => {
-            (Checked::unknown(Reason::Coverage(message)), checked)
+            (CheckResult::unknown(Reason::Coverage(message)), checked)
         }
         CheckerOutput::Invalid {
             checked,
@@ -285,12 +281,15 @@ fn interpret_output(output: &process::Output, history: &History) -> anyhow::Resu
                 .map(|event| Row {
                     event,
                     note: String::new(),
+                    is_context: false,
+                    transaction: None,
                 })
                 .collect();
             (
-                Checked::invalid(Counterexample {
+                CheckResult::invalid(Violation {
                     summary: message,
                     rows,
+                    ..Violation::default()
                 }),
                 checked,
             )

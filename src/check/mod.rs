@@ -15,11 +15,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::anyhow;
-use checkers::{Budget, Checker, Findings, Reason};
+use checkers::{Budget, CheckResult, Checker, Reason};
 use history::clock::Clock;
 use history::{EventRef, Header, History, Meaning};
 use policy::{Expect, Judgement, Property, RunStatus};
-use report::result::{Outcome, RunResult};
+use records::result::{Outcome, RunResult};
 
 /// The header field with the limits of a cell that sets them.
 const LIMITS: &str = "limits";
@@ -109,8 +109,8 @@ fn run_checker(
     requested: &[&dyn Checker],
     history: &History,
     budget: &Budget,
-) -> Vec<Findings> {
-    let mut first = checkers::findings_beside(checker, requested, history, budget);
+) -> Vec<CheckResult> {
+    let mut first = checkers::run_beside(checker, requested, history, budget);
     let Some(found) = first
         .counterexample
         .take_if(|_| history.header.asserts.is_some())
@@ -124,7 +124,7 @@ fn run_checker(
     let is_searched = violations.is_empty();
     if is_searched {
         violations.push(found);
-        violations.extend(checker.typed_violations(history, budget));
+        violations.extend(checker.violations(history, budget));
     }
     let mut seen = BTreeSet::new();
     violations.retain(|violation| {
@@ -148,8 +148,8 @@ fn run_checker(
     let mut violations = violations.into_iter();
     first.counterexample = violations.next();
     std::iter::once(first)
-        .chain(violations.map(Findings::invalid))
-        .chain(hides_reads.then(|| Findings::unknown(why())))
+        .chain(violations.map(CheckResult::invalid))
+        .chain(hides_reads.then(|| CheckResult::unknown(why())))
         .collect()
 }
 
@@ -184,11 +184,14 @@ pub async fn run_checkers(
     for (checker, task, watchdog) in running {
         let (checked, took) = match tokio::time::timeout_at(deadline, task).await {
             Ok(Ok(done)) => done,
-            Ok(Err(error)) => (vec![Findings::unknown(Reason::Bug(error.to_string()))], 0),
+            Ok(Err(error)) => (
+                vec![CheckResult::unknown(Reason::Bug(error.to_string()))],
+                0,
+            ),
             // The thread is abandoned. It exits at its next budget check, or with the process.
             Err(_) => {
                 let why = "time limit reached; no violation found so far".to_owned();
-                (vec![Findings::unknown(Reason::Budget(why))], clock.now())
+                (vec![CheckResult::unknown(Reason::Budget(why))], clock.now())
             }
         };
         watchdog.abort();
@@ -208,7 +211,7 @@ pub async fn run_checkers(
 fn to_property_result(
     name: &str,
     asserted: bool,
-    checked: Findings,
+    checked: CheckResult,
     took_ns: u64,
     history: &History,
 ) -> Property {
@@ -221,6 +224,6 @@ fn to_property_result(
             .as_ref()
             .map(|found| report::violation_fingerprint(name, found, history)),
         known: None,
-        checked: checked.convert(),
+        checked,
     }
 }

@@ -10,7 +10,7 @@ use anyhow::{anyhow, bail};
 use checkers::linearizable::{
     Specification, Transition, check_specification, check_specification_further,
 };
-use checkers::{Budget, Checked, Findings, Reason, Verdict};
+use checkers::{Budget, CheckResult, Reason, Verdict};
 use history::{Header, History};
 use serde::{Deserialize, Deserializer};
 use serde_json::{Value, json};
@@ -115,7 +115,7 @@ pub(super) async fn check(
     dir: &Path,
     history: &Arc<History>,
     limits: Limits,
-) -> io::Result<Vec<Checked>> {
+) -> io::Result<Vec<CheckResult>> {
     let (program, input, output) = Program::start(command, dir)?;
     let request = Arc::new(Mutex::new(String::new()));
     let mut model = ModelProgram {
@@ -131,11 +131,11 @@ pub(super) async fn check(
     let own = budget.clone();
     let mut search = tokio::task::spawn_blocking(move || {
         parts::check_each_workload(&name, &history, |part| {
-            let mut all: Vec<Findings> = Vec::new();
+            let mut all: Vec<CheckResult> = Vec::new();
             if part.header.has_known_violation(&name) {
-                check_specification_further(&mut model, part, &own, |it| all.push(it.convert()))
+                check_specification_further(&mut model, part, &own, |it| all.push(it))
             } else {
-                all.push(check_specification(&mut model, part, &own).convert())
+                all.push(check_specification(&mut model, part, &own))
             }
             if all.len() > 1 {
                 all.pop_if(|rest| rest.verdict == Verdict::Valid);
@@ -158,12 +158,10 @@ pub(super) async fn check(
                 .into_iter()
                 .flatten()
                 .flatten();
-            let violations = found
-                .filter(|it| it.counterexample.is_some())
-                .map(Findings::convert);
+            let violations = found.filter(|it| it.counterexample.is_some());
             let why = format!("time limit of {:?} reached; {state}", limits.time);
             return Ok(violations
-                .chain([Checked::unknown(Reason::Budget(why))])
+                .chain([CheckResult::unknown(Reason::Budget(why))])
                 .collect());
         }
     };
@@ -177,5 +175,5 @@ pub(super) async fn check(
     {
         *why += &format!(": {}", program.describe_exit().await);
     }
-    Ok(all.into_iter().map(Findings::convert).collect())
+    Ok(all)
 }

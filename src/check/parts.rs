@@ -1,6 +1,6 @@
 //! Gives each checker only the operations of its own workload, if a run had several.
 
-use checkers::{BlindSpot, BlindSpotKind, Count, Findings, Reason, Scope, Verdict, account};
+use checkers::{BlindSpot, BlindSpotKind, CheckResult, Count, Reason, Scope, Verdict};
 use history::{History, WorkloadPart};
 
 /// The counts of an account, whose subjects are the same in every workload.
@@ -21,8 +21,8 @@ pub fn sees_all_workloads(checker: &str) -> bool {
 pub fn check_each_workload(
     checker: &str,
     history: &History,
-    mut check: impl FnMut(&History) -> Vec<Findings>,
-) -> Vec<Findings> {
+    mut check: impl FnMut(&History) -> Vec<CheckResult>,
+) -> Vec<CheckResult> {
     let mut parts = WorkloadPart::all_of(&history.header);
     let is_of_each = scope_of(checker) == Some(Scope::Clients);
     if parts.is_empty() || sees_all_workloads(checker) && !is_of_each {
@@ -39,7 +39,7 @@ pub fn check_each_workload(
     for part in &parts {
         let (own, indices) = match part.history(history) {
             Ok(own) => own,
-            Err(error) => return vec![Findings::unknown(Reason::Bug(error.to_string()))],
+            Err(error) => return vec![CheckResult::unknown(Reason::Bug(error.to_string()))],
         };
         for mut checked in check(&own) {
             if let Some(violation) = &mut checked.counterexample {
@@ -61,20 +61,20 @@ pub fn check_each_workload(
 }
 
 /// Makes it a blind spot that a property does not apply to some workloads, if it holds for another.
-fn excuse_inapplicable(checker: &str, results: &mut [(&str, Findings)]) {
+fn excuse_inapplicable(checker: &str, results: &mut [(&str, CheckResult)]) {
     if results.iter().any(|(_, it)| it.verdict == Verdict::Valid) {
         for (workload, checked) in results {
             if let Verdict::Unknown(Reason::NotApplicable(why)) = &checked.verdict {
                 let what =
                     BlindSpot::unchecked_property(checker, &format!("in `{workload}`, {why}"));
-                *checked = Findings::valid().blind_spot(what);
+                *checked = CheckResult::valid().blind_spot(what);
             }
         }
     }
 }
 
 /// Names the workload in its counts and its account, which are merged with those of others.
-fn attribute_to_workload(checked: &mut Findings, workload: &str) {
+fn attribute_to_workload(checked: &mut CheckResult, workload: &str) {
     for count in &mut checked.counts {
         match &mut count.of {
             None => count.of = Some(workload.to_owned()),
@@ -84,32 +84,30 @@ fn attribute_to_workload(checked: &mut Findings, workload: &str) {
             Some(_) => {}
         }
     }
-    for note in &mut checked.notes {
-        if let Some(gap) = note.strip_prefix(account::NOTE) {
-            *note = format!("{}in the workload {workload}, {gap}", account::NOTE);
-        } else if let Some((_, spot)) = note.split_once(": ")
-            && BlindSpot::from_stored(spot).kind == BlindSpotKind::ExcusedTime
-        {
-            *note += &format!(", in the workload {workload}");
+    for account in &mut checked.accounts {
+        *account = format!("in the workload {workload}, {account}");
+    }
+    for spot in &mut checked.blind_spots {
+        if spot.kind == BlindSpotKind::ExcusedTime {
+            spot.text += &format!(", in the workload {workload}");
         }
     }
 }
 
-fn combine_results(results: Vec<(&str, Findings)>, keeps_undecided: bool) -> Vec<Findings> {
+fn combine_results(results: Vec<(&str, CheckResult)>, keeps_undecided: bool) -> Vec<CheckResult> {
     let mut all = Vec::new();
     let mut counts: Vec<Count> = Vec::new();
-    let mut notes = Vec::new();
+    let mut remarks = CheckResult::valid();
     let is_shared = results.iter().any(|(name, _)| *name != results[0].0);
     for (workload, mut checked) in results {
         if is_shared {
             attribute_to_workload(&mut checked, workload);
         }
         counts.append(&mut checked.counts);
-        checked.notes.retain(|note| !notes.contains(note));
-        notes.append(&mut checked.notes);
+        remarks.take_remarks(&mut checked);
         all.push(checked);
     }
-    let rank = |checked: &Findings| match checked.verdict {
+    let rank = |checked: &CheckResult| match checked.verdict {
         Verdict::Invalid => 0,
         Verdict::Unknown(Reason::NotApplicable(_)) => 2,
         Verdict::Unknown(_) => 1,
@@ -121,7 +119,7 @@ fn combine_results(results: Vec<(&str, Findings)>, keeps_undecided: bool) -> Vec
     all.truncate((violations + usize::from(is_undecided)).max(1));
     if let Some(first) = all.first_mut() {
         first.counts = counts;
-        first.notes = notes;
+        first.take_remarks(&mut remarks);
     }
     all
 }
@@ -133,17 +131,17 @@ mod tests {
     #[test]
     fn equal_accounts_of_two_workloads_stay_apart() {
         let results = ["set", "ids"].map(|workload| {
-            let mut checked = Findings::valid();
-            checked.notes.push("account: no write".to_owned());
+            let mut checked = CheckResult::valid();
+            checked.accounts.push("no write".to_owned());
             checked.counts.push(Count::ms("gap_part", 7).of("counted"));
             (workload, checked)
         });
         let merged = combine_results(results.into(), false).remove(0);
         assert_eq!(
-            merged.notes,
+            merged.accounts,
             [
-                "account: in the workload set, no write",
-                "account: in the workload ids, no write"
+                "in the workload set, no write",
+                "in the workload ids, no write"
             ]
         );
         let subjects = Vec::from_iter(merged.counts.into_iter().filter_map(|it| it.of));

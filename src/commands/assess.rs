@@ -6,9 +6,9 @@ mod program;
 
 use std::path::Path;
 
+use records::result::Exit;
+use records::results::{short_id, wall_clock};
 use report::regressions;
-use report::result::Exit;
-use report::results::{short_id, wall_clock};
 use systems::System;
 
 use self::input::Input;
@@ -21,10 +21,7 @@ use super::{
 use crate::base::error::{Failure, error_text};
 use crate::base::{interrupt, output};
 use crate::definitions::application::Program;
-use crate::definitions::configuration::patch::check_destination;
-use crate::definitions::configuration::{Note, NoteKind, commands_that_read};
 use crate::definitions::events::{Event, Topology, events, replicas};
-use crate::definitions::privacy::arguments::encrypt_settings;
 use crate::definitions::suite::Suite;
 use crate::run::{environment, preflight};
 use crate::runner::progress::{display_path, say};
@@ -36,6 +33,9 @@ use crate::strategies::assess::scheduler::{self, Extras};
 use crate::strategies::assess::subject::{Modification, Subject};
 use crate::strategies::assess::terminal;
 use crate::strategies::summary;
+use deployments::configuration::patch::check_destination;
+use deployments::configuration::{Note, NoteKind, commands_that_read};
+use privacy::arguments::encrypt_settings;
 
 const ATTACHED_LOSS: &str = "A lost server or zone was only a killed process, which resets its connections. \
     A host that fails is silent, and may take as long to replace as a frozen leader.";

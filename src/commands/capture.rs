@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use params::shell;
-use report::result::Exit;
+use records::result::Exit;
 
 use super::prepare::{SuiteSelection, run_suite};
 use super::violating_plan::ViolatingPlan;

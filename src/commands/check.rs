@@ -1,16 +1,18 @@
 //! `schism check`: runs checkers on recorded histories.
 
+use report::RunLines as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{anyhow, bail};
-use checkers::{Checked, Checker, Verdict, account};
+use checkers::{CheckResult, Checker, Verdict};
 use history::{History, Mapping, Options};
 use params::SpecError;
 use policy::{Judgement, RunStatus};
-use report::result::{Exit, Outcome, Property, RunResult};
-use report::{printable, results, terminal};
+use records::result::{Exit, Outcome, Property, RunResult};
+use records::results;
+use report::{printable, terminal};
 use serde_json::json;
 
 use super::usage_error;
@@ -18,8 +20,8 @@ use crate::base::output;
 use crate::check::custom::{self, CustomChecker, CustomCheckers, Permission};
 use crate::check::{self, Limits};
 use crate::commands::cli::CheckArgs;
-use crate::definitions::privacy::arguments::Arguments;
 use crate::run::error::error_in;
+use privacy::arguments::Arguments;
 
 /// Formats a read error with the path of the history.
 fn describe_read_error(path: &Path, error: &history::Error) -> String {
@@ -176,10 +178,7 @@ async fn check_history(args: &CheckArgs) -> Exit {
         output::print(terminal::headline(&judged, &impacts, terminal::width()));
         if judged.outcome.against(judged.as_expected) == Outcome::Passed && !output::is_verbose() {
             for property in &mut properties {
-                property
-                    .checked
-                    .notes
-                    .retain(|note| !note.starts_with(account::NOTE));
+                property.checked.accounts.clear();
             }
         }
         print_verdicts(&history, &properties);
@@ -455,7 +454,7 @@ fn set_header_params(
 
 /// Prints a table of verdicts and counts, and the explanation of each violation.
 fn print_verdicts(history: &History, properties: &[Property]) {
-    let rows: Vec<(&str, bool, &Checked)> = properties
+    let rows: Vec<(&str, bool, &CheckResult)> = properties
         .iter()
         .map(|property| (property.name.as_str(), property.asserted, &property.checked))
         .collect();

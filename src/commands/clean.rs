@@ -1,6 +1,6 @@
 //! `schism clean`: removes containers left behind by a killed run.
 
-use report::result::Exit;
+use records::result::Exit;
 
 use super::harness_error;
 use crate::base::output;

@@ -1,6 +1,6 @@
 //! `schism client` and `schism holder`: the processes that run on client nodes.
 
-use report::result::Exit;
+use records::result::Exit;
 use systems::PROGRAMS;
 use systems::driver;
 use systems::holder::Holders;

@@ -13,7 +13,7 @@ mod user_workload;
 
 use anyhow::bail;
 use cluster::{Backend, Cluster, LinkPolicy, NodeEventKind};
-use report::result::Exit;
+use records::result::Exit;
 use systems::protocol::Hello;
 use systems::scratch::Scratch;
 use workloads::Workload;
@@ -27,7 +27,6 @@ use crate::base::error::error_text;
 use crate::base::{interrupt, output};
 use crate::commands::cli::ClientTestArgs;
 use crate::definitions::backend;
-use crate::definitions::functions::missing_required_functions;
 use crate::definitions::services::CLIENT_SERVICE;
 use crate::definitions::services::service_names;
 use crate::definitions::suite::{self, Cell, VAULT};
@@ -36,6 +35,7 @@ use crate::run::client_session::ClientSession;
 use crate::run::deploy::{self, Layout, Observers};
 use crate::run::error::{error_in, not_ready, service_error};
 use crate::run::own_executable;
+use deployments::functions::missing_required_functions;
 
 /// The pseudo-workload that tests the client of a protected resource.
 const RESOURCE: &str = "resource";

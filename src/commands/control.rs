@@ -2,7 +2,7 @@
 
 use std::io;
 
-use report::result::{Exit, FaultOutcome};
+use records::result::{Exit, FaultOutcome};
 use serde_json::json;
 
 use super::{CommandResult, harness_error, print_table, usage_error};

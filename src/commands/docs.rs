@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use report::result::Exit;
+use records::result::Exit;
 
 use super::usage_error;
 use crate::base::output;

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use cluster::Remedy;
 use futures_util::future::join_all;
-use report::result::Exit;
+use records::result::Exit;
 use serde_json::json;
 use systems::look::{LookError, here};
 

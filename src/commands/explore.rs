@@ -4,8 +4,8 @@ mod discover;
 mod opening_sweep;
 
 use random::Seed;
-use report::result::Exit;
-use report::results::{short_id, wall_clock};
+use records::result::Exit;
+use records::results::{short_id, wall_clock};
 
 pub(in crate::commands) use self::discover::{control_cell, discover_workloads, probe};
 use super::cli::ExploreArgs;
@@ -13,13 +13,13 @@ use super::prepare::HINT;
 use super::{CommandResult, capture, exact_error, parse_time_limit, usage_error, written_flags};
 use crate::base::error::Failure;
 use crate::base::{interrupt, output};
-use crate::definitions::privacy::arguments::encrypt_settings;
 use crate::strategies::explore::record::{SCHEMA, Search, Settings};
 use crate::strategies::explore::scheduler::{self, Limits};
 use crate::strategies::explore::space::{Selection, Space};
 use crate::strategies::explore::{first_run, publish};
 use crate::strategies::summary;
 use crate::{exact, runner};
+use privacy::arguments::encrypt_settings;
 
 /// Runs or resumes a search, and prints its findings.
 pub async fn explore(args: ExploreArgs) -> CommandResult {

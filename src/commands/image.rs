@@ -12,7 +12,7 @@ use std::process::Stdio;
 
 use cluster::GuestImage;
 use params::shell;
-use report::result::Exit;
+use records::result::Exit;
 use tokio::process::Command;
 
 use self::contents::Contents;

@@ -7,7 +7,7 @@ use std::os::unix::fs::FileTypeExt as _;
 use std::path::{Path, PathBuf};
 
 use params::encrypted;
-use report::result::Exit;
+use records::result::Exit;
 use systems::System;
 use systems::init::{self, Files, LANGUAGES, Language};
 use systems::scratch::Scratch;
@@ -17,10 +17,11 @@ use crate::base::error::error_text;
 use crate::base::output;
 use crate::commands::cli::{InitArgs, WithheldArgs};
 use crate::definitions::application::Program;
-use crate::definitions::configuration::{Configuration, Layout, is_address, unresolved_file};
-use crate::definitions::privacy::withheld::path_from_copy;
+use crate::definitions::events;
 use crate::definitions::suite::{self, built_in};
-use crate::definitions::{compose, events};
+use deployments::compose;
+use deployments::configuration::{Configuration, Layout, is_address, unresolved_file};
+use privacy::withheld::path_from_copy;
 
 const SUITE: &str = "suite.toml";
 const NEEDS_CLUSTER: &str = "--app needs a cluster that runs on this host: pass --from with its configuration files, or a built-in system such as `redis`";

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use params::Params;
-use report::result::Exit;
+use records::result::Exit;
 use systems::System;
 use systems::software::Installation;
 

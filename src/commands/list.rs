@@ -6,7 +6,7 @@ mod plain_text;
 use std::io::IsTerminal;
 use std::path::Path;
 
-use report::result::Exit;
+use records::result::Exit;
 use report::terminal;
 
 use crate::base::output;

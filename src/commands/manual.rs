@@ -150,6 +150,7 @@ pub static PAGES: &[Page] = pages! {
         "add-a-backend": "how to add a backend to schism",
         "scheduler": "how a search shares its time among cells",
         "testing": "the long checks, the benchmarks and the stored corpus",
+        "decisions": "why particular mechanisms work as they do",
         "ground-truth": "how schism's own verdicts are tested",
         "releases": "how to make a release",
     }

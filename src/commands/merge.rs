@@ -1,9 +1,9 @@
 //! `schism merge`: merges results from shards and retries into one suite run, search or sweep.
 
-use report::night::identity::Identity;
+use records::night::identity::Identity;
+use records::result::Exit;
 use report::night::merge;
 use report::regressions::ImpactTrends;
-use report::result::Exit;
 
 use super::{harness_error, usage_error};
 use crate::base::error::Failure;

@@ -44,15 +44,15 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use report::result::{Exit, Known};
+use records::result::{Exit, Known};
 use report::terminal;
 use systems::System;
 use systems::encryption::{self, KEY_VARIABLE};
 
 use crate::base::output;
-use crate::definitions::privacy::arguments::encrypt_parameters;
 use crate::definitions::suite::{self, Suite};
 use crate::exact::error::ExactError;
+use privacy::arguments::encrypt_parameters;
 
 /// The exit code of a command; `Err` if it stopped early, after printing the reason.
 pub type CommandResult = Result<Exit, Exit>;
@@ -131,7 +131,7 @@ fn load_known(path: Option<&Path>, cell: &suite::Cell) -> Result<Vec<Known>, Exi
     let mut known = path
         .map_or(Ok(Vec::new()), |it| suite::load_known(it, cell))
         .map_err(spec_error)?;
-    let today = report::results::wall_clock().date_naive();
+    let today = records::results::wall_clock().date_naive();
     for it in known.extract_if(.., |it| it.expires < today) {
         output::warning(format_args!(
             "the known violation {} expired on {}, and counts as new",

@@ -1,6 +1,6 @@
 //! `schism plan`: validates a suite and lists its cells without running them.
 
-use report::result::Exit;
+use records::result::Exit;
 use serde_json::json;
 
 use super::CommandResult;

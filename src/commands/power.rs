@@ -2,7 +2,7 @@
 
 mod search;
 
-use report::result::Exit;
+use records::result::Exit;
 
 use super::prepare::{SuiteSelection, load_runnable_suite, run_suite};
 use super::{CommandResult, harness_error, parse_duration_flag};

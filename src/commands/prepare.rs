@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use cluster::Backend;
-use report::result::Exit;
+use records::result::Exit;
 
 use super::{harness_error, usage_error};
 use crate::base::error::Failure;

@@ -3,8 +3,9 @@
 use std::fs;
 use std::path::Path;
 
-use report::result::Exit;
-use report::{plural, prune, results};
+use records::result::Exit;
+use records::results;
+use report::{plural, prune};
 
 use super::{harness_error, usage_error};
 use crate::base::output;

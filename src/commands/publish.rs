@@ -1,6 +1,6 @@
 //! `schism publish` and `schism verify`.
 
-use report::result::Exit;
+use records::result::Exit;
 
 use crate::base::error::Failure;
 use crate::base::output;

@@ -10,7 +10,7 @@ use clap::CommandFactory;
 use clap::parser::ValueSource;
 use params::encrypted;
 use params::{Params, shell};
-use report::result::Exit;
+use records::result::Exit;
 use systems::System;
 use systems::software::version_param;
 
@@ -19,11 +19,11 @@ use super::assess::input::names_system;
 use super::{CommandResult, usage_error};
 use crate::base::output;
 use crate::commands::cli::{Cli, RenderArgs, Scheduler};
-use crate::definitions::configuration::Configuration;
-use crate::definitions::privacy::arguments::{Arguments, encrypt_settings};
 use crate::runner::store::Record;
 use crate::strategies::kinds::KINDS;
 use crate::strategies::servers::record::ServerSweep;
+use deployments::configuration::Configuration;
+use privacy::arguments::{Arguments, encrypt_settings};
 
 const SLURM: &str = include_str!("render/slurm.sh");
 const GITHUB: &str = include_str!("render/github.yml");

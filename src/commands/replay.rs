@@ -5,7 +5,7 @@ use std::path::Path;
 
 use anyhow::{anyhow, bail};
 use params::format_ns;
-use report::result::Exit;
+use records::result::Exit;
 
 use super::exact_error;
 use crate::base::error::FAILED;

@@ -3,8 +3,8 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::bail;
-use report::night::{NIGHT, Night, RESULT, find_dirs, folders};
-use report::results::{LATEST, is_night};
+use records::night::{NIGHT, Night, RESULT, find_dirs, folders};
+use records::results::{LATEST, is_night};
 
 use crate::base::output;
 use crate::publish::CENSUS;

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use chrono::Utc;
-use report::result::Exit;
+use records::result::Exit;
 
 use super::prepare::{HINT, SuiteSelection, load_runnable_suite, run_suite, select_runnable_cells};
 use super::shrink::shrink_with_time_limit;

@@ -4,8 +4,8 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use report::result::Exit;
-use report::results::short_id;
+use records::result::Exit;
+use records::results::short_id;
 
 use super::prepare::{SuiteSelection, run_suite};
 use super::violating_plan::ViolatingPlan;

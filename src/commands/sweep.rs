@@ -11,10 +11,10 @@ use super::{
 };
 use crate::base::{interrupt, output};
 use crate::commands::cli::SweepArgs;
-use crate::definitions::privacy::arguments::encrypt_settings;
 use crate::runner;
 use crate::strategies::summary;
 use crate::strategies::sweep::{self, Options};
+use privacy::arguments::encrypt_settings;
 
 pub async fn sweep(args: SweepArgs) -> CommandResult {
     if super::load_system(&args.system)?.events().is_some() {

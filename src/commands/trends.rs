@@ -3,9 +3,9 @@
 
 use std::path::Path;
 
-use report::night::Night;
+use records::night::Night;
+use records::result::Exit;
 use report::regressions::{ImpactTrends, terminal};
-use report::result::Exit;
 use report::trends::signs;
 use report::{compare, printable};
 

@@ -1,7 +1,7 @@
 //! `schism up`: starts a cluster and keeps it running.
 
-use report::result::Exit;
-use report::results;
+use records::result::Exit;
+use records::results;
 use tokio::sync::watch;
 
 use super::adhoc;

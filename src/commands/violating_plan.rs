@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
-use report::night::Night;
-use report::result::Exit;
+use records::night::Night;
+use records::result::Exit;
 
 use super::prepare::{SuiteSelection, load_runnable_suite};
 use super::usage_error;

@@ -8,15 +8,15 @@ use std::sync::LazyLock;
 
 use anyhow::{Context, anyhow, ensure};
 use params::shell;
+use records::results::digest_of;
 use regex::Regex;
-use report::results::digest_of;
 use systems::System;
 use systems::encryption;
 use systems::roles::{SERVERS, is_role_name};
 use toml::{Table, Value};
 
-use super::privacy::arguments::{Arguments, words_of_command};
-use super::privacy::withheld;
+use privacy::arguments::{Arguments, words_of_command};
+use privacy::withheld;
 
 /// The link in the system's directory that leads to the program's. A hidden entry is never copied to the results.
 pub const DIRECTORY_LINK: &str = ".program";

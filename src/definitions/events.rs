@@ -14,9 +14,9 @@ use toml::{Table, Value};
 pub use self::application::{cluster_target, replicas};
 pub use self::topology::{SupportingService, Topology, server_names};
 use self::victims::Victim;
-use super::functions::missing_required_functions;
 use super::services::STATUS;
 use super::suite::{CellSpec, FaultEntry, set_param};
+use deployments::functions::missing_required_functions;
 
 const CATALOGUE: &str = include_str!("../../nemeses/events.toml");
 /// Those that can count lost writes come first.
@@ -146,7 +146,7 @@ pub fn events(system: &System, topology: &Topology) -> Vec<Event> {
             Some(Each::Upgrade) => Vec::from_iter(topology.upgrade.as_deref().map(Victim::named)),
             Some(Each::Role) => {
                 for service in services::all(system, topology.colocated.as_ref()) {
-                    if let Some(faults) = service.aim(&event.faults, event.in_turn) {
+                    if let Some(faults) = services::aim(&service, &event.faults, event.in_turn) {
                         let named = event.with_victim(Victim::named(&service.name));
                         all.push(Event { faults, ..named });
                     }

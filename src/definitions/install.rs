@@ -192,6 +192,6 @@ fn install_from(
         .iter()
         .map(|(name, digest)| format!("{digest}  {name}\n"));
     let path = dir.join(DIGESTS);
-    report::results::write_whole(&path, list.collect::<String>().as_bytes())
+    records::results::write_whole(&path, list.collect::<String>().as_bytes())
         .map_err(|error| InstallError::Io(path, io::Error::other(error)))
 }

@@ -5,7 +5,7 @@ use std::io;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
-use report::inventory::files_below;
+use records::inventory::files_below;
 
 use crate::check::custom::stays_inside_base_dir;
 

@@ -255,7 +255,7 @@ impl<'a> Reader<'a> {
                     .try_for_each(|it| it.write_all(part))
                     .map_err(error_at(&path))
             })?;
-            digests += &report::results::to_hex(&digest.finalize());
+            digests += &hex::encode(digest.finalize());
         }
         if image::id_from(&digests) == id {
             Ok(())

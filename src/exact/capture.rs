@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
 use history::clock::Clock;
 use params::format_ns;
-use report::result::RunResult;
+use records::result::RunResult;
 use systems::scratch::Scratch;
 
 use super::error::{ExactError, error_at};

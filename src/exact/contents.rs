@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use report::inventory::files_below;
+use records::inventory::files_below;
 use serde::{Deserialize, Serialize};
 use systems::software::IN_IMAGES;
 

@@ -3,7 +3,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use report::result::Exit;
+use records::result::Exit;
 
 use crate::definitions::install::InstallError;
 

@@ -6,7 +6,7 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use cluster::vm::{EMULATOR, create_disk_image};
-use report::results::{digest, digest_of};
+use records::results::{digest, digest_of};
 
 use super::contents::{Contents, Manifest};
 use super::error::{ExactError, error_at};

@@ -8,8 +8,8 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
+pub use records::result::PLAN;
 use regex::bytes::Regex;
-pub use report::result::PLAN;
 use serde::{Deserialize, Serialize};
 use systems::scratch::Scratch;
 use systems::secrets::Exposure;
@@ -185,7 +185,7 @@ fn with_temporary_dir(
 fn pack_with_settings(dir: &Path, task: Task) -> io::Result<Vec<u8>> {
     let job = Job {
         entropy: random::Seed::fresh().number(),
-        unix_time: report::results::wall_clock().timestamp(),
+        unix_time: records::results::wall_clock().timestamp(),
         task,
     };
     fs::write(dir.join(SETTINGS), serde_json::to_vec(&job)?)?;
@@ -228,7 +228,7 @@ fn commands_for_variables(
 
 /// Adds the hidden files and directories that a file of the systems names. In `dir` they are links.
 fn add_used_hidden_entries(dir: &Path, private: &mut tar::Builder<Vec<u8>>) -> io::Result<()> {
-    let (links, files): (Vec<_>, Vec<_>) = report::inventory::files_below(dir)?
+    let (links, files): (Vec<_>, Vec<_>) = records::inventory::files_below(dir)?
         .into_iter()
         .partition(|name| dir.join(name).is_symlink());
     for link in links {

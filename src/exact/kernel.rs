@@ -4,8 +4,8 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use report::inventory::files_below;
-use report::results::digest_of;
+use records::inventory::files_below;
+use records::results::digest_of;
 
 use super::error::{ExactError, error_at};
 use super::host::{Workshop, cache_dir, kernel_package, kernel_parts};

@@ -20,7 +20,7 @@ use cluster::vm::{EMULATOR, die_with_parent};
 use nix::sys::memfd::{MFdFlags, memfd_create};
 use nix::time::clock_getcpuclockid;
 use nix::unistd::{Pid, getppid, setsid};
-use report::result::RunResult;
+use records::result::RunResult;
 
 use self::monitor::Monitor;
 use self::watchdog::Watchdog;

@@ -4,8 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 
-use report::result::Exit;
-use report::results::digest_of;
+use records::result::Exit;
+use records::results::digest_of;
 
 use super::error::{ExactError, error_at};
 use super::heartbeat;

@@ -3,9 +3,9 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use records::result::{EXACT, RunResult};
+use records::results::{digest_of, short_id};
 pub(super) use report::published::HISTORY;
-use report::result::{EXACT, RunResult};
-use report::results::{digest_of, short_id};
 use serde::{Deserialize, Serialize};
 
 use super::archive;
@@ -164,7 +164,7 @@ impl ExactRun {
             fs::write(dir.join(name), content).map_err(error_at(&dir.join(name)))?;
         }
         result.notes.extend(
-            report::inventory::record(dir)
+            records::inventory::record(dir)
                 .err()
                 .map(|error| error.to_string()),
         );
@@ -203,7 +203,7 @@ pub(super) fn run_dir_in(dir: &Path) -> Result<PathBuf, ExactError> {
     if dir.join(RECORD).exists() {
         return Ok(dir.to_owned());
     }
-    let runs = report::night::Night::read_or_run(dir).map(|night| night.runs);
+    let runs = records::night::Night::read_or_run(dir).map(|night| night.runs);
     let why = match runs.as_deref().unwrap_or_default() {
         [] => "not the directory of a run, or a bundle".to_owned(),
         [run] if dir.join(&run.dir).join(RECORD).exists() => return Ok(dir.join(&run.dir)),

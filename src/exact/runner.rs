@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use cluster::Backend;
 use history::clock::Clock;
-use report::result::{Outcome, RunResult};
+use records::result::{Outcome, RunResult};
 
 use super::capture::{Attempt, Capture};
 use super::error::{ExactError, error_at};

@@ -5,7 +5,7 @@ use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 
-use report::results::digest_of;
+use records::results::digest_of;
 
 use super::error::{ExactError, error_at};
 use super::host::{cache_dir, qemu_version};
@@ -58,7 +58,7 @@ pub fn after_boot(image: &Image) -> Result<PathBuf, ExactError> {
 /// The directory for the snapshots of the run with these inputs. Those of older runs are removed.
 pub fn dir_of_run(inputs: &str) -> Result<PathBuf, ExactError> {
     let dir = cache_dir(&format!("snapshots/{}", name_for(inputs)?))?;
-    let now = report::results::wall_clock().into();
+    let now = records::results::wall_clock().into();
     File::open(&dir)
         .and_then(|dir| dir.set_modified(now))
         .map_err(error_at(&dir))?;

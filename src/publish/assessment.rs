@@ -3,21 +3,21 @@
 use std::path::Path;
 
 use anyhow::anyhow;
+use records::result::RunResult;
 use report::published::{PublishedRun, history_of};
-use report::result::RunResult;
 
 use super::evidence::Evidence;
 use super::publisher::{Copier, Publishable};
 use super::recheck::{Rechecked, mismatch};
 use super::verifier::{Verifiable, Verifier};
 use crate::base::error::Failure;
-use crate::definitions::configuration::NoteKind;
 use crate::runner::store;
 use crate::strategies::assess::method::run_to_repeat;
 use crate::strategies::assess::page::{linked_runs, published_pages};
 use crate::strategies::assess::record::Assessment;
 use crate::strategies::assess::sample::Sample;
 use crate::strategies::pages::{About, write_pages};
+use deployments::configuration::NoteKind;
 
 /// Whether the compressed history of a run has more bytes than this.
 fn exceeds(run: &Path, bytes_max: u64) -> bool {

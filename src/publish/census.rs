@@ -11,8 +11,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, anyhow, ensure};
-use report::night::folders;
-use report::results::is_suite;
+use records::night::folders;
+use records::results::is_suite;
 
 use super::publisher::{self, Options, Publishable, Publisher};
 use super::recheck::mismatch;

@@ -6,16 +6,16 @@ use std::path::Path;
 use std::sync::LazyLock;
 
 use anyhow::anyhow;
+use records::result::RunResult;
 use regex::Regex;
-use report::result::{RunResult, WITHHOLDS_VALUES};
 use systems::System;
 use toml::{Table, Value};
 
 use crate::base::error::Failure;
-use crate::definitions::privacy::arguments::{Arguments, is_harmless_parameter};
-use crate::definitions::privacy::vocabulary::Vocabulary;
-use crate::definitions::privacy::withheld::NOTICE;
 use crate::definitions::suite::table_of_plan;
+use privacy::arguments::{Arguments, is_harmless_parameter};
+use privacy::vocabulary::Vocabulary;
+use privacy::withheld::NOTICE;
 
 const WRITE_AGAIN: &str =
     "If `schism init` wrote that system, write it again, or remove its secrets and its first line";
@@ -30,7 +30,7 @@ pub(super) fn check_harmless(dir: &Path, run: &RunResult) -> Result<(), Failure>
             run.cell
         )))
     };
-    let is_current = run.environment.contains_key(WITHHOLDS_VALUES);
+    let is_current = run.withholds_values;
     for key in ["system", "resource"] {
         let Some(system) = plan
             .get(key)

@@ -102,7 +102,7 @@ pub fn resolve(path: PathBuf) -> io::Result<PathBuf> {
         return Ok(path);
     };
     let cache = systems::software::cache_home().join("schism/evidence");
-    let unpacked = cache.join(&report::results::digest(&report.join(EVIDENCE))?[..32]);
+    let unpacked = cache.join(&records::results::digest(&report.join(EVIDENCE))?[..32]);
     if !unpacked.exists() {
         fs::create_dir_all(&cache)?;
         let new = tempfile::tempdir_in(&cache)?;

@@ -18,7 +18,7 @@ mod verifier;
 use std::path::{Path, PathBuf};
 
 use anyhow::anyhow;
-use report::result::Exit;
+use records::result::Exit;
 
 pub use self::census::CENSUS;
 pub use self::publisher::Options;

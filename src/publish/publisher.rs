@@ -5,12 +5,12 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, anyhow};
-use report::night::folders;
+use records::night::folders;
+use records::result::Exit;
+use records::results::{PUBLISHED, read_result};
 use report::published::{
     ABOUT, EVIDENCE, MANIFEST, RUNS, SUMS, SYSTEM_SOURCE, is_unfinished, replace_files, write_files,
 };
-use report::result::Exit;
-use report::results::{PUBLISHED, read_result};
 use systems::scratch::Scratch;
 
 use super::earlier_releases;

@@ -10,9 +10,9 @@ use checkers::Verdict;
 use futures_util::{Stream, StreamExt, stream};
 use history::History;
 use policy::Property;
+use records::result::{Exit, RunResult};
+use records::results;
 use report::published::{self, HISTORY, PublishedRun};
-use report::result::{Exit, RunResult};
-use report::results;
 use systems::System;
 
 use crate::base::error::Failure;
@@ -108,8 +108,8 @@ async fn recompute(
     run.harness = judged.harness;
     run.outcome = judged.outcome;
     run.as_expected = judged.as_expected;
-    run.set_impact(&checkers::impact::measure(&history));
-    run.sentence = published::sentence(run);
+    run.impact = Some(checkers::impact::measure(&history));
+    run.sentence = report::sentence(run);
     Ok(history)
 }
 

@@ -2,9 +2,9 @@
 
 use std::path::Path;
 
-use report::night::folders;
+use records::night::folders;
+use records::result::RunResult;
 use report::published::{PublishedRun, RUNS};
-use report::result::RunResult;
 
 use super::evidence::Evidence;
 use super::publisher::{Copier, Publishable};

@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
+use records::result::RunResult;
 use report::published::PublishedRun;
-use report::result::RunResult;
 
 use super::evidence::Evidence;
 use super::publisher::{Copier, Publishable};

@@ -5,10 +5,10 @@ pub mod compose;
 use std::collections::BTreeSet;
 use std::path::Path;
 
+use records::result::RunResult;
 use report::published::{
     self, ABOUT, About, EVIDENCE, MANIFEST, Manifest, PAGES, PublishedRun, RUNS,
 };
-use report::result::RunResult;
 
 use super::evidence::Evidence;
 use super::recheck::{Rechecked, mismatch, unconfirmed};
@@ -135,7 +135,7 @@ fn result_differences(stored: &RunResult, now: &RunResult) -> Vec<String> {
             stated.name, stated.number, right.number
         ));
     }
-    if stored.impact() != now.impact() {
+    if stored.impact != now.impact {
         reasons.push("its recorded impact differs from the one that its history gives".to_owned());
     }
     reasons

@@ -9,8 +9,8 @@ use std::collections::BTreeMap;
 use std::mem::discriminant;
 use std::path::Path;
 
+use records::result::RunResult;
 use report::published::PublishedRun;
-use report::result::RunResult;
 use systems::System;
 
 use self::plan::{Plan, system_copy};

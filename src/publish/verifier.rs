@@ -10,10 +10,11 @@ use std::path::{Component, Path};
 
 use checkers::Verdict;
 use futures_util::StreamExt;
-use report::night::folders;
+use records::night::folders;
+use records::result::{Exit, Outcome, PLAN, RunResult};
+use records::results;
 use report::published::{self, EVIDENCE, FileStatus, HISTORY, PublishedRun, RUNS, page_difference};
-use report::result::{Exit, Outcome, PLAN, RunResult};
-use report::{plural, printable, results};
+use report::{plural, printable};
 
 use super::evidence::Evidence;
 use super::recheck::{Rechecked, in_parallel, mismatch, recheck, unconfirmed};

@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use cluster::{Backend, Machine, Role};
 use params::{Params, SpecError};
-use report::result::Exit;
+use records::result::Exit;
 use systems::System;
 
 use self::file::AttachFile;

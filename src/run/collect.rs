@@ -1,6 +1,6 @@
 //! The stage that stops the sources of events, scans the logs and closes the history.
 
-use report::result::FaultOutcome;
+use records::result::FaultOutcome;
 
 use super::clients::OpenConnections;
 use super::context::RunContext;

@@ -90,10 +90,10 @@ impl CommandRunner {
         let Some(command) = run.cell.command.clone() else {
             return Ok(None);
         };
-        journal.announce_stage(report::result::BASELINE);
+        journal.announce_stage(records::result::BASELINE);
 
         let mut runner = CommandRunner::new(run, &command, cluster)
-            .map_err(abort_in_stage(report::result::BASELINE))?;
+            .map_err(abort_in_stage(records::result::BASELINE))?;
         let started = Instant::now();
         let execution = tokio::select! {
             execution = runner.execute(Some("baseline")) => execution,
@@ -102,7 +102,7 @@ impl CommandRunner {
         let took_ns = started.elapsed().as_nanos() as u64;
         match execution.error.map(|error| error.replace('\n', "; ")) {
             Some(error) if runner.was_disk_full => return Err(Abort::Failed("record", error)),
-            Some(error) => return Err(Abort::Failed(report::result::BASELINE, error)),
+            Some(error) => return Err(Abort::Failed(records::result::BASELINE, error)),
             None => runner.baseline = execution.tests,
         }
         runner.probe = tokio::select! {
@@ -116,7 +116,7 @@ impl CommandRunner {
         // A test may wait for the end of a fault, and then for the recovery.
         let derived_ns = 5 * took_ns + run.cell.times.time_limit + run.cell.times.settle;
         runner.shell.timeout = Duration::from_nanos(command.timeout_ns().unwrap_or(derived_ns));
-        journal.record_success(report::result::BASELINE);
+        journal.record_success(records::result::BASELINE);
         Ok(Some(runner))
     }
 
@@ -198,14 +198,16 @@ impl CommandRunner {
         let _ = sink.send(event(Kind::Invoke, number.clone()));
         let before = self.packets_sent().await;
         let ExecutionResult { kind, error, tests } = self.execute(is_final.then_some(FINAL)).await;
-        let mut record = Execution::default();
-        record.number = self.executions;
-        record.is_final = is_final;
-        record.packets = self
-            .packets_sent()
-            .await
-            .zip(before)
-            .map(|(now, before)| now - before);
+        let mut record = Execution {
+            number: self.executions,
+            is_final,
+            packets: self
+                .packets_sent()
+                .await
+                .zip(before)
+                .map(|(now, before)| now - before),
+            ..Execution::default()
+        };
         let failed = tests
             .failures
             .iter()
@@ -300,7 +302,7 @@ impl CommandRunner {
             let command = deploy::shell_command(&script, &self.secrets, self.shell.timeout);
             let _ = self.node.run(command).await;
         } else if let Some(name) = name.or(is_kept_failure.then(|| self.executions.to_string())) {
-            let relative = Path::new(report::result::ARTIFACTS).join(name);
+            let relative = Path::new(records::result::ARTIFACTS).join(name);
             let stored = files.store(&self.dir.join(&relative)).await;
             if let Some(error) = &mut error {
                 *error += &match stored {

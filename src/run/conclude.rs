@@ -6,12 +6,12 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 use std::sync::Arc;
 
-use checkers::{Checked, Law, Reason, Verdict};
+use checkers::{CheckResult, Law, Reason, Verdict};
 use history::clock::Clock;
 use history::{Header, History, HistoryBuilder};
 use policy::{Judgement, RunStatus};
-use report::result::{FaultOutcome, Outcome, Property, RESULT_SCHEMA, RunResult, SystemInfo};
-use report::results;
+use records::result::{FaultOutcome, Outcome, Property, RESULT_SCHEMA, RunResult, SystemInfo};
+use records::results;
 
 use super::collect::Collected;
 use super::context::RunContext;
@@ -20,9 +20,9 @@ use super::identify::SystemFacts;
 use super::journal::Journal;
 use crate::check::{self, custom};
 use crate::definitions::backend;
-use crate::definitions::privacy::arguments::Arguments;
 use crate::run::environment;
 use crate::run::guest::checkpoint;
+use privacy::arguments::Arguments;
 
 /// A run's history, if it has a readable one, and the results of its checkers.
 pub(super) struct CheckedHistory {
@@ -73,7 +73,7 @@ pub(super) fn conclude(
     mutation_score: Option<String>,
     clock: Clock,
 ) -> RunResult {
-    if let Err(error) = report::inventory::record(&run.dir) {
+    if let Err(error) = records::inventory::record(&run.dir) {
         journal.note(error);
     }
     explain_early_stop(run, &checked.properties, &mut journal);
@@ -118,6 +118,16 @@ pub(super) fn conclude(
         faults: collected.faults,
         nodes: facts.nodes,
         environment: describe_environment(run, collected.host_health, facts.environment),
+        impact: checked.history.as_deref().map(checkers::impact::measure),
+        random_faults: if run.suite_cell.nemesis.random_faults.is_empty() {
+            Vec::new()
+        } else {
+            super::header::random_fault_ids(run)
+        },
+        changed_settings: crate::definitions::suite::settings::changed_keys(&run.cell),
+        reported_settings: facts.reported_settings,
+        has_unused_probe: run.suite_cell.has_unused_probe(),
+        withholds_values: true,
         argv: shown_command_line(&[&plan, run.cell.system.definition_text().1]),
         // The report may be read elsewhere, so it names no directory of this host.
         replay: "schism run plan.toml".to_owned(),
@@ -126,14 +136,11 @@ pub(super) fn conclude(
         power,
         notes: journal.notes,
     };
-    if let Some(history) = &checked.history {
-        result.set_impact(&checkers::impact::measure(history));
-    }
     result.sentence = report::sentence(&result);
     if run.cell.compresses_history {
         for path in [
             run.history_path(),
-            run.dir.join(report::result::FULL_HISTORY),
+            run.dir.join(records::result::FULL_HISTORY),
         ] {
             let failure = dispatcher::recorder::compress_history(&path).err();
             let failure = failure.map(|error| format!("cannot compress the history: {error}"));
@@ -225,31 +232,18 @@ fn describe_environment(
             facts.insert(key.to_owned(), text);
         }
     };
-    set(report::result::WITHHOLDS_VALUES, "withheld".to_owned());
     if let Some(health) = host_health {
-        set(report::result::HOST, health.describe());
+        set(records::result::HOST, health.describe());
     }
     let planned_ns = run.suite_cell.times.time_limit;
     if planned_ns != run.cell.times.time_limit {
         let limit = params::exact_ns(planned_ns);
-        set(report::result::PLANNED_TIME_LIMIT, limit);
+        set(records::result::PLANNED_TIME_LIMIT, limit);
     }
-    let changed = crate::definitions::suite::settings::changed_keys(&run.cell).join(", ");
-    set(report::result::CHANGED_SETTINGS, changed);
     let is_attached = run.cell.cluster.attach.is_some();
     let (declared, unused) = run.cell.system.declared_and_unused_parameters(is_attached);
-    set(report::result::DECLARED_PARAMETERS, declared.join(", "));
-    set(report::result::UNUSED_PARAMETERS, unused.join(", "));
-    if !run.suite_cell.nemesis.random_faults.is_empty() {
-        let ids = serde_json::json!(super::header::random_fault_ids(run));
-        set(report::result::RANDOM_FAULTS, ids.to_string());
-    }
-    if run.suite_cell.has_unused_probe() {
-        set(
-            report::result::UNUSED_PROBE,
-            "available, but off".to_owned(),
-        );
-    }
+    set(records::result::DECLARED_PARAMETERS, declared.join(", "));
+    set(records::result::UNUSED_PARAMETERS, unused.join(", "));
     facts.extend(image);
     facts
 }
@@ -339,7 +333,7 @@ fn unchecked_properties(reason: Reason) -> Vec<Property> {
         took_ms: 0,
         fingerprint: None,
         known: None,
-        checked: Checked::unknown(reason),
+        checked: CheckResult::unknown(reason),
     }]
 }
 
@@ -362,16 +356,17 @@ fn downgrade_if_truncated(property: &mut Property) {
 
 #[cfg(test)]
 mod tests {
-    use checkers::Counterexample;
+    use checkers::Violation;
 
     use super::*;
 
     #[test]
     fn truncated_history_keeps_only_irrevocable_violations() {
         let check = |name: &str| {
-            let counterexample = Counterexample {
+            let counterexample = Violation {
                 summary: "s".to_owned(),
                 rows: Vec::new(),
+                ..Violation::default()
             };
             let mut property = Property {
                 name: name.to_owned(),
@@ -379,7 +374,7 @@ mod tests {
                 took_ms: 0,
                 fingerprint: None,
                 known: None,
-                checked: Checked::invalid(counterexample),
+                checked: CheckResult::invalid(counterexample),
             };
             downgrade_if_truncated(&mut property);
             property.checked.verdict

@@ -11,8 +11,8 @@ use checkers::Law;
 use cluster::{Cluster, Node, RefusalKind, ShellCommand};
 use futures_util::future::join_all;
 use history::History;
+use records::result::{Outcome, Property};
 use report::diagnostics::{self, Content};
-use report::result::{Outcome, Property};
 use systems::hooks::Hook;
 use tokio::time::timeout;
 

@@ -9,9 +9,9 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError, mpsc};
 
-use report::night::Night;
+use records::night::Night;
+use records::result::{Exit, RunResult};
 use report::regressions::ImpactTrends;
-use report::result::{Exit, RunResult};
 use tokio::task::JoinHandle;
 
 /// A progress event of a suite run.
@@ -145,7 +145,7 @@ impl CellEvents {
 
 #[cfg(test)]
 mod tests {
-    use report::night::SuitePlan;
+    use records::night::SuitePlan;
 
     use super::*;
 

@@ -153,7 +153,7 @@ fn first_violation(
                 .any(|it| it.rows.iter().all(is_settled));
         }
         let check =
-            |part: &history::History| vec![checkers::findings_beside(**checker, &[], part, budget)];
+            |part: &history::History| vec![checkers::run_beside(**checker, &[], part, budget)];
         let results = check::parts::check_each_workload(checker.name(), &history, check);
         results.iter().any(|it| it.verdict == Verdict::Invalid)
     };

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use cluster::{Cluster, ContainerLauncher, Image};
-use report::result::NodeInfo;
+use records::result::NodeInfo;
 
 use super::context::RunContext;
 use super::deploy::{self, NodeDefinition};
@@ -37,11 +37,13 @@ pub(super) struct SystemFacts {
     pub programs: BTreeMap<String, String>,
     /// Properties of the container image, and the servers' settings, by name.
     pub environment: BTreeMap<String, String>,
+    pub reported_settings: records::result::ReportedSettings,
 }
 
 impl Default for SystemFacts {
     fn default() -> SystemFacts {
         SystemFacts {
+            reported_settings: BTreeMap::new(),
             nodes: Vec::new(),
             version: "unknown".to_owned(),
             programs: BTreeMap::new(),
@@ -145,10 +147,12 @@ impl SystemFacts {
             let script = definition.render_hook(hook, None)?;
             let command = deploy::shell_command(&script, secrets, WITHIN);
             let printed = secrets.hide(node.run(command).await?.stdout);
-            if !printed.is_empty() {
-                let name = format!("settings-of-{}", node.name());
-                self.environment
-                    .insert(name, Vec::from_iter(printed.lines()).join(", "));
+            for (key, value) in printed.lines().filter_map(|line| line.split_once(' ')) {
+                let settings = self
+                    .reported_settings
+                    .entry(node.name().to_owned())
+                    .or_default();
+                settings.push((key.to_owned(), value.to_owned()));
             }
         }
         Ok(())

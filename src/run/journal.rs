@@ -2,7 +2,7 @@
 
 use chrono::{DateTime, Utc};
 use history::clock::Clock;
-use report::result::Stage;
+use records::result::Stage;
 
 use super::context::RunContext;
 use crate::base::error::error_text;
@@ -45,7 +45,7 @@ impl Journal {
             notes: Vec::new(),
             interrupted: false,
             stopped_by: None,
-            started: report::results::wall_clock(),
+            started: records::results::wall_clock(),
             clock_zero: None,
         }
     }

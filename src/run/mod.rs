@@ -66,7 +66,7 @@ mod workload;
 use std::path::Path;
 
 use history::clock::Clock;
-use report::result::{Outcome, RunResult};
+use records::result::{Outcome, RunResult};
 
 pub use code_points::PROFILE;
 use collect::Collected;
@@ -257,7 +257,7 @@ async fn test_system(
 /// Deletes what the teardown would have: all files of the nodes but their logs.
 pub fn delete_data_of_killed_run(cell: &Cell, dir: &Path) {
     // A run that has ended lists its files, and any other is the user's.
-    if !dir.join(report::night::RESULT).exists() {
+    if !dir.join(records::night::RESULT).exists() {
         for name in deploy::Layout::new(cell).node_names() {
             logs::files::delete_data(&dir.join("nodes").join(&name), cell.system_on_node(&name));
         }

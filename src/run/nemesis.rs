@@ -16,7 +16,7 @@ use nemeses::{
 };
 use params::SECOND;
 use policy::{Observation, RefusedHeal};
-use report::result::FaultOutcome;
+use records::result::FaultOutcome;
 use tokio::sync::oneshot;
 
 use self::application::ApplicationTargets;

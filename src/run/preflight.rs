@@ -59,7 +59,7 @@ pub async fn unsupported_faults(suite: &Suite) -> Vec<Warning> {
     for cell in cells_without_pods(suite) {
         let faults = cell
             .possible_faults()
-            .filter(|(fault, _)| needs_pods(*fault));
+            .filter(|(fault, _)| needs_pods(fault));
         let names = BTreeSet::from_iter(faults.map(|(fault, _)| fault.name()));
         refusals.extend(names.iter().map(|name| {
             Warning::new(

@@ -6,7 +6,7 @@ use std::sync::atomic::AtomicU64;
 use cluster::{Backend, Cluster};
 use history::clock::Clock;
 use history::{Event, Header};
-use report::results;
+use records::results;
 use systems::protocol::REPLICA_STATE;
 use tokio::sync::mpsc;
 
@@ -135,7 +135,7 @@ impl<'a> Recording<'a> {
         if let Some(period_ns) = run.cell.sampling_period_ns() {
             // Secrets are masked in the finished files, which must be text for that.
             let compresses = run.cell.compresses_history && run.cell.system.secrets().is_empty();
-            let full = run.dir.join(report::result::FULL_HISTORY);
+            let full = run.dir.join(records::result::FULL_HISTORY);
             let started = recorder.condense(&full, compresses, &header, period_ns);
             started
                 .map_err(|error| Abort::Failed("drive", format!("{}: {error}", full.display())))?;

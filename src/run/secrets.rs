@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::Once;
 
 use cluster::Backend;
-use report::result::FaultOutcome;
+use records::result::FaultOutcome;
 use systems::encryption;
 use systems::secrets::SecretError;
 
@@ -15,8 +15,8 @@ use super::journal::{Abort, Journal, abort_in_stage};
 use super::staging::Staging;
 use crate::base::output;
 use crate::definitions::application::DIRECTORY_LINK;
-use crate::definitions::privacy::hidden_files;
 use crate::definitions::suite::Cell;
+use privacy::hidden_files;
 
 /// Commands that indicate that a service runs as another user, who needs access to its node's
 /// directory.

@@ -13,7 +13,7 @@ use std::time::Duration;
 use anyhow::bail;
 use cluster::Cluster;
 use policy::Outcome;
-use report::result::RunResult;
+use records::result::RunResult;
 use systems::protocol::{Hello, LockUse};
 use tokio::sync::OwnedSemaphorePermit;
 
@@ -104,7 +104,7 @@ impl SharedServers {
         self.testbed.destroy(&self.run, &mut self.journal).await;
         secrets::redact(&mut self.run, &mut self.journal, &mut []);
         let failure = self.journal.stages.into_iter().find_map(|it| it.error);
-        let recorded = report::inventory::record(&self.run.dir);
+        let recorded = records::inventory::record(&self.run.dir);
         failure.map_or_else(|| Ok(recorded?), |why| bail!(why))
     }
 }
@@ -244,7 +244,7 @@ impl Lane {
         if result.outcome == Outcome::Passed
             && !run.cell.system.is_built_in()
             && let Err(error) = std::os::unix::fs::symlink(shared.join(&copy), run.dir.join(copy))
-                .and_then(|()| report::inventory::record(&run.dir).map_err(std::io::Error::other))
+                .and_then(|()| records::inventory::record(&run.dir).map_err(std::io::Error::other))
         {
             let note = format!("cannot link the system's files, which the plan needs: {error}");
             result.notes.push(note);

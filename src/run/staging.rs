@@ -7,8 +7,8 @@ use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use report::night::unfinished::STAGED;
-use report::results::wall_clock;
+use records::night::unfinished::STAGED;
+use records::results::wall_clock;
 use systems::scratch::Scratch;
 use tokio::task::JoinSet;
 
@@ -86,7 +86,7 @@ fn copy_entry(from: &Path, to: &Path) -> io::Result<()> {
 
 #[cfg(test)]
 mod tests {
-    use report::inventory::files_below;
+    use records::inventory::files_below;
 
     use super::*;
 

@@ -11,7 +11,7 @@ use std::time::Duration;
 use anyhow::anyhow;
 use history::clock::Clock;
 use policy::{MissedFault, Observation};
-use report::result::FaultOutcome;
+use records::result::FaultOutcome;
 use serde_json::json;
 use tokio::sync::oneshot;
 use workloads::generator::Update;

@@ -4,7 +4,7 @@ use std::cell::RefCell;
 use std::sync::Arc;
 
 use anyhow::Context as _;
-use report::result::RunResult;
+use records::result::RunResult;
 use rustix::process::{Resource, getrlimit, setrlimit};
 use systems::protocol::LockUse;
 use tokio::runtime::Handle;

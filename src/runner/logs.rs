@@ -5,7 +5,7 @@ use std::io::{self, BufRead, BufReader, Read, Seek, SeekFrom};
 use std::path::Path;
 
 use history::{History, ValueRef};
-use report::night::folders;
+use records::night::folders;
 
 use crate::run::LOG_LENGTHS;
 

@@ -1,6 +1,7 @@
 //! Shows progress on stderr: progress bars on a terminal, otherwise one line per step.
 //! The results table goes to stdout.
 
+use report::RunLines as _;
 use std::collections::{BTreeMap, HashMap};
 use std::io::IsTerminal;
 use std::path::Path;
@@ -8,9 +9,9 @@ use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use indicatif::{MultiProgress, ProgressBar, ProgressFinish, ProgressStyle};
-use report::night::Night;
+use records::night::Night;
+use records::result::{Exit, RunResult};
 use report::regressions::Record;
-use report::result::{Exit, RunResult};
 use report::{Label, plural, terminal};
 
 use crate::base::output;
@@ -258,7 +259,7 @@ pub fn print_suite_results(dir: &Path, night: &Night, record: &Record, exit: Exi
     } else {
         terminal::brief_suite(&cells, terminal::width())
     });
-    let hint_of = |cell: &report::Cell<'_>| cell.run.precision_hint(&cell.run.impact()?);
+    let hint_of = |cell: &report::Cell<'_>| cell.run.precision_hint(&cell.run.impact.clone()?);
     if let Some(hint) = cells.iter().find_map(hint_of) {
         output::line(format_args!("hint: {hint}"));
     }
@@ -268,7 +269,7 @@ pub fn print_suite_results(dir: &Path, night: &Night, record: &Record, exit: Exi
             output::eprintln(report::printable(&format!("{}: {warning}", cell.run.cell)));
         }
     }
-    for shown in night.shown() {
+    for shown in report::night::rates::shown(night) {
         let line = format!("{}: {shown}", shown.cell);
         output::line(report::printable(&line));
     }

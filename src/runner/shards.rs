@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use anyhow::anyhow;
 use clap::Args;
 use params::encrypted;
-use report::night::Shard;
+use records::night::Shard;
 
 use super::store::{self, Head, Record};
 use crate::base::error::{Failure, error_text};
@@ -48,7 +48,7 @@ impl ShardArgs {
         new: &Head,
         read_head: impl Fn(&Path) -> Option<Head>,
     ) -> Result<Option<PathBuf>, Failure> {
-        let dirs = report::night::folders(parent)
+        let dirs = records::night::folders(parent)
             .into_iter()
             .map(|it| parent.join(it));
         let latest = dirs

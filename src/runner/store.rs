@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, ensure};
 use chrono::{DateTime, Utc};
 use history::History;
-use report::night::{Shard, find_dirs};
-use report::results::{is_suite, write_whole};
+use records::night::{Shard, find_dirs};
+use records::results::{is_suite, write_whole};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -142,15 +142,5 @@ pub fn copy_tree(from: &Path, to: &Path) -> io::Result<()> {
     if !fs::symlink_metadata(from).is_ok_and(|found| found.is_dir()) {
         return Ok(());
     }
-    fs::create_dir_all(to)?;
-    for entry in fs::read_dir(from)? {
-        let entry = entry?;
-        let copy = to.join(entry.file_name());
-        if entry.file_type()?.is_file() {
-            fs::copy(entry.path(), copy)?;
-        } else {
-            copy_tree(&entry.path(), &copy)?;
-        }
-    }
-    Ok(())
+    records::inventory::copy_tree_with(from, to, |from, to| fs::copy(from, to).map(drop))
 }

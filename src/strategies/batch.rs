@@ -9,11 +9,12 @@ use std::time::Duration;
 
 use chrono::TimeDelta;
 use futures_util::FutureExt;
-use report::night::identity::Identity;
-use report::night::{NIGHT, Night, RESULT, Run, SuitePlan, place, unfinished};
+use records::night::identity::Identity;
+use records::night::{NIGHT, Night, RESULT, Run, SuitePlan, place, unfinished};
+use records::result::Outcome;
+use records::results;
+use records::results::Batch;
 use report::regressions::{ImpactTrends, Record};
-use report::result::Outcome;
-use report::results::{self, Batch};
 use report::trends::{NIGHTS_SHOWN, Trends};
 
 use super::power::{MutationScore, MutationScores};

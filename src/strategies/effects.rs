@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use checkers::leaders::Leaders;
 use history::{FaultEvent, History, Programs, RecordedFault, ValueRef};
 use nemeses::{Contact as Counted, Requirement};
-use report::result::RunResult;
+use records::result::RunResult;
 use serde::{Deserialize, Serialize};
 use toml::Value;
 

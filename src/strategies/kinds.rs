@@ -2,9 +2,9 @@
 
 use std::path::{Path, PathBuf};
 
-use report::night::{Night, why_unreadable};
-use report::result::Exit;
-use report::results::is_night;
+use records::night::{Night, why_unreadable};
+use records::result::Exit;
+use records::results::is_night;
 use report::trends::Trends;
 
 use super::assess::record::Assessment;

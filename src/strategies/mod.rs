@@ -17,3 +17,6 @@ pub mod shrink;
 pub mod summary;
 pub mod sweep;
 pub mod workload_choice;
+
+#[cfg(test)]
+mod released_tests;

@@ -4,9 +4,9 @@ use std::path::Path;
 use std::{fs, io};
 
 use anyhow::anyhow;
+use records::results::write_whole;
 use report::published::ABOUT;
 use report::published::document::{Block, Document, line};
-use report::results::write_whole;
 use serde::Deserialize;
 
 /// The HTML page and the Markdown page.

@@ -8,9 +8,10 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use report::night::Run;
-use report::result::{Outcome, RunResult};
-use report::results::{self, write_whole};
+use records::night::Run;
+use records::result::{Outcome, RunResult};
+use records::results;
+use records::results::write_whole;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 

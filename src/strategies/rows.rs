@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use checkers::impact::Impact;
-use checkers::{Checked, Verdict};
+use checkers::{CheckResult, Verdict};
 use chrono::DateTime;
-use report::night::{Night, Run, SuitePlan};
-use report::result::{Exit, Outcome, Property, RESULT_SCHEMA, RunResult, SystemInfo};
+use records::night::{Night, Run, SuitePlan};
+use records::result::{Exit, Outcome, Property, RESULT_SCHEMA, RunResult, SystemInfo};
 
 use crate::base::error::Failure;
 use crate::runner::store::Record;
@@ -70,7 +70,7 @@ pub fn summarize<R: Summarized>(dir: &Path, record: &R, exit: Exit) -> Night {
     let suite = format!("{}-{}", R::COMMAND, head.subject);
     // `trends` and `compare` name what changed between two plans.
     let options = toml::Value::from(head.options.join(" "));
-    let inputs = report::results::digest_of(params::encrypted::masked(&head.inputs).as_bytes());
+    let inputs = records::results::digest_of(params::encrypted::masked(&head.inputs).as_bytes());
     let plan = format!("[[cell]]\noptions = {options}\ndigest-of-inputs = '{inputs:.8}'");
     let as_run = |row: Row<'_>| Run {
         dir: row.run.unwrap_or(".").to_owned(),
@@ -102,11 +102,17 @@ pub fn summarize<R: Summarized>(dir: &Path, record: &R, exit: Exit) -> Night {
             expect: None,
             as_expected: None,
             known: Vec::new(),
-            coverage: Checked::valid(),
+            coverage: CheckResult::valid(),
             harness: Vec::new(),
             faults: Vec::new(),
             nodes: Vec::new(),
             environment: BTreeMap::new(),
+            impact: None,
+            random_faults: Vec::new(),
+            changed_settings: Vec::new(),
+            reported_settings: Default::default(),
+            has_unused_probe: false,
+            withholds_values: true,
             argv: Vec::new(),
             replay: String::new(),
             digests: BTreeMap::new(),
@@ -118,7 +124,7 @@ pub fn summarize<R: Summarized>(dir: &Path, record: &R, exit: Exit) -> Night {
         let impact = std::mem::take(&mut row.impact);
         let mut run = as_run(row);
         if !impact.is_empty() {
-            run.result.set_impact(&impact);
+            run.result.impact = Some(impact.to_vec());
         }
         run
     };
@@ -139,7 +145,7 @@ pub fn summarize<R: Summarized>(dir: &Path, record: &R, exit: Exit) -> Night {
 }
 
 fn violated(fingerprint: String) -> Property {
-    let mut checked = Checked::valid();
+    let mut checked = CheckResult::valid();
     checked.verdict = Verdict::Invalid;
     Property {
         name: fingerprint.split(':').take(1).collect(),

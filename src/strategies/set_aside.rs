@@ -1,7 +1,7 @@
 //! Recognizes the violations that are no bugs: a limit of every lease, and behaviour that the
 //! system's definition lists as documented. Their runs keep their verdicts.
 
-use checkers::Counterexample;
+use checkers::Violation;
 use checkers::leaders::Leaders;
 use history::{EventRef, FaultEvent, History, Kind, Lease, Programs, RecordedFault};
 use params::SpecError;
@@ -60,7 +60,7 @@ impl<'r> Circumstances<'r> {
         history: &'r History,
         plan: &'r str,
         fingerprint: &'r str,
-        shown: &Counterexample,
+        shown: &Violation,
     ) -> Circumstances<'r> {
         let rows = shown.rows.iter().filter(|row| row.event < history.len());
         let events = Vec::from_iter(
@@ -178,12 +178,15 @@ mod tests {
         history.header.nodes = vec!["n1".to_owned()];
         let params = serde_json::json!({ "holder": holder, "ttl_ms": 1000, "clients": { "A": "c1", "B": "c2" } });
         history.header.params = serde_json::from_value(params).unwrap();
-        let shown = Counterexample {
+        let shown = Violation {
             summary: String::new(),
             rows: Vec::from_iter((0..history.len()).map(|event| checkers::Row {
                 event,
                 note: String::new(),
+                is_context: false,
+                transaction: None,
             })),
+            ..Violation::default()
         };
         let suite = crate::definitions::suite::parse(
             "s.toml",

@@ -3,10 +3,11 @@
 
 use std::path::Path;
 
-use report::night::{Night, github, identity, json, junit, prometheus};
+use records::night::{Night, identity};
+use records::result::{Exit, Outcome, RunResult};
+use records::results::{Error, LATEST, link_latest, write_whole};
+use report::night::{github, json, junit, prometheus};
 use report::regressions::{ImpactTrends, Record};
-use report::result::{Exit, Outcome, RunResult};
-use report::results::{Error, LATEST, link_latest, write_whole};
 use report::trends::{NIGHTS_SHOWN, Trends};
 
 use super::kinds;

@@ -3,8 +3,8 @@
 use params::Params;
 use workloads::{Declaration, Workload};
 
-use crate::definitions::functions::missing_workload_functions;
 use crate::definitions::suite::CellSpec;
+use deployments::functions::missing_workload_functions;
 
 /// The checker that decides whether a run did enough, which is no guarantee of the system.
 pub(super) const COVERAGE: &str = "coverage";

@@ -42,6 +42,25 @@ pub fn judge(cell: &Cell) {
         schism(&stored, &["check", "."]).stdout,
         out.stderr
     );
+    assert_migration_agrees(&stored, &out.stdout);
+}
+
+/// Where a stored violation has the same text as today's, its migration must give the same fields.
+fn assert_migration_agrees(stored: &Path, checked: &str) {
+    let stored = records::results::read_result(stored).unwrap().unwrap();
+    let mut checked: Value = serde_json::from_str(checked).unwrap();
+    let properties: Vec<policy::Property> =
+        serde_json::from_value(checked["properties"].take()).unwrap();
+    for old in stored
+        .properties
+        .into_iter()
+        .filter_map(|it| it.checked.counterexample)
+    {
+        let mut all = properties.iter().flat_map(|it| &it.checked.counterexample);
+        if let Some(new) = all.find(|new| new.summary == old.summary) {
+            assert_eq!((&new.gist, &new.anomaly), (&old.gist, &old.anomaly));
+        }
+    }
 }
 
 /// Masks every word of a stored history, because a hidden file may have any word as a value.

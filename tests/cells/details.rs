@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use report::result::RunResult;
+use records::result::RunResult;
 use serde_json::Value;
 
 /// Text that the summary sentence of a cell must contain.
@@ -104,7 +104,12 @@ const CHECKS: &[(&str, Check)] = &[
     ("passed/background-and-conditions", |run| {
         let begins = run.fault_begin_values();
         assert!(begins.iter().any(|begin| begin["occurrence"] == 2));
-        let spots = run.result.blind_spots();
+        let spots = Vec::from_iter(
+            run.result
+                .blind_spots()
+                .into_iter()
+                .map(|spot| spot.text.as_str()),
+        );
         let is_optional = |spot: &&str| spot.starts_with("optional fault 4");
         assert!(spots.iter().any(is_optional), "{spots:?}");
     }),

@@ -61,7 +61,7 @@ fn run(cell: &Cell) {
     );
     assert_eq!(out.code, cell.exit_code(), "{}{}", out.stdout, out.stderr);
     let dir = support::suite_run_dir(&dir, &cell.suite).join(&cell.id);
-    let result = report::results::read_result(&dir).unwrap().unwrap();
+    let result = records::results::read_result(&dir).unwrap().unwrap();
     let outcome = match (result.counts_as(), cell.outcome()) {
         // A known violation may need a race, and does not fail the cell.
         (Outcome::KnownViolation, Outcome::Passed) => Outcome::Passed,

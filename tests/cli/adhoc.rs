@@ -133,8 +133,8 @@ fn a_default_fault_lasts_until_a_missing_failover_is_a_violation() {
         "run --system ./never --workload register --fault pause:leader --probe --time-limit 6s";
     assert_exits(1, &dir, &split_args(line));
     let run = suite_run_dir(&dir, "adhoc").join("never-register-pause-leader");
-    let result = report::results::read_result(&run).unwrap().unwrap();
-    let impact = result.impact().unwrap().remove(0);
+    let result = records::results::read_result(&run).unwrap().unwrap();
+    let impact = result.impact.clone().unwrap().remove(0);
     let outage = impact.outage.unwrap();
     assert_eq!(
         Vec::from_iter(result.violated()),

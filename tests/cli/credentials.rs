@@ -4,7 +4,7 @@
 use std::fs;
 use std::path::Path;
 
-use report::results::digest_of;
+use records::results::digest_of;
 
 use crate::assertions::assert_exit_and_output;
 use crate::files::write;
@@ -52,7 +52,7 @@ fn contains(bytes: &[u8], text: &str) -> bool {
 }
 
 fn files_with(dir: &Path, text: &str) -> Vec<String> {
-    let mut names = report::inventory::files_below(dir).unwrap();
+    let mut names = records::inventory::files_below(dir).unwrap();
     names.retain(|name| fs::read(dir.join(name)).is_ok_and(|it| contains(&it, text)));
     Vec::from_iter(
         names

@@ -63,7 +63,7 @@ fn every_event_is_read_once_across_encodings_and_log_rotation() {
     let out = schism(dir, &["run", "s.toml"]);
     for style in styles {
         let run = suite_run_dir(dir, "t").join(style);
-        let result = report::results::read_result(&run).unwrap().unwrap();
+        let result = records::results::read_result(&run).unwrap().unwrap();
         let violated = result.properties.iter().filter(|it| it.is_violated());
         assert!(
             violated.map(|it| &it.name).eq(["stale-writes"]),

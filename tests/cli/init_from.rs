@@ -71,7 +71,8 @@ fn every_built_in_system_is_copied_with_a_suite_that_uses_the_copy() {
 fn etcd_members_become_nodes_and_unsupported_keys_are_listed() {
     let windows = format!("\u{feff}{}", ETCD.replace('\n', "\r\n"));
     let utf16: Vec<u8> = windows.encode_utf16().flat_map(u16::to_le_bytes).collect();
-    for compose in [ETCD.as_bytes(), windows.as_bytes(), &utf16] {
+    let latin1 = [b"# caf\xe9\n", ETCD.as_bytes()].concat();
+    for compose in [ETCD.as_bytes(), windows.as_bytes(), &utf16, &latin1] {
         let dir = tempfile::tempdir().unwrap();
         let dir = dir.path();
         let summary = convert_compose_file(dir, compose, 0);

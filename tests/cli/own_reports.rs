@@ -110,7 +110,7 @@ fn a_report_states_withheld_results_and_verify_detects_forgery() {
     assert!(read(dir.join("out/details/acme.md")).contains("a public panic"));
     assert_eq!(read(dir.join("out/notes.html")), "mine");
 
-    let id = report::results::read_result(&dir.join("results/t/latest/c1"))
+    let id = records::results::read_result(&dir.join("results/t/latest/c1"))
         .unwrap()
         .unwrap()
         .id;
@@ -170,7 +170,7 @@ fn a_comparison_has_its_table_before_the_notes_and_the_changes_beside_the_defaul
 #[test]
 fn published_reports_verify_and_have_enough_runs() {
     let published = Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/results/published"));
-    let reports = report::night::folders(published);
+    let reports = records::night::folders(published);
     assert!(!reports.is_empty());
     for name in reports {
         // To stay small, this report has only one run for each risk.

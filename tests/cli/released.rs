@@ -5,7 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use checkers::Count;
-use report::result::Outcome;
+use records::result::Outcome;
 
 use crate::assertions::{assert_contains, assert_exits, split_args};
 use crate::files::write;
@@ -60,9 +60,9 @@ fn a_stored_run_gets_its_impact_and_verify_recomputes_it() {
     assert_exits(0, &report, &["verify", "."]);
     crate::published::forge_evidence(&report, |evidence| {
         let run = &report::published::kept(evidence)[0];
-        let mut result = report::results::read_result(run).unwrap().unwrap();
-        result.set_impact(&[]);
-        report::results::write_result(run, &result).unwrap();
+        let mut result = records::results::read_result(run).unwrap().unwrap();
+        result.impact = Some(vec![]);
+        records::results::write_result(run, &result).unwrap();
     });
     let refusal = assert_exits(1, &report, &["verify", "."]).stdout;
     assert_contains(&refusal, &["its recorded impact differs"]);
@@ -71,7 +71,7 @@ fn a_stored_run_gets_its_impact_and_verify_recomputes_it() {
 #[test]
 fn schema_1_keeps_its_assertions_counts_and_parameters() {
     let read = |cell| {
-        report::results::read_result(&stored_runs_dir(1).join(cell))
+        records::results::read_result(&stored_runs_dir(1).join(cell))
             .unwrap()
             .unwrap()
     };

@@ -100,7 +100,9 @@ impl Original {
         );
         let result: serde_json::Value = serde_json::from_str(&result).unwrap();
         assert_contains(
-            &result["environment"]["settings-of-n1"].to_string(),
+            &result["reported_settings"]["n1"]
+                .to_string()
+                .replace("\",\"", " "),
             reported,
         );
         let leaks = run_to_exit(&mut program_command(

@@ -7,7 +7,7 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use cluster::journal;
-use report::result::RunResult;
+use records::result::RunResult;
 use serde_json::Value;
 use tokio::time::error::Elapsed;
 
@@ -72,7 +72,7 @@ impl Runner {
         };
         let (exit, output) = self.run_schism(dir, args).await?;
         report.exit = Some(exit);
-        let result = report::results::read_result(&dir.join(RUN))?;
+        let result = records::results::read_result(&dir.join(RUN))?;
         report.sentence = match &result {
             Some(result) => result.sentence.clone(),
             None => output.lines().next().unwrap_or_default().to_owned(),
@@ -90,7 +90,13 @@ impl Runner {
                 plan: plan["cell"][0].clone(),
                 properties: result.properties,
                 faults: result.faults,
-                notes: result.coverage.notes,
+                notes: (result
+                    .coverage
+                    .blind_spots
+                    .iter()
+                    .map(|spot| format!("blind spot: {spot}")))
+                .chain(result.coverage.notes)
+                .collect(),
             };
             report.stale_write = truth.find_stale_write().is_some();
             report.known_crash = oracle::known_crash_issue_url(case, &reported);

@@ -10,7 +10,7 @@ use std::fmt;
 
 use checkers::Verdict;
 use conclave::api::VaultEntry;
-use report::result::{FaultOutcome, Property};
+use records::result::{FaultOutcome, Property};
 use serde_json::Value;
 
 use crate::case::{Case, array_or_empty, is_optional_checker, parse_duration_ms, table_entries};

@@ -1,5 +1,5 @@
 //! Benchmarks linearizability checking of locks, queues, sets and other non-register objects, on
-//! 300,000 operations by twenty clients. Counterexample construction is excluded.
+//! 300,000 operations by twenty clients. Violation construction is excluded.
 
 use std::collections::VecDeque;
 

@@ -1,4 +1,4 @@
-//! Benchmarks linearizability checking on histories from other projects' tests. Counterexample
+//! Benchmarks linearizability checking on histories from other projects' tests. Violation
 //! construction is excluded.
 
 use std::path::{Path, PathBuf};

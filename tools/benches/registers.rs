@@ -1,5 +1,5 @@
 //! Benchmarks linearizability checking of registers and maps under concurrent clients.
-//! Counterexample construction is excluded.
+//! Violation construction is excluded.
 
 use checkers::Budget;
 use checkers::linearizable::is_linearizable;

@@ -4,7 +4,7 @@
 use std::fmt::Write as _;
 
 use benches::{Benchmark, Table};
-use checkers::{Budget, Checked, find};
+use checkers::{Budget, CheckResult, find};
 use history::History;
 use serde_json::Value;
 
@@ -118,13 +118,13 @@ fn measure_isolation_levels(
     }
 }
 
-fn run_checker(checker: &str, history: &History) -> Checked {
+fn run_checker(checker: &str, history: &History) -> CheckResult {
     let checker = find(checker).expect("a checker of this name");
     let budget = Budget::unlimited().on_threads(1);
     checkers::run(checker, history, &budget)
 }
 
-fn describe_verdict(checked: &Checked) -> String {
+fn describe_verdict(checked: &CheckResult) -> String {
     let anomalies = checked.counts.iter().filter_map(|count| {
         let name = count.of.as_ref().filter(|_| count.name == "anomalies")?;
         Some(format!(" {name}={}", count.number))

@@ -29,7 +29,7 @@ fn register(state: Value, f: &str, argument: Value) -> Result<Vec<Transition>, S
     })
 }
 
-fn check(mut step: Step, text: &str) -> Checked {
+fn check(mut step: Step, text: &str) -> CheckResult {
     check_specification(&mut step, &script::history("", text), &Budget::unlimited())
 }
 

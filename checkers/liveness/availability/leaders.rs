@@ -32,8 +32,11 @@ impl Audit {
                     let story = leaderless_story(detector.cluster.history, gap.from, gap.to);
                     let summary =
                         format!("{NO_FAILOVER}: {gap}, which `availability-bound` can raise");
-                    self.violations
-                        .push(story.violation(NO_FAILOVER, Subject::System, summary));
+                    self.violations.push(
+                        story
+                            .violation(NO_FAILOVER, Subject::System, summary)
+                            .with_gist(format!("{NO_FAILOVER}: {}", gap.headline())),
+                    );
                     self.others.push(gap);
                 }
             }
@@ -66,12 +69,11 @@ impl Audit {
         self.longest_leaderless = gaps.iter().map(Account::counted_at_most).max().unwrap_or(0);
         if let Some(gap) = self.worst_excess(detector, &gaps) {
             let summary = format!("{LEADERLESS}: {gap}, which `leaderless-bound` can raise");
-            self.violations
-                .push(leaderless_story(history, gap.from, gap.to).violation(
-                    LEADERLESS,
-                    Subject::System,
-                    summary,
-                ));
+            self.violations.push(
+                leaderless_story(history, gap.from, gap.to)
+                    .violation(LEADERLESS, Subject::System, summary)
+                    .with_gist(format!("{LEADERLESS}: {}", gap.headline())),
+            );
             self.others.push(gap.clone());
         }
         self.mark_reported(&gaps);

@@ -104,21 +104,19 @@ impl<'h> Recovery<'_, 'h> {
             return None;
         }
         let description = format!(
-            "{}{unit} failed for the last {} (failures: {}, the last: {})",
+            "{}{unit} failed for the last {}",
             if matches!(unit.scope, Scope::Client(..)) {
                 "every "
             } else {
                 ""
             },
             words::span(gap.length()),
-            requests.len(),
-            failures
-                .iter()
-                .rev()
-                .find_map(|it| it.op.error())
-                .unwrap_or("no answer"),
         );
-        let suspicion = Suspicion::new(Symptom::Failing, unit.subject(), description);
+        let suspicion = Suspicion::new(Symptom::Failing, unit.subject(), description)
+            .with_failures(
+                requests.len(),
+                failures.iter().rev().find_map(|it| it.op.error()),
+            );
         let mut sign = Sign::new(suspicion, gap);
         if unit.targets_system && state.must_serve {
             // Rare requests need longer to fail often enough.
@@ -146,12 +144,9 @@ impl<'h> Recovery<'_, 'h> {
         if failures.len() < STREAK_MIN && !self.is_refused_selectively(&failures) {
             return None;
         }
-        let description = format!(
-            "{unit} never succeeded, although other requests did (failures: {}, the last: {})",
-            unit.requests.len(),
-            failures.last()?.op.error().unwrap_or("no answer"),
-        );
-        let suspicion = Suspicion::new(Symptom::Degraded, unit.subject(), description);
+        let description = format!("{unit} never succeeded, although other requests did",);
+        let suspicion = Suspicion::new(Symptom::Degraded, unit.subject(), description)
+            .with_failures(unit.requests.len(), failures.last()?.op.error());
         Some(Sign::new(suspicion, Account::default()))
     }
 

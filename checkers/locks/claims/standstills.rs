@@ -14,7 +14,7 @@ use analysis::spans::{complement, join, within};
 use history::{EventRef, History, Op, Process, ValueRef, is_grant};
 
 use crate::words::{self, Story};
-use crate::{Actors, Findings, Reason, Subject, Violation, ViolationKind};
+use crate::{Actors, CheckResult, Reason, Subject, Violation, ViolationKind};
 
 /// The observer event that says that the script ended the run, and not the time limit.
 pub const SCRIPT_ENDED: &str = "script-ended";
@@ -62,7 +62,7 @@ fn is_of_subject(op: &Op<'_>) -> bool {
 }
 
 /// `lease-stuck` for a conversation; `None` for any other history.
-pub(crate) fn check_standstills(history: &History) -> Option<Findings> {
+pub(crate) fn check_standstills(history: &History) -> Option<CheckResult> {
     let bound = history.header.param_ms(FREE_WITHIN)?;
     let ops = Vec::from_iter(history.ops().filter(|&op| !is_warm_up(op)));
     let mut busy = Vec::from_iter(
@@ -116,7 +116,7 @@ pub(crate) fn check_standstills(history: &History) -> Option<Findings> {
             .flatten()
             .find(|op| is_granted(op) && end_of(op) == to);
         let (from, to) = wait(calls);
-        let violation = Findings::invalid(explain(history, &ops, calls, served, (from, to)));
+        let violation = CheckResult::invalid(explain(history, &ops, calls, served, (from, to)));
         // Part of the bound is the expiry of a lease, which needs no CPU.
         found.push(if host.between(from, to) > bound / 3 * 2 {
             violation
@@ -124,7 +124,7 @@ pub(crate) fn check_standstills(history: &History) -> Option<Findings> {
             downgrade_for_host_problem(violation, &host.description)
         });
     }
-    let unfinished = |why: String| Findings::unknown(Reason::Coverage(why));
+    let unfinished = |why: String| CheckResult::unknown(Reason::Coverage(why));
     let has_subject = ops.iter().any(is_of_subject);
     let result = match found
         .into_iter()
@@ -142,7 +142,7 @@ pub(crate) fn check_standstills(history: &History) -> Option<Findings> {
         None if history.harness_events().all(|it| it.f() != SCRIPT_ENDED) => {
             unfinished("the script did not end: raise or remove `time-limit`".to_owned())
         }
-        None => obligations::first_unmet(history, &ops).unwrap_or_else(Findings::valid),
+        None => obligations::first_unmet(history, &ops).unwrap_or_else(CheckResult::valid),
     };
     Some(result.count(
         "grants",

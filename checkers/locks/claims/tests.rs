@@ -21,7 +21,7 @@ fn judge(text: &str) -> Vec<String> {
     let all = names.map(|name| {
         crate::find(name)
             .unwrap()
-            .findings(&history, &Budget::unlimited())
+            .check(&history, &Budget::unlimited())
     });
     let failed = all.into_iter().filter(|it| it.verdict != Verdict::Valid);
     failed

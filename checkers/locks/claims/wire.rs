@@ -148,11 +148,11 @@ pub(super) fn hides_decision(history: &History, hold: &Hold<'_>) -> bool {
 mod tests {
     use serde_json::json;
 
-    use crate::{Budget, Findings, script};
+    use crate::{Budget, CheckResult, script};
 
     /// A is frozen in its acquire while B gets the lock, and then sends a late request. It takes the
     /// forms of an acquire, a renewal and that request.
-    fn judge(renews: &str, acquire: [u8; 2], renew: [u8; 2], late: [u8; 2]) -> Findings {
+    fn judge(renews: &str, acquire: [u8; 2], renew: [u8; 2], late: [u8; 2]) -> CheckResult {
         let mut text = format!(
             r#"nodes n1
             param evidence "claims"
@@ -182,7 +182,7 @@ mod tests {
         let history = script::history("conversation", &text);
         crate::find("mutual-exclusion")
             .unwrap()
-            .findings(&history, &Budget::unlimited())
+            .check(&history, &Budget::unlimited())
     }
 
     #[test]

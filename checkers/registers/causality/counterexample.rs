@@ -6,7 +6,7 @@ use super::{Inconsistency, Link, Sessions};
 use crate::registers::accesses::Registers;
 use crate::registers::constraints::Before;
 use crate::words::{self, ROWS_MAX, Story};
-use crate::{Findings, Subject, ViolationKind};
+use crate::{CheckResult, Subject, ViolationKind};
 
 const CYCLIC_READS: ViolationKind = ViolationKind::new(
     "reads-saw-writes-that-depend-on-them",
@@ -21,7 +21,7 @@ pub(crate) fn explain(
     registers: &Registers,
     sessions: &Sessions,
     violation: &Inconsistency,
-) -> Findings {
+) -> CheckResult {
     let explainer = Explainer {
         history,
         registers,
@@ -76,7 +76,7 @@ impl Explainer<'_> {
         }
     }
 
-    fn explain_cycle(&self, cycle: &[Before<Link>]) -> Findings {
+    fn explain_cycle(&self, cycle: &[Before<Link>]) -> CheckResult {
         let missed = |edge: &&Before<Link>| matches!(edge.why, Link::Missed(_));
         let (kind, subject, summary) = match (
             cycle.iter().find(missed),
@@ -206,7 +206,7 @@ impl Explainer<'_> {
         kind: impl FnOnce(&Story) -> ViolationKind,
         subject: Subject,
         summary: String,
-    ) -> Findings {
+    ) -> CheckResult {
         let mut story = Story::default();
         for &index in indices {
             let access = self.registers.accesses[index as usize];
@@ -214,7 +214,7 @@ impl Explainer<'_> {
         }
         story.add_faults_within(self.history);
         let kind = kind(&story);
-        let result = Findings::invalid(story.violation(kind, subject, summary));
+        let result = CheckResult::invalid(story.violation(kind, subject, summary));
         if indices.len() > ROWS_MAX {
             result.note(format!(
                 "showing {ROWS_MAX} of the {} operations involved",

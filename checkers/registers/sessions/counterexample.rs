@@ -6,14 +6,14 @@ use super::Dependency;
 use crate::registers::accesses::{Access, Registers};
 use crate::registers::constraints::Before;
 use crate::words::{self, Story};
-use crate::{Findings, Subject};
+use crate::{CheckResult, Subject};
 
 /// Builds the counterexample for a cycle of constraints.
 pub(super) fn explain(
     history: &History,
     registers: &Registers,
     cycle: &[Before<Dependency>],
-) -> Findings {
+) -> CheckResult {
     let explainer = Explainer { history, registers };
     // Start the explanation at the stale read; at the last one if there are several.
     let read_of = |edge: &Before<Dependency>| match edge.why {
@@ -46,7 +46,7 @@ pub(super) fn explain(
         None => &["read"],
     };
     let kind = story.kind_involving(history, functions);
-    Findings::invalid(story.violation(kind, subject, summary))
+    CheckResult::invalid(story.violation(kind, subject, summary))
 }
 
 struct Explainer<'r> {

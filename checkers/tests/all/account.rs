@@ -1,8 +1,8 @@
 //! The laws of the account of availability, and what it must not excuse. All bounds are defaults.
 
 use ::params::MS;
-use checkers::account::{NOTE, Reason, accounts};
-use checkers::{Checked, Verdict};
+use checkers::account::{Reason, accounts};
+use checkers::{CheckResult, Verdict};
 use history::History;
 use proptest::prelude::*;
 use serde_json::{Value, json};
@@ -74,7 +74,7 @@ impl Run {
         script::history("register", &lines.join("\n"))
     }
 
-    fn check(&self, more: &str) -> Checked {
+    fn check(&self, more: &str) -> CheckResult {
         run_checker("availability", &self.history(more))
     }
 }
@@ -131,7 +131,7 @@ fn runs() -> impl Strategy<Value = Run> {
         })
 }
 
-fn severity(checked: &Checked) -> u8 {
+fn severity(checked: &CheckResult) -> u8 {
     match checked.verdict {
         Verdict::Valid => 0,
         Verdict::Unknown(_) => 1,
@@ -189,11 +189,9 @@ fn a_verdict_prints_its_account() {
     run.outage.1 = 15_000;
     let passed = run.check("");
     assert_eq!(passed.verdict, Verdict::Valid);
-    assert!(passed.notes[0].starts_with(&format!(
-        "{NOTE}no write for 10.1 s: 8.0 s without a quorum"
-    )));
+    assert!(passed.accounts[0].starts_with("no write for 10.1 s: 8.0 s without a quorum"));
     assert_eq!(passed.counted_of("no-quorum", "excused"), Some(8000));
-    assert_eq!(passed.blind_spots().count(), 1);
+    assert_eq!(passed.blind_spot_texts().count(), 1);
 }
 
 #[test]
@@ -203,8 +201,12 @@ fn a_short_excused_outage_is_shown_instead_of_a_slow_request() {
         ..Run::refusing(vec![(4901, 500, on("killed", &["n1", "n2", "n3"]))])
     };
     let passed = run.check("20010-20050 3 write x 1 -> 1 @n1");
-    let expected = format!("{NOTE}no write for 600 ms: 500 ms without a quorum");
-    assert!(passed.notes[0].starts_with(&expected), "{:?}", passed.notes);
+    let expected = "no write for 600 ms: 500 ms without a quorum".to_string();
+    assert!(
+        passed.accounts[0].starts_with(&expected),
+        "{:?}",
+        passed.accounts
+    );
     assert_eq!(passed.counted("longest_gap"), Some(40));
 }
 

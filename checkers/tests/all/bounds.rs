@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use checkers::{Budget, Findings, Verdict, find, findings_beside};
+use checkers::{Budget, CheckResult, Verdict, find, run_beside};
 use serde_json::json;
 use testing::script;
 
@@ -27,8 +27,8 @@ fn run_of(parts: &[&str]) -> history::History {
     builder.finish()
 }
 
-fn check(name: &str, parts: &[&str]) -> Findings {
-    findings_beside(
+fn check(name: &str, parts: &[&str]) -> CheckResult {
+    run_beside(
         find(name).unwrap(),
         &[],
         &run_of(parts),

@@ -5,7 +5,7 @@
 
 use std::path::Path;
 
-use checkers::{CHECKERS, Counterexample, Reason, Verdict};
+use checkers::{CHECKERS, Reason, Verdict, Violation};
 use history::History;
 
 use crate::run_checker;
@@ -59,7 +59,7 @@ fn every_case_gets_its_verdict_from_each_of_its_checkers() {
                 Verdict::Unknown(_) => "unknown",
             };
             assert_eq!(verdict, case.expected, "{} {name}: {found:?}", case.file);
-            if let Some(Counterexample { summary, rows }) = found.counterexample {
+            if let Some(Violation { summary, rows, .. }) = found.counterexample {
                 assert!((1..=10).contains(&rows.len()), "{}: {rows:?}", case.file);
                 assert!(!summary.is_empty() && !summary.ends_with('.'));
                 assert!(rows.is_sorted_by_key(|row| row.event));

@@ -3,8 +3,8 @@
 //! checker that panics does not affect the others.
 
 use checkers::{
-    Budget, CHECKERS, Checked, Checker, Evidence, Example, Law, Metric, Reason, Setting, Verdict,
-    find,
+    Budget, CHECKERS, CheckResult, Checker, Evidence, Example, Law, Metric, Reason, Setting,
+    Verdict, find,
 };
 use history::{Event, Header, History, Kind, Process};
 use proptest::prelude::*;
@@ -156,7 +156,7 @@ impl Checker for PanickingChecker {
         &[]
     }
 
-    fn check(&self, history: &History, _budget: &Budget) -> Checked {
+    fn check(&self, history: &History, _budget: &Budget) -> CheckResult {
         panic!("{} events are too many", history.len())
     }
 }

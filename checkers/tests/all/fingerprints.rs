@@ -9,10 +9,10 @@ use crate::{made, script};
 
 fn violations(checker: &dyn Checker, history: &History) -> Vec<Violation> {
     let budget = Budget::unlimited();
-    let found = checkers::findings_beside(checker, &[], history, &budget);
+    let found = checkers::run_beside(checker, &[], history, &budget);
     let mut all = Vec::from_iter(found.counterexample);
     if !all.is_empty() {
-        all.extend(checker.typed_violations(history, &budget));
+        all.extend(checker.violations(history, &budget));
     }
     all
 }
@@ -65,21 +65,20 @@ fn the_names_of_keys_and_clients_do_not_change_a_kind() {
     }
 }
 
-/// Users' `known` entries have the fingerprints that earlier releases derived from summaries.
+/// A reader must be able to tell from a summary which fingerprint it has.
 #[test]
-fn every_violation_has_the_kind_and_detail_that_its_summary_suggests() {
+fn every_violation_has_the_kind_that_its_summary_suggests() {
     for &checker in CHECKERS {
         let (name, example) = (checker.name(), checker.example());
         let compare = |history: &History| {
             for violation in violations(checker, history) {
-                let mut text: checkers::Counterexample = violation.clone().into();
-                // Earlier releases named no setting.
+                let mut text: checkers::Violation = violation.clone();
+                text.summary = violation.gist.clone().unwrap_or(text.summary);
                 text.summary
                     .truncate(text.summary.find(", which `").unwrap_or(usize::MAX));
                 let suggested = prose::kind(&text, history).fingerprint(name);
                 let found = violation.kind.map(|kind| kind.fingerprint(name));
                 prop_assert_eq!(found, Some(suggested), "{}", text.summary);
-                prop_assert_eq!(violation.detail, prose::detail(name, &text, history));
             }
             Ok(())
         };

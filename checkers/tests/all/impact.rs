@@ -3,7 +3,7 @@
 use ::params::MS;
 use checkers::account::failover;
 use checkers::impact::{Impact, Resumed, measure};
-use checkers::{Checked, Verdict};
+use checkers::{CheckResult, Verdict};
 use history::History;
 use proptest::prelude::*;
 use serde_json::json;
@@ -136,7 +136,7 @@ impl Run {
         measure(&self.simulate("").0).remove(0)
     }
 
-    fn check(&self, more: &str) -> Checked {
+    fn check(&self, more: &str) -> CheckResult {
         run_checker("availability", &self.simulate(more).0)
     }
 }
@@ -179,7 +179,7 @@ fn a_short_fault_without_a_failover_passes_and_says_so() {
     assert_eq!(checked.verdict, Verdict::Valid);
     assert!(
         checked
-            .blind_spots()
+            .blind_spot_texts()
             .any(|it| it.starts_with("no failover was seen"))
     );
 }

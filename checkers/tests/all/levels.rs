@@ -1,6 +1,6 @@
 //! Public list-append histories get their known verdicts at each isolation level.
 
-use checkers::{Checked, Verdict};
+use checkers::{CheckResult, Verdict};
 use history::History;
 
 use crate::public::{PublicHistory, histories};
@@ -18,7 +18,7 @@ const LEVELS: [&str; 9] = [
     "strict-serializable",
 ];
 
-fn check_at_level(history: &History, level: &str) -> Checked {
+fn check_at_level(history: &History, level: &str) -> CheckResult {
     let mut history = history.clone();
     let params = &mut history.header.params;
     params.insert("level".to_owned(), level.into());

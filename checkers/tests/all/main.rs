@@ -23,12 +23,12 @@ mod suspicions;
 mod transactions;
 mod violation_kinds;
 
-use checkers::{Budget, Checked};
+use checkers::{Budget, CheckResult};
 use history::History;
 use testing::{made, script};
 
 /// Runs the named checker as users do, with parameter validation and the evidence check.
-fn run_checker(name: &str, history: &History) -> Checked {
+fn run_checker(name: &str, history: &History) -> CheckResult {
     let checker = checkers::find(name).unwrap_or_else(|| panic!("no checker {name}"));
     checkers::run(checker, history, &Budget::unlimited())
 }

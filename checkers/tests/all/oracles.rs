@@ -14,7 +14,7 @@ mod stats_crashes_logs;
 mod timing;
 pub mod watches;
 
-use checkers::{Budget, Checked, Verdict, find};
+use checkers::{Budget, CheckResult, Verdict, find};
 use history::{EventRef, History, Kind, Op};
 use proptest::prelude::*;
 use serde_json::Value;
@@ -22,7 +22,7 @@ use serde_json::Value;
 use crate::made::build;
 
 /// Runs the named checker without parameter validation or the evidence check.
-pub(crate) fn check(name: &str, history: &History) -> Checked {
+pub(crate) fn check(name: &str, history: &History) -> CheckResult {
     find(name)
         .expect("a checker of this name")
         .check(history, &Budget::unlimited())
@@ -53,10 +53,10 @@ fn assert_keys_are_independent(
         check(name, &build(history.header.clone(), own.collect()))
     });
     let both = check(name, history);
-    let is_invalid = |found: &Checked| found.verdict == Verdict::Invalid;
+    let is_invalid = |found: &CheckResult| found.verdict == Verdict::Invalid;
     prop_assert_eq!(is_invalid(&both), parts.iter().any(is_invalid));
     for count in counts {
-        let counted = |found: &Checked| found.counted(count).unwrap_or(0);
+        let counted = |found: &CheckResult| found.counted(count).unwrap_or(0);
         let sum: u64 = parts.iter().map(counted).sum();
         prop_assert_eq!(counted(&both), sum, "{}", count);
     }

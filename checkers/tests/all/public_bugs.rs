@@ -2,19 +2,19 @@
 
 mod collections;
 
-use checkers::{Budget, CHECKERS, Checked, Reason, Verdict, find};
+use checkers::{Budget, CHECKERS, CheckResult, Reason, Verdict, find};
 
 use crate::{run_checker, script};
 
-fn check(name: &str, text: &str) -> Checked {
+fn check(name: &str, text: &str) -> CheckResult {
     run_checker(name, &script::history("register", text))
 }
 
-fn summary_of(checked: Checked) -> String {
+fn summary_of(checked: CheckResult) -> String {
     checked.counterexample.expect("a counterexample").summary
 }
 
-fn assert_lacks_coverage(checked: Checked, expected: &str) {
+fn assert_lacks_coverage(checked: CheckResult, expected: &str) {
     let Verdict::Unknown(Reason::Coverage(text)) = checked.verdict else {
         panic!("expected unknown, got {:?}", checked.verdict);
     };
@@ -199,7 +199,7 @@ fn a_stale_read_of_a_cas_value_is_reported_as_stale() {
     assert!(summary.ends_with(stale), "{summary}");
 }
 
-fn check_rw_register(level: &str, text: &str) -> Checked {
+fn check_rw_register(level: &str, text: &str) -> CheckResult {
     check("wr", &format!("param level \"{level}\"\n{text}"))
 }
 

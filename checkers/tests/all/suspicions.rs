@@ -3,7 +3,7 @@
 use ::params::SECOND;
 use checkers::progress::{Window, stalls};
 use checkers::suspicions::{Symptom, missing_data, unready_servers};
-use checkers::{Budget, Checked, Verdict, find};
+use checkers::{Budget, CheckResult, Verdict, find};
 use history::History;
 use serde_json::json;
 use testing::script;
@@ -38,7 +38,7 @@ fn host(why: &str, from_ms: u64, ms: u64, waited_ms: u64) -> String {
     format!("{} observer host - {value} @n2", from_ms + ms)
 }
 
-fn check(name: &str, parts: &[&str]) -> Checked {
+fn check(name: &str, parts: &[&str]) -> CheckResult {
     find(name)
         .unwrap()
         .check(&run_of(parts), &Budget::unlimited())
@@ -331,7 +331,7 @@ fn a_former_owner_may_release_only_an_idempotent_lock_and_never_renew() {
 }
 
 /// Checks `availability` with a default bound of 1 s. Writes fail from 2 s to `until_ms`.
-fn outage(until_ms: u64, error: &str, more: &str) -> Checked {
+fn outage(until_ms: u64, error: &str, more: &str) -> CheckResult {
     let write = |ms: u64| {
         if (2000..until_ms).contains(&ms) {
             format!("{ms}-{} A enqueue - 1 -> fail {error}", ms + 90)
@@ -365,7 +365,7 @@ fn slow_links_are_no_blind_spot_while_writes_are_served() {
     ];
     let brief = outage(0, "", &busy.join("\n"));
     assert_eq!(brief.verdict, Verdict::Valid);
-    assert_eq!(brief.blind_spots().count(), 0);
+    assert_eq!(brief.blind_spot_texts().count(), 0);
     let periodic = each_second(0..10, |ms| fault(ms + 1, slow, ms, ms + 900));
     let hidden = outage(9000, "unavailable", &periodic).verdict.describe();
     assert!(hidden.starts_with("unknown(no write for"), "{hidden}");
@@ -381,7 +381,7 @@ fn a_slow_start_is_no_outage_but_a_running_server_that_refuses_is() {
     );
     let starting = outage(8000, "unreachable", &kill);
     assert_eq!(
-        (&starting.verdict, starting.blind_spots().count()),
+        (&starting.verdict, starting.blind_spot_texts().count()),
         (&Verdict::Valid, 1)
     );
     assert_eq!(outage(8000, "unavailable", &kill).verdict, Verdict::Invalid);

@@ -1,13 +1,13 @@
 //! Checks public histories of register transactions at each isolation level.
 
-use checkers::{Checked, Verdict};
+use checkers::{CheckResult, Verdict};
 use history::History;
 use serde_json::{Value, json};
 
 use crate::public::histories;
 
 /// Runs the `wr` checker with these parameters.
-fn check_rw_register(history: &History, params: Value) -> Checked {
+fn check_rw_register(history: &History, params: Value) -> CheckResult {
     let mut history = history.clone();
     for (name, value) in params.as_object().expect("parameters") {
         history.header.params.insert(name.clone(), value.clone());

@@ -6,10 +6,11 @@ use verdict::Violation;
 use super::lists::ListVersions;
 use crate::anomalies::AnomalyKind;
 use crate::explain::{TxnNames, anomaly_counterexample};
-use crate::finding::APPENDED_AFTER;
+use crate::finding::cycle_of_two;
 use crate::graph::Dep;
 use crate::input::Transactions;
 use crate::report::AnomalyInstance;
+use verdict::EdgeKind;
 
 #[derive(Clone, Copy)]
 pub(crate) struct Explainer<'a, 'h> {
@@ -61,7 +62,7 @@ impl<'h> Explainer<'_, 'h> {
                 format!("read {key} up to {element}, as {other} did, and appended to it")
             }
             AnomalyKind::LostUpdate => {
-                format!("read {key} up to {element}, and {APPENDED_AFTER} {other}")
+                format!("read {key} up to {element}, and appended to it after {other}")
             }
             _ => format!(
                 "read {key} up to {element}, contradicting its own earlier reads or appends"
@@ -80,7 +81,19 @@ impl<'h> Explainer<'_, 'h> {
             AnomalyKind::LostUpdate => format!("appended to {key} after {element}"),
             _ => String::new(),
         };
-        anomaly_counterexample(txns, kind, case, &action, &other_action)
+        let mut violation = anomaly_counterexample(txns, kind, case, &action, &other_action);
+        if kind == AnomalyKind::LostUpdate
+            && violation.rows.len() == 2
+            && let Some(anomaly) = &mut violation.anomaly
+        {
+            let back = if is_same_version {
+                EdgeKind::Rw
+            } else {
+                EdgeKind::Ww
+            };
+            anomaly.cycle = cycle_of_two("T1", EdgeKind::Rw, "T2", back);
+        }
+        violation
     }
 
     fn did_other_txn_read_same_version(self, case: &AnomalyInstance) -> bool {

@@ -144,9 +144,9 @@ impl<F: Fn(&ListVersions) -> Cycles> OrderSearch<'_, '_, F> {
 #[cfg(test)]
 mod tests {
     use testing::script;
-    use verdict::{Budget, Checked, Checker, Verdict};
+    use verdict::{Budget, CheckResult, Checker, Verdict};
 
-    fn check_at_level(level: &str, text: &str) -> Checked {
+    fn check_at_level(level: &str, text: &str) -> CheckResult {
         let text = format!("param level \"{level}\"\n{text}");
         super::super::Append.check(&script::history("append", &text), &Budget::unlimited())
     }

@@ -1,15 +1,16 @@
 //! Renders a violation of a weak isolation level as text.
 
+use verdict::Violation;
 use verdict::words::{self, ROWS_MAX, Story};
-use verdict::{Subject, Violation, ViolationKind};
 
 use super::query::{Step, StepReason, VersionOrder, Visibility};
 use crate::anomalies::OrderKind;
 use crate::explain::{TxnNames, describe_write};
-use crate::finding::{EdgeKind, WROTE_FIRST, short_cycle_text};
+use crate::finding::{cycle_of_two, cycle_text, shortened};
 use crate::graph::Dep;
 use crate::input::{NEVER, Transactions};
 use crate::registers::{INIT, Read, RegisterTxns};
+use verdict::EdgeKind;
 
 #[derive(Clone, Copy)]
 pub(crate) struct Explainer<'a, 'h> {
@@ -37,12 +38,14 @@ impl Explainer<'_, '_> {
                 unreachable!("only a read of the initial value needs no other transaction");
             };
             let text = self.explain_stale_read(&mut names, needs, step.txn, INIT, reader);
-            self.add_txn_note(&mut story, &mut names, step.txn, WROTE_FIRST);
+            self.add_txn_note(&mut story, &mut names, step.txn, "wrote first");
             let note = self.add_txn_note(&mut story, &mut names, reader, &text);
             let summary = format!("{anomaly}: {note}");
+            let (writer, reader) = (names.name_of(step.txn), names.name_of(reader));
+            let cycle = cycle_of_two(&writer, EdgeKind::Visible, &reader, EdgeKind::Rw);
             return names.add_missing_rows(
                 self.txns,
-                story.violation(ViolationKind::named(anomaly), Subject::System, summary),
+                names.violation(self.txns, story, anomaly, summary, cycle),
             );
         }
         let order = Vec::from_iter(steps.iter().map(|step| {
@@ -69,11 +72,14 @@ impl Explainer<'_, '_> {
                 self.add_txn_note(&mut story, &mut names, txn, &text);
             }
         }
-        let cycle = short_cycle_text(order);
-        let summary = format!("{anomaly}: each would have to commit before the next: {cycle}");
+        let cycle = shortened(order);
+        let summary = format!(
+            "{anomaly}: each would have to commit before the next: {}",
+            cycle_text(&cycle)
+        );
         names.add_missing_rows(
             self.txns,
-            story.violation(ViolationKind::named(anomaly), Subject::System, summary),
+            names.violation(self.txns, story, anomaly, summary, cycle),
         )
     }
 

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use history::MopKind;
+use verdict::Violation;
 use verdict::words::{self, ROWS_MAX, Story};
-use verdict::{Subject, Violation, ViolationKind};
 
 use super::points::{OrderQuery, TxnModel};
 use super::proof::{self, Proof, Step, StepReason};
@@ -12,11 +12,12 @@ use super::versions::{VersionAssumptions, Versions};
 use super::witness::TxnSubset;
 use crate::anomalies::{Anomaly, AnomalyKind, OrderKind};
 use crate::explain::{TxnNames, anomaly_counterexample, describe_write};
-use crate::finding::{EdgeKind, cycle_text};
+use crate::finding::{cycle_of_two, cycle_text};
 use crate::graph::Dep;
 use crate::input::Transactions;
 use crate::registers::{AmbiguousRead, INIT, RegisterTxns};
 use crate::report::AnomalyInstance;
+use verdict::EdgeKind;
 
 #[derive(Clone, Copy)]
 pub(super) struct Explainer<'a, 'h> {
@@ -103,7 +104,8 @@ impl Explainer<'_, '_> {
         }
         let anomaly = Anomaly::from(AnomalyKind::LostUpdate);
         let summary = format!("{anomaly}: {a} and {b} both read {what} and wrote to it",);
-        story.violation(ViolationKind::named(anomaly), Subject::System, summary)
+        let cycle = cycle_of_two(&a, EdgeKind::Rw, &b, EdgeKind::Rw);
+        names.violation(self.txns, story, anomaly, summary, cycle)
     }
 
     fn explain_cyclic_versions(
@@ -135,7 +137,7 @@ impl Explainer<'_, '_> {
             "{anomaly}: {of} order {} in a cycle",
             rendered.join(" and ")
         );
-        story.violation(ViolationKind::named(anomaly), Subject::System, summary)
+        TxnNames::default().violation(self.txns, story, anomaly, summary, Vec::new())
     }
 
     pub(super) fn explain_edge(self, names: &mut TxnNames, from: u32, to: u32, dep: Dep) -> String {
@@ -233,7 +235,7 @@ pub(super) fn explain_unorderable_txns(
         "{anomaly}: these {} transactions have no order{kept} in which each reads {what}",
         subset.txns.len()
     );
-    story.violation(ViolationKind::named(anomaly), Subject::System, summary)
+    TxnNames::default().violation(txns, story, anomaly, summary, Vec::new())
 }
 
 fn mop_text(txns: &Transactions<'_>, mop: history::Mop) -> String {
@@ -284,8 +286,7 @@ impl ProofExplainer<'_, '_> {
             "{anomaly}: each would have to be before the next: {}",
             cycle_text(&cycle)
         );
-        let counterexample =
-            story.violation(ViolationKind::named(anomaly), Subject::System, summary);
+        let counterexample = names.violation(self.txns, story, anomaly, summary, cycle);
         names.add_missing_rows(self.txns, counterexample)
     }
 

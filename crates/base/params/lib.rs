@@ -7,6 +7,7 @@
 
 mod duration;
 pub mod encrypted;
+mod error_text;
 mod params;
 pub mod shell;
 mod spec_error;
@@ -14,6 +15,7 @@ mod suggest;
 
 pub use duration::{MS, SECOND};
 pub use duration::{exact_ns, format_ns, parse_duration};
+pub use error_text::error_text;
 pub use params::{Param, ParamKind, Params};
 pub use spec_error::SpecError;
 pub use suggest::{closest, did_you_mean, hint};

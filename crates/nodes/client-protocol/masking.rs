@@ -248,7 +248,7 @@ fn open_unshared_for_writing(path: &Path) -> io::Result<File> {
 
 /// A secret's encodings: verbatim, hexadecimal, and Base64 at each of its three alignments.
 fn encoded_forms(secret: &str) -> Vec<String> {
-    let hex: String = secret.bytes().map(|byte| format!("{byte:02x}")).collect();
+    let hex = hex::encode(secret);
     let mut forms = vec![secret.to_owned(), hex.to_uppercase(), hex];
     for before in 0..3 {
         let shifted = [&vec![0; before], secret.as_bytes()].concat();

@@ -73,7 +73,7 @@ impl LivePods {
             agents: OnceLock::new(),
             lease,
             routes: OnceLock::new(),
-            started: report::results::wall_clock().to_utc().trunc_subsecs(0),
+            started: records::results::wall_clock().to_utc().trunc_subsecs(0),
             tasks: Mutex::new(tasks),
             fresh: Mutex::new(fresh),
         })

@@ -7,7 +7,7 @@ use std::process::Stdio;
 
 use anyhow::{Context as _, anyhow, bail};
 use cluster::kubectl::Kubectl;
-use report::results::short_id;
+use records::results::short_id;
 use serde_json::{Value, json};
 use systems::secrets::excerpt;
 use tokio::io::AsyncWriteExt;

@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 use std::{fs, io};
 
+use records::inventory::files_below;
 use regex::Regex;
-use report::inventory::files_below;
 use report::plural;
 use serde::{Deserialize, Serialize};
 use systems::System;

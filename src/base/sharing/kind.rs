@@ -92,11 +92,7 @@ pub fn has_extension(path: &Path, extensions: &str) -> bool {
         .is_some_and(|own| extensions.split(' ').any(|it| own.eq_ignore_ascii_case(it)))
 }
 
-/// Whether a part of a relative path begins with a dot.
-pub fn is_hidden(path: &Path) -> bool {
-    path.iter()
-        .any(|it| it.as_encoded_bytes().starts_with(b"."))
-}
+pub use privacy::hidden_files::is_hidden;
 
 /// Whether this is the name of the data of a version control system.
 pub fn is_version_control(name: &std::ffi::OsStr) -> bool {

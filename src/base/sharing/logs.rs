@@ -4,9 +4,9 @@
 use std::path::Path;
 use std::sync::LazyLock;
 
+use records::result::{ARTIFACTS, RunResult};
 use regex::Regex;
 use report::diagnostics;
-use report::result::{ARTIFACTS, RunResult};
 use serde_json::Value;
 
 /// The line between an error and the log that explains it.

@@ -6,12 +6,11 @@ use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use history::{Header, HistoryBuilder};
+use records::inventory;
+use records::night::RESULT;
+use records::results::{digest_of, read_measured_result, read_result, write_result};
 use regex::bytes::Regex;
-use report::inventory;
-use report::night::RESULT;
 use report::published::{self, CLAIMS, HISTORY, SUITE, SYSTEM_SOURCE};
-use report::result::WITHHOLDS_VALUES;
-use report::results::{digest_of, read_measured_result, read_result, write_result};
 
 use super::host_paths::HostPaths;
 use super::kind::{Kind, has_extension, is_hidden};
@@ -45,9 +44,7 @@ pub fn copy(from: &Path, to: &Path, filter: Filter<'_>, changes: &mut Changes) -
     copy_files(from, to, inventory::generated_files(from)?, filter, changes)?;
     let result = read_result(to).ok().flatten();
     // An earlier release stored the command line as it was.
-    let has_raw_arguments = result
-        .as_ref()
-        .is_some_and(|run| !run.environment.contains_key(WITHHOLDS_VALUES));
+    let has_raw_arguments = result.as_ref().is_some_and(|run| !run.withholds_values);
     if let Some(mut result) = result.filter(|_| has_raw_arguments) {
         result.argv.clear();
         write_result(to, &result).map_err(io::Error::other)?;
@@ -235,7 +232,7 @@ mod tests {
             serde_json::json!([]),
             None,
         );
-        report::results::write_result(from.path(), &result).unwrap();
+        records::results::write_result(from.path(), &result).unwrap();
         inventory::record(from.path()).unwrap();
         let paths = HostPaths::new(&[], &[]).unwrap();
         copy(

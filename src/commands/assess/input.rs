@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use params::Params;
-use report::result::Exit;
+use records::result::Exit;
 use systems::protocol::FILL;
 use systems::scratch::Scratch;
 use toml::Table;
@@ -17,17 +17,18 @@ use crate::commands::{
     harness_error, parse_duration_flag, parse_system_params, spec_error, usage_error,
 };
 use crate::definitions::application::Program;
-use crate::definitions::configuration::{
-    Configuration, ExpectedSettings, Layout, Note, NoteKind, is_address, unresolved_in,
-};
 use crate::definitions::events::{SupportingService, measuring_settings, server_names};
 use crate::definitions::suite::{Volume, parse_size, parse_speed};
-use crate::definitions::{compose, machines, suite};
+use crate::definitions::{machines, suite};
 use crate::run::attach;
 use crate::runner::progress::say;
 use crate::strategies::assess::record::Targets;
 use crate::strategies::assess::subject::{SUITE, Subject, fit_zones, write_system, zones_table};
 use crate::strategies::placement::Hosts;
+use deployments::compose;
+use deployments::configuration::{
+    Configuration, ExpectedSettings, Layout, Note, NoteKind, is_address, unresolved_in,
+};
 
 /// What the arguments name, as a system.
 #[derive(Default)]
@@ -146,6 +147,7 @@ fn read_input(args: &AssessArgs, layout: &Layout, scratch: &Path) -> Result<Inpu
         .cells
         .remove(0);
     let notes = converted.summary.lines().map(|it| Note {
+        keys: Vec::new(),
         kind: NoteKind::Assumed,
         text: it.to_owned(),
     });

@@ -5,10 +5,10 @@ use std::path::Path;
 use params::shell;
 
 use crate::base::output;
-use crate::definitions::configuration::Change;
 use crate::runner::progress::say;
 use crate::strategies::assess::record::Assessment;
 use crate::strategies::assess::subject::Subject;
+use deployments::configuration::Change;
 
 pub fn write(
     path: &Path,

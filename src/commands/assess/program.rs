@@ -3,15 +3,15 @@
 use std::os::unix::fs::symlink;
 use std::path::Path;
 
-use report::result::Exit;
+use records::result::Exit;
 
 use super::input::Input;
 use crate::commands::cli::AssessArgs;
 use crate::commands::{harness_error, load_system, usage_error};
 use crate::definitions::application::{DIRECTORY_LINK, Program, variables_of};
-use crate::definitions::configuration::{Note, NoteKind};
 use crate::definitions::suite::split_version_unless_dir;
 use crate::runner::progress::say;
+use deployments::configuration::{Note, NoteKind};
 
 const UNNAMED_UNITS: &str = "`--works` has no group that names the unit of work. Work that is done twice cannot show, \
     nor can a single stale write after a pause.";

@@ -4,7 +4,7 @@ mod drive;
 mod emulation;
 pub mod startup;
 
-use report::result::Exit;
+use records::result::Exit;
 
 use crate::base::error::Failure;
 use crate::commands::cli::{BenchArgs, BenchWhat};

@@ -4,8 +4,8 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::anyhow;
-use report::result::RunResult;
-use report::results::wall_clock;
+use records::result::RunResult;
+use records::results::wall_clock;
 
 use crate::base::error::Failure;
 use crate::base::output;
@@ -44,7 +44,7 @@ pub async fn measure(args: &StartupArgs) -> Result<(), Failure> {
         let began = wall_clock();
         let run_dir = run_in_subprocess(args, dir.path()).await?;
         let result = std::fs::read(run_dir.join("result.json"))?;
-        let result: RunResult = serde_json::from_slice(&result)?;
+        let result = RunResult::from_json(&result)?;
         let read = history::read_path(&run_dir.join("history.jsonl"))?;
         let first_ns = read
             .history

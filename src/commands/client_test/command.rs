@@ -24,9 +24,9 @@ use super::session::CheckResult;
 use super::timeouts::{RECONNECT_WITHIN, SHORT_TIMEOUT, TIMEOUT};
 use crate::base::output;
 use crate::commands::cli::ClientTestArgs;
-use crate::definitions::functions::missing_required_functions;
-use crate::definitions::privacy::arguments::Arguments;
 use crate::definitions::suite::Cell;
+use deployments::functions::missing_required_functions;
+use privacy::arguments::Arguments;
 
 /// The only system that can be started without a definition or an installation.
 pub(super) const REAL_SYSTEM: &str = "conclave";

@@ -146,7 +146,7 @@ pub async fn probe_all_backends(local: &[cluster::Capability]) -> Vec<BackendSta
 
 /// Probes a container engine by starting a cluster, if an image is available.
 async fn probe_engine(engine: &str) -> BackendStatus {
-    if !is_installed(engine) {
+    if !which::which(engine).is_ok() {
         let package = engine.replace("docker", "docker.io");
         let install = Remedy::command("as root", format!("apt install {package}"));
         return BackendStatus::new(engine, false, "not installed").with_remedy(install);
@@ -191,7 +191,7 @@ async fn probe_engine(engine: &str) -> BackendStatus {
 /// Checks the prerequisites of the VM backend.
 fn vm_status() -> BackendStatus {
     const QEMU: &str = "qemu-system-x86_64";
-    if !is_installed(QEMU) {
+    if !which::which(QEMU).is_ok() {
         let install = Remedy::command("as root", "apt install qemu-system-x86");
         return BackendStatus::new(backend::VM, false, "QEMU is not installed")
             .with_remedy(install);
@@ -217,10 +217,4 @@ fn ssh_status() -> BackendStatus {
     let build = "cargo build --release --features ssh";
     BackendStatus::new(backend::SSH, false, "schism was built without ssh")
         .with_remedy(Remedy::command("rebuild schism", build))
-}
-
-/// Whether a program is on the `PATH`.
-fn is_installed(program: &str) -> bool {
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    std::env::split_paths(&path).any(|dir| dir.join(program).is_file())
 }

@@ -1,6 +1,6 @@
 //! Reports whether `run --exact` can work on this host.
 
-use report::result::Exit;
+use records::result::Exit;
 use serde_json::{Value, json};
 
 use crate::base::interrupt::Interrupt;

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use cluster::Backend;
 use params::Params;
-use report::result::Exit;
+use records::result::Exit;
 use serde_json::json;
 
 use crate::attached::kubernetes::PodTraits;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use cluster::Backend;
 use nemeses::Fault;
 use params::Params;
-use report::result::Exit;
+use records::result::Exit;
 use systems::ValueRange;
 use workloads::Workload;
 
@@ -17,8 +17,6 @@ use crate::commands::adhoc::{parse_setting, suite_for_cluster, suite_for_run, sy
 use crate::commands::cli::{CellArgs, ExploreArgs};
 use crate::commands::prepare::{HINT, SuiteSelection, assign_and_check_backends};
 use crate::commands::{harness_error, load_known, parse_system_params, spec_error, usage_error};
-use crate::definitions::functions::find_param_avoiding_missing_functions;
-use crate::definitions::functions::missing_workload_functions;
 use crate::definitions::machines;
 use crate::definitions::services::STATUS;
 use crate::definitions::suite::settings::{SYSTEM_PARAMS, WORKLOAD_PARAMS};
@@ -31,6 +29,8 @@ use crate::strategies::explore::space::Space;
 use crate::strategies::placement::Hosts;
 use crate::strategies::set_aside::check_documented;
 use crate::strategies::workload_choice::WorkloadChoice;
+use deployments::functions::find_param_avoiding_missing_functions;
+use deployments::functions::missing_workload_functions;
 
 const ALL: &str = "all";
 const NONE: &str = "none";
@@ -463,13 +463,13 @@ async fn choose_faults(args: &ExploreArgs, space: &mut Space) -> Result<Vec<Stri
     for (fault, cell) in &possible {
         let name = fault.name();
         let refusal = refusals.remove(0);
-        space.has_disk_layer |= refusal.is_none() && uses_disk_layer(*fault);
+        space.has_disk_layer |= refusal.is_none() && uses_disk_layer(fault);
         let is_named = named.contains(&name);
         match refusal {
             _ if skipped.contains(&name) || !(is_named || takes_all) => {}
             _ if fault.damages_data() && !is_named => {}
             Some(why) if is_named => return Err(usage_error(why)),
-            Some(_) if suite::needs_own_host(*fault) || suite::needs_pods(*fault) => {}
+            Some(_) if suite::needs_own_host(*fault) || suite::needs_pods(fault) => {}
             Some(_)
                 if space.hosts.attacher.is_some() && !attach::is_supported_on_pods(cell, name) => {}
             Some(why) => left_out.push(why),
@@ -540,7 +540,7 @@ async fn refusals_by_fault(
 ) -> Result<Vec<Option<String>>, Exit> {
     let id = |fault: &Fault| format!("fault/{}", fault.name());
     let cells = faults.iter().map(|(fault, cell)| Cell {
-        id: id(*fault),
+        id: id(fault),
         nemesis: NemesisPlan {
             random_faults: vec![fault.name().to_owned()],
             ..cell.nemesis.clone()

@@ -7,7 +7,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use cluster::Backend;
-use report::results::{read_result, short_id};
+use records::results::{read_result, short_id};
 
 use crate::base::error::Failure;
 use crate::base::interrupt::Interrupt;
@@ -153,7 +153,7 @@ impl Search {
 
 #[cfg(test)]
 mod tests {
-    use report::result::{Exit, Known};
+    use records::result::{Exit, Known};
 
     use super::*;
     use crate::strategies::explore::findings::tests::{add_trial, minimize};

@@ -5,7 +5,7 @@ use std::io::{self, Seek};
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
-use report::results::digest_of_stream;
+use records::results::digest_of_stream;
 use serde_json::json;
 
 /// Writes the root file system `root` and, at `executable`, the running program.

@@ -3,7 +3,7 @@
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 
-use report::result::Exit;
+use records::result::Exit;
 use systems::System;
 use systems::init::{self, Files};
 use systems::scratch::Scratch;
@@ -11,7 +11,7 @@ use systems::scratch::Scratch;
 use super::{report_file_error, validate_and_write_files};
 use crate::commands::{spec_error, usage_error};
 use crate::definitions::application::{DIRECTORY_LINK, Program};
-use crate::definitions::configuration::UNRESOLVED_FILE;
+use deployments::configuration::UNRESOLVED_FILE;
 
 pub fn write_beside_built_in(
     dir: &Path,

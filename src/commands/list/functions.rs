@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use cluster::go::GoProgram;
-use report::result::Exit;
+use records::result::Exit;
 
 use crate::base::output;
 use crate::commands::{CommandResult, load_system, spec_error, usage_error};
@@ -14,12 +14,8 @@ pub(super) fn list(name: Option<&str>) -> CommandResult {
     let name = name.ok_or_else(|| {
         usage_error("name a Go program or an installed system, as in `schism list functions etcd`")
     })?;
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    let mut candidates = [PathBuf::new()]
-        .into_iter()
-        .chain(std::env::split_paths(&path))
-        .map(|dir| dir.join(name));
-    let programs = match candidates.find(|it| it.is_file()) {
+    let file = Some(PathBuf::from(name)).filter(|file| file.is_file());
+    let programs = match file.or_else(|| which::which(name).ok()) {
         Some(file) => vec![
             GoProgram::read(&file)
                 .map_err(|why| usage_error(format_args!("{}: {why}", file.display())))?,

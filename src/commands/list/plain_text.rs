@@ -80,17 +80,14 @@ fn wrap(paragraph: &str, width: usize) -> String {
     } else {
         ""
     };
-    let mut lines: Vec<String> = Vec::new();
-    for word in paragraph.split_whitespace() {
-        match lines.last_mut() {
-            Some(line) if line.chars().count() + word.chars().count() < width => {
-                *line += &format!(" {word}");
-            }
-            Some(_) => lines.push(format!("{indent}{word}")),
-            None => lines.push(word.to_owned()),
-        }
-    }
-    lines.join("\n") + "\n"
+    let options = textwrap::Options::new(width)
+        .subsequent_indent(indent)
+        .break_words(false)
+        .word_splitter(textwrap::WordSplitter::NoHyphenation);
+    textwrap::fill(
+        &Vec::from_iter(paragraph.split_whitespace()).join(" "),
+        options,
+    ) + "\n"
 }
 
 #[cfg(test)]

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use checkers::Verdict;
 use params::format_ns;
-use report::result::{Exit, Outcome, RunResult};
+use records::result::{Exit, Outcome, RunResult};
 use tokio::time::Instant;
 
 use crate::base::interrupt::Interrupt;

@@ -8,12 +8,12 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Component, Path, PathBuf};
 
 use history::{Header, HistoryBuilder, Options};
-use report::night::unfinished::STAGED;
-use report::night::unfinished::SuiteProgress;
-use report::night::{NIGHT, Night, RESULT, folders, read_file};
+use records::night::unfinished::STAGED;
+use records::night::unfinished::SuiteProgress;
+use records::night::{NIGHT, Night, RESULT, folders, read_file};
+use records::result::RunResult;
+use records::results::{PUBLISHED, is_night, wall_clock};
 use report::regressions::{ImpactTrends, Record};
-use report::result::RunResult;
-use report::results::{PUBLISHED, is_night, wall_clock};
 use report::site::{self as pages, Entry, Side, Suite};
 use report::trends::{NIGHTS_SHOWN, Trends};
 
@@ -285,7 +285,7 @@ fn render_run_page(dir: &Path) -> Option<Reply> {
             )));
         }
     };
-    report::results::fill_impact(&mut result, dir);
+    records::results::fill_impact(&mut result, dir);
     let options = Options {
         bytes_max: Some(HISTORY_BYTES_MAX),
         ..Options::default()

@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
-use report::result::Exit;
-use report::results::{short_id, wall_clock};
+use records::result::Exit;
+use records::results::{short_id, wall_clock};
 use toml::Table;
 
 use crate::base::error::Failure;

@@ -35,7 +35,7 @@ pub(super) fn fit(mut event: Event, system: &System, topology: &Topology) -> Opt
                 nodes: replicas(system, servers),
                 shared_ports: Vec::new(),
             };
-            event.faults = replicas.turns(&event.faults[0], kind);
+            event.faults = super::services::turns(&replicas, &event.faults[0], kind);
         } else if event.faults[0].target.as_deref() == Some("all") {
             event.faults[0].target = Some(cluster_target(system)?);
         }

@@ -28,63 +28,68 @@ pub(super) fn all(
     services
 }
 
-impl SupportingService {
-    /// The faults of an event for this service; `None` if it has too few nodes for the event.
-    pub(super) fn aim(
-        &self,
-        faults: &[FaultEntry],
-        in_turn: Option<InTurn>,
-    ) -> Option<Vec<FaultEntry>> {
-        let mut aimed = match in_turn {
-            Some(_) if self.nodes.len() < 3 => return None,
-            Some(kind) => self.turns(&faults[0], kind),
-            None => faults.to_vec(),
-        };
-        for fault in &mut aimed {
-            if self.shared_ports.is_empty() {
-                fill_in(fault, "{}", &self.name);
-            } else {
-                self.spare_the_servers(fault);
-            }
-        }
-        Some(aimed)
-    }
-
-    /// schism does not know which node leads a service, but that node has its turn too.
-    pub(super) fn turns(&self, fault: &FaultEntry, kind: InTurn) -> Vec<FaultEntry> {
-        let mut turns = Vec::new();
-        let mut at = "2s".to_owned();
-        for (index, node) in self.nodes.iter().enumerate() {
-            let target = match kind {
-                InTurn::Node => node.clone(),
-                InTurn::Link => format!("{node}-{}", self.nodes[(index + 1) % self.nodes.len()]),
-            };
-            turns.push(FaultEntry {
-                target: Some(target),
-                at: Some(at.clone()),
-                ..fault.clone()
-            });
-            let duration = fault.duration.as_deref().unwrap_or_default();
-            at += &format!(" + {duration} + {BETWEEN_TURNS}");
-        }
-        turns
-    }
-
-    fn spare_the_servers(&self, entry: &mut FaultEntry) {
-        // This also drops `silent`, because the host stays.
-        entry.params.clear();
-        if entry.fault == "partition" {
-            fill_in(entry, "leader-{}", "leader");
-            let ports = Vec::from_iter(self.shared_ports.iter().map(u16::to_string));
-            entry
-                .params
-                .insert("port".to_owned(), ports.join(",").into());
+/// The faults of an event for this service; `None` if it has too few nodes for the event.
+pub(super) fn aim(
+    service: &SupportingService,
+    faults: &[FaultEntry],
+    in_turn: Option<InTurn>,
+) -> Option<Vec<FaultEntry>> {
+    let mut aimed = match in_turn {
+        Some(_) if service.nodes.len() < 3 => return None,
+        Some(kind) => turns(service, &faults[0], kind),
+        None => faults.to_vec(),
+    };
+    for fault in &mut aimed {
+        if service.shared_ports.is_empty() {
+            fill_in(fault, "{}", &service.name);
         } else {
-            fill_in(entry, "{}", &self.nodes.join(","));
-            entry
-                .params
-                .insert("process".to_owned(), self.name.as_str().into());
+            spare_the_servers(service, fault);
         }
+    }
+    Some(aimed)
+}
+
+/// schism does not know which node leads a service, but that node has its turn too.
+pub(super) fn turns(
+    service: &SupportingService,
+    fault: &FaultEntry,
+    kind: InTurn,
+) -> Vec<FaultEntry> {
+    let mut turns = Vec::new();
+    let mut at = "2s".to_owned();
+    for (index, node) in service.nodes.iter().enumerate() {
+        let target = match kind {
+            InTurn::Node => node.clone(),
+            InTurn::Link => format!(
+                "{node}-{}",
+                service.nodes[(index + 1) % service.nodes.len()]
+            ),
+        };
+        turns.push(FaultEntry {
+            target: Some(target),
+            at: Some(at.clone()),
+            ..fault.clone()
+        });
+        let duration = fault.duration.as_deref().unwrap_or_default();
+        at += &format!(" + {duration} + {BETWEEN_TURNS}");
+    }
+    turns
+}
+
+fn spare_the_servers(service: &SupportingService, entry: &mut FaultEntry) {
+    // This also drops `silent`, because the host stays.
+    entry.params.clear();
+    if entry.fault == "partition" {
+        fill_in(entry, "leader-{}", "leader");
+        let ports = Vec::from_iter(service.shared_ports.iter().map(u16::to_string));
+        entry
+            .params
+            .insert("port".to_owned(), ports.join(",").into());
+    } else {
+        fill_in(entry, "{}", &service.nodes.join(","));
+        entry
+            .params
+            .insert("process".to_owned(), service.name.as_str().into());
     }
 }
 
@@ -105,9 +110,7 @@ mod tests {
             nodes: nodes.split(',').map(str::to_owned).collect(),
             shared_ports: shared_ports.to_vec(),
         };
-        let faults = service
-            .aim(&[toml::from_str(fault).unwrap()], in_turn)
-            .unwrap_or_default();
+        let faults = aim(&service, &[toml::from_str(fault).unwrap()], in_turn).unwrap_or_default();
         let describe = |fault: &FaultEntry| {
             let fault = Table::try_from(fault).unwrap();
             let values = ["target", "at", "params"]

@@ -21,13 +21,7 @@ pub struct Topology {
     pub cluster: String,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct SupportingService {
-    pub name: String,
-    pub nodes: Vec<String>,
-    /// Its ports, if it shares hosts with the servers. Faults then hit only its processes and its traffic.
-    pub shared_ports: Vec<u16>,
-}
+pub use deployments::configuration::SupportingService;
 
 pub fn server_names(count: usize) -> Vec<String> {
     (1..=count).map(|number| format!("n{number}")).collect()

@@ -13,7 +13,7 @@ pub(super) type Digests = BTreeMap<String, String>;
 
 pub(super) fn sha256(content: &[u8]) -> String {
     let hash = Sha256::digest(content);
-    hash.iter().map(|byte| format!("{byte:02x}")).collect()
+    hex::encode(hash)
 }
 
 /// The SHA-256 digests of the files in a directory.

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
 use std::{fs, io};
 
-use report::inventory::files_below;
+use records::inventory::files_below;
 use systems::software::Source;
 use systems::software::patches::Patch;
 

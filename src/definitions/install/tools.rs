@@ -27,8 +27,7 @@ pub(super) struct Workspace<'a> {
 
 /// A command for the first of these programs that is on the PATH.
 pub(super) fn find(names: &[&str], remedy: &'static str) -> Result<Command, InstallError> {
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    let exists = |name: &&&str| std::env::split_paths(&path).any(|dir| dir.join(name).is_file());
+    let exists = |name: &&&str| which::which(name).is_ok();
     #[expect(
         clippy::disallowed_methods,
         reason = "a package manager runs on no node"

@@ -6,7 +6,7 @@ use cluster::Backend;
 use history::Lease;
 use nemeses::{PlannedFault, Roster, Timing};
 use params::Params;
-use report::result::Known;
+use records::result::Known;
 use serde_json::{Map, Value};
 use systems::System;
 use workloads::Workload;

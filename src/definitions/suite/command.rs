@@ -10,7 +10,7 @@ pub use self::table::UserCommand;
 use super::Cell;
 use super::context::SuiteResolver;
 use super::raw::RawCell;
-use crate::definitions::privacy::arguments::Arguments;
+use privacy::arguments::Arguments;
 
 impl SuiteResolver<'_> {
     pub(super) fn resolve_command(

@@ -17,7 +17,7 @@ use crate::base::error::error_text;
 use crate::base::sharing::kind::is_hidden;
 use crate::check::Limits;
 use crate::check::custom::{CustomChecker, CustomCheckers, stays_inside_base_dir};
-use crate::definitions::privacy::arguments::Arguments;
+use privacy::arguments::Arguments;
 
 /// The size limit of a checker's file. Every plan and history stores a copy.
 const FILE_BYTES_MAX: u64 = 256 << 10;
@@ -186,10 +186,13 @@ fn read_source(path: &Path) -> anyhow::Result<String> {
     if path.metadata().map_err(unreadable)?.len() > FILE_BYTES_MAX {
         bail!("it exceeds {} KiB; {REMEDY}", FILE_BYTES_MAX >> 10);
     }
-    let text = String::from_utf8(std::fs::read(path).map_err(unreadable)?)
-        .map_err(|_| anyhow!("it is not UTF-8 text; {REMEDY}"))?;
+    let bytes = std::fs::read(path).map_err(unreadable)?;
+    let (text, _, is_malformed) = encoding_rs::UTF_8.decode(&bytes);
+    if is_malformed {
+        bail!("it is not UTF-8 text; {REMEDY}");
+    }
     if text.contains("PRIVATE KEY-----") {
         bail!("it contains a private key");
     }
-    Ok(text.trim_start_matches('\u{feff}').replace("\r\n", "\n"))
+    Ok(text.replace("\r\n", "\n"))
 }

@@ -24,12 +24,14 @@ impl Cell {
     /// Makes the cell draw a dense plan. Its faults start at file calls if one of them needs the
     /// disk layer anyway.
     pub fn prepare_for_dense_plan(&mut self) {
-        let mut options = DenseOptions::default();
-        options.has_leader = true;
-        options.may_extend = self.schedule.derives_time_limit;
-        options.file_triggers = self
-            .possible_faults()
-            .any(|(fault, _)| uses_disk_layer(fault));
+        let mut options = DenseOptions {
+            has_leader: true,
+            may_extend: self.schedule.derives_time_limit,
+            file_triggers: self
+                .possible_faults()
+                .any(|(fault, _)| uses_disk_layer(fault)),
+            ..DenseOptions::default()
+        };
         if !self.is_observed() {
             let functions = self.workload.functions(&self.workload_params);
             options.functions = functions.into_iter().map(|(name, _)| name).collect();

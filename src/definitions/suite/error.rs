@@ -4,7 +4,7 @@ use std::io::IsTerminal;
 
 use annotate_snippets::{AnnotationKind, Level, Renderer, Snippet};
 use params::SpecError;
-use report::result::Exit;
+use records::result::Exit;
 
 /// Renders the error with its source line; as plain text if `styled` is false.
 pub fn render(error: &SpecError, styled: bool) -> String {

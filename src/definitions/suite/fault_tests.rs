@@ -210,7 +210,7 @@ fn version_3_draws_the_same_plan_in_every_release() {
         serde_json::json!(raw).to_string()
     });
     assert_eq!(
-        report::results::digest_of(lines.collect::<String>().as_bytes()),
+        records::results::digest_of(lines.collect::<String>().as_bytes()),
         "3d028d55f8f6d58e1fb20deb247fa1a0b7060a1dc3a171538dc026f8d10c2e54"
     );
 }

@@ -57,7 +57,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use params::{Params, SpecError};
-use report::night::identity::Identity;
+use records::night::identity::Identity;
 
 pub use self::workloads::{CellWorkload, can_run_beside};
 pub use cell::{Cell, Checks, ClusterSetup, NemesisPlan, Times, VAULT};

@@ -47,7 +47,7 @@ pub enum NameError {
 
 /// Validates a suite name.
 pub fn check_suite_name(name: &str) -> Result<(), NameError> {
-    if !report::results::is_suite(name) {
+    if !records::results::is_suite(name) {
         return Err(NameError::Suite);
     }
     check_length(name)

@@ -3,7 +3,7 @@
 use cluster::Backend;
 use nemeses::{PlannedFault, Until};
 use params::{Params, exact_ns};
-use report::result::Known;
+use records::result::Known;
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 use systems::System;
@@ -26,8 +26,7 @@ impl Cell {
             ..self.clone()
         };
         let hash = Sha256::digest(nameless.to_toml(0, &[]));
-        let begin = hash.iter().take(8);
-        begin.map(|byte| format!("{byte:02x}")).collect()
+        hex::encode(&hash[..8])
     }
 
     /// The encrypted values of its plan and its definition, as one text.
@@ -207,7 +206,7 @@ pub(super) fn suite_digest(cells: &[Cell]) -> String {
         .to_string()
     });
     // Each host encrypts with its own key.
-    report::results::digest_of(params::encrypted::masked(&cells.collect::<String>()).as_bytes())
+    records::results::digest_of(params::encrypted::masked(&cells.collect::<String>()).as_bytes())
 }
 
 /// Whether a file is the stored plan of one run. Such a plan has its suite's name, but only one of

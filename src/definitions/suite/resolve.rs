@@ -20,7 +20,7 @@ use super::{Cell, Checks, ClusterSetup, NemesisPlan, Suite, Times, VAULT, fields
 use crate::base::error::error_text;
 use crate::check::Limits;
 use crate::definitions::backend;
-use crate::definitions::privacy::arguments::encrypt_parameters;
+use privacy::arguments::encrypt_parameters;
 
 impl SuiteResolver<'_> {
     /// Looks up a system by its name or by its directory relative to the spec, and applies `@VERSION`.

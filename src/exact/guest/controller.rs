@@ -3,7 +3,7 @@
 use std::io;
 use std::path::Path;
 
-use report::result::Exit;
+use records::result::Exit;
 use tokio::sync::watch;
 
 use super::OUTPUT_DIR;

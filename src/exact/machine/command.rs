@@ -130,7 +130,7 @@ mod tests {
             mailbox::DATA_AT,
             mailbox::MAGIC,
         );
-        let digest = report::results::digest_of(format!("{arguments:?} {layout:?}").as_bytes());
+        let digest = records::results::digest_of(format!("{arguments:?} {layout:?}").as_bytes());
         assert_eq!(&digest[..16], "30a8990a83d88674");
     }
 }

@@ -98,7 +98,7 @@ pub(super) fn check_archive(path: &Path) -> io::Result<()> {
 /// Checks the histories that a report keeps outside an archive, as a search does.
 pub fn check_histories(report: &Path) -> io::Result<()> {
     // A missing report or file is reported by the command that needs it.
-    for name in report::inventory::files_below(report).unwrap_or_default() {
+    for name in records::inventory::files_below(report).unwrap_or_default() {
         let path = report.join(&name);
         if name.to_string_lossy().contains(HISTORY)
             && path.is_file()

@@ -6,13 +6,13 @@ use std::{fs, io};
 
 use anyhow::{Context as _, anyhow};
 use futures_util::StreamExt;
-use report::night::{Night, why_unreadable};
+use records::night::{Night, why_unreadable};
+use records::result::{Exit, RunResult};
+use records::results::{digest_of, fill_impact, read_result};
 use report::published::{
     self, ABOUT, CLAIMS, Definitions, EVIDENCE, Facts, HISTORY, Manifest, NO_RESULT, OTHER_SHARD,
     PublishedRun, RUNS, Report, SYSTEM_SOURCE,
 };
-use report::result::{Exit, RunResult};
-use report::results::{digest_of, fill_impact, read_result};
 use report::{plural, printable};
 use serde::de::DeserializeOwned;
 use systems::scratch::Scratch;
@@ -246,7 +246,7 @@ fn stage_evidence(
 
 /// Copies what the programs of a run printed.
 fn copy_logs(from: &Path, to: &Path) -> anyhow::Result<()> {
-    let mut names = report::inventory::generated_files(from)?;
+    let mut names = records::inventory::generated_files(from)?;
     // Without a system's name, the logs of all programs count.
     names.retain(|name| logs::is_own_output(name, ""));
     let paths = host_paths(from, None)?;

@@ -6,10 +6,11 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, anyhow};
-use report::night::RESULT;
+use records::night::RESULT;
+use records::result::{Exit, PLAN};
+use records::{inventory, results};
+use report::conversation;
 use report::published::{self, HISTORY};
-use report::result::{Exit, PLAN};
-use report::{conversation, inventory, results};
 
 use super::plan::system_copy;
 use super::{LONE_SHARD, is_partial};

@@ -7,7 +7,7 @@ use anyhow::{Context as _, anyhow};
 use cluster::actions::step::Direction;
 use nemeses::TriggerEvent;
 use params::Params;
-use report::result::PLAN;
+use records::result::PLAN;
 use serde::Deserialize;
 
 use crate::strategies::sweep::columns::COLUMNS;

@@ -1,8 +1,8 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use report::result::Exit;
-use report::{inventory, results};
+use records::result::Exit;
+use records::{inventory, results};
 use serde_json::json;
 
 use crate::base::error::Failure;

@@ -21,8 +21,8 @@ use crate::attached::service::{RawService, Service};
 use crate::attached::target::AttachedCluster;
 use crate::base::error::error_text;
 use crate::definitions::machines::{hosts_of, read_toml_with_source};
-use crate::definitions::privacy::arguments::encrypt_parameters;
 use crate::definitions::suite::Cell;
+use privacy::arguments::encrypt_parameters;
 
 type RawServices = BTreeMap<Spanned<String>, RawService>;
 

@@ -10,7 +10,7 @@ use cluster::attachment::Inspection;
 use cluster::{Cluster, Node};
 use futures_util::future::join_all;
 use nemeses::{Effect, Routes};
-use report::result::Exit;
+use records::result::Exit;
 use systems::scratch::Scratch;
 
 use self::client::{check_access, check_client};

@@ -362,7 +362,7 @@ mod tests {
         let names = |wanted: fn(&Permission) -> bool| {
             let faults = nemeses::FAULTS
                 .iter()
-                .filter(|it| wanted(&declared_permission(**it)));
+                .filter(|it| wanted(&declared_permission(it)));
             Vec::from_iter(BTreeSet::from_iter(faults.map(|it| it.name()))).join(" ")
         };
         assert_eq!(

@@ -16,20 +16,23 @@ pub(super) fn privileges_of(system: &System) -> Privileges {
     if !system.is_confined() {
         return Privileges::UNCONFINED;
     }
-    let mut privileges = Privileges::default();
-    privileges.any_system_call = system.mentions(SANDBOXES);
-    privileges
+    Privileges {
+        any_system_call: system.mentions(SANDBOXES),
+        ..Privileges::default()
+    }
 }
 
 /// The node requirements of a cell's systems, and of every fault that it may inject.
 pub fn node_needs(cell: &Cell) -> NodeNeeds {
-    let mut needs = NodeNeeds::default();
-    needs.actions = cell
-        .needed_actions()
-        .into_iter()
-        .map(|(_, action)| action)
-        .collect();
-    needs.isolated = crate::definitions::machines::nodes_needing_namespaces(cell);
+    let mut needs = NodeNeeds {
+        actions: cell
+            .needed_actions()
+            .into_iter()
+            .map(|(_, action)| action)
+            .collect(),
+        isolated: crate::definitions::machines::nodes_needing_namespaces(cell),
+        ..NodeNeeds::default()
+    };
     let Backend::Containers(engine) = &cell.cluster.backend else {
         return needs;
     };

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use anyhow::anyhow;
 use cluster::{Backend, Cluster, ClusterSpec, Node};
-use report::result::NodeInfo;
+use records::result::NodeInfo;
 use systems::Server;
 use systems::protocol::{Hello, NodeAddr, PROTOCOL, VaultAddr};
 

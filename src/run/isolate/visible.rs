@@ -6,7 +6,6 @@ use std::ffi::OsString;
 use std::path::{self, Path, PathBuf};
 
 use anyhow::{Result, ensure};
-use nix::unistd::{AccessFlags, access};
 
 use super::workspace::Workspace;
 
@@ -171,8 +170,6 @@ fn locate(program: &Path) -> Option<PathBuf> {
     if program.components().count() > 1 {
         return program.is_file().then(|| program.to_owned());
     }
-    env::split_paths(&env::var_os("PATH")?)
-        .filter(|dir| !dir.ends_with("shims"))
-        .map(|dir| dir.join(program))
-        .find(|path| path.is_file() && access(path, AccessFlags::X_OK).is_ok())
+    let is_shim = |path: &PathBuf| path.parent().is_some_and(|dir| dir.ends_with("shims"));
+    which::which_all(program).ok()?.find(|path| !is_shim(path))
 }

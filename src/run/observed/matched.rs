@@ -87,7 +87,7 @@ fn unit_of(name: &str) -> Option<String> {
     match name.chars().count() {
         0 => None,
         1..=TEXT_CHARS => Some(name.to_owned()),
-        _ => Some(report::results::digest_of(name.as_bytes())),
+        _ => Some(records::results::digest_of(name.as_bytes())),
     }
 }
 

@@ -11,12 +11,10 @@ use systems::System;
 use systems::look::missing_functions;
 use workloads::Workload;
 
-use crate::definitions::functions::{
-    find_param_avoiding_missing_functions, missing_workload_functions,
-};
 use crate::definitions::services::STATUS;
 use crate::definitions::suite::{Cell, CellWorkload, Setting, Suite, driven_workloads_of};
 use crate::run::own_executable;
+use deployments::functions::{find_param_avoiding_missing_functions, missing_workload_functions};
 
 pub const NEEDS_WORKLOAD: &str = "this system needs `--workload`";
 

@@ -65,7 +65,7 @@ impl Publisher {
 /// Relays one connection, until the server closes it or the client is gone.
 async fn forward(mut stream: TcpStream, node: Node, argv: Vec<String>) {
     let spec = ServiceSpec {
-        name: format!("{SERVICE_PREFIX}{}", report::results::short_id()),
+        name: format!("{SERVICE_PREFIX}{}", records::results::short_id()),
         argv,
         env: Vec::new(),
         log: ".schism-exec/relay".to_owned(),

@@ -41,7 +41,7 @@ async fn execute_requested_command(
             names.join(", ")
         ))
     })?;
-    let service = format!("{SERVICE_PREFIX}{}", report::results::short_id());
+    let service = format!("{SERVICE_PREFIX}{}", records::results::short_id());
     let spec = ServiceSpec {
         log: format!(".schism-exec/{service}"),
         ..deploy::shell_service(&service, &format!("exec {}", shell::join(argv)), secrets)

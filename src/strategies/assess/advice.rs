@@ -14,7 +14,7 @@ use super::risks::{RUNS, Status};
 use super::sample::Sample;
 use super::significance::{Effect, Side};
 use super::wording::{self, describe_risks, evidence, fact};
-use crate::definitions::configuration::{Risk, Safeguard};
+use deployments::configuration::{Risk, Safeguard};
 
 /// Two runs of one cluster differ too, so an outage is worse only if it grows by this factor and this time.
 const WORSE_FACTOR: f64 = 1.5;

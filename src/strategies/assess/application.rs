@@ -11,7 +11,7 @@ use super::record::{Assessment, EventResult};
 use super::sample::Sample;
 use super::wording::fact;
 use crate::base::sharing::logs::LAST_LINE;
-use crate::definitions::configuration::{NoteKind, Risk};
+use deployments::configuration::{NoteKind, Risk};
 
 /// The lease by which faults are timed if no takeover shows the real one.
 pub const ASSUMED_LEASE_MS: u64 = 10_000;

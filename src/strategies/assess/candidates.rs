@@ -11,8 +11,8 @@ use toml::Table;
 
 use super::record::{Advice, EventResult, Problem, Variant};
 use super::subject::{Modification, Subject};
-use crate::definitions::configuration::{Risk, Safeguard};
 use crate::definitions::events::Event;
+use deployments::configuration::{Risk, Safeguard};
 
 /// The risks that no setting may cause, but a bug of the server.
 pub const BUG_RISKS: [Risk; 4] = [

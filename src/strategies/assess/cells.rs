@@ -4,7 +4,7 @@ use report::published::document::{Line, Span, line};
 
 use super::record::{Assessment, EventResult};
 use super::wording;
-use crate::definitions::configuration::Risk;
+use deployments::configuration::Risk;
 
 /// The index of the column of [`wording::columns`] whose figure is the risk.
 fn column_of(all: &Assessment, risk: Risk) -> Option<usize> {

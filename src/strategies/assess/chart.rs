@@ -1,6 +1,6 @@
 //! Draws how long each event stopped writes, against the target.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use report::impact::format_time;
 
 use super::record::{Assessment, EventResult};
@@ -21,7 +21,7 @@ fn bars(all: &Assessment) -> Vec<(&EventResult, u64)> {
 }
 
 /// On a narrow screen, each bar goes below its label.
-pub fn outages(all: &Assessment) -> Markup {
+pub fn outages(all: &Assessment) -> Html {
     let bars = bars(all);
     let target = all.targets.outage_ms_max;
     let scale = bars

@@ -1,8 +1,8 @@
 //! Several assessments side by side.
 
+use records::result::Exit;
 use report::plural;
 use report::published::document::{Block, Document, Line, Span, file_link, line, style_of};
-use report::result::Exit;
 
 use super::page::{RULES, RULES_OF_APPLICATION, at_risk, shown, table_of, table_of_differences};
 use super::record::{Assessment, ChangeSet};
@@ -21,12 +21,7 @@ fn cost(all: &Assessment, event: &str) -> Line {
 
 /// The title of each risk.
 fn list_of_risks(all: &Assessment) -> Block {
-    Block::List(
-        at_risk(all)
-            .into_iter()
-            .map(|(_, title)| line(title + "."))
-            .collect(),
-    )
+    Block::List(at_risk(all).map(|(_, title)| line(title + ".")).collect())
 }
 
 /// The advised changes, and with and without them the rows that had a risk or got worse.

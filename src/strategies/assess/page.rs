@@ -2,11 +2,11 @@
 
 use std::path::Path;
 
+use records::result::Exit;
 use report::published::document::{
     Block, Document, Fact, Span, collapsible_section, column_titles, file_link, line, style_of,
 };
 use report::regressions::{self, ImpactTrends};
-use report::result::Exit;
 
 use super::advice::{self, Difference};
 use super::record::{AdvisedChange, Assessment, ChangeSet, EventResult};
@@ -14,11 +14,11 @@ use super::risks::fingerprint;
 use super::sample::Sample;
 use super::{application, cells, chart, method, timeline, wording};
 use crate::base::output;
-use crate::definitions::configuration::{Note, NoteKind};
 use crate::runner::progress::format_minutes;
 use crate::runner::store::shown_options;
 use crate::strategies::pages::{About, WRITTEN_BY, write_pages};
 use crate::strategies::summary;
+use deployments::configuration::{Note, NoteKind};
 
 pub(super) const RULES: &str = "It is a risk if acknowledged writes are lost, two leaders accept writes, the cluster does not \
     recover, or writes do not resume while one server or zone is down.";
@@ -266,7 +266,6 @@ fn blocks(all: &Assessment) -> Vec<Block> {
 }
 
 fn document(all: &Assessment) -> Document {
-    // The pages of 0.5.0 have their warnings here too.
     let notes = Vec::from_iter(
         all.notes
             .iter()

@@ -6,15 +6,15 @@ use anyhow::ensure;
 use std::collections::BTreeSet;
 
 use chrono::{DateTime, Utc};
-use report::night::Shard;
-use report::result::Known;
-use report::results::is_suite;
+use records::night::Shard;
+use records::result::Known;
+use records::results::is_suite;
 use serde::{Deserialize, Serialize};
 
 use super::sample::Sample;
-use crate::definitions::configuration::{Note, Risk, Safeguard, ShownChange};
 use crate::definitions::events::Event;
 use crate::runner::store::{Head, Record};
+use deployments::configuration::{Note, Risk, Safeguard, ShownChange};
 
 pub const ASSESSMENT: &str = "assessment.json";
 

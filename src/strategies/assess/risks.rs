@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use checkers::impact::{Outage, Resumed};
-use report::result::{Exit, Known, Outcome};
+use records::result::{Exit, Known, Outcome};
 
 use super::record::{Assessment, EventResult, Targets};
 use super::sample::{LOSS, Sample};
-use crate::definitions::configuration::{NoteKind, Risk};
 use crate::definitions::events::{Event, Writes};
+use deployments::configuration::{NoteKind, Risk};
 
 /// An event that varies, is near a target or is undecided has this many runs.
 pub const RUNS: usize = 3;

@@ -2,9 +2,9 @@
 
 use std::path::{Path, PathBuf};
 
+use records::result::{Exit, Outcome};
+use records::results::short_id;
 use report::regressions;
-use report::result::{Exit, Outcome};
-use report::results::short_id;
 
 use super::record::{Assessment, EventResult};
 use super::risks::{Status, fingerprint};

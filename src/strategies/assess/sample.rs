@@ -2,7 +2,7 @@
 
 use checkers::impact::{ApplicationImpact, Impact, Resumed};
 use history::History;
-use report::result::{Outcome, RunResult};
+use records::result::{Outcome, RunResult};
 use serde::{Deserialize, Serialize};
 use systems::System;
 

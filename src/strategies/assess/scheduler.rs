@@ -5,8 +5,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use report::result::Outcome;
-use report::results::{digest_of, read_result};
+use records::result::Outcome;
+use records::results::{digest_of, read_result};
 
 use super::candidates::{Candidate, SubjectCatalogue};
 use super::experiments::{Experiments, Stopped};
@@ -17,10 +17,10 @@ use super::sample::Sample;
 use super::search::{self, Plan, Series, WantedRun};
 use super::subject::{Modification, Subject, timed_by};
 use super::{page, terminal};
-use crate::definitions::configuration::Change;
 use crate::definitions::events::Event;
 use crate::runner::progress::{format_minutes, say};
 use crate::runner::{AtDeadline, Runner, Strategy, Task, store};
+use deployments::configuration::Change;
 
 /// What an assessment does besides the events.
 #[derive(Clone, Copy)]
@@ -275,7 +275,7 @@ impl Scheduler<'_> {
         self.assessment.version = run.version;
         if let Some(result) = read_result(&self.experiments.dir.join(&run.dir))? {
             let expected = &self.experiments.subject.expected;
-            for note in expected.differences(&result.environment) {
+            for note in expected.differences(&result.reported_settings) {
                 if !self.assessment.notes.contains(&note) {
                     say(&note.to_string());
                     self.assessment.notes.push(note);

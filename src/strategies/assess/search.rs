@@ -24,7 +24,7 @@ use super::record::{
 };
 use super::risks::RUNS;
 use super::significance::Effect;
-use crate::definitions::configuration::{Risk, Safeguard};
+use deployments::configuration::{Risk, Safeguard};
 
 /// Two remedies may undo each other, so the search must end somewhere.
 const STEPS_MAX: usize = 6;

@@ -9,7 +9,7 @@
 use super::record::{AdvisedChange, Assessment, EventResult, Problem, Targets, Variant};
 use super::risks::Sign;
 use super::sample::Sample;
-use crate::definitions::configuration::Risk;
+use deployments::configuration::Risk;
 
 /// All comparisons of a step share this level. The test is repeated as runs arrive, which gives chance
 /// more tries, so it takes 2% to keep useless changes under 5% of the simulated assessments.

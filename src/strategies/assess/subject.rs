@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{anyhow, bail, ensure};
 use params::{SECOND, exact_ns};
-use report::results::digest_of;
+use records::results::digest_of;
 use systems::System;
 use systems::init::{self, Files};
 use systems::scratch::Scratch;
@@ -15,13 +15,11 @@ use toml::Table;
 
 use super::application::ASSUMED_LEASE_MS;
 use super::record::Targets;
-use crate::definitions::configuration::{
-    Change, Configuration, ExpectedSettings, Layout, SystemCopy,
-};
 use crate::definitions::events::{Event, Writes, server_names};
-use crate::definitions::privacy::withheld::Withheld;
 use crate::definitions::suite::{self, Cell, CellSpec};
 use crate::strategies::placement::Hosts;
+use deployments::configuration::{Change, Configuration, ExpectedSettings, Layout, SystemCopy};
+use privacy::withheld::Withheld;
 
 /// The workload outlasts the last fault by this, or up to twice this if elections are slow. A run goes on by itself
 /// while the cluster has not recovered.

@@ -3,16 +3,16 @@
 use std::collections::BTreeSet;
 
 use checkers::impact::Resumed;
+use records::result::Exit;
 use report::impact::{NOT_MEASURED, format_time, hidden_costs, is_imprecise, loss_text};
 use report::plural;
 use report::published::document::Fact;
-use report::result::Exit;
 
 use super::record::{Application, Assessment, EventResult, Margin};
 use super::risks::Status;
 use super::sample::{Sample, has_awaited_repair};
-use crate::definitions::configuration::{NoteKind, Risk};
 use crate::definitions::events::{Each, Writes};
+use deployments::configuration::{NoteKind, Risk};
 
 /// The sign of an event that meets the targets, but has a cost that its team must know.
 pub const WARNING: &str = "!";

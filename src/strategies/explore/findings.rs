@@ -306,7 +306,7 @@ impl Search {
 
 #[cfg(test)]
 pub mod tests {
-    use report::result::Outcome;
+    use records::result::Outcome;
 
     use super::*;
 
@@ -438,7 +438,7 @@ pub mod tests {
             ..Search::default()
         };
         add_trial(&mut search, &["limit"], &["gap/a"]);
-        assert_eq!(search.verdict().0, report::result::Exit::Passed);
+        assert_eq!(search.verdict().0, records::result::Exit::Passed);
         assert!(search.next_to_minimize(&[], true).is_none());
         add_trial(&mut search, &["kill"], &["gap/a"]);
         minimize(&mut search, 2, &[]);

@@ -10,7 +10,7 @@ use std::path::Path;
 
 use anyhow::anyhow;
 use nemeses::{Contact, Fault, Requirement};
-use report::result::{Exit, Outcome};
+use records::result::{Exit, Outcome};
 
 use self::short_cell::{SECOND, short_cell};
 use super::space::{Selection, Space};

@@ -3,7 +3,7 @@
 
 use std::fmt::Write as _;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
 use super::record::{Search, Trial};
@@ -137,7 +137,7 @@ impl Search {
     }
 
     /// The table of the report, whose entries link to their runs; empty without scenarios.
-    pub fn table_as_html(&self) -> Markup {
+    pub fn table_as_html(&self) -> Html {
         let entry = |scenario, guarantee| {
             let (status, trial) = self.entry(scenario, guarantee);
             let class = if status == Status::Held {

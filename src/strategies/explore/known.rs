@@ -1,6 +1,6 @@
 //! Applies the current known violations to the trials and findings of earlier sessions.
 
-use report::result::{Known, Outcome};
+use records::result::{Known, Outcome};
 
 use super::record::{Anomaly, Search, Trial};
 

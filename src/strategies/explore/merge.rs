@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
-use report::results::short_id;
+use records::results::short_id;
 
 use super::observation::KEPT;
 use super::record::Search;
@@ -87,7 +87,7 @@ fn add_shard(merged: &mut Search, shard: Search) {
 
 #[cfg(test)]
 mod tests {
-    use report::result::Exit;
+    use records::result::Exit;
 
     use super::*;
     use crate::strategies::explore::findings::tests::{add_trial, minimize};

@@ -6,12 +6,12 @@ use std::path::{Path, PathBuf};
 
 use checkers::leaders::{self, Leaders};
 use checkers::progress::{self, Window};
-use checkers::{Counterexample, Reason, Subject, Verdict, log_pattern, prose, suspicions};
+use checkers::{Reason, Subject, Verdict, log_pattern, suspicions};
 use history::{FaultEvent, History, Programs};
 use params::Params;
+use records::result::{Outcome, RunResult};
+use records::results::{digest_of, read_result, short_id};
 use regex::RegexSet;
-use report::result::{Outcome, RunResult};
-use report::results::{digest_of, read_result, short_id};
 
 use super::record::{Anomaly, Trial, Violation};
 use super::space::Space;
@@ -196,7 +196,7 @@ fn observe(
 pub fn summarize(result: &RunResult, history: Option<&History>, dir: &Path) -> Trial {
     let has_passed = result.outcome == Outcome::Passed;
     let unless_passed = |text: &String| if has_passed { "" } else { text }.to_owned();
-    let blind_spots = result.typed_blind_spots();
+    let blind_spots = result.blind_spots().into_iter();
     let blind_spots = blind_spots.filter(|spot| !matches!(spot.subject, Subject::Fault(_)));
     let (faults, uncounted) = history.map(effective_faults).unwrap_or_default();
     let violations = violations(result, dir);
@@ -274,7 +274,7 @@ fn has_suspicion(history: &History) -> bool {
 
 /// The violated properties. One that an earlier one may have caused comes after it: a panic
 /// explains a crash, and anything explains unavailability.
-fn violated_properties(result: &RunResult) -> Vec<&report::result::Property> {
+fn violated_properties(result: &RunResult) -> Vec<&records::result::Property> {
     let mut violated = report::most_basic_first(&result.properties);
     violated.retain(|property| property.is_violated());
     violated.sort_by_key(|property| match property.name.as_str() {
@@ -293,20 +293,15 @@ fn violations(result: &RunResult, dir: &Path) -> Vec<Violation> {
         return Vec::new();
     }
     let after_ms = violation_time_ms(dir, result).unwrap_or(result.duration_ms);
-    let describe = |property: &report::result::Property| {
+    let describe = |property: &records::result::Property| {
         let counterexample = property.checked.counterexample.as_ref();
         let fingerprint = property.fingerprint.as_ref().unwrap_or(&property.name);
-        let wording = match result.has_accounts(&property.name) {
-            true => wording_of_gap,
-            // An assertion's details vary, and its fingerprint has its message.
-            false if property.name == "assertions" => |_: &Counterexample| String::new(),
-            false if property.name == "crash" => wording_of_crash,
-            false => wording,
-        };
+        // An assertion's details vary, and its fingerprint has its message.
+        let worded = counterexample.filter(|_| property.name != "assertions");
         Violation {
             anomaly: Anomaly {
                 fingerprint: fingerprint.clone(),
-                wording: counterexample.map(wording).unwrap_or_default(),
+                wording: worded.map(wording).unwrap_or_default(),
             },
             summary: counterexample
                 .map_or(&result.sentence, |one| &one.summary)
@@ -321,10 +316,16 @@ fn violations(result: &RunResult, dir: &Path) -> Vec<Violation> {
 
 /// A digest of the words that describe a violation, whatever their order and number. Function names
 /// are left out, so that one failure has the same words in every workload.
-fn wording(counterexample: &Counterexample) -> String {
+fn wording(counterexample: &checkers::Violation) -> String {
     let notes = counterexample.rows.iter();
-    let texts = notes.filter_map(checkers::Row::context_note);
-    let texts = Vec::from_iter(texts.chain([counterexample.summary.as_str()]));
+    let texts = notes
+        .filter(|row| row.is_context)
+        .map(|row| row.note.as_str());
+    let gist = counterexample
+        .gist
+        .as_ref()
+        .unwrap_or(&counterexample.summary);
+    let texts = Vec::from_iter(texts.chain([gist.as_str()]));
     let text = log_pattern::normalize(&texts.join(" "));
     // A client with one process is named without that word.
     let words = text.split('-').filter(|word| *word != "process");
@@ -333,23 +334,6 @@ fn wording(counterexample: &Counterexample) -> String {
     // Shorter words are mostly units and names.
     let words = BTreeSet::from_iter(words.filter(|word| word.len() > 2));
     digest_of(Vec::from_iter(words).join(" ").as_bytes())[..8].to_owned()
-}
-
-/// The [`wording`] of what was not served. The rest of an account varies with the faults that
-/// happened to overlap the gap.
-fn wording_of_gap(counterexample: &Counterexample) -> String {
-    wording(&Counterexample {
-        summary: prose::unserved(&counterexample.summary).to_owned(),
-        rows: Vec::new(),
-    })
-}
-
-/// The [`wording`] without the quoted log. A fatal error is in the fingerprint, and other lines vary.
-fn wording_of_crash(counterexample: &Counterexample) -> String {
-    wording(&Counterexample {
-        summary: prose::main_clause(&counterexample.summary).to_owned(),
-        rows: counterexample.rows.clone(),
-    })
 }
 
 fn is_function_name(word: &str) -> bool {
@@ -400,7 +384,7 @@ mod tests {
         let of = |summary: &str| {
             let summary = summary.to_owned();
             let rows = Vec::new();
-            wording(&Counterexample { summary, rows })
+            wording(&checkers::Violation::new(summary, rows))
         };
         assert_eq!(
             of("n1 lost 1 write in 5 ms"),
@@ -409,38 +393,5 @@ mod tests {
         assert_eq!(of("given to c3"), of("given to process 0 on c1"));
         assert_eq!(of("acquire failed"), of("add failed"));
         assert_ne!(of("n1 lost 1 write"), of("n1 repeated 1 write"));
-    }
-
-    #[test]
-    fn the_wording_of_a_gap_ignores_its_excuses() {
-        let [plain, excused, of_key] = [
-            "No write for 9.0 s: 9.0 s counted; the bound is 4.0 s",
-            "No write for 12.0 s: 4.0 s for an election, 8.0 s counted; the bound is 4.0 s",
-            "No write on key 3 for 9.0 s: 9.0 s counted; the bound is 4.0 s",
-        ]
-        .map(|summary| {
-            let summary = summary.to_owned();
-            let rows = Vec::new();
-            wording_of_gap(&Counterexample { summary, rows })
-        });
-        assert_eq!(plain, excused);
-        assert_ne!(plain, of_key);
-    }
-
-    #[test]
-    fn the_wording_of_a_gap_has_what_follows_its_title() {
-        let [hung, unserved, excused, refused, timed_out] = [
-            "all writes hung 3 times, for 9.0 s: 9.0 s counted",
-            "no write was served for 9.0 s: 9.0 s counted",
-            "no write was served for 11.0 s: 2.0 s for recovery (fault 1), 9.0 s counted",
-            "writes failed for the last 9.0 s (failures: 7, the last: refused): 9.0 s counted",
-            "writes failed for the last 9.0 s (failures: 2, the last: rpc: timeout; retry): 9.0 s counted",
-        ]
-        .map(|what| {
-            let summary = format!("The workload hung: {what}; 4.0 s is allowed");
-            wording_of_gap(&Counterexample { summary, rows: Vec::new() })
-        });
-        assert_eq!([&unserved, &refused], [&excused, &timed_out]);
-        assert_eq!(BTreeSet::from([hung, unserved, refused]).len(), 3);
     }
 }

@@ -4,12 +4,12 @@
 use std::fmt::Write as _;
 use std::path::Path;
 
-use maud::{Markup, html};
+use maud::{Html, html};
+use records::result::Exit;
 use report::plural;
 use report::published::document::{
     Block, Document, Line, Span, collapsible_section, column_titles, file_link, line, style_of,
 };
-use report::result::Exit;
 
 use super::record::{Finding, Search};
 use super::summary::Group;
@@ -168,7 +168,7 @@ fn pairs_table(search: &Search) -> Block {
 }
 
 /// The number of distinct behaviours after each trial.
-fn behaviour_chart(search: &Search) -> Markup {
+fn behaviour_chart(search: &Search) -> Html {
     let trials = search.trials.len();
     let total: usize = search.trials.iter().map(|one| one.behaviours.len()).sum();
     if total == 0 {

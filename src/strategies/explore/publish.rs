@@ -3,8 +3,8 @@
 
 use std::path::Path;
 
-use report::result::Exit;
-use report::results::{digest_of, write_whole};
+use records::result::Exit;
+use records::results::{digest_of, write_whole};
 
 use super::record::Search;
 use super::{page, text};

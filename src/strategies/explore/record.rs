@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use chrono::{DateTime, Utc};
-use report::night::Shard;
-use report::result::{Known, Outcome};
+use records::night::Shard;
+use records::result::{Known, Outcome};
 use serde::{Deserialize, Serialize};
 
 use crate::runner::repetition::Rate;

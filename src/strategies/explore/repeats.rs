@@ -55,7 +55,7 @@ impl Search {
 
 #[cfg(test)]
 mod tests {
-    use report::result::Outcome;
+    use records::result::Outcome;
 
     use super::*;
     use crate::strategies::explore::findings::tests::add_trial;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use report::result::{Exit, Outcome};
+use records::result::{Exit, Outcome};
 
 use super::record::{Finding, Search};
 use crate::base::error::Failure;

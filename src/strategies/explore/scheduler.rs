@@ -8,10 +8,10 @@ use std::time::Duration;
 
 use anyhow::{Context as _, anyhow};
 use futures_util::FutureExt;
-use report::night::folders;
+use records::night::folders;
+use records::result::Outcome;
+use records::results::short_id;
 use report::plural;
-use report::result::Outcome;
-use report::results::short_id;
 use serde::{Deserialize, Serialize};
 
 use super::draw::draw_trial;

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use checkers::log_pattern;
+use records::result::{Exit, Outcome};
 use report::plural;
-use report::result::{Exit, Outcome};
 
 use super::record::{FAULT_FEATURE, Search, Trial};
 

@@ -12,10 +12,10 @@ use super::record::{Activity, Kind};
 use super::script::Script;
 use super::shapes;
 use crate::base::error::error_text;
-use crate::definitions::functions::missing_workload_functions;
 use crate::definitions::services::STATUS;
 use crate::definitions::suite::{self, Cell, CellSpec, default_params, set_param};
 use crate::strategies::affects::Affected;
+use deployments::functions::missing_workload_functions;
 
 const ELECTION_TIMEOUT: &str = "election-timeout";
 

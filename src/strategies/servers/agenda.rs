@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use report::result::Outcome;
+use records::result::Outcome;
 
 use super::record::{Activity, Batch, Kind, ServerSweep};
 use super::status::Status;

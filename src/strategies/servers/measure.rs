@@ -8,7 +8,7 @@ use checkers::impact::Impact;
 use cluster::actions::file_trigger::CallCount;
 use history::History;
 use params::MS;
-use report::result::{Outcome, Property, RunResult};
+use records::result::{Outcome, Property, RunResult};
 use serde::{Deserialize, Serialize};
 use systems::System;
 
@@ -71,7 +71,7 @@ pub struct Stored<'a> {
 /// The times of the first and the last event of a violation, without its faults, in milliseconds.
 fn span_ms(property: &Property, history: &History) -> Option<[u64; 2]> {
     let rows = property.checked.counterexample.as_ref()?.rows.iter();
-    let own = rows.filter(|it| it.context_note().is_none() && it.event < history.len());
+    let own = rows.filter(|it| !it.is_context && it.event < history.len());
     let times = own
         .map(|it| history.event(it.event))
         .filter(|it| !it.is_nemesis())

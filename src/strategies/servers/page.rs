@@ -4,12 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use maud::html;
+use records::result::{Exit, Outcome};
 use report::plural;
 use report::published::document::{
     Block, Document, Fact, FindingCard, Span, collapsible_section, column_titles, file_link,
     labelled_lines, line, style_of,
 };
-use report::result::{Exit, Outcome};
 
 use super::points::Point;
 use super::record::{Activity, Kind, ServerSweep};

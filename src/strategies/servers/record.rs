@@ -5,9 +5,9 @@ use std::path::Path;
 
 use anyhow::ensure;
 use chrono::{DateTime, Utc};
-use report::night::Shard;
-use report::result::Known;
-use report::results::is_suite;
+use records::night::Shard;
+use records::result::Known;
+use records::results::is_suite;
 use serde::{Deserialize, Serialize};
 
 use super::measure::Measured;

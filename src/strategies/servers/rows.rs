@@ -2,8 +2,8 @@
 
 use std::path::{Path, PathBuf};
 
-use report::result::{Exit, Outcome};
-use report::results::short_id;
+use records::result::{Exit, Outcome};
+use records::results::short_id;
 
 use super::page;
 use super::record::{Activity, ServerSweep};

@@ -2,7 +2,7 @@
 
 use std::f64::consts::TAU;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde::{Deserialize, Serialize};
 
 /// The links that are cut in both directions. Server 0 is the leader.
@@ -95,7 +95,7 @@ impl Shape {
     }
 
     /// The servers in a circle, with a solid line for each link that works.
-    pub fn drawing(&self, servers: usize) -> Markup {
+    pub fn drawing(&self, servers: usize) -> Html {
         let place = |server: usize| {
             let angle = TAU * server as f64 / servers as f64;
             [45.0 + 34.0 * angle.sin(), 45.0 - 34.0 * angle.cos()].map(|it| it.round() as i64)

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use records::result::{Exit, Outcome};
 use report::plural;
-use report::result::{Exit, Outcome};
 
 use super::measure::{Measured, Recording};
 use super::points::{Point, crash_points};

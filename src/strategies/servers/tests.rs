@@ -1,7 +1,7 @@
 //! Drives the agenda against simulated servers.
 
 use cluster::actions::file_trigger::{CallCount, FileCall};
-use report::result::{Exit, Outcome};
+use records::result::{Exit, Outcome};
 
 use super::measure::{Measured, Reached, Violation};
 use super::points::crash_points;

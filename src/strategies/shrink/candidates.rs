@@ -114,7 +114,7 @@ pub(super) fn with_intact_disks(cell: &Cell) -> Vec<Candidate> {
     let simplify = |planned: &PlannedFault| {
         let is_simpler = |fault: &&&Fault| {
             fault.requirements().is_empty()
-                && fault.effect(&default_params(**fault)) == planned.effect()
+                && fault.effect(&default_params(fault)) == planned.effect()
         };
         let applies = matches!(planned.effect(), Effect::Ended { .. })
             && planned.fault.requirements().contains(&Requirement::DataDir);

@@ -6,7 +6,7 @@ pub mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use report::result::Known;
+use records::result::Known;
 
 use super::record::{Case, CaseRun, Status, Sweep, Violated};
 use super::status::{known_entry, precedence};

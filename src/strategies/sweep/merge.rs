@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use anyhow::Context as _;
-use report::results::short_id;
+use records::results::short_id;
 
 use super::record::{Agenda, Case, Status, Sweep};
 use crate::base::error::Failure;
@@ -71,7 +71,7 @@ fn copy_run(shard: &Path, source: &Path, merged: &Path, run: &str) -> io::Result
             if !merged.join(inside).exists() {
                 copy_tree(&shard.join(inside), &merged.join(inside))?;
                 let servers = merged.join(inside.iter().next().unwrap_or_default());
-                report::inventory::record(&servers).map_err(io::Error::other)?;
+                records::inventory::record(&servers).map_err(io::Error::other)?;
             }
             let link = merged.join(run).join(entry.file_name());
             std::os::unix::fs::symlink(Path::new("../..").join(inside), link)?;

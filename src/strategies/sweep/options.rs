@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use report::result::Known;
+use records::result::Known;
 
 use crate::definitions::suite::Cell;
 use crate::runner::shards::ShardArgs;

@@ -4,7 +4,7 @@ pub mod census;
 
 use std::path::Path;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use report::published::document::{Block, Document, FindingCard, Span, file_link, style_of};
 
 use super::findings::Finding;
@@ -87,7 +87,7 @@ pub(super) fn finding_card(
 }
 
 /// The table, with the keys to its findings, signs and faults.
-fn overview(table: &Table<'_>, findings: &[Finding<'_>], runs: Runs<'_>) -> Markup {
+fn overview(table: &Table<'_>, findings: &[Finding<'_>], runs: Runs<'_>) -> Html {
     html! {
         @if !findings.is_empty() { h2 { "Findings" } }
         @for it in findings { p {
@@ -111,7 +111,7 @@ fn overview(table: &Table<'_>, findings: &[Finding<'_>], runs: Runs<'_>) -> Mark
     }
 }
 
-fn entry_link(entry: &Entry<'_>, runs: Runs<'_>) -> Markup {
+fn entry_link(entry: &Entry<'_>, runs: Runs<'_>) -> Html {
     let Some(run) = entry.run else {
         return html! { (entry.symbol()) };
     };

@@ -3,8 +3,8 @@
 use std::collections::{BTreeSet, VecDeque};
 
 use chrono::{DateTime, Utc};
-use report::night::Shard;
-use report::result::Known;
+use records::night::Shard;
+use records::result::Known;
 use serde::{Deserialize, Serialize};
 
 pub const SCHEMA: u32 = 1;

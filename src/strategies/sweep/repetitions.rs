@@ -53,7 +53,7 @@ impl Sweep {
 
 #[cfg(test)]
 mod tests {
-    use report::result::Exit;
+    use records::result::Exit;
 
     use crate::strategies::sweep::findings::tests::sweep_of;
 

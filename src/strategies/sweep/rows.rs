@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use report::result::{Exit, Outcome};
+use records::result::{Exit, Outcome};
 
 use super::record::{Aim, Case, Status, Sweep};
 use super::status::known_entry;

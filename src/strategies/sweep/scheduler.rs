@@ -7,9 +7,9 @@ use std::time::Duration;
 use anyhow::{Context as _, anyhow, bail};
 use futures_util::FutureExt;
 use history::Lease;
+use records::result::{Outcome, RunResult};
+use records::results::{read_result, short_id, wall_clock};
 use report::plural;
-use report::result::{Outcome, RunResult};
-use report::results::{read_result, short_id, wall_clock};
 use systems::look::SystemInfo;
 use systems::protocol::LockUse;
 

@@ -1,7 +1,7 @@
 //! Reduces the result of a run to its status in a sweep. The verdict is the run's own.
 
 use checkers::{BROKEN_CALLS, LEASE_LIMITS, MISSED_GRANTS, Verdict};
-use report::result::{Known, Outcome, Property, RunResult};
+use records::result::{Known, Outcome, Property, RunResult};
 
 use super::record::{Case, CaseRun, Status, Violated};
 
@@ -150,7 +150,7 @@ pub mod tests {
             "schema": 2, "id": "a", "suite": "sweep", "cell": "L1", "workload": "conversation",
             "system": {"name": "db", "version": "1.0", "params": {}}, "backend": "local", "seed": 1,
             "started": "2026-01-01T00:00:00Z", "duration_ms": 1, "outcome": outcome,
-            "sentence": "Why.", "properties": properties, "coverage": checkers::Checked::valid(),
+            "sentence": "Why.", "properties": properties, "coverage": checkers::CheckResult::valid(),
             "harness": [], "faults": [fault], "nodes": [], "environment": {}, "argv": [],
             "replay": "", "digests": {},
         });

@@ -12,7 +12,7 @@ use std::io;
 use std::path::Path;
 
 use anyhow::ensure;
-use report::results::is_suite;
+use records::results::is_suite;
 
 use super::columns::COLUMNS;
 use super::page;
@@ -107,7 +107,7 @@ mod tests {
         );
         assert!(create(&results[0], &sweep).is_err(), "it exists");
         assert!(
-            report::prune::prunable(&results[0], 0, report::results::wall_clock(), |_| None)
+            report::prune::prunable(&results[0], 0, records::results::wall_clock(), |_| None)
                 .unwrap()
                 .is_empty()
         );

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-use report::results::digest_of;
+use records::results::digest_of;
 use serde_json::json;
 
 use super::{expect, schism, with_cache};

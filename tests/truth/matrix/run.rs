@@ -130,7 +130,7 @@ impl Runner {
         };
         report.exit = Some(status.code().unwrap_or(128 + status.signal().unwrap_or(0)));
         report.effect = order::first_defect_effect(dir);
-        let result = run_dir(dir).map(|run| report::results::read_result(&run));
+        let result = run_dir(dir).map(|run| records::results::read_result(&run));
         let Some(result) = result.transpose()?.flatten() else {
             let output = fs::read_to_string(dir.join("run.txt"))?;
             report.sentence = output.lines().next().unwrap_or_default().to_owned();

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use history::clock::Clock;
-use report::result::Property;
+use records::result::Property;
 use serde::Deserialize;
 
 use crate::error::Result;
@@ -25,8 +25,8 @@ pub fn exists(runner: &Runner, case: &Case) -> bool {
     let Some(run) = run_dir(&runner.out.join(&case.id)) else {
         return false;
     };
-    match report::results::read_result(&run) {
-        Ok(Some(result)) => result.outcome != report::result::Outcome::Interrupted,
+    match records::results::read_result(&run) {
+        Ok(Some(result)) => result.outcome != records::result::Outcome::Interrupted,
         Ok(None) | Err(_) => false,
     }
 }

@@ -7,7 +7,7 @@
 use cluster::journal::ServiceState;
 use nemeses::{Effect, Requirement};
 use params::Params;
-use report::result::FaultOutcome;
+use records::result::FaultOutcome;
 use serde_json::Value;
 
 use super::{Finding, FindingKind, ReportedResults};

@@ -5,7 +5,7 @@ use history::{Event, Header, History, Kind, Process};
 use linearizable::Linearizable;
 use linearizable::models::MODELS;
 use serde_json::{Value, json};
-use verdict::{Budget, Checked, Verdict};
+use verdict::{Budget, CheckResult, Verdict};
 
 const THREADS: u64 = 5;
 const HOLDS: u64 = 20_000;
@@ -84,7 +84,7 @@ fn build_history(model: &str, events: Vec<Event>) -> History {
     crate::made::build(header, events)
 }
 
-fn check_linearizability(history: &History) -> Checked {
+fn check_linearizability(history: &History) -> CheckResult {
     verdict::run(&Linearizable, history, &Budget::unlimited())
 }
 

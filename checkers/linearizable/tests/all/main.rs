@@ -9,10 +9,10 @@ mod public_bugs;
 
 use history::History;
 use testing::{made, script};
-use verdict::Counterexample;
+use verdict::Violation;
 
 /// The subhistory of the operations that a counterexample names.
-fn counterexample_history(history: &History, counterexample: &Counterexample) -> History {
+fn counterexample_history(history: &History, counterexample: &Violation) -> History {
     let is_named = |index| counterexample.rows.iter().any(|row| row.event == index);
     let events = history.events().filter(|event| {
         is_named(event.index()) || event.partner().is_some_and(|other| is_named(other.index()))

@@ -4,11 +4,11 @@ use history::{Event, History, Kind, Process};
 use linearizable::Linearizable;
 use proptest::prelude::*;
 use serde_json::{Value, json};
-use verdict::{Budget, Checked, Verdict};
+use verdict::{Budget, CheckResult, Verdict};
 
 use crate::made::{Step, build, cases, events, header, may_come_later, register_steps};
 
-fn check_on_threads(history: &History, threads: usize) -> Checked {
+fn check_on_threads(history: &History, threads: usize) -> CheckResult {
     let budget = Budget::unlimited().on_threads(threads);
     verdict::run(&Linearizable, history, &budget)
 }

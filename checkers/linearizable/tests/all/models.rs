@@ -3,11 +3,11 @@
 
 use linearizable::Linearizable;
 use linearizable::models::MODELS;
-use verdict::{Budget, Checked, Reason, Verdict};
+use verdict::{Budget, CheckResult, Reason, Verdict};
 
 use crate::script;
 
-pub fn check_script(model: &str, text: &str) -> Checked {
+pub fn check_script(model: &str, text: &str) -> CheckResult {
     let text = format!("param model \"{model}\"\n{text}");
     let history = script::history("", &text);
     verdict::run(&Linearizable, &history, &Budget::unlimited())

@@ -10,9 +10,9 @@ mod registers;
 
 use history::{EventRef, History, Op};
 use linearizable::Linearizable;
-use verdict::{Budget, Checked, Checker, Verdict};
+use verdict::{Budget, CheckResult, Checker, Verdict};
 
-fn check(history: &History) -> Checked {
+fn check(history: &History) -> CheckResult {
     Linearizable.check(history, &Budget::unlimited())
 }
 

@@ -134,7 +134,7 @@ fn revisions_decide_a_large_history_without_search() {
 
 /// Checks a versioned register on which every third update is indeterminate, and half of those take
 /// effect. The read after update number `bad_read_after` returns an unwritten value.
-fn check_with_indeterminate_writes(bad_read_after: Option<u64>) -> verdict::Checked {
+fn check_with_indeterminate_writes(bad_read_after: Option<u64>) -> verdict::CheckResult {
     let mut builder = HistoryBuilder::new(Header::new("versioned-register", &[]));
     let (mut value, mut revision, mut time) = (Value::Null, 0u64, 0);
     let mut push = |process: u64, kind, f: &str, value: Value| {

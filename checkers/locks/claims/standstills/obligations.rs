@@ -7,7 +7,7 @@ use history::{History, Kind, Lease, Op, Outcome};
 
 use super::{SCRIPT_ENDED, SUBJECT, end_of, handover, is_granted, is_of_subject, thread_name};
 use crate::locks::claims::counts::{BROKEN_CALLS, MISSED_GRANTS};
-use crate::{Findings, Reason, words};
+use crate::{CheckResult, Reason, words};
 
 /// The header parameter that says that the first holder must be killed.
 const HOLDER_DIES: &str = "holder_dies";
@@ -23,7 +23,7 @@ const TRANSIENT: [&str; 5] = [
 const LOSSES: [&str; 3] = ["not-held", "stale-token", "deadline-passed"];
 
 /// An undecided result for the first unmet obligation. `ops` are the calls on the shared lock.
-pub(super) fn first_unmet(history: &History, ops: &[Op<'_>]) -> Option<Findings> {
+pub(super) fn first_unmet(history: &History, ops: &[Op<'_>]) -> Option<CheckResult> {
     let faults = faults(history);
     if let Some(unmet) = failed_call(history, ops, &faults)
         .or_else(|| vain_wait(history, ops, &faults))
@@ -37,8 +37,8 @@ pub(super) fn first_unmet(history: &History, ops: &[Op<'_>]) -> Option<Findings>
     })
 }
 
-fn undecided(why: String) -> Findings {
-    Findings::unknown(Reason::Coverage(why))
+fn undecided(why: String) -> CheckResult {
+    CheckResult::unknown(Reason::Coverage(why))
 }
 
 fn has_code(op: &Op<'_>, codes: &[&str]) -> bool {
@@ -71,7 +71,7 @@ fn wakes_rival(history: &History, op: &Op<'_>) -> bool {
 }
 
 /// A call that ended with an error, although no fault had touched it.
-fn failed_call(history: &History, ops: &[Op<'_>], faults: &[Fault<'_>]) -> Option<Findings> {
+fn failed_call(history: &History, ops: &[Op<'_>], faults: &[Fault<'_>]) -> Option<CheckResult> {
     let ended = history.harness_events().find(|it| it.f() == SCRIPT_ENDED)?;
     // `lease-early` judges a loss, after which a release may be refused.
     let first_loss = history
@@ -105,7 +105,7 @@ fn failed_call(history: &History, ops: &[Op<'_>], faults: &[Fault<'_>]) -> Optio
 
 /// A subject that never got the lock. A script lets it wait for more than a lease only if the lock
 /// becomes free in that time.
-fn vain_wait(history: &History, ops: &[Op<'_>], faults: &[Fault<'_>]) -> Option<Findings> {
+fn vain_wait(history: &History, ops: &[Op<'_>], faults: &[Fault<'_>]) -> Option<CheckResult> {
     let mut own = ops
         .iter()
         .filter(|op| op.f() == "acquire" && is_of_subject(op));
@@ -132,7 +132,11 @@ fn vain_wait(history: &History, ops: &[Op<'_>], faults: &[Fault<'_>]) -> Option<
 }
 
 /// A first holder that should have died with its lock.
-fn surviving_holder(history: &History, ops: &[Op<'_>], faults: &[Fault<'_>]) -> Option<Findings> {
+fn surviving_holder(
+    history: &History,
+    ops: &[Op<'_>],
+    faults: &[Fault<'_>],
+) -> Option<CheckResult> {
     history.header.params.get(HOLDER_DIES)?;
     let grant = ops.iter().find(|op| is_granted(op))?;
     let (node, _) = crate::node_of_process(history, grant.invoke.process())?;

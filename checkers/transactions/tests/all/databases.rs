@@ -4,7 +4,7 @@
 use history::{Event, History, Kind, Process};
 use proptest::prelude::*;
 use serde_json::{Value, json};
-use verdict::{Budget, Checked, Verdict};
+use verdict::{Budget, CheckResult, Verdict};
 
 use crate::made::{build, cases, header};
 use crate::oracles::appends::with_level;
@@ -14,7 +14,7 @@ use crate::simulator::Database::{
 use crate::simulator::{self, Database, Load};
 use crate::{checker_named, events};
 
-fn check_at_level(history: &History, level: &str) -> Checked {
+fn check_at_level(history: &History, level: &str) -> CheckResult {
     let checker = checker_named("append").expect("the checker");
     verdict::run(checker, &with_level(history, level), &Budget::unlimited())
 }

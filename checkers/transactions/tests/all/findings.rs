@@ -1,12 +1,12 @@
 //! The anomaly, transactions and cycle that reports read from a counterexample.
 
 use transactions::Finding;
-use verdict::{Budget, Counterexample};
+use verdict::{Budget, Violation};
 
 use super::{checker_named, script};
 
 /// Checks concurrent transactions, given as their micro-operations with results.
-fn counterexample(checker: &str, level: &str, txns: &[&str]) -> Counterexample {
+fn counterexample(checker: &str, level: &str, txns: &[&str]) -> Violation {
     let lines = txns.iter().enumerate();
     let lines = lines.map(|(process, mops)| format!("0-9 {process} txn - {mops} -> {mops}\n"));
     let text = format!("param level \"{level}\"\n{}", lines.collect::<String>());
@@ -84,7 +84,12 @@ fn every_transaction_of_a_cycle_has_a_row_and_every_edge_a_kind() {
         let mut labels: Vec<&str> = finding.cycle.iter().map(|edge| edge.label()).collect();
         labels.sort_unstable();
         assert_eq!((&*finding.anomaly, &*labels.join(" ")), (anomaly, kinds));
-        let names = Vec::from_iter(found.rows.iter().filter_map(Finding::transaction_of));
+        let names = Vec::from_iter(
+            found
+                .rows
+                .iter()
+                .filter_map(|row| row.transaction.as_deref()),
+        );
         for edge in &finding.cycle {
             assert!(names.contains(&edge.source().0), "{found:?}");
         }

@@ -9,13 +9,13 @@ mod wr;
 
 use history::{EventRef, History, Op};
 use serde_json::Value;
-use verdict::{Budget, Checked};
+use verdict::{Budget, CheckResult};
 
 use crate::checker_named;
 use crate::made::{Answer, Step};
 
 /// Runs the named checker without a budget.
-pub fn check(name: &str, history: &History) -> Checked {
+pub fn check(name: &str, history: &History) -> CheckResult {
     let checker = checker_named(name).expect("a checker of this name");
     checker.check(history, &Budget::unlimited())
 }

@@ -1,11 +1,11 @@
 //! Published transaction bugs, as list-append histories.
 
-use verdict::{Budget, Checked, Reason, Verdict};
+use verdict::{Budget, CheckResult, Reason, Verdict};
 
 use crate::oracles::appends::with_level;
 use crate::{Append, script};
 
-fn check_at_level(level: &str, text: &str) -> Checked {
+fn check_at_level(level: &str, text: &str) -> CheckResult {
     let text = format!("param level \"{level}\"\n{text}");
     let history = script::history("append", &text);
     verdict::run(&Append, &history, &Budget::unlimited())

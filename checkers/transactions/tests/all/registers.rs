@@ -3,7 +3,7 @@
 
 use history::History;
 use proptest::prelude::*;
-use verdict::{Budget, Checked, Reason, Verdict};
+use verdict::{Budget, CheckResult, Reason, Verdict};
 
 use crate::checker_named;
 use crate::databases::DATABASES;
@@ -12,7 +12,7 @@ use crate::oracles::appends::with_level;
 use crate::script;
 use crate::simulator::{self, Database, Load};
 
-fn check_at_level(history: &History, level: &str) -> Checked {
+fn check_at_level(history: &History, level: &str) -> CheckResult {
     let checker = checker_named("wr").expect("the checker");
     verdict::run(checker, &with_level(history, level), &Budget::unlimited())
 }

@@ -17,12 +17,11 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::os::fd::{AsRawFd, OwnedFd};
 use std::os::unix::ffi::OsStrExt;
-use std::path::Path;
 use std::ptr;
 
 use nix::errno::Errno;
 use nix::fcntl::OFlag;
-use nix::unistd::{AccessFlags, access, pipe2};
+use nix::unistd::pipe2;
 
 use crate::backends::containers::init::container::Container;
 use crate::backends::containers::init::user::Identity;
@@ -75,15 +74,7 @@ impl Program {
 
 /// Looks a program up as `execvp` would.
 fn find_executable(name: &str) -> Result<CString, Refusal> {
-    let executable = |path: &Path| path.is_file() && access(path, AccessFlags::X_OK).is_ok();
-    let found = if name.contains('/') {
-        Some(Path::new(name).to_path_buf()).filter(|path| executable(path))
-    } else {
-        let path = std::env::var_os("PATH").unwrap_or_default();
-        std::env::split_paths(&path)
-            .map(|dir| dir.join(name))
-            .find(|path| executable(path))
-    };
+    let found = which::which(name).ok();
     let missing = || {
         let message = format!("cannot find executable `{name}` on this node");
         Refusal::new(RefusalKind::CannotStart, message)

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use anyhow::anyhow;
 use cluster::Cluster;
-use report::result::Exit;
+use records::result::Exit;
 use systems::protocol::{CHECK_ACCESS, DELETE_PREFIX, Hello, KEY_PREFIX};
 
 use crate::attached::script::COMMAND_WITHIN;

@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 
 use super::Search;
 use super::wanted::{Series, WantedRuns};
-use crate::definitions::configuration::Risk;
 use crate::strategies::assess::candidates::{Candidate, variant_of};
 use crate::strategies::assess::record::{EventResult, Problem, Variant};
 use crate::strategies::assess::risks::{RUNS, Status};
+use deployments::configuration::Risk;
 
 impl<'a> Search<'a> {
     fn risks_of(&self, result: &EventResult, variant: &Variant) -> BTreeSet<Risk> {

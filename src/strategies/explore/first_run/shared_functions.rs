@@ -2,15 +2,15 @@
 //! lists only names: a register's `read` and a set's `add` look like a counter.
 
 use params::Params;
-use report::result::Outcome;
+use records::result::Outcome;
 use serde_json::Value;
 use workloads::Workload;
 
 use super::short_cell::short_cell;
-use crate::definitions::functions::missing_required_functions;
 use crate::definitions::suite::driven_workloads_of;
 use crate::strategies::explore::observation::Observer;
 use crate::strategies::explore::space::Space;
+use deployments::functions::missing_required_functions;
 
 fn writing_functions(workload: &dyn Workload) -> Vec<&'static str> {
     let defaults = Params::resolve(workload.params(), []).unwrap_or_default();

@@ -48,7 +48,7 @@ pub(super) async fn fit_disk_faults(
     if space.faults.iter().any(|&it| is_removable(it))
         && makes_no_calls(space, observer, "all").await
     {
-        let removed = space.faults.extract_if(.., |it| is_removable(*it));
+        let removed = space.faults.extract_if(.., |it| is_removable(it));
         left_out.push(format!(
             "the faults {}: no server made a read or write call in its data directory either; `--fault` adds them anyway",
             Vec::from_iter(removed.map(Fault::name)).join(", ")

@@ -1,7 +1,7 @@
 //! The outcome of a whole sweep: its exit code, and what keeps it from passing.
 
+use records::result::Exit;
 use report::plural;
-use report::result::Exit;
 
 use crate::strategies::sweep::record::{Case, Status, Step, Sweep};
 

@@ -1,4 +1,4 @@
-use report::result::Exit;
+use records::result::Exit;
 
 use super::*;
 use crate::strategies::sweep::record::{Aim, SCHEMA, Step};

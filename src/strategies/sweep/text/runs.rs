@@ -3,8 +3,9 @@
 use std::path::Path;
 
 use params::shell;
+use records::results;
 use report::conversation::Conversation;
-use report::{published, results};
+use report::published;
 
 use crate::strategies::sweep::record::CaseRun;
 

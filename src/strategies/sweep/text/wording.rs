@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use records::result::Exit;
 use report::plural;
 use report::published::document::Fact;
-use report::result::Exit;
 
 use crate::runner::progress::format_minutes;
 use crate::strategies::sweep::findings::{Control, Finding};

@@ -185,11 +185,11 @@ proptest! {
         if one.verdict == Verdict::Valid {
             prop_assert_eq!(&one.verdict, &two.verdict);
             for (name, more) in [("keys", 1), ("unanswered", 0)] {
-                let count = |found: &verdict::Checked| found.counted(name).unwrap_or(0);
+                let count = |found: &verdict::CheckResult| found.counted(name).unwrap_or(0);
                 prop_assert_eq!(count(&one) + more, count(&two), "{}", name);
             }
             for (f, more) in [("write", 1), ("read", 0)] {
-                let count = |found: &verdict::Checked| found.counted_of(f, "ops").unwrap_or(0);
+                let count = |found: &verdict::CheckResult| found.counted_of(f, "ops").unwrap_or(0);
                 prop_assert_eq!(count(&one) + more, count(&two), "{}", f);
             }
             let most = one.counted("concurrent_max").map(|most| most.max(1));

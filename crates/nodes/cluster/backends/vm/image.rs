@@ -61,9 +61,8 @@ impl GuestImage {
 /// Finds a program in `PATH` or the `sbin` directories.
 #[must_use]
 pub fn find_program(program: &str) -> Option<PathBuf> {
-    let path = std::env::var_os("PATH").unwrap_or_default();
     // These directories may be missing from an ordinary user's `PATH`.
-    let folders = std::env::split_paths(&path).chain(["/usr/sbin".into(), "/sbin".into()]);
-    let mut paths = folders.map(|folder| folder.join(program));
-    paths.find(|path| path.is_file())
+    let found =
+        which::which(program).or_else(|_| which::which_in(program, Some("/usr/sbin:/sbin"), "/"));
+    found.ok()
 }

@@ -81,15 +81,20 @@ pub(super) fn restore_ownership(config: &Config, owner: FileOwner) -> io::Result
 
 /// Visits a tree without following links. `visit` says whether to enter a directory.
 fn walk(path: &Path, visit: &dyn Fn(&Path, &Metadata) -> io::Result<bool>) -> io::Result<()> {
-    let walked = fs::symlink_metadata(path).and_then(|file| {
-        if visit(path, &file)? && file.is_dir() {
-            fs::read_dir(path)?.try_for_each(|entry| walk(&entry?.path(), visit))?;
+    let mut entries = walkdir::WalkDir::new(path)
+        .follow_root_links(false)
+        .into_iter();
+    while let Some(entry) = entries.next() {
+        let skips = entry.map_err(io::Error::from).and_then(|entry| {
+            let file = fs::symlink_metadata(entry.path())?;
+            Ok(!visit(entry.path(), &file)? && entry.file_type().is_dir())
+        });
+        match skips {
+            Ok(true) => entries.skip_current_dir(),
+            // A running service may have removed it.
+            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+            _ => {}
         }
-        Ok(())
-    });
-    match walked {
-        // A running service has removed it.
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        walked => walked,
     }
+    Ok(())
 }

@@ -1,0 +1,66 @@
+//! Asks a running NATS for its version and its streams.
+
+use serde_json::Value;
+
+use super::server::{self, Server};
+use crate::configuration::NoteKind;
+use crate::configuration::reader::Reader;
+use crate::configuration::running::{Endpoint, Running};
+
+/// The monitoring port, which a flag or the file names.
+fn monitor(server: &Server, reader: &Reader<'_>) -> Option<Endpoint> {
+    let is_flag = |word: &str| {
+        matches!(word.trim_start_matches('-'), "m" | "http_port") && word.starts_with('-')
+    };
+    let mut words = reader
+        .member
+        .arguments
+        .iter()
+        .flat_map(|word| word.value.expose().split('='));
+    let host = server.listener("").ok()?.0;
+    if words.any(is_flag) {
+        return Some(Endpoint::new(&host, words.next()?.parse().ok()?));
+    }
+    let keys = ["http", "http_port", "https", "https_port"];
+    let (key, setting) = keys
+        .into_iter()
+        .find_map(|key| Some((key, server.get(key)?)))?;
+    let address = server::address(setting).ok()?;
+    let endpoint = Endpoint::new(
+        if key.ends_with("_port") {
+            &host
+        } else {
+            &address.host
+        },
+        address.port?,
+    );
+    Some(if key.starts_with("https") {
+        endpoint.with_tls(None, None)
+    } else {
+        endpoint
+    })
+}
+
+pub fn ask(server: &Server, running: &dyn Running, reader: &mut Reader<'_>) {
+    let Some(monitor) = monitor(server, reader) else {
+        reader.note(NoteKind::Unresolved, "A server has no monitoring port, so the members and the replica counts of its streams are unknown. Set `http_port`, or pass the servers' files instead.");
+        return;
+    };
+    if let Some(general) = running.get(&monitor, "/varz") {
+        reader.version = general["version"].as_str().map(str::to_owned);
+    }
+    let Some(jetstream) = running.get(&monitor, "/jsz?accounts=true&streams=true&config=true")
+    else {
+        reader.note_unanswered("its members and streams");
+        return;
+    };
+    let list = |value: &Value| value.as_array().cloned().unwrap_or_default();
+    let streams = list(&jetstream["account_details"])
+        .into_iter()
+        .flat_map(|account| list(&account["stream_detail"]));
+    let counts = streams.filter_map(|stream| stream["config"]["num_replicas"].as_u64());
+    reader.reported.replicas_min = counts.min().map(|count| count as usize);
+    reader.reported.members = jetstream["meta_cluster"]["cluster_size"]
+        .as_u64()
+        .map(|count| count as usize);
+}
