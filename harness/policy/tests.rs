@@ -156,7 +156,12 @@ fn assert_passes(change: impl FnOnce(&mut TestRun)) -> Vec<String> {
     change(&mut run);
     let judged = run.judge(&RunStatus::default());
     assert_eq!(judged.outcome, Outcome::Passed, "{:?}", judged.coverage);
-    judged.coverage.notes
+    let spots = judged
+        .coverage
+        .blind_spots
+        .iter()
+        .map(|spot| format!("blind spot: {spot}"));
+    judged.coverage.notes.iter().cloned().chain(spots).collect()
 }
 
 #[track_caller]

@@ -111,12 +111,6 @@ mod tests {
                 ],
                 "p:lease",
             ),
-            (
-                &[
-                    "No write completed for 9.0 s: 9.0 s counted; the bound is 2.0 s, which `availability-bound` can raise",
-                ],
-                "p:no-write-completed",
-            ),
             (&["G1a: T3 read what T1 never wrote"], "p:g1a"),
             (
                 &["Forbidden pattern `panic: \\d+` found in x.log on n1"],

@@ -108,9 +108,13 @@ fn the_records_of_strategies_lose_nothing() {
 fn suite_runs_have_all_their_runs() {
     let (files, _dir) = stored("night.json");
     for file in files {
-        let night = Night::read(file.parent().unwrap()).unwrap();
-        assert!(
-            night.skipped.is_empty() && night.absent().is_empty(),
+        let dir = file.parent().unwrap();
+        let night = Night::read(dir).unwrap();
+        let mut results = records::inventory::files_below(dir).unwrap();
+        results.retain(|file| file.ends_with("result.json"));
+        assert_eq!(
+            night.runs.len() + night.attempts.len(),
+            results.len(),
             "{}",
             file.display()
         );
@@ -135,8 +139,8 @@ fn a_stale_write_is_found_in_the_history_of_every_release() {
     {
         let history = history::read_path(file).unwrap().history;
         let found = checkers::run(checker, &history, &checkers::Budget::unlimited());
-        let is_naive = file.ends_with("naive/history.jsonl");
-        let expected = if is_naive {
+        let is_unfenced = !file.ends_with("fenced/history.jsonl");
+        let expected = if is_unfenced {
             checkers::Verdict::Invalid
         } else {
             checkers::Verdict::Valid

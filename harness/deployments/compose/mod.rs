@@ -7,6 +7,7 @@ pub(super) mod error;
 mod gate;
 mod group;
 mod hosts;
+pub(super) mod model;
 mod mounts;
 mod product;
 mod project;

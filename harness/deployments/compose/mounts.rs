@@ -9,10 +9,9 @@ use std::sync::LazyLock;
 
 use regex::Regex;
 
-use super::error::ComposeError;
+use super::model::{Volume, VolumeSource};
 use super::project::Project;
 use super::text::read_text;
-use super::yaml::Node;
 use crate::text::UNDECODED;
 
 const MOUNT_BYTES_MAX: u64 = 256 << 10;
@@ -156,32 +155,22 @@ impl Project<'_> {
     pub(super) fn mounted_files(
         &mut self,
         service: &str,
-        node: &Node,
+        volumes: &[Volume<'_>],
         usage: Usage,
-    ) -> Result<BTreeMap<String, String>, ComposeError> {
+    ) -> BTreeMap<String, String> {
         let mut directories = BTreeMap::new();
         let mut files = BTreeMap::new();
-        for volume in node.items_of("volumes") {
-            let (source, target) = match volume.get("target") {
-                Some(target) => (volume.text_of("source").unwrap_or_default(), target.text()?),
-                None => {
-                    let text = volume.text()?;
-                    let (source, rest) = text.split_once(':').unwrap_or(("", text));
-                    (source, rest.split(':').next().unwrap_or(rest))
-                }
-            };
-            let text = match source.starts_with(['.', '/', '~'])
-                || volume.text_of("type") == Some("bind")
-            {
-                true => {
+        for &Volume { ref source, target } in volumes {
+            let text = match source {
+                VolumeSource::Bind(source) => {
                     let source = self.dir.join(source);
                     if source.is_dir() {
                         directories.insert(PathBuf::from(target), source.clone());
                     }
                     self.read_mount(&source)
                 }
-                false if volume.text_of("type") == Some("tmpfs") => Err(TMPFS),
-                false => Err(
+                VolumeSource::Tmpfs => Err(TMPFS),
+                VolumeSource::Engine => Err(
                     "data stays in the container, where it survives kills; disk faults need `data` in system.toml",
                 ),
             };
@@ -193,7 +182,7 @@ impl Project<'_> {
             }
         }
         self.add_named_files(service, &directories, usage, &mut files);
-        Ok(files)
+        files
     }
 
     /// Adds the files in `directories` that the service names, directly or through other files.

@@ -213,7 +213,7 @@ fn is_helper_service(name: &str, service: &Node, all: &[NamedService]) -> bool {
     let conditions = all
         .iter()
         .filter_map(|(_, other)| other.get("depends_on")?.get(name));
-    !service.items_of("profiles").is_empty()
+    super::model::has_profile(service)
         || conditions
             .filter_map(|on| on.text_of("condition"))
             .any(|on| on == "service_completed_successfully")

@@ -1,14 +1,15 @@
-//! Reads one Compose service, and lists the keys that have no equivalent.
+//! Turns the model of a Compose service into a node, and lists the keys that have no equivalent.
 
 use std::collections::BTreeMap;
 
 use super::error::{ComposeError, FLATTEN};
+use super::model::{self, Command, Invalid, Item, split_words};
 use super::mounts::{TMPFS, Usage};
 use super::project::Project;
 use super::references::{REFERENCE_MARK, SPLIT};
 use super::text::WORD;
 use super::variables::is_shell_variable_name;
-use super::yaml::{Node, Value};
+use super::yaml::Node;
 use params::error_text;
 
 const REPLICAS_MAX: usize = 25;
@@ -107,80 +108,66 @@ impl Project<'_> {
                 self.omissions.add(name, format!("`{key}`: {why}"));
             }
         }
-        let networks = || node.entries_of("networks").iter().map(|entry| &entry.1);
-        let aliases = networks()
-            .flat_map(|network| network.items_of("aliases"))
-            .map(|alias| alias.text().ok());
-        let aliases = [
-            Some(name),
-            node.text_of("hostname"),
-            node.text_of("container_name"),
-        ]
-        .into_iter()
-        .chain(aliases);
-        let mut argv = match node.get("entrypoint") {
-            Some(entrypoint) => self.split_command(name, entrypoint)?,
+        let model = model::Service::read(name, &[Item { file: 0, node }]).map_err(error_of)?;
+        let names = [Some(name), model.hostname, model.container_name]
+            .into_iter()
+            .flatten();
+        let aliases = owned(&Vec::from_iter(
+            names.chain(model.network.aliases.iter().copied()),
+        ));
+        let mut argv = match &model.entrypoint {
+            Some(entrypoint) => self.words_of(name, entrypoint),
             None => vec!["entrypoint".to_owned()],
         };
-        if let Some(command) = node.get("command") {
-            argv.extend(self.split_command(name, command)?);
+        if let Some(command) = &model.command {
+            argv.extend(self.words_of(name, command));
         }
-        let aliases: Vec<String> = aliases.flatten().map(str::to_owned).collect();
         if argv.is_empty() {
             return Err(node.error("an empty `entrypoint` needs a `command`"));
         }
+        let image = model.image.and_then(|image| image.node.text().ok());
         let mut service = Service {
             name: name.to_owned(),
             node: String::new(),
             origin: repository_or_build_context(node).unwrap_or_default(),
-            depends_on: map_keys_or_list_items(node, "depends_on"),
-            qualified_names: self.qualified_names(&aliases, node),
+            depends_on: owned(&model.depends_on),
+            qualified_names: self.qualified_names(&aliases, &model.network.names),
             plain_argv: argv
                 .iter()
                 .map(|word| self.variables.references.substitute_values(word))
                 .collect(),
             settings: String::new(),
-            image: node
-                .text_of("image")
-                .map_or_else(|| format!("{}-{name}", self.name), str::to_owned),
+            image: image.map_or_else(|| format!("{}-{name}", self.name), str::to_owned),
             aliases,
-            addresses: networks()
-                .filter_map(|network| network.text_of("ipv4_address"))
-                .map(str::to_owned)
-                .collect(),
-            environment: self.read_environment(name, node)?,
+            addresses: owned(&model.network.addresses),
+            environment: self.read_environment(&model)?,
             argv,
-            working_dir: node
-                .get("entrypoint")
-                .and(node.text_of("working_dir"))
+            working_dir: model
+                .entrypoint
+                .as_ref()
+                .and(model.working_dir)
                 .map(str::to_owned),
             files: BTreeMap::new(),
-            port: node
-                .items_of("ports")
-                .iter()
-                .chain(node.items_of("expose"))
-                .find_map(container_port),
+            port: model.network.ports.first().copied(),
         };
         let usage = Usage {
             text: self
                 .variables
                 .references
                 .substitute_values(&service.settings_as_text()),
-            dir: node.text_of("working_dir").unwrap_or("/").into(),
+            dir: model.working_dir.unwrap_or("/").into(),
         };
-        service.files = self.mounted_files(name, node, usage)?;
+        service.files = self.mounted_files(name, &model.volumes, usage);
         service.settings = self
             .variables
             .references
             .substitute_values(&service.settings_as_text());
-        Ok(vec![service; replica_count(node)?])
+        Ok(vec![service; replica_count(&model)?])
     }
 
     /// The network-qualified host names `ALIAS.NETWORK`, with and without the project's prefix.
-    fn qualified_names(&self, aliases: &[String], node: &Node) -> Vec<String> {
-        let networks = map_keys_or_list_items(node, "networks")
-            .into_iter()
-            .chain(["default".to_owned()]);
+    fn qualified_names(&self, aliases: &[String], networks: &[&str]) -> Vec<String> {
+        let networks = owned(networks).into_iter().chain(["default".to_owned()]);
         let networks = networks.flat_map(|network| [format!("{}_{network}", self.name), network]);
         networks
             .flat_map(|network| {
@@ -191,39 +178,31 @@ impl Project<'_> {
             .collect()
     }
 
-    /// The words of a command, which is a list or one string.
-    fn split_command(&mut self, service: &str, node: &Node) -> Result<Vec<String>, ComposeError> {
-        let Value::Text(line) = &node.value else {
-            return node
-                .items()
-                .iter()
-                .map(|item| item.text().map(str::to_owned))
-                .collect();
+    fn words_of(&mut self, service: &str, command: &Command<'_>) -> Vec<String> {
+        let line = match command {
+            Command::Words(words) => {
+                return words.iter().map(|(word, _)| (*word).to_owned()).collect();
+            }
+            Command::Line { text, is_cut, .. } => {
+                if *is_cut {
+                    self.omissions.add(service, "the command from its first unquoted `;`, `&`, `|`, `<` or `>`, which Compose drops too");
+                }
+                text
+            }
         };
-        // In Compose, `#` does not begin a comment.
-        let split = |line: &str| {
-            let words = shell_words::split(&line.replace('#', "\0"))
-                .map_err(|error| node.error(error.to_string()))?;
-            Ok(words
-                .iter()
-                .map(|word| word.replace('\0', "#"))
-                .collect::<Vec<_>>())
-        };
-        let end = find_shell_operator(line).inspect(|_| {
-            self.omissions.add(service, "the command from its first unquoted `;`, `&`, `|`, `<` or `>`, which Compose drops too");
-        });
-        let line = &line[..end.unwrap_or(line.len())];
+        // The model has checked the quotes, and no change below touches them.
+        let split = |line: &str| split_words(line).unwrap_or_default();
         // Compose substitutes before it splits, so an unquoted variable may be several words.
         let mark = REFERENCE_MARK.to_string();
         let mut parts: Vec<_> = line.split(&mark).map(str::to_owned).collect();
-        let count = split(line)?.len();
+        let count = split(line).len();
         for at in (1..parts.len()).step_by(2) {
             let reference = format!("{mark}{}{mark}", parts[at]);
             let value = self.variables.references.substitute_values(&reference);
             let spaced = value.replace(|c: char| !c.is_whitespace(), "x");
             let before = parts[..at].join(&mark);
             let after = parts[at + 1..].join(&mark);
-            if split(&(before + &spaced + &after))?.len() > count {
+            if split(&(before + &spaced + &after)).len() > count {
                 parts[at].insert(0, SPLIT);
             }
         }
@@ -232,25 +211,22 @@ impl Project<'_> {
 
     fn read_environment(
         &mut self,
-        service: &str,
-        node: &Node,
+        model: &model::Service<'_>,
     ) -> Result<BTreeMap<String, String>, ComposeError> {
+        let service = model.name;
         let mut environment = BTreeMap::new();
-        for file in node.items_of("env_file") {
-            if let Some(format) = file.get("format") {
-                return Err(format.error(format!("`format` is not supported: {FLATTEN}")));
+        for file in &model.env_files {
+            let node = file.item.node;
+            if file.has_own_format {
+                return Err(node.error(format!("`format` is not supported: {FLATTEN}")));
             }
-            let path = self.dir.join(file.get("path").unwrap_or(file).text()?);
-            if path.exists() || file.text_of("required") != Some("false") {
-                environment.extend(
-                    self.variables
-                        .env_file_references(&path)
-                        .map_err(|why| file.error(error_text(why)))?,
-                );
+            let path = self.dir.join(file.path);
+            if path.exists() || file.is_required {
+                let entries = self.variables.env_file_references(&path);
+                environment.extend(entries.map_err(|why| node.error(error_text(why)))?);
             }
         }
-        let assignments = node.get("environment").map(parse_environment).transpose()?;
-        for (name, value) in assignments.unwrap_or_default() {
+        for &model::Variable { name, value, .. } in &model.environment {
             let value = value.map(str::to_owned);
             if let Some(value) = value.or_else(|| self.variables.value_or_placeholder(name)) {
                 environment.insert(name.to_owned(), value);
@@ -269,87 +245,33 @@ impl Project<'_> {
     }
 }
 
-/// Parses `environment` in mapping or list syntax. A variable without a value is inherited.
-fn parse_environment(node: &Node) -> Result<Vec<(&str, Option<&str>)>, ComposeError> {
-    match &node.value {
-        Value::Map(entries) => entries
-            .iter()
-            .map(|(name, _)| Ok((name.as_str(), node.get(name).map(Node::text).transpose()?)))
-            .collect(),
-        Value::List(items) => items
-            .iter()
-            .map(|item| {
-                let text = item.text()?;
-                Ok(text
-                    .split_once('=')
-                    .map_or((text, None), |(name, value)| (name, Some(value))))
-            })
-            .collect(),
-        _ => Err(node.error("`environment` must be a mapping or a list")),
+fn error_of(invalid: Invalid<'_>) -> ComposeError {
+    invalid.item.node.error(invalid.message)
+}
+
+fn owned(texts: &[&str]) -> Vec<String> {
+    texts.iter().copied().map(str::to_owned).collect()
+}
+
+fn replica_count(model: &model::Service<'_>) -> Result<usize, ComposeError> {
+    match model.replicas {
+        None => Ok(1),
+        Some((count @ 1..=REPLICAS_MAX, _)) => Ok(count),
+        Some((_, item)) => Err(item
+            .node
+            .error(format!("expected 1 to {REPLICAS_MAX} replicas"))),
     }
-}
-
-/// The keys of a mapping, or the items of a list.
-fn map_keys_or_list_items(service: &Node, key: &str) -> Vec<String> {
-    let keys = service.entries_of(key).iter().map(|entry| entry.0.as_str());
-    let items = service
-        .items_of(key)
-        .iter()
-        .filter_map(|item| item.text().ok());
-    keys.chain(items).map(str::to_owned).collect()
-}
-
-/// The position of the first shell operator outside quotes.
-fn find_shell_operator(line: &str) -> Option<usize> {
-    let mut quote = None;
-    let mut chars = line.char_indices();
-    while let Some((at, c)) = chars.next() {
-        match (quote, c) {
-            (None | Some('"'), '\\') => drop(chars.next()),
-            (None, '"' | '\'') => quote = Some(c),
-            (None, ';' | '&' | '|' | '<' | '>') => return Some(at),
-            _ if quote == Some(c) => quote = None,
-            _ => {}
-        }
-    }
-    None
-}
-
-fn container_port(port: &Node) -> Option<u16> {
-    let text = port.get("target").unwrap_or(port).text().ok()?;
-    text.rsplit(':')
-        .next()?
-        .trim_end_matches("/tcp")
-        .parse()
-        .ok()
-}
-
-fn replica_count(service: &Node) -> Result<usize, ComposeError> {
-    let Some(count) = service
-        .get("scale")
-        .or_else(|| service.get("deploy")?.get("replicas"))
-    else {
-        return Ok(1);
-    };
-    let number = count
-        .text()?
-        .parse()
-        .ok()
-        .filter(|number| (1..=REPLICAS_MAX).contains(number));
-    number.ok_or_else(|| count.error(format!("expected 1 to {REPLICAS_MAX} replicas")))
 }
 
 /// The image's repository, or the build context with its Dockerfile.
 pub(super) fn repository_or_build_context(service: &Node) -> Option<String> {
     let built = || {
         let build = service.get("build")?;
-        let context = build
-            .text()
-            .ok()
-            .or(build.text_of("context"))
-            .unwrap_or(".");
-        let variant = ["dockerfile", "target"].map(|key| build.text_of(key).unwrap_or_default());
-        Some(format!("{context} {}", variant.join(" ")))
+        let (context, dockerfile) = model::context_and_dockerfile(build);
+        Some(format!(
+            "{context} {dockerfile} {}",
+            build.text_of("target").unwrap_or_default()
+        ))
     };
     let image = service.text_of("image").filter(|image| !image.is_empty());
     image

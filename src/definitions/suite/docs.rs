@@ -53,6 +53,8 @@ mod tests {
                 .filter_map(|row| row.strip_prefix("| `")?.split([' ', '`']).next());
             let mut documented = Vec::from_iter(keys);
             documented.sort_unstable();
+            // Only stored plans have this name of `asserts`.
+            known.retain(|key| *key != "claims");
             known.sort_unstable();
             assert_eq!(documented, known, "{of}");
         }

@@ -134,6 +134,8 @@ fn draw_random_faults(dice: &mut Dice, planner: &FaultPlanner) -> Value {
         .collect();
     let mut table = json!({ "faults": names });
     if dice.chance_percent(25) {
+        table["version"] = 3.into();
+    } else if dice.chance_percent(25) {
         table["rate"] = dice.one_of(&[10, 20]).into();
     }
     table

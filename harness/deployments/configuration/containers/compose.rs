@@ -1,14 +1,14 @@
 //! Reads the containers of Compose files.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use params::SpecError;
 
 use super::container::Container;
 use super::dockerfile;
+use crate::compose::model::{self, Command, Item, Service, Variable, VolumeSource};
 use crate::compose::variables::Variables;
 use crate::compose::yaml;
-use crate::compose::yaml::Node;
 use crate::configuration::hosts::invented_address;
 use crate::configuration::limits::MEMBERS_MAX;
 use crate::configuration::member::{Host, Member};
@@ -152,110 +152,72 @@ struct Project {
     documents: Vec<Document>,
 }
 
-/// The definitions of one service, the overriding one last.
-struct Service<'a> {
-    name: &'a str,
-    parts: Vec<(&'a Document, &'a Node)>,
+fn host_of(service: &Service<'_>, project: &str, replica: Option<usize>) -> Host {
+    let network = &service.network;
+    let mut names =
+        Vec::from_iter(replica.map(|number| format!("{project}-{}-{number}", service.name)));
+    let own = [service.hostname, Some(service.name), service.container_name];
+    let in_networks = network.aliases.iter().chain(&network.addresses).copied();
+    names.extend(
+        own.into_iter()
+            .flatten()
+            .chain(in_networks)
+            .map(str::to_owned),
+    );
+    if network.is_of_host {
+        names.extend(["localhost".to_owned(), "127.0.0.1".to_owned()]);
+    }
+    Host {
+        names,
+        published: network.published_ports.clone(),
+        shares_network: network.is_of_host,
+        zone: None,
+    }
 }
 
-impl<'a> Service<'a> {
-    /// The last value of a key.
-    fn get(&self, key: &str) -> Option<(&'a Document, &'a Node)> {
-        self.parts
-            .iter()
-            .rev()
-            .find_map(|(document, node)| Some((*document, node.get(key)?)))
-    }
-
-    fn text(&self, key: &str) -> Option<&'a str> {
-        self.get(key)?.1.text().ok()
-    }
-
-    /// The items of a list, in all definitions.
-    fn items(&self, key: &str) -> Vec<(&'a Document, &'a Node)> {
-        let mut items = Vec::new();
-        for (document, node) in &self.parts {
-            items.extend(node.items_of(key).iter().map(|item| (*document, item)));
-        }
-        items
-    }
-
-    fn replicas(&self) -> usize {
-        let deployed = self
-            .get("deploy")
-            .and_then(|(_, deploy)| deploy.text_of("replicas"));
-        let count = self
-            .text("scale")
-            .or(deployed)
-            .and_then(|count| count.parse().ok());
-        count.unwrap_or(1).min(MEMBERS_MAX + 1)
-    }
-
-    /// The words of a command, which is a list or one string.
-    fn command(&self, key: &str) -> Result<Option<Vec<Setting>>, SpecError> {
-        let Some((document, node)) = self.get(key) else {
-            return Ok(None);
-        };
-        let Ok(line) = node.text() else {
-            return Ok(Some(document.words(node)));
-        };
-        let whole = document.word(node);
-        // In Compose, `#` does not begin a comment.
-        let words = shell_words::split(&line.replace('#', "\0"));
-        let words = words.map_err(|_| {
-            whole
-                .error("a closing quote is missing")
-                .help("check that the file is complete")
-        })?;
-        Ok(Some(
-            words
-                .iter()
-                .map(|word| whole.with_value(word.replace('\0', "#")))
-                .collect(),
-        ))
-    }
-
-    fn host(&self, project: &str, replica: Option<usize>) -> Host {
-        let mut names =
-            Vec::from_iter(replica.map(|number| format!("{project}-{}-{number}", self.name)));
-        names.extend(
-            [
-                self.text("hostname"),
-                Some(self.name),
-                self.text("container_name"),
-            ]
-            .into_iter()
-            .flatten()
-            .map(str::to_owned),
-        );
-        for (_, node) in &self.parts {
-            for (_, network) in node.entries_of("networks") {
-                let aliases = network
-                    .items_of("aliases")
-                    .iter()
-                    .chain(network.get("ipv4_address"));
-                names.extend(
-                    aliases
-                        .filter_map(|alias| alias.text().ok())
-                        .map(str::to_owned),
-                );
+/// The services that Compose starts.
+fn services(documents: &[Document]) -> Result<Vec<Service<'_>>, SpecError> {
+    let mut definitions: Vec<(&str, Vec<Item<'_>>)> = Vec::new();
+    for (file, document) in documents.iter().enumerate() {
+        for (name, node) in document.root.entries_of("services") {
+            match definitions.iter_mut().find(|(other, _)| other == name) {
+                Some((_, parts)) => parts.push(Item { file, node }),
+                None => definitions.push((name, vec![Item { file, node }])),
             }
         }
-        let shares_network = self.text("network_mode") == Some("host");
-        if shares_network {
-            names.extend(["localhost".to_owned(), "127.0.0.1".to_owned()]);
-        }
-        let published = self.items("ports").into_iter().filter_map(|(_, port)| {
-            let text = port
-                .text_of("published")
-                .or_else(|| port.text().ok()?.rsplit(':').nth(1))?;
-            text.parse().ok()
-        });
-        Host {
-            names,
-            published: published.collect(),
-            shares_network,
-            zone: None,
+    }
+    // Compose starts a service with a profile only on request.
+    let has_profile = |parts: &[Item<'_>]| parts.iter().any(|part| model::has_profile(part.node));
+    if definitions.iter().any(|(_, parts)| !has_profile(parts)) {
+        definitions.retain(|(_, parts)| !has_profile(parts));
+    }
+    let services = definitions
+        .iter()
+        .map(|(name, parts)| Service::read(name, parts));
+    services.collect::<Result<_, _>>().map_err(|invalid| {
+        let error = word(documents, invalid.item).error(invalid.message);
+        error.help("pass the whole file, as Compose reads it")
+    })
+}
+
+/// The text of a value, with its place.
+fn word(documents: &[Document], item: Item<'_>) -> Setting {
+    documents[item.file].word(item.node)
+}
+
+fn words(documents: &[Document], command: &Command<'_>) -> Vec<Setting> {
+    match *command {
+        Command::Words(ref words) => words
+            .iter()
+            .map(|&(_, item)| word(documents, item))
+            .collect(),
+        Command::Line { text, item, .. } => {
+            let whole = word(documents, item);
+            let words = model::split_words(text).unwrap_or_default();
+            words
+                .into_iter()
+                .map(|text| whole.with_value(text))
+                .collect()
         }
     }
 }
@@ -312,31 +274,14 @@ impl Project {
         notes: &mut Vec<Note>,
     ) -> Result<Vec<Container>, SpecError> {
         let documents = std::mem::take(&mut self.documents);
-        let mut services: Vec<Service<'_>> = Vec::new();
-        for document in &documents {
-            for (name, node) in document.root.entries_of("services") {
-                match services.iter_mut().find(|service| service.name == name) {
-                    Some(service) => service.parts.push((document, node)),
-                    None => services.push(Service {
-                        name,
-                        parts: vec![(document, node)],
-                    }),
-                }
-            }
-        }
-        // Compose starts a service with a profile only on request.
-        if services
-            .iter()
-            .any(|service| service.get("profiles").is_none())
-        {
-            services.retain(|service| service.get("profiles").is_none());
-        }
         let mut containers = Vec::new();
-        for service in &services {
-            let count = service.replicas();
+        for service in services(&documents)? {
+            let count = service
+                .replicas
+                .map_or(1, |(count, _)| count.min(MEMBERS_MAX + 1));
             for number in 1..=count {
-                let host = service.host(&self.name, (count > 1).then_some(number));
-                containers.extend(self.container(service, host, sources)?);
+                let host = host_of(&service, &self.name, (count > 1).then_some(number));
+                containers.extend(self.container(&documents, &service, host, sources)?);
             }
         }
         if !self.variables.unset.is_empty() {
@@ -346,102 +291,84 @@ impl Project {
         Ok(containers)
     }
 
-    /// Returns `None` for a service whose image is built from files that are not here.
+    /// Returns `None` for a service that has neither an image nor a build.
     fn container(
         &mut self,
+        documents: &[Document],
         service: &Service<'_>,
         host: Host,
         sources: &mut Sources,
     ) -> Result<Option<Container>, SpecError> {
-        let mut container = match (self.built(service, &host, sources)?, service.get("image")) {
-            (Some(container), _) => container,
-            (None, Some((document, image))) => Container::new(host, document.word(image)),
-            (None, None) => {
-                let Some((document, build)) = service.get("build") else {
-                    return Ok(None);
-                };
-                Container::new(host, document.word(build).with_value(service.name))
+        let built = self.built(documents, service, &host, sources)?;
+        let mut container = match (built, service.image, &service.build) {
+            (Some(container), ..) => container,
+            (None, Some(image), _) => Container::new(host, word(documents, image)),
+            (None, None, Some(build)) => {
+                Container::new(host, word(documents, build.item).with_value(service.name))
             }
+            (None, None, None) => return Ok(None),
         };
-        if let Some(entrypoint) = service.command("entrypoint")? {
-            container.entrypoint = Some(entrypoint);
+        if let Some(entrypoint) = &service.entrypoint {
+            container.entrypoint = Some(words(documents, entrypoint));
             container.command = None;
         }
-        container.command = service.command("command")?.or(container.command);
-        if let Some(dir) = service.text("working_dir") {
+        if let Some(command) = &service.command {
+            container.command = Some(words(documents, command));
+        }
+        if let Some(dir) = service.working_dir {
             container.files.dir = container.files.absolute(dir);
         }
-        self.add_environment(service, &mut container, sources)?;
+        self.add_environment(documents, service, &mut container, sources)?;
         self.add_volumes(service, &mut container);
-        self.add_configs(service, &mut container);
+        self.add_configs(documents, service, &mut container);
         Ok(Some(container))
     }
 
+    /// Returns `None` unless the service has a Dockerfile that is here.
     fn built(
         &mut self,
+        documents: &[Document],
         service: &Service<'_>,
         host: &Host,
         sources: &mut Sources,
     ) -> Result<Option<Container>, SpecError> {
-        let Some((document, build)) = service.get("build") else {
+        let Some(build) = &service.build else {
             return Ok(None);
         };
-        let context = self.dir.join(
-            build
-                .text()
-                .ok()
-                .or(build.text_of("context"))
-                .unwrap_or("."),
-        );
-        let Ok(file) =
-            sources.read_file(&context.join(build.text_of("dockerfile").unwrap_or("Dockerfile")))
-        else {
+        let context = self.dir.join(build.context);
+        let Ok(file) = sources.read_file(&context.join(build.dockerfile)) else {
             return Ok(None);
         };
-        let arguments = build
-            .get("args")
-            .map_or(Vec::new(), |node| self.assignments(document, node));
+        let arguments = self.settings(documents, &build.arguments);
         dockerfile::container(host.clone(), &file, &context, arguments, sources).map(Some)
     }
 
-    /// The variables of a mapping or a list. One without a value is inherited.
-    fn assignments(&mut self, document: &Document, node: &Node) -> Vec<Setting> {
-        let mut words = Vec::new();
-        for (name, value) in node.entries() {
-            let text = value
-                .text()
-                .map_or(name.clone(), |text| format!("{name}={text}"));
-            words.push(document.word(value).with_value(text));
-        }
-        if node.entries().is_empty() {
-            words = document.words(node);
-        }
-        let mut variables = Vec::new();
-        for word in words {
-            let name = word.value.expose();
-            match word.as_assignment() {
-                Some(variable) => variables.push(variable),
-                None => variables.extend(self.variables.value_or_placeholder(name).map(|value| {
-                    Setting {
-                        key: name.to_owned(),
-                        ..word.with_value(value)
-                    }
-                })),
+    /// The variables that have a value, or inherit one.
+    fn settings(&mut self, documents: &[Document], variables: &[Variable<'_>]) -> Vec<Setting> {
+        let mut settings = Vec::new();
+        for &Variable { item, name, value } in variables {
+            let value = value.map(str::to_owned);
+            if let Some(value) = value.or_else(|| self.variables.value_or_placeholder(name)) {
+                settings.push(Setting {
+                    key: name.to_owned(),
+                    ..word(documents, item).with_value(value)
+                });
             }
         }
-        variables
+        settings
     }
 
     fn add_environment(
         &mut self,
+        documents: &[Document],
         service: &Service<'_>,
         container: &mut Container,
         sources: &mut Sources,
     ) -> Result<(), SpecError> {
-        for (document, item) in service.items("env_file") {
-            let word = document.word(item.get("path").unwrap_or(item));
-            let path = self.dir.join(word.value.expose());
-            if !path.exists() && item.text_of("required") == Some("false") {
+        for env_file in &service.env_files {
+            let word = word(documents, env_file.item);
+            let path = self.dir.join(env_file.path);
+            if !path.exists() && !env_file.is_required {
                 continue;
             }
             let file = sources.read_file(&path).map_err(|error| {
@@ -467,64 +394,52 @@ impl Project {
                     .push(Setting::new(name, value).at(file.place(line, line).derived()));
             }
         }
-        for (document, node) in service.items("environment") {
-            container
-                .environment
-                .extend(self.assignments(document, node));
-        }
+        container
+            .environment
+            .extend(self.settings(documents, &service.environment));
         Ok(())
     }
 
     fn add_volumes(&self, service: &Service<'_>, container: &mut Container) {
-        for (_, volume) in service.items("volumes") {
-            let (source, target) = match volume.text() {
-                Ok(text) => {
-                    let mut parts = text.split(':');
-                    (parts.next(), parts.next())
+        for volume in &service.volumes {
+            match volume.source {
+                VolumeSource::Tmpfs => container.temporary_dirs.push((volume.target.into(), TMPFS)),
+                // The home directory is that of the host which runs Compose.
+                VolumeSource::Bind(source) if !source.starts_with('~') => {
+                    container.files.mount(volume.target, self.on_host(source))
                 }
-                Err(_) => (volume.text_of("source"), volume.text_of("target")),
-            };
-            let Some(target) = target else {
-                continue;
-            };
-            if volume.text_of("type") == Some("tmpfs") {
-                container.temporary_dirs.push((target.into(), TMPFS));
-            } else if let Some(source) = source.filter(|source| source.starts_with(['.', '/'])) {
-                container.files.mount(target, self.on_host(source));
+                VolumeSource::Bind(_) | VolumeSource::Engine => {}
             }
         }
-        for (_, dir) in service.items("tmpfs") {
-            let target = dir
-                .text()
-                .unwrap_or_default()
-                .split(':')
-                .next()
-                .unwrap_or_default();
-            container.temporary_dirs.push((target.into(), TMPFS));
+        for &dir in &service.temporary_dirs {
+            container.temporary_dirs.push((dir.into(), TMPFS));
         }
     }
 
-    fn add_configs(&self, service: &Service<'_>, container: &mut Container) {
-        for (kind, dir) in [("configs", "/"), ("secrets", "/run/secrets")] {
-            for (document, item) in service.items(kind) {
-                let name = item
-                    .text()
-                    .ok()
-                    .or(item.text_of("source"))
-                    .unwrap_or_default();
-                let target = Path::new(dir).join(item.text_of("target").unwrap_or(name));
-                let Some(definition) = document.root.get(kind).and_then(|all| all.get(name)) else {
-                    continue;
-                };
-                if let Some(content) = definition.get("content") {
-                    container
-                        .files
-                        .write(target, Source::within(&document.word(content)));
-                } else if let Some(file) = definition.text_of("file") {
-                    container
-                        .files
-                        .mount(&target.to_string_lossy(), self.on_host(file));
-                }
+    fn add_configs(
+        &self,
+        documents: &[Document],
+        service: &Service<'_>,
+        container: &mut Container,
+    ) {
+        for config in &service.configs {
+            let document = &documents[config.item.file];
+            let Some(definition) = document
+                .root
+                .get(config.key)
+                .and_then(|all| all.get(config.name))
+            else {
+                continue;
+            };
+            if let Some(content) = definition.get("content") {
+                container.files.write(
+                    config.target.clone(),
+                    Source::within(&document.word(content)),
+                );
+            } else if let Some(file) = definition.text_of("file") {
+                container
+                    .files
+                    .mount(&config.target.to_string_lossy(), self.on_host(file));
             }
         }
     }
