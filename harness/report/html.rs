@@ -225,7 +225,12 @@ impl Page<'_> {
             .map(|stage| stage.name.as_str())
             .collect();
         let missed = self.run.faults.iter().filter(|fault| !fault.landed).count() as u64;
+        let version = self.run.environment.get("schism");
+        let other_version = version.filter(|version| *version != env!("CARGO_PKG_VERSION"));
         html! {
+            @if let Some(version) = other_version {
+                p.more { "schism " (version) " gave this verdict. Run " code { "schism check" } " to judge the history by the current rules." }
+            }
             @if !failed.is_empty() {
                 p.more { "The harness also failed in stage " (failed.join(", ")) "." }
             }

@@ -13,7 +13,7 @@ use systems::scratch::Scratch;
 use tokio::task::JoinSet;
 
 const NOTE: &str = "This run has private values. Its files arrive here when it has ended, and they are masked.\n\
-    If it is killed, the next schism command deletes them.\n";
+    If it is killed, the next schism command deletes them. Until then, they are in:\n";
 /// `schism serve` takes a run for dead if none of its files changes for some minutes.
 const TOUCH_EVERY: Duration = Duration::from_secs(60);
 
@@ -28,7 +28,7 @@ impl Staging {
     pub fn begin(destination: &Path) -> io::Result<Staging> {
         let scratch = Scratch::on_disk()?;
         let path = destination.join(STAGED);
-        fs::write(&path, NOTE)?;
+        fs::write(&path, format!("{NOTE}{}\n", scratch.path().display()))?;
         let note = File::open(path)?;
         let mut heartbeat = JoinSet::new();
         heartbeat.spawn(async move {

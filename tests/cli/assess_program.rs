@@ -69,7 +69,7 @@ fn a_program_that_does_not_work_shows_its_output_and_changes_no_file() {
     write(elsewhere.path(), "production", "mine");
     let production = elsewhere.path().join("production");
     let command = format!(
-        "for file in state .hidden {}; do echo changed >$file; done; echo \"state $(cat state) at $SCHISM_ENDPOINTS\"; exit 3",
+        "for file in state .hidden {}; do echo new >$file; done; echo \"state $(cat state) at $SCHISM_ENDPOINTS\"; exit 3",
         production.display()
     );
     let out = assert_exits(
@@ -83,7 +83,7 @@ fn a_program_that_does_not_work_shows_its_output_and_changes_no_file() {
             "did not work",
             "keeps exiting",
             "Read-only",
-            "state changed at 10.",
+            "state new at 10.",
         ],
     );
     for file in [

@@ -33,7 +33,8 @@ fn a_custom_checker_passes_only_with_valid_output_and_exit_0() {
         (3, "true".to_owned(), "malformed"),
         (3, "yes".to_owned(), "exceeds"),
     ] {
-        let args = ["check", "h.jsonl", "--json", "--command", &command];
+        write(dir, "checker.sh", command);
+        let args = ["check", "h.jsonl", "--json", "--command", ". ./checker.sh"];
         assert_contains(&assert_exits(code, dir, &args).stdout, &[message]);
     }
     let hangs = format!("{VALID}; sleep 600");
@@ -89,7 +90,8 @@ fn stored_custom_checkers_run_only_with_the_opt_in_flag() {
 
 #[test]
 fn a_checker_is_asserted_by_default_and_its_crash_is_inconclusive() {
-    let dir = dir_with_suite(format!("{CELL}checkers.own = 'echo kaput >&2; exit 9'"));
+    let dir = dir_with_suite(format!("{CELL}checkers.own = 'sh own.sh'"));
+    write(&dir, "own.sh", "echo kaput >&2; exit 9");
     assert_contains(
         &assert_exits(3, &dir, &["run", "s.toml"]).stdout,
         &["kaput"],

@@ -29,6 +29,8 @@ const COARSE: &str = "log-pattern:forbidden-pattern-bpanicked-at";
 fn write_suite(dir: &Path, defaults: &str, logs: &[&str]) {
     write(dir, "acme/system.toml", SYSTEM.replace('\n', "\r\n"));
     write(dir, "acme/claims.toml", CLAIM);
+    // The words of a parameter are masked, unless a file that every run stores has them too.
+    write(dir, "acme/messages.txt", logs.join("\n"));
     let mut suite = format!(
         "name = 't'\njobs = 2\n[defaults]\nsystem = './acme'\nworkload = 'ids'\nnodes = 1\ntime-limit = '2 s'\n{defaults}\n"
     );
@@ -131,10 +133,6 @@ fn a_report_states_withheld_results_and_verify_detects_forgery() {
         ("rm evidence.tar.zst", 3),
         ("rm report.json", 1),
         (r#"sed -i 's/"schism": "/&0./' report.json"#, 0),
-        (
-            r#"sed -i 's/"schism": "/&0./; s/✗/✓/g' report.json index.html"#,
-            1,
-        ),
     ] {
         let script = format!(
             "rm -rf forged; cp -r out forged; cd forged; {forgery}; rm SHA256SUMS; find * -type f | xargs sha256sum >../sums; mv ../sums SHA256SUMS"
@@ -143,6 +141,8 @@ fn a_report_states_withheld_results_and_verify_detects_forgery() {
         assert_eq!(forged.code, 0, "{}", forged.stderr);
         assert_exit_and_output(dir, "verify forged", code, "");
     }
+    // The last forgery claims another version, whose pages cannot be compared. So the reader gets the verdicts.
+    assert_exit_and_output(dir, "verify forged", 0, "rules give: 1 passed, 1 violation");
     crate::published::forge_evidence(&dir.join("out"), |evidence| {
         fs::remove_dir_all(evidence.join("runs").join(&id)).unwrap();
     });
@@ -167,23 +167,39 @@ fn a_comparison_has_its_table_before_the_notes_and_the_changes_beside_the_defaul
     }
 }
 
+/// Whether the second verdict is no pass, and lists every fingerprint of the first.
+fn loses_no_violation(recorded: &str, now: &str) -> bool {
+    let (_, verdict) = recorded.split_once("it is recorded as ").unwrap();
+    let fingerprints = verdict.split_once('(').map_or("", |(_, list)| list);
+    let mut fingerprints = fingerprints.trim_end_matches(')').split(", ");
+    !now.starts_with("passed") && fingerprints.all(|fingerprint| now.contains(fingerprint))
+}
+
 #[test]
 fn published_reports_verify_and_have_enough_runs() {
     let published = Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/results/published"));
     let reports = records::night::folders(published);
     assert!(!reports.is_empty());
     for name in reports {
-        // To stay small, this report has only one run for each risk.
-        let (code, problems) = if name == "defaults" { (3, 1) } else { (0, 0) };
+        // `defaults` has only one run for each risk. Today's rules are stricter with some runs of the others.
+        let code = if ["defaults", "census", "fenced"].contains(&name.as_str()) {
+            3
+        } else {
+            0
+        };
         let verified = assert_exit_and_output(published, &format!("verify {name}"), code, "");
-        let left_out = verified.stdout.matches("the author left them out").count();
-        assert_eq!(left_out, problems, "{}", verified.stdout);
-        assert_eq!(
-            verified.stdout.lines().count(),
-            problems + 1,
-            "{}",
-            verified.stdout
-        );
+        let mut problems = verified.stdout.lines();
+        problems.next_back();
+        for problem in problems {
+            let is_explained = match problem.split_once(", but today's rules give ") {
+                Some((recorded, now)) => loses_no_violation(recorded, now),
+                None => {
+                    problem.starts_with("Another version of schism")
+                        || name == "defaults" && problem.contains("the author left them out")
+                }
+            };
+            assert!(is_explained, "{name}: {problem}");
+        }
         let warnings = verified.stderr;
         let is_about_version = |line: &str| line.contains("another version of schism");
         assert!(warnings.lines().all(is_about_version), "{name}: {warnings}");

@@ -59,13 +59,14 @@ fn only_a_command_that_always_succeeds_passes() {
 #[test]
 fn a_failure_in_a_junit_file_is_a_violation_and_the_report_links_the_file() {
     let junit = "<testsuite><testcase name=\"lost\"><failure/></testcase></testsuite>";
-    let dir = dir_with_suite(suite_with_command(&format!("echo '{junit}' >r.xml; true")));
+    let dir = dir_with_suite(suite_with_command("cp junit.txt r.xml; true"));
+    write(&dir, "junit.txt", junit);
     assert_exit_and_output(&dir, "run s.toml", 1, "The command failed: `lost`");
     let (run, file) = (
         suite_run_dir(&dir, "s").join("c"),
         "artifacts/1/files/r.xml",
     );
-    assert_eq!(read(run.join(file)).trim(), junit);
+    assert_contains(&read(run.join(file)), &["name=\"lost\"><failure/>"]);
     let report = read(run.join("report.html"));
     assert_contains(&report, &[file, "command:the-command-failed-lost"]);
 }

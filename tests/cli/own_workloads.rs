@@ -67,9 +67,9 @@ fn only_a_model_that_explains_the_history_passes() {
         (3, r#"echo '[{"state":1,"reslut":3}]'"#, "reslut"),
         (3, "sleep 600", "had not answered"),
     ] {
-        let command = format!("{GREET} {answer}");
+        write(&dir, "model.sh", format!("{GREET} {answer}"));
         let mut args = split_args("check h.jsonl --json --time-limit 2s --model-command");
-        args.push(&command);
+        args.push("sh model.sh");
         assert_contains(&assert_exits(code, &dir, &args).stdout, &[message]);
     }
 }

@@ -74,7 +74,6 @@ const EXCLUDED: &[(&str, &str)] = &[
         "the oracle compares durations with `for`",
     ),
     ("cell.zones", "the oracle does not resolve targets by zone"),
-    ("cell.claims", "a deprecated name of `asserts`"),
     ("cell.if-installed", "it only decides whether a cell runs"),
     ("cell.fixed-in", "it only changes `expect`"),
     (

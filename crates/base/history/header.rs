@@ -3,10 +3,12 @@
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-use crate::upgrade;
-
 /// The version of the file format that this code writes and reads.
 pub const FORMAT_VERSION: u64 = 1;
+
+/// The header field with the version of what a run records, and its value. Only `upgrade.rs` reads it.
+pub(crate) const VERSION: &str = "rules";
+pub(crate) const CURRENT: u64 = 9;
 
 /// The function of the end marker event, and the header field that declares it.
 pub(crate) const END: &str = "end";
@@ -69,7 +71,7 @@ impl Header {
     #[must_use]
     pub fn with_end(mut self) -> Header {
         self.extra.insert(END.to_owned(), MARKED.into());
-        upgrade::mark_as_current(&mut self);
+        self.extra.insert(VERSION.to_owned(), CURRENT.into());
         self
     }
 

@@ -7,22 +7,14 @@ use std::collections::BTreeSet;
 
 use serde_json::{Map, Value, json};
 
-use crate::header::END;
+use crate::header::{CURRENT, END, VERSION};
 use crate::{Error, Header, History, HistoryBuilder, WorkloadPart, split_function};
-
-/// The header field with the version of what was recorded.
-const VERSION: &str = "rules";
-const CURRENT: u64 = 9;
 
 /// The versions that introduced the parameter `sources`, the parameters of the first of several
 /// workloads, and the `form` of a request.
 const EVENT_SOURCES: u64 = 2;
 const SEPARATE_WORKLOADS: u64 = 4;
 const REQUEST_FORMS: u64 = 8;
-
-pub(crate) fn mark_as_current(header: &mut Header) {
-    header.extra.insert(VERSION.to_owned(), CURRENT.into());
-}
 
 /// The first runs recorded no version, and the very first did not mark their end. A history that no run
 /// recorded needs no upgrade.
@@ -52,7 +44,7 @@ pub(crate) fn to_current(mut history: History) -> Result<History, Error> {
     if version < SEPARATE_WORKLOADS {
         separate_first_workload(header);
     }
-    mark_as_current(header);
+    header.extra.insert(VERSION.to_owned(), CURRENT.into());
     Ok(history)
 }
 

@@ -1,7 +1,7 @@
 //! Converts a Compose file into a system definition and a suite, for `schism init --from`.
 //!
 //! `service.rs` reads the services, `select.rs` groups them into servers and roles, `hosts.rs` renames
-//! them, and `render.rs` writes the files. Whatever is not converted is listed in [`Omissions`].
+//! them, and `render.rs` writes the files. Whatever is not converted is listed in `Omissions`.
 
 pub(super) mod error;
 mod gate;

@@ -141,7 +141,12 @@ struct Parts<'p, 'a>(&'p [Item<'a>]);
 
 impl<'a> Parts<'_, 'a> {
     fn all(&self, key: &str) -> impl DoubleEndedIterator<Item = Item<'a>> {
-        self.0.iter().filter_map(move |part| part.get(key))
+        let replaces = |part: &Item<'_>| {
+            let mut entries = part.node.entries().iter();
+            entries.any(|(name, node)| name == key && node.replaces)
+        };
+        let first = self.0.iter().rposition(replaces).unwrap_or(0);
+        self.0[first..].iter().filter_map(move |part| part.get(key))
     }
 
     fn last(&self, key: &str) -> Option<Item<'a>> {
@@ -164,7 +169,14 @@ impl<'a> Service<'a> {
         let parts = Parts(parts);
         let mut environment = Vec::new();
         for item in parts.all("environment") {
-            environment.extend(variables(item)?);
+            for variable in variables(item)? {
+                let node = variable.item.node;
+                if node.replaces && matches!(node.value, Value::Null) {
+                    environment.retain(|earlier: &Variable<'_>| earlier.name != variable.name);
+                } else {
+                    environment.push(variable);
+                }
+            }
         }
         let temporary_dirs = parts.items("tmpfs").filter_map(|dir| dir.text().ok());
         Ok(Service {
@@ -441,5 +453,12 @@ mod tests {
             deploy: {mode: replicated}";
         assert_eq!(describe(&[short]), expected);
         assert_eq!(describe(&[base, overriding]), expected);
+        let wrong = "{environment: {C: 3}, volumes: ['./b:/b'], ports: ['1:2'], scale: 5}";
+        let correcting = "
+            environment: {C: !reset null}
+            volumes: !reset []
+            ports: !override []
+            scale: !reset null";
+        assert_eq!(describe(&[wrong, correcting, base, overriding]), expected);
     }
 }

@@ -21,6 +21,8 @@ pub struct Node {
     pub last_line: usize,
     /// Whether the node is a scalar that is a string, whatever it looks like.
     pub quoted: bool,
+    /// Whether it has the tag `!reset` or `!override`, so that the value of an earlier file is dropped.
+    pub replaces: bool,
     pub value: Value,
 }
 
@@ -261,11 +263,13 @@ impl TreeBuilder<'_> {
             }
             Event::MappingStart(anchor, tag) => (self.read_mapping(depth + 1)?, anchor, tag),
         };
-        let is_reset = tag.is_some_and(|tag| tag.suffix == "reset");
+        let has_tag = |name: &str| tag.as_ref().is_some_and(|tag| tag.suffix == name);
+        let is_reset = has_tag("reset");
         let node = Node {
             line,
             last_line: (span.end.line() - usize::from(is_block)).max(line),
             quoted: style != ScalarStyle::Plain,
+            replaces: is_reset || has_tag("override"),
             value: if is_reset { Value::Null } else { value },
         };
         if anchor > 0 {

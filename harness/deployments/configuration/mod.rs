@@ -1,7 +1,7 @@
 //! Turns a deployment into a system directory that extends a built-in system.
 //!
 //! Every input, be it collected files, a Compose file, manifests or a running cluster, becomes a list of
-//! [`Member`](member::Member)s. A [`Product`] reads each member into a flat list of [`Setting`]s. The copy is a pure
+//! `Member`s. A `Product` reads each member into a flat list of [`Setting`]s. The copy is a pure
 //! function of those lists, so that trying a remedy is an edit of them. Nothing in the files is executed.
 //!
 //! Their text is [`Private`]. Only what the [`Vocabulary`] knows to be harmless leaves this module.

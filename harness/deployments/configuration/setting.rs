@@ -10,7 +10,7 @@ use super::private::Private;
 /// One key with its value. A list of settings keeps the order and the repeats of the files.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Setting {
-    /// Nested keys are dotted; see [`nested`](super::nested).
+    /// Nested keys are dotted; see `nested.rs`.
     pub key: String,
     pub value: Private,
     /// `None` if no file has the setting.
@@ -22,7 +22,7 @@ pub struct Setting {
 /// A range of lines, which count from 1.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Place {
-    /// The [`Source::path`](super::Source::path).
+    /// The `Source::path`.
     pub file: PathBuf,
     pub line: usize,
     pub last_line: usize,

@@ -469,7 +469,7 @@ async fn choose_faults(args: &ExploreArgs, space: &mut Space) -> Result<Vec<Stri
             _ if skipped.contains(&name) || !(is_named || takes_all) => {}
             _ if fault.damages_data() && !is_named => {}
             Some(why) if is_named => return Err(usage_error(why)),
-            Some(_) if suite::needs_own_host(*fault) || suite::needs_pods(fault) => {}
+            Some(_) if suite::needs_own_host(fault) || suite::needs_pods(fault) => {}
             Some(_)
                 if space.hosts.attacher.is_some() && !attach::is_supported_on_pods(cell, name) => {}
             Some(why) => left_out.push(why),

@@ -107,7 +107,7 @@ async fn prepare(args: &SweepArgs) -> Result<(Subject, String), Exit> {
     let base = suite.cells.remove(0);
     let (functions, version) = probe(&base, &base.system_params).await?;
     let params = Table::try_from(parse_system_params(
-        &suite.cells[0].system,
+        &base.system,
         &args.system_param,
         "--system-param",
     )?)

@@ -272,7 +272,12 @@ fn run_to_publish(dir: &Path, run: Rechecked) -> Result<PublishedRun, Failure> {
     }
     let is_violated = |it: &RunResult| it.violated().next().is_some();
     let doubt = match run.history {
-        Ok(_) if !is_violated(&run.stored) || is_violated(&run.now.run) => return Ok(run.now),
+        Ok(_) if !is_violated(&run.stored) || is_violated(&run.now.run) => {
+            if let Some(change) = run.changed_verdict() {
+                output::warning(printable(&format!("{}: {change}", dir.display())));
+            }
+            return Ok(run.now);
+        }
         Ok(_) => published::differences(&run.stored, &run.now.run.properties).join("; "),
         Err(why) => why.error.to_string(),
     };

@@ -125,7 +125,6 @@ const NEUTRAL: &[(&str, &str)] = &[
     ("suite.follow-up", "it acts after the verdict"),
     ("cell.if-installed", "it only decides whether a cell runs"),
     ("cell.image", "it selects where the same run takes place"),
-    ("cell.claims", "it is read as `asserts`, which is generated"),
 ];
 
 fn assert_keys_that_affect_verdicts_are_transformed(mut missing: BTreeSet<String>) {

@@ -278,7 +278,7 @@ async fn inject_defect(case: &Case, dir: &Path) -> Result<()> {
         tokio::time::sleep(outage_duration_after_healing(&history.header)?).await;
     } else {
         // A repetition has no defect.
-        while !run.join("report.md").exists() {
+        while !run_dir(dir).is_some_and(|run| run.join("report.md").exists()) {
             tokio::time::sleep(LEDGER_POLL).await;
         }
     }
@@ -324,7 +324,7 @@ async fn wait_for_ledger_entry(
                 .all(|it| it["target"].as_str() != entry.target.as_deref())
     };
     let find = || {
-        let run = run_dir(dir)?;
+        let run = live_run_dir(dir)?;
         let ledger = fs::read_to_string(run.join("faults.jsonl")).ok()?;
         let entries = nemeses::read_ledger(&ledger).ok()?.into_iter();
         Some((run, entries.filter(is_awaited).nth(nth)?))
@@ -334,6 +334,15 @@ async fn wait_for_ledger_entry(
             return found;
         }
         tokio::time::sleep(LEDGER_POLL).await;
+    }
+}
+
+/// Where the run writes now. One with private text names a temporary directory in the last line of a note.
+fn live_run_dir(dir: &Path) -> Option<PathBuf> {
+    let run = run_dir(dir)?;
+    match fs::read_to_string(run.join(records::night::unfinished::STAGED)) {
+        Ok(note) => note.lines().last().map(PathBuf::from),
+        Err(_) => Some(run),
     }
 }
 

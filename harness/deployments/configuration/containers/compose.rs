@@ -181,11 +181,14 @@ fn services(documents: &[Document]) -> Result<Vec<Service<'_>>, SpecError> {
     for (file, document) in documents.iter().enumerate() {
         for (name, node) in document.root.entries_of("services") {
             match definitions.iter_mut().find(|(other, _)| other == name) {
+                Some((_, parts)) if node.replaces => *parts = vec![Item { file, node }],
                 Some((_, parts)) => parts.push(Item { file, node }),
                 None => definitions.push((name, vec![Item { file, node }])),
             }
         }
     }
+    // `!reset` removes a service.
+    definitions.retain(|(_, parts)| parts.iter().any(|part| !part.node.entries().is_empty()));
     // Compose starts a service with a profile only on request.
     let has_profile = |parts: &[Item<'_>]| parts.iter().any(|part| model::has_profile(part.node));
     if definitions.iter().any(|(_, parts)| !has_profile(parts)) {

@@ -6,6 +6,7 @@ use java_properties::{LineContent, PropertiesIter};
 use params::SpecError;
 
 use crate::configuration::{Setting, Source, setting, template};
+use crate::text::{NOT_UTF_8, UNDECODED};
 
 /// The settings of a file. ZooKeeper trims their values.
 pub fn parse(source: &Source) -> Result<Vec<Setting>, SpecError> {
@@ -25,6 +26,11 @@ pub fn parse(source: &Source) -> Result<Vec<Setting>, SpecError> {
                 return Err(invalid(line));
             }
             let last = line + lines.iter().skip(line - 1).take_while(continues).count();
+            // The library reads Latin-1, and would take the replacement character for three others.
+            let mut own_lines = lines.iter().take(last).skip(line - 1);
+            if own_lines.any(|text| text.contains(UNDECODED)) {
+                return Err(source.error(line, NOT_UTF_8));
+            }
             let place = source.place(line, last.min(lines.len()));
             settings.push(Setting::new(key.trim(), value.trim()).at(place));
         }
