@@ -175,6 +175,11 @@ pub trait Targets: Send + Sync {
         BTreeMap::new()
     }
 
+    /// The followers whose loss costs most: those that the leader waits for, or else the voters. Empty if all are alike.
+    fn needed_followers(&self) -> Vec<String> {
+        Vec::new()
+    }
+
     /// The client node whose process holds the lock now.
     async fn holder(&self) -> Option<String>;
 

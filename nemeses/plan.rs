@@ -556,6 +556,7 @@ impl Plan {
         };
         let groups = roles_to_look_up(&planned.target, &planned.params, &self.roster).groups;
         let now = ClusterState {
+            needed_followers: Vec::new(),
             groups: groups
                 .into_iter()
                 .map(|name| (name, group.clone()))

@@ -16,6 +16,7 @@ use crate::target::{Between, LinkTarget, NodeTarget, Roster, Shape, Target, Whic
 #[derive(Debug, Clone, Default)]
 pub(crate) struct ClusterState {
     pub(crate) leader: Option<String>,
+    pub(crate) needed_followers: Vec<String>,
     pub(crate) holder: Option<String>,
     pub(crate) waiters: Vec<String>,
     pub(crate) groups: BTreeMap<String, ConsensusGroup>,
@@ -259,7 +260,14 @@ impl TargetResolver<'_> {
         let n = servers.len();
         let (from, count) = match target {
             NodeTarget::Leader => (vec![self.leader()?], 1),
-            NodeTarget::Follower => (free(Some(&self.leader()?)), 1),
+            NodeTarget::Follower => {
+                let mut followers = free(Some(&self.leader()?));
+                let is_needed = |node: &String| self.now.needed_followers.contains(node);
+                if followers.iter().any(is_needed) {
+                    followers.retain(is_needed);
+                }
+                (followers, 1)
+            }
             NodeTarget::Followers => (free(Some(&self.leader()?)), n),
             NodeTarget::NthFollower(number) => {
                 let leader = self.leader()?;

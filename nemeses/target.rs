@@ -226,7 +226,10 @@ pub(crate) static ROLE_DOCS: [(&str, &str); 18] = [
         "leader",
         "the leader according to most servers at injection time",
     ),
-    ("follower", "a server other than the leader"),
+    (
+        "follower",
+        "a server other than the leader; one that `status` lists as `synchronous`, or else among the `voters`, if it lists any",
+    ),
     ("followers", "all servers except the leader"),
     (
         "`follower 2`",

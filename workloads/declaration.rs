@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use crate::generator::Generator;
 
-type MemberReads = fn(&Params, &History) -> Box<dyn Generator>;
+type HistoryReads = fn(&Params, &History) -> Box<dyn Generator>;
 
 /// A workload's metadata: its functions, how their progress is tracked, and the settings that a
 /// suite may derive or vary.
@@ -52,7 +52,9 @@ pub struct Declaration {
     /// Builds a generator that reads from a server that is about to be removed, given the
     /// workload's parameters and the history so far. It runs on one thread, concurrently with the
     /// workload, until the server returns every acknowledged write or rejects the reads.
-    pub member_reads: Option<MemberReads>,
+    pub member_reads: Option<HistoryReads>,
+    /// Builds the final reads that depend on which keys the run has written. They follow the other final reads.
+    pub rereads: Option<HistoryReads>,
 }
 
 impl Declaration {
@@ -93,8 +95,15 @@ impl Declaration {
 
     /// Sets [`member_reads`](Self::member_reads).
     #[must_use]
-    pub fn reading_members(mut self, reads: MemberReads) -> Declaration {
+    pub fn reading_members(mut self, reads: HistoryReads) -> Declaration {
         self.member_reads = Some(reads);
+        self
+    }
+
+    /// Sets [`rereads`](Self::rereads).
+    #[must_use]
+    pub fn rereading(mut self, reads: HistoryReads) -> Declaration {
+        self.rereads = Some(reads);
         self
     }
 

@@ -3,6 +3,7 @@
 //! Transactions contend for a small group of keys. Once a group has reached its write limit, it is
 //! read until a read succeeds, so that an outage cannot hide the loss of the writes just before it.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 
 use history::{Access, History};
@@ -64,6 +65,7 @@ pub(crate) fn workload_declaration() -> Declaration {
         .steady(Access::Transaction, &[TXN])
         .reading(GROUP_READS)
         .reading_members(departing_member_reads)
+        .rereading(reread_written_keys)
         .tunable(&[
             "clients",
             "processes",
@@ -149,6 +151,22 @@ pub(crate) fn final_reads(
         reads: None,
     }
     .boxed()
+}
+
+/// Reads every later group of keys that has a committed write, because a fault may have lost any of them.
+fn reread_written_keys(params: &Params, history: &History) -> Box<dyn Generator> {
+    let size = params.int("keys");
+    let mut first_keys = BTreeSet::new();
+    if !history.faults().is_empty() {
+        for txn in history.ops_of(&[TXN]).filter(|txn| txn.is_ok()) {
+            let steps = txn.input().to_json();
+            if has_write(&steps) {
+                first_keys.extend(steps[0][1].as_u64().map(|key| key / size * size));
+            }
+        }
+    }
+    let later = first_keys.range(size..MARKER_KEYS);
+    final_reads::run_ops_on_any_server(later.map(|&key| key_group_read_txn(key, size)))
 }
 
 /// Reads the oldest keys, and those of the latest committed write, on a departing member.

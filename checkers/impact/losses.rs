@@ -8,6 +8,8 @@ use crate::words::ms;
 /// Lost writes that are further apart than this, and than a few usual pauses, are separate losses.
 const SERIES_GAP_NS: u64 = 1_000_000_000;
 const SERIES_GAP_FACTOR: u64 = 4;
+/// A server may sync its very first writes as it sets itself up, so a loss of all data may begin this much later.
+const FIRST_WRITES_NS: u64 = 250_000_000;
 
 /// The acknowledged writes that a history has lost.
 pub(crate) struct Losses {
@@ -25,6 +27,8 @@ impl Losses {
             return;
         }
         let usual_pause = usual_pause(history);
+        let acknowledged = history.ops_of(&["add"]).filter(|op| op.is_ok());
+        let first_write = acknowledged.filter_map(|op| op.end()).min().unwrap_or(0);
         // A write from before its fault, which a wiped disk loses, did not hide that fault's outage.
         let mut during_faults = Vec::new();
         for (impact, replies) in impacts.iter_mut().zip(replies_by_impact) {
@@ -40,6 +44,13 @@ impl Losses {
             if let Some(&first) = times.first() {
                 impact.first_lost_ms = Some(ms(first));
                 impact.lost_ms = Some(ms(covered_time(&times, usual_pause)).max(1));
+                // A single early write that is missing says nothing about the others.
+                let before_fault = history.ops_of(&["add"]).filter(|op| {
+                    op.is_ok() && op.end().is_some_and(|end| ms(end) < impact.begin_ms)
+                });
+                let lost_before_fault = times.partition_point(|&time| ms(time) < impact.begin_ms);
+                impact.lost_all = first <= first_write + FIRST_WRITES_NS
+                    && 2 * lost_before_fault > before_fault.count();
             }
         }
         if during_faults.is_empty() {

@@ -7,7 +7,7 @@ mod application;
 mod losses;
 
 use history::{History, Meaning};
-pub use liveness::impact::ApplicationImpact;
+pub use liveness::impact::{ApplicationImpact, is_observed};
 pub use liveness::impact::{Cause, Impact, Outage, Resumed, Slowdown};
 use liveness::impact::{has_writes, withdraw_continued_service};
 pub use liveness::probes::{
@@ -44,6 +44,13 @@ pub fn measure(history: &History) -> Vec<Impact> {
         }
     }
     combined
+}
+
+/// When each stale write was accepted, as far as the history decides that.
+pub fn stale_write_times(history: &History) -> Vec<u64> {
+    history::each_workload(history, |_, own| {
+        stale_writes::acceptance_times(own).unwrap_or_default()
+    })
 }
 
 fn measure_workload(history: &History) -> Vec<Impact> {
@@ -102,6 +109,7 @@ fn combine((a, b): (Impact, Impact)) -> Impact {
         .chain(b.slowdown)
         .max_by_key(|it| it.ms);
     both.lost_ms = a.lost_ms.max(b.lost_ms);
+    both.lost_all |= b.lost_all;
     both.first_lost_ms = a.first_lost_ms.into_iter().chain(b.first_lost_ms).min();
     both.lost_writes = sum([a.lost_writes, b.lost_writes]);
     both.checked_writes = sum([a.checked_writes, b.checked_writes]);

@@ -236,7 +236,6 @@ impl<'h> Cluster<'h> {
             first_fault_ns: changes.clone().min().unwrap_or(u64::MAX),
             healed_ns: changes.max().unwrap_or(0),
             down,
-            is_intact: conditions.is_intact(),
             can_serve,
             must_serve,
             must_be_readable: conditions.is_intact() || can_serve && must_serve,

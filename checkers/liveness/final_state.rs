@@ -8,8 +8,6 @@ pub struct FinalState<'h> {
     pub healed_ns: u64,
     /// The servers that are permanently down, removed or damaged.
     pub down: Vec<&'h str>,
-    /// Whether no fault has a lasting effect on any node or link.
-    pub is_intact: bool,
     /// Whether some server must answer the final read of every key.
     pub must_be_readable: bool,
     /// Whether every group has a quorum, and no other node that the workload may need is down.

@@ -2,6 +2,7 @@
 
 pub mod consumers;
 pub mod locks;
+pub(crate) mod readers;
 pub(crate) mod starved;
 mod streak;
 

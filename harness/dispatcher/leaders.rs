@@ -17,6 +17,8 @@ pub struct LeaderTracker(Arc<Mutex<Groups>>);
 struct GroupViews {
     /// The leader and term that each replica last reported.
     by_node: BTreeMap<String, Option<(String, u64)>>,
+    /// What each replica last listed as `synchronous`, or else as `voters`.
+    needed_by_node: BTreeMap<String, Vec<String>>,
     /// The most recent leader. Not every system has one.
     last: Option<String>,
     /// Whether the latest write was served, and no fault has begun or ended since. A system may
@@ -53,6 +55,15 @@ impl LeaderTracker {
             .values()
             .find(|group| group.expects_leader())?
             .leader()
+    }
+
+    /// The followers that the leader of the only group waits for, or else its voters.
+    pub fn needed_followers(&self) -> Vec<String> {
+        let groups = self.lock();
+        let needed = groups
+            .get(&None)
+            .and_then(|group| group.needed_by_node.get(&group.leader()?));
+        needed.cloned().unwrap_or_default()
     }
 
     /// The leader and replicas of each named consensus group.
@@ -110,6 +121,12 @@ impl LeaderTracker {
                 .as_str()
                 .map(|leader| (leader.to_owned(), term));
             views.by_node.insert(node.to_owned(), named);
+            let listed = value["synchronous"]
+                .as_array()
+                .or(value["voters"].as_array());
+            let needed = listed.into_iter().flatten().filter_map(Value::as_str);
+            let needed = needed.map(str::to_owned).collect();
+            views.needed_by_node.insert(node.to_owned(), needed);
         }
         let leader = views.leader()?;
         let previous = views.last.replace(leader.clone())?;

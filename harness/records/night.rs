@@ -120,6 +120,13 @@ pub struct SuitePlan {
     /// The deadline of the suite run, if it has one.
     #[serde(skip_serializing_if = "Option::is_none", default)]
     pub deadline: Option<DateTime<Utc>>,
+    /// What tells the tested cluster from others whose results share its directory. Figures are compared only
+    /// with those of the same cluster, or of one that is not known.
+    #[serde(skip_serializing_if = "Option::is_none", default)]
+    pub cluster: Option<String>,
+    /// The fewest runs of a fault that can show a regression.
+    #[serde(skip_serializing_if = "Option::is_none", default)]
+    pub runs_for_regression: Option<usize>,
 }
 
 impl SuitePlan {
@@ -140,6 +147,8 @@ impl SuitePlan {
             without: BTreeMap::new(),
             shard: None,
             deadline: None,
+            cluster: None,
+            runs_for_regression: None,
         }
     }
 

@@ -18,15 +18,18 @@ mod tests;
 use crate::RunLines as _;
 use std::collections::BTreeSet;
 use std::path::Path;
+use std::sync::LazyLock;
 
 use checkers::impact::Impact;
 use history::History;
 use maud::{DOCTYPE, Html, html};
+use regex::Regex;
 
 use crate::conversation::Conversation;
 use crate::diagnostics::DiagnosticFile;
 use crate::label::Label;
 use crate::logs::{self, Logs};
+use crate::published::{EVIDENCE, unpacking_command};
 use crate::samples::Samples;
 use crate::story::CounterexampleView;
 use crate::text;
@@ -37,6 +40,11 @@ use records::result::{Outcome, Property, RunResult};
 /// The style sheet of all pages.
 pub const STYLE: &str = include_str!("html/style.css");
 const SCRIPT: &str = include_str!("html/page.js");
+
+/// The way from a published run's page to its report.
+const REPORT_ROOT: &str = "../..";
+/// More marks of violations would hide the timeline.
+const MARKS_MAX: usize = 100;
 
 /// The content security policy, which forbids loading external resources.
 const POLICY: &str = "default-src 'none'; style-src 'unsafe-inline'; script-src 'unsafe-inline'";
@@ -55,6 +63,8 @@ struct Page<'a> {
     focus: Option<Focus>,
     /// The run's directory, if its files are available.
     dir: Option<&'a Path>,
+    /// That directory's path in the archive of a published report, if the page lies outside it.
+    in_archive: Option<&'a str>,
     logs: Logs,
     diagnostics: Vec<DiagnosticFile>,
     trends: Trends,
@@ -70,6 +80,26 @@ struct Focus {
 /// Renders the report of a run, in time linear in the history and with bounded size. With the run's
 /// directory, the report includes its logs and the trend of earlier suite runs.
 pub fn render(run: &RunResult, history: &History, dir: Option<&Path>) -> String {
+    render_page(run, history, dir, None)
+}
+
+/// Like [`render`], for a page at `path` in a published report whose archive has the run's files there.
+pub fn render_beside_archive(run: &RunResult, history: &History, dir: &Path, path: &str) -> String {
+    // A browser cannot follow a link into the archive, so it gets the archive.
+    static FILE_LINK: LazyLock<Regex> = LazyLock::new(|| {
+        Regex::new(r##"<a href="([^".:#][^":#]*)(#[^"]*)?"[^>]*>"##).expect("a valid pattern")
+    });
+    let page = render_page(run, history, Some(dir), Some(path));
+    let link = format!(r#"<a href="{REPORT_ROOT}/{EVIDENCE}" title="$1 is in this archive">"#);
+    FILE_LINK.replace_all(&page, link).into_owned()
+}
+
+fn render_page(
+    run: &RunResult,
+    history: &History,
+    dir: Option<&Path>,
+    in_archive: Option<&str>,
+) -> String {
     let timeline = Timeline::of(run, history);
     let mut stories: Vec<(&Property, CounterexampleView)> =
         crate::most_basic_first(&run.properties)
@@ -83,13 +113,24 @@ pub fn render(run: &RunResult, history: &History, dir: Option<&Path>) -> String 
     stories.sort_by_key(|(property, _)| (!property.asserted, !property.is_red()));
     let asserted = stories.iter().filter(|it| it.0.asserted);
     let dated = Vec::from_iter(asserted.filter_map(|it| focus_of(run, history, &it.1)));
-    let violations = Vec::from_iter(BTreeSet::from_iter(dated.iter().map(|it| it.violation)));
+    let mut violations = BTreeSet::from_iter(dated.iter().map(|it| it.violation));
+    let earliest = violations.first().copied();
+    // A counterexample shows only one of the stale writes.
+    if run
+        .violated()
+        .any(|name| name == "stale-writes")
+    {
+        let accepted = checkers::impact::stale_write_times(history);
+        violations.extend(accepted.into_iter().take(MARKS_MAX));
+    }
+    let violations = Vec::from_iter(violations);
     let focus = dated.first().copied();
     let moment = focus.map(|focus| focus.violation);
     let samples = Samples::of(history, timeline.end, moment);
     let times = focus
         .iter()
-        .flat_map(|it| [it.first_event, it.violation, violations[0]]);
+        .flat_map(|it| [it.first_event, it.violation])
+        .chain(earliest);
     let times = Vec::from_iter(times);
     let logs = dir.map(|dir| Logs::read(dir, run.clock_zero, &times, timeline.end));
     let trends = dir.map(|dir| Trends::of_run(dir, run, NIGHTS_SHOWN));
@@ -104,6 +145,7 @@ pub fn render(run: &RunResult, history: &History, dir: Option<&Path>) -> String 
         violations,
         focus,
         dir,
+        in_archive,
         logs: logs.unwrap_or_default(),
         diagnostics: dir.map(DiagnosticFile::list).unwrap_or_default(),
         trends: trends.unwrap_or_default(),
@@ -186,21 +228,33 @@ impl Page<'_> {
                 (self.files_section())
                 (self.notes_section())
                 footer {
-                    "schism, run " code { (self.run.id) } "; " code { "schism check" } " in the directory of this \
+                    "schism, run " code { (self.run.id) } "; " code data-copy { (self.command("check", "")) } " in the directory of this \
                      file checks the history again."
                 }
             }
         }
     }
 
+    /// A command on the run's directory, or on a file in it, for a shell in the directory of the page.
+    fn command(&self, verb: &str, file: &str) -> String {
+        match self.in_archive {
+            Some(path) => {
+                let unpack = unpacking_command(&format!("{REPORT_ROOT}/"));
+                format!("{unpack} && schism {verb} unpacked/{path}/{file}")
+            }
+            None => format!("schism {verb} ./{file}"),
+        }
+    }
+
     fn banner(&self) -> Html {
         let run = self.run;
+        let report_link = self.in_archive.map(|_| format!("{REPORT_ROOT}/index.html"));
         let label = Label::of(run);
         html! {
             header class=(label.style) {
                 div {
                     h1 { (label) }
-                    span.what { a href=[self.suite_run_link()] { (run.suite) } " / " (run.cell) " · " (crate::settings::describe_workloads(run)) " on "
+                    span.what { a href=[report_link.or_else(|| self.suite_run_link().map(String::from))] { (run.suite) } " / " (run.cell) " · " (crate::settings::describe_workloads(run)) " on "
                         (run.system.name) " " (run.system.version)
                         @if let Some(violation_age) = self.first_seen_label() { " · " b { (violation_age) } } }
                     @if run.outcome != Outcome::Passed { p { (text::truncate_long(&run.sentence)) } }
@@ -229,7 +283,7 @@ impl Page<'_> {
         let other_version = version.filter(|version| *version != env!("CARGO_PKG_VERSION"));
         html! {
             @if let Some(version) = other_version {
-                p.more { "schism " (version) " gave this verdict. Run " code { "schism check" } " to judge the history by the current rules." }
+                p.more { "schism " (version) " gave this verdict. Run " code { (self.command("check", "")) } " to judge the history by the current rules." }
             }
             @if !failed.is_empty() {
                 p.more { "The harness also failed in stage " (failed.join(", ")) "." }

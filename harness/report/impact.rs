@@ -150,13 +150,16 @@ fn describe_outages(impact: &Impact) -> Option<String> {
     }
 }
 
-/// The lost writes: `0 of 640`, or `60 of 640 (1.2 s)` with the time in which they were acknowledged.
+/// The lost writes: `0 of 640`, or `60 of 640 (1.2 s)` with the time in which they were acknowledged. A loss
+/// that reaches back to the first write has no such time.
 pub fn loss_text(impact: &Impact) -> Option<String> {
     let mut text = format_thousands(impact.lost_writes?);
     if let Some(checked) = impact.checked_writes {
         text += &format!(" of {}", format_thousands(checked));
     }
-    if let Some(ms) = impact.lost_ms {
+    if impact.lost_all {
+        text += " (all data)";
+    } else if let Some(ms) = impact.lost_ms {
         text += &format!(" ({})", format_time(ms));
     }
     Some(text)

@@ -46,6 +46,7 @@ pub use files::{FileStatus, compare_sums, foreign_file, forget_others, keep, kep
 pub use files::{is_unfinished, replace_files, write_files};
 pub use layout::{
     ABOUT, CLAIMS, EVIDENCE, HISTORY, PAGES, RUNS, SUITE, SUMS, SYSTEM_SOURCE, history_of,
+    unpacking_command,
 };
 pub use manifest::page_difference;
 pub use manifest::{MANIFEST, Manifest, cited_runs};

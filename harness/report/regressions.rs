@@ -150,7 +150,16 @@ impl ImpactTrends {
             }
             for figure in Figure::ALL.into_iter().filter(|it| it.is_cost()) {
                 let detector = detectors.entry(figure).or_default();
-                if let Some(point) = point.filter(|it| !it.is_random) {
+                if let Some(point) = point
+                    && Some(point.samples.len()) < self.nights[index].planned.runs_for_regression
+                    && detector.would_mark(figure, &Sample::all_of(figure, point))
+                {
+                    record.warnings.push(format!(
+                        "{}: \"{}\" has grown, but too few runs confirm that; `--fail-on-regression` or `--repeat 3` makes enough",
+                        series.cell,
+                        figure.title()
+                    ));
+                } else if let Some(point) = point.filter(|it| !it.is_random) {
                     let found = self.advance(detector, &series.cell, point, figure, index);
                     record.regressions.extend(found.map(|(regression, sides)| {
                         Regression {
@@ -183,7 +192,7 @@ impl ImpactTrends {
         let samples = Vec::from_iter(usable.filter_map(|it| Sample::of(figure, it)));
         let now = Spread::of(samples.iter().map(|it| it.most))?;
         // A busy host seldom improves a figure, so usual samples from one suggest that a worse one was chance.
-        let all = Vec::from_iter(point.samples.iter().filter_map(|it| Sample::of(figure, it)));
+        let all = Sample::all_of(figure, point);
         if detector.would_mark(figure, &samples) && !detector.would_mark(figure, &all) {
             return None;
         }
@@ -325,6 +334,7 @@ fn read_nights(suite: &Path, shown: usize, before: Option<&Night>, read: ReadNig
     let recent = shown.max(NIGHTS_SHOWN).saturating_add(rule::NIGHTS_MAX);
     let mut cited = BTreeSet::new();
     let mut nights: Vec<Night> = Vec::new();
+    let mut cluster = before.and_then(|night| night.planned.cluster.clone());
     // Names start with a timestamp, so the newest sort last.
     for name in folders(suite)
         .iter()
@@ -337,10 +347,13 @@ fn read_nights(suite: &Path, shown: usize, before: Option<&Night>, read: ReadNig
         }
         let dir = suite.join(name);
         let is_wanted = |night: &Night| {
+            let clusters = night.planned.cluster.as_ref().zip(cluster.as_ref());
             night.planned.shard.is_none()
+                && clusters.is_none_or(|(own, latest)| own == latest)
                 && before.is_none_or(|end| night.planned.started < end.planned.started)
         };
         if let Some(night) = read(&dir).filter(is_wanted) {
+            cluster = cluster.or_else(|| night.planned.cluster.clone());
             nights.push(night);
             if is_recent {
                 cited.extend(

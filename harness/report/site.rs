@@ -51,19 +51,33 @@ pub struct Suite {
     pub unfinished: Option<SuiteProgress>,
 }
 
-/// Renders the list of suites with their latest outcomes. `others` are the directories that are not
-/// suites.
-pub fn suites(dir: Option<&Path>, suites: &[Suite], others: &[String]) -> String {
+/// Renders the list of suites with their latest outcomes. `reports` are the paths of published reports,
+/// and `others` the remaining directories.
+pub fn suites(
+    dir: Option<&Path>,
+    suites: &[Suite],
+    reports: &[String],
+    others: &[String],
+) -> String {
+    let count = if suites.is_empty() && !reports.is_empty() {
+        text::plural(reports.len() as u64, "published report")
+    } else {
+        text::plural(suites.len() as u64, "suite")
+    };
     let body = html! {
-        (banner("Results", &text::plural(suites.len() as u64, "suite")))
+        (banner("Results", &count))
         main {
-            @if suites.is_empty() {
+            @if suites.is_empty() && reports.is_empty() {
                 p { "No results yet. " code { "schism run SUITE" } " writes them to results/." }
-            } @else {
+            } @else if !suites.is_empty() {
                 div.scroll { table.wide {
                     thead { tr { th scope="col" { "name" } th scope="col" { "latest" } th scope="col" { "verdicts, oldest first" } } }
                     tbody { @for suite in suites { (suite_row(suite, dir)) } }
                 } }
+            }
+            @if !reports.is_empty() {
+                h2 { "Published reports" }
+                ul { @for path in reports { li { a href={ (link::to_path(path)) "/index.html" } { (path) } } } }
             }
             @if !others.is_empty() {
                 h2 { "Other directories" }

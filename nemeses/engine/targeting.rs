@@ -255,6 +255,7 @@ impl Nemesis {
                 } else {
                     None
                 },
+                needed_followers: self.targets.needed_followers(),
                 waiters: self.targets.waiters(),
                 groups: self.targets.groups(),
                 trigger: Vec::new(),
@@ -408,6 +409,7 @@ impl Nemesis {
             ClusterState {
                 leader,
                 holder,
+                needed_followers: self.targets.needed_followers(),
                 waiters: self.targets.waiters(),
                 groups: self.targets.groups(),
                 trigger: claim.trigger.to_vec(),

@@ -18,9 +18,11 @@ the system's files that lost writes. A write survives if:
 - It was synced with `fsync`, `fdatasync`, `msync`, `sync` or `syncfs`.
 - It used `O_SYNC` or `O_DSYNC`, which sync its own pages or, with `O_DIRECT`, the whole file.
 
-Creating, renaming, removing or shortening a file is durable at once. As on ext4, however, if a
-never-synced file is renamed over another, the power loss brings back the old content, unless the
-new file or a directory was synced since. See [Disk faults](#disk-faults).";
+As on ext4 and XFS, a file that was created, renamed or removed after the last sync of any file or
+directory returns to its earlier name. If a never-synced file was renamed over another, the old
+content returns until the new file or a directory is synced. Shortening a file, and any change to a
+directory tree or a link, is durable at once, with all changes of names before it.
+See [Disk faults](#disk-faults).";
 
 pub(super) static FAULT: Fault = Fault {
     name: "power-loss",
@@ -30,7 +32,7 @@ pub(super) static FAULT: Fault = Fault {
         name: "torn",
         kind: ParamKind::Bool(false),
         about: "simulate torn writes: each file keeps its unsynced writes up to a random \
-            512-byte boundary, and loses the rest",
+            512-byte boundary, and loses the rest; files keep their names",
     }],
     default_target: "leader",
     random_targets: &["leader", "one", "minority", "all"],

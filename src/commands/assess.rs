@@ -1,19 +1,21 @@
 //! `schism assess`: from a team's configuration to what it must change.
 
+mod events;
 pub(super) mod input;
 mod patch;
 mod program;
 
+use std::collections::BTreeSet;
 use std::path::Path;
 
 use records::result::Exit;
-use records::results::{short_id, wall_clock};
+use records::results::{digest_of, short_id, wall_clock};
 use report::regressions;
 use systems::System;
 
+use self::events::{plan_events, select_events};
 use self::input::Input;
 use super::cli::AssessArgs;
-use super::explore::probe;
 use super::{
     CommandResult, harness_error, load_known, parse_time_limit, spec_error, usage_error,
     written_flags,
@@ -21,24 +23,20 @@ use super::{
 use crate::base::error::{Failure, error_text};
 use crate::base::{interrupt, output};
 use crate::definitions::application::Program;
-use crate::definitions::events::{Event, Topology, events, replicas};
-use crate::definitions::suite::Suite;
-use crate::run::{environment, preflight};
+use crate::definitions::events::replicas;
+use crate::definitions::suite::split_version_unless_dir;
+use crate::run::environment;
 use crate::runner::progress::{display_path, say};
 use crate::runner::store::Record;
 use crate::runner::{self, Parallelism, Runner};
-use crate::strategies::assess::record::{Application, Assessment, EventResult};
-use crate::strategies::assess::risks::RUNS;
+use crate::strategies::assess::record::{Application, Assessment};
 use crate::strategies::assess::scheduler::{self, Extras};
-use crate::strategies::assess::subject::{Modification, Subject};
+use crate::strategies::assess::subject::Subject;
 use crate::strategies::assess::terminal;
 use crate::strategies::summary;
 use deployments::configuration::patch::check_destination;
-use deployments::configuration::{Note, NoteKind, commands_that_read};
+use deployments::configuration::{Configuration, NoteKind, commands_that_read, is_address};
 use privacy::arguments::encrypt_settings;
-
-const ATTACHED_LOSS: &str = "A lost server or zone was only a killed process, which resets its connections. \
-    A host that fails is silent, and may take as long to replace as a frozen leader.";
 
 pub async fn assess(args: AssessArgs) -> CommandResult {
     let within = args
@@ -80,7 +78,9 @@ pub async fn assess(args: AssessArgs) -> CommandResult {
             .program
             .as_ref()
             .map_or(system.name().to_owned(), Program::system_name),
-        events: plan_events(&args, &subject, events).await?,
+        product: input.original.product,
+        cluster: Some(identify_cluster(&args, &subject)),
+        events: plan_events(&args, &subject, events, &mut input.notes).await?,
         members: input.members,
         options: flags(&args, system, input.program.as_ref()),
         definition,
@@ -114,7 +114,8 @@ pub async fn assess(args: AssessArgs) -> CommandResult {
     for note in new
         .notes
         .iter()
-        .filter(|note| matches!(note.kind, NoteKind::Warning | NoteKind::Unresolved))
+        .rev()
+        .filter(|note| note.kind >= NoteKind::Warning && assessment.waiver(note).is_none())
     {
         say(&note.to_string());
     }
@@ -173,141 +174,24 @@ fn application_of(subject: &Subject, input: &Input) -> Option<Application> {
     })
 }
 
-/// The events that the arguments select, after one without faults.
-fn select_events(
-    args: &AssessArgs,
-    subject: &Subject,
-    input: &mut Input,
-    application: Option<&Application>,
-) -> Result<Vec<Event>, Exit> {
-    let base = &subject.base;
-    // With `--rtt` alone, each server is a zone of its own.
-    let zones = base
-        .cluster
-        .zones
-        .nodes
-        .iter()
-        .filter(|_| args.rtt.is_none() || !subject.zones.is_empty());
-    let topology = Topology {
-        members: input.members.clone(),
-        // An application may depend on the first server of its list, so each is hit by name.
-        kinds: if application.is_some() {
-            Vec::new()
-        } else {
-            input.kinds.clone()
-        },
-        zones: zones
-            .map(|(name, nodes)| (name.clone(), nodes.clone()))
-            .collect(),
-        shares_events: args.event.is_empty(),
-        upgrade: args
-            .upgrade
-            .as_ref()
-            .map(|it| format!("{}@{it}", base.system.name())),
-        colocated: input.colocated.clone(),
-        transfer_ns: base.cluster.volume.transfer_ns(),
-        cluster: application.map(|it| it.cluster.clone()).unwrap_or_default(),
-    };
-    let mut all = events(&base.system, &topology);
-    if let Some(id) = args
-        .event
-        .iter()
-        .find(|&id| all.iter().all(|it| it.id != *id))
-    {
-        let with_data = Topology {
-            transfer_ns: params::SECOND,
-            ..topology
+/// What tells this cluster from the others whose assessments share a directory: the files or addresses as the user
+/// names them every night, and the hosts and members in them.
+fn identify_cluster(args: &AssessArgs, subject: &Subject) -> String {
+    let here = std::env::current_dir().unwrap_or_default();
+    let mut names = BTreeSet::new();
+    for argument in &args.system {
+        let (name, _) = split_version_unless_dir(Path::new(""), argument);
+        let path = std::path::absolute(name).unwrap_or_default();
+        // A directory outside the project may be a new temporary one each night.
+        let name = match path.strip_prefix(&here) {
+            _ if is_address(argument) => argument.clone(),
+            Ok(relative) => relative.display().to_string(),
+            Err(_) => path.file_name().unwrap_or_default().display().to_string(),
         };
-        if events(&base.system, &with_data)
-            .iter()
-            .any(|it| it.id == *id)
-        {
-            return Err(usage_error(format_args!(
-                "--event: `{id}` needs the size of your data, such as `--data 500MB`"
-            )));
-        }
-        let ids = Vec::from_iter(all.into_iter().map(|it| it.id)).join(", ");
-        return Err(usage_error(format_args!(
-            "--event: there is no `{id}`; choose from {ids}"
-        )));
+        names.insert(name);
     }
-    // The other events of an application are timed by its lease.
-    all.retain(|it| args.event.is_empty() || args.event.contains(&it.id) || it.measures_lease);
-    all.insert(
-        0,
-        Event {
-            id: "start".to_owned(),
-            title: "without any failure".to_owned(),
-            ..Event::default()
-        },
-    );
-    if args.attach.is_some() {
-        let mut has_changed = false;
-        for event in &mut all {
-            has_changed |= event.remove_silence();
-        }
-        if has_changed {
-            input.notes.push(Note::new(NoteKind::Limit, ATTACHED_LOSS));
-        }
-    }
-    Ok(all)
-}
-
-/// The runs that every event gets.
-fn runs_min(args: &AssessArgs) -> Option<usize> {
-    let requested = args.repeat.map(usize::from);
-    if args.fail_on_regression && args.shards.shard.is_some() {
-        // A shard has no earlier results that would tell which of its events to repeat.
-        return requested.max(Some(RUNS));
-    }
-    requested
-}
-
-/// The events, each with the reason why it cannot be tried, if there is one.
-async fn plan_events(
-    args: &AssessArgs,
-    subject: &Subject,
-    all: Vec<Event>,
-) -> Result<Vec<EventResult>, Exit> {
-    let base = &subject.base;
-    let mut suite = Suite::default();
-    let mut results = Vec::new();
-    for (index, mut event) in all.into_iter().enumerate() {
-        // The first event has no fault, and so no figure.
-        if index > 0 {
-            event.runs_min = runs_min(args);
-        }
-        let cell = subject.cell(&event, &Modification::default());
-        // The version of an upgrade must be installed.
-        for (_, params) in cell
-            .iter()
-            .flat_map(preflight::system_configurations)
-            .skip(1)
-            .filter(|_| args.upgrade.is_some())
-        {
-            probe(base, &params).await?;
-        }
-        let is_in_every_shard = index == 0 || event.measures_lease;
-        results.push(EventResult {
-            event,
-            obstacle: cell.map(|it| suite.cells.push(it)).err().map(error_text),
-            is_elsewhere: !is_in_every_shard
-                && args.shards.shard.is_some_and(|it| !it.has(index - 1)),
-            ..EventResult::default()
-        });
-    }
-    // Actions are probed only once no capability is missing.
-    while let refusals @ [_, ..] = &preflight::unsupported_faults(&suite).await[..] {
-        for refusal in refusals {
-            let result = results
-                .iter_mut()
-                .find(|it| refusal.cell.as_ref() == Some(&it.event.id));
-            let result = result.ok_or_else(|| harness_error(refusal))?;
-            result.obstacle = Some(refusal.message.clone());
-            suite.cells.retain(|it| it.id != result.event.id);
-        }
-    }
-    Ok(results)
+    names.extend(subject.configuration.iter().flat_map(Configuration::names));
+    digest_of(Vec::from_iter(names).join("\n").as_bytes())[..12].to_owned()
 }
 
 /// The arguments that change what is assessed. Shards may have the files in different directories.
@@ -335,6 +219,7 @@ fn flags(args: &AssessArgs, system: &System, program: Option<&Program>) -> Vec<S
         written_flags("data", &args.data),
         written_flags("bandwidth", &args.bandwidth),
         written_flags("max-outage", &args.max_outage),
+        written_flags("client-timeout", &args.client_timeout),
         written_flags("max-loss", &args.max_loss),
         written_flags("event", &args.event),
         written_flags("repeat", args.repeat),

@@ -120,6 +120,7 @@ fn new_search(args: &ExploreArgs, space: &Space, left_out: Vec<String>) -> Searc
         seed: args.seed.unwrap_or_else(|| Seed::fresh().number()),
         started: wall_clock(),
         left_out,
+        refused_faults: space.refused_faults.iter().cloned().collect(),
         control: encrypt_settings(system, &args.control),
         system_dir: system.directory().map(|dir| dir.display().to_string()),
         ..Search::default()

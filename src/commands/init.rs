@@ -20,7 +20,7 @@ use crate::definitions::application::Program;
 use crate::definitions::events;
 use crate::definitions::suite::{self, built_in};
 use deployments::compose;
-use deployments::configuration::{Configuration, Layout, is_address, unresolved_file};
+use deployments::configuration::{Configuration, Layout, is_address};
 use privacy::withheld::path_from_copy;
 
 const SUITE: &str = "suite.toml";
@@ -261,7 +261,7 @@ fn write_configuration(
     }
     copy.files
         .extend(copy.withheld.script_that_reads(&arguments));
-    copy.files.extend(unresolved_file(&copy.notes));
+    copy.files.extend(copy.saved_files());
     match program {
         Some(program) => {
             program::write_beside_copy(dir, program, configuration.product(), copy.files, &summary)

@@ -35,6 +35,8 @@ const GITHUB_SEARCH_MAX: Duration = Duration::from_secs(6 * 3600 - 15 * 60);
 /// What the shards of a job run.
 struct Work {
     name: String,
+    /// What tells the cache of its results from that of other work with the same name; often empty.
+    cache_suffix: String,
     /// `suite`, or the noun of another strategy.
     kind: &'static str,
     /// The subcommand, its first argument, and its further arguments.
@@ -134,6 +136,7 @@ fn suite_work(spec: &Path, shards: usize) -> Result<Work, Exit> {
     Ok(Work {
         software,
         name: suite.name,
+        cache_suffix: String::new(),
         kind: "suite",
         command: "run",
         subject: spec.to_owned(),
@@ -206,6 +209,14 @@ fn strategy_work(words: &[String], shards: usize) -> Result<Work, Exit> {
         let encrypted = Arguments::in_dir(Path::new(".")).encrypt_command(app);
         stored.push((app.clone(), encrypted.map_err(usage_error)?));
     }
+    // Two clusters of one product have the same name.
+    let cache_suffix = match &files {
+        Some(_) => format!(
+            "-{:.8}",
+            records::results::digest_of(subjects.join("\n").as_bytes())
+        ),
+        None => String::new(),
+    };
     let mut name = match files {
         Some(files) => {
             let version = files.version_of_copy(server_version.map(String::as_str));
@@ -240,6 +251,7 @@ fn strategy_work(words: &[String], shards: usize) -> Result<Work, Exit> {
     };
     Ok(Work {
         name: format!("{prefix}-{name}"),
+        cache_suffix,
         kind: kind.noun,
         command: kind.command,
         subject: system.clone(),
@@ -306,6 +318,7 @@ pub fn render(args: &RenderArgs) -> CommandResult {
         ("@OPTIONS@", options),
         ("@SOFTWARE@", work.software.commands()),
         ("@JOB@", job.clone()),
+        ("@CACHE@", format!("{job}{}", work.cache_suffix)),
         ("@FILE@", format!("{job}.sh")),
         ("@SHARDS@", args.shards.to_string()),
         ("@NUMBERS@", numbers.join(", ")),

@@ -1,6 +1,7 @@
 //! The ordinary failures of `nemeses/events.toml`, fitted to a cluster.
 
 mod application;
+mod effects;
 mod services;
 mod topology;
 mod victims;
@@ -12,6 +13,7 @@ use systems::System;
 use toml::{Table, Value};
 
 pub use self::application::{cluster_target, replicas};
+pub use self::effects::Fitted;
 pub use self::topology::{SupportingService, Topology, server_names};
 use self::victims::Victim;
 use super::services::STATUS;
@@ -74,9 +76,23 @@ pub struct Event {
 #[serde(rename_all = "kebab-case")]
 pub enum Writes {
     Resume,
+    /// They stop while a majority is down, for which no target applies, and resume once it runs again.
+    ResumeWithMajority,
     #[default]
     MeetTarget,
     Stop,
+}
+
+impl Writes {
+    /// Whether they must resume before the last repair.
+    pub fn must_resume(self) -> bool {
+        matches!(self, Writes::Resume | Writes::ResumeWithMajority)
+    }
+
+    /// Whether `--max-outage` applies.
+    pub fn has_target(self) -> bool {
+        matches!(self, Writes::Resume | Writes::MeetTarget)
+    }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

@@ -123,6 +123,10 @@ impl Publishable for Assessment {
         self.left_out_runs.extend(large);
     }
 
+    fn link_to_overview(&mut self, has_overview: bool) {
+        self.has_overview = has_overview;
+    }
+
     fn write_record(&mut self, dir: &Path) -> anyhow::Result<Option<String>> {
         self.is_published = true;
         store::save(dir, self).map(|()| None)

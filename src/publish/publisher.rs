@@ -78,6 +78,9 @@ pub(super) trait Publishable: Record + Verifiable {
     /// `bytes_max`. They are verified with the others first.
     fn leave_out_large_runs(&mut self, _root: &Path, _bytes_max: u64) {}
 
+    /// Tells it that the report's front page, one directory up, shows it beside others.
+    fn link_to_overview(&mut self, _has_overview: bool) {}
+
     /// Writes the record's files. Returns the directory of the user's system, if it has left that out.
     fn write_record(&mut self, dir: &Path) -> anyhow::Result<Option<String>>;
 
@@ -99,17 +102,16 @@ pub(super) struct Copier<'a> {
 impl Copier<'_> {
     /// Copies runs into the archive. Only the `linked` ones keep their page, which goes beside it.
     pub fn copy_whole_runs(&mut self, all: &[String], linked: &[&String]) -> anyhow::Result<()> {
-        // A browser cannot follow a link into the archive.
-        let file_link = regex::Regex::new(r##"<a href="[^":#]+(#[^"]*)?"[^>]*>"##)?;
         for run in all {
             let copy = self.to.join(run);
             runs::copy(&self.from.join(run), &copy, self.filter, self.changes)?;
             let page = copy.join("report.html");
-            if page.exists() && linked.contains(&run) {
+            if linked.contains(&run)
+                && let Some((result, history)) = runs::read_for_page(&copy)
+            {
                 fs::create_dir_all(self.pages.join(run))?;
-                let html = fs::read_to_string(&page)?;
-                let html = file_link.replace_all(&html, format!(r#"<a title="in {EVIDENCE}">"#));
-                fs::write(self.pages.join(run).join("report.html"), &*html)?;
+                let html = report::html::render_beside_archive(&result, &history, &copy, run);
+                fs::write(self.pages.join(run).join("report.html"), html)?;
             }
             if page.exists() {
                 fs::remove_file(page)?;
@@ -229,6 +231,7 @@ impl Publisher {
             self.has_left_out_logs = true;
             record.remove_unmatched_lines();
         }
+        record.link_to_overview(!name.is_empty());
         record.leave_out_large_runs(source.root(), self.history_bytes_max);
         let paths = host_paths(source.root(), record.write_record(&copy.dir)?)?;
         for path in R::FILES.iter().map(|it| copy.dir.join(it)) {

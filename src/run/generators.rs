@@ -5,6 +5,7 @@ use std::sync::atomic::AtomicU64;
 
 use anyhow::anyhow;
 use futures_util::future::select_all;
+use history::History;
 use tokio::sync::Notify;
 use workloads::Setup;
 use workloads::generator::Generator;
@@ -67,11 +68,35 @@ impl Generators {
         generator.expect("every workload has a generator")
     }
 
+    /// Whether the final reads depend on the history.
+    pub fn need_history(run: &RunContext) -> bool {
+        let workloads = run.cell.workloads();
+        workloads
+            .iter()
+            .any(|one| one.declaration().rereads.is_some())
+    }
+
     /// The generator that runs after healing, if any workload has one.
-    pub fn final_reads(&self, run: &RunContext) -> Option<Box<dyn Generator>> {
-        self.combine(run, |one, setup, program| match program {
-            Some(program) => one.workload.final_reads_of(&program.used_keys(), setup),
-            None => one.workload.final_generator(&one.params, setup),
+    pub fn final_reads(
+        &self,
+        run: &RunContext,
+        history: Option<&History>,
+    ) -> Option<Box<dyn Generator>> {
+        self.combine(run, |one, setup, program| {
+            if let Some(program) = program {
+                return one.workload.final_reads_of(&program.used_keys(), setup);
+            }
+            let mut reads = one.workload.final_generator(&one.params, setup)?;
+            if let (Some(reread), Some(history)) = (one.declaration().rereads, history) {
+                let rereads = history::each_workload(history, |name, own| {
+                    let is_own = name.is_none_or(|name| name == one.name());
+                    Vec::from_iter(is_own.then(|| reread(&one.params, own)))
+                });
+                for more in rereads {
+                    reads = reads.then(more).boxed();
+                }
+            }
+            Some(reads)
         })
     }
 

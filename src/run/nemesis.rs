@@ -323,6 +323,10 @@ impl Targets for LiveTargets {
         self.leaders.groups()
     }
 
+    fn needed_followers(&self) -> Vec<String> {
+        self.leaders.needed_followers()
+    }
+
     async fn holder(&self) -> Option<String> {
         match &self.application {
             Some(application) => application.log.holder(),

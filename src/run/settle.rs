@@ -206,7 +206,17 @@ async fn run_final_reads(
     has_recovered: bool,
     journal: &mut Journal,
 ) {
-    let Some(reads) = generators.final_reads(run) else {
+    let mut history = None;
+    if Generators::need_history(run) {
+        driver.flush_history();
+        let path = run.dir.join("history.jsonl");
+        let read = tokio::task::spawn_blocking(move || history::read_path(&path));
+        // A history that cannot be read fails the run when it is checked.
+        if let Ok(Ok(read)) = driver.record_events_until(read).await {
+            history = Some(read.history);
+        }
+    }
+    let Some(reads) = generators.final_reads(run, history.take().as_ref()) else {
         return;
     };
     journal.announce_stage("final-reads");

@@ -6,7 +6,7 @@
 //!                              ^                          |
 //!                              +--------- record <--------+
 //!                                           |
-//!                                           +--> risks, significance --> wording, advice --> page, terminal
+//!                                           +--> risks, conditions, significance --> wording, advice --> page, terminal
 //! ```
 //!
 //! Architecture Invariant: the search is a pure function of the record, which lists the runs that it still
@@ -19,7 +19,10 @@ mod causes;
 mod cells;
 mod chart;
 pub mod comparison;
+mod conditions;
+pub mod drivers;
 mod experiments;
+mod figures;
 mod margins;
 pub mod method;
 pub mod page;

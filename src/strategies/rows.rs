@@ -27,6 +27,9 @@ pub trait Summarized: Record {
     /// The parts of the verdict. None may be worse than the verdict.
     fn rows(&self) -> Vec<Row<'_>>;
 
+    /// Says with which earlier records, and from how many runs on, the figures of its rows are compared.
+    fn describe_series(&self, _plan: &mut SuitePlan) {}
+
     /// Merges the shards in `dirs` into a new directory below `results`, prints the results, and returns them.
     fn merge(
         dirs: &[PathBuf],
@@ -139,6 +142,7 @@ pub fn summarize<R: Summarized>(dir: &Path, record: &R, exit: Exit) -> Night {
     let cells = runs.iter().map(|it| it.result.cell.clone()).collect();
     let mut planned = SuitePlan::now(&suite, cells, head.shard);
     planned.started = head.started;
+    record.describe_series(&mut planned);
     let dir = dir.canonicalize().unwrap_or_default();
     let name = dir.file_name().unwrap_or_default().to_string_lossy();
     Night::of(name.into_owned(), planned, runs, Vec::new())

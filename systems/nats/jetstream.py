@@ -55,7 +55,7 @@ class Message(NamedTuple):
 
 
 def placement(nodes: dict[str, str]) -> dict[str, Any]:
-    return {"storage": STORAGE, "num_replicas": len(nodes), **DEPLOYMENT.get("stream", {})}
+    return {"storage": STORAGE, "num_replicas": int(os.environ.get("REPLICAS", len(nodes))), **DEPLOYMENT.get("stream", {})}
 
 
 @cache

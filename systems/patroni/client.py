@@ -14,7 +14,7 @@ LOG = "select case when not pg_is_in_recovery() then pg_walfile_name(pg_current_
 CAUGHT_UP = "select 1 from pg_stat_wal_receiver where status = 'streaming' and latest_end_lsn = pg_last_wal_replay_lsn()"
 NOT_SERVING = ("the database system is ", "Connection refused")
 NO_KEY = "default"
-SYNCHRONOUS = "select 1 from pg_stat_replication where sync_state in ('sync', 'quorum')"
+SYNCHRONOUS = "select host(client_addr) from pg_stat_replication where sync_state in ('sync', 'quorum')"
 USER = os.environ.get("CLIENT_USER", "postgres")
 NEEDS_SYNCHRONOUS_STANDBY = os.environ.get("NEEDS_SYNCHRONOUS_STANDBY") == "true"
 CONNECTIONS_MAX = 4
@@ -173,8 +173,10 @@ class Client:
                 raise
             return {"leader": None, "ready": False}
         if log:
-            lacks_standby = NEEDS_SYNCHRONOUS_STANDBY and op.value is True and not self._ask(op, SYNCHRONOUS)
-            return {"leader": op.node, "term": int(log[:8], 16), "ready": not lacks_standby}
+            addresses = [address for address, in self._ask(op, SYNCHRONOUS)]
+            synchronous = [name for name, address in self._nodes.items() if address.split(":")[0] in addresses]
+            lacks_standby = NEEDS_SYNCHRONOUS_STANDBY and op.value is True and not addresses
+            return {"leader": op.node, "term": int(log[:8], 16), "ready": not lacks_standby, "synchronous": synchronous}
         return {"leader": None, "ready": bool(self._ask(op, CAUGHT_UP))}
 
 

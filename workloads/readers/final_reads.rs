@@ -7,11 +7,16 @@ use crate::workload::Setup;
 pub(crate) const ATTEMPTS: u64 = 3;
 pub(crate) const PAUSE_NS: u64 = 200_000_000;
 
+/// Performs each operation through any server, with retries.
+pub(crate) fn run_ops_on_any_server(ops: impl IntoIterator<Item = Op>) -> Box<dyn Generator> {
+    each_ok(ops, 20, 500_000_000).boxed()
+}
+
 /// Performs each operation through any server, and then through every server.
 pub(crate) fn run_ops_on_all_servers(ops: &[Op], setup: &Setup) -> Box<dyn Generator> {
     let servers = 0..setup.servers.len();
     let each = servers.flat_map(|server| ops.iter().map(move |op| op.clone().on_server(server)));
-    each_ok(ops.to_vec(), 20, 500_000_000)
+    run_ops_on_any_server(ops.to_vec())
         .then(each_ok(each, 2, PAUSE_NS))
         .boxed()
 }

@@ -39,6 +39,9 @@ pub struct Impact {
     /// When the first of them was acknowledged, since the start of the run.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub first_lost_ms: Option<u64>,
+    /// Whether the loss reaches back to the run's first write. `lost_ms` is then only the age of the data.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub lost_all: bool,
     /// How many acknowledged writes of the whole run were checked for loss.
     pub checked_writes: Option<u64>,
     /// The time during which two servers accepted writes as leaders.

@@ -11,7 +11,7 @@ use crate::detector::Bound;
 use crate::explain::gap_story;
 use crate::params::{AVAILABILITY_BOUND, SECOND};
 use crate::requests::{HANG, Reply, Request};
-use crate::streaks::{Streak, consumers, locks, starved};
+use crate::streaks::{Streak, consumers, locks, readers, starved};
 use crate::suspicion::{Suspicion, Symptom, story_of};
 use crate::units::{Scope, Unit};
 
@@ -44,6 +44,7 @@ impl<'h> Recovery<'_, 'h> {
                 now,
             ));
             streaks.extend(starved::passed_over(&self.detector.requests, state));
+            streaks.extend(readers::left_behind(&self.detector.requests, state));
             signs.extend(streaks.into_iter().filter_map(|it| self.streak(it)));
         }
         signs.extend(self.hangs());

@@ -105,20 +105,33 @@ fn overdue_since<'a, 'h>(detector: &Detector<'h>, unit: &Unit<'a, 'h>) -> Option
 /// how an unavailable shard appears if replies do not name it.
 fn elevated_failure_rate(detector: &Detector<'_>, unit: &Unit<'_, '_>) -> Option<(usize, usize)> {
     let (state, now) = (&detector.state, detector.now);
-    if unit.scope != Scope::Anywhere || !state.is_intact {
+    if unit.scope != Scope::Anywhere {
         return None;
     }
+    let is_recent =
+        |it: &Request<'_>, ns: u64| it.start > state.healed_ns && now.saturating_sub(it.end) <= ns;
+    let mut absent = state.down.clone();
+    for request in &unit.requests {
+        if request.is_served() && is_recent(request, RECENT) {
+            absent.retain(|&node| request.op.node() != Some(node));
+        }
+    }
+    // A server that is gone for good explains its own failures, and the timeouts of clients that look for it.
+    let is_explained = |it: &Request<'_>| {
+        let is_at_absent = it.op.node().is_some_and(|node| absent.contains(&node));
+        let may_have_waited = !it.is_served() && it.reply != Reply::Refused;
+        is_at_absent || may_have_waited && !absent.is_empty()
+    };
     let count = |is_wanted: &dyn Fn(&Request<'_>) -> bool| {
         let wanted = unit
             .requests
             .iter()
-            .filter(|it| it.reply != Reply::Redirected && is_wanted(it));
+            .filter(|it| it.reply != Reply::Redirected && !is_explained(it) && is_wanted(it));
         wanted.fold((0, 0), |(failed, tried), it| {
             (failed + usize::from(!it.is_served()), tried + 1)
         })
     };
-    let recent =
-        |ns: u64| count(&|it| it.start > state.healed_ns && now.saturating_sub(it.end) <= ns);
+    let recent = |ns: u64| count(&|it| is_recent(it, ns));
     let (failed, tried) = recent(RECENT);
     if failed < STREAK_MIN || failed * FAILURE_SHARE < tried || recent(RECENT / 2).0 == 0 {
         return None;

@@ -412,3 +412,19 @@ fn one_consumer_must_get_some_of_the_waiting_messages() {
     assert_eq!(with(|turn| 1 + turn % 3), None);
     assert_eq!(with(|_| 1), None, "a queue may have one active consumer");
 }
+
+#[test]
+fn one_reader_of_a_log_must_get_the_messages_that_others_got() {
+    let with = |offset: u64| {
+        confirmed_stall(&[&each_second(0..50, |ms| {
+            let (got, missed, at) = (ms + 10, ms + 20, ms / 1000);
+            format!(
+                r#"{ms}-{ms} A send - [["send","x",{at}]] -> [["send","x",[{at},{at}]]]
+                {got}-{got} B poll - [["poll","x",{at}]] -> [["poll",{{"x":[[{at},{at}]]}}]]
+                {missed}-{missed} C poll - [["poll","x",{offset}]] -> [["poll",{{"x":[]}}]]"#
+            )
+        })])
+    };
+    assert_eq!(with(2), Some(Symptom::StalledConsumers));
+    assert_eq!(with(60), None, "nothing was sent at that offset");
+}

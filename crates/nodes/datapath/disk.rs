@@ -8,6 +8,7 @@ mod filesystem;
 pub mod held_calls;
 mod inodes;
 mod interception;
+mod journal;
 pub mod layer;
 mod page_cache;
 pub mod probe;

@@ -17,6 +17,9 @@ pub struct Status {
     /// The term of the last applied entry, for nodes that report no other. It lags behind the
     /// leader's term, so two leaders with the same value are no violation.
     pub applied_term: Option<u64>,
+    /// The followers whose acknowledgement a leader waits for, if others cannot take their place at once.
+    #[serde(default)]
+    pub synchronous: Vec<String>,
 }
 
 /// Deserializes a present field, so that null differs from absent.
@@ -31,6 +34,9 @@ impl Status {
     pub fn to_value(&self) -> Value {
         let leader = self.leader.as_ref().and_then(Option::as_ref);
         let mut value = serde_json::json!({ "leader": leader, "term": self.term });
+        if !self.synchronous.is_empty() {
+            value["synchronous"] = self.synchronous.clone().into();
+        }
         if let Some(term) = self.applied_term {
             value["applied_term"] = Value::from(term);
         }

@@ -160,7 +160,7 @@ fn normalize_scalar(text: &str) -> String {
     }
 }
 
-pub(super) fn expand_values(
+pub(crate) fn expand_values(
     node: &mut Node,
     expand: &mut dyn FnMut(&str) -> anyhow::Result<String>,
 ) -> Result<(), ComposeError> {

@@ -5,7 +5,9 @@ use systems::init::{self, Files};
 use systems::scratch::Scratch;
 use toml::{Table, Value};
 
-use super::{ExpectedSettings, Note, NoteKind, Setting, SystemCopy, nested, template};
+use super::{
+    Condition, ExpectedSettings, Note, NoteKind, Original, Setting, SystemCopy, nested, template,
+};
 use privacy::vocabulary::Vocabulary;
 use privacy::withheld;
 use privacy::withheld::Withheld;
@@ -21,6 +23,7 @@ pub struct Definition {
     removed: Vec<(String, String)>,
     files: Files,
     kinds: Vec<usize>,
+    original: Original,
     notes: Vec<Note>,
     expected: ExpectedSettings,
     withheld: Withheld,
@@ -40,6 +43,10 @@ impl Definition {
             removed: Vec::new(),
             files: Files::new(),
             kinds: Vec::new(),
+            original: Original {
+                product: base.to_owned(),
+                ..Original::default()
+            },
             notes: Vec::new(),
             expected: ExpectedSettings::default(),
             withheld: Withheld::new(vocabulary.clone()),
@@ -152,13 +159,56 @@ impl Definition {
 
     /// Adds a note about these settings, whose values in the copy are not the user's.
     pub fn note_about(&mut self, kind: NoteKind, keys: Vec<String>, text: String) {
-        self.notes.push(Note { kind, text, keys });
+        self.notes.push(Note {
+            keys,
+            ..Note::new(kind, text)
+        });
     }
 
     /// Records which members are interchangeable, given what matters about each besides its address.
     pub fn compare_members<T: PartialEq>(&mut self, members: &[T]) {
         let first_equal = |member| members.iter().take_while(|other| *other != member).count();
         self.kinds = members.iter().map(first_equal).collect();
+    }
+
+    /// Records which members share a host, given the host of each if that is known.
+    pub fn compare_hosts<T: PartialEq>(&mut self, hosts: &[Option<T>]) {
+        let mut firsts = Vec::new();
+        for (index, host) in hosts.iter().enumerate() {
+            let first = hosts
+                .iter()
+                .position(|other| other.is_some() && other == host);
+            firsts.push(first.unwrap_or(index));
+        }
+        if firsts
+            .iter()
+            .enumerate()
+            .any(|(index, &first)| first != index)
+        {
+            self.original.hosts = firsts;
+        }
+    }
+
+    pub fn limit_client_timeout(&mut self, ms: u64) {
+        self.original.client_timeout_ms_max = Some(ms);
+    }
+
+    fn note_shared_hosts(&mut self, members: &[String]) {
+        let hosts = self.original.hosts.clone();
+        for first in 0..hosts.len() {
+            let on_host = members
+                .iter()
+                .zip(&hosts)
+                .filter(|(_, host)| **host == first);
+            let names = Vec::from_iter(on_host.map(|(name, _)| name.as_str()));
+            if names.len() > 1 {
+                let text = format!(
+                    "{} share a host. They fail together when that host is lost, but an event that picks one server by its role spares the others. Give each a host of its own.",
+                    names.join(" and ")
+                );
+                self.note(NoteKind::Unmet(Condition::SharedHost), text);
+            }
+        }
     }
 
     /// Records the user's settings of the next node, before they are rewritten, and the template of a script
@@ -170,6 +220,7 @@ impl Definition {
     /// Completes the copy, with one server for each of the user's member names.
     pub fn finish(mut self, members: Vec<String>) -> SystemCopy {
         self.set(&["nodes"], members.len() as i64);
+        self.note_shared_hosts(&members);
         if let Some(description) = self.withheld.description() {
             self.note_about(NoteKind::Replaced, self.withheld.keys(), description);
             self.set(&["withheld"], withheld::COMMAND);
@@ -194,6 +245,7 @@ impl Definition {
             files,
             members,
             kinds: self.kinds,
+            original: self.original,
             colocated: None,
             notes: self.notes,
             expected: self.expected,

@@ -41,6 +41,12 @@ impl fmt::Display for ShownChange {
 impl Configuration {
     /// Each setting that these changes edit.
     pub fn describe(&self, changes: &[Change]) -> Vec<ShownChange> {
+        let edits = self.shown_edits(changes).into_iter();
+        edits.map(|(_, shown)| shown).collect()
+    }
+
+    /// The same, each after the key of its setting.
+    fn shown_edits(&self, changes: &[Change]) -> Vec<(String, ShownChange)> {
         let after = self.changed(changes);
         let vocabulary = self.vocabulary_of(&after);
         let mut all = Vec::new();
@@ -63,11 +69,28 @@ impl Configuration {
                 old: old.map(|old| self.shown_value(old, &vocabulary)),
                 new: new.map(|new| self.shown_value(new, &vocabulary)),
             };
-            if !all.contains(&shown) {
-                all.push(shown);
+            if all.iter().all(|(_, other)| *other != shown) {
+                all.push((setting.key.clone(), shown));
             }
         }
         all
+    }
+
+    /// The commands that make these changes in a running cluster. Empty unless each has one.
+    pub fn commands(&self, changes: &[Change]) -> Vec<String> {
+        let mut commands = Vec::new();
+        for (key, change) in self.shown_edits(changes) {
+            let value = change.new.as_deref();
+            let command = self.product.command_that_sets(&key, value);
+            let Some(command) = command.filter(|_| !value.is_some_and(|it| it.contains(MASK)))
+            else {
+                return Vec::new();
+            };
+            if !commands.contains(&command) {
+                commands.push(command);
+            }
+        }
+        commands
     }
 
     /// What these changes set on servers that have no line in the files, such as a container without a command.

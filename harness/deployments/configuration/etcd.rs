@@ -95,6 +95,10 @@ impl Product for Etcd {
         Some(Member::of(member).value("data-dir").unwrap_or(".").into())
     }
 
+    fn log_dir(&self, member: &Configured) -> Option<Private> {
+        Member::of(member).value("wal-dir").map(Private::from)
+    }
+
     fn remedies(&self, members: &[Configured], layout: &Layout) -> Vec<Remedy> {
         remedies::list(&Member::all(members), layout)
     }

@@ -1,4 +1,4 @@
-//! Warns about certificates that expire soon. The copy has generated ones, so no run shows that.
+//! Finds certificates that have expired, or soon will. The copy has generated ones, so no run shows that.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -12,7 +12,7 @@ use x509_cert::der::Decode as _;
 
 use super::member::Configured;
 use super::products::product_of;
-use super::{Note, NoteKind, Sources};
+use super::{Defect, Note, NoteKind, Sources};
 
 const SOON: TimeDelta = TimeDelta::days(30);
 /// A larger file is a system's bundle of authorities, in which an expired one does no harm.
@@ -35,26 +35,34 @@ pub(super) fn warnings(sources: &Sources, members: &[Configured], now: DateTime<
         if KEY_ENDINGS.iter().any(|end| plain_key.ends_with(end))
             && let (Some(path), Some(place)) = (sources.named_file(setting), &setting.place)
         {
-            certificates.push((path, format!("of {key} ({place})")));
+            certificates.push((
+                path,
+                format!("of {key} ({place})"),
+                NoteKind::Defect(Defect::ExpiredCertificate),
+            ));
         }
     }
-    // No setting names the certificate of a proxy in front of the servers.
+    // No setting names the certificate of a proxy in front of the servers, so it may or may not be in use.
     for path in sources.certificates() {
         let name = path.file_name().unwrap_or_default().to_string_lossy();
-        certificates.push((path.clone(), format!("in {name}")));
+        certificates.push((path.clone(), format!("in {name}"), NoteKind::Unresolved));
     }
     let mut seen = BTreeSet::new();
     let mut notes = Vec::new();
-    for (path, which) in certificates {
+    for (path, which, kind_if_expired) in certificates {
         if seen.insert(path.canonicalize().ok())
             && let Some(expiry) = expiry_of(&path).filter(|&expiry| expiry < now + SOON)
         {
-            let verb = if expiry < now { "expired" } else { "expires" };
+            let (verb, kind) = if expiry < now {
+                ("expired", kind_if_expired)
+            } else {
+                ("expires", NoteKind::Warning)
+            };
             let text = format!(
                 "The certificate {which} {verb} on {}. Renew it: connections that are open go on, but no new one succeeds after that.",
                 expiry.format("%Y-%m-%d")
             );
-            notes.push(Note::new(NoteKind::Warning, text));
+            notes.push(Note::new(kind, text));
         }
     }
     notes

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use params::SpecError;
 
 use super::containers::{compose, manifests};
+use super::data::Data;
 use super::files::Files;
 use super::limits::{self, SETTINGS_MAX};
 use super::member::{Configured, Member};
@@ -52,8 +53,8 @@ enum Input {
 struct Reading {
     sources: Sources,
     notes: Vec<Note>,
-    /// The most data that a running member has.
-    data_kilobytes: u64,
+    /// That of the product which is being read.
+    data: Data,
 }
 
 /// Returns `None` if the files have no server of a product that can be copied.
@@ -144,7 +145,7 @@ impl Reading {
         Reading {
             sources,
             notes: Vec::new(),
-            data_kilobytes: 0,
+            data: Data::default(),
         }
     }
 
@@ -197,9 +198,12 @@ impl Reading {
             .help("name the hosts of the voting members"));
         }
         self.note_on_cluster(&members);
+        self.notes
+            .extend(std::mem::take(&mut self.data).notes(true));
         let store = product.store(&members).map(product_of);
         if let Some(store) = store {
             members.extend(self.read_product(store, input)?);
+            self.notes.extend(self.data.notes(false));
         }
         if let Input::Listed(all) = input {
             self.note_other_servers(all, &members);
@@ -266,26 +270,8 @@ impl Reading {
                 .help("remove most of those that only repeat others, such as users"));
         }
         self.sources.record_places(&configured.settings);
-        if let Some(dir) = product.data_dir(&configured) {
-            self.examine_data(member, &member.files.absolute(dir.expose()));
-        }
+        self.data.add(product, member, &configured);
         Ok(Some(configured))
-    }
-
-    fn examine_data(&mut self, member: &Member, dir: &Path) {
-        if let Some((_, what)) = member
-            .temporary_dirs
-            .iter()
-            .find(|(temporary, _)| dir.starts_with(temporary))
-        {
-            self.note(NoteKind::Warning, format!("The data directory is in {what}. The copy keeps its data in a restart, so see the events with an empty disk. Give it a volume that lasts."));
-        }
-        // A server without a directory of its own may work in the root.
-        if let Some(server) = member.running.as_ref().filter(|_| dir.parent().is_some()) {
-            self.data_kilobytes = self
-                .data_kilobytes
-                .max(server.kilobytes_in(dir).unwrap_or(0));
-        }
     }
 
     /// What only a running cluster tells.
@@ -298,9 +284,6 @@ impl Reading {
             .filter(|size| *size > found)
         {
             self.note(NoteKind::Unresolved, format!("The cluster reports {size} members, but only {found} were read. Name the hosts of all, or remove a member that no longer exists."));
-        }
-        if let megabytes @ 1.. = self.data_kilobytes / 1000 {
-            self.note(NoteKind::Limit, format!("The largest data directory has {megabytes} MB, including logs. The copy has only what `--data` stores."));
         }
         let zones = members.iter().filter_map(|member| {
             Some(format!("{} in {}", member.name, member.host.zone.as_ref()?))

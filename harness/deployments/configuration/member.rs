@@ -4,6 +4,7 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use super::data::Temporary;
 use super::files::Files;
 use super::fork::Fork;
 use super::hosts;
@@ -65,7 +66,7 @@ pub struct Member {
     pub environment: Vec<Setting>,
     pub files: Files,
     /// The directories whose content does not last, each with what it is.
-    pub temporary_dirs: Vec<(PathBuf, &'static str)>,
+    pub temporary_dirs: Vec<(PathBuf, Temporary)>,
     /// The process itself, if it runs.
     pub running: Option<Arc<dyn Running>>,
 }

@@ -7,7 +7,9 @@
 //! Their text is [`Private`]. Only what the [`Vocabulary`] knows to be harmless leaves this module.
 
 mod certificates;
+mod condition;
 mod containers;
+mod data;
 mod definition;
 mod diff;
 mod edit;
@@ -33,6 +35,7 @@ mod reader;
 mod remedy;
 mod rewriter;
 mod running;
+mod saved;
 mod setting;
 mod shell;
 mod source;
@@ -60,6 +63,7 @@ use std::path::PathBuf;
 use crate::text::{NOT_UTF_8, UNDECODED};
 use params::SpecError;
 
+pub use condition::{Condition, Defect};
 pub use diff::ShownChange;
 pub use effective::ExpectedSettings;
 use input::Deployment;
@@ -70,13 +74,11 @@ pub use private::Private;
 use product::Product;
 use products::{PRODUCTS, product_of};
 pub use remedy::{Remedy, Risk, Safeguard};
+pub use saved::{SAVED_FILES, Saved};
 pub use setting::{Change, Place, Setting};
 use source::Source;
 use sources::Sources;
-pub use system_copy::{
-    Layout, Note, NoteKind, SupportingService, SystemCopy, UNRESOLVED_FILE, unresolved_file,
-    unresolved_in,
-};
+pub use system_copy::{Layout, Note, NoteKind, Original, SupportingService, SystemCopy};
 
 /// The settings of one deployment.
 #[derive(Clone)]
@@ -197,6 +199,17 @@ impl Configuration {
         notes.sort_by_key(|note| note.kind);
         copy.notes = notes;
         Ok(copy)
+    }
+
+    /// The names of its hosts and members, which tell it from other clusters of the product.
+    pub fn names(&self) -> BTreeSet<String> {
+        let mut names = BTreeSet::new();
+        for member in self.own_members() {
+            names.extend(self.product.names(member));
+            // A container's address may be invented, or change with each start.
+            names.extend(member.host.names.first().cloned());
+        }
+        names
     }
 
     /// The remedies that would change something, the likeliest first.

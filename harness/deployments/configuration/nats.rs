@@ -78,6 +78,7 @@ impl Product for Nats {
         server
             .value("jetstream.store_dir")
             .or(server.value("store_dir"))
+            .or(server.has_jetstream().then_some("/tmp/nats"))
             .map(Private::from)
     }
 

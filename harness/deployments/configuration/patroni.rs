@@ -98,6 +98,14 @@ impl Product for Patroni {
         setting::value(&member.settings, "postgresql.data_dir").map(Private::from)
     }
 
+    /// A running cluster ignores `bootstrap.dcs`, so editing that changes only new clusters.
+    fn command_that_sets(&self, key: &str, value: Option<&str>) -> Option<String> {
+        let within = |parent: &&str| key.strip_prefix(parent)?.strip_prefix('.');
+        let key = [STORED, INITIAL].iter().find_map(within)?;
+        let assignment = params::shell::quote(&format!("{key}={}", value.unwrap_or("null")));
+        Some(format!("patronictl edit-config --set {assignment}"))
+    }
+
     fn remedies(&self, members: &[Configured], layout: &Layout) -> Vec<Remedy> {
         remedies::all(members, layout)
     }

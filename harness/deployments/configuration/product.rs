@@ -68,6 +68,16 @@ pub trait Product: Sync {
     /// The directory of a member's data, if its settings name one.
     fn data_dir(&self, member: &Configured) -> Option<Private>;
 
+    /// The directory of its log of transactions, if that has one of its own.
+    fn log_dir(&self, _member: &Configured) -> Option<Private> {
+        None
+    }
+
+    /// The command that gives a running cluster this setting, or removes it, if one does.
+    fn command_that_sets(&self, _key: &str, _value: Option<&str>) -> Option<String> {
+        None
+    }
+
     /// The remedies, the likeliest first. The caller drops those that change nothing.
     fn remedies(&self, members: &[Configured], layout: &Layout) -> Vec<Remedy>;
 

@@ -29,6 +29,8 @@ pub enum Risk {
     /// Writes stop until the repair.
     NoService,
     LongOutage,
+    /// The clients wait for longer than the target, because of their own timeout.
+    ClientTimeout,
     NoStart,
     Violation,
 }

@@ -1,17 +1,15 @@
 //! The copy of a deployment, the layout that it is made for, and its notes.
 
 use std::fmt;
-use std::path::Path;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use systems::init::Files;
 
+use super::condition::{Condition, Defect};
 use super::effective::ExpectedSettings;
 use crate::volume::Volume;
 use privacy::withheld::Withheld;
-
-pub const UNRESOLVED_FILE: &str = "unresolved.txt";
 
 /// What the user said about the deployment, beyond its files.
 #[derive(Debug, Clone, Default)]
@@ -32,9 +30,24 @@ pub struct SystemCopy {
     pub kinds: Vec<usize>,
     /// A supporting service that runs on the members' hosts.
     pub colocated: Option<SupportingService>,
+    pub original: Original,
     pub notes: Vec<Note>,
     pub expected: ExpectedSettings,
     pub withheld: Withheld,
+}
+
+/// The facts about a deployment that its copy's definition does not have.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
+pub struct Original {
+    /// The built-in system that the copy extends.
+    pub product: String,
+    /// For each member, the index of the first one on the same host; empty if each has its own.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub hosts: Vec<usize>,
+    /// The longest timeout that the servers allow a client, if they limit it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub client_timeout_ms_max: Option<u64>,
 }
 
 /// A difference between the deployment and its copy, or a doubt about the deployment.
@@ -45,6 +58,12 @@ pub struct Note {
     /// The settings that the copy lacks or has changed, and that its servers therefore need not report.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub keys: Vec<String>,
+    /// The ids of the only events on which it bears, unless its kind decides that.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub events: Vec<String>,
+    /// The instruction of the change that corrects a defect.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub correction: Option<String>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -55,9 +74,22 @@ pub enum NoteKind {
     Assumed,
     /// What the settings allow, where no run reaches it.
     Limit,
+    /// Advice. Whatever could make a tick wrong has one of the kinds below.
     Warning,
-    /// Something that a server may read, and the copy lacks. An assessment then cannot pass.
+    /// Something that a server may read, and the copy lacks: [`Condition::Settings`].
     Unresolved,
+    Unmet(Condition),
+    Defect(Defect),
+}
+
+impl NoteKind {
+    pub fn condition(self) -> Option<Condition> {
+        match self {
+            NoteKind::Unresolved => Some(Condition::Settings),
+            NoteKind::Unmet(condition) => Some(condition),
+            _ => None,
+        }
+    }
 }
 
 impl Note {
@@ -66,34 +98,10 @@ impl Note {
             kind,
             text: text.into(),
             keys: Vec::new(),
+            events: Vec::new(),
+            correction: None,
         }
     }
-}
-
-/// The file that keeps a saved copy from passing an assessment, if one of its notes does.
-pub fn unresolved_file(notes: &[Note]) -> Option<(String, String)> {
-    let mut text = String::new();
-    for note in notes
-        .iter()
-        .filter(|note| note.kind == NoteKind::Unresolved)
-    {
-        text += &(note.text.replace('\n', " ") + "\n");
-    }
-    (!text.is_empty()).then(|| (UNRESOLVED_FILE.to_owned(), text))
-}
-
-/// The reverse of [`unresolved_file`], for the saved copy in `dir`.
-pub fn unresolved_in(dir: &Path) -> Vec<Note> {
-    let text = std::fs::read_to_string(dir.join(UNRESOLVED_FILE)).unwrap_or_default();
-    let note = |line| {
-        Note::new(
-            NoteKind::Unresolved,
-            format!(
-                "{line} Or add what is missing to this copy, and delete its {UNRESOLVED_FILE}."
-            ),
-        )
-    };
-    text.lines().map(note).collect()
 }
 
 impl fmt::Display for Note {
@@ -110,7 +118,8 @@ impl fmt::Display for NoteKind {
             NoteKind::Assumed => "Assumed",
             NoteKind::Limit => "Limit",
             NoteKind::Warning => "Warning",
-            NoteKind::Unresolved => "Warning, no pass",
+            NoteKind::Unresolved | NoteKind::Unmet(_) => "Warning, no pass",
+            NoteKind::Defect(_) => "Risk",
         })
     }
 }

@@ -2,9 +2,9 @@
 
 use systems::software::{split_version, version_param, versions_agree, without_fork};
 
-use super::Configuration;
 use super::fork::Fork;
 use super::system_copy::{Layout, Note, NoteKind};
+use super::{Condition, Configuration};
 
 impl Configuration {
     fn fork(&self) -> Option<&'static Fork> {
@@ -78,15 +78,21 @@ impl Configuration {
         }
     }
 
-    /// The warning for a copy whose servers report `version`, if the deployment has another.
+    /// The note for a copy whose servers report `version`, if the deployment has another.
     pub fn note_on_version(&self, version: &str) -> Option<Note> {
-        let named = self
-            .named_versions()
-            .into_iter()
-            .find(|named| !versions_agree(named, version))?;
+        let mut others = self.named_versions();
+        others.retain(|named| !versions_agree(named, version));
+        // A patch release changes no flag and no default.
+        let series = |named: &str| Vec::from_iter(without_fork(named).split('.').take(2)).join(".");
+        let is_other_series =
+            |named: &&&str| !versions_agree(&series(named), without_fork(version));
+        let (named, kind) = match others.iter().find(is_other_series) {
+            Some(named) => (named, NoteKind::Unmet(Condition::Version)),
+            None => (others.first()?, NoteKind::Warning),
+        };
         let release = format!("{}@{}", self.product(), self.installable(named));
         Some(Note::new(
-            NoteKind::Warning,
+            kind,
             format!(
                 "The deployment has version {named}, but the copy ran {version}. To test yours, run `schism install {release}`. If that fails, install the nearest release, and pass it as `--server-version`."
             ),

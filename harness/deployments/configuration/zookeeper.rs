@@ -115,6 +115,10 @@ impl Product for ZooKeeper {
         setting::value(&member.settings, "dataDir").map(Private::from)
     }
 
+    fn log_dir(&self, member: &Configured) -> Option<Private> {
+        setting::value(&member.settings, "dataLogDir").map(Private::from)
+    }
+
     fn remedies(&self, members: &[Configured], layout: &Layout) -> Vec<Remedy> {
         remedies::list(members, layout)
     }

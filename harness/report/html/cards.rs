@@ -87,6 +87,19 @@ impl Page<'_> {
 
     fn replay_card(&self) -> Html {
         let run = self.run;
+        if self.in_archive.is_some() {
+            return html! {
+                div {
+                    h2 { "Run it again" }
+                    @if checkers::impact::is_observed(self.history) {
+                        "That needs the program, which the report does not have."
+                    } @else {
+                        code data-copy { (self.command("run", "plan.toml")) }
+                    }
+                    br; a href="#plan" { "Read the plan" } " · " small { "seed " (run.seed) }
+                }
+            };
+        }
         html! {
             div {
                 h2 { "Run it again" }

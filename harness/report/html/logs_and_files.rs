@@ -73,7 +73,8 @@ impl Page<'_> {
                 @if self.logs.timed_lines > lines.len() as u64 {
                     "This page has " (text::format_thousands(lines.len() as u64)) " of "
                     (text::plural(self.logs.timed_lines, "line")) ": those nearest to the counterexample, and a sample \
-                    of the rest. Each links to its file. "
+                    of the rest. Each links to "
+                    @if self.in_archive.is_some() { "the archive with its file. " } @else { "its file. " }
                 }
                 output id="log-range" {}
             }
@@ -102,7 +103,7 @@ impl Page<'_> {
             .iter()
             .map(|file| format!("{ARTIFACTS}/{}", file.display()));
         html! {
-            h2 id="files" { "Files" small { "in the run directory" } }
+            h2 id="files" { "Files" small { @if let Some(path) = self.in_archive { "in the archive, below " (path) } @else { "in the run directory" } } }
             div.two {
                 section { table { tbody {
                     @for (name, about) in FILES.iter().filter(|(name, _)| is_there(name)) {

@@ -8,8 +8,9 @@ use super::document::{
 };
 use super::layout::{DETAILS, EVIDENCE, PAGES, RUNS};
 use super::report::Report;
-use super::sections::verification_section;
+use super::sections::Place;
 use super::trials::Trial;
+use crate::ordered::distinct;
 
 impl Report {
     /// The path and text of every page.
@@ -38,7 +39,7 @@ impl Report {
                 rows.push(part.system_row(&path));
                 let back = Span::Link("The whole report".to_owned(), format!("../{front}"));
                 let mut blocks = vec![Block::Text(vec![back])];
-                blocks.extend(part.all_sections());
+                blocks.extend(part.all_sections(Place::BelowArchive));
                 // A browser cannot open a file in the archive.
                 rewrite_links(&mut blocks, &|target| {
                     (!target.starts_with(RUNS)).then(|| target.to_owned())
@@ -97,6 +98,9 @@ impl Report {
         part.withheld.retain(|cell| may_belong(cell));
         part.about.title = format!("{system} · {}", self.title());
         part.runs = runs;
+        let cells = self.runs.iter().map(|entry| &entry.run.cell);
+        let columns = cells.filter_map(|cell| Some(cell.rsplit_once('/')?.1));
+        part.column_order = distinct(columns).into_iter().map(str::to_owned).collect();
         part
     }
 
@@ -113,12 +117,8 @@ impl Report {
             blocks.extend(self.overview_table(&trials));
         }
         blocks.extend(background.iter().map(line).map(Block::Text));
-        let archive = vec![
-            Span::Text("The plan, result and history of every run are in".to_owned()),
-            Span::Link(EVIDENCE.to_owned(), EVIDENCE.to_owned()),
-        ];
         blocks.push(self.limitations_section());
-        blocks.push(verification_section(Some(archive)));
+        blocks.push(self.verification_section(Place::BesideArchive));
         blocks
     }
 

@@ -20,6 +20,10 @@ pub enum Span {
     Link(String, String),
     /// A verdict label: its CSS class, and its symbol and text.
     Verdict(&'static str, String),
+    /// A label like [`Span::Verdict`] that is a link.
+    LinkedVerdict(&'static str, String, String),
+    /// The target of links to `#` and this id.
+    Anchor(String),
     Break,
 }
 
@@ -31,7 +35,12 @@ pub fn line(text: impl Into<String>) -> Line {
 
 /// A link to a file in the page's directory. No path can make it lead to another host.
 pub fn file_link(text: impl Into<String>, path: &str) -> Span {
-    Span::Link(text.into(), format!("./{}", link::to_path(path)))
+    Span::Link(text.into(), file_target(path))
+}
+
+/// The target of such a link.
+pub fn file_target(path: &str) -> String {
+    format!("./{}", link::to_path(path))
 }
 
 pub fn column_titles(titles: &[&str]) -> Vec<String> {
@@ -73,6 +82,8 @@ pub enum Block {
     List(Vec<Line>),
     /// Column titles and rows. The first cell of each row is its header.
     Table(Vec<String>, Vec<Vec<Line>>),
+    /// Like a table, but each title may have the target of a link.
+    LinkedTable(Vec<(String, Option<String>)>, Vec<Vec<Line>>),
     /// Like a table, but for numbers or signs. On a narrow screen, it scrolls.
     Grid(Vec<String>, Vec<Vec<Line>>),
     /// A drawing or other content with its own layout, and the fixed-width text that Markdown has in
@@ -81,8 +92,8 @@ pub enum Block {
     Finding(FindingCard),
     /// Code for the reader to copy.
     Code(String),
-    /// The events of a counterexample, one per line.
-    Counterexample(Vec<String>),
+    /// Lines of fixed width that are only read, such as the events of a counterexample.
+    Listing(Vec<String>),
 }
 
 pub fn collapsible_section(
@@ -114,23 +125,49 @@ pub(super) fn rewrite_links(blocks: &mut [Block], change: &dyn Fn(&str) -> Optio
             Block::Text(line) => line.iter_mut().for_each(rewrite),
             Block::List(lines) => lines.iter_mut().flatten().for_each(rewrite),
             Block::Finding(card) => rewrite_links(&mut card.details, change),
-            Block::Table(_, rows) | Block::Grid(_, rows) => {
+            Block::Table(_, rows) | Block::LinkedTable(_, rows) | Block::Grid(_, rows) => {
                 rows.iter_mut().flatten().flatten().for_each(rewrite)
             }
             Block::Section(_) | Block::Figure(..) => {}
-            Block::Heading(_) | Block::Code(_) | Block::Counterexample(_) => {}
+            Block::Heading(_) | Block::Code(_) | Block::Listing(_) => {}
         }
     }
 }
 
-fn html_table(head: &[String], rows: &[Vec<Line>]) -> Html {
+/// The titles of a table, some of which are links.
+fn title_spans(head: &[(String, Option<String>)]) -> Vec<Span> {
+    let span = |(title, target): &(String, Option<String>)| match target {
+        Some(target) => Span::Link(title.clone(), target.clone()),
+        None => Span::Text(title.clone()),
+    };
+    head.iter().map(span).collect()
+}
+
+fn without_links(head: &[String]) -> Vec<(String, Option<String>)> {
+    head.iter().map(|title| (title.clone(), None)).collect()
+}
+
+fn html_table(head: &[(String, Option<String>)], rows: &[Vec<Line>]) -> Html {
     html! { table.wide.told {
-        @if head.iter().any(|title| !title.is_empty()) { thead { tr { @for title in head { th scope="col" { (title) } } } } }
-        tbody { @for row in rows { tr { @for (index, (title, cell)) in head.iter().zip(row).enumerate() {
+        @if head.iter().any(|(title, _)| !title.is_empty()) {
+            thead { tr { @for title in title_spans(head) { th scope="col" { (html_line(&[title])) } } } }
+        }
+        tbody { @for row in rows { tr { @for (index, ((title, _), cell)) in head.iter().zip(row).enumerate() {
             @if index == 0 { th scope="row" { (html_line(cell)) } }
             @else { td data-title=(title) { (html_line(cell)) } }
         } } } }
     } }
+}
+
+fn markdown_table(head: &[(String, Option<String>)], rows: &[Vec<Line>]) -> String {
+    let row = |cells: Vec<String>| format!("| {} |\n", cells.join(" | "));
+    let titles = title_spans(head).into_iter();
+    let mut out = row(titles.map(|title| markdown_line(&[title])).collect());
+    out.push_str(&format!("|{}\n", "---|".repeat(head.len())));
+    for cells in rows {
+        out.push_str(&row(cells.iter().map(|cell| markdown_line(cell)).collect()));
+    }
+    out
 }
 
 pub(super) fn render_html(blocks: &[Block]) -> Html {
@@ -144,14 +181,15 @@ fn html_block(block: &Block) -> Html {
         Block::Text(line) => p { (html_line(line)) },
         Block::List(items) => ul { @for item in items { li { (html_line(item)) } } },
         Block::Code(text) => pre { code data-copy { (text) } },
-        Block::Counterexample(lines) => pre { (lines.join("\n")) },
+        Block::Listing(lines) => pre { (lines.join("\n")) },
         // Browsers expand it when a link targets its content.
         Block::Fold { title, id, blocks } => details.part {
             summary { (title) }
             div id=(id) { (render_html(blocks)) }
         },
         // On a narrow screen, the cells are stacked under their column titles.
-        Block::Table(head, rows) => (html_table(head, rows)),
+        Block::Table(head, rows) => (html_table(&without_links(head), rows)),
+        Block::LinkedTable(head, rows) => (html_table(head, rows)),
         Block::Grid(head, rows) => div.scroll { table {
             thead { tr { @for (index, title) in head.iter().enumerate() { th.n[index > 0] scope="col" { (title) } } } }
             tbody { @for row in rows { tr { @for (index, cell) in row.iter().enumerate() {
@@ -173,6 +211,8 @@ fn html_line(line: &[Span]) -> Html {
             Span::Quote(text) => q { (text) },
             Span::Link(text, address) => a href=(address) { (text) },
             Span::Verdict(style, words) => span.v.(style) { (words) },
+            Span::LinkedVerdict(style, words, address) => a href=(address) { span.v.(style) { (words) } },
+            Span::Anchor(id) => span id=(id) {},
             Span::Break => { br; },
         }
     } }
@@ -184,10 +224,6 @@ pub(super) fn render_markdown(blocks: &[Block]) -> String {
 }
 
 fn markdown_block(block: &Block) -> String {
-    let row = |cells: &mut dyn Iterator<Item = String>| {
-        let cells: Vec<String> = cells.collect();
-        format!("| {} |\n", cells.join(" | "))
-    };
     match block {
         Block::Section(title) => format!("## {}\n", markdown::text(title)),
         Block::Figure(_, text) => textwrap::indent(&printable(text), "    "),
@@ -201,7 +237,7 @@ fn markdown_block(block: &Block) -> String {
             items.collect()
         }
         Block::Code(text) => format!("{}\n", markdown::code_block(text)),
-        Block::Counterexample(lines) => format!("{}\n", markdown::code_block(&lines.join("\n"))),
+        Block::Listing(lines) => format!("{}\n", markdown::code_block(&lines.join("\n"))),
         Block::Fold { title, id, blocks } => format!(
             "<details>{}\n\n{}</details>\n",
             html! { summary { (title) } a id=(id) {} }
@@ -210,13 +246,9 @@ fn markdown_block(block: &Block) -> String {
             render_markdown(blocks)
         ),
         Block::Table(head, rows) | Block::Grid(head, rows) => {
-            let mut out = row(&mut head.iter().map(|title| markdown::text(title)));
-            out.push_str(&format!("|{}\n", "---|".repeat(head.len())));
-            for cells in rows {
-                out.push_str(&row(&mut cells.iter().map(|cell| markdown_line(cell))));
-            }
-            out
+            markdown_table(&without_links(head), rows)
         }
+        Block::LinkedTable(head, rows) => markdown_table(head, rows),
     }
 }
 
@@ -236,6 +268,10 @@ fn markdown_line(line: &[Span]) -> String {
             Span::Quote(text) => format!("“{}”", markdown::text(text)),
             Span::Link(text, address) => format!("[{}](<{address}>)", markdown::text(text)),
             Span::Verdict(_, words) => format!("**{}**", markdown::text(words)),
+            Span::LinkedVerdict(_, words, address) => {
+                format!("[**{}**](<{address}>)", markdown::text(words))
+            }
+            Span::Anchor(id) => html! { a id=(id) {} }.into_string(),
             Span::Break => "<br>".to_owned(),
         });
     }

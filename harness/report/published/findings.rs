@@ -187,5 +187,5 @@ fn counterexample_blocks(entry: &PublishedRun, violated: &Property) -> impl Iter
     summary
         .map(|summary| Block::Text(line(summary)))
         .into_iter()
-        .chain(story.cloned().map(Block::Counterexample))
+        .chain(story.cloned().map(Block::Listing))
 }

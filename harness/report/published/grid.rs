@@ -28,7 +28,8 @@ impl Report {
         let ids = distinct(cells.map(String::as_str));
         let parts: Vec<(&str, &str)> = ids.iter().filter_map(|id| id.rsplit_once('/')).collect();
         let rows = distinct(parts.iter().map(|part| part.0));
-        let columns = distinct(parts.iter().map(|part| part.1));
+        let mut columns = distinct(parts.iter().map(|part| part.1));
+        columns.sort_by_key(|column| self.column_order.iter().position(|it| it == column));
         let is_matrix = parts.len() == ids.len()
             && rows.len() > 1
             && columns.len() > 1

@@ -18,5 +18,10 @@ pub const PAGES: [&str; 2] = ["index.html", "report.md"];
 pub(super) const DETAILS: &str = "details";
 /// The archive with a report's runs and systems.
 pub const EVIDENCE: &str = "evidence.tar.zst";
+
+/// The command that unpacks the archive into `unpacked`. `dir` is empty, or leads to the archive and ends with `/`.
+pub fn unpacking_command(dir: &str) -> String {
+    format!("mkdir -p unpacked && tar -xf {dir}{EVIDENCE} -C unpacked")
+}
 /// The file with the digests of a report's files.
 pub const SUMS: &str = "SHA256SUMS";

@@ -9,6 +9,7 @@ use maud::html;
 use super::document::{self, Block};
 use super::facts::{About, Facts};
 use super::layout::RUNS;
+use super::sections::Place;
 use crate::night::rates::is_decided;
 use crate::story::CounterexampleView;
 use crate::{html as page, text};
@@ -89,6 +90,8 @@ pub struct Report {
     pub absent: BTreeMap<String, String>,
     /// Cells whose runs are omitted because one has a violation that is not publicly known.
     pub withheld: BTreeSet<String>,
+    /// The order of the columns in the whole report, if this is the part about one system.
+    pub column_order: Vec<String>,
 }
 
 impl Report {
@@ -123,7 +126,7 @@ impl Report {
 
     /// Renders the report as HTML.
     pub fn html(&self) -> String {
-        self.html_of(&self.all_sections(), RUNS)
+        self.html_of(&self.all_sections(Place::BesideRuns), RUNS)
     }
 
     pub(super) fn html_of(&self, blocks: &[Block], evidence: &str) -> String {
@@ -144,7 +147,7 @@ impl Report {
 
     /// Renders the report as Markdown.
     pub fn markdown(&self) -> String {
-        self.markdown_of(&self.all_sections())
+        self.markdown_of(&self.all_sections(Place::BesideRuns))
     }
 
     pub(super) fn markdown_of(&self, blocks: &[Block]) -> String {

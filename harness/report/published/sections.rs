@@ -1,12 +1,13 @@
 //! Assembles the sections of a published report, with the conclusions first.
 
 use super::document::{Block, Line, Span, collapsible_section, column_titles, line};
+use super::layout::{EVIDENCE, RUNS, unpacking_command};
 use super::report::{PublishedRun, Report};
 use super::trials::Trial;
 use crate::text;
 
 impl Report {
-    pub(super) fn all_sections(&self) -> Vec<Block> {
+    pub(super) fn all_sections(&self, place: Place) -> Vec<Block> {
         let trials = self.group_runs_into_trials();
         let mut blocks = self.conclusions_section(&trials, &self.about.summary);
         blocks.extend(self.overview_table(&trials));
@@ -24,7 +25,7 @@ impl Report {
             ),
             collapsible_section("Versions and settings", "versions", self.versions_section()),
             self.limitations_section(),
-            verification_section(None),
+            self.verification_section(place),
         ]);
         blocks
     }
@@ -90,15 +91,43 @@ impl Report {
     }
 }
 
-pub(super) fn verification_section(closing_note: Option<Line>) -> Block {
-    let mut blocks = vec![
-        Block::Text(line(
-            "In the directory of this report, this checks every history again and compares the verdicts and counts with these pages:",
-        )),
-        Block::Code("schism verify .".to_owned()),
-        Block::Text(line("This repeats a run:")),
-        Block::Code("schism run runs/ID/plan.toml".to_owned()),
-    ];
-    blocks.extend(closing_note.map(Block::Text));
-    collapsible_section("Verify and reproduce", "verify", blocks)
+/// Where a page lies in its report, and where the runs are.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Place {
+    BesideRuns,
+    BesideArchive,
+    BelowArchive,
+}
+
+impl Report {
+    pub(super) fn verification_section(&self, place: Place) -> Block {
+        let (root, up) = match place {
+            Place::BelowArchive => ("..", "../"),
+            _ => (".", ""),
+        };
+        let mut blocks = vec![
+            Block::Text(line(
+                "In the directory of this page, this checks every history again and compares the verdicts and counts with these pages:",
+            )),
+            Block::Code(format!("schism verify {root}")),
+        ];
+        if let Some(first) = self.runs.first() {
+            let plan = format!("{RUNS}/{}/plan.toml", first.run.id);
+            blocks.push(Block::Text(line(format!(
+                "This repeats a run of {}. Another run's id selects that one:",
+                first.run.cell
+            ))));
+            blocks.push(Block::Code(match place {
+                Place::BesideRuns => format!("schism run {plan}"),
+                _ => format!("{} && schism run unpacked/{plan}", unpacking_command(up)),
+            }));
+        }
+        if place != Place::BesideRuns {
+            blocks.push(Block::Text(vec![
+                Span::Text("The plan, result and history of every run are in".to_owned()),
+                Span::Link(EVIDENCE.to_owned(), format!("{up}{EVIDENCE}")),
+            ]));
+        }
+        collapsible_section("Verify and reproduce", "verify", blocks)
+    }
 }

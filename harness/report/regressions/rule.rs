@@ -7,7 +7,7 @@
 
 use checkers::impact::Impact;
 
-use crate::cell_impact::Figure;
+use crate::cell_impact::{FaultImpact, Figure};
 use crate::impact::is_imprecise;
 
 /// The fewest and the most suite runs in a baseline.
@@ -35,6 +35,11 @@ pub(super) struct Sample {
 }
 
 impl Sample {
+    pub(super) fn all_of(figure: Figure, fault: &FaultImpact) -> Vec<Sample> {
+        let impacts = fault.samples.iter();
+        impacts.filter_map(|it| Sample::of(figure, it)).collect()
+    }
+
     pub(super) fn of(figure: Figure, impact: &Impact) -> Option<Sample> {
         let most = figure.of(impact)?;
         Some(match (figure, impact.worst_outage()) {

@@ -290,6 +290,10 @@ pub fn leader_timeline(
         asked: views(history).map(|view| view.node()).collect(),
         max_age_ns,
     };
+    // The standbys of some systems never name their leader, and only say that they are ready.
+    let do_followers_know =
+        views(history).any(|view| !view.is_claim() && reported_leader(&view).is_some());
+    let has_leaders = views(history).any(|view| view.is_claim());
     let mut last_poll = 0;
     for view in views(history).filter(|view| view.event.node().is_some()) {
         if !tracker.leaders.includes(&view) {
@@ -308,7 +312,9 @@ pub fn leader_timeline(
         } else if view.is_claim() {
             let before = tracks[at].recent_leader_claim_time(max_age_ns, view.asked);
             tracker.record_leader_claim(node, &view, before)
-        } else if leader.is_some() {
+        } else if leader.is_some()
+            || view.is_ready() && has_leaders && !do_followers_know && servers.len() > 1
+        {
             State::Follower
         } else {
             State::NoLeader

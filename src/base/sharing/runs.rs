@@ -5,9 +5,10 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-use history::{Header, HistoryBuilder};
+use history::{Header, History, HistoryBuilder};
 use records::inventory;
 use records::night::RESULT;
+use records::result::RunResult;
 use records::results::{digest_of, read_measured_result, read_result, write_result};
 use regex::bytes::Regex;
 use report::published::{self, CLAIMS, HISTORY, SUITE, SYSTEM_SOURCE};
@@ -55,18 +56,24 @@ pub fn copy(from: &Path, to: &Path, filter: Filter<'_>, changes: &mut Changes) -
     inventory::record(to).map_err(io::Error::other)
 }
 
+/// The result and the history of a run. The history is empty if the run has none that can be read.
+pub fn read_for_page(run: &Path) -> Option<(RunResult, History)> {
+    let result = read_measured_result(run).ok()??;
+    let read = published::history_of(run).and_then(|path| history::read_path(&path).ok());
+    let empty = || HistoryBuilder::new(Header::new(&result.workload, &[])).finish();
+    let history = read.map_or_else(empty, |read| read.history);
+    Some((result, history))
+}
+
 /// Replaces a copy's pages, which also show what its other files have lost.
 fn render_again(run: &Path) -> io::Result<()> {
     let [html, markdown] = ["report.html", "report.md"].map(|name| run.join(name));
     for page in [&html, &markdown].into_iter().filter(|page| page.exists()) {
         fs::remove_file(page)?;
     }
-    let Ok(Some(result)) = read_measured_result(run) else {
+    let Some((result, history)) = read_for_page(run) else {
         return Ok(());
     };
-    let read = published::history_of(run).and_then(|path| history::read_path(&path).ok());
-    let empty = || HistoryBuilder::new(Header::new(&result.workload, &[])).finish();
-    let history = read.map_or_else(empty, |read| read.history);
     fs::write(markdown, report::markdown::render(&result))?;
     fs::write(html, report::html::render(&result, &history, Some(run)))
 }

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use params::Params;
 use records::result::Exit;
+use systems::System;
 use systems::protocol::FILL;
 use systems::scratch::Scratch;
 use toml::Table;
@@ -14,7 +15,8 @@ use crate::commands::cli::AssessArgs;
 use crate::commands::explore::probe;
 use crate::commands::prepare::{SuiteSelection, assign_and_check_backends};
 use crate::commands::{
-    harness_error, parse_duration_flag, parse_system_params, spec_error, usage_error,
+    harness_error, parse_duration_flag, parse_system_params, parse_time_limit, spec_error,
+    usage_error,
 };
 use crate::definitions::application::Program;
 use crate::definitions::events::{SupportingService, measuring_settings, server_names};
@@ -22,12 +24,13 @@ use crate::definitions::suite::{Volume, parse_size, parse_speed};
 use crate::definitions::{machines, suite};
 use crate::run::attach;
 use crate::runner::progress::say;
+use crate::strategies::assess::drivers::Client;
 use crate::strategies::assess::record::Targets;
 use crate::strategies::assess::subject::{SUITE, Subject, fit_zones, write_system, zones_table};
 use crate::strategies::placement::Hosts;
 use deployments::compose;
 use deployments::configuration::{
-    Configuration, ExpectedSettings, Layout, Note, NoteKind, is_address, unresolved_in,
+    Condition, Configuration, ExpectedSettings, Layout, Note, NoteKind, Original, Saved, is_address,
 };
 
 /// What the arguments name, as a system.
@@ -41,6 +44,7 @@ pub struct Input {
     pub members: Vec<String>,
     pub kinds: Vec<usize>,
     pub colocated: Option<SupportingService>,
+    pub original: Original,
     pub notes: Vec<Note>,
     pub installed_version: String,
     /// Changes with the values that the system's files withhold.
@@ -66,9 +70,11 @@ fn read_input(args: &AssessArgs, layout: &Layout, scratch: &Path) -> Result<Inpu
     if names_system(&args.system) {
         let (name, _) = suite::split_version_unless_dir(Path::new(""), &args.system[0]);
         let version = layout.version.iter().map(|it| format!("@{it}"));
+        let saved = Saved::read(Path::new(name)).map_err(spec_error)?;
         return Ok(Input {
             system: args.system[0].clone() + &String::from_iter(version),
-            notes: unresolved_in(Path::new(name)),
+            original: saved.original,
+            notes: saved.notes,
             ..Input::default()
         });
     }
@@ -117,6 +123,7 @@ fn read_input(args: &AssessArgs, layout: &Layout, scratch: &Path) -> Result<Inpu
             members: copy.members,
             kinds: copy.kinds,
             colocated: copy.colocated,
+            original: copy.original,
             notes: copy.notes,
             expected: copy.expected,
             withheld_digest: copy.withheld.encrypted_digest(),
@@ -146,11 +153,10 @@ fn read_input(args: &AssessArgs, layout: &Layout, scratch: &Path) -> Result<Inpu
         .map_err(spec_error)?
         .cells
         .remove(0);
-    let notes = converted.summary.lines().map(|it| Note {
-        keys: Vec::new(),
-        kind: NoteKind::Assumed,
-        text: it.to_owned(),
-    });
+    let notes = converted
+        .summary
+        .lines()
+        .map(|it| Note::new(NoteKind::Assumed, it));
     Ok(Input {
         system,
         image: cell.cluster.image,
@@ -202,7 +208,29 @@ fn targets_of(args: &AssessArgs) -> Result<Targets, Exit> {
         outage_ms_max: outage_max.map(|it| it.as_millis() as u64),
         lost_writes_max,
         lost_ms_max: loss_max.map(|it| it.as_millis() as u64),
+        client: None,
     })
+}
+
+/// The built-in system that a system is or extends, if any.
+fn product_of(system: &System) -> String {
+    let name = system.base().unwrap_or(system.name());
+    name.split('@').next().unwrap_or_default().to_owned()
+}
+
+/// Whether an option states what the note says is unknown.
+fn is_settled(note: &Note, args: &AssessArgs, layout: &Layout) -> bool {
+    match note.kind.condition() {
+        Some(Condition::Members) => layout.servers.is_some(),
+        Some(Condition::Replicas) => {
+            (args.system_param.iter()).any(|it| it.starts_with("replicas="))
+        }
+        // Sizes are rounded, and a data directory also has logs.
+        Some(Condition::DataSize { megabytes }) => {
+            2 * layout.volume.data_bytes >= megabytes * 1_000_000
+        }
+        _ => false,
+    }
 }
 
 pub async fn prepare(args: &AssessArgs) -> Result<(Subject, Input), Exit> {
@@ -210,7 +238,11 @@ pub async fn prepare(args: &AssessArgs) -> Result<(Subject, Input), Exit> {
     if program.is_some() {
         program::check_arguments(args)?;
     }
-    let targets = targets_of(args)?;
+    let mut targets = targets_of(args)?;
+    let client_timeout = args.client_timeout.as_deref();
+    let client_timeout = client_timeout
+        .map(|it| parse_time_limit("--client-timeout", it))
+        .transpose()?;
     let mut zones = Vec::from_iter(args.zones.iter().copied().map(usize::from));
     let layout = layout_of(args, &zones)?;
     let scratch = Scratch::new().map_err(harness_error)?;
@@ -260,6 +292,17 @@ pub async fn prepare(args: &AssessArgs) -> Result<(Subject, Input), Exit> {
         &args.system_param,
         "--system-param",
     )?);
+    input.notes.retain(|note| !is_settled(note, args, &layout));
+    if input.original.product.is_empty() {
+        input.original.product = product_of(&plain.system);
+    }
+    if plain.system.events().is_none() {
+        targets.client = Client::of(
+            &input.original.product,
+            client_timeout.map(|timeout| timeout.as_millis() as u64),
+            input.original.client_timeout_ms_max,
+        );
+    }
     let mut settings = measuring_settings(&plain.system, &functions);
     settings.system_params = Table::try_from(params).map_err(usage_error)?;
     settings.nodes = Some(count);
@@ -307,6 +350,7 @@ pub async fn prepare(args: &AssessArgs) -> Result<(Subject, Input), Exit> {
     {
         input.notes.extend(configuration.note_on_version(&version));
     }
+    subject.find_corrections(&mut input.notes);
     input.installed_version = version;
     Ok((subject, input))
 }

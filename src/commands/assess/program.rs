@@ -31,6 +31,7 @@ pub fn check_arguments(args: &AssessArgs) -> Result<(), Exit> {
     for (flag, is_given) in [
         ("--patch", args.patch.is_some()),
         ("--max-loss", args.max_loss.is_some()),
+        ("--client-timeout", args.client_timeout.is_some()),
     ] {
         if is_given {
             return Err(usage_error(format_args!(

@@ -40,6 +40,9 @@ pub struct AssessArgs {
     /// It is a risk if writes, or the work of your service, stop for longer than this.
     #[arg(long, value_name = "DURATION")]
     pub max_outage: Option<String>,
+    /// How long your clients wait for a reply before they try again; by default as long as the product's usual driver.
+    #[arg(long, value_name = "DURATION")]
+    pub client_timeout: Option<String>,
     /// It is a risk if an event loses the acknowledged writes of a longer time, such as `2s`, or more
     /// writes than this number.
     #[arg(long, value_name = "DURATION|WRITES")]
@@ -69,7 +72,7 @@ pub struct AssessArgs {
     /// Set a parameter of a system; may be repeated.
     #[arg(long, value_name = "NAME=VALUE")]
     pub system_param: Vec<String>,
-    /// A file of `[[known]]` risks, which are reported but do not fail the assessment.
+    /// A file of `[[known]]` risks and waived conditions, which are reported but do not fail the assessment.
     #[arg(long, value_name = "FILE")]
     pub known: Option<PathBuf>,
     /// Exit with 1 if an event costs clearly more than in the earlier assessments in the results directory.

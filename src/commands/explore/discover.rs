@@ -128,6 +128,7 @@ pub(in crate::commands) async fn discover_workloads(
         has_independent_servers: false,
         lacks_syncs: false,
         startup_ns: 0,
+        refused_faults: Vec::new(),
         has_disk_layer: false,
         pinned: [
             keys(SYSTEM_PARAMS, &args.system_param),
@@ -472,7 +473,10 @@ async fn choose_faults(args: &ExploreArgs, space: &mut Space) -> Result<Vec<Stri
             Some(_) if suite::needs_own_host(fault) || suite::needs_pods(fault) => {}
             Some(_)
                 if space.hosts.attacher.is_some() && !attach::is_supported_on_pods(cell, name) => {}
-            Some(why) => left_out.push(why),
+            Some(why) => {
+                space.refused_faults.push(name.to_owned());
+                left_out.push(why);
+            }
             None => space.faults.push(*fault),
         }
     }

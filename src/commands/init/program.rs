@@ -11,7 +11,7 @@ use systems::scratch::Scratch;
 use super::{report_file_error, validate_and_write_files};
 use crate::commands::{spec_error, usage_error};
 use crate::definitions::application::{DIRECTORY_LINK, Program};
-use deployments::configuration::UNRESOLVED_FILE;
+use deployments::configuration::SAVED_FILES;
 
 pub fn write_beside_built_in(
     dir: &Path,
@@ -40,8 +40,8 @@ pub fn write_beside_copy(
         .map_err(usage_error)?;
     let mut files = vec![("system.toml".to_owned(), definition)];
     for (name, text) in copy {
-        // An assessment looks for that file in the directory that it is given.
-        let is_inherited = name != UNRESOLVED_FILE;
+        // An assessment looks for these files in the directory that it is given.
+        let is_inherited = !SAVED_FILES.contains(&name.as_str());
         files.push((
             if is_inherited {
                 format!("{product}/{name}")

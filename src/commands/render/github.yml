@@ -71,8 +71,8 @@ jobs:
         uses: actions/cache/restore@v4
         with:
           path: results
-          key: @JOB@/${{ github.run_id }}-${{ github.run_attempt }}
-          restore-keys: @JOB@/
+          key: @CACHE@/${{ github.run_id }}-${{ github.run_attempt }}
+          restore-keys: @CACHE@/
       - uses: actions/download-artifact@v4
         with:
           pattern: shard-*
@@ -88,7 +88,7 @@ jobs:
         if: always()
         with:
           path: results
-          key: @JOB@/${{ github.run_id }}-${{ github.run_attempt }}
+          key: @CACHE@/${{ github.run_id }}-${{ github.run_attempt }}
       - uses: actions/upload-artifact@v4
         if: always()
         with:

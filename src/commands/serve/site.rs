@@ -13,6 +13,7 @@ use records::night::unfinished::SuiteProgress;
 use records::night::{NIGHT, Night, RESULT, folders, read_file};
 use records::result::RunResult;
 use records::results::{PUBLISHED, is_night, wall_clock};
+use report::published::SUMS;
 use report::regressions::{ImpactTrends, Record};
 use report::site::{self as pages, Entry, Side, Suite};
 use report::trends::{NIGHTS_SHOWN, Trends};
@@ -128,7 +129,7 @@ impl Site {
         if dir.join(RESULT).is_file() {
             return Reply::Redirect(format!("{path}{REPORT}"));
         }
-        if is_suite_run_dir(dir) {
+        if is_suite_run_dir(dir) || is_published_report(dir) {
             return Reply::Redirect(format!("{path}{INDEX}"));
         }
         let inside = dir
@@ -142,16 +143,24 @@ impl Site {
                 is_live: is_live(&suite),
             };
         }
-        let (suites, others): (Vec<String>, Vec<String>) = folders(dir)
+        let (suites, mut others): (Vec<String>, Vec<String>) = folders(dir)
             .into_iter()
             .partition(|name| is_suite_dir(&dir.join(name)));
-        if inside.is_empty() || !suites.is_empty() {
+        let mut reports =
+            Vec::from_iter(others.extract_if(.., |it| is_published_report(&dir.join(it))));
+        let below = folders(&dir.join(PUBLISHED)).into_iter();
+        reports.extend(
+            below
+                .map(|name| format!("{PUBLISHED}/{name}"))
+                .filter(|path| is_published_report(&dir.join(path))),
+        );
+        if inside.is_empty() || !suites.is_empty() || !reports.is_empty() {
             let suites = suites.iter();
             let suites: Vec<Suite> = suites
                 .map(|name| read_suite(&dir.join(name), name, OVERVIEW_RUNS))
                 .collect();
             return Reply::Page {
-                html: pages::suites(Some(dir), &suites, &others),
+                html: pages::suites(Some(dir), &suites, &reports, &others),
                 is_live: suites.iter().any(is_live),
             };
         }
@@ -211,6 +220,10 @@ fn safe_relative_path(path: &Path) -> Option<PathBuf> {
 fn is_suite_run_dir(dir: &Path) -> bool {
     let name = dir.file_name().unwrap_or_default();
     dir.join(NIGHT).is_file() || is_night(&name.to_string_lossy())
+}
+
+fn is_published_report(dir: &Path) -> bool {
+    dir.join(SUMS).is_file() && dir.join(INDEX).is_file()
 }
 
 /// Whether a directory contains suite runs, searches or sweeps.

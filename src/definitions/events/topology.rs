@@ -7,6 +7,8 @@ pub struct Topology {
     pub members: Vec<String>,
     /// For each member, the index of the first one with the same settings; empty if that is not known.
     pub kinds: Vec<usize>,
+    /// For each member, the index of the first one on the same host; empty if each has its own.
+    pub hosts: Vec<usize>,
     /// The nodes of each zone.
     pub zones: Vec<(String, Vec<String>)>,
     /// Whether one event stands for all servers, or zones, with the same settings.

@@ -2,7 +2,8 @@
 //!
 //! Who wins the first election is chance, and losing the leader costs far more than losing a follower.
 //! If all servers have the same settings, any of them may lead, so each stands for the leader and for
-//! a follower. Otherwise they are hit by name, and one more event hits whichever leads.
+//! a follower. Otherwise they are hit by name, and one more event hits whichever leads. Servers that share
+//! a host are hit together.
 
 use super::topology::{Topology, server_names};
 
@@ -35,6 +36,8 @@ struct Place {
     name: String,
     /// What the user calls it.
     shown_name: String,
+    /// The same for a title.
+    label: String,
     target: String,
     /// The sorted kinds of its servers; `None` if it is like no other place.
     kinds: Option<Vec<usize>>,
@@ -47,14 +50,30 @@ impl Place {
 }
 
 pub(super) fn servers(topology: &Topology) -> Vec<Victim> {
+    let nodes = server_names(topology.members.len());
+    let host_of = |index: usize| topology.hosts.get(index).copied().unwrap_or(index);
     let mut places = Vec::new();
-    for (index, name) in server_names(topology.members.len()).into_iter().enumerate() {
-        let member = &topology.members[index];
+    for (index, name) in nodes.iter().enumerate() {
+        let on_host = Vec::from_iter((0..nodes.len()).filter(|&it| host_of(it) == host_of(index)));
+        if on_host[0] != index && topology.shares_events {
+            continue;
+        }
+        let shown = on_host.iter().map(|&it| {
+            let member = &topology.members[it];
+            member.strip_prefix("server.").unwrap_or(member)
+        });
+        let shown = Vec::from_iter(shown).join(" and ");
+        let is_shared = on_host.len() > 1;
         places.push(Place {
-            shown_name: member.strip_prefix("server.").unwrap_or(member).to_owned(),
-            target: name.clone(),
-            name,
-            kinds: topology.kinds.get(index).map(|&kind| vec![kind]),
+            name: name.clone(),
+            label: if is_shared {
+                format!("the host of {shown}")
+            } else {
+                format!("server {shown}")
+            },
+            shown_name: shown,
+            target: Vec::from_iter(on_host.iter().map(|&it| nodes[it].as_str())).join(","),
+            kinds: (topology.kinds.get(index).map(|&kind| vec![kind])).filter(|_| !is_shared),
         });
     }
     victims(topology, &places, "server", LEADER)
@@ -75,6 +94,7 @@ pub(super) fn zones(topology: &Topology) -> Vec<Victim> {
         places.push(Place {
             name: name.clone(),
             shown_name: name.clone(),
+            label: format!("zone {name}"),
             target: format!("zone {name}"),
             kinds,
         });
@@ -88,7 +108,7 @@ fn victims(topology: &Topology, places: &[Place], noun: &str, of_leader: &str) -
     for (index, place) in places.iter().enumerate() {
         let mut victim = Victim {
             name: place.name.clone(),
-            label: format!("{noun} {}", place.shown_name),
+            label: place.label.clone(),
             target: place.target.clone(),
             second_target: None,
         };
@@ -190,6 +210,21 @@ mod tests {
                 "b: zone b = zone b",
                 "leader: the leader's zone = leader's zone"
             ]
+        );
+    }
+
+    #[test]
+    fn servers_on_one_host_are_lost_together() {
+        let mut shared = topology(&[0, 0, 0], &[]);
+        shared.hosts = vec![0, 0, 2];
+        assert_eq!(
+            described(servers(&shared))[..2],
+            ["n1: the host of n1 and n2 = n1,n2", "n3: server n3 = n3"]
+        );
+        shared.shares_events = false;
+        assert_eq!(
+            described(servers(&shared))[1],
+            "n2: the host of n1 and n2 = n1,n2"
         );
     }
 

@@ -3,6 +3,7 @@
 use std::sync::LazyLock;
 
 use checkers::{Scope, Situation, log_pattern};
+use deployments::configuration::Condition;
 use history::Header;
 use params::{SpecError, did_you_mean};
 use policy::Known;
@@ -248,8 +249,15 @@ impl SuiteResolver<'_> {
             let fingerprint = raw.fingerprint.get_ref();
             let name = fingerprint.split(':').next().unwrap_or_default();
             let span = || raw.fingerprint.span();
-            // An assessment names its risks, which are no properties.
-            let risk = (name == "risk" && cell.suite == "assess").then_some(name);
+            // An assessment names its risks and conditions, which are no properties.
+            let risk =
+                (matches!(name, "risk" | "condition") && cell.suite == "assess").then_some(name);
+            if let Some(condition) = fingerprint.strip_prefix("condition:")
+                && !Condition::NAMES.contains(&condition)
+            {
+                let error = params::Error::unknown("condition", condition, Condition::NAMES);
+                return Err(self.error_at(span(), error.to_string()));
+            }
             let Some(canonical) = cell.canonical_checker_name(name).or(risk) else {
                 let message = format!("`{fingerprint}` does not begin with a property");
                 let error = self.error_at(span(), message);

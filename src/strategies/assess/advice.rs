@@ -8,7 +8,8 @@ use report::published::document::Fact;
 use systems::secrets::excerpt;
 
 use super::candidates::BUG_RISKS;
-use super::causes::unused_successor;
+use super::causes;
+use super::figures::{self, has_lost};
 use super::record::{AdvisedChange, Assessment, ChangeSet, EventResult, Problem, Variant};
 use super::risks::{RUNS, Status};
 use super::sample::Sample;
@@ -38,11 +39,6 @@ pub struct Difference {
     pub is_worse: bool,
 }
 
-fn has_lost(result: &EventResult) -> bool {
-    let mut impacts = result.runs.iter().flat_map(|run| &run.impact);
-    impacts.any(|impact| impact.lost_writes > Some(0))
-}
-
 impl Assessment {
     pub fn change_set_of(&self, result: &EventResult) -> Option<&ChangeSet> {
         let mut sets = self.change_sets.iter();
@@ -61,11 +57,11 @@ impl Assessment {
 
     fn is_worse(&self, before: &EventResult, after: &EventResult) -> bool {
         let longest_ms = |result: &EventResult| {
-            let outages = result.runs.iter().filter_map(Sample::outage);
+            let outages = result.runs.iter().flat_map(Sample::outages);
             outages.map(|outage| outage.ms as f64).reduce(f64::max)
         };
         // An outage until the repair is as long as its fault, which follows the timeouts.
-        let is_longer = if wording::awaited_repair(before) {
+        let is_longer = if figures::awaited_repair(before) {
             false
         } else if let (Some(before_ms), Some(after_ms)) = (longest_ms(before), longest_ms(after)) {
             after_ms > before_ms * WORSE_FACTOR + WORSE_MS
@@ -77,7 +73,16 @@ impl Assessment {
         if self.risks(before).contains(&Risk::NoService) {
             new_risks.remove(&Risk::LongOutage);
         }
+        // That is the clients' own, and a worse outage may have hidden it.
+        new_risks.remove(&Risk::ClientTimeout);
         !new_risks.is_empty() || has_lost(after) && !has_lost(before) || is_longer
+    }
+
+    /// The risks against which a change of the servers may help.
+    pub fn risks_of_cluster(&self, result: &EventResult) -> BTreeSet<Risk> {
+        let mut risks = self.risks(result);
+        risks.remove(&Risk::ClientTimeout);
+        risks
     }
 
     fn count_hits(&self, result: &EventResult, risk: Risk) -> usize {
@@ -146,10 +151,17 @@ impl ChangeSet {
                 .filter(|run| Some(run.target()) == target)
                 .count();
             let showed_always = all.count_hits(result, risk) >= alike;
-            is_confirmed || showed_always && (has_helped || alike >= RUNS)
+            let is_corrected = all.defects(result).iter().any(|defect| defect.1 == risk);
+            is_corrected || is_confirmed || showed_always && (has_helped || alike >= RUNS)
         };
-        let risks = all.risks(result);
-        match all.status(&after) {
+        let risks = all.risks_of_cluster(result);
+        let status = match all.status_of_copy(&after) {
+            Status::AtRisk(left) if left == [Risk::ClientTimeout].into() => Status::Met,
+            // The files showed the risk, and show that it is gone.
+            Status::NotTried if result.runs.is_empty() => Status::Met,
+            status => status,
+        };
+        match status {
             Status::Met if !risks.iter().all(is_explained) => Fate::NotSeenAgain,
             // A loss within the target is no risk, but it has not gone away.
             Status::Met if risks.contains(&Risk::LostWrites) && has_lost(&after) => Fate::Lessened,
@@ -190,7 +202,10 @@ impl ChangeSet {
     /// The events that have a risk with the changes which they did not show without them.
     pub fn further_risks(&self, all: &Assessment) -> Vec<EventResult> {
         let differences = self.differences(all).into_iter();
-        let is_new = |it: &Difference| !all.risks(&it.after).is_subset(&all.risks(&it.before));
+        let is_new = |it: &Difference| {
+            !all.risks_of_cluster(&it.after)
+                .is_subset(&all.risks(&it.before))
+        };
         Vec::from_iter(differences.filter(is_new).map(|it| it.after))
     }
 
@@ -216,7 +231,8 @@ impl ChangeSet {
             _ => {}
         }
         let mut at_risk = self.results(all);
-        at_risk.retain(|result| all.has_new_risk(result));
+        at_risk
+            .retain(|result| all.has_new_risk(result) && !all.risks_of_cluster(result).is_empty());
         let count_of = |fate| {
             at_risk
                 .iter()
@@ -255,8 +271,15 @@ impl ChangeSet {
 }
 
 pub fn title(all: &Assessment, change: &AdvisedChange) -> String {
-    let not = if all.is_confirmed(change) { "" } else { "not " };
-    format!("{} ({not}confirmed)", change.advice.about)
+    let about = &change.advice.about;
+    let proof = if all.is_confirmed(change) {
+        "confirmed"
+    } else if all.is_correction(about) {
+        "corrects your files"
+    } else {
+        "not confirmed"
+    };
+    format!("{about} ({proof})")
 }
 
 pub fn title_of_alternative(set: &ChangeSet, change: &AdvisedChange) -> String {
@@ -298,6 +321,9 @@ pub fn facts_of_change(all: &Assessment, change: &AdvisedChange) -> Vec<Fact> {
     else {
         return facts;
     };
+    if comparison.without.hits() == 0 && all.is_correction(&change.advice.about) {
+        return facts;
+    }
     let condition = match all.event(&problem.event) {
         Some(result) if !result.event.faults.is_empty() => format!("If {}", result.event.title),
         _ => "Without any failure".to_owned(),
@@ -342,24 +368,29 @@ pub fn facts_of_change(all: &Assessment, change: &AdvisedChange) -> Vec<Fact> {
 /// An event's figures in a few words: `29.7 s, 11.0 s lost`.
 pub fn cost(all: &Assessment, result: &EventResult) -> String {
     let risks = all.risks(result);
-    if result.runs.is_empty() {
+    if result.runs.is_empty() && !risks.is_empty() {
+        return "not tried; the files show it".to_owned();
+    } else if result.runs.is_empty() {
         return "not tried".to_owned();
-    } else if all.status(result) == Status::NotTried {
+    } else if all.status_of_copy(result) == Status::NotTried {
         return "the fault had no effect".to_owned();
     } else if result.event.faults.is_empty() || risks.contains(&Risk::NoStart) {
-        return match all.status(result) {
+        return match all.status_of_copy(result) {
             Status::Met => "it works".to_owned(),
             _ => describe_risks(all, &risks),
         };
     }
-    let mut parts = vec![match wording::outage(result) {
+    let mut parts = vec![match figures::outage(result) {
         outage if outage == "no" => "no outage".to_owned(),
         outage if outage == NOT_MEASURED => format!("outage {NOT_MEASURED}"),
         outage => outage,
     }];
-    let impacts = result.runs.iter().flat_map(|run| &run.impact);
-    let worst = impacts.max_by_key(|impact| impact.lost_writes);
-    match worst.map(|impact| (impact.lost_writes, impact.lost_ms)) {
+    let worst = figures::worst_loss(&result.runs);
+    match worst
+        .as_ref()
+        .map(|impact| (impact.lost_writes, impact.lost_ms))
+    {
+        _ if worst.as_ref().is_some_and(|it| it.lost_all) => parts.push("all data lost".to_owned()),
         Some((Some(0), _)) => parts.push("nothing lost".to_owned()),
         Some((Some(_), Some(ms @ 1000..))) => parts.push(format!("{} lost", format_time(ms))),
         Some((Some(count), _)) => parts.push(format!("{} lost", plural(count, "write"))),
@@ -369,6 +400,7 @@ pub fn cost(all: &Assessment, result: &EventResult) -> String {
         (Risk::TwoLeaders, "two leaders"),
         (Risk::NoRecovery, "no recovery"),
         (Risk::Violation, "a violation"),
+        (Risk::ClientTimeout, "clients wait too long"),
     ] {
         if risks.contains(&risk) {
             parts.push(words.to_owned());
@@ -395,8 +427,11 @@ pub fn facts_of_runs(all: &Assessment, result: &EventResult) -> Vec<Fact> {
     if !others.is_empty() {
         facts.push(fact("also", describe_risks(all, &others)));
     }
+    for (note, _) in all.defects(result) {
+        facts.push(fact("your files", note.text.trim_end_matches('.')));
+    }
     let counts = BTreeSet::from_iter(risks.iter().map(|&risk| all.count_hits(result, risk)));
-    for &hits in counts.iter().rev() {
+    for &hits in counts.iter().rev().filter(|&&hits| hits > 0) {
         let mut alike = risks.clone();
         alike.retain(|&risk| all.count_hits(result, risk) == hits);
         let mut text = format!("in {hits} of {runs}");
@@ -414,12 +449,16 @@ pub fn facts_of_runs(all: &Assessment, result: &EventResult) -> Vec<Fact> {
         });
         facts.extend(run.map(|run| fact("run", run.sentence.lines().next().unwrap_or_default())));
     } else if let Some(run) = evidence(all, result) {
+        let mut shown = risks.clone();
+        shown.retain(|&risk| all.targets.shows(&result.event, run, risk));
+        let causes = shown.iter().filter_map(|&risk| causes::sentence(run, risk));
+        facts.extend(causes.map(|text| fact("cause", text)));
+        if shown.contains(&Risk::ClientTimeout) {
+            facts.push(fact("cause", wording::describe_clients(all)));
+        }
         if run.outcome != policy::Outcome::Passed {
             let sentence = run.failed_start.as_ref().unwrap_or(&run.sentence);
             facts.push(fact("run", sentence.lines().next().unwrap_or_default()));
-        }
-        if all.targets.shows(&result.event, run, Risk::NoService) {
-            facts.extend(unused_successor(run).map(|text| fact("failover", text)));
         }
         facts.extend(run.logged.iter().map(|line| fact("logged", line)));
     }
@@ -430,6 +469,9 @@ pub fn facts_of_runs(all: &Assessment, result: &EventResult) -> Vec<Fact> {
 /// What the changes did to the risks of an event.
 pub fn facts_of_fate(all: &Assessment, set: &ChangeSet, result: &EventResult) -> Vec<Fact> {
     let mut facts = Vec::new();
+    if all.risks_of_cluster(result).is_empty() {
+        return facts;
+    }
     let after = result.with_variant(&set.variant());
     let fate = set.fate(all, result);
     if !set.changes.is_empty() && !after.runs.is_empty() {
@@ -457,7 +499,9 @@ pub fn facts_of_fate(all: &Assessment, set: &ChangeSet, result: &EventResult) ->
         }
         facts.push(fact("may help", text));
     }
-    if all.status(&after) == Status::Met || !all.has_new_risk(result) {
+    if all.risks_of_cluster(&after).is_empty() && !after.runs.is_empty()
+        || !all.has_new_risk(result)
+    {
         return facts;
     }
     let mut tried = Vec::new();

@@ -4,7 +4,7 @@
 use checkers::impact::{ApplicationWork, Work};
 use history::{History, ValueRef};
 use report::impact::format_time;
-use report::published::document::Fact;
+use report::published::document::{Block, Fact, Span, line};
 use systems::secrets::excerpt;
 
 use super::record::{Assessment, EventResult};
@@ -165,6 +165,35 @@ fn around_stale_work<'h>(units: &[Work<'h>], index: usize) -> Vec<Work<'h>> {
         .chain(after)
         .copied()
         .collect()
+}
+
+pub fn needs_fencing(all: &Assessment, result: &EventResult) -> bool {
+    all.application.is_some()
+        && fixes(all, result)
+            .iter()
+            .any(|(_, fix)| fix.contains("fencing token"))
+}
+
+/// The section to which the usual fix for two leaders refers.
+pub fn about_fencing() -> [Block; 4] {
+    let explanation = "A fencing token is a number that grows with each grant of the lock, such as the revision of its \
+        key. The leader sends it with every write, and the store refuses a write whose token is older than one that it \
+        has seen. The reason is explained in";
+    let article = "https://martin.kleppmann.com/2016/02/08/how-to-do-distributed-locking.html";
+    [
+        Block::Section("Fencing tokens".to_owned()),
+        Block::Text(vec![
+            Span::Text(explanation.to_owned()),
+            Span::Link(
+                "How to do distributed locking.".to_owned(),
+                article.to_owned(),
+            ),
+        ]),
+        Block::Text(line(
+            "schism's examples/leader-service/numberer.py does that with --fenced. This prints a guide:",
+        )),
+        Block::Code("schism docs fencing".to_owned()),
+    ]
 }
 
 /// The usual fix for each risk of an event. None is confirmed, because schism cannot edit a program.

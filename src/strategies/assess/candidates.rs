@@ -12,7 +12,7 @@ use toml::Table;
 use super::record::{Advice, EventResult, Problem, Variant};
 use super::subject::{Modification, Subject};
 use crate::definitions::events::Event;
-use deployments::configuration::{Risk, Safeguard};
+use deployments::configuration::{Note, NoteKind, Risk, Safeguard};
 
 /// The risks that no setting may cause, but a bug of the server.
 pub const BUG_RISKS: [Risk; 4] = [
@@ -123,8 +123,27 @@ impl Subject {
             advice.unplaced = files.describe_unplaced(settings);
             advice.places = Vec::from_iter(settings.iter().filter_map(|it| files.place_of(it)));
             advice.diff = files.diff(settings);
+            advice.commands = files.commands(settings);
         }
         advice
+    }
+
+    /// Names in each note of a defect the first remedy after which the files no longer have it.
+    pub fn find_corrections(&self, notes: &mut [Note]) {
+        let Some(files) = &self.configuration else {
+            return;
+        };
+        for note in notes
+            .iter_mut()
+            .filter(|it| matches!(it.kind, NoteKind::Defect(_)))
+        {
+            let corrects = |remedy: &Candidate| {
+                let copy = files.copy(&self.layout, &remedy.change.settings);
+                copy.is_ok_and(|copy| copy.notes.iter().all(|other| other.kind != note.kind))
+            };
+            let mut remedies = self.remedies_after(&Modification::default()).into_iter();
+            note.correction = remedies.find(corrects).map(|remedy| remedy.about);
+        }
     }
 
     fn params_after(&self, change: &Modification) -> Table {

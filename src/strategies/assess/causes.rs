@@ -1,5 +1,6 @@
 //! Explains a failure, mostly with the lines that the servers logged.
 
+use deployments::configuration::Risk;
 use regex::Regex;
 use report::impact::format_time;
 use systems::System;
@@ -41,13 +42,62 @@ pub fn quotes_of_failed_start(error: &str) -> Vec<String> {
     Vec::from_iter(last.iter().map(|line| excerpt(line, QUOTE_CHARS)))
 }
 
-/// Says that the failover succeeded, for a run whose writes stopped until the repair. No server logs that as a failure.
-pub fn unused_successor(run: &Sample) -> Option<String> {
-    let impact = run.impact.as_ref().filter(|it| it.failover == Some(true))?;
-    Some(format!(
-        "Another server led after {}. The clients did not find it, or it refused or lost their writes",
-        format_time(impact.new_leader_ms?)
-    ))
+/// Why a run shows a risk, as far as its history tells. The servers' lines have the details.
+pub fn sentence(run: &Sample, risk: Risk) -> Option<String> {
+    let impact = run.impact.as_ref()?;
+    let has_fault = |name: &str| impact.faults.iter().any(|cause| cause.fault == name);
+    let new_leader = impact.new_leader_ms.map(format_time);
+    let has_two_leaders = impact.two_leaders_ms > Some(0);
+    let text = match (risk, new_leader) {
+        (Risk::LostWrites, _) if has_fault("power-loss") => {
+            "The servers acknowledged writes before they were on any disk"
+        }
+        (Risk::LostWrites, _) if impact.lost_all => {
+            "A server came back without its data and led the cluster, so no server kept what was written before"
+        }
+        (Risk::LostWrites, _) if has_two_leaders => {
+            "The former leader went on acknowledging writes beside its successor, and the writes of one of them were discarded"
+        }
+        (Risk::LostWrites, Some(_)) => {
+            "The leader acknowledged writes that its successor had not received"
+        }
+        (Risk::LostWrites, None) => {
+            "A server went on leading without writes that had been acknowledged"
+        }
+        (Risk::TwoLeaders, _) => {
+            "The former leader did not stop before another server took over, and its clients could still reach it"
+        }
+        (Risk::NoRecovery, _) if run.never_resumed() => {
+            "No server accepted writes again, although the fault was repaired"
+        }
+        (Risk::NoRecovery, _) => {
+            "Writes resumed, but a server did not rejoin the cluster, which then tolerates one failure less"
+        }
+        (Risk::NoService, Some(time)) if impact.failover == Some(true) => {
+            return Some(format!(
+                "Another server led after {time}. The clients did not find it, or it refused or lost their writes"
+            ));
+        }
+        (Risk::NoService, _) if impact.failover == Some(false) => {
+            "A majority of the servers was running, but none of them took over from the leader"
+        }
+        (Risk::NoService, _) => {
+            "The servers that remained were too few to elect a leader, or to acknowledge a write"
+        }
+        (Risk::LongOutage, Some(time)) => {
+            return Some(format!(
+                "Another server led only after {time}, which the servers' timeouts decide"
+            ));
+        }
+        (Risk::LongOutage, None) => {
+            "No other server took over, so writes waited until the leader could serve them again"
+        }
+        // The verdict of the run explains these.
+        (Risk::DoneTwice | Risk::ClientTimeout | Risk::NoStart | Risk::Violation, _) => {
+            return None;
+        }
+    };
+    Some(text.to_owned())
 }
 
 #[cfg(test)]
@@ -64,10 +114,10 @@ mod tests {
                 "has_failed_recovery": false,
                 "outcome": "passed", "violations": [], "impact": { "failover": failover, "new_leader_ms": 5800 },
             });
-            unused_successor(&serde_json::from_value(run).unwrap())
+            sentence(&serde_json::from_value(run).unwrap(), Risk::NoService).unwrap()
         };
-        assert!(cause(true).unwrap().contains("led after 5.8 s"));
-        assert_eq!(cause(false), None);
+        assert!(cause(true).contains("led after 5.8 s"));
+        assert!(cause(false).contains("none of them took over"));
     }
 
     #[test]

@@ -2,7 +2,9 @@
 
 use report::published::document::{Line, Span, line};
 
+use super::figures;
 use super::record::{Assessment, EventResult};
+use super::sample::Sample;
 use super::wording;
 use deployments::configuration::Risk;
 
@@ -17,8 +19,12 @@ fn column_of(all: &Assessment, risk: Risk) -> Option<usize> {
     }
 }
 
-fn short_name(risk: Risk) -> &'static str {
+fn short_name(result: &EventResult, risk: Risk) -> &'static str {
     match risk {
+        Risk::NoRecovery if !result.runs.iter().any(Sample::never_resumed) => {
+            "a server does not recover"
+        }
+        Risk::ClientTimeout => "clients wait too long",
         Risk::LostWrites => "lost writes",
         Risk::TwoLeaders => "two leaders",
         Risk::DoneTwice => "work done twice",
@@ -32,10 +38,9 @@ fn short_name(risk: Risk) -> &'static str {
 
 /// The columns of the figures for which the event has a warning.
 fn columns_with_warning(all: &Assessment, result: &EventResult) -> Vec<usize> {
-    let mut impacts = result.runs.iter().flat_map(|run| &run.impact);
-    let has_loss = all.application.is_none() && impacts.any(|impact| impact.lost_writes > Some(0));
+    let has_loss = all.application.is_none() && figures::has_lost(result);
     let mut columns = Vec::new();
-    if wording::awaited_repair(result) {
+    if figures::awaited_repair(result) {
         columns.push(1);
     }
     if has_loss {
@@ -51,7 +56,7 @@ pub fn style_of_outage(all: &Assessment, result: &EventResult) -> &'static str {
         .risks(result)
         .into_iter()
         .any(|risk| column_of(all, risk) == Some(1));
-    let is_warning = sign == wording::WARNING && wording::awaited_repair(result);
+    let is_warning = sign == wording::WARNING && figures::awaited_repair(result);
     if sign == "✓" || is_risk || is_warning {
         style
     } else {
@@ -64,35 +69,42 @@ pub fn row(all: &Assessment, result: &EventResult, mut title: Line) -> Vec<Line>
     let texts = wording::row_with_numbers(all, result);
     let mut cells = texts.clone().map(line);
     let [sign, style] = wording::sign(all, result);
-    let mut coloured = Vec::new();
-    if sign == wording::WARNING {
-        coloured = columns_with_warning(all, result);
+    // A documented loss is no risk, but it must not hide behind one.
+    if sign != "✓" {
+        for column in columns_with_warning(all, result) {
+            cells[column] = vec![Span::Verdict("warn", texts[column].clone())];
+        }
     }
+    let mut coloured = Vec::new();
     for risk in all.risks(result) {
         match column_of(all, risk) {
             Some(column) => coloured.push(column),
-            None => title.push(Span::Verdict(style, short_name(risk).to_owned())),
+            None => title.push(Span::Verdict(style, short_name(result, risk).to_owned())),
         }
     }
     for column in coloured {
         cells[column] = vec![Span::Verdict(style, texts[column].clone())];
     }
-    title.extend(wording::details(result).into_iter().map(Span::Below));
+    title.extend(wording::details(all, result).into_iter().map(Span::Below));
     cells[0] = title;
     cells.to_vec()
 }
 
-/// The event in one cell: the reason for its sign, and below it the other figures.
-pub fn summary(all: &Assessment, result: &EventResult) -> Line {
+/// The id of the event's row on its assessment's page.
+pub fn anchor(result: &EventResult) -> String {
+    let id = &result.event.id;
+    format!(
+        "event-{}",
+        id.replace(|c: char| !c.is_ascii_alphanumeric(), "-")
+    )
+}
+
+/// The event in one cell: the reason for its sign, which links to `target`, and below it the other figures.
+pub fn summary(all: &Assessment, result: &EventResult, target: String) -> Line {
     let [sign, style] = wording::sign(all, result);
     let [_, outage, loss, done_twice] = wording::row(all, result);
-    let stop = match outage.as_str() {
-        "no" => "no outage".to_owned(),
-        "until repair" => short_name(Risk::NoService).to_owned(),
-        "never resume" => "down for good".to_owned(),
-        _ => format!("down {outage}"),
-    };
-    let mut figures = vec![(1, stop)];
+    let wait = figures::client_wait(all, result).map(figures::describe_wait);
+    let mut figures = vec![(1, figures::describe_outage(&outage))];
     if all.application.is_some() {
         figures.push((2, format!("two leaders: {loss}")));
         figures.push((3, format!("done twice: {done_twice}")));
@@ -105,25 +117,36 @@ pub fn summary(all: &Assessment, result: &EventResult) -> Line {
     for &risk in &risks {
         match column_of(all, risk) {
             Some(column) => columns.push(column),
-            None => reasons.push(short_name(risk).to_owned()),
+            None => reasons.push(short_name(result, risk).to_owned()),
         }
     }
     if sign == wording::WARNING {
         columns = columns_with_warning(all, result);
         if columns.is_empty() {
-            reasons.push("a server stays down".to_owned());
+            let is_refused = result.runs.iter().any(|run| run.refusal.is_some());
+            let reason = if is_refused {
+                "a server stays down"
+            } else {
+                "clients wait"
+            };
+            reasons.push(reason.to_owned());
         }
     } else if sign == "?" {
         reasons.push("undecided".to_owned());
     } else if risks.is_empty() {
         columns.push(1);
+    } else {
+        columns.extend(columns_with_warning(all, result));
     }
     let coloured = figures.extract_if(.., |figure| columns.contains(&figure.0));
     reasons.splice(..0, coloured.map(|figure| figure.1));
-    let mut cell = vec![Span::Verdict(
+    let mut cell = vec![Span::LinkedVerdict(
         style,
         format!("{sign} {}", reasons.join(", ")),
+        target,
     )];
     cell.extend(figures.into_iter().map(|figure| Span::Below(figure.1)));
+    let below = figures::outage_by_role(result).into_iter().chain(wait);
+    cell.extend(below.map(Span::Below));
     cell
 }

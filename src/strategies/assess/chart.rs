@@ -3,18 +3,16 @@
 use maud::{Html, html};
 use report::impact::format_time;
 
+use super::figures;
 use super::record::{Assessment, EventResult};
-use super::sample::Sample;
 use super::{cells, wording};
-use crate::definitions::events::Writes;
 
 /// Each event with its longest outage, in milliseconds.
 fn bars(all: &Assessment) -> Vec<(&EventResult, u64)> {
     let longest = |it: &EventResult| {
-        it.runs
-            .iter()
-            .filter_map(Sample::outage)
-            .map(|it| it.ms)
+        let measured = it.runs.iter().filter(|run| run.outage().is_some());
+        measured
+            .map(|run| run.longest_outage_ms().unwrap_or(0))
             .max()
     };
     Vec::from_iter(all.events.iter().filter_map(|it| Some((it, longest(it)?))))
@@ -38,11 +36,11 @@ pub fn outages(all: &Assessment) -> Html {
                 span { (result.event.title) }
                 span.track {
                     b style={ "width: " (percent(ms)) "%; background: var(--" (cells::style_of_outage(all, result)) ")" } {}
-                    @if let Some(ms) = target.filter(|_| result.event.writes != Writes::Stop) {
+                    @if let Some(ms) = target.filter(|_| result.event.writes.has_target()) {
                         i style={ "left: " (percent(ms)) "%" } {}
                     }
                 }
-                span { (wording::outage(result)) }
+                span { (figures::outage(result)) }
             }
         }
     }

@@ -2,7 +2,9 @@
 
 use records::result::Exit;
 use report::plural;
-use report::published::document::{Block, Document, Line, Span, file_link, line, style_of};
+use report::published::document::{
+    Block, Document, Line, Span, file_link, file_target, line, style_of,
+};
 
 use super::page::{RULES, RULES_OF_APPLICATION, at_risk, shown, table_of, table_of_differences};
 use super::record::{Assessment, ChangeSet};
@@ -10,13 +12,14 @@ use super::{advice, cells, method, wording};
 use crate::runner::store::shown_options;
 use crate::strategies::pages::{About, WRITTEN_BY};
 
-fn cost(all: &Assessment, event: &str) -> Line {
+fn cost((name, all): &(String, Assessment), event: &str) -> Line {
     let Some(result) = shown(all).find(|it| it.event.title == event) else {
         // The event may not exist in this system, as the loss of a supporting service.
         let exists = all.events.iter().any(|result| result.event.title == event);
         return line(if exists { "not tried" } else { "–" });
     };
-    cells::summary(all, result)
+    let page = file_target(&format!("{name}/index.html"));
+    cells::summary(all, result, format!("{page}#{}", cells::anchor(result)))
 }
 
 /// The title of each risk.
@@ -62,17 +65,21 @@ fn table_of_events(named: &[&(String, Assessment)], rules: &str) -> Vec<Block> {
             events.push(&result.event.title);
         }
     }
-    let titles = ["if".to_owned()]
-        .into_iter()
-        .chain(named.iter().map(|(name, _)| name.clone()));
+    let mut titles = vec![("if".to_owned(), None)];
+    for (name, _) in named {
+        titles.push((
+            name.clone(),
+            Some(file_target(&format!("{name}/index.html"))),
+        ));
+    }
     let rows = events.iter().map(|&event| {
         [line(event)]
             .into_iter()
-            .chain(assessments().map(|it| cost(it, event)))
+            .chain(named.iter().map(|it| cost(it, event)))
             .collect()
     });
     vec![
-        Block::Table(titles.collect(), rows.collect()),
+        Block::LinkedTable(titles, rows.collect()),
         Block::Text(line(rules)),
     ]
 }
@@ -84,12 +91,18 @@ pub fn pages(named: &[(String, Assessment)], about: &About) -> [String; 2] {
         .iter()
         .partition(|(_, assessment)| assessment.application.is_some());
     let mut blocks = table_of_events(&clusters, RULES);
+    if !clusters.is_empty() {
+        blocks.push(Block::Text(line(method::TERMS)));
+    }
+    if !services.is_empty() {
+        blocks.push(Block::Heading("Services".to_owned()));
+    }
     blocks.extend(table_of_events(&services, RULES_OF_APPLICATION));
     for (name, all) in named {
         blocks.extend([
             Block::Section(wording::subject(all)),
             Block::Text(vec![
-                Span::Text("In the directory of its files:".to_owned()),
+                Span::Text("It was made with".to_owned()),
                 Span::Code(format!("schism assess {}", shown_options(&all.options))),
                 file_link(wording::totals(all), &format!("{name}/index.html")),
             ]),

@@ -1,8 +1,8 @@
 //! How a published assessment was made, and how its readers can check it.
 
 use report::plural;
-use report::published::EVIDENCE;
 use report::published::document::{Block, Fact, line};
+use report::published::unpacking_command;
 
 use super::record::Assessment;
 use super::risks::Status;
@@ -14,11 +14,18 @@ pub const METHOD: &str = "Each event ran on a fresh, isolated cluster on one hos
     The figures come from the clients' history, and a range covers all runs of the event. The figures of a service come \
     from the lines that it printed.";
 
+pub const TERMS: &str = "A server that crashes resets its connections. One that is lost, or freezes, sends nothing, and \
+    an isolated one reaches its clients, but no other server. In a lag, replication stops before the leader is lost. \
+    A half-broken switch cuts only the link between the leader and one follower. A loss such as \"38 of 640 (1.9 s)\" \
+    counts the acknowledged writes that are missing at the end, among all, with the time in which they were acknowledged.";
+
 /// The date, the runs and the host.
 pub fn facts(all: &Assessment) -> Vec<Fact> {
     let counts = || {
         let events = all.events[1..].iter();
-        let tried = events.filter(|result| all.status(result) != Status::NotTried);
+        let tried = events.filter(|result| {
+            !result.runs.is_empty() && all.status_of_copy(result) != Status::NotTried
+        });
         tried.map(|result| result.runs.len())
     };
     let [fewest, most] = [counts().min(), counts().max()].map(Option::unwrap_or_default);
@@ -66,7 +73,7 @@ pub fn run_to_repeat(all: &Assessment) -> Option<&Sample> {
     let events = all.events.iter();
     let risky = events.filter(|result| !all.risks(result).is_empty());
     risky
-        .chain(all.events.last())
+        .chain(all.events.iter().rev())
         .find_map(|result| wording::evidence(all, result))
 }
 
@@ -84,9 +91,12 @@ pub fn commands(all: &Assessment, dir: &str) -> Vec<Block> {
     if let Some(run) = run_to_repeat(all) {
         let run = &run.dir;
         blocks.extend([
-            Block::Text(line("This runs one event again, on your host and with your version of the server:")),
+            Block::Text(line(
+                "This runs one event again, on your host and with your version of the server:",
+            )),
             Block::Code(format!(
-                "mkdir -p unpacked && tar -xf {dir}{EVIDENCE} -C unpacked && schism run unpacked/{run}/plan.toml"
+                "{} && schism run unpacked/{run}/plan.toml",
+                unpacking_command(dir)
             )),
         ]);
     }

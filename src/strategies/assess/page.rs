@@ -12,7 +12,7 @@ use super::advice::{self, Difference};
 use super::record::{AdvisedChange, Assessment, ChangeSet, EventResult};
 use super::risks::fingerprint;
 use super::sample::Sample;
-use super::{application, cells, chart, method, timeline, wording};
+use super::{application, cells, chart, conditions, method, timeline, wording};
 use crate::base::output;
 use crate::runner::progress::format_minutes;
 use crate::runner::store::shown_options;
@@ -27,8 +27,8 @@ pub(super) const RULES_OF_APPLICATION: &str = "It is a risk if two copies work a
     The sign ! is a warning: the event is no risk, but work stopped until the repair. A blue ✓ marks an event \
     in which the cluster was down, so that work had to stop.";
 
-const WARNING_RULE: &str = "The sign ! is a warning: the event is no risk, but it lost writes, stopped them until \
-    the repair, or left a server down.";
+const WARNING_RULE: &str = "The sign ! is a warning: the event is no risk, but it lost writes, stopped them or \
+    kept clients waiting until the repair, or left a server down.";
 
 /// The events of the table.
 pub(super) fn shown(all: &Assessment) -> impl Iterator<Item = &EventResult> {
@@ -53,7 +53,7 @@ pub fn linked_runs(all: &Assessment) -> Vec<&String> {
 /// The logs after a failed start that no change explains, or the lines of an application that show its risk.
 pub(super) fn quoted_logs(all: &Assessment, result: &EventResult) -> Option<String> {
     let run = wording::evidence(all, result)?;
-    if all.unexplained_start().is_some() {
+    if all.unexplained_start().is_some() && result.event.faults.is_empty() {
         return run.failed_start.clone();
     }
     (run.is_of_application && !run.logged.is_empty()).then(|| run.logged.join("\n"))
@@ -67,17 +67,50 @@ pub(super) fn table_of(facts: Vec<Fact>) -> Block {
 }
 
 pub(super) fn is_remark(note: &Note) -> bool {
-    matches!(
+    !matches!(
         note.kind,
-        NoteKind::Limit | NoteKind::Warning | NoteKind::Unresolved
+        NoteKind::Replaced | NoteKind::LeftOut | NoteKind::Assumed
     )
+}
+
+/// A note with what it does to the table. `None` for a defect that a risk of the table quotes.
+fn fact_of_note(all: &Assessment, note: &Note) -> Option<Fact> {
+    let text = &note.text;
+    let is_own = |result: &&EventResult| all.conditions(result).iter().any(|it| it.0 == note);
+    let events = report::plural(all.events.iter().filter(is_own).count() as u64, "event");
+    let mut defects = all.events.iter().flat_map(|result| all.defects(result));
+    Some(match (note.kind.condition(), all.waiver(note)) {
+        _ if defects.any(|defect| defect.0 == note) => return None,
+        (Some(condition), Some(known)) => {
+            let name = condition.name();
+            let waiver = format!(
+                "until {}, by {}: {}",
+                known.expires, known.owner, known.issue
+            );
+            wording::fact(
+                format!("Waived, {name}"),
+                format!("{text} It is waived for {events} {waiver}"),
+            )
+        }
+        (Some(condition), None) if all.events.iter().any(|it| is_own(&it)) => {
+            let name = conditions::fingerprint(condition);
+            wording::fact(
+                note.kind,
+                format!(
+                    "{text} Until then, {events} cannot pass, unless the file of `--known` waives `{name}`."
+                ),
+            )
+        }
+        _ if note.kind == NoteKind::Limit => wording::fact(note.kind, text),
+        _ => wording::fact(NoteKind::Warning, text),
+    })
 }
 
 pub(super) fn remarks(all: &Assessment) -> Vec<Fact> {
     let notes = all.notes.iter();
     notes
         .filter(|it| is_remark(it))
-        .map(|it| (it.kind.to_string(), it.text.clone()))
+        .filter_map(|it| fact_of_note(all, it))
         .chain(application::blind_spot(all))
         .chain(wording::remarks(all))
         .collect()
@@ -85,7 +118,7 @@ pub(super) fn remarks(all: &Assessment) -> Vec<Fact> {
 
 /// A link to the report of a run, unless that is in an archive.
 fn link(all: &Assessment, text: &str, run: &Sample) -> Span {
-    if all.is_published {
+    if all.is_published && !linked_runs(all).contains(&&run.dir) {
         Span::Text(text.to_owned())
     } else {
         file_link(text, &format!("{}/report.html", run.dir))
@@ -106,6 +139,7 @@ pub(super) fn table_of_differences(
         let text = advice::cost(all, result);
         match wording::evidence(all, result) {
             Some(run) => vec![sign_of(all, result), link(all, &text, run)],
+            None if !all.risks(result).is_empty() => vec![sign_of(all, result), Span::Text(text)],
             None => line(text),
         }
     };
@@ -124,11 +158,22 @@ pub(super) fn table_of_differences(
     Block::Table(column_titles(&["event", titles[0], titles[1]]), table)
 }
 
+/// Fixed-width text without a button to copy it, because it is no command.
+fn listing(text: &str) -> Block {
+    Block::Listing(text.lines().map(str::to_owned).collect())
+}
+
 fn blocks_of_change(all: &Assessment, title: String, change: &AdvisedChange) -> Vec<Block> {
     let mut blocks = vec![Block::Heading(title)];
     let edits = advice::edits(change);
     if !edits.is_empty() {
-        blocks.push(Block::Code(edits));
+        blocks.push(listing(&edits));
+    }
+    if !change.advice.commands.is_empty() {
+        blocks.push(Block::Text(line(
+            "This makes the change in a running cluster:",
+        )));
+        blocks.push(Block::Code(change.advice.commands.join("\n")));
     }
     blocks.push(table_of(advice::facts_of_change(all, change)));
     blocks
@@ -194,21 +239,26 @@ fn names_for_known(all: &Assessment) -> Option<Block> {
         }
     }
     let title = "The names of these risks, for --known";
-    (!names.is_empty()).then(|| collapsible_section(title, "names", vec![Block::Code(names)]))
+    (!names.is_empty()).then(|| collapsible_section(title, "names", vec![listing(&names)]))
 }
 
 /// An application's own lines take the place of a timeline.
 fn timeline_of(all: &Assessment, result: &EventResult) -> Option<Block> {
     let is_wanted = all.application.is_none() && !result.event.faults.is_empty();
     let run = wording::evidence(all, result).filter(|_| is_wanted)?;
-    Some(Block::Counterexample(timeline::lines(run.impact.as_ref()?)))
+    let mut lines = vec![format!("In one run, {}:", run.dir)];
+    lines.extend(timeline::lines(run.impact.as_ref()?));
+    Some(Block::Listing(lines))
 }
 
 fn blocks(all: &Assessment) -> Vec<Block> {
     let rows = shown(all).map(|result| {
-        let mut title = vec![sign_of(all, result)];
+        let mut title = vec![Span::Anchor(cells::anchor(result)), sign_of(all, result)];
         let run = wording::evidence(all, result);
-        title.extend(run.map(|run| link(all, &result.event.title, run)));
+        title.push(match run {
+            Some(run) => link(all, &result.event.title, run),
+            None => Span::Text(result.event.title.clone()),
+        });
         cells::row(all, result, title)
     });
     let is_application = all.application.is_some();
@@ -238,6 +288,7 @@ fn blocks(all: &Assessment) -> Vec<Block> {
     }
     if !is_application {
         rules.push(Span::Text(WARNING_RULE.to_owned()));
+        rules.push(Span::Text(method::TERMS.to_owned()));
     }
     let mut blocks = vec![
         Block::Table(column_titles(&wording::columns(all)), rows.collect()),
@@ -253,7 +304,10 @@ fn blocks(all: &Assessment) -> Vec<Block> {
         let evidence = wording::evidence(all, result)
             .map(|it| file_link("A run that shows it", &format!("{}/report.html", it.dir)));
         blocks.push(Block::Text(Vec::from_iter(evidence)));
-        blocks.extend(quoted_logs(all, result).map(Block::Code));
+        blocks.extend(quoted_logs(all, result).map(|logs| listing(&logs)));
+    }
+    if at_risk(all).any(|(result, _)| application::needs_fencing(all, result)) {
+        blocks.extend(application::about_fencing());
     }
     blocks.push(Block::Figure(chart::outages(all), String::new()));
     if !all.margins.is_empty() {
@@ -280,6 +334,7 @@ fn document(all: &Assessment) -> Document {
         )
     });
     let has_only_warnings = all.exit() == Exit::Passed && wording::count_warnings(all) > 0;
+    let has_known_risks = at_risk(all).next().is_some();
     let mut sentence = wording::totals(all) + ".";
     if let [set] = &all.change_sets[..] {
         sentence += &format!(" {}", set.headline(all));
@@ -292,8 +347,10 @@ fn document(all: &Assessment) -> Document {
         },
         headline: match all.exit() {
             Exit::Violation => "AT RISK",
-            Exit::Passed if has_only_warnings => "no new risk, but warnings",
-            Exit::Passed => "no new risk",
+            Exit::Passed if has_known_risks && has_only_warnings => "no new risk, but warnings",
+            Exit::Passed if has_known_risks => "no new risk",
+            Exit::Passed if has_only_warnings => "no risk, but warnings",
+            Exit::Passed => "no risk",
             _ => "inconclusive",
         },
         subject: format!("assessment of {}", wording::subject(all)),
@@ -330,6 +387,10 @@ pub fn published_pages(all: &Assessment, about: &About) -> [String; 2] {
         document.blocks.extend(method::commands(all, ""));
     }
     about.add_to(&mut document);
+    if all.has_overview {
+        let back = Span::Link("The whole report".to_owned(), "../index.html".to_owned());
+        document.blocks.insert(0, Block::Text(vec![back]));
+    }
     [document.as_html(), document.as_markdown()]
 }
 
@@ -345,7 +406,11 @@ fn add_regressions(document: &mut Document, all: &Assessment, trends: &ImpactTre
     let record = trends.latest();
     let exit = record.worsen(all.exit());
     if all.exit() == Exit::Passed && record.marked().next().is_some() {
-        document.headline = "no new risk, but a regression";
+        document.headline = if at_risk(all).next().is_some() {
+            "no new risk, but a regression"
+        } else {
+            "no risk, but a regression"
+        };
         document.style = if exit == Exit::Passed {
             "warn"
         } else {

@@ -11,6 +11,7 @@ use records::result::Known;
 use records::results::is_suite;
 use serde::{Deserialize, Serialize};
 
+use super::drivers::Client;
 use super::sample::Sample;
 use crate::definitions::events::Event;
 use crate::runner::store::{Head, Record};
@@ -24,6 +25,12 @@ pub struct Assessment {
     pub id: String,
     pub system: String,
     pub version: String,
+    /// The built-in system whose usual driver its clients are taken to use.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub product: String,
+    /// A digest of the names of its files, hosts and members. Only assessments that share it are compared.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cluster: Option<String>,
     /// What the user calls `n1`, `n2` and so on.
     pub members: Vec<String>,
     /// The observed application, if that is assessed in place of the servers.
@@ -38,6 +45,9 @@ pub struct Assessment {
     /// Whether its runs are in an archive, where no page can link to them.
     #[serde(default)]
     pub is_published: bool,
+    /// Whether a page in the directory above shows it beside others.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_overview: bool,
     /// The directories of the runs that this archive lacks, because of `--history-max`.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub left_out_runs: BTreeSet<String>,
@@ -78,6 +88,9 @@ pub struct Targets {
     /// The longest time whose acknowledged writes an event may lose.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lost_ms_max: Option<u64>,
+    /// The clients for whose waits the target of outages holds.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub client: Option<Client>,
 }
 
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -90,6 +103,9 @@ pub struct EventResult {
     pub runs: Vec<Sample>,
     /// Its runs with changes; `None` if it has none.
     pub changes: Option<Vec<TriedChange>>,
+    /// The changes that its `runs` had, in a result of [`EventResult::with_variant`].
+    #[serde(skip)]
+    pub made_changes: Vec<String>,
 }
 
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -174,6 +190,9 @@ pub struct Advice {
     /// The options with which an assessment tests the parts that no file holds, such as `--servers 3`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub options: Vec<String>,
+    /// The commands that make it in a running cluster.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub commands: Vec<String>,
 }
 
 #[derive(Clone, Serialize, Deserialize)]
@@ -222,7 +241,9 @@ impl EventResult {
     pub fn with_variant(&self, variant: &Variant) -> EventResult {
         EventResult {
             event: self.event.clone(),
+            obstacle: self.obstacle.clone(),
             runs: self.runs_of(variant).to_vec(),
+            made_changes: variant.changes.clone(),
             ..EventResult::default()
         }
     }

@@ -5,10 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use checkers::impact::{Outage, Resumed};
 use records::result::{Exit, Known, Outcome};
 
+use super::drivers::{self, Wait};
 use super::record::{Assessment, EventResult, Targets};
 use super::sample::{LOSS, Sample};
 use crate::definitions::events::{Event, Writes};
-use deployments::configuration::{NoteKind, Risk};
+use deployments::configuration::Risk;
 
 /// An event that varies, is near a target or is undecided has this many runs.
 pub const RUNS: usize = 3;
@@ -36,14 +37,6 @@ pub enum Status {
 }
 
 impl Sample {
-    pub fn outage(&self) -> Option<&Outage> {
-        self.impact.as_ref()?.worst_outage()
-    }
-
-    pub fn never_resumed(&self) -> bool {
-        self.outage().is_some_and(|it| it.resumed == Resumed::Never)
-    }
-
     /// If a busy host kept the run from a verdict, a second such run proves no more than the first.
     fn sign_of_stall(&self) -> Sign {
         if !self.has_verdict() && self.impact.as_ref().is_none_or(|it| it.busy_host) {
@@ -66,7 +59,16 @@ impl Targets {
     pub(super) fn signs(self, event: &Event, run: &Sample) -> BTreeMap<Risk, Sign> {
         let impact = run.impact.clone().unwrap_or_default();
         let lost = impact.lost_writes.unwrap_or(0);
-        let mut signs = BTreeMap::from_iter(self.sign_of_outage(event, run));
+        let mut signs = BTreeMap::new();
+        for outage in run.outages() {
+            if let Some((risk, sign)) = self.sign_of_outage(event, run, outage) {
+                let strongest = signs.entry(risk).or_insert(sign);
+                *strongest = sign.max(*strongest);
+            }
+        }
+        if let Some(sign) = self.sign_of_wait(event, run, signs.contains_key(&Risk::LongOutage)) {
+            signs.insert(Risk::ClientTimeout, sign);
+        }
         if run.failed_start.is_some() && event.faults.is_empty() {
             signs.insert(Risk::NoStart, Sign::Certain);
         }
@@ -101,7 +103,11 @@ impl Targets {
     fn sign_of_loss(self, run: &Sample) -> Option<Sign> {
         let impact = run.impact.as_ref()?;
         let lost = impact.lost_writes.filter(|&count| count > 0)?;
-        let is_too_much = if let Some(most) = self.lost_writes_max {
+        let has_target = self.lost_writes_max.is_some() || self.lost_ms_max.is_some();
+        // The original has far more data than the copy had time to store.
+        let is_too_much = if impact.lost_all && has_target {
+            true
+        } else if let Some(most) = self.lost_writes_max {
             lost > most
         } else if let Some(most_ms) = self.lost_ms_max {
             // The checkers of queues and logs count lost messages, but do not say which they were.
@@ -115,10 +121,29 @@ impl Targets {
         is_too_much.then_some(Sign::Certain)
     }
 
-    fn sign_of_outage(self, event: &Event, run: &Sample) -> Option<(Risk, Sign)> {
-        let outage = run
-            .outage()
-            .filter(|_| run.outcome != Outcome::HarnessFailed)?;
+    /// Whether clients miss the target for a reason of their own. `is_long` says that the cluster does too.
+    fn sign_of_wait(self, event: &Event, run: &Sample, is_long: bool) -> Option<Sign> {
+        let is_judged = event.writes.has_target() && run.outcome != Outcome::HarnessFailed;
+        let target_ms = self.outage_ms_max.filter(|_| is_judged)?;
+        let Wait::Ms(wait_ms) = drivers::wait(self.client, event, run)? else {
+            return Some(Sign::Certain);
+        };
+        let timeout_ms = self.client.and_then(|client| client.timeout_ms);
+        if timeout_ms >= Some(target_ms) {
+            Some(Sign::Certain)
+        } else if wait_ms <= target_ms || is_long {
+            None
+        } else if run.impact.as_ref()?.busy_host {
+            Some(run.sign_of_stall())
+        } else {
+            Some(Sign::Certain)
+        }
+    }
+
+    fn sign_of_outage(self, event: &Event, run: &Sample, outage: &Outage) -> Option<(Risk, Sign)> {
+        if run.outcome == Outcome::HarnessFailed {
+            return None;
+        }
         let is_busy = run.impact.as_ref()?.busy_host;
         let sign = if is_busy {
             run.sign_of_stall()
@@ -139,9 +164,10 @@ impl Targets {
             (Resumed::Never, _) => Some((Risk::NoRecovery, run.sign_of_stall())),
             (Resumed::Uninterrupted, _) | (_, Writes::Stop) => None,
             // Writes that resume while a later fault remains did not need its repair.
-            (Resumed::AfterRepair, Writes::Resume) if outage.repaired.is_none() => {
+            (Resumed::AfterRepair, writes) if writes.must_resume() && outage.repaired.is_none() => {
                 Some((Risk::NoService, sign))
             }
+            (_, Writes::ResumeWithMajority) => None,
             _ if least_ms > self.outage_ms_max? => Some((Risk::LongOutage, sign)),
             _ => (outage.ms > self.outage_ms_max?).then_some((Risk::LongOutage, Sign::Doubtful)),
         }
@@ -181,7 +207,7 @@ impl Targets {
 
     /// A target that a run could not measure is not met.
     pub(super) fn is_measured(self, event: &Event, run: &Sample) -> bool {
-        let needs_outage = self.outage_ms_max.is_some() || event.writes == Writes::Resume;
+        let needs_outage = self.outage_ms_max.is_some() || event.writes.must_resume();
         let lacks_outage = needs_outage && run.outage().is_none();
         let lacks_loss = (self.lost_writes_max.is_some() || self.lost_ms_max.is_some())
             && run
@@ -195,9 +221,11 @@ impl Targets {
         let Some(impact) = &run.impact else {
             return false;
         };
-        let outage = run.outage().filter(|_| event.writes != Writes::Stop);
+        let outage_ms = run
+            .longest_outage_ms()
+            .filter(|_| event.writes.has_target());
         let figures = [
-            (outage.map(|outage| outage.ms), self.outage_ms_max),
+            (outage_ms, self.outage_ms_max),
             (impact.lost_writes, self.lost_writes_max),
             (impact.lost_ms, self.lost_ms_max),
         ];
@@ -261,11 +289,38 @@ pub fn fingerprint(event: &Event, risk: Risk) -> String {
 }
 
 impl Assessment {
-    pub fn status(&self, result: &EventResult) -> Status {
-        if (result.obstacle.is_some() || result.is_elsewhere) && result.runs.is_empty() {
+    /// What the runs and the files say about the tested copy.
+    pub fn status_of_copy(&self, result: &EventResult) -> Status {
+        let is_untried = result.obstacle.is_some() || result.is_elsewhere;
+        let of_runs = if is_untried && result.runs.is_empty() {
             Status::NotTried
         } else {
             self.targets.status(&result.event, &result.runs)
+        };
+        let mut risks = BTreeSet::from_iter(self.defects(result).into_iter().map(|it| it.1));
+        match of_runs {
+            Status::AtRisk(shown) => risks.extend(shown),
+            status if risks.is_empty() => return status,
+            _ => {}
+        }
+        Status::AtRisk(risks)
+    }
+
+    /// What they say about the original. A new risk stays one whatever else is unknown, but nothing else does.
+    pub fn status(&self, result: &EventResult) -> Status {
+        let status = self.status_of_copy(result);
+        if self.unmet(result).is_empty() {
+            return status;
+        }
+        let Status::AtRisk(mut risks) = status else {
+            return Status::Undecided;
+        };
+        risks.retain(|&risk| !self.doubts(risk));
+        let is_new = |&risk: &Risk| self.known_risk(&result.event, risk).is_none();
+        if risks.iter().any(is_new) {
+            Status::AtRisk(risks)
+        } else {
+            Status::Undecided
         }
     }
 
@@ -295,7 +350,7 @@ impl Assessment {
     pub fn may_show_bug_of_server(&self, result: &EventResult) -> bool {
         let is_of_server = |risk: Risk| match self.application {
             Some(_) => risk == Risk::Violation,
-            None => risk != Risk::LongOutage,
+            None => !matches!(risk, Risk::LongOutage | Risk::ClientTimeout),
         };
         self.has_new_risk(result) && self.risks(result).into_iter().any(is_of_server)
     }
@@ -314,13 +369,6 @@ impl Assessment {
             .filter(|_| !is_explained)
     }
 
-    /// Whether the copy may lack a setting of the deployment.
-    pub fn is_incomplete(&self) -> bool {
-        self.notes
-            .iter()
-            .any(|note| note.kind == NoteKind::Unresolved)
-    }
-
     pub fn exit(&self) -> Exit {
         let undecided = Vec::from_iter(
             self.events
@@ -335,17 +383,14 @@ impl Assessment {
         let has_tried = self.events[1..]
             .iter()
             .any(|it| it.is_elsewhere || self.status(it) != Status::NotTried);
-        if self.unexplained_start().is_some() {
+        let has_new_defect = self.events[1..].iter().any(|it| self.has_new_risk(it));
+        if self.unexplained_start().is_some() && !has_new_defect {
             Exit::Inconclusive
         } else if self.events.iter().any(|it| self.has_new_risk(it)) {
             Exit::Violation
         } else if self.is_merged && self.unfinished.is_some() || undecided.iter().any(has_failed) {
             Exit::Harness
-        } else if self.unfinished.is_some()
-            || !undecided.is_empty()
-            || !has_tried
-            || self.is_incomplete()
-        {
+        } else if self.unfinished.is_some() || !undecided.is_empty() || !has_tried {
             Exit::Inconclusive
         } else {
             Exit::Passed
@@ -392,12 +437,12 @@ mod tests {
 
     #[test]
     fn runs_are_compared_with_the_targets() {
-        use Writes::{MeetTarget, Resume, Stop};
+        use Writes::{MeetTarget, Resume, ResumeWithMajority, Stop};
         let none = Targets::default();
         let strict = Targets {
             outage_ms_max: Some(3000),
             lost_writes_max: Some(0),
-            lost_ms_max: None,
+            ..none
         };
         let lenient = Targets {
             lost_writes_max: Some(5),
@@ -427,6 +472,18 @@ mod tests {
                 risk(Risk::LongOutage),
             ),
             (none, MeetTarget, "after-repair 9000", Status::Met),
+            (
+                strict,
+                ResumeWithMajority,
+                "after-repair 9000 earlier",
+                Status::Met,
+            ),
+            (
+                none,
+                ResumeWithMajority,
+                "after-repair 9000",
+                risk(Risk::NoService),
+            ),
             (
                 strict,
                 MeetTarget,

@@ -2,12 +2,13 @@
 
 use std::path::{Path, PathBuf};
 
+use records::night::SuitePlan;
 use records::result::{Exit, Outcome};
 use records::results::short_id;
 use report::regressions;
 
 use super::record::{Assessment, EventResult};
-use super::risks::{Status, fingerprint};
+use super::risks::{RUNS, Status, fingerprint};
 use super::{page, terminal, wording};
 use crate::base::error::Failure;
 use crate::runner::shards::Shards;
@@ -20,7 +21,9 @@ impl Assessment {
             Status::NotTried => return None,
             Status::Met => Outcome::Passed,
             Status::Undecided => Outcome::Inconclusive,
-            _ if self.unexplained_start().is_some() => Outcome::Inconclusive,
+            _ if self.unexplained_start().is_some() && result.event.faults.is_empty() => {
+                Outcome::Inconclusive
+            }
             _ if self.has_new_risk(result) => Outcome::Violation,
             _ => Outcome::KnownViolation,
         };
@@ -32,7 +35,7 @@ impl Assessment {
         let texts = texts
             .filter(|(_, text)| !text.is_empty())
             .map(|(title, text)| format!("{title}: {text}"))
-            .chain(wording::details(result));
+            .chain(wording::details(self, result));
         let run = wording::evidence(self, result);
         Some(Row {
             name: result.event.id.clone(),
@@ -64,6 +67,12 @@ impl Summarized for Assessment {
 
     fn rows(&self) -> Vec<Row<'_>> {
         self.events.iter().filter_map(|it| self.row(it)).collect()
+    }
+
+    /// Shards cannot repeat an event that seems to have regressed, as a whole assessment does.
+    fn describe_series(&self, plan: &mut SuitePlan) {
+        plan.cluster.clone_from(&self.cluster);
+        plan.runs_for_regression = self.is_merged.then_some(RUNS);
     }
 
     fn merge(
@@ -111,6 +120,8 @@ impl Summarized for Assessment {
                 copy_tree(&source, &dir.join(&run.dir))?;
             }
             merged.known.retain(|it| shard.known.contains(it));
+            shard.notes.retain(|note| !merged.notes.contains(note));
+            merged.notes.append(&mut shard.notes);
             merged.margins.extend(shard.margins);
             merged.change_sets.extend(shard.change_sets);
             for (all, own) in merged

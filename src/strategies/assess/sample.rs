@@ -1,6 +1,6 @@
 //! Reduces a run to what an assessment needs of it.
 
-use checkers::impact::{ApplicationImpact, Impact, Resumed};
+use checkers::impact::{ApplicationImpact, Impact, Outage, Resumed};
 use history::History;
 use records::result::{Outcome, RunResult};
 use serde::{Deserialize, Serialize};
@@ -26,7 +26,11 @@ pub struct Sample {
     pub outcome: Outcome,
     pub sentence: String,
     pub version: String,
+    /// The impact of the fault with the worst outage, with the worst of all faults in its other figures.
     pub impact: Option<Impact>,
+    /// The outages of the other faults.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub other_outages: Vec<Outage>,
     pub violations: Vec<Violation>,
     /// What the servers said, if they did not start.
     pub failed_start: Option<String>,
@@ -73,29 +77,25 @@ impl Sample {
     ) -> Sample {
         let impacts = history.map(checkers::impact::measure).unwrap_or_default();
         let is_of_application = system.events().is_some();
-        let application = combined_figures(&impacts);
-        // Every fault on an application's leader must lead to a takeover.
-        let has_hit_leader = application.is_some_and(|figures| figures.hit_leader);
-        let mut impact = worst_impact(
-            impacts,
-            if has_hit_leader {
-                Writes::MeetTarget
-            } else {
-                writes
-            },
-        );
-        if let Some(impact) = &mut impact {
-            impact.application = application;
-        }
+        let losses = Vec::from_iter(impacts.iter().filter(|it| it.lost_writes > Some(0)));
+        let has_new_leader = |impact: &Impact| impact.new_leader_ms.is_some();
+        let leader_change_explains_loss = losses
+            .iter()
+            .all(|loss| has_new_leader(loss) && !has_lost_replicated_writes(loss));
+        // A documented bound does not cover a loss of all data.
+        let durations_ms = losses.iter().map(|loss| match loss.lost_ms {
+            _ if loss.lost_all => u64::MAX,
+            ms => ms.unwrap_or(0),
+        });
+        let longest_loss_ms = durations_ms.max().unwrap_or(0);
         let faults = Vec::from_iter(result.faults.iter().map(|it| it.fault.as_str()));
         let mut violations = Vec::new();
         for property in result.properties.iter().filter(|it| it.is_violated()) {
             let fingerprint = property.fingerprint.as_ref().unwrap_or(&property.name);
-            let loss = impact.as_ref().filter(|_| LOSS.contains(&&*property.name));
-            let lost_ms = loss.and_then(|it| it.lost_ms).unwrap_or(0);
+            let is_loss = LOSS.contains(&&*property.name);
+            let lost_ms = if is_loss { longest_loss_ms } else { 0 };
             let mut causes = faults.clone();
-            let has_new_leader = impact.as_ref().is_some_and(|it| it.new_leader_ms.is_some());
-            if has_new_leader && !loss.is_some_and(has_lost_replicated_writes) {
+            if impacts.iter().any(has_new_leader) && (!is_loss || leader_change_explains_loss) {
                 causes.push(LEADER_CHANGE);
             }
             violations.push(Violation {
@@ -118,14 +118,15 @@ impl Sample {
             .harness
             .iter()
             .filter(|it| it.name == "system" || has_not_worked && it.name == "events");
-        Sample {
+        let mut sample = Sample {
             dir: dir.to_owned(),
             outcome: result.outcome,
             sentence: result.sentence.clone(),
             version: result.system.version.clone(),
             violations,
             refusal,
-            impact,
+            impact: None,
+            other_outages: Vec::new(),
             failed_start: start.filter_map(|it| it.error.clone()).next(),
             has_failed_recovery: history.is_some_and(policy::has_failed_recovery),
             had_leader: history
@@ -135,7 +136,58 @@ impl Sample {
             has_second_target: false,
             is_of_application,
             logged: Vec::new(),
+        };
+        sample.set_impacts(impacts, writes);
+        sample
+    }
+
+    /// Takes the worst of each figure from the impacts of faults that followed each other.
+    pub(super) fn set_impacts(&mut self, mut impacts: Vec<Impact>, writes: Writes) {
+        let application = combined_figures(&impacts);
+        // Every fault on an application's leader must lead to a takeover.
+        if writes.must_resume() && !application.is_some_and(|figures| figures.hit_leader) {
+            excuse_preparations(&mut impacts);
         }
+        let Some(index) = (0..impacts.len())
+            .rev()
+            .max_by_key(|&it| severity(&impacts[it]))
+        else {
+            return;
+        };
+        let mut worst = impacts.remove(index);
+        for other in impacts {
+            add_harm(&mut worst, &other);
+            self.other_outages.extend(other.worst_outage().cloned());
+        }
+        worst.application = application;
+        self.impact = Some(worst);
+    }
+
+    /// The outage that ended worst.
+    pub fn outage(&self) -> Option<&Outage> {
+        self.impact.as_ref()?.worst_outage()
+    }
+
+    /// The outage of each fault.
+    pub fn outages(&self) -> impl Iterator<Item = &Outage> {
+        self.outage().into_iter().chain(&self.other_outages)
+    }
+
+    /// `None` if writes never stopped.
+    pub fn longest_outage_ms(&self) -> Option<u64> {
+        let stops = self
+            .outages()
+            .filter(|it| it.resumed != Resumed::Uninterrupted);
+        stops.map(|outage| outage.ms).max()
+    }
+
+    pub fn never_resumed(&self) -> bool {
+        self.outage().is_some_and(|it| it.resumed == Resumed::Never)
+    }
+
+    pub fn hit_leader(&self) -> bool {
+        let mut faults = self.impact.iter().flat_map(|impact| &impact.faults);
+        faults.any(|fault| fault.leader.is_some())
     }
 
     /// The index of the event's target.
@@ -154,11 +206,6 @@ impl Sample {
 
 /// The figures of all faults of a run together.
 fn combined_figures(impacts: &[Impact]) -> Option<ApplicationImpact> {
-    let sum = |both: [Option<u64>; 2]| {
-        both.into_iter()
-            .flatten()
-            .reduce(|first, second| first + second)
-    };
     let mut all = impacts.iter().filter_map(|impact| impact.application);
     let mut whole = all.next()?;
     for figures in all {
@@ -181,38 +228,52 @@ pub fn has_awaited_repair(impact: &Impact) -> bool {
             .is_some_and(|it| it.resumed == Resumed::AfterRepair && it.repaired.is_none())
 }
 
-/// The impact that stands for a run whose faults followed each other.
-///
-/// Writes need not resume during a brief fault, such as a restart or the replacement that precedes the
-/// leader's loss. Its outage counts by its length alone, so that it neither is a risk nor hides a longer one.
-fn worst_impact(mut impacts: Vec<Impact>, writes: Writes) -> Option<Impact> {
-    if let (Writes::Resume, [earlier @ .., _]) = (writes, &mut impacts[..]) {
-        for impact in earlier {
-            let outages = impact.outage.iter_mut().chain(&mut impact.worst_group);
-            for outage in outages.filter(|outage| outage.resumed == Resumed::AfterRepair) {
-                outage.repaired = impact.faults.last().cloned();
-            }
+/// Writes need not resume during a fault that only prepares the last one, such as the replacement that precedes
+/// the leader's loss. Its outage counts by its length alone, so that it neither is a risk nor hides a longer one.
+fn excuse_preparations(impacts: &mut [Impact]) {
+    let [earlier @ .., _] = impacts else {
+        return;
+    };
+    for impact in earlier {
+        let outages = impact.outage.iter_mut().chain(&mut impact.worst_group);
+        for outage in outages.filter(|outage| outage.resumed == Resumed::AfterRepair) {
+            outage.repaired = impact.faults.last().cloned();
         }
     }
-    let severity = |impact: &Impact| {
-        let harm = [
-            impact.lost_writes,
-            impact.stale_writes,
-            impact.two_leaders_ms,
-        ];
-        let outage = impact.worst_outage();
-        let resumed = outage.map(|outage| match outage.resumed {
-            Resumed::AfterRepair if !has_awaited_repair(impact) => Resumed::DuringFault,
-            resumed => resumed,
-        });
-        (
-            harm.map(Option::unwrap_or_default),
-            resumed,
-            impact.failover == Some(false),
-            outage.map(|outage| outage.ms),
-        )
-    };
-    impacts.into_iter().rev().max_by_key(severity)
+}
+
+/// How badly an outage ended, and then its length.
+fn severity(impact: &Impact) -> impl Ord + use<> {
+    let outage = impact.worst_outage();
+    let resumed = outage.map(|outage| match outage.resumed {
+        Resumed::AfterRepair if !has_awaited_repair(impact) => Resumed::DuringFault,
+        resumed => resumed,
+    });
+    (resumed, outage.map(|outage| outage.ms))
+}
+
+fn sum(both: [Option<u64>; 2]) -> Option<u64> {
+    both.into_iter().flatten().reduce(u64::saturating_add)
+}
+
+/// Adds what another fault of the run cost, apart from its outage.
+fn add_harm(worst: &mut Impact, other: &Impact) {
+    worst.lost_writes = sum([worst.lost_writes, other.lost_writes]);
+    worst.lost_ms = sum([worst.lost_ms, other.lost_ms]);
+    worst.lost_all |= other.lost_all;
+    worst.first_lost_ms = worst
+        .first_lost_ms
+        .into_iter()
+        .chain(other.first_lost_ms)
+        .min();
+    worst.stale_writes = sum([worst.stale_writes, other.stale_writes]);
+    worst.two_leaders_ms = worst.two_leaders_ms.max(other.two_leaders_ms);
+    let waits = worst.worst_clients.iter().chain(&other.worst_clients);
+    worst.worst_clients = waits.max_by_key(|it| (it.server.is_none(), it.ms)).cloned();
+    let slowdowns = worst.slowdown.into_iter().chain(other.slowdown);
+    worst.slowdown = slowdowns.max_by_key(|slowdown| slowdown.ms);
+    worst.busy_host |= other.busy_host;
+    worst.host_delay_ms = worst.host_delay_ms.max(other.host_delay_ms);
 }
 
 /// A change of leader explains only the loss of writes that were still on their way to the replicas.
@@ -246,7 +307,11 @@ mod tests {
             });
             serde_json::from_value(impact).unwrap()
         });
-        let worst = worst_impact(impacts.into(), writes).unwrap();
+        let mut impacts: [Impact; 2] = impacts;
+        if writes.must_resume() {
+            excuse_preparations(&mut impacts);
+        }
+        let worst = impacts.into_iter().max_by_key(severity).unwrap();
         (worst.worst_outage().unwrap().ms, has_awaited_repair(&worst))
     }
 

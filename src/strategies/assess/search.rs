@@ -11,6 +11,7 @@
 //! later run that contradicts an earlier step revises that step.
 
 mod choice;
+mod corrections;
 mod rows;
 #[cfg(test)]
 mod tests;
@@ -141,7 +142,8 @@ pub fn plan(
     search.needed = search.missing_runs(&[], |_| true);
     let mut plan = Plan {
         works: search.works(&Variant::default()),
-        has_problems: tries_remedies && !search.problems(&[]).is_empty(),
+        has_problems: tries_remedies
+            && !(search.problems(&[]).is_empty() && search.corrections().is_empty()),
         ..Plan::default()
     };
     let mut wanted = search.needed.clone();
@@ -233,7 +235,7 @@ impl Search<'_> {
     }
 
     fn find_set(&mut self) -> Vec<Step> {
-        let mut steps = Vec::new();
+        let mut steps = self.corrections();
         for _ in 0..STEPS_MAX {
             let set = candidates_of(&steps);
             // The risks that remain decide the next step, so their events come before the others.
@@ -283,6 +285,9 @@ impl Search<'_> {
     /// was luck, the table without it shows the risk again, which brings the change back.
     fn is_needless(&mut self, steps: &[Step], index: usize) -> bool {
         let own = &steps[index];
+        if self.all.is_correction(&own.candidate.about) {
+            return false;
+        }
         let mut others = candidates_of(steps);
         others.remove(index);
         let other_steps = || steps[..index].iter().chain(&steps[index + 1..]);

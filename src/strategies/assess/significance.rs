@@ -74,11 +74,10 @@ impl Side {
             }
             let end_ms = run.impact.as_ref().and_then(|impact| impact.end_ms);
             side.total_ms = side.total_ms.saturating_add(end_ms.unwrap_or(0));
-            let mut faults = run.impact.iter().flat_map(|impact| &impact.faults);
             let lost_writes = run.impact.as_ref().and_then(|impact| impact.lost_writes);
             match figure_of(targets, result, run, problem.risk) {
                 Some(figure) => side.observations.push(Observation {
-                    has_hit_leader: faults.any(|fault| fault.leader.is_some()),
+                    has_hit_leader: run.hit_leader(),
                     figure,
                     lost_writes: lost_writes.unwrap_or(0),
                 }),
@@ -154,7 +153,7 @@ fn figure_of(targets: Targets, result: &EventResult, run: &Sample, risk: Risk) -
         Some(_) => Some(match risk {
             Risk::LostWrites => impact.lost_writes.unwrap_or(1),
             Risk::TwoLeaders => impact.two_leaders_ms.unwrap_or(1).max(1),
-            Risk::LongOutage => run.outage().map_or(1, |outage| outage.ms),
+            Risk::LongOutage => run.longest_outage_ms().unwrap_or(1),
             _ => 1,
         }),
         None if is_worse => Some(u64::MAX),

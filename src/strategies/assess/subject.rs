@@ -24,6 +24,8 @@ use privacy::withheld::Withheld;
 /// The workload outlasts the last fault by this, or up to twice this if elections are slow. A run goes on by itself
 /// while the cluster has not recovered.
 const TAIL_NS: u64 = 5 * SECOND;
+/// Linux writes back what has been unsynced for this long.
+const UNSYNCED_MS_MAX: u64 = 30_000;
 /// The name of the suite in the plans of the runs.
 pub const SUITE: &str = "assess";
 
@@ -177,6 +179,14 @@ impl Subject {
         let mut spec = self.modified_settings(change, servers);
         let lease_ms = change.lease_ms.unwrap_or(ASSUMED_LEASE_MS);
         spec.faults = timed_by(event, "lease", lease_ms).faults;
+        // A loss of all data must be older than its target, or than what Linux keeps unsynced.
+        if let (Some(target_ms), [fault]) = (self.targets.lost_ms_max, &mut spec.faults[..])
+            && fault.fault == "power-loss"
+        {
+            fault.at = Some(exact_ns(
+                target_ms.min(UNSYNCED_MS_MAX) * params::MS + 4 * SECOND,
+            ));
+        }
         let mut cell = spec.resolve(SUITE, &event.id, &system)?;
         // An outage until the repair must be able to exceed its target.
         if let (Some(target_ms), [fault]) = (self.targets.outage_ms_max, &cell.nemesis.faults[..])

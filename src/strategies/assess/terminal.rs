@@ -22,7 +22,7 @@ fn line(all: &Assessment, row: [String; 4]) -> String {
 /// A row of the table, with a line for each of its details.
 fn row(all: &Assessment, result: &EventResult, cells: [String; 4]) -> String {
     let mut text = line(all, cells);
-    for detail in wording::details(result) {
+    for detail in wording::details(all, result) {
         text += &format!("\n    {detail}");
     }
     text
@@ -55,7 +55,9 @@ fn paragraph(title: &str, listing: &str, facts: &[Fact]) -> String {
 
 fn table_of_differences(all: &Assessment, titles: [&str; 2], rows: &[Difference]) -> String {
     let cell = |result: &EventResult| {
-        if all.status(result) == Status::NotTried || result.runs.is_empty() {
+        if all.status(result) == Status::NotTried
+            || result.runs.is_empty() && all.risks(result).is_empty()
+        {
             return advice::cost(all, result);
         }
         format!(
@@ -94,11 +96,11 @@ fn risk(all: &Assessment, result: &EventResult, title: &str) -> String {
 }
 
 fn change(all: &Assessment, title: &str, change: &AdvisedChange) -> String {
-    paragraph(
-        title,
-        &advice::edits(change),
-        &advice::facts_of_change(all, change),
-    )
+    let mut edits = advice::edits(change);
+    for command in &change.advice.commands {
+        edits += &format!("In a running cluster: {command}\n");
+    }
+    paragraph(title, &edits, &advice::facts_of_change(all, change))
 }
 
 fn change_set(all: &Assessment, set: &ChangeSet) -> String {

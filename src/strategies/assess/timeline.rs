@@ -10,11 +10,17 @@ pub fn lines(impact: &Impact) -> Vec<String> {
     if let (Some(ms), Some(loss)) = (impact.first_lost_ms, loss_text(impact)) {
         steps.push((
             ms,
-            format!("the first write is acknowledged that is later lost; in all: {loss}"),
+            format!(
+                "the first of the writes that are later lost is acknowledged; lost in all: {loss}"
+            ),
         ));
     }
     if let Some(ms) = impact.new_leader_ms {
-        steps.push((begin_ms + ms, "another server leads".to_owned()));
+        // Servers are only polled, so a new leader may serve writes before it is seen.
+        steps.push((
+            begin_ms + ms,
+            "a poll shows that another server leads".to_owned(),
+        ));
     }
     if let Some(ms) = impact.end_ms {
         let mut text = "the fault is repaired".to_owned();
@@ -30,9 +36,16 @@ pub fn lines(impact: &Impact) -> Vec<String> {
         && let Some(ms) = outage.begin_ms
     {
         // The outage is timed from the last write, which may just precede the fault.
-        steps.push((ms.max(begin_ms), "writes stop".to_owned()));
+        let loses_meanwhile = impact.first_lost_ms.is_some_and(|lost_ms| lost_ms >= ms);
+        let start = if loses_meanwhile {
+            "no write survives from here on"
+        } else {
+            "writes stop"
+        };
+        steps.push((ms.max(begin_ms), start.to_owned()));
         let end = match outage.resumed {
             Resumed::Never => "the run ends, and writes have not resumed",
+            _ if loses_meanwhile => "writes survive again",
             _ => "writes resume",
         };
         steps.push((ms + outage.ms, end.to_owned()));
@@ -60,10 +73,10 @@ mod tests {
         });
         let lines = lines(&serde_json::from_value(impact).unwrap());
         let starts = [
-            "-0.3 s  the first write",
+            "-0.3 s  the first of the writes",
             "+0.0 s  kill of leader n1",
             "+0.1 s  writes stop",
-            "+1.5 s  another server leads",
+            "+1.5 s  a poll shows that another",
             "+7.0 s  the fault is repaired",
             "+7.5 s  writes resume",
         ];

@@ -2,12 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use checkers::impact::Resumed;
 use records::result::Exit;
-use report::impact::{NOT_MEASURED, format_time, hidden_costs, is_imprecise, loss_text};
+use report::impact::{NOT_MEASURED, format_time, outage_text};
 use report::plural;
 use report::published::document::Fact;
 
+use super::drivers::{self, Wait};
+use super::figures::{self, awaited_repair, loss, outage};
 use super::record::{Application, Assessment, EventResult, Margin};
 use super::risks::Status;
 use super::sample::{Sample, has_awaited_repair};
@@ -40,26 +41,22 @@ pub fn describe_risks(all: &Assessment, risks: &BTreeSet<Risk>) -> String {
         Risk::NoRecovery => "the cluster does not fully recover in time",
         Risk::NoService => "writes stop until the repair",
         Risk::LongOutage => "writes stop for longer than the target",
+        Risk::ClientTimeout => "clients wait for longer than the target",
         Risk::NoStart => "the cluster does not start",
         Risk::Violation => "the software breaks a guarantee",
     };
     Vec::from_iter(risks.iter().map(describe)).join(", and ")
 }
 
-pub fn awaited_repair(result: &EventResult) -> bool {
-    let mut impacts = result.runs.iter().flat_map(|run| &run.impact);
-    !result.event.is_brief && impacts.any(has_awaited_repair)
-}
-
 /// Whether a run lost writes, stopped them until the repair, or left a server down without a known procedure.
-fn deserves_warning(result: &EventResult) -> bool {
-    let mut impacts = result.runs.iter().filter_map(|run| run.impact.as_ref());
+fn deserves_warning(all: &Assessment, result: &EventResult) -> bool {
     let mut refusals = result.runs.iter().filter_map(|run| run.refusal.as_ref());
     // No application can work without its cluster.
     let is_expected =
         result.event.writes == Writes::Stop && result.runs.iter().any(|run| run.is_of_application);
     awaited_repair(result) && !is_expected
-        || impacts.any(|impact| impact.lost_writes > Some(0))
+        || figures::client_wait(all, result) == Some(Wait::UntilRepair)
+        || figures::has_lost(result)
         || refusals.any(|refusal| refusal.procedure.is_none())
 }
 
@@ -73,45 +70,18 @@ pub fn count_warnings(all: &Assessment) -> usize {
 /// The sign of an event, and its CSS class.
 pub fn sign(all: &Assessment, result: &EventResult) -> [&'static str; 2] {
     match all.status(result) {
-        Status::Met if deserves_warning(result) => [WARNING, "warn"],
+        Status::Met if deserves_warning(all, result) => [WARNING, "warn"],
         Status::Met if awaited_repair(result) => ["✓", "expected"],
         Status::Met => ["✓", "good"],
-        Status::AtRisk(_) if all.unexplained_start().is_some() => ["?", "warn"],
+        Status::AtRisk(_)
+            if all.unexplained_start().is_some() && result.event.faults.is_empty() =>
+        {
+            ["?", "warn"]
+        }
         Status::AtRisk(_) if all.has_new_risk(result) => ["✗", "bad"],
         Status::AtRisk(_) => ["~", "expected"],
         Status::Undecided => ["?", "warn"],
         Status::NotTried => ["·", "dull"],
-    }
-}
-
-pub fn outage(result: &EventResult) -> String {
-    let outages = || result.runs.iter().filter_map(Sample::outage);
-    let least = outages()
-        .map(|it| {
-            it.ms
-                .saturating_sub(it.precision_ms * u64::from(is_imprecise(it)))
-        })
-        .min();
-    let [least, most] =
-        [least, outages().map(|it| it.ms).max()].map(|it| format_time(it.unwrap_or(0)));
-    match outages().map(|it| it.resumed).max() {
-        None => NOT_MEASURED.to_owned(),
-        Some(Resumed::Uninterrupted) => "no".to_owned(),
-        Some(Resumed::AfterRepair) if awaited_repair(result) => "until repair".to_owned(),
-        Some(Resumed::Never) => "never resume".to_owned(),
-        _ if least == most => most,
-        _ => format!("{} to {most}", least.trim_end_matches(" s")),
-    }
-}
-
-pub fn loss(runs: &[Sample]) -> String {
-    let worst = runs
-        .iter()
-        .flat_map(|it| &it.impact)
-        .max_by_key(|it| it.lost_writes);
-    match worst.and_then(|it| it.lost_writes) {
-        Some(0) => "0".to_owned(),
-        _ => worst.and_then(loss_text).unwrap_or(NOT_MEASURED.to_owned()),
     }
 }
 
@@ -135,6 +105,9 @@ fn harm_to_application(all: &Assessment, result: &EventResult) -> [String; 2] {
 /// The texts of the [`columns`]; the first begins with the sign.
 pub fn row(all: &Assessment, result: &EventResult) -> [String; 4] {
     let change = match all.status(result) {
+        Status::AtRisk(risks) if risks == [Risk::ClientTimeout].into() => {
+            "the clients' timeout".to_owned()
+        }
         Status::AtRisk(_) => match all.change_set_of(result) {
             Some(set) => set.describe_changes_for(all, result),
             None => String::new(),
@@ -147,6 +120,13 @@ pub fn row(all: &Assessment, result: &EventResult) -> [String; 4] {
     let title = format!("{} {}", sign(all, result)[0], result.event.title);
     if result.event.faults.is_empty() {
         [title, String::new(), String::new(), change]
+    } else if result.runs.is_empty() {
+        let change = if all.application.is_some() {
+            String::new()
+        } else {
+            change
+        };
+        [title, "not tried".to_owned(), String::new(), change]
     } else if all.application.is_some() {
         let [two_leaders, done_twice] = harm_to_application(all, result);
         [title, outage(result), two_leaders, done_twice]
@@ -159,16 +139,37 @@ pub fn row(all: &Assessment, result: &EventResult) -> [String; 4] {
 pub fn row_with_numbers(all: &Assessment, result: &EventResult) -> [String; 4] {
     let mut row = row(all, result);
     if let Some(set) = all.change_set_of(result)
-        && !all.risks(result).is_empty()
+        && all
+            .risks(result)
+            .iter()
+            .any(|&risk| risk != Risk::ClientTimeout)
     {
         row[3] = set.number_changes_for(all, result);
     }
     row
 }
 
+/// The conditions that bear on an event: `undecided: version; waived: members`.
+fn describe_conditions(all: &Assessment, result: &EventResult) -> Option<String> {
+    let mut parts = Vec::new();
+    for (is_waived, label) in [(false, "unmet"), (true, "waived")] {
+        let mut conditions = all.conditions(result);
+        conditions.retain(|(note, _)| all.waiver(note).is_some() == is_waived);
+        let names = BTreeSet::from_iter(conditions.iter().map(|(_, it)| it.name()));
+        if !names.is_empty() {
+            parts.push(format!("{label}: {}", Vec::from_iter(names).join(", ")));
+        }
+    }
+    (!parts.is_empty()).then(|| parts.join("; "))
+}
+
 /// What the columns of an event's row do not show.
-pub fn details(result: &EventResult) -> Vec<String> {
-    let mut details = Vec::new();
+pub fn details(all: &Assessment, result: &EventResult) -> Vec<String> {
+    let mut details = Vec::from_iter(describe_conditions(all, result));
+    if !all.defects(result).is_empty() {
+        details.push("your files show this risk".to_owned());
+    }
+    details.extend(figures::outage_by_role(result));
     if result.runs.iter().any(|run| run.is_of_application) {
         let mut figures = result.runs.iter().filter_map(Sample::application);
         // Nothing is needless where the cluster was gone.
@@ -204,11 +205,22 @@ pub fn details(result: &EventResult) -> Vec<String> {
     } else if with_healthy_leader().any(|impact| impact.elections > Some(0)) {
         details.push("a healthy leader was deposed, and elected again".to_owned());
     }
-    let worst = impacts().max_by_key(|impact| {
-        let wait_ms = impact.worst_clients.as_ref().map(|outage| outage.ms);
-        (wait_ms, impact.slowdown.map(|slowdown| slowdown.ms))
-    });
-    details.extend(worst.map(hidden_costs).unwrap_or_default());
+    details.extend(figures::client_wait(all, result).map(figures::describe_wait));
+    let waits = impacts().filter_map(|impact| impact.worst_clients.as_ref());
+    let at_one_server = waits.filter_map(|wait| Some((wait.server.as_ref()?, wait)));
+    if let Some((server, wait)) = at_one_server.max_by_key(|(_, wait)| wait.ms) {
+        let time = outage_text(wait);
+        details.push(format!(
+            "a client that knows only {server} waited for {time}"
+        ));
+    }
+    if let Some(slowdown) = impacts()
+        .filter_map(|it| it.slowdown)
+        .max_by_key(|it| it.ms)
+    {
+        let [slow, usual] = [slowdown.ms, slowdown.usual_ms].map(format_time);
+        details.push(format!("writes took {slow} instead of {usual}"));
+    }
     if result.runs.iter().any(|run| run.refusal.is_some()) {
         details.push("the server refused to run until its data was put back".to_owned());
     }
@@ -223,7 +235,8 @@ pub fn is_shown(all: &Assessment, result: &EventResult) -> bool {
     match all.status(result) {
         Status::NotTried => false,
         Status::Met => !result.event.faults.is_empty(),
-        _ => !result.runs.is_empty(),
+        Status::AtRisk(_) => true,
+        Status::Undecided => !result.runs.is_empty() || result.obstacle.is_some(),
     }
 }
 
@@ -316,7 +329,9 @@ pub fn remarks(all: &Assessment) -> Vec<Fact> {
         let unpassed = runs()
             .find(|it| it.outcome != policy::Outcome::Passed)
             .map(|it| it.sentence.as_str());
-        let (label, why) = match all.status(result) {
+        let (label, why) = match all.status_of_copy(result) {
+            // The note of its condition says why.
+            Status::NotTried if !all.conditions(result).is_empty() && result.runs.is_empty() => continue,
             Status::NotTried => ("not tried", result.obstacle.as_deref().or(unpassed)),
             Status::Undecided if !result.runs.is_empty() => {
                 ("undecided", unpassed.or(Some("its runs could not measure the targets well enough; a busy host may be the cause")))
@@ -343,10 +358,27 @@ pub fn remarks(all: &Assessment) -> Vec<Fact> {
         let runs = plural(impacts.len() as u64, "run");
         facts.push(fact("busy host", format!("{busy} of {runs} had to wait for this host, which may lengthen outages; --jobs 1 loads it least")));
     }
+    let mut events = all.events.iter();
+    if events.any(|result| figures::client_wait(all, result).is_some()) {
+        facts.push(fact("clients", describe_clients(all)));
+    }
     if all.exit() == Exit::Passed || all.is_published {
         facts.push(fact("not tested", untested(all)));
     }
     facts
+}
+
+/// Whose waits the rows show, and what shortens them.
+pub fn describe_clients(all: &Assessment) -> String {
+    let driver = drivers::of_product(&all.product);
+    let stated = all.targets.client.filter(|client| client.is_stated);
+    let whose = match (stated.and_then(|client| client.timeout_ms), driver) {
+        (Some(ms), _) => format!("The waits follow from a timeout of {}", format_time(ms)),
+        (None, Some(driver)) => format!("The waits follow from the defaults of {}", driver.name),
+        (None, None) => "The waits are those of the system's own client".to_owned(),
+    };
+    let setting = driver.map_or("Shorten the clients' timeout", |driver| &driver.setting);
+    format!("{whose}. {setting}, and state how long yours wait for a reply with --client-timeout")
 }
 
 pub fn untested(all: &Assessment) -> String {
@@ -363,9 +395,7 @@ pub fn untested(all: &Assessment) -> String {
     } else {
         "large data (--data), "
     };
-    format!(
-        "load, limits on memory, {data}and your own clients. One without a deadline or keepalive waits for a lost server until it returns"
-    )
+    format!("load, limits on memory, {data}and your own clients")
 }
 
 /// `etcd 3.4.23, 3 servers`, or `invoicer.py, 2 copies on etcd 3.4.23`.
@@ -404,9 +434,7 @@ pub fn totals(all: &Assessment) -> String {
             .filter(|it| !it.is_elsewhere && sign(all, it)[0] == wanted)
             .count()
     };
-    let tried = all.events[1..]
-        .iter()
-        .filter(|it| !it.runs.is_empty() && all.status(it) != Status::NotTried);
+    let tried = all.events[1..].iter().filter(|it| is_shown(all, it));
     let mut text = format!(
         "{} in {}",
         plural(count("✗") as u64, "risk"),
@@ -421,8 +449,10 @@ pub fn totals(all: &Assessment) -> String {
             text += &format!(", {} {what}", count(sign));
         }
     }
-    if all.is_incomplete() {
-        text += "; the copy may lack settings";
+    let notes = all.notes.iter();
+    let waived = BTreeSet::from_iter(notes.filter_map(|it| Some(&all.waiver(it)?.fingerprint)));
+    if !waived.is_empty() {
+        text += &format!("; {} waived", plural(waived.len() as u64, "condition"));
     }
     if all.unfinished.is_some() {
         text += "; unfinished";
@@ -455,8 +485,13 @@ mod tests {
         lossy.impact.as_mut().unwrap().lost_writes = Some(3);
         let mut all = Assessment::default();
         all.targets.lost_writes_max = Some(10);
-        for sample in [quiet(), quiet(), lossy, run(4500, Value::Null)] {
+        for mut sample in [quiet(), quiet(), lossy, run(4500, Value::Null)] {
+            sample.impact.as_mut().unwrap().lost_writes.get_or_insert(0);
             all.events.push(EventResult {
+                event: crate::definitions::events::Event {
+                    faults: vec![Default::default()],
+                    ..Default::default()
+                },
                 runs: vec![sample],
                 ..EventResult::default()
             });
@@ -487,6 +522,6 @@ mod tests {
         let mut brief = EventResult::default();
         brief.event.is_brief = true;
         brief.runs.push(run(4500, Value::Null));
-        assert_eq!(super::outage(&brief), "4.5 s");
+        assert_eq!(figures::outage(&brief), "4.5 s");
     }
 }

@@ -61,6 +61,7 @@ fn add_shard(merged: &mut Search, shard: Search) {
     let numbers = merged.trials.iter().map(|trial| trial.number);
     let offset = numbers.max().unwrap_or(0);
     merged.spent_ms += shard.spent_ms;
+    merged.refused_faults.extend(shard.refused_faults);
     for why in shard.left_out {
         if !merged.left_out.contains(&why) {
             merged.left_out.push(why);

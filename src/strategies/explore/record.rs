@@ -53,6 +53,9 @@ pub struct Search {
     pub other_scenarios: Vec<(String, String)>,
     /// What the search leaves out, and why.
     pub left_out: Vec<String>,
+    /// The faults among that which the host could not inject, and the user has not skipped.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub refused_faults: BTreeSet<String>,
     /// The `--control` arguments.
     pub control: Vec<String>,
     /// The known violations when the search was last resumed. They replace those in its trials.

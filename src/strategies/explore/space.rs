@@ -74,6 +74,8 @@ pub struct Space {
     pub lacks_syncs: bool,
     /// How long a new client takes to complete its first operation, in whole seconds.
     pub startup_ns: u64,
+    /// The faults that apply to the system, but that this host cannot inject.
+    pub refused_faults: Vec<String>,
     /// Whether faults can start at calls on the data directory.
     pub has_disk_layer: bool,
     /// The dotted keys of the parameters that the user has set.

@@ -58,6 +58,11 @@ impl Search {
             ))
         } else if !self.is_complete {
             inconclusive(format!("unfinished after {trials}; `--resume` continues"))
+        } else if !self.refused_faults.is_empty() {
+            let names = Vec::from_iter(self.refused_faults.iter().map(String::as_str)).join(",");
+            inconclusive(format!(
+                "this host cannot inject some faults; use one that can, or pass `--skip-fault {names}`"
+            ))
         } else if !untested.is_empty() {
             inconclusive(format!(
                 "no run of {untested} reached a verdict; raise `--within`, or use `--skip-workload`"

@@ -59,6 +59,7 @@ pub fn defect_instruction(case: &Case, history: &History, fault: &Entry) -> Resu
             server,
             reads: profile.final_reads(),
         }),
+        Defect::Flaky => Some(Instruction::Refuse(RefusalTarget::HalfOfWrites)),
         Defect::DropWrites => Some(Instruction::Drop),
         Defect::DuplicateWrites => Some(Instruction::Duplicate),
         Defect::SilentWatches => Some(Instruction::Silence),

@@ -58,6 +58,7 @@ pub enum RefusalTarget {
     Group(String),
     Server(String),
     Client(String),
+    HalfOfWrites,
 }
 
 /// The part of an invocation that determines its result.

@@ -51,6 +51,8 @@ pub enum Defect {
     SilentWatches,
     Outage,
     Crash,
+    /// Every second write is refused for good. That prevents a pass, but proves no violation.
+    Flaky,
 }
 
 impl Defect {
@@ -135,6 +137,7 @@ impl fmt::Display for Defect {
             Defect::SilentWatches => "silent-watches",
             Defect::Outage => "outage",
             Defect::Crash => "crash",
+            Defect::Flaky => "flaky",
         })
     }
 }
@@ -198,12 +201,12 @@ impl DefectFaultPair {
             Defect::Crash if !keeps_target_running || effect.excuses_crashes() => {
                 DefectStart::AfterFault
             }
-            Defect::FrozenServer | Defect::SilentWatches => DefectStart::AfterFault,
+            Defect::FrozenServer | Defect::SilentWatches | Defect::Flaky => DefectStart::AfterFault,
             _ => DefectStart::DuringFault,
         }
     }
 
-    /// The properties of which the defect must violate at least one.
+    /// The properties of which the defect must violate at least one; none if it must only prevent a pass.
     pub fn expected_violations(&self) -> Vec<&'static str> {
         let is_own = |name: &&str| {
             let declaration = checkers::find(name).and_then(|checker| checker.declaration());
@@ -227,6 +230,7 @@ impl DefectFaultPair {
             Defect::DropWrites | Defect::DuplicateWrites | Defect::FrozenServer => safety,
             Defect::SilentWatches => [safety, liveness].concat(),
             Defect::Crash => vec!["crash"],
+            Defect::Flaky => Vec::new(),
         }
     }
 
@@ -292,7 +296,7 @@ impl Matrix {
             let reason = reason.or(fault.random_targets().is_empty().then_some(
                 "it must be aimed; tests/faults and the tests of `sweep` inject its defects",
             ));
-            for defect in [Defect::Crash, Defect::Outage] {
+            for defect in [Defect::Crash, Defect::Outage, Defect::Flaky] {
                 matrix.add_pair_or_exclusion(fault.name(), &profile, fault, defect, reason);
             }
         }

@@ -68,6 +68,7 @@ impl Report {
             (_, Some(0 | 1 | 3)) if self.effect.is_none() => Grade::NeverFired,
             (_, Some(0)) => Grade::FalsePass,
             (Some(expected), Some(1)) if expected.iter().any(is_violated) => Grade::Detected,
+            (Some(expected), Some(3)) if expected.is_empty() => Grade::Detected,
             (_, Some(1)) => Grade::OtherProperty,
             (_, Some(3)) => Grade::Inconclusive,
             _ => Grade::NoVerdict,

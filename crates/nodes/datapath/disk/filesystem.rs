@@ -88,7 +88,8 @@ impl PassthroughFs {
             &files,
             move |state, gate| {
                 let created = state.and_then(|LayerState { inodes, rules, .. }| {
-                    rules.inject_error(Caller::of_thread(thread), CallKind::NEW_ENTRY)?;
+                    let caller = Caller::of_thread(thread);
+                    rules.inject_error(caller, CallKind::NEW_ENTRY)?;
                     let path = inodes.child_path(parent, &name)?;
                     create(&path)?;
                     if (uid, gid) != (geteuid().as_raw(), getegid().as_raw()) {
@@ -97,6 +98,7 @@ impl PassthroughFs {
                         lchown(&path, Some(uid), (!inherits_group).then_some(gid))?;
                     }
                     let file = inodes.lookup(parent, &name)?;
+                    inodes.record_creation(caller, (parent, &name))?;
                     update_handle_count(inodes, file.ino, open_flags, 1);
                     Ok(file)
                 });
@@ -197,8 +199,7 @@ impl Filesystem for PassthroughFs {
         } = changes;
         let thread = request.pid();
         let change = move |inodes: &mut Inodes| {
-            let inode = inodes.get(ino)?;
-            let path = inode.path();
+            let path = inodes.get(ino)?.path();
             if uid.is_some() || gid.is_some() {
                 chown(&path, uid, gid)?;
             }
@@ -206,9 +207,9 @@ impl Filesystem for PassthroughFs {
                 fs::set_permissions(&path, Permissions::from_mode(mode.bits().into()))?;
             }
             if let Some(size) = size {
-                inode.set_len(size)?;
+                inodes.set_len(ino, size)?;
                 if Caller::of_thread(thread) == Caller::Agent {
-                    inode.sync(None)?;
+                    inodes.get(ino)?.sync(None)?;
                 }
             }
             if atime.is_some() || mtime.is_some() {
@@ -350,20 +351,25 @@ impl Filesystem for PassthroughFs {
 
     fn unlink(&self, request: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEmpty) {
         let (files, name) = ([(parent, Some(name))], name.to_owned());
+        let caller = Caller::of_thread(request.pid());
         self.submit_unless_held(
             FileCall::Unlink,
             Some(request.pid()),
             &files,
             move |state, gate| {
-                let path = state.and_then(|state| state.inodes.child_path(parent, &name));
-                let removed = path.and_then(fs::remove_file);
+                let removed =
+                    state.and_then(|state| state.inodes.remove_file(caller, (parent, &name)));
                 gate.send(|| reply_empty(reply, removed));
             },
         );
     }
 
     fn rmdir(&self, _: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEmpty) {
-        let removed = self.with_inodes(|inodes| fs::remove_dir(inodes.child_path(parent, name)?));
+        let removed = self.with_inodes(|inodes| {
+            fs::remove_dir(inodes.child_path(parent, name)?)?;
+            inodes.commit_journal();
+            Ok(())
+        });
         reply_empty(reply, removed);
     }
 
@@ -380,15 +386,15 @@ impl Filesystem for PassthroughFs {
     ) {
         let files = [(parent, Some(name)), (new_parent, Some(new_name))];
         let (name, new_name) = (name.to_owned(), new_name.to_owned());
+        let caller = Caller::of_thread(request.pid());
         self.submit_unless_held(
             FileCall::Rename,
             Some(request.pid()),
             &files,
             move |state, gate| {
                 let renamed = state.and_then(|LayerState { inodes, .. }| {
-                    let from = inodes.child_path(parent, &name)?;
                     let flags = fcntl::RenameFlags::from_bits_retain(flags.bits());
-                    inodes.rename(&from, (new_parent, &new_name), flags)
+                    inodes.rename(caller, [(parent, &name), (new_parent, &new_name)], flags)
                 });
                 gate.send(|| reply_empty(reply, renamed));
             },
@@ -399,6 +405,7 @@ impl Filesystem for PassthroughFs {
         let linked = self.with_inodes(|inodes| {
             let (from, to) = (inodes.get(ino)?.path(), inodes.child_path(parent, name)?);
             linkat(AT_FDCWD, &from, AT_FDCWD, &to, AtFlags::AT_SYMLINK_FOLLOW)?;
+            inodes.commit_journal();
             inodes.lookup(parent, name)
         });
         reply_entry(reply, linked);
@@ -553,7 +560,7 @@ impl Filesystem for PassthroughFs {
         };
         let to_sync = range.clone();
         let complete = move |inodes: io::Result<&mut Inodes>, gate: ReplyGate| {
-            let synced = inodes.and_then(|inodes| inodes.get(ino)?.sync(to_sync.as_ref()));
+            let synced = inodes.and_then(|inodes| inodes.sync_file(ino, to_sync.as_ref()));
             gate.send(|| reply_empty(reply, synced));
         };
         self.submit_unless_held(
@@ -581,7 +588,7 @@ impl Filesystem for PassthroughFs {
     fn fsyncdir(&self, request: &Request, ino: INodeNo, _: FileHandle, _: bool, reply: ReplyEmpty) {
         let caller = Caller::of_thread(request.pid());
         let complete = |inodes: io::Result<&mut Inodes>, gate: ReplyGate| {
-            let synced = inodes.map(Inodes::commit_renames);
+            let synced = inodes.map(Inodes::sync_directories);
             gate.send(|| reply_empty(reply, synced));
         };
         self.submit_unless_held(

@@ -1,6 +1,8 @@
 //! The inodes of the disk layer. Each holds a descriptor of its backing file, so its undo log
 //! follows it through renames and hard links, and it stays usable after it is unlinked.
 
+mod entries;
+
 use std::collections::{BTreeMap, HashMap};
 use std::ffi::{OsStr, OsString};
 use std::fs::{self, File};
@@ -13,9 +15,10 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use fuser::{FileAttr, FileType, INodeNo};
 use nix::errno::Errno;
-use nix::fcntl::{AT_FDCWD, FallocateFlags, RenameFlags, fallocate, renameat2};
+use nix::fcntl::{FallocateFlags, fallocate};
 use random::Random;
 
+use super::journal::{Change, Journal};
 use super::probe;
 use super::rules::CallKind;
 use super::unsynced::UndoLog;
@@ -27,7 +30,7 @@ const SPARE_NUMBERS: u64 = 1 << 62;
 pub struct Inode {
     /// The backing file; open for reading and writing if it is a regular file.
     pub file: File,
-    /// The kernel's reference count.
+    /// The references of the kernel and of the journal.
     lookups: u64,
     /// The parent directory, stored because resolving `..` may enter the mount and deadlock.
     parent: INodeNo,
@@ -86,7 +89,7 @@ impl Inode {
         self.file.write_all_at(data, offset)
     }
 
-    pub fn set_len(&mut self, len: u64) -> io::Result<()> {
+    fn set_len(&mut self, len: u64) -> io::Result<()> {
         self.save_for_undo(0..0)?;
         self.file.set_len(len)?;
         self.unsynced.resize(len);
@@ -142,6 +145,7 @@ pub struct Inodes {
     /// The entries of open directories, whose offsets must not shift when files are removed.
     listings: HashMap<u64, Listing>,
     last_number: u64,
+    journal: Journal,
 }
 
 impl Inodes {
@@ -152,6 +156,7 @@ impl Inodes {
             numbers: HashMap::new(),
             listings: HashMap::new(),
             last_number: SPARE_NUMBERS,
+            journal: Journal::default(),
         })
     }
 
@@ -271,41 +276,23 @@ impl Inodes {
         self.listings.remove(&handle);
     }
 
-    fn inode_number_of(&self, path: &Path) -> Option<INodeNo> {
-        let found = fs::symlink_metadata(path).ok()?;
-        let number = self.numbers.get(&(found.dev(), found.ino()))?;
-        Some(INodeNo(*number))
+    /// Syncs a file, or a range of it, for a program that asks for that.
+    pub fn sync_file(&mut self, ino: INodeNo, range: Option<&Range<u64>>) -> io::Result<()> {
+        let inode = self.get(ino)?;
+        inode.sync(range)?;
+        if !inode.is_probe {
+            self.commit_journal();
+        }
+        Ok(())
     }
 
-    /// Renames a file. If it has no durable content and replaces another file, a power loss
-    /// restores the replaced file's content, as on ext4 with its default `auto_da_alloc`.
-    pub fn rename(
-        &mut self,
-        from: &Path,
-        (parent, name): (INodeNo, &OsStr),
-        flags: RenameFlags,
-    ) -> io::Result<()> {
-        let to = self.child_path(parent, name)?;
-        let (moved, replaced) = (self.inode_number_of(from), self.inode_number_of(&to));
-        renameat2(AT_FDCWD, from, AT_FDCWD, &to, flags)?;
-        if let Some(moved) = moved {
-            self.get(moved)?.parent = parent;
-        }
-        let Some((new, old)) = moved.zip(replaced).filter(|_| flags.is_empty()) else {
-            return Ok(());
-        };
-        let (now_ns, source) = (monotonic_ns(), self.get(new)?);
-        source.unsynced.expire_old_changes(now_ns);
-        let (len, is_unwritten) = (
-            source.file.metadata()?.len(),
-            source.unsynced.has_no_durable_content(),
-        );
-        let target = self.get(old)?;
-        if is_unwritten && target.file.metadata()?.is_file() {
-            self.get(new)?.unsynced =
-                target
-                    .unsynced
-                    .undo_log_for_replacement(&target.file, len, now_ns)?;
+    /// Shrinking is durable at once, and so are the changes to directories before it.
+    pub fn set_len(&mut self, ino: INodeNo, len: u64) -> io::Result<()> {
+        let inode = self.get(ino)?;
+        let shrinks = len < inode.file.metadata()?.len() && !inode.is_probe;
+        inode.set_len(len)?;
+        if shrinks {
+            self.commit_journal();
         }
         Ok(())
     }
@@ -314,12 +301,14 @@ impl Inodes {
         self.inodes.values_mut().filter(|inode| !inode.is_probe)
     }
 
-    pub fn commit_renames(&mut self) {
+    pub fn sync_directories(&mut self) {
+        self.commit_journal();
         self.non_probe_inodes()
             .for_each(|inode| inode.unsynced.commit_rename());
     }
 
     pub fn sync_all(&mut self) {
+        self.commit_journal();
         self.non_probe_inodes()
             .for_each(|inode| inode.unsynced.sync());
     }
@@ -338,28 +327,46 @@ impl Inodes {
             .collect()
     }
 
-    /// Undoes unsynced writes; with `tear`, only those after a random sector. Returns the sorted
-    /// relative paths of the services' files that changed.
+    /// Undoes unsynced writes and changes to directories; with `tear`, only the writes after a random sector.
+    /// Returns the sorted relative paths of the services' files that changed.
     pub fn drop_unsynced_writes(&mut self, mut tear: Option<Random>) -> io::Result<Vec<String>> {
         let root = fs::read_link(self.get(INodeNo::ROOT)?.path())?;
         let (now_ns, mut files) = (monotonic_ns(), Vec::new());
-        for inode in self.inodes.values_mut() {
+        // A file that keeps a part of an append has its new length from a commit of the journal.
+        if tear.is_some() {
+            self.commit_journal();
+        }
+        let expired = self.journal.take_expired(now_ns);
+        self.release(&expired);
+        let changes = self.journal.take_all();
+        self.empty_replacements(&changes)?;
+        let needed = Vec::from_iter(changes.iter().flat_map(Change::inodes));
+        for (&number, inode) in &mut self.inodes {
             inode.synchronous.clear();
             inode.unsynced.expire_old_changes(now_ns);
-            if inode.unsynced.is_empty() || inode.file.metadata()?.nlink() == 0 {
+            if inode.unsynced.is_empty() {
+                continue;
+            }
+            let has_name = inode.file.metadata()?.nlink() > 0;
+            if !has_name && !needed.contains(&INodeNo(number)) {
                 continue;
             }
             let log = std::mem::take(&mut inode.unsynced);
             let from = tear
                 .as_mut()
                 .map_or(0, |random| log.random_tear_offset(random));
-            if log.undo(&inode.file, from)? && !inode.is_probe {
+            if log.undo(&inode.file, from)? && has_name && !inode.is_probe {
                 let path = fs::read_link(inode.path())?;
                 let relative = path.strip_prefix(&root).unwrap_or(&path);
                 files.push(relative.display().to_string());
             }
         }
+        for change in changes.iter().rev() {
+            files.extend(self.undo(change)?.map(|path| path.display().to_string()));
+        }
+        self.release(&changes);
         files.sort();
+        files.dedup();
         Ok(files)
     }
 }

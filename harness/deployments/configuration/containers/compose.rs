@@ -1,5 +1,6 @@
 //! Reads the containers of Compose files.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use params::SpecError;
@@ -9,6 +10,7 @@ use super::dockerfile;
 use crate::compose::model::{self, Command, Item, Service, Variable, VolumeSource};
 use crate::compose::variables::Variables;
 use crate::compose::yaml;
+use crate::configuration::data::Temporary;
 use crate::configuration::hosts::invented_address;
 use crate::configuration::limits::MEMBERS_MAX;
 use crate::configuration::member::{Host, Member};
@@ -28,7 +30,10 @@ const USUAL_NAMES: [&str; 4] = [
     "docker-compose.yml",
 ];
 const FLATTEN: &str = "pass the output of `docker compose config` instead";
-const TMPFS: &str = "a tmpfs, which a restart of the container empties";
+const TMPFS: Temporary = Temporary {
+    what: "a tmpfs, which a restart of the container empties",
+    on_restart: true,
+};
 
 pub fn is_compose_file(file: &Source) -> bool {
     let is_services = |line: &str| {
@@ -97,8 +102,9 @@ pub fn members(
     let mut containers = Vec::new();
     for project in projects(files)? {
         notes.extend(note_on_override(&project));
-        containers.extend(Project::read(&project, sources)?.containers(sources, notes)?);
+        containers.extend(Project::read(&project, sources)?.containers(sources)?);
     }
+    let (mut containers, unset): (Vec<_>, Vec<_>) = containers.into_iter().unzip();
     for (index, container) in containers.iter_mut().enumerate() {
         if container.host.address().is_none() {
             container.host.names.push(invented_address(index));
@@ -107,10 +113,13 @@ pub fn members(
     let hosts = Vec::from_iter(containers.iter().map(|container| container.host.clone()));
     let mut members = Vec::new();
     let mut others = Vec::new();
-    for container in &containers {
+    for (container, unset) in containers.iter().zip(unset) {
         let started = container.start(&hosts, sources, notes)?.members;
         if started.is_empty() {
             others.push(container.host.names[0].as_str());
+        } else if !unset.is_empty() {
+            let names = Vec::from_iter(unset).join(", ");
+            notes.push(Note::new(NoteKind::Unresolved, format!("Neither the environment nor .env sets {names}, so the copy has empty values, as Compose would. Set them as you do for your servers.")));
         }
         members.extend(started);
     }
@@ -150,6 +159,8 @@ struct Project {
     variables: Variables,
     /// The files, with their variables replaced.
     documents: Vec<Document>,
+    /// The variables that each service's definition uses, and nothing sets.
+    unset: BTreeMap<String, BTreeSet<String>>,
 }
 
 fn host_of(service: &Service<'_>, project: &str, replica: Option<usize>) -> Host {
@@ -240,12 +251,23 @@ impl Project {
             sources.record(&file);
         }
         let mut documents = Vec::new();
+        let mut unset = BTreeMap::<String, BTreeSet<String>>::new();
         for file in files {
             let root = yaml::parse(file.text.expose(), &mut |text| variables.expand(text));
             let root = root.or_else(|error| {
                 file.check_rendered()
                     .and(Err(nested::error_in(file, error)))
             })?;
+            let written = yaml::parse(file.text.expose(), &mut |text| Ok(text.to_owned()));
+            for (name, service) in written.iter().flat_map(|root| root.entries_of("services")) {
+                variables.unset.clear();
+                yaml::expand_values(&mut service.clone(), &mut |text| variables.expand(text))
+                    .map_err(|error| nested::error_in(file, error))?;
+                unset
+                    .entry(name.clone())
+                    .or_default()
+                    .append(&mut variables.unset);
+            }
             let document = Document::new(file, root);
             let services = document.root.entries_of("services");
             if let Some(node) = document.root.get("include").or(services
@@ -268,14 +290,15 @@ impl Project {
             dir,
             variables,
             documents,
+            unset,
         })
     }
 
+    /// Each container, with the variables that its service uses and nothing sets.
     fn containers(
         mut self,
         sources: &mut Sources,
-        notes: &mut Vec<Note>,
-    ) -> Result<Vec<Container>, SpecError> {
+    ) -> Result<Vec<(Container, BTreeSet<String>)>, SpecError> {
         let documents = std::mem::take(&mut self.documents);
         let mut containers = Vec::new();
         for service in services(&documents)? {
@@ -284,12 +307,13 @@ impl Project {
                 .map_or(1, |(count, _)| count.min(MEMBERS_MAX + 1));
             for number in 1..=count {
                 let host = host_of(&service, &self.name, (count > 1).then_some(number));
-                containers.extend(self.container(&documents, &service, host, sources)?);
+                self.variables.unset.clear();
+                if let Some(container) = self.container(&documents, &service, host, sources)? {
+                    let mut unset = self.variables.unset.clone();
+                    unset.extend(self.unset.get(service.name).into_iter().flatten().cloned());
+                    containers.push((container, unset));
+                }
             }
-        }
-        if !self.variables.unset.is_empty() {
-            let names = Vec::from_iter(self.variables.unset.iter().map(String::as_str)).join(", ");
-            notes.push(Note::new(NoteKind::Warning, format!("Neither the environment nor .env sets {names}, so the copy has empty values, as Compose would. Set them as you do for your servers.")));
         }
         Ok(containers)
     }

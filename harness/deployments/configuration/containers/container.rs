@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use crate::configuration::data::Temporary;
 use params::SpecError;
 
 use super::images::{self, Image};
@@ -25,7 +26,7 @@ pub struct Container {
     pub command: Option<Vec<Setting>>,
     pub environment: Vec<Setting>,
     pub files: Files,
-    pub temporary_dirs: Vec<(PathBuf, &'static str)>,
+    pub temporary_dirs: Vec<(PathBuf, Temporary)>,
 }
 
 /// What a container has done by the time that its servers run.

@@ -10,6 +10,7 @@ use regex::{Captures, Regex};
 
 use super::container::Container;
 use crate::compose::yaml::Node;
+use crate::configuration::data::Temporary;
 use crate::configuration::hosts::invented_address;
 use crate::configuration::limits::{MEMBERS_MAX, VALUE_BYTES_MAX};
 use crate::configuration::member::{Host, Member};
@@ -21,9 +22,14 @@ use crate::configuration::sources::Sources;
 use crate::configuration::system_copy::Note;
 use crate::configuration::unknown;
 
-const EMPTY_DIR: &str =
-    "an emptyDir volume, which is lost when the pod is deleted, and in memory also by a reboot";
-const NO_VOLUME: &str = "no volume, so a restart of the container empties it";
+const EMPTY_DIR: Temporary = Temporary {
+    what: "an emptyDir volume, which is lost when the pod is deleted, and in memory also by a reboot",
+    on_restart: false,
+};
+const NO_VOLUME: Temporary = Temporary {
+    what: "no volume, so a restart of the container empties it",
+    on_restart: true,
+};
 
 pub fn has_pods(file: &Source) -> bool {
     static CONTAINERS: LazyLock<Regex> =

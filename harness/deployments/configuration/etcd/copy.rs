@@ -1,7 +1,6 @@
 //! Writes the system that runs each member's settings, with its own paths and certificates.
 
 use std::collections::BTreeSet;
-use std::path::Path;
 use std::sync::LazyLock;
 
 use params::SpecError;
@@ -135,6 +134,9 @@ pub fn build(
     for warning in remedies::warnings(members, layout) {
         definition.note(NoteKind::Warning, warning);
     }
+    for (defect, text) in remedies::defects(members) {
+        definition.note(NoteKind::Defect(defect), text);
+    }
     Ok(definition.finish(names))
 }
 
@@ -177,19 +179,7 @@ pub fn host_version() -> Option<&'static str> {
 fn replace_directories(member: &mut Member, definition: &mut Definition) {
     for (name, path) in [("data-dir", "data/etcd"), ("wal-dir", "data/wal")] {
         let key = member.key(name);
-        let old = member.value(name).map(Path::new);
-        if let Some(dir) = ["/dev/shm", "/run", "/var/run", "/tmp"]
-            .iter()
-            .find(|dir| old.is_some_and(|old| old.starts_with(dir)))
-        {
-            definition.note(
-                NoteKind::Warning,
-                format!(
-                    "{key} is below {dir}, which a reboot usually empties. The copy keeps its data."
-                ),
-            );
-        }
-        if old.is_some() || name == "data-dir" {
+        if member.value(name).is_some() || name == "data-dir" {
             member.replace(name, path);
             definition.note(
                 NoteKind::Replaced,

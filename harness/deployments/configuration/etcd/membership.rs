@@ -7,7 +7,7 @@ use params::SpecError;
 
 use super::super::definition::Definition;
 use super::super::hosts::{self, Address, Hosts};
-use super::super::{NoteKind, limits, template, unknown};
+use super::super::{Condition, NoteKind, limits, template, unknown};
 use super::member::{Member, flag_name, parse_url};
 
 const CLUSTER: &str = "initial-cluster";
@@ -212,6 +212,7 @@ impl<'a> Membership<'a> {
                 .help("pass `--servers N`, or the files of all members"));
         }
         let listed = peers.len();
+        let is_stated = servers.is_some() || first.has_known_host;
         let servers = servers.unwrap_or(listed);
         let is_founder = listed == 1 && !hosts::is_loopback(&peers[0].urls[0].host);
         if servers < listed
@@ -220,6 +221,9 @@ impl<'a> Membership<'a> {
             return Err(first
                 .error(CLUSTER, format!("the size of this cluster is {listed}, not {servers}"))
                 .help("correct `--servers` or `--zones`, or pass the file of the member that joined last"));
+        }
+        if is_founder && !is_stated {
+            definition.note(NoteKind::Unmet(Condition::Members), "The files name one member, but others may have joined later. Pass `--servers N`, or the files of all members.");
         }
         for number in listed + 1..=servers {
             let name = format!("unlisted-{number}");
@@ -303,18 +307,14 @@ impl<'a> Membership<'a> {
                 "The files list different members, so they do not form one cluster.",
             );
         }
-        for (node, peer) in self.peers.iter().enumerate() {
-            if let Some(other) = self.peers[..node]
-                .iter()
-                .find(|other| other.has_host(&peer.urls[0].host))
-            {
-                definition.note(NoteKind::Warning, format!("{} and {} share a host and fail with it, but each has its own node in the copy.", other.name, peer.name));
-            }
-        }
-        match self.peers.len() {
-            1 => definition.note(NoteKind::Warning, "The files name one member. If others joined later, pass their files or `--servers N`."),
-            count if count % 2 == 0 => definition.note(NoteKind::Warning, format!("{count} members need a larger majority than a cluster of {}, so they tolerate no further failure. Use an odd number.", count - 1)),
-            _ => {}
+        let hosts = self
+            .peers
+            .iter()
+            .map(|peer| Some(hosts::canonical(&peer.urls[0].host)));
+        definition.compare_hosts(&Vec::from_iter(hosts));
+        let count = self.peers.len();
+        if count.is_multiple_of(2) {
+            definition.note(NoteKind::Warning, format!("{count} members need a larger majority than a cluster of {}, so they tolerate no further failure. Use an odd number.", count - 1));
         }
     }
 

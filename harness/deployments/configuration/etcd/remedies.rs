@@ -7,7 +7,7 @@ use super::super::Risk::{
     LongOutage, LostWrites, NoRecovery, NoService, NoStart, TwoLeaders, Violation,
 };
 use super::super::hosts::Address;
-use super::super::{Change, Layout, Remedy, Risk};
+use super::super::{Change, Defect, Layout, Remedy, Risk};
 use super::copy;
 use super::member::Member;
 
@@ -233,6 +233,19 @@ fn keeps_all_history(member: &Member) -> bool {
     is_off && !is_of_kubernetes
 }
 
+pub fn defects(members: &[Member]) -> Vec<(Defect, String)> {
+    let mut defects = Vec::new();
+    for member in members {
+        if member.is_on("unsafe-no-fsync") {
+            defects.push((Defect::NoSync, format!("{} is set, so a power loss takes acknowledged writes, and may damage the data. Remove it.", member.key("unsafe-no-fsync"))));
+        }
+        if member.is_on("force-new-cluster") {
+            defects.push((Defect::ForcedNewCluster, format!("{} is set, so every restart of this member removes all others from its cluster. Remove it.", member.key("force-new-cluster"))));
+        }
+    }
+    defects
+}
+
 pub fn warnings(members: &[Member], layout: &Layout) -> Vec<String> {
     let mut warnings = Vec::new();
     let shortest = shortest_timeout_ms(layout);
@@ -256,12 +269,6 @@ pub fn warnings(members: &[Member], layout: &Layout) -> Vec<String> {
                 "The members have different cluster tokens, so they do not form one cluster."
                     .to_owned(),
             );
-        }
-        if member.is_on("unsafe-no-fsync") {
-            warnings.push(format!("{} is set, so a power loss takes acknowledged writes, and may damage the data. Remove it.", member.key("unsafe-no-fsync")));
-        }
-        if member.is_on("force-new-cluster") {
-            warnings.push(format!("{} is set, so every restart of this member removes all others from its cluster. Remove it.", member.key("force-new-cluster")));
         }
         if keeps_all_history(member) {
             warnings.push(format!("Nothing in these files compacts the history, so the database grows until its quota stops all writes. Set {}, such as to 1h, unless a client compacts it.", member.key(RETENTION)));

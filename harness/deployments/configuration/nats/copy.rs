@@ -10,7 +10,9 @@ use crate::configuration::definition::Definition;
 use crate::configuration::key_table::Kind;
 use crate::configuration::product::Product;
 use crate::configuration::rewriter::Rewriter;
-use crate::configuration::{Layout, NoteKind, SystemCopy, certificates, hosts, setting, template};
+use crate::configuration::{
+    Condition, Layout, NoteKind, SystemCopy, certificates, hosts, setting, template,
+};
 use privacy::vocabulary::Vocabulary;
 
 const LISTENERS: [&str; 6] = [
@@ -110,7 +112,7 @@ pub fn build(
         "deployment-json",
         &json!({ "names": names, "servers": entries, "stream": stream }).to_string(),
     );
-    let mut client = "/usr/bin/python3 client.py".to_owned();
+    let mut client = "env REPLICAS={{replicas}} /usr/bin/python3 client.py".to_owned();
     if entries.iter().any(|entry| !entry["tls"].is_null()) {
         client = certificates::client(&client);
     }
@@ -164,7 +166,9 @@ fn file_template(server: &Server, definition: &mut Definition) -> String {
 
 fn describe_members(members: &Members, definition: &mut Definition) {
     definition.note(NoteKind::Replaced, format!("Addresses are those of the test's nodes, and monitoring uses plain HTTP on port {MONITOR_PORT}."));
-    if members.list.iter().any(|member| member.file.is_none()) {
+    if members.is_count_guessed {
+        definition.note(NoteKind::Unmet(Condition::Members), format!("The routes do not list the servers. The copy has {}. Pass `--servers N`, or the file of each.", members.list.len()));
+    } else if members.list.iter().any(|member| member.file.is_none()) {
         definition.note(NoteKind::Assumed, format!("There are {} servers, whose files differ only in names and addresses. Otherwise pass `--servers`, or the file of each.", members.list.len()));
     }
     for host in &members.unknown_hosts {
@@ -177,7 +181,7 @@ fn describe_members(members: &Members, definition: &mut Definition) {
         );
     }
     if members.share_host {
-        definition.note(NoteKind::Warning, "All routes lead to one host, whose loss would stop every server. In the copy, each server has a host of its own.");
+        definition.compare_hosts(&vec![Some(()); members.list.len()]);
     }
 }
 
@@ -235,7 +239,7 @@ fn require_jetstream(servers: &mut [Server], definition: &mut Definition) -> Res
             );
         }
     }
-    definition.note(NoteKind::Assumed, "The servers start with `-js`, because no file enables JetStream. Without it, NATS stores no message, and these results do not apply.");
+    definition.note(NoteKind::Unmet(Condition::Jetstream), "The servers start with `-js`, because no file enables JetStream. Without it, NATS stores no message. Also pass the unit or the script that starts your servers.");
     Ok(())
 }
 
@@ -287,20 +291,10 @@ fn set_identity(server: &mut Server, node: usize, members: &Members, definition:
 }
 
 fn move_store(server: &mut Server, definition: &mut Definition) {
-    let dir = server
-        .value("jetstream.store_dir")
-        .or(server.value("store_dir"))
-        .unwrap_or("/tmp");
-    let is_temporary = ["/tmp", "/run", "/var/run", "/dev/shm"]
-        .iter()
-        .any(|top| std::path::Path::new(dir).starts_with(top));
     server.remove("store_dir");
     server.remove("jetstream.store_dir");
     if !server.has_jetstream() {
         return;
-    }
-    if is_temporary {
-        definition.note(NoteKind::Warning, "JetStream's store is in a temporary directory, which a reboot may empty. The copy keeps it, so no event shows that loss. Set `jetstream.store_dir` to a persistent directory.");
     }
     server.set("jetstream.store_dir", "data");
     definition.note(
@@ -415,8 +409,17 @@ fn stream(
         NoteKind::Assumed,
         "Your streams were created long enough ago to be on disk.",
     );
-    definition.note(NoteKind::Limit, format!("These results hold for streams with {storage} storage and a replica count of {replicas}. Applications choose both, and the default count is 1: such a stream stops with its server, and is lost with its disk. `nats stream report` shows yours."));
-    let mut stream = json!({ "num_replicas": replicas, "storage": storage });
+    definition.note(
+        NoteKind::Limit,
+        format!(
+            "These results hold for streams with {storage} storage, which applications choose."
+        ),
+    );
+    if reported.is_none() && replicas > 1 {
+        definition.note(NoteKind::Unmet(Condition::Replicas), format!("The test's stream has {replicas} replicas, but a stream has one by default, and then stops with its server. Pass the smallest count of `nats stream report` as `--system-param replicas=N`."));
+    }
+    definition.set(&["params", "replicas"], replicas as i64);
+    let mut stream = json!({ "storage": storage });
     if server.is_on(&limit("max_bytes_required")) {
         let limits = [
             disk.map(|bytes| bytes / replicas as u64),

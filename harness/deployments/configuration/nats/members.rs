@@ -31,6 +31,7 @@ pub struct Members {
     pub share_host: bool,
     /// Whether the only route is a name for all servers, such as a Kubernetes service.
     pub has_service: bool,
+    pub is_count_guessed: bool,
     /// The hosts of routes that lead to none of the listed servers.
     pub unknown_hosts: Vec<String>,
 }
@@ -121,6 +122,7 @@ impl Members {
             list: Vec::new(),
             share_host,
             has_service: false,
+            is_count_guessed: false,
             unknown_hosts: Vec::new(),
         };
         for route in &all {
@@ -146,6 +148,7 @@ impl Members {
         let known = members.list.len();
         let is_open = files.len() == 1 && listed < 2 && files[0].has("cluster");
         let count = layout.servers.unwrap_or(if is_open { 3 } else { known });
+        members.is_count_guessed = is_open && layout.servers.is_none();
         let root = &files[0].settings[0];
         if count < known {
             return Err(files[0]
@@ -191,6 +194,7 @@ impl Members {
             list,
             share_host: false,
             has_service: false,
+            is_count_guessed: false,
             unknown_hosts: Vec::new(),
         };
         let unknown = routes.iter().filter(|route| members.node(route).is_none());

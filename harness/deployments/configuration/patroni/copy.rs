@@ -13,7 +13,8 @@ use super::super::product::Product;
 use super::super::program::Program;
 use super::super::rewriter::Rewriter;
 use super::super::{
-    Layout, NoteKind, Setting, SystemCopy, certificates, etcd, setting, template, zookeeper,
+    Condition, Defect, Layout, NoteKind, Setting, SystemCopy, certificates, etcd, setting,
+    template, zookeeper,
 };
 use super::dcs::Dcs;
 use super::member_file::Writer;
@@ -61,6 +62,7 @@ pub fn build(
         definition.expect_settings(PRINT_SETTINGS, reported_settings(member, &dynamic));
     }
     definition.compare_members(&compared);
+    definition.compare_hosts(&Vec::from_iter(members.iter().map(|it| it.hosts.first())));
     dcs.define(&mut definition, layout);
     define_members(&mut definition, &members, &dynamic, &dcs)?;
 
@@ -92,6 +94,7 @@ pub fn build(
         describe_initial(&mut definition, settings, &dynamic);
     }
     warn(&mut definition, settings, &members, &dynamic);
+    note_defects(&mut definition, &members, &dynamic);
     Ok(SystemCopy {
         colocated: dcs.colocated(),
         ..definition.finish(members.into_iter().map(|it| it.name).collect())
@@ -193,10 +196,17 @@ fn describe(definition: &mut Definition, members: &[Member]) {
     if members.iter().any(may_have_watchdog) {
         definition.note(NoteKind::Replaced, "The watchdog is off, because it would reset this host. A working one resets a primary whose Patroni hangs or steps down too late, so the copy may show two primaries where you would see a reboot.");
     }
+    let is_fenced = |it: &Member| {
+        setting::value(&it.settings, "watchdog.mode") == Some("required")
+            || setting::value(&it.settings, "postgresql.pre_promote").is_some()
+    };
+    if members.iter().any(is_fenced) {
+        definition.note(NoteKind::Unmet(Condition::Fencing), "The copy has neither your watchdog nor your pre_promote script, which may prevent two primaries. Test them on the cluster itself, with `--attach`.");
+    }
 }
 
 fn describe_initial(definition: &mut Definition, settings: &[Setting], dynamic: &Dynamic) {
-    definition.note(NoteKind::Assumed, "The dynamic configuration is still that of bootstrap.dcs. If either was edited since the cluster was created, also pass the output of `patronictl show-config`.");
+    definition.note(NoteKind::Unmet(Condition::DynamicConfiguration), "The copy has the settings of bootstrap.dcs, which Patroni reads only when it creates a cluster. Also pass the output of `patronictl show-config`.");
     if let Some(other) = files::difference(&section(settings, INITIAL), &dynamic.settings) {
         definition.note(
             NoteKind::Warning,
@@ -205,6 +215,23 @@ fn describe_initial(definition: &mut Definition, settings: &[Setting], dynamic: 
                 other.key
             ),
         );
+    }
+}
+
+fn note_defects(definition: &mut Definition, members: &[Member], dynamic: &Dynamic) {
+    for member in members {
+        let effective = remedies::effective(member, dynamic);
+        for (name, defect) in [
+            ("synchronous_commit", Defect::AsynchronousCommit),
+            ("fsync", Defect::NoSync),
+        ] {
+            let value = setting::value(&effective, &format!("{PARAMETERS}.{name}"));
+            if value.and_then(boolean) == Some(false) {
+                let text =
+                    format!("{name} is off, so a power loss takes the latest commits. Turn it on.");
+                definition.note(NoteKind::Defect(defect), text);
+            }
+        }
     }
 }
 
@@ -235,15 +262,6 @@ fn warn(definition: &mut Definition, settings: &[Setting], members: &[Member], d
         ));
     }
     for (index, member) in members.iter().enumerate() {
-        let effective = remedies::effective(member, dynamic);
-        for name in ["synchronous_commit", "fsync"] {
-            let value = setting::value(&effective, &format!("{PARAMETERS}.{name}"));
-            if value.and_then(boolean) == Some(false) {
-                warn(format!(
-                    "{name} is off, so a power loss takes the latest commits. A run with few writes may miss that."
-                ));
-            }
-        }
         if members[..index]
             .iter()
             .any(|other| other.name == member.name)

@@ -4,7 +4,7 @@ use params::SpecError;
 
 use super::super::hosts::{self, Address};
 use super::super::member::Configured;
-use super::super::{Layout, Note, NoteKind, Setting, setting};
+use super::super::{Condition, Layout, Note, NoteKind, Setting, setting};
 use super::{Dynamic, access, dcs, is_on, items};
 
 const DEFAULT_COUNT: usize = 3;
@@ -234,8 +234,12 @@ pub fn find(
             is_assumed: true,
         });
     }
+    let kind = match layout.servers {
+        Some(_) => NoteKind::Assumed,
+        None => NoteKind::Unmet(Condition::Members),
+    };
     let note = (count > given).then(|| {
-        Note::new(NoteKind::Assumed, format!("The cluster has {count} members{reason}. Those without a file have invented names, and the settings and tags of {}. To change that, pass `--servers` or every member's file.", members[0].name))
+        Note::new(kind, format!("No file lists the members. The copy has {count}{reason}. Those without a file have invented names, and the settings and tags of {}. `--servers N` or the files of all members state the number.", members[0].name))
     });
     Ok((members, note))
 }

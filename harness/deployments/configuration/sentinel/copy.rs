@@ -27,6 +27,7 @@ pub fn build(
     add_services(&mut definition, topology);
     add_ports(&mut definition, topology);
     compare_members(&mut definition, topology);
+    definition.compare_hosts(&topology.hosts());
     definition.environment("primary-name", topology.group());
     definition.environment("keep-connections", "yes");
 

@@ -5,7 +5,7 @@
 
 use params::SpecError;
 
-use super::super::{Layout, Note, NoteKind, hosts, setting};
+use super::super::{Condition, Layout, Note, NoteKind, hosts, setting};
 use super::directive::{Directive, File, Program};
 
 const PROGRAMS: [Program; 2] = [Program::Redis, Program::Sentinel];
@@ -266,6 +266,16 @@ impl<'a> Topology<'a> {
         (1..).zip(&self.nodes).map(name).collect()
     }
 
+    /// For each node, the index of the first one on its host.
+    pub fn hosts(&self) -> Vec<Option<usize>> {
+        let first_on_host = |node: &Node<'_>| {
+            self.nodes.iter().position(|other| {
+                self.is_on_loopback || other.hosts.iter().any(|host| node.hosts.contains(host))
+            })
+        };
+        self.nodes.iter().map(first_on_host).collect()
+    }
+
     pub(super) fn note(&mut self, kind: NoteKind, text: String) {
         self.notes.push(Note::new(kind, text));
     }
@@ -422,7 +432,12 @@ impl<'a> Topology<'a> {
             }
         }
         let [redis, sentinels] = PROGRAMS.map(|program| self.servers(program).len());
-        self.note(NoteKind::Assumed, format!("Redis and Sentinel use the same port, so they have different hosts: {redis} for Redis and {sentinels} for Sentinel. `--servers` sets their sum."));
+        let kind = if layout.servers.is_some() || PROGRAMS.iter().all(|it| self.is_listed(*it)) {
+            NoteKind::Assumed
+        } else {
+            NoteKind::Unmet(Condition::Members)
+        };
+        self.note(kind, format!("Redis and Sentinel use the same port, so they have different hosts: {redis} for Redis and {sentinels} for Sentinel. `--servers` sets their sum."));
     }
 
     /// Adds the hosts and servers about which the files say nothing.
@@ -432,8 +447,24 @@ impl<'a> Topology<'a> {
             return Ok(());
         }
         let (sentinels, quorum) = (self.servers(Program::Sentinel).len(), self.quorum());
-        if !self.known(Program::Sentinel).is_empty() && sentinels > 3.max(2 * quorum) {
-            self.note(NoteKind::Warning, format!("The sentinels remember {sentinels} of their kind, which is many for a quorum of {quorum}. Some may be gone, and still count towards the majority until you run SENTINEL RESET. The copy starts them all, unless `--servers` is smaller; a copy of the running cluster tells which exist."));
+        let is_only_remembered = |node: &Node<'_>| {
+            node.server(Program::Redis).is_none()
+                && node
+                    .server(Program::Sentinel)
+                    .is_some_and(|it| !it.owns_file)
+        };
+        // A third sentinel on a host of its own is the usual witness beside two servers.
+        let has_lone_sentinel = sentinels > 3
+            && self.nodes.iter().any(Node::runs_both)
+            && self.nodes.iter().any(is_only_remembered);
+        if !self.known(Program::Sentinel).is_empty()
+            && (sentinels > 3.max(2 * quorum) || has_lone_sentinel)
+        {
+            let kind = match layout.servers {
+                Some(_) => NoteKind::Warning,
+                None => NoteKind::Unmet(Condition::Members),
+            };
+            self.note(kind, format!("The sentinels remember {sentinels} of their kind, with a quorum of {quorum}. Some may be gone, and still count towards the majority until you run SENTINEL RESET. The copy starts them all, unless `--servers N` says how many hosts exist."));
         }
         let named = self.nodes.len();
         let count = layout
@@ -446,7 +477,7 @@ impl<'a> Topology<'a> {
         if count < named {
             self.retire_hosts(count)?;
         } else if count > named && layout.servers.is_none() {
-            self.note(NoteKind::Assumed, format!("The files do not list the hosts. The copy has {count}, to fit the quorum of {}; `--servers` sets another number.", self.quorum()));
+            self.note(NoteKind::Unmet(Condition::Members), format!("The files do not list the hosts. The copy has {count}, to fit the quorum of {}. Pass `--servers N`.", self.quorum()));
         }
         self.nodes
             .resize_with(count.max(self.nodes.len()), Node::default);
@@ -511,17 +542,6 @@ impl<'a> Topology<'a> {
             && servers
                 .iter()
                 .any(|server| server.port() != servers[0].port());
-        let shares_host = |at: usize| {
-            self.nodes[..at].iter().any(|other| {
-                other
-                    .hosts
-                    .iter()
-                    .any(|host| self.nodes[at].hosts.contains(host))
-            })
-        };
-        if self.is_on_loopback || (0..self.nodes.len()).any(shares_host) {
-            self.note(NoteKind::Warning, "Several servers share a host, and would fail together. The copy gives each its own node.".to_owned());
-        }
         for server in servers.iter().skip(1).filter(|server| server.owns_file) {
             if server
                 .file

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use params::SpecError;
 
-use super::ensemble::{self, Ensemble, Node};
+use super::ensemble::{self, Ensemble, Node, View};
 use super::server::{Listener, Server};
 use super::{ZooKeeper, jaas, jvm, properties, warnings};
 use crate::configuration::certificates::CIPHER_SUITE;
@@ -14,7 +14,8 @@ use crate::configuration::member::Configured;
 use crate::configuration::product::Product;
 use crate::configuration::rewriter::Rewriter;
 use crate::configuration::{
-    Change, Layout, NoteKind, Setting, SystemCopy, certificates, hosts, setting, template, unknown,
+    Change, Defect, Layout, NoteKind, Setting, SystemCopy, certificates, hosts, setting, template,
+    unknown,
 };
 use privacy::vocabulary::Vocabulary;
 
@@ -72,6 +73,13 @@ pub fn build(
     builder.add_notes();
     for text in warnings::list(&ensemble, settings) {
         builder.definition.note(NoteKind::Warning, text);
+    }
+    let skips_sync = |view: &View| properties::effective(&view.settings, "forceSync") == Some("no");
+    if ensemble.views.iter().any(skips_sync) {
+        builder.definition.note(
+            NoteKind::Defect(Defect::NoSync),
+            "forceSync is off, so a power loss takes acknowledged writes. Remove the setting.",
+        );
     }
     if let Some(text) = warnings::data_limit(&ensemble, layout.volume.stated_bits_per_second()) {
         builder.definition.note(NoteKind::Limit, text);
@@ -179,12 +187,20 @@ impl Builder {
             members.push((votes, own_vote, ZooKeeper.tuning(&node.settings)));
         }
         self.definition.compare_members(&members);
+        // A server's own entry may have a wildcard in place of its host.
+        let hosts = ensemble.members.iter().map(Server::host);
+        let hosts = hosts.map(|host| (!hosts::is_wildcard(host)).then(|| hosts::canonical(host)));
+        self.definition.compare_hosts(&Vec::from_iter(hosts));
     }
 
     fn add_timeouts(&mut self, ensemble: &Ensemble) {
         let mut election_ms = 0;
         let mut recovery_ms = 0;
+        let mut session_ms = 0;
         for view in &ensemble.views {
+            let limit = setting::value(&view.settings, "maxSessionTimeout");
+            let limit_ms = limit.and_then(|text| text.parse().ok());
+            session_ms = session_ms.max(limit_ms.unwrap_or(20 * view.tick_ms));
             election_ms = election_ms.max(view.tick_ms * view.sync_limit.max(1));
             // A server that follows the wrong candidate waits out `initLimit`, and then tries again.
             recovery_ms = recovery_ms.max(
@@ -194,6 +210,8 @@ impl Builder {
         }
         self.definition
             .set(&["params", "election-timeout"], format!("{election_ms}ms"));
+        // A client leaves a silent server after two thirds of its session timeout.
+        self.definition.limit_client_timeout(session_ms / 3 * 2);
         if recovery_ms > RECOVERY_MS_DEFAULT {
             self.definition
                 .set(&["params", "recovery-time"], format!("{recovery_ms}ms"));

@@ -1,10 +1,7 @@
 //! Doubts about an ensemble that a run cannot show, or does not explain.
 
-use std::collections::BTreeMap;
-use std::path::Path;
-
 use super::ensemble::{Ensemble, View, is_local};
-use super::{jaas, properties};
+use super::jaas;
 use crate::configuration::{Setting, hosts, setting};
 
 pub fn list(ensemble: &Ensemble, settings: &[Setting]) -> Vec<String> {
@@ -25,25 +22,9 @@ pub fn list(ensemble: &Ensemble, settings: &[Setting]) -> Vec<String> {
             voters - 1
         ));
     }
-    let mut by_host = BTreeMap::<_, Vec<_>>::new();
-    for member in &ensemble.members {
-        by_host
-            .entry(hosts::canonical(member.host()))
-            .or_default()
-            .push(member.key());
-    }
-    for (host, keys) in by_host.iter().filter(|(_, keys)| keys.len() > 1) {
-        warnings.push(format!("{} share the host {host}, but have a node each in the copy. Put them in one zone to test the loss of that host.", keys.join(" and ")));
-    }
     for view in &ensemble.views {
         warnings.extend(about_members(ensemble, view));
         warnings.extend(view.settings.iter().filter_map(about_setting));
-        if properties::effective(&view.settings, "forceSync") == Some("no") {
-            warnings.push(
-                "forceSync is off, so a power loss takes acknowledged writes. Remove the setting."
-                    .to_owned(),
-            );
-        }
         let hours = setting::value(&view.settings, "autopurge.purgeInterval").unwrap_or("0");
         if hours.parse::<i64>().is_ok_and(|hours| hours <= 0) {
             warnings.push("Nothing in these files purges snapshots and transaction logs, so they grow until the disk is full. Set autopurge.purgeInterval, such as to 1, unless a job runs zkCleanup.sh.".to_owned());
@@ -98,13 +79,7 @@ fn about_members(ensemble: &Ensemble, view: &View) -> Vec<String> {
 }
 
 fn about_setting(setting: &Setting) -> Option<String> {
-    let is_temporary = ["/tmp", "/dev/shm", "/run", "/var/run"]
-        .iter()
-        .any(|dir| Path::new(setting.value.expose()).starts_with(dir));
     let doubt = match setting.key.as_str() {
-        "dataDir" | "dataLogDir" if is_temporary => {
-            "is in a directory that a reboot may empty. The copy keeps its data, so no run shows that loss"
-        }
         "jute.maxbuffer" => "has no effect in this file. Pass it to the JVM with -D",
         key if key.starts_with("zookeeper.") => {
             "has no effect, because ZooKeeper adds the prefix `zookeeper.` itself"

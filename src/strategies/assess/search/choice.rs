@@ -34,7 +34,7 @@ impl Trial {
     }
 
     /// Asks for the runs that a proof lacks.
-    fn want_for(&self, wanted: &mut WantedRuns, proof: Proof) {
+    pub fn want_for(&self, wanted: &mut WantedRuns, proof: Proof) {
         if let Proof::Needs(mut counts) = proof {
             if self.comparison.without.hits() < 2 {
                 counts = counts.map(|count| count.min(FIRST_BATCH));

@@ -16,7 +16,11 @@ impl<'a> Search<'a> {
             .targets
             .status(&result.event, result.runs_of(variant))
         {
-            Status::AtRisk(risks) => risks,
+            Status::AtRisk(mut risks) => {
+                // No change of the servers shortens a client's timeout, or removes a risk that only the copy has.
+                risks.retain(|&risk| risk != Risk::ClientTimeout && !self.all.doubts(risk));
+                risks
+            }
             _ => BTreeSet::new(),
         }
     }

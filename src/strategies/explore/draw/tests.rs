@@ -30,6 +30,7 @@ fn space_of(system: &str, workloads: &[&str], faults: &[&str], nodes: &[usize]) 
         function_groups: None,
         affected: Vec::new(),
         nodes: nodes.to_vec(),
+        refused_faults: Vec::new(),
         has_disk_layer: false,
         has_leader: true,
         has_independent_servers: false,

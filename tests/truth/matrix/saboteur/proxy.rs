@@ -212,6 +212,10 @@ impl Proxy {
             RefusalTarget::Group(group) => self.profile.shard_group(request) == Some(group),
             RefusalTarget::Server(server) => self.is_addressed_to(invoke, server),
             RefusalTarget::Client(client) => self.node_dir.ends_with(client),
+            RefusalTarget::HalfOfWrites => {
+                let is_even = invoke["id"].as_u64().is_some_and(|id| id.is_multiple_of(2));
+                is_even && self.profile.is_write(request)
+            }
         }
     }
 
