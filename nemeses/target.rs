@@ -228,7 +228,7 @@ pub(crate) static ROLE_DOCS: [(&str, &str); 18] = [
     ),
     (
         "follower",
-        "a server other than the leader; one that `status` lists as `synchronous`, or else among the `voters`, if it lists any",
+        "a server other than the leader; if `status` tells them apart, one whose loss costs most: a `synchronous` one, a voter, or one with the greatest weight",
     ),
     ("followers", "all servers except the leader"),
     (

@@ -59,6 +59,8 @@ pub struct Group<'h> {
     pub replicas: BTreeSet<&'h str>,
     /// The servers of which a majority is needed, if `status` lists them.
     pub voters: Option<Vec<&'h str>>,
+    /// The sets of a hierarchical quorum, if `status` lists them.
+    pub weights: Vec<quorum::Weights<'h>>,
     leader: Option<&'h str>,
 }
 
@@ -95,6 +97,11 @@ impl<'h> Groups<'h> {
         group.replicas.insert(view.node());
         if let Some(voters) = voters {
             group.voters = Some(voters.filter_map(ValueRef::as_str).collect());
+        }
+        if let Some(sets) = value.get("weights").and_then(ValueRef::as_list) {
+            let weighted = |(node, weight): (&'h str, ValueRef<'h>)| Some((node, weight.as_u64()?));
+            let sets = sets.filter_map(ValueRef::as_map);
+            group.weights = sets.map(|set| set.filter_map(weighted).collect()).collect();
         }
         if view.is_claim() {
             group.leader = Some(view.node());

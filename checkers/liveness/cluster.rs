@@ -53,6 +53,7 @@ pub(crate) struct Period<'h> {
 pub(crate) struct Voters<'h> {
     pub(crate) replicas: Vec<&'h str>,
     voters: Vec<&'h str>,
+    weights: Vec<quorum::Weights<'h>>,
     /// Whether `status` names the group, but does not list its voters.
     pub(crate) is_guess: bool,
 }
@@ -62,6 +63,7 @@ impl Voters<'_> {
         Group {
             replicas: &self.replicas,
             voters: &self.voters,
+            weights: &self.weights,
             roles,
         }
     }
@@ -79,6 +81,7 @@ impl<'h> Period<'h> {
                 |it| it.replicas.iter().copied().collect(),
             ),
             voters: voters.unwrap_or_else(|| self.members.clone()),
+            weights: group.map(|it| it.weights.clone()).unwrap_or_default(),
             is_guess: group.is_some_and(|it| it.voters.is_none()),
         }
     }

@@ -17,7 +17,7 @@ pub struct LeaderTracker(Arc<Mutex<Groups>>);
 struct GroupViews {
     /// The leader and term that each replica last reported.
     by_node: BTreeMap<String, Option<(String, u64)>>,
-    /// What each replica last listed as `synchronous`, or else as `voters`.
+    /// The followers whose loss would cost each replica most, if it leads.
     needed_by_node: BTreeMap<String, Vec<String>>,
     /// The most recent leader. Not every system has one.
     last: Option<String>,
@@ -44,6 +44,31 @@ impl GroupViews {
     }
 }
 
+/// The followers whose loss costs this server most, by its status.
+fn needed_followers(leader: &str, status: &Value) -> Vec<String> {
+    // Each follower's share of the weight in its set of a hierarchical quorum, in thousandths.
+    let mut shares = BTreeMap::new();
+    let sets = status["weights"].as_array().into_iter().flatten();
+    for set in sets.filter_map(Value::as_object) {
+        let total: u64 = set.values().filter_map(Value::as_u64).sum();
+        for (node, weight) in set.iter().filter(|(node, _)| *node != leader) {
+            shares.insert(
+                node,
+                weight.as_u64().unwrap_or(0).saturating_mul(1000) / total.max(1),
+            );
+        }
+    }
+    if let Some(&most) = shares.values().max() {
+        shares.retain(|_, share| *share == most);
+        return shares.into_keys().cloned().collect();
+    }
+    let listed = status["synchronous"]
+        .as_array()
+        .or(status["voters"].as_array());
+    let names = listed.into_iter().flatten().filter_map(Value::as_str);
+    names.map(str::to_owned).collect()
+}
+
 impl LeaderTracker {
     fn lock(&self) -> MutexGuard<'_, Groups> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
@@ -57,7 +82,7 @@ impl LeaderTracker {
             .leader()
     }
 
-    /// The followers that the leader of the only group waits for, or else its voters.
+    /// The followers whose loss costs the leader of the only group most.
     pub fn needed_followers(&self) -> Vec<String> {
         let groups = self.lock();
         let needed = groups
@@ -121,12 +146,9 @@ impl LeaderTracker {
                 .as_str()
                 .map(|leader| (leader.to_owned(), term));
             views.by_node.insert(node.to_owned(), named);
-            let listed = value["synchronous"]
-                .as_array()
-                .or(value["voters"].as_array());
-            let needed = listed.into_iter().flatten().filter_map(Value::as_str);
-            let needed = needed.map(str::to_owned).collect();
-            views.needed_by_node.insert(node.to_owned(), needed);
+            views
+                .needed_by_node
+                .insert(node.to_owned(), needed_followers(node, value));
         }
         let leader = views.leader()?;
         let previous = views.last.replace(leader.clone())?;

@@ -116,10 +116,7 @@ fn render_page(
     let mut violations = BTreeSet::from_iter(dated.iter().map(|it| it.violation));
     let earliest = violations.first().copied();
     // A counterexample shows only one of the stale writes.
-    if run
-        .violated()
-        .any(|name| name == "stale-writes")
-    {
+    if run.violated().any(|name| name == "stale-writes") {
         let accepted = checkers::impact::stale_write_times(history);
         violations.extend(accepted.into_iter().take(MARKS_MAX));
     }

@@ -20,6 +20,7 @@ from recipes import Recipes, catch_up, commit, definite, reply
 QUORUM_READS = "--quorum-reads" in sys.argv
 USES_TLS = "--tls" in sys.argv
 VOTERS = os.environ.get("ZOOKEEPER_VOTERS", "").split()  # empty if all servers vote
+WEIGHTS = json.loads(os.environ.get("ZOOKEEPER_WEIGHTS", "[]"))  # the groups of a hierarchical quorum
 SHARES_PROBE_SESSION = bool(os.environ.get("ZOOKEEPER_SHARE_PROBE_SESSION"))
 PROBE_KEYS = {str(2_100_000_000 + index) for index in range(16)}
 PROBE_SESSION_LOCK = threading.Lock()
@@ -409,7 +410,7 @@ class Client(Recipes):
             raise schism.Fail("unavailable: the server has no quorum, and serves only reads")
         leads = re.search("Mode: (leader|standalone)", text)
         status = {"leader": op.node if leads else None, "applied_term": int(zxid[1], 16) >> 32}
-        return {**status, "voters": VOTERS} if VOTERS else status
+        return {**status, "voters": VOTERS, "weights": WEIGHTS} if VOTERS else status
 
 
 schism.serve(Client, renews="background")

@@ -4,6 +4,54 @@ use crate::assertions::{assert_contains, assert_exit_and_output, assert_exits};
 use crate::files::{read, write};
 
 const EXAMPLE: &str = include_str!("../../examples/etcd.env");
+const DEFAULTS: &str = include_str!("../../examples/defaults/etcd/etcd.env");
+
+#[test]
+#[ignore = "needs etcd"]
+fn a_guess_is_undecided_until_it_is_settled_or_waived() {
+    let dir = tempfile::tempdir().unwrap();
+    let others = ",beta=http://198.51.100.2:2380,gamma=http://198.51.100.3:2380";
+    write(dir.path(), "etcd.env", DEFAULTS.replace(others, ""));
+    let line = "assess etcd.env --event leader-restart --no-remedies";
+    let out = assert_exit_and_output(dir.path(), line, 3, "? the leader restarts");
+    assert_contains(&out.stdout, &["unmet: members", "`--servers N`"]);
+    let known = |name| {
+        format!(
+            "[[known]]\nfingerprint = 'condition:{name}'\nissue = 'https://example.org'\nowner = 'us'\nexpires = 2999-01-01"
+        )
+    };
+    let waived = format!("{line} --resume --known known.toml");
+    write(dir.path(), "known.toml", known("member"));
+    assert_exit_and_output(dir.path(), &waived, 2, "members");
+    write(dir.path(), "known.toml", known("members"));
+    assert_exit_and_output(dir.path(), &waived, 0, "1 condition waived");
+    assert_exit_and_output(
+        dir.path(),
+        &format!("{line} --servers 3"),
+        0,
+        "✓ the leader restarts",
+    );
+}
+
+#[test]
+#[ignore = "needs etcd"]
+fn a_defect_is_a_risk_and_gets_its_change_although_its_event_does_not_run() {
+    let dir = tempfile::tempdir().unwrap();
+    write(dir.path(), "etcd.env", EXAMPLE);
+    let line = "assess etcd.env --event leader-restart --patch fix.patch";
+    let out = assert_exit_and_output(dir.path(), line, 1, "✗ all lose power");
+    assert_contains(
+        &out.stdout,
+        &[
+            "1. remove ETCD_UNSAFE_NO_FSYNC (corrects your files)",
+            "1 change removes 1 of 1 risk",
+        ],
+    );
+    assert_contains(
+        &read(dir.path().join("fix.patch")),
+        &["-ETCD_UNSAFE_NO_FSYNC"],
+    );
+}
 
 #[test]
 fn a_lost_zone_is_a_risk_until_a_third_one_is_used() {
@@ -41,7 +89,7 @@ fn the_example_file_gets_its_line_and_stays_unchanged() {
 #[ignore = "needs etcd"]
 fn a_replaced_member_receives_the_data_over_a_limited_link() {
     let dir = tempfile::tempdir().unwrap();
-    write(dir.path(), "etcd.env", EXAMPLE);
+    write(dir.path(), "etcd.env", DEFAULTS);
     let line = "assess etcd.env --event replacement --data 2MB --bandwidth 20Mbit --no-remedies";
     assert_exit_and_output(
         dir.path(),
@@ -68,6 +116,7 @@ fn bad_arguments_are_refused_before_any_run() {
         ("conclave --zones 3", "--zones"),
         ("conclave --zones 2,1 --servers 5", "--zones"),
         ("conclave --max-outage 3", "--max-outage"),
+        ("conclave --client-timeout 0s", "--client-timeout"),
         ("conclave --max-loss few", "--max-loss"),
         ("conclave --data 50", "--data: expected a size"),
         ("conclave --data 50MB", "the function `fill`"),

@@ -75,6 +75,29 @@ fn a_slower_failover_is_marked_and_fails_on_request() {
         1,
         "leader-crash: regression",
     );
+
+    // Shards cannot repeat an event that was slow by chance.
+    add_earlier_nights(dir, 40_000, 1);
+    let merged = assert_exit_and_output(dir, &format!("merge {LATEST}"), 0, "too few runs confirm");
+    assert!(!merged.stdout.contains(": regression"), "{}", merged.stdout);
+}
+
+#[test]
+fn another_cluster_of_the_product_is_no_regression() {
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    assert_exit_and_output(dir, ASSESS, 0, "");
+    add_earlier_nights(dir, 40_000, 3);
+    let has_regression = || {
+        let trends = assert_exit_and_output(dir, "trends results/assess-conclave", 0, "");
+        trends.stdout.contains("^ regression")
+    };
+    assert!(has_regression());
+    let mut record: Value =
+        serde_json::from_str(&read(dir.join(LATEST).join("assessment.json"))).unwrap();
+    record["cluster"] = json!("another");
+    write(dir.join(LATEST), "assessment.json", record.to_string());
+    assert!(!has_regression());
 }
 
 #[test]

@@ -46,6 +46,7 @@ mod phases;
 mod pipes;
 mod plan;
 mod published;
+mod published_pages;
 mod released;
 mod rootless;
 #[cfg(feature = "ssh")]

@@ -24,9 +24,14 @@ pub struct Group<'a> {
     pub replicas: &'a [&'a str],
     /// The servers of which a leader needs a majority.
     pub voters: &'a [&'a str],
+    /// The sets of a hierarchical quorum, which takes the place of a majority of the voters; usually empty.
+    pub weights: &'a [Weights<'a>],
     /// The other roles.
     pub roles: &'a [Role],
 }
+
+/// Voters with their weights. A hierarchical quorum has more than half of the weight in most such sets.
+pub type Weights<'a> = Vec<(&'a str, u64)>;
 
 impl<'a> Group<'a> {
     /// A group in which every server votes and can lead.
@@ -34,8 +39,19 @@ impl<'a> Group<'a> {
         Group {
             replicas: servers,
             voters: servers,
+            weights: &[],
             roles,
         }
+    }
+
+    /// Whether the voters with this property are a hierarchical quorum.
+    fn has_weight(&self, is_counted: impl Fn(&str) -> bool) -> bool {
+        let has_most = |set: &&Weights<'_>| {
+            let counted = set.iter().filter(|(node, _)| is_counted(node));
+            let weight: u128 = counted.map(|&(_, weight)| u128::from(weight)).sum();
+            2 * weight > set.iter().map(|&(_, weight)| u128::from(weight)).sum()
+        };
+        self.weights.iter().filter(has_most).count() >= majority(self.weights.len())
     }
 }
 
@@ -160,7 +176,14 @@ impl Conditions {
                 .map(|node| path(leader, node).max(worst_of_best(role.quorum, peers(node))));
             worst_of_best(role.quorum, nodes.collect())
         });
-        roles.fold(worst_of_best(majority(voters.len()), voters), Option::max)
+        let of_voters = if group.weights.is_empty() {
+            worst_of_best(majority(voters.len()), voters)
+        } else {
+            let is_enough =
+                |&worst: &Option<Impairment>| group.has_weight(|it| path(leader, it) <= worst);
+            voters.iter().copied().filter(is_enough).min().flatten()
+        };
+        roles.fold(of_voters, Option::max)
     }
 
     fn of_election(&self, group: Group<'_>) -> Option<Impairment> {
@@ -170,9 +193,19 @@ impl Conditions {
             .iter()
             .flat_map(|a| healthy.iter().map(|b| self.link(a, b)));
         let fault = links.max()??.fault;
-        let connected = largest_clique(&healthy, &|a, b| self.link(a, b).is_none());
+        let are_linked = |a: &str, b: &str| self.link(a, b).is_none();
+        let can_elect = if group.weights.is_empty() {
+            largest_clique(&healthy, &are_linked) >= majority(group.voters.len())
+        } else {
+            healthy.iter().any(|node| {
+                let mut side = healthy.clone();
+                side.retain(|other| are_linked(node, other));
+                largest_clique(&side, &are_linked) == side.len()
+                    && group.has_weight(|voter| side.contains(&voter))
+            })
+        };
         let cause = Cause::PartialPartition;
-        (connected < majority(group.voters.len())).then_some(Impairment { cause, fault })
+        (!can_elect).then_some(Impairment { cause, fault })
     }
 }
 

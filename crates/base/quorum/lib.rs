@@ -12,4 +12,4 @@ mod tests;
 
 pub use conditions::{Cause, Conditions, Impairment, Timeouts};
 pub use effect::{Effect, Kind};
-pub use group::{Group, Leader, Quorum, Role, largest_clique, majority};
+pub use group::{Group, Leader, Quorum, Role, Weights, largest_clique, majority};

@@ -147,3 +147,25 @@ fn servers_need_the_quorum_of_each_role() {
     };
     assert!(is_connected(1) && !is_connected(2));
 }
+
+#[test]
+fn a_hierarchical_quorum_needs_most_of_the_weight_in_most_sets() {
+    let weights = [
+        vec![("n1", 1), ("n2", 1), ("n3", 1)],
+        vec![("n4", 3), ("n5", 1), ("n6", 1)],
+        vec![("n7", 1)],
+    ];
+    let group = Group {
+        weights: &weights,
+        ..Group::of(&SERVERS, &[])
+    };
+    for (down, expected) in [
+        (&["n1", "n2", "n3", "n5", "n6"][..], true),
+        (&["n4", "n7"], false),
+        (&["n1", "n2", "n4"], false),
+        (&["n7"], true),
+    ] {
+        let quorum = Conditions::without(down.iter().copied()).quorum(group, Leader::Missing);
+        assert_eq!(quorum.is_connected(), expected, "{down:?}");
+    }
+}

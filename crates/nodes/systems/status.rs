@@ -1,5 +1,7 @@
 //! A node's response to the function `status`.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Deserializer};
 use serde_json::Value;
 
@@ -20,6 +22,9 @@ pub struct Status {
     /// The followers whose acknowledgement a leader waits for, if others cannot take their place at once.
     #[serde(default)]
     pub synchronous: Vec<String>,
+    /// The sets of a hierarchical quorum, each with the weights of its voters.
+    #[serde(default)]
+    pub weights: Vec<BTreeMap<String, u64>>,
 }
 
 /// Deserializes a present field, so that null differs from absent.
@@ -36,6 +41,9 @@ impl Status {
         let mut value = serde_json::json!({ "leader": leader, "term": self.term });
         if !self.synchronous.is_empty() {
             value["synchronous"] = self.synchronous.clone().into();
+        }
+        if !self.weights.is_empty() {
+            value["weights"] = serde_json::json!(self.weights);
         }
         if let Some(term) = self.applied_term {
             value["applied_term"] = Value::from(term);

@@ -1,6 +1,7 @@
 //! Tests of the parts that all products share.
 
 mod canaries;
+mod conditions;
 mod patches;
 mod safeguards;
 mod warnings;

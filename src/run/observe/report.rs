@@ -49,6 +49,9 @@ impl StatusReport {
                 "with `groups`, each leader, term and list of voters must be inside a group",
             ));
         }
+        if !node.weights.is_empty() && !voters.contains_key(&None) {
+            return Err(Error::custom("`weights` needs `voters` beside it"));
+        }
         for (name, group) in &groups {
             if name.is_empty() || name.contains([' ', ',', '>']) {
                 return Err(Error::custom(format!(

@@ -454,7 +454,10 @@ pub fn facts_of_runs(all: &Assessment, result: &EventResult) -> Vec<Fact> {
         let causes = shown.iter().filter_map(|&risk| causes::sentence(run, risk));
         facts.extend(causes.map(|text| fact("cause", text)));
         if shown.contains(&Risk::ClientTimeout) {
-            facts.push(fact("cause", wording::describe_clients(all)));
+            facts.push(fact(
+                "cause",
+                "A request gets no reply, and its client tries again only after its timeout",
+            ));
         }
         if run.outcome != policy::Outcome::Passed {
             let sentence = run.failed_start.as_ref().unwrap_or(&run.sentence);

@@ -89,6 +89,9 @@ pub fn sentence(run: &Sample, risk: Risk) -> Option<String> {
                 "Another server led only after {time}, which the servers' timeouts decide"
             ));
         }
+        (Risk::LongOutage, None) if !run.hit_leader() => {
+            "The leader was not hit, but it acknowledged no write until it had given up on what had failed"
+        }
         (Risk::LongOutage, None) => {
             "No other server took over, so writes waited until the leader could serve them again"
         }

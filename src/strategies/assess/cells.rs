@@ -2,6 +2,7 @@
 
 use report::published::document::{Line, Span, line};
 
+use super::drivers::Wait;
 use super::figures;
 use super::record::{Assessment, EventResult};
 use super::sample::Sample;
@@ -14,7 +15,7 @@ fn column_of(all: &Assessment, risk: Risk) -> Option<usize> {
         Risk::NoService | Risk::LongOutage => Some(1),
         Risk::LostWrites if all.application.is_none() => Some(2),
         Risk::TwoLeaders if all.application.is_some() => Some(2),
-        Risk::DoneTwice => Some(3),
+        Risk::DoneTwice | Risk::ClientTimeout => Some(3),
         _ => None,
     }
 }
@@ -46,6 +47,9 @@ fn columns_with_warning(all: &Assessment, result: &EventResult) -> Vec<usize> {
     if has_loss {
         columns.push(2);
     }
+    if figures::client_wait(all, result) == Some(Wait::UntilRepair) {
+        columns.push(3);
+    }
     columns
 }
 
@@ -67,7 +71,7 @@ pub fn style_of_outage(all: &Assessment, result: &EventResult) -> &'static str {
 /// The event's row, whose figures are coloured where they explain its sign. `title` is the first cell.
 pub fn row(all: &Assessment, result: &EventResult, mut title: Line) -> Vec<Line> {
     let texts = wording::row_with_numbers(all, result);
-    let mut cells = texts.clone().map(line);
+    let mut cells = Vec::from_iter(texts.iter().map(line));
     let [sign, style] = wording::sign(all, result);
     // A documented loss is no risk, but it must not hide behind one.
     if sign != "✓" {
@@ -77,7 +81,7 @@ pub fn row(all: &Assessment, result: &EventResult, mut title: Line) -> Vec<Line>
     }
     let mut coloured = Vec::new();
     for risk in all.risks(result) {
-        match column_of(all, risk) {
+        match column_of(all, risk).filter(|_| !result.runs.is_empty()) {
             Some(column) => coloured.push(column),
             None => title.push(Span::Verdict(style, short_name(result, risk).to_owned())),
         }
@@ -87,7 +91,7 @@ pub fn row(all: &Assessment, result: &EventResult, mut title: Line) -> Vec<Line>
     }
     title.extend(wording::details(all, result).into_iter().map(Span::Below));
     cells[0] = title;
-    cells.to_vec()
+    cells
 }
 
 /// The id of the event's row on its assessment's page.
@@ -102,20 +106,25 @@ pub fn anchor(result: &EventResult) -> String {
 /// The event in one cell: the reason for its sign, which links to `target`, and below it the other figures.
 pub fn summary(all: &Assessment, result: &EventResult, target: String) -> Line {
     let [sign, style] = wording::sign(all, result);
-    let [_, outage, loss, done_twice] = wording::row(all, result);
-    let wait = figures::client_wait(all, result).map(figures::describe_wait);
-    let mut figures = vec![(1, figures::describe_outage(&outage))];
-    if all.application.is_some() {
-        figures.push((2, format!("two leaders: {loss}")));
-        figures.push((3, format!("done twice: {done_twice}")));
+    let texts = wording::row(all, result);
+    let mut figures = Vec::new();
+    if result.runs.is_empty() {
+        figures.push((1, texts[1].clone()));
+    } else if all.application.is_some() {
+        figures.push((1, figures::describe_outage(&texts[1])));
+        figures.push((2, format!("two leaders: {}", texts[2])));
+        figures.push((3, format!("done twice: {}", texts[3])));
     } else {
-        figures.push((2, format!("lost: {loss}")));
+        figures.push((1, figures::describe_outage(&texts[1])));
+        figures.push((2, format!("lost: {}", texts[2])));
+        let wait = figures::client_wait(all, result);
+        figures.extend(wait.map(|wait| (3, figures::describe_wait(wait))));
     }
     let risks = all.risks(result);
     let mut reasons = Vec::new();
     let mut columns = Vec::new();
     for &risk in &risks {
-        match column_of(all, risk) {
+        match column_of(all, risk).filter(|_| !result.runs.is_empty()) {
             Some(column) => columns.push(column),
             None => reasons.push(short_name(result, risk).to_owned()),
         }
@@ -123,13 +132,7 @@ pub fn summary(all: &Assessment, result: &EventResult, target: String) -> Line {
     if sign == wording::WARNING {
         columns = columns_with_warning(all, result);
         if columns.is_empty() {
-            let is_refused = result.runs.iter().any(|run| run.refusal.is_some());
-            let reason = if is_refused {
-                "a server stays down"
-            } else {
-                "clients wait"
-            };
-            reasons.push(reason.to_owned());
+            reasons.push("a server stays down".to_owned());
         }
     } else if sign == "?" {
         reasons.push("undecided".to_owned());
@@ -146,7 +149,6 @@ pub fn summary(all: &Assessment, result: &EventResult, target: String) -> Line {
         target,
     )];
     cell.extend(figures.into_iter().map(|figure| Span::Below(figure.1)));
-    let below = figures::outage_by_role(result).into_iter().chain(wait);
-    cell.extend(below.map(Span::Below));
+    cell.extend(figures::outage_by_role(result).map(Span::Below));
     cell
 }

@@ -167,7 +167,7 @@ mod tests {
                 Some(Wait::UntilRepair),
             ),
             ("patroni", None, "leader-isolation", 25_000, None),
-            ("patroni", None, "stall-etcd", 25_000, None),
+            ("patroni", None, "leader-crash", 25_000, None),
             (
                 "redis-sentinel",
                 Some(5000),

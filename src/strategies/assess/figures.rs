@@ -80,11 +80,13 @@ pub fn describe_outage(outage: &str) -> String {
     }
 }
 
-/// `with the leader: down 10.5 s; with a follower: no outage`.
+/// `if it has the leader: down 10.5 s; otherwise: no outage`.
 pub fn outage_by_role(result: &EventResult) -> Option<String> {
     let [leader, follower] =
         by_role(result)?.map(|runs| describe_outage(&outage_of(&result.event, &runs)));
-    Some(format!("the leader's: {leader}; a follower's: {follower}"))
+    Some(format!(
+        "if it has the leader: {leader}; otherwise: {follower}"
+    ))
 }
 
 /// The most writes that a run lost, with the longest time that one lost.
@@ -120,6 +122,15 @@ pub fn client_wait(all: &Assessment, result: &EventResult) -> Option<Wait> {
     waits
         .max()
         .filter(|&it| it > Wait::Ms(outage_ms.unwrap_or(0)))
+}
+
+/// How long clients wait, which is at least as long as writes stop.
+pub fn wait(all: &Assessment, result: &EventResult) -> String {
+    match client_wait(all, result) {
+        Some(Wait::Ms(ms)) => format_time(ms),
+        Some(Wait::UntilRepair) => UNTIL_REPAIR.to_owned(),
+        None => outage(result),
+    }
 }
 
 pub fn describe_wait(wait: Wait) -> String {

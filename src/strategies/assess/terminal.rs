@@ -11,16 +11,24 @@ use super::{page, wording};
 use crate::base::output;
 use crate::runner::progress::display_path;
 
-fn line(all: &Assessment, row: [String; 4]) -> String {
+/// The widths of the columns after the first, apart from the last.
+const WIDTHS: [usize; 3] = [14, 23, 14];
+
+fn line(all: &Assessment, row: Vec<String>) -> String {
     let lengths = all.events.iter().map(|it| it.event.title.chars().count());
-    let width = lengths.max().unwrap_or(0) + 2;
-    let [title, outage, loss, change] = row;
-    let text = format!("{title:width$}  {outage:14}  {loss:19}  {change}");
+    let widths = [lengths.max().unwrap_or(0) + 2]
+        .into_iter()
+        .chain(WIDTHS)
+        .chain([0]);
+    let mut text = String::new();
+    for (cell, width) in row.iter().zip(widths) {
+        text += &format!("{cell:width$}  ");
+    }
     text.trim_end().to_owned()
 }
 
 /// A row of the table, with a line for each of its details.
-fn row(all: &Assessment, result: &EventResult, cells: [String; 4]) -> String {
+fn row(all: &Assessment, result: &EventResult, cells: Vec<String>) -> String {
     let mut text = line(all, cells);
     for detail in wording::details(all, result) {
         text += &format!("\n    {detail}");
@@ -40,7 +48,7 @@ pub fn row_while_running(all: &Assessment, result: &EventResult) -> String {
     }
     let mut cells = wording::row(all, result);
     if !all.risks(result).is_empty() && all.application.is_none() {
-        cells[3].clear();
+        cells.pop();
     }
     row(all, result, cells)
 }
@@ -133,7 +141,13 @@ fn change_set(all: &Assessment, set: &ChangeSet) -> String {
 
 pub fn print(dir: &Path, all: &Assessment) {
     let mut text = format!("\n{}: {}\n\n", wording::subject(all), wording::totals(all));
-    text += &line(all, wording::columns(all).map(str::to_owned));
+    text += &line(
+        all,
+        wording::columns(all)
+            .into_iter()
+            .map(str::to_owned)
+            .collect(),
+    );
     text += "\n";
     for result in page::shown(all) {
         text += &row(all, result, wording::row_with_numbers(all, result));

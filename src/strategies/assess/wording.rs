@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use checkers::impact::Resumed;
 use records::result::Exit;
 use report::impact::{NOT_MEASURED, format_time, outage_text};
 use report::plural;
@@ -19,11 +20,18 @@ use deployments::configuration::{NoteKind, Risk};
 pub const WARNING: &str = "!";
 
 /// The titles of the table.
-pub fn columns(all: &Assessment) -> [&'static str; 4] {
+pub fn columns(all: &Assessment) -> Vec<&'static str> {
     match all.application {
-        Some(_) => ["if", "work stops", "two leaders", "done twice"],
-        None => ["event", "writes stop", "lost", "change"],
+        Some(_) => vec!["if", "work stops", "two leaders", "done twice"],
+        None if shows_waits(all) => vec!["event", "writes stop", "lost", "clients wait", "change"],
+        None => vec!["event", "writes stop", "lost", "change"],
     }
+}
+
+/// Whether the table has a column for the waits of clients.
+pub fn shows_waits(all: &Assessment) -> bool {
+    let mut events = all.events.iter();
+    all.targets.client.is_some() || events.any(|it| figures::client_wait(all, it).is_some())
 }
 
 pub fn describe_risks(all: &Assessment, risks: &BTreeSet<Risk>) -> String {
@@ -103,7 +111,7 @@ fn harm_to_application(all: &Assessment, result: &EventResult) -> [String; 2] {
 }
 
 /// The texts of the [`columns`]; the first begins with the sign.
-pub fn row(all: &Assessment, result: &EventResult) -> [String; 4] {
+pub fn row(all: &Assessment, result: &EventResult) -> Vec<String> {
     let change = match all.status(result) {
         Status::AtRisk(risks) if risks == [Risk::ClientTimeout].into() => {
             "the clients' timeout".to_owned()
@@ -118,25 +126,28 @@ pub fn row(all: &Assessment, result: &EventResult) -> [String; 4] {
         _ => String::new(),
     };
     let title = format!("{} {}", sign(all, result)[0], result.event.title);
-    if result.event.faults.is_empty() {
-        [title, String::new(), String::new(), change]
-    } else if result.runs.is_empty() {
-        let change = if all.application.is_some() {
-            String::new()
+    let mut cells = vec![title];
+    if result.runs.is_empty() {
+        cells.push("not tried".to_owned());
+    } else if !result.event.faults.is_empty() {
+        cells.push(outage(result));
+        if all.application.is_some() {
+            cells.extend(harm_to_application(all, result));
         } else {
-            change
-        };
-        [title, "not tried".to_owned(), String::new(), change]
-    } else if all.application.is_some() {
-        let [two_leaders, done_twice] = harm_to_application(all, result);
-        [title, outage(result), two_leaders, done_twice]
-    } else {
-        [title, outage(result), loss(&result.runs), change]
+            cells.push(loss(&result.runs));
+            cells.extend(shows_waits(all).then(|| figures::wait(all, result)));
+        }
     }
+    let count = columns(all).len();
+    cells.resize(count, String::new());
+    if all.application.is_none() {
+        cells[count - 1] = change;
+    }
+    cells
 }
 
 /// The same with the numbers of the changes, for a report that states each change once.
-pub fn row_with_numbers(all: &Assessment, result: &EventResult) -> [String; 4] {
+pub fn row_with_numbers(all: &Assessment, result: &EventResult) -> Vec<String> {
     let mut row = row(all, result);
     if let Some(set) = all.change_set_of(result)
         && all
@@ -144,12 +155,13 @@ pub fn row_with_numbers(all: &Assessment, result: &EventResult) -> [String; 4] {
             .iter()
             .any(|&risk| risk != Risk::ClientTimeout)
     {
-        row[3] = set.number_changes_for(all, result);
+        row.pop();
+        row.push(set.number_changes_for(all, result));
     }
     row
 }
 
-/// The conditions that bear on an event: `undecided: version; waived: members`.
+/// The conditions that bear on an event: `unmet: version; waived: members`.
 fn describe_conditions(all: &Assessment, result: &EventResult) -> Option<String> {
     let mut parts = Vec::new();
     for (is_waived, label) in [(false, "unmet"), (true, "waived")] {
@@ -205,11 +217,14 @@ pub fn details(all: &Assessment, result: &EventResult) -> Vec<String> {
     } else if with_healthy_leader().any(|impact| impact.elections > Some(0)) {
         details.push("a healthy leader was deposed, and elected again".to_owned());
     }
-    details.extend(figures::client_wait(all, result).map(figures::describe_wait));
     let waits = impacts().filter_map(|impact| impact.worst_clients.as_ref());
     let at_one_server = waits.filter_map(|wait| Some((wait.server.as_ref()?, wait)));
     if let Some((server, wait)) = at_one_server.max_by_key(|(_, wait)| wait.ms) {
-        let time = outage_text(wait);
+        let time = match wait.resumed {
+            // The workload may end before that server serves again.
+            Resumed::Never => format!("at least {}", format_time(wait.ms)),
+            _ => outage_text(wait),
+        };
         details.push(format!(
             "a client that knows only {server} waited for {time}"
         ));
@@ -369,7 +384,7 @@ pub fn remarks(all: &Assessment) -> Vec<Fact> {
 }
 
 /// Whose waits the rows show, and what shortens them.
-pub fn describe_clients(all: &Assessment) -> String {
+fn describe_clients(all: &Assessment) -> String {
     let driver = drivers::of_product(&all.product);
     let stated = all.targets.client.filter(|client| client.is_stated);
     let whose = match (stated.and_then(|client| client.timeout_ms), driver) {

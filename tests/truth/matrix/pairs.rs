@@ -416,19 +416,23 @@ mod tests {
             let mut all = matrix.exclusions.iter();
             assert!(all.any(|one| one.id == id && one.reason == reason), "{id}");
         }
-        for pair in &matrix.pairs {
+        for pair in matrix.pairs.iter().filter(|it| it.defect != Defect::Flaky) {
             assert!(!pair.expected_violations().is_empty(), "{}", pair.id);
         }
     }
 
     #[test]
-    fn the_sample_has_every_defect() {
+    fn the_sample_has_every_defect_of_the_workloads() {
         let defects = |matrix: Matrix| -> HashSet<_> {
             let pairs = matrix.pairs.iter();
             pairs.map(|pair| discriminant(&pair.defect)).collect()
         };
         let sample = Matrix::generate().into_ci_sample();
-        assert_eq!(defects(sample), defects(Matrix::generate()));
+        let mut of_workloads = Matrix::generate();
+        of_workloads
+            .pairs
+            .retain(DefectFaultPair::is_in_workload_row);
+        assert_eq!(defects(sample), defects(of_workloads));
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! Tests of Compose files and manifests, from their text to the copy.
 
-use crate::configuration::{Configuration, Layout, NoteKind, SystemCopy};
+use crate::configuration::{Condition, Configuration, Layout, NoteKind, SystemCopy};
 
 fn copy(files: &[(&str, &str)]) -> SystemCopy {
     let configuration = Configuration::from_texts(files).unwrap();
@@ -89,7 +89,11 @@ fn a_stateful_set_has_its_replicas_and_config_maps_and_says_if_its_disk_is_tempo
     let copy = copy(&[("rendered.yaml", ZOOKEEPER)]);
     assert_eq!(copy.members.len(), 3);
     assert_has(&copy, &["tickTime=1700"]);
-    assert!(notes(&copy, NoteKind::Warning).contains("emptyDir"));
+    let temporary = Condition::TemporaryData {
+        on_restart: false,
+        on_all_servers: true,
+    };
+    assert!(notes(&copy, NoteKind::Unmet(temporary)).contains("emptyDir"));
     assert_eq!(notes(&copy, NoteKind::Unresolved), "");
 }
 

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use super::super::{Configuration, Layout, NoteKind, SystemCopy};
+use super::super::{Configuration, Defect, Layout, NoteKind, SystemCopy};
 
 const ETCD: &str = "ETCD_NAME=a\nETCD_INITIAL_CLUSTER=a=http://a.test:2380,b=http://b.test:2380,c=http://c.test:2380\n";
 const ZOOKEEPER: &str = "tickTime=2000\ninitLimit=10\nsyncLimit=5\ndataDir=/srv/zk\nclientPort=2181\n\
@@ -89,7 +89,7 @@ fn the_timeouts_state_their_limits() {
     let unsynced = copy(&[("patroni.yml", PATRONI), ("patroni.dynamic.json", unsynced)]);
     assert!(has_note(
         &unsynced,
-        NoteKind::Warning,
+        NoteKind::Defect(Defect::AsynchronousCommit),
         "synchronous_commit is off"
     ));
     let warns = |more: &[(&str, &str)]| {

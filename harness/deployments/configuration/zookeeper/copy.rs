@@ -144,7 +144,12 @@ impl Builder {
                 voters.push(format!("n{index}"));
             }
         }
-        if !voters.is_empty() && voters.len() < pairs.len() {
+        let weights = ensemble.weights();
+        if !weights.is_empty() {
+            let text = serde_json::json!(weights).to_string();
+            self.definition.environment("zookeeper-weights", &text);
+        }
+        if !voters.is_empty() && (voters.len() < pairs.len() || !weights.is_empty()) {
             self.definition
                 .environment("zookeeper-voters", &voters.join(" "));
         }

@@ -3,6 +3,8 @@
 //! Each id is one node. A member whose file was not given gets the first file, with the parts
 //! adapted that describe that file's own server.
 
+use std::collections::BTreeMap;
+
 use params::SpecError;
 
 use super::server::{Listener, Peer, Server};
@@ -134,6 +136,25 @@ impl Ensemble {
 
     pub fn votes(&self, member: &Server) -> bool {
         self.view_of(member.id).votes(member)
+    }
+
+    /// For each `group.N`, the weights of its voters by the names of their nodes. ZooKeeper ignores a group without weight.
+    pub fn weights(&self) -> Vec<BTreeMap<String, u64>> {
+        let view = &self.views[0];
+        let mut groups = BTreeMap::new();
+        for group in view.hierarchy().filter(|it| it.key.starts_with("group.")) {
+            let ids = Vec::from_iter(group.value.expose().split(':').map(str::trim));
+            let mut weights = BTreeMap::new();
+            for (number, member) in (1..).zip(&self.members) {
+                if ids.contains(&&*member.id.to_string()) && self.votes(member) {
+                    let weight = setting::value(&view.settings, &format!("weight.{}", member.id));
+                    let weight = weight.and_then(|text| text.parse().ok());
+                    weights.insert(format!("n{number}"), weight.unwrap_or(1));
+                }
+            }
+            groups.insert(&group.key, weights);
+        }
+        groups.into_values().filter(|it| !it.is_empty()).collect()
     }
 
     pub fn nodes(&self) -> Result<Vec<Node>, SpecError> {

@@ -131,7 +131,7 @@ fn a_repeated_address_collides_but_a_shared_host_does_not() {
     check(&system(&shared, &[]), &["server.3={{nodes[2].ip}}"], &[]);
     check(
         &notes(&shared),
-        &["server.2 and server.3 share the host"],
+        &["server.2 and server.3 share a host"],
         &[],
     );
 }

@@ -51,9 +51,6 @@ pub fn data_limit(ensemble: &Ensemble, bits_per_second: u64) -> Option<String> {
 
 fn about_members(ensemble: &Ensemble, view: &View) -> Vec<String> {
     let mut warnings = Vec::new();
-    if view.hierarchy().next().is_some() {
-        warnings.push("Groups and weights are in force, but the check of availability expects service from any majority of the voters.".to_owned());
-    }
     for member in &ensemble.members {
         let key = member.key();
         match view.server(member.id) {

@@ -162,7 +162,8 @@ fn no_figure_of_a_row_is_below_that_of_any_of_its_faults() {
                 faults.extend(impacts.clone());
                 result.runs.push(run_with(impacts, &result.event));
             }
-            let [_, outage_cell, loss_cell, _] = wording::row(&all, &result);
+            let cells = wording::row(&all, &result);
+            let (outage_cell, loss_cell) = (&cells[1], &cells[2]);
             let is_met = all.status(&result) == Status::Met;
             let place = format!(
                 "seed {seed}, {}: {outage_cell}, {loss_cell}",
@@ -173,7 +174,7 @@ fn no_figure_of_a_row_is_below_that_of_any_of_its_faults() {
                 if outage.resumed != Resumed::Uninterrupted {
                     let shown_ms = last_time_ms(&format_time(outage.ms));
                     assert!(
-                        outage_cell == "until repair" || last_time_ms(&outage_cell) >= shown_ms,
+                        outage_cell == "until repair" || last_time_ms(outage_cell) >= shown_ms,
                         "{place}"
                     );
                     let has_target = result.event.writes.has_target();
@@ -188,7 +189,7 @@ fn no_figure_of_a_row_is_below_that_of_any_of_its_faults() {
                     let shown_ms = last_time_ms(&format_time(ms));
                     assert!(
                         loss_cell.ends_with("(all data)")
-                            || !fault.lost_all && last_time_ms(&loss_cell) >= shown_ms,
+                            || !fault.lost_all && last_time_ms(loss_cell) >= shown_ms,
                         "{place}"
                     );
                     assert!(!(is_met && (fault.lost_all || ms > lost_ms_max)), "{place}");
