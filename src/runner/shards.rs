@@ -140,7 +140,7 @@ impl<R: Record> Shards<R> {
         );
         let noun = R::NOUN;
         let Some((first, first_dir, _)) = found.values().next() else {
-            missing.insert(0, format!("no shard of a {noun} was found"));
+            missing.insert(0, format!("no shard of any {noun} was found"));
             return Err(anyhow!(missing.join("; ")).into());
         };
         let count = first.shard_count();

@@ -35,8 +35,9 @@ fn add_earlier_nights(dir: &Path, latest_ms: u64, latest_runs: usize) {
         fs::create_dir_all(dir.join(&name)).unwrap();
         write(dir.join(name), "assessment.json", earlier.to_string());
     }
-    let latest = with_failover(record, latest_ms, latest_runs).to_string();
-    write(dir.join(LATEST), "assessment.json", latest);
+    let mut latest = with_failover(record, latest_ms, latest_runs);
+    latest["is_merged"] = json!(false);
+    write(dir.join(LATEST), "assessment.json", latest.to_string());
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! Reads published reports as a visitor does: follows every link, and runs what every button copies.
 
+use std::env;
 use std::path::{Path, PathBuf};
 
 use records::inventory::files_below;
@@ -66,13 +67,14 @@ fn assert_links_lead_somewhere(page: &Path) {
 
 /// Returns the commands. One that repeats or checks a run may find that run's violation.
 fn assert_commands_work(page: &Path) -> Vec<String> {
-    let commands = captures("<code data-copy>([^<]*)</code>", page);
+    let mut commands = captures("<code data-copy>([^<]*)</code>", page);
+    // A plan is the content of a file.
+    commands.retain(|text| text.parse::<toml::Table>().is_err());
+    let programs = Path::new(env!("CARGO_BIN_EXE_schism")).parent().unwrap();
+    let path = format!("{}:{}", programs.display(), env::var("PATH").unwrap());
     for command in &commands {
-        let ended = run_to_exit(&mut program_command(
-            page.parent().unwrap(),
-            "sh",
-            &["-c", command],
-        ));
+        let mut shell = program_command(page.parent().unwrap(), "sh", &["-c", command]);
+        let ended = run_to_exit(shell.env("PATH", &path));
         let codes: &[i32] = if command.contains("verify") {
             &[0]
         } else {

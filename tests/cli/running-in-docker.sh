@@ -29,7 +29,8 @@ start() {
 # assess NAME ARGUMENT...: a risk is a result too.
 assess() {
     "$schism" assess "${@:2}" --event leader-crash --no-remedies --results "results-$1" 2>&1 | tee "$1.log" || [ $? = 1 ]
-    cat "results-$1"/*/latest/{summary.md,runs/start-1/result.json} >>"$1.log"
+    cat "results-$1"/*/latest/summary.md >>"$1.log"
+    cat "results-$1"/*/latest/runs/start-1/result.json | tr -d ' \n' >>"$1.log"
 }
 
 changes() {

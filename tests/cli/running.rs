@@ -163,7 +163,7 @@ fn sentinel_has_its_flags_and_what_was_set_at_run_time() {
 #[ignore = "needs root, sshd, nftables, strace and NATS: ./test nightly backends"]
 fn nats_has_its_flags_and_variables() {
     let nats = Original::start("nats");
-    nats.wait_for("curl -s $ip:8222/jsz", "\"cluster_size\": 3");
+    nats.wait_for("curl -s $ip:8222/jsz", "\"streams\": 1");
     assert_contains(&nats.copy(), &["nodes = 3", "7s"]);
     nats.assert_copy_fails_over(&["ping_interval 7000000000ns"]);
 }
@@ -172,7 +172,7 @@ fn nats_has_its_flags_and_variables() {
 #[ignore = "needs root, sshd, nftables and NATS: ./test nightly backends"]
 fn nats_that_cannot_tell_its_streams_gets_no_pass() {
     let nats = Original::start("nats-unmonitored");
-    nats.wait_for("cat /run/db/${ip##*.}.log", "Server is ready");
+    nats.wait_for("cat /var/lib/db/${ip##*.}.log", "Server is ready");
     let out = nats.schism(&format!("init copy --from {HOSTS}"));
     assert_contains(&(out.stdout + &out.stderr), &["no pass:", "http_port"]);
 }
@@ -201,13 +201,13 @@ fn containers_are_copied_and_a_compose_file_keeps_its_sentinels() {
         &[
             "✓ the leader crashes",
             "learner",
-            "heartbeat-interval 170ms",
+            "\"heartbeat-interval\",\"170ms\"",
         ],
     );
     let expected = [
         "the leader crashes",
-        "min-replicas-to-write 1",
-        "down-after-milliseconds 1700",
+        "\"min-replicas-to-write\",\"1\"",
+        "\"down-after-milliseconds\",\"1700\"",
     ];
     assert_contains(&printed("shop.log"), &expected);
     assert_contains(&printed("images.log"), &["the leader crashes", "sentinel3"]);
@@ -224,7 +224,7 @@ fn zookeeper_keeps_the_timeouts_with_which_it_started() {
     let zookeeper = Original::start("zookeeper");
     let status = "bash -c 'exec 3<>/dev/tcp/127.0.0.1/2181; echo srvr >&3; cat <&3'";
     zookeeper.wait_for(status, "Mode:");
-    let edit = "sed -i s/1700/9000/ /run/db/*/zoo.cfg";
+    let edit = "sed -i s/1700/9000/ /var/lib/db/*/zoo.cfg";
     zookeeper.lab.exec(2, edit);
     assert_contains(&zookeeper.copy(), &["nodes = 3", "1700", "forceSync=no"]);
     zookeeper.assert_copy_fails_over(&["tickTime 1700"]);

@@ -5,8 +5,8 @@
 set -eu
 ip=$(ip -4 -o addr show eth0 | sed 's/.* inet \([0-9.]*\).*/\1/')
 id=${ip##*.}
-mkdir -p "/run/db/$id"
-cd "/run/db/$id"
+mkdir -p "/var/lib/db/$id"
+cd "/var/lib/db/$id"
 
 last=${2:-4}
 
@@ -46,6 +46,9 @@ END
     [ "$1" != nats-unmonitored ] || monitor=
     start env PING=7s nats-server -c nats.conf ${monitor:+-m "$monitor"} --cluster_name bus --cluster "nats://$ip:6222" \
         --routes "$(for_hosts 'nats://10.77.0.#:6222')"
+    stream='{"name":"orders","num_replicas":3}'
+    printf '%s\r\n' 'CONNECT {}' 'SUB reply 1' "PUB \$JS.API.STREAM.CREATE.orders reply ${#stream}" "$stream" >request
+    start sh -c "until curl -s -m 1 telnet://$ip:4222 <request | grep -q created; do sleep 0.2; done"
     ;;
 zookeeper)
     echo "$id" >myid

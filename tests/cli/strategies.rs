@@ -116,12 +116,18 @@ fn assessments_are_published_side_by_side() {
                 .join(report)
                 .join("runs/power-loss-1/report.html"),
         );
-        assert_contains(&page, &[r#"<a title="in evidence.tar.zst">plan.toml"#]);
+        assert_contains(
+            &page,
+            &[r#"<a href="../../evidence.tar.zst" title="plan.toml"#],
+        );
     }
     let page = read(dir.path().join("site/summary.md"));
     assert_contains(
         &page,
-        &["| conclave | conclave-2 |", "acknowledged writes are lost"],
+        &[
+            "| [conclave-2](<./conclave-2/index.html>) |",
+            "acknowledged writes are lost",
+        ],
     );
     write(&dir, "site/summary.md", page.replace('✗', "✓"));
     assert_exit_and_output(&dir, "verify site", 1, "summary.md");

@@ -35,7 +35,7 @@ def containers(release):
 
 def reported_settings(release):
     [path] = release.directory.glob("results/*/latest/runs/start-1/result.json")
-    return json.loads(path.read_text())["environment"]["settings-of-n1"]
+    return [" ".join(setting) for setting in json.loads(path.read_text())["reported_settings"]["n1"]]
 
 
 def test_etcd_has_its_current_members_and_its_zones(install):

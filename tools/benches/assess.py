@@ -21,6 +21,8 @@ from pathlib import Path
 DEFAULTS = Path(__file__).resolve().parents[2] / "examples/defaults"
 # Seconds until the table, and until the end of the search for changes.
 BUDGETS_S = {"etcd": (180, 360), "nats": (480, 1200), "patroni": (480, 1200), "sentinel": (480, 1200), "zookeeper": (480, 1200)}
+# What the files of a product do not say.
+LAYOUTS = {"nats": ["--system-param", "replicas=3"], "patroni": ["--servers", "3"], "sentinel": ["--servers", "3"]}
 BUSY_SHARE_MAX = 0.1
 MEMORY_MB_MAX = 300
 # The events of the report that 0.5.0 published, and the share of that release's time that they may take.
@@ -136,7 +138,7 @@ def measure(arguments: argparse.Namespace, cluster: str, work: Path) -> list[boo
     print(cluster, flush=True)
     shutil.copytree(DEFAULTS / cluster if cluster in BUDGETS_S else cluster, work / "files")
     schism = str(arguments.schism.resolve())
-    options = shlex.split(arguments.options)
+    options = LAYOUTS.get(cluster, []) + shlex.split(arguments.options)
     if arguments.against:
         return compare_with(str(arguments.against.resolve()), schism, work, cluster, options)
     first = assess(schism, work, "first", ["--patch", "changes.patch", *options])

@@ -66,8 +66,13 @@ impl Data {
                 on_restart: temporary.on_restart,
                 on_all_servers: are_servers && self.temporary.iter().all(Option::is_some),
             };
+            let whose = if are_servers {
+                ""
+            } else {
+                " of a supporting service"
+            };
             let text = format!(
-                "The data directory is in {}. Give it a place that lasts.",
+                "The data directory{whose} is in {}. Give it a place that lasts.",
                 temporary.what
             );
             notes.push(Note::new(NoteKind::Unmet(condition), text));

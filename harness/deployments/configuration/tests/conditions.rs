@@ -158,11 +158,11 @@ fn a_change_of_patroni_has_the_command_for_a_running_cluster() {
         let configuration = Configuration::from_texts(files).unwrap();
         let mut remedies = configuration.remedies(&Layout::default()).into_iter();
         let remedy = remedies
-            .find(|it| it.about == "set synchronous_mode to true")
+            .find(|it| it.about.starts_with("set synchronous_mode to true"))
             .unwrap();
         assert_eq!(
             configuration.commands(&remedy.changes),
-            ["patronictl edit-config --set synchronous_mode=true"]
+            ["patronictl edit-config --set 'synchronous_mode=true'"]
         );
     }
 }
