@@ -68,7 +68,9 @@ impl Client {
 
     /// Whether a request of this run's event gets no reply at all.
     fn hangs(self, event: &Event, run: &Sample) -> bool {
-        let has_stopped = run.outages().any(|it| it.resumed != Resumed::Uninterrupted);
+        let has_election = run.impact.iter().any(|it| it.elections != Some(0));
+        let has_failed_over =
+            has_election && run.outages().any(|it| it.resumed != Resumed::Uninterrupted);
         let faults = event.with_target(run.target()).faults;
         faults.iter().any(|fault| {
             let target = fault.target.as_deref().unwrap_or_default();
@@ -76,9 +78,10 @@ impl Client {
                 target.starts_with("leader") || faults.len() == 1 && run.hit_leader();
             let is_isolation =
                 fault.fault == "partition" && ["leader", "follower"].contains(&target);
-            let is_abrupt = ["kill", "partition", "wipe", "disk-slow"].contains(&&*fault.fault);
+            let is_abrupt =
+                ["kill", "partition", "wipe", "disk-slow", "disk-full"].contains(&&*fault.fault);
             fault.is_silent() && (is_on_leader || self.uses_followers)
-                || self.loses_requests && (is_isolation || is_abrupt && has_stopped)
+                || self.loses_requests && (is_isolation || is_abrupt && has_failed_over)
         })
     }
 }
@@ -127,7 +130,10 @@ mod tests {
         let run = json!({
             "dir": "runs/a", "sentence": "", "version": "", "had_leader": true, "was_untouched": false,
             "has_failed_recovery": false, "outcome": "passed", "violations": [],
-            "impact": {"faults": [{"leader": "n1"}], "outage": {"resumed": "during-fault", "ms": outage_ms}},
+            "impact": {
+                "faults": [{"leader": "n1"}], "outage": {"resumed": "during-fault", "ms": outage_ms},
+                "elections": u8::from(!id.starts_with("follower")),
+            },
         });
         wait(
             Client::of(product, stated_ms, None),
@@ -149,6 +155,8 @@ mod tests {
                 Some(Wait::Ms(2200)),
             ),
             ("etcd", None, "switchover", 100, None),
+            ("etcd", None, "follower-empty", 100, None),
+            ("etcd", None, "disk-full", 1900, Some(Wait::Ms(5200))),
             ("nats", None, "leader-pause", 5400, Some(Wait::Ms(10_200))),
             (
                 "zookeeper",

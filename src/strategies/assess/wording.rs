@@ -393,7 +393,12 @@ fn describe_clients(all: &Assessment) -> String {
         (None, None) => "The waits are those of the system's own client".to_owned(),
     };
     let setting = driver.map_or("Shorten the clients' timeout", |driver| &driver.setting);
-    format!("{whose}. {setting}, and state how long yours wait for a reply with --client-timeout")
+    match stated {
+        Some(_) => format!("{whose}. {setting}"),
+        None => format!(
+            "{whose}. {setting}, and state how long yours wait for a reply with --client-timeout"
+        ),
+    }
 }
 
 pub fn untested(all: &Assessment) -> String {
