@@ -251,7 +251,7 @@ impl Page<'_> {
             header class=(label.style) {
                 div {
                     h1 { (label) }
-                    span.what { a href=[report_link.or_else(|| self.suite_run_link().map(String::from))] { (run.suite) } " / " (run.cell) " · " (crate::settings::describe_workloads(run)) " on "
+                    span.what { a href=[report_link.or_else(|| self.suite_run_link())] { (run.suite) } " / " (run.cell) " · " (crate::settings::describe_workloads(run)) " on "
                         (run.system.name) " " (run.system.version)
                         @if let Some(violation_age) = self.first_seen_label() { " · " b { (violation_age) } } }
                     @if run.outcome != Outcome::Passed { p { (text::truncate_long(&run.sentence)) } }

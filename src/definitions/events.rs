@@ -201,6 +201,15 @@ fn is_supported(system: &System, fault: &str) -> bool {
 }
 
 impl Event {
+    /// Makes a power loss empty the data directories, as it does if they are in memory.
+    pub fn empty_data_in_power_loss(&mut self) {
+        for fault in self.faults.iter_mut().filter(|it| it.fault == "power-loss") {
+            "wipe".clone_into(&mut fault.fault);
+            // A server that exits on its empty directory within this time gets its data back.
+            fault.duration = Some("5s".to_owned());
+        }
+    }
+
     fn with_victim(&self, victim: Victim) -> Event {
         let mut event = self.clone();
         event.id = event.id.replace("{}", &victim.name);

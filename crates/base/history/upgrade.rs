@@ -1,7 +1,7 @@
 //! Upgrades the history of an earlier release as it is loaded, so that no other code knows a version.
 //!
 //! A change of a verdict needs no entry here, because every history is judged by today's rules. A change
-//! of what a run *records* does: raise [`CURRENT`], and derive the new record from the old one.
+//! of what a run *records* does: raise `CURRENT`, and derive the new record from the old one.
 
 use std::collections::BTreeSet;
 

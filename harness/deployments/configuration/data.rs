@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use super::condition::Condition;
-use super::member::{Configured, Member};
+use super::member::{Configured, Member, Temporary};
 use super::product::Product;
 use super::system_copy::{Note, NoteKind};
 
@@ -11,15 +11,6 @@ use super::system_copy::{Note, NoteKind};
 const TEMPORARY_DIRS: [&str; 4] = ["/dev/shm", "/run", "/var/run", "/tmp"];
 /// A link of 100 Mbit/s carries this much in 20 s, which is ZooKeeper's usual limit. Less may be preallocated logs.
 const LARGE_MEGABYTES: u64 = 250;
-
-/// A directory whose content does not last.
-#[derive(Clone, Copy)]
-pub struct Temporary {
-    /// What it is, after "the data directory is in".
-    pub what: &'static str,
-    /// Whether a restart of the server empties it, and not only the loss of its host.
-    pub on_restart: bool,
-}
 
 #[derive(Default)]
 pub struct Data {

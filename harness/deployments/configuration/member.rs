@@ -4,7 +4,6 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::data::Temporary;
 use super::files::Files;
 use super::fork::Fork;
 use super::hosts;
@@ -13,6 +12,15 @@ use super::program::Program;
 use super::running::Running;
 use super::setting::Setting;
 use super::source::Source;
+
+/// A directory whose content does not last.
+#[derive(Clone, Copy)]
+pub struct Temporary {
+    /// What it is, after "the data directory is in".
+    pub what: &'static str,
+    /// Whether a restart of the server empties it, and not only the loss of its host.
+    pub on_restart: bool,
+}
 
 /// A machine, a container or a pod.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

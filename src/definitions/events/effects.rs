@@ -1,6 +1,5 @@
 //! What a fault of the catalogue does to the hosts and the clients of a real cluster.
 
-use super::Event;
 use crate::definitions::suite::FaultEntry;
 
 /// Questions about the faults of events, which are few and have no aliases.
@@ -37,16 +36,5 @@ impl Fitted for FaultEntry {
 
     fn needs_full_sync(&self) -> bool {
         ["wipe", "replace", "remove-member"].contains(&&*self.fault)
-    }
-}
-
-impl Event {
-    /// Makes a power loss empty the data directories, as it does if they are in memory.
-    pub fn empty_data_in_power_loss(&mut self) {
-        for fault in self.faults.iter_mut().filter(|it| it.fault == "power-loss") {
-            "wipe".clone_into(&mut fault.fault);
-            // A server that exits on its empty directory within this time gets its data back.
-            fault.duration = Some("5s".to_owned());
-        }
     }
 }

@@ -2,12 +2,11 @@
 
 use std::path::PathBuf;
 
-use crate::configuration::data::Temporary;
 use params::SpecError;
 
 use super::images::{self, Image};
 use crate::configuration::files::Files;
-use crate::configuration::member::{Host, Member};
+use crate::configuration::member::{Host, Member, Temporary};
 use crate::configuration::program::Program;
 use crate::configuration::reader::COPY_RUNNING;
 use crate::configuration::setting;

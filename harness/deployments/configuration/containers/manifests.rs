@@ -10,10 +10,9 @@ use regex::{Captures, Regex};
 
 use super::container::Container;
 use crate::compose::yaml::Node;
-use crate::configuration::data::Temporary;
 use crate::configuration::hosts::invented_address;
 use crate::configuration::limits::{MEMBERS_MAX, VALUE_BYTES_MAX};
-use crate::configuration::member::{Host, Member};
+use crate::configuration::member::{Host, Member, Temporary};
 use crate::configuration::nested::Document;
 use crate::configuration::setting;
 use crate::configuration::setting::Setting;

@@ -154,7 +154,7 @@ fn no_figure_of_a_row_is_below_that_of_any_of_its_faults() {
         let (outage_ms_max, lost_ms_max) = (dice.below(40_000), dice.below(12_000));
         all.targets.outage_ms_max = Some(outage_ms_max);
         all.targets.lost_ms_max = Some(lost_ms_max);
-        for mut result in all.events[1..].to_vec() {
+        for mut result in all.events[1..].iter().cloned() {
             let mut faults = Vec::new();
             result.runs.clear();
             for _ in 0..=dice.below(3) {
