@@ -59,7 +59,7 @@ pub fn sentence(run: &Sample, risk: Risk) -> Option<String> {
             "The former leader went on acknowledging writes beside its successor, and the writes of one of them were discarded"
         }
         (Risk::LostWrites, Some(_)) => {
-            "The leader acknowledged writes that its successor had not received"
+            "A leader acknowledged writes that the next leader did not have"
         }
         (Risk::LostWrites, None) => {
             "A server went on leading without writes that had been acknowledged"
@@ -81,8 +81,14 @@ pub fn sentence(run: &Sample, risk: Risk) -> Option<String> {
         (Risk::NoService, _) if impact.failover == Some(false) => {
             "A majority of the servers was running, but none of them took over from the leader"
         }
-        (Risk::NoService, _) => {
+        (Risk::NoService, _) if has_fault("kill") => {
             "The servers that remained were too few to elect a leader, or to acknowledge a write"
+        }
+        (Risk::NoService, _) if impact.elections == Some(0) => {
+            "The leader could not acknowledge writes, and no other server took over"
+        }
+        (Risk::NoService, _) => {
+            "The fault left no server that could both lead and acknowledge writes"
         }
         (Risk::LongOutage, Some(time)) => {
             return Some(format!(
@@ -121,6 +127,20 @@ mod tests {
         };
         assert!(cause(true).contains("led after 5.8 s"));
         assert!(cause(false).contains("none of them took over"));
+    }
+
+    #[test]
+    fn too_few_servers_are_blamed_only_if_some_were_killed() {
+        let cause = |fault: &str| {
+            let run = json!({
+                "dir": "runs/a", "sentence": "", "version": "", "had_leader": true, "was_untouched": false,
+                "has_failed_recovery": false,
+                "outcome": "passed", "violations": [], "impact": { "faults": [{ "fault": fault }], "elections": 0 },
+            });
+            sentence(&serde_json::from_value(run).unwrap(), Risk::NoService).unwrap()
+        };
+        assert!(cause("kill").contains("too few"));
+        assert!(cause("disk-full").contains("no other server took over"));
     }
 
     #[test]

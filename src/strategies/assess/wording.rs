@@ -396,7 +396,7 @@ fn describe_clients(all: &Assessment) -> String {
     match stated {
         Some(_) => format!("{whose}. {setting}"),
         None => format!(
-            "{whose}. {setting}, and state how long yours wait for a reply with --client-timeout"
+            "{whose}. {setting}. With --client-timeout, state how long your own clients wait for a reply"
         ),
     }
 }
