@@ -102,6 +102,30 @@ fn an_unproven_stall_is_not_a_violation() {
 }
 
 #[test]
+fn the_rate_before_the_faults_includes_a_leader_that_was_wiped() {
+    let wipe = r#"
+    2000 nemesis wipe - {"id":1,"phase":"begin","target":"n1","data":"damaged"}
+    4000 nemesis wipe - {"id":1,"phase":"end","target":"n1"}"#;
+    let refusing = |is_refused: fn(u64) -> bool| {
+        let leader = |ms| Some(if ms < 2000 { "n1" } else { "n2" });
+        stalls_with_leader(leader, wipe, |i, healed| {
+            let error = match i % 3 == u64::from(i >= 40) {
+                true => (healed && is_refused(i)).then_some("unavailable"),
+                false => Some("not-leader"),
+            };
+            register_op_line(i, error)
+        })
+    };
+    assert!(refusing(|_| false).is_empty());
+    let stalls = refusing(|i| i % 4 == 0);
+    assert!(
+        stalls
+            .iter()
+            .any(|it| it.description.contains("far more than before"))
+    );
+}
+
+#[test]
 fn reads_of_a_departing_member_need_not_recur_but_later_reads_must_succeed() {
     let descriptions = |reader: &str, later: &str| {
         let mut text = format!("{HEADER}{PAUSE}\n1000-1005 {reader} read k0 null -> 1 @n1\n");

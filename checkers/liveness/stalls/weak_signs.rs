@@ -126,12 +126,12 @@ fn elevated_failure_rate(detector: &Detector<'_>, unit: &Unit<'_, '_>) -> Option
         let wanted = unit
             .requests
             .iter()
-            .filter(|it| it.reply != Reply::Redirected && !is_explained(it) && is_wanted(it));
+            .filter(|it| it.reply != Reply::Redirected && is_wanted(it));
         wanted.fold((0, 0), |(failed, tried), it| {
             (failed + usize::from(!it.is_served()), tried + 1)
         })
     };
-    let recent = |ns: u64| count(&|it| is_recent(it, ns));
+    let recent = |ns: u64| count(&|it| is_recent(it, ns) && !is_explained(it));
     let (failed, tried) = recent(RECENT);
     if failed < STREAK_MIN || failed * FAILURE_SHARE < tried || recent(RECENT / 2).0 == 0 {
         return None;

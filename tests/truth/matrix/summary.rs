@@ -69,6 +69,12 @@ impl Report {
             (_, Some(0)) => Grade::FalsePass,
             (Some(expected), Some(1)) if expected.iter().any(is_violated) => Grade::Detected,
             (Some(expected), Some(3)) if expected.is_empty() => Grade::Detected,
+            // Such a defect can also starve one key for longer than the bound.
+            (Some(expected), Some(1))
+                if expected.is_empty() && self.violated == ["availability"] =>
+            {
+                Grade::Detected
+            }
             (_, Some(1)) => Grade::OtherProperty,
             (_, Some(3)) => Grade::Inconclusive,
             _ => Grade::NoVerdict,
