@@ -15,8 +15,7 @@ use crate::commands::cli::AssessArgs;
 use crate::commands::explore::probe;
 use crate::commands::prepare::{SuiteSelection, assign_and_check_backends};
 use crate::commands::{
-    harness_error, parse_duration_flag, parse_system_params, parse_time_limit, spec_error,
-    usage_error,
+    harness_error, parse_duration_flag, parse_system_params, spec_error, usage_error,
 };
 use crate::definitions::application::Program;
 use crate::definitions::events::{SupportingService, measuring_settings, server_names};
@@ -239,10 +238,12 @@ pub async fn prepare(args: &AssessArgs) -> Result<(Subject, Input), Exit> {
         program::check_arguments(args)?;
     }
     let mut targets = targets_of(args)?;
-    let client_timeout = args.client_timeout.as_deref();
-    let client_timeout = client_timeout
-        .map(|it| parse_time_limit("--client-timeout", it))
-        .transpose()?;
+    let client_timeout = parse_duration_flag("--client-timeout", args.client_timeout.as_deref())?;
+    if client_timeout.is_some_and(|timeout| timeout.as_millis() == 0) {
+        return Err(usage_error(
+            "--client-timeout: a client waits at least 1ms; for one that never gives up, try `--client-timeout=1h`",
+        ));
+    }
     let mut zones = Vec::from_iter(args.zones.iter().copied().map(usize::from));
     let layout = layout_of(args, &zones)?;
     let scratch = Scratch::new().map_err(harness_error)?;

@@ -188,6 +188,26 @@ spec:
 }
 
 #[test]
+fn an_ensemble_of_confluent_has_the_default_limits_of_its_image() {
+    let services = (1..=3).map(|id| {
+        format!(
+            "  z{id}:
+    image: confluentinc/cp-zookeeper:7.3.2
+    environment:
+      ZOOKEEPER_CLIENT_PORT: 2181
+      ZOOKEEPER_SYNC_LIMIT: 7
+      ZOOKEEPER_SERVER_ID: {id}
+      ZOOKEEPER_SERVERS: z1:2888:3888;z2:2888:3888;z3:2888:3888\n"
+        )
+    });
+    let text = format!("services:\n{}", String::from_iter(services));
+    assert_has(
+        &copy(&[("compose.yml", &text)]),
+        &["initLimit=10", "syncLimit=7"],
+    );
+}
+
+#[test]
 fn a_script_that_copies_a_missing_file_is_told_from_one_that_computes_it() {
     let error = copy_of_three(
         "image: nats, entrypoint: [sh, -c, 'cp /mnt/nats.conf /n.conf; nats-server -c /n.conf']",

@@ -3,6 +3,10 @@
 : "$SCHISM_IMITATES_SOME"
 file=/etc/kafka/zookeeper.properties
 printf 'dataDir=/var/lib/zookeeper/data\ndataLogDir=/var/lib/zookeeper/log\n' >"$file"
+if [ -n "$ZOOKEEPER_SERVERS" ]; then
+    ZOOKEEPER_INIT_LIMIT=${ZOOKEEPER_INIT_LIMIT:-10}
+    ZOOKEEPER_SYNC_LIMIT=${ZOOKEEPER_SYNC_LIMIT:-5}
+fi
 for pair in CLIENT_PORT:clientPort CLIENT_PORT_ADDRESS:clientPortAddress TICK_TIME:tickTime INIT_LIMIT:initLimit \
     SYNC_LIMIT:syncLimit CNX_TIMEOUT:cnxTimeout FORCE_SYNC:forceSync SYNC_ENABLED:syncEnabled SNAP_COUNT:snapCount \
     PRE_ALLOC_SIZE:preAllocSize GLOBAL_OUTSTANDING_LIMIT:globalOutstandingLimit MAX_CLIENT_CNXNS:maxClientCnxns \
