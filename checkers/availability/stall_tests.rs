@@ -109,9 +109,11 @@ fn the_rate_before_the_faults_includes_a_leader_that_was_wiped() {
     let refusing = |is_refused: fn(u64) -> bool| {
         let leader = |ms| Some(if ms < 2000 { "n1" } else { "n2" });
         stalls_with_leader(leader, wipe, |i, healed| {
-            let error = match i % 3 == u64::from(i >= 40) {
-                true => (healed && is_refused(i)).then_some("unavailable"),
-                false => Some("not-leader"),
+            let is_at_leader = i % 3 == u64::from(i >= 40);
+            let error = if is_at_leader {
+                (healed && is_refused(i)).then_some("unavailable")
+            } else {
+                Some("not-leader")
             };
             register_op_line(i, error)
         })
