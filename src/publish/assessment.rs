@@ -1,16 +1,20 @@
 //! How an assessment is verified and published. Its figures are measured again from the histories.
 
+use std::collections::BTreeMap;
+use std::future;
 use std::path::Path;
 
 use anyhow::anyhow;
+use futures_util::{StreamExt, stream};
 use records::result::RunResult;
 use report::published::{PublishedRun, history_of};
 
 use super::evidence::Evidence;
 use super::publisher::{Copier, Publishable};
 use super::recheck::{Rechecked, mismatch};
-use super::verifier::{Verifiable, Verifier};
+use super::verifier::{Verifiable, Verifier, recheck_runs};
 use crate::base::error::Failure;
+use crate::check::custom::Permission;
 use crate::runner::store;
 use crate::strategies::assess::method::run_to_repeat;
 use crate::strategies::assess::page::{linked_runs, published_pages};
@@ -26,6 +30,28 @@ fn exceeds(run: &Path, bytes_max: u64) -> bool {
     };
     // The first comparison saves the compression if there is no limit.
     text.len() as u64 > bytes_max && history::pack(&text).len() as u64 > bytes_max
+}
+
+/// The sample that this version takes from a run.
+fn measure(all: &Assessment, recorded: &Sample, run: &Rechecked) -> Result<Sample, Failure> {
+    let system = run.system()?;
+    // The runs that find a margin belong to no event.
+    let writes = all
+        .event(&run.stored.cell)
+        .map(|result| result.event.writes);
+    let mut now = Sample::of(
+        &recorded.dir,
+        &run.now.run,
+        run.history.as_deref().ok(),
+        &system,
+        writes.unwrap_or_default(),
+    );
+    // The run may be older than the report, and word its verdict differently.
+    now.sentence.clone_from(&run.stored.sentence);
+    // The history has neither of these.
+    now.has_second_target = recorded.has_second_target;
+    now.logged.clone_from(&recorded.logged);
+    Ok(now)
 }
 
 impl Verifiable for Assessment {
@@ -47,23 +73,7 @@ impl Verifiable for Assessment {
         let samples = Vec::from_iter(self.samples());
         move |index, run| {
             let recorded = samples[index];
-            let system = run.system()?;
-            // The runs that find a margin belong to no event.
-            let writes = self
-                .event(&run.stored.cell)
-                .map(|result| result.event.writes);
-            let mut now = Sample::of(
-                &recorded.dir,
-                &run.now.run,
-                run.history.as_deref().ok(),
-                &system,
-                writes.unwrap_or_default(),
-            );
-            // The run may be older than the report, and word its verdict differently.
-            now.sentence.clone_from(&run.stored.sentence);
-            // The history has neither of these.
-            now.has_second_target = recorded.has_second_target;
-            now.logged.clone_from(&recorded.logged);
+            let now = measure(self, recorded, run)?;
             let event = self.events.iter().find(|it| it.runs.contains(recorded));
             if now == *recorded && event.is_none_or(|it| it.event.id == run.stored.cell) {
                 Ok(())
@@ -108,6 +118,22 @@ impl Publishable for Assessment {
                 .notes
                 .iter()
                 .any(|note| note.kind == NoteKind::Replaced)
+    }
+
+    /// A run that cannot be measured keeps its sample, and the verification reports it.
+    async fn measure_again(&mut self, root: &Path, permission: Permission) {
+        let names = self.runs();
+        let rechecks = recheck_runs(root, &names, permission).zip(stream::iter(self.samples()));
+        let measured = rechecks.map(|(run, recorded)| {
+            let now = measure(self, recorded, &run.ok()??).ok()?;
+            Some((now.dir.clone(), now))
+        });
+        let mut measured: BTreeMap<_, _> = measured.filter_map(future::ready).collect().await;
+        for sample in self.samples_mut() {
+            if let Some(now) = measured.remove(&sample.dir) {
+                *sample = now;
+            }
+        }
     }
 
     fn remove_unmatched_lines(&mut self) {

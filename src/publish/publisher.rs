@@ -71,6 +71,9 @@ pub(super) trait Publishable: Record + Verifiable {
         false
     }
 
+    /// Replaces the figures that another version measured, since the report's pages are this version's.
+    async fn measure_again(&mut self, _root: &Path, _permission: Permission) {}
+
     /// Removes the lines of logs that no pattern matched, if it has any outside its sentences.
     fn remove_unmatched_lines(&mut self) {}
 
@@ -224,6 +227,11 @@ impl Publisher {
         };
         fs::create_dir_all(&copy.dir)?;
         let inspected = inspect_runs(source.root()).map_err(|failure| in_dir(dir, failure))?;
+        if !record.is_current(&source) {
+            record
+                .measure_again(source.root(), self.verifier.permission)
+                .await;
+        }
         let has_own_programs = inspected && !record.has_generated_system();
         let mut logs = Logs::All;
         if has_own_programs && !self.wants_logs {

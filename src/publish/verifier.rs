@@ -9,12 +9,13 @@ use std::fs;
 use std::path::{Component, Path};
 
 use checkers::Verdict;
-use futures_util::StreamExt;
+use futures_util::{Stream, StreamExt};
 use records::night::folders;
 use records::result::{Exit, Outcome, PLAN, RunResult};
 use records::results;
 use report::published::{self, EVIDENCE, FileStatus, HISTORY, PublishedRun, RUNS, page_difference};
 use report::{plural, printable};
+use tokio::task::JoinError;
 
 use super::evidence::Evidence;
 use super::recheck::{Rechecked, in_parallel, mismatch, recheck, unconfirmed};
@@ -76,8 +77,25 @@ pub(super) trait Verifiable {
     fn check_pages(&self, evidence: &Evidence, runs: Vec<PublishedRun>, verifier: &mut Verifier);
 }
 
-pub(super) struct Verifier {
+/// Rechecks the runs with these names, in order. One whose result is missing or outside `root` gives `None`.
+pub(super) fn recheck_runs(
+    root: &Path,
+    names: &[String],
     permission: Permission,
+) -> impl Stream<Item = Result<Option<Rechecked>, JoinError>> {
+    in_parallel(names.iter().map(move |name| {
+        let mut parts = Path::new(name).components();
+        let is_inside = parts.all(|it| matches!(it, Component::Normal(_)));
+        let dir = is_inside.then(|| root.join(name));
+        async move {
+            let stored = results::read_result(dir.as_ref()?).ok()??;
+            Some(recheck(dir?, stored, permission).await)
+        }
+    }))
+}
+
+pub(super) struct Verifier {
+    pub permission: Permission,
     /// Precedes each problem, to say which of several records has it.
     pub prefix: String,
     pub exit: Exit,
@@ -149,17 +167,7 @@ impl Verifier {
     pub async fn check(&mut self, record: &impl Verifiable, evidence: &Evidence) {
         let root = evidence.root();
         let names = record.runs();
-        let permission = self.permission;
-        let rechecks = names.iter().map(|name| {
-            let mut parts = Path::new(name).components();
-            let is_inside = parts.all(|it| matches!(it, Component::Normal(_)));
-            let dir = is_inside.then(|| root.join(name));
-            async move {
-                let stored = results::read_result(dir.as_ref()?).ok()??;
-                Some(recheck(dir?, stored, permission).await)
-            }
-        });
-        let mut rechecks = in_parallel(rechecks).enumerate();
+        let mut rechecks = recheck_runs(root, &names, self.permission).enumerate();
         let mut compare = record.comparison(root);
         let is_current = record.is_current(evidence);
         let mut seen = BTreeSet::new();
