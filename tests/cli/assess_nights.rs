@@ -102,6 +102,28 @@ fn another_cluster_of_the_product_is_no_regression() {
 }
 
 #[test]
+fn only_the_figures_of_another_version_are_measured_again_for_a_report() {
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    assert_exit_and_output(dir, ASSESS, 0, "");
+    add_earlier_nights(dir, 54_300, 1);
+    let publish = format!("publish {LATEST} --out site");
+    assert_exit_and_output(dir, &publish, 3, "figures differ from the record");
+
+    for page in ["index.html", "summary.md"] {
+        let text = read(dir.join(LATEST).join(page));
+        write(
+            dir.join(LATEST),
+            page,
+            text.replace(env!("CARGO_PKG_VERSION"), "0.6.0"),
+        );
+    }
+    assert_exit_and_output(dir, &publish, 0, "");
+    assert!(!read(dir.join("site/summary.md")).contains("54.3 s"));
+    assert_exit_and_output(dir, "verify site", 0, "");
+}
+
+#[test]
 fn a_published_assessment_has_its_authors_text_and_keeps_foreign_files() {
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();
