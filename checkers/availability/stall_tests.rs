@@ -102,6 +102,22 @@ fn an_unproven_stall_is_not_a_violation() {
 }
 
 #[test]
+fn a_fault_before_the_first_request_hides_no_failures() {
+    let pause = PAUSE.replace("2000", "0");
+    let refusing = |is_refused: fn(u64) -> bool| {
+        stalls_with_requests(&pause, |i, healed| {
+            register_op_line(i, (healed && is_refused(i)).then_some("unavailable"))
+        })
+    };
+    assert!(refusing(|_| false).is_empty());
+    assert!(
+        refusing(|i| i % 7 == 0)[0]
+            .description
+            .contains("far more than before")
+    );
+}
+
+#[test]
 fn the_rate_before_the_faults_includes_a_leader_that_was_wiped() {
     let wipe = r#"
     2000 nemesis wipe - {"id":1,"phase":"begin","target":"n1","data":"damaged"}

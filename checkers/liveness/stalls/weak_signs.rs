@@ -137,5 +137,8 @@ fn elevated_failure_rate(detector: &Detector<'_>, unit: &Unit<'_, '_>) -> Option
         return None;
     }
     let (failed_before, tried_before) = count(&|it| it.end < state.first_fault_ns);
-    (failed * tried_before > WORSE * failed_before * tried).then_some((failed, tried))
+    // A fault at the very start leaves nothing that shows these failures to be normal.
+    let has_no_baseline = tried_before == 0 && unit.is_steady;
+    let is_worse = failed * tried_before > WORSE * failed_before * tried;
+    (has_no_baseline || is_worse).then_some((failed, tried))
 }
