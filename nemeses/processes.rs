@@ -117,6 +117,8 @@ pub(crate) struct ServiceTermination {
     pub(crate) strike: Strike,
     /// Whether the services are restarted when the fault ends.
     restarted: bool,
+    /// Whether the step succeeds although a service had to be killed after its grace period.
+    pub(crate) may_kill: bool,
     /// The processes of each service before termination.
     before: Vec<Vec<ProcessState>>,
 }
@@ -126,6 +128,7 @@ impl ServiceTermination {
         ServiceTermination {
             before: vec![Vec::new(); strike.processes().len()],
             restarted,
+            may_kill: false,
             strike,
         }
     }
@@ -160,7 +163,7 @@ impl ServiceTermination {
                 let seen = process_states_json(node, process, &ended.processes);
                 *before = ended.processes;
                 match gone {
-                    true if by == signal => Ok(seen),
+                    true if by == signal || self.may_kill => Ok(seen),
                     true => in_context(TerminationError::Killed { grace }),
                     false => in_context(TerminationError::StillRunning),
                 }

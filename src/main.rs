@@ -116,12 +116,15 @@ fn main() -> ExitCode {
             user,
             read,
             shared,
+            host,
             command,
         } => {
-            let Err(error) = run::isolate::exec(&user, &read, &shared, &command);
+            let Err(error) = run::isolate::exec(&user, &read, &shared, &host, &command);
             output::error(base::error::error_text(error));
             return base::error::FAILED.into();
         }
+        Command::Mock { port, forward } => serve_on_node(run::mock::serve(port, forward)),
+        Command::Proxy { port, command } => serve_on_node(run::proxy::serve(port, command)),
         Command::ClientTest(args) => {
             with_runtime_fallible(commands::client_test::client_test(args))
         }
@@ -144,6 +147,15 @@ fn control_cluster(request: Request, args: &cli::ControlArgs) -> Exit {
 
 fn with_runtime(command: impl Future<Output = Exit>) -> Exit {
     block_on(command).unwrap_or(Exit::Harness)
+}
+
+/// Runs a server that ends only with an error.
+fn serve_on_node(server: impl Future<Output = anyhow::Result<std::convert::Infallible>>) -> Exit {
+    with_runtime(async {
+        let Err(error) = server.await;
+        output::error(base::error::error_text(error));
+        Exit::Harness
+    })
 }
 
 fn with_runtime_fallible(command: impl Future<Output = commands::CommandResult>) -> Exit {

@@ -4,12 +4,40 @@
 
 use history::{EventRef, FaultEvent, History, Kind, Meaning, Op, Outcome, Programs, ValueRef};
 
+use serde::{Deserialize, Serialize};
+
 use crate::evidence::{Evidence, Injection};
 use crate::scenario::is_scenario_missed;
 use crate::{FaultObligation, Scenario};
 
 /// The header parameter that lists the nodes with an event source.
 pub const EVENT_SOURCES: &str = "sources";
+
+/// The header parameter of a run in which lines after a pause may be a second leader's, or a late log's.
+pub const LATE_LINES: &str = "late_lines";
+
+/// What shows a fault of replicas that work side by side even without one, where two leaders cannot.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum SharedWork {
+    /// A repeated unit does, as it should for the workers of a queue.
+    Named,
+    /// Nothing does, because the units have no names.
+    Unnamed,
+    /// Several replicas say that they lead, so they may not be meant to share the work.
+    Claimed,
+}
+
+impl SharedWork {
+    /// The header parameter that records it.
+    pub const PARAM: &str = "shared_work";
+
+    /// `None` if one replica worked at a time.
+    pub fn of(history: &History) -> Option<SharedWork> {
+        let recorded = history.header.params.get(SharedWork::PARAM)?;
+        SharedWork::deserialize(recorded).ok()
+    }
+}
 
 pub(crate) fn is_run_of_observed_application(history: &History) -> bool {
     history.header.params.contains_key(EVENT_SOURCES)
@@ -18,7 +46,18 @@ pub(crate) fn is_run_of_observed_application(history: &History) -> bool {
 pub(crate) fn unmet_obligations(evidence: &Evidence<'_>) -> Vec<String> {
     let work = application_work_events(evidence.history);
     let has_one_holder = has_one_holder(evidence, &work);
-    let reason = if is_scenario_missed(evidence, Scenario::Takeover, had_failover_during_fault) {
+    let params = &evidence.history.header.params;
+    // Patterns match the log of each replica, so their sources count the replicas.
+    let sources = params.get(EVENT_SOURCES).and_then(|all| all.as_array());
+    let is_alone = params.contains_key(checkers::account::WORK_INTERVAL)
+        && sources.is_some_and(|all| all.len() == 1);
+    let reason = if params.contains_key(LATE_LINES) {
+        "after a pause, a replica printed work for a few seconds beside its successor. That is a second \
+         leader or a late log, and only a repeated unit would tell: print each line at once, and give \
+         `works` a group that names the unit"
+    } else if is_alone {
+        return Vec::new();
+    } else if is_scenario_missed(evidence, Scenario::Takeover, had_failover_during_fault) {
         "no other node took over the work during the fault on the holder: make `for` outlast the \
          application's lease and startup, and give it work throughout the run"
     } else if has_one_holder {
@@ -57,6 +96,9 @@ fn has_one_holder(evidence: &Evidence<'_>, work: &[EventRef<'_>]) -> bool {
 /// Says so if the application kept its leader, because such a pass shows nothing about a failover.
 pub(crate) fn blind_spot(evidence: &Evidence<'_>) -> Option<String> {
     let history = evidence.history;
+    if SharedWork::of(history).is_some() {
+        return Some("the replicas share the work, so two leaders would not show".to_owned());
+    }
     let is_kept = is_run_of_observed_application(history)
         && has_one_holder(evidence, &application_work_events(history));
     is_kept.then(|| "the application kept its leader, so no failover was tested".to_owned())

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use params::Param;
+use params::{Param, ParamKind};
 
 use crate::effect::Effect;
 use crate::fault::{Fault, Mechanism};
@@ -14,7 +14,13 @@ use crate::processes::{PROCESS, ServiceTermination};
 const GRACE: Param = Param {
     name: "grace",
     kind: duration_param_kind("5s", "0s"..="10s"),
-    about: "shutdown timeout; after it the service is killed and the fault is unverified",
+    about: "shutdown timeout; after it the service is killed and without `force` the fault is unverified",
+};
+
+const FORCE: Param = Param {
+    name: "force",
+    kind: ParamKind::Bool(false),
+    about: "whether the kill after `grace` is a part of the fault, as in a deployment",
 };
 
 /// The expected exits after SIGTERM: the unhandled signal, a clean shutdown, or the statuses with
@@ -35,7 +41,7 @@ pub(super) static FAULT: Fault = Fault {
     name: "restart",
     about: "stops a service gracefully with SIGTERM, and restarts it later",
     evidence: EVIDENCE,
-    params: &[PROCESS, GRACE],
+    params: &[PROCESS, GRACE, FORCE],
     default_target: "leader",
     random_targets: &["leader", "one", "minority", "all"],
     random_params: &[],
@@ -48,7 +54,10 @@ pub(super) static FAULT: Fault = Fault {
         },
         arm: |strike| {
             let grace = Duration::from_nanos(strike.params().duration_ns(GRACE.name));
-            ServiceTermination::new(strike, true).into_injection(SIGTERM, grace)
+            let may_kill = strike.params().bool(FORCE.name);
+            let mut termination = ServiceTermination::new(strike, true);
+            termination.may_kill = may_kill;
+            termination.into_injection(SIGTERM, grace)
         },
     },
 };

@@ -23,7 +23,7 @@ use super::{
 use crate::base::error::{Failure, error_text};
 use crate::base::{interrupt, output};
 use crate::definitions::application::Program;
-use crate::definitions::events::replicas;
+use crate::definitions::events::{further_stores, replicas};
 use crate::definitions::suite::split_version_unless_dir;
 use crate::run::environment;
 use crate::runner::progress::{display_path, say};
@@ -54,6 +54,7 @@ pub async fn assess(args: AssessArgs) -> CommandResult {
     }
     let interrupt = interrupt::listen();
     let (subject, mut input) = input::prepare(&args).await?;
+    program::check_observed_role(&subject.base.system)?;
     let application = application_of(&subject, &input);
     let events = select_events(&args, &subject, &mut input, application.as_ref())?;
     let system = &subject.base.system;
@@ -165,6 +166,9 @@ fn application_of(subject: &Subject, input: &Input) -> Option<Application> {
             .as_ref()
             .map_or(system.name().to_owned(), Program::name),
         copies: replicas(system, subject.base.cluster.nodes).len(),
+        further_stores: (further_stores(system).into_iter())
+            .map(|(_, _, name)| name)
+            .collect(),
         cluster: cluster
             .split('@')
             .next()
@@ -211,6 +215,9 @@ fn flags(args: &AssessArgs, system: &System, program: Option<&Program>) -> Vec<S
     let flags = [
         args.system.iter().map(name).collect(),
         written_flags("app", program.map(|program| &program.stored_command)),
+        program.map_or(Vec::new(), |program| program.stored_options.clone()),
+        written_flags("copies", args.program.copies),
+        written_flags("service", &args.service),
         written_flags("leads", &args.program.leads),
         written_flags("works", &args.program.works),
         written_flags("servers", args.nodes),

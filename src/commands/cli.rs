@@ -168,9 +168,29 @@ pub enum Command {
         /// Run in DIR, whose place a scratch directory with copies of its small entries takes.
         #[arg(long, num_args = 2, value_names = ["DIR", "SCRATCH"])]
         shared: Vec<PathBuf>,
+        /// A host name that resolves to this address.
+        #[arg(long, value_name = "NAME=ADDRESS")]
+        host: Vec<String>,
         /// The program and its arguments.
         #[arg(last = true, required = true)]
         command: Vec<std::ffi::OsString>,
+    },
+    /// Stand in for an HTTP API; the system of `--mock` uses it.
+    #[command(hide = true)]
+    Mock {
+        /// The port to listen on.
+        port: u16,
+        /// Pass each request to the other program that listens on this node.
+        #[arg(long)]
+        forward: bool,
+    },
+    /// Pass connections to the primary of a cluster; the system of `--app` uses it.
+    #[command(hide = true)]
+    Proxy {
+        /// The port to listen on.
+        port: u16,
+        /// A shell command that prints the primary's address and port.
+        command: String,
     },
     /// Run a lock holder between the harness and a system's client.
     #[command(hide = true)]
@@ -198,6 +218,8 @@ impl Command {
                 | Command::EnvFile { .. }
                 | Command::Withheld(_)
                 | Command::Isolate { .. }
+                | Command::Mock { .. }
+                | Command::Proxy { .. }
                 | Command::Holder(_)
                 | Command::Conclave(_)
                 | Command::EchoClient
@@ -656,7 +678,7 @@ pub struct InitArgs {
     /// The number of servers, if the configuration files do not say.
     #[arg(long, value_name = "N", requires = "from", value_parser = clap::value_parser!(u8).range(1..=25))]
     pub servers: Option<u8>,
-    /// The Compose services that become the nodes n1, n2, ...; detected by default.
+    /// The Compose services that become the nodes n1, n2, ..., or with --app the application; detected by default.
     #[arg(long, value_name = "NAME", value_delimiter = ',', requires = "from")]
     pub service: Vec<String>,
     /// The language of the client scaffold: python (the default), go, java, node or rust. Other

@@ -16,15 +16,14 @@ use super::usage_error;
 use crate::base::error::error_text;
 use crate::base::output;
 use crate::commands::cli::{InitArgs, WithheldArgs};
-use crate::definitions::application::Program;
 use crate::definitions::events;
 use crate::definitions::suite::{self, built_in};
 use deployments::compose;
+use deployments::configuration::SystemCopy;
 use deployments::configuration::{Configuration, Layout, is_address};
 use privacy::withheld::path_from_copy;
 
 const SUITE: &str = "suite.toml";
-const NEEDS_CLUSTER: &str = "--app needs a cluster that runs on this host: pass --from with its configuration files, or a built-in system such as `redis`";
 /// The suites of built-in systems that have no built-in suite of the same name.
 const OTHER_SUITES: &[(&str, &str)] = &[("id-service", include_str!("../../suites/lessons.toml"))];
 const LIBRARY_SUITE: (&str, &str) = (".", include_str!("../../systems/libraries/suite.toml"));
@@ -74,28 +73,23 @@ pub fn print_withheld(args: &WithheldArgs) -> Exit {
 fn create_system_dir(args: &InitArgs) -> Result<(), Exit> {
     let language = args.client.as_deref().map(find_language).transpose()?;
     let (dir, sources) = dir_and_sources(args);
-    let program = args.program.program().map_err(usage_error)?;
-    let dir_for = |system: &str| {
-        let name = program
-            .as_ref()
-            .map_or(system.to_owned(), Program::system_name);
-        dir.clone().unwrap_or_else(|| format!("my-{name}").into())
-    };
+    let dir_for = |name: &str| dir.clone().unwrap_or_else(|| format!("my-{name}").into());
+    if let Some(program) = args.program.program().map_err(usage_error)? {
+        return program::create(&dir_for(&program.system_name()), program, sources, args);
+    }
     let Some(source) = sources.first() else {
-        if program.is_some() {
-            return Err(usage_error(NEEDS_CLUSTER));
-        }
         return write_scaffold(&dir_for("system"), language.unwrap_or(&LANGUAGES[0]));
     };
     if let Some(mut configuration) = read_configuration(sources, args).map_err(super::spec_error)? {
         configuration.choose_version_of_fork();
-        return write_configuration(
-            &dir_for(configuration.product()),
-            &configuration,
-            sources,
-            args,
-            program.as_ref(),
-        );
+        if args.client.is_some() || !args.service.is_empty() {
+            return Err(usage_error(
+                "--client and --service do not apply to configuration files",
+            ));
+        }
+        let (copy, summary) = copy_configuration(&configuration, sources, args)?;
+        let dir = dir_for(configuration.product());
+        return validate_and_write_files(&dir, copy.files, ".", &summary);
     }
     if sources.len() > 1 || (built_in_system(source).is_none() && is_not_compose(Path::new(source)))
     {
@@ -116,9 +110,6 @@ fn create_system_dir(args: &InitArgs) -> Result<(), Exit> {
                 "--client and --service do not apply to a copy of a built-in system",
             ));
         }
-        if let Some(program) = &program {
-            return program::write_beside_built_in(&dir_for(name), program, &system, source);
-        }
         let copy = match version {
             Some(version) => system.at_version(version).map(|_| format!(".@{version}")),
             None => Ok(".".to_owned()),
@@ -132,9 +123,6 @@ fn create_system_dir(args: &InitArgs) -> Result<(), Exit> {
             "--from: {}",
             params::Error::unknown("system", source, known)
         )));
-    }
-    if program.is_some() {
-        return Err(usage_error(NEEDS_CLUSTER));
     }
     let mut converted =
         compose::convert(Path::new(source), &args.service, language).map_err(super::spec_error)?;
@@ -151,7 +139,8 @@ fn create_system_dir(args: &InitArgs) -> Result<(), Exit> {
 /// Separates the directory from the sources, because `--from etcd DIR` takes both as its values.
 fn dir_and_sources(args: &InitArgs) -> (Option<PathBuf>, &[String]) {
     if let (None, Some((last, others @ [_, ..]))) = (&args.dir, args.from.split_last()) {
-        let is_source = is_address(last) || Path::new(last).is_file();
+        let is_store = args.program.app.is_some() && built_in_system(last).is_some();
+        let is_source = is_address(last) || Path::new(last).is_file() || is_store;
         let last = Path::new(last);
         let is_new = !last.exists() && last.extension().is_none();
         if !is_source
@@ -188,7 +177,7 @@ fn read_configuration(
     if built_in_system(source).is_some() && !path.is_dir() {
         return Ok(None);
     }
-    if compose::runs_images(path, args.program.app.is_none()) {
+    if compose::runs_images(path, true) {
         // A conversion supports no password of Redis, and would take the servers of Patroni's store for its own.
         let needs_copy =
             |found: &Configuration| matches!(found.product(), "redis-sentinel" | "patroni");
@@ -211,18 +200,12 @@ fn is_not_compose(path: &Path) -> bool {
     path.is_dir() || (path.is_file() && !is_yaml && lacks_services())
 }
 
-fn write_configuration(
-    dir: &Path,
+/// The copy with all files of its directory, and the summary of its notes.
+fn copy_configuration(
     configuration: &Configuration,
     sources: &[String],
     args: &InitArgs,
-    program: Option<&Program>,
-) -> Result<(), Exit> {
-    if args.client.is_some() || !args.service.is_empty() {
-        return Err(usage_error(
-            "--client and --service do not apply to configuration files",
-        ));
-    }
+) -> Result<(SystemCopy, String), Exit> {
     let layout = Layout {
         servers: args.servers.map(usize::from),
         ..Layout::default()
@@ -262,12 +245,7 @@ fn write_configuration(
     copy.files
         .extend(copy.withheld.script_that_reads(&arguments));
     copy.files.extend(copy.saved_files());
-    match program {
-        Some(program) => {
-            program::write_beside_copy(dir, program, configuration.product(), copy.files, &summary)
-        }
-        None => validate_and_write_files(dir, copy.files, ".", &summary),
-    }
+    Ok((copy, summary))
 }
 
 fn report_file_error(path: &Path, error: &std::io::Error) -> Exit {

@@ -34,6 +34,7 @@ pub mod run;
 pub mod schema;
 pub mod serve;
 pub mod shrink;
+mod stack;
 pub mod sweep;
 pub mod trends;
 pub mod up;

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use systems::System;
 use toml::{Table, Value};
 
-pub use self::application::{cluster_target, replicas};
+pub use self::application::{cluster_target, further_stores, replicas};
 pub use self::effects::Fitted;
 pub use self::topology::{SupportingService, Topology, server_names};
 use self::victims::Victim;
@@ -28,6 +28,8 @@ const SLOW_ELECTION_NS: u64 = 8 * params::SECOND;
 /// From this length of an election on, a tenth of a second is lost in the spread between two runs.
 const SLOWEST_ELECTION_NS: u64 = 40 * params::SECOND;
 const SLOW_RATE: i64 = 20;
+/// An application may start slowly, and then run a job every five minutes.
+const FIRST_WORK_WITHIN_S: u64 = 7 * 60;
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
@@ -55,6 +57,12 @@ pub struct Event {
     /// Whether only an assessment of an application has it.
     #[serde(rename = "of-application", skip_serializing_if = "std::ops::Not::not")]
     pub of_application: bool,
+    /// Whether it is repeated for each of the application's stores.
+    #[serde(rename = "of-store", skip_serializing_if = "std::ops::Not::not")]
+    pub of_store: bool,
+    /// The name of the system whose servers it hits, in an assessment of an application.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub store: Option<String>,
     /// The title of a cluster's event in such an assessment, which leaves out the events that have none.
     #[serde(rename = "beside-application", skip_serializing)]
     pub title_beside_application: Option<String>,
@@ -137,7 +145,10 @@ pub fn events(system: &System, topology: &Topology) -> Vec<Event> {
         if event.needs_data && topology.transfer_ns == 0 {
             continue;
         }
-        if system.events().is_some() {
+        if system.events().is_some() && event.of_store {
+            all.extend(application::for_each_store(&event, system, topology));
+            continue;
+        } else if system.events().is_some() {
             match application::fit(event, system, topology) {
                 Some(fitted) => event = fitted,
                 None => continue,
@@ -161,7 +172,7 @@ pub fn events(system: &System, topology: &Topology) -> Vec<Event> {
             Some(Each::Zone) => victims::zones(topology),
             Some(Each::Upgrade) => Vec::from_iter(topology.upgrade.as_deref().map(Victim::named)),
             Some(Each::Role) => {
-                for service in services::all(system, topology.colocated.as_ref()) {
+                for service in services::all(system, topology.colocated.as_ref(), event.in_turn) {
                     if let Some(faults) = services::aim(&service, &event.faults, event.in_turn) {
                         let named = event.with_victim(Victim::named(&service.name));
                         all.push(Event { faults, ..named });
@@ -274,6 +285,9 @@ pub fn measuring_settings(system: &System, functions: &[String]) -> CellSpec {
     let start_s = (6 * (election_ns.unwrap_or(0) / params::SECOND)).min(3600);
     if start_s > 60 {
         spec.start_within_ns = Some(start_s * params::SECOND);
+    }
+    if system.matched_log().is_some() {
+        spec.start_within_ns = Some(start_s.max(FIRST_WORK_WITHIN_S) * params::SECOND);
     }
     if system.events().is_some() {
         return spec;

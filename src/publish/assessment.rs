@@ -51,6 +51,7 @@ fn measure(all: &Assessment, recorded: &Sample, run: &Rechecked) -> Result<Sampl
     // The history has neither of these.
     now.has_second_target = recorded.has_second_target;
     now.logged.clone_from(&recorded.logged);
+    (now.observed.early_lines).clone_from(&recorded.observed.early_lines);
     Ok(now)
 }
 

@@ -31,6 +31,8 @@ struct ExitsState {
     unexpected: Vec<ExitRecord>,
     /// Nodes that are leaving the cluster, or have left it.
     removed: BTreeSet<String>,
+    /// Nodes whose exits are neither recorded nor followed by a restart.
+    ignored: BTreeSet<String>,
     /// The programs whose exits are recorded, and the channel to the recorder.
     recorded: Option<(Programs, mpsc::UnboundedSender<Event>)>,
 }
@@ -88,12 +90,22 @@ impl Exits {
         };
     }
 
+    /// Leaves the services of a node down once they exit, and keeps that out of the history.
+    pub(super) fn ignore_node(&self, node: &str) {
+        if let Ok(mut state) = self.0.lock() {
+            state.ignored.insert(node.to_owned());
+        }
+    }
+
     pub fn supervisor(&self) -> &Supervisor {
         &self.1
     }
 
     fn handle_exit(&self, exited: ExitRecord, pid: i32) {
         let Ok(mut state) = self.0.lock() else { return };
+        if state.ignored.contains(&exited.node) {
+            return;
+        }
         if state.removed.contains(&exited.node) && !history::is_crash_signal(&exited.how) {
             state.record_exit("stop", &exited);
         } else if self.supervisor().restart_if_expected(

@@ -30,16 +30,17 @@ const HOME: &str = "/tmp";
 /// Executes `command` as `user`, who may also read the paths `read`. It returns only to refuse.
 ///
 /// `shared` is empty for a server. For a user's program, it has the program's directory, and the scratch
-/// directory that takes its place.
+/// directory that takes its place. `hosts` has further host names, each as `NAME=ADDRESS`.
 pub fn exec(
     user: &str,
     read: &[PathBuf],
     shared: &[PathBuf],
+    hosts: &[String],
     command: &[OsString],
 ) -> Result<Infallible> {
     let (program, args) = command.split_first().context("name a program after `--`")?;
     let program = Path::new(program);
-    let home = isolate(user, read, shared, command)
+    let home = isolate(user, read, shared, hosts, command)
         .with_context(|| format!("refusing to start `{}`", program.display()))?;
     #[expect(clippy::disallowed_methods, reason = "it replaces this process")]
     let error = Command::new(program)
@@ -59,6 +60,7 @@ fn isolate(
     user: &str,
     read: &[PathBuf],
     shared: &[PathBuf],
+    hosts: &[String],
     command: &[OsString],
 ) -> Result<PathBuf> {
     let is_allowed = |it: char| it.is_ascii_alphanumeric() || "_-.".contains(it);
@@ -72,6 +74,7 @@ fn isolate(
     if let [original, scratch] = shared {
         visible.add_for_program(command, Workspace::open(original, scratch)?);
     }
+    visible.add_hosts(hosts);
     enter(user, &visible, &dir).map_err(|error| {
         anyhow!(
             "{}; use the local backend on Linux 5.12 or later, with user namespaces and overlayfs enabled",

@@ -250,13 +250,9 @@ impl LiveSystem {
 
     /// The system's definition on a node, with these parameters and the current members.
     fn node_definition(&self, node: &str, params: Params) -> NodeDefinition {
-        NodeDefinition {
-            node: self.nodes[node].clone(),
-            system: self.cell.system.clone(),
-            params,
-            members: self.state().members.clone(),
-            executable: self.executable.clone(),
-        }
+        let members = self.state().members.clone();
+        let (system, executable) = (&self.cell.system, self.executable.clone());
+        NodeDefinition::new(&self.nodes[node], system, params, members, executable)
     }
 
     /// Sets a server's parameters and start scripts, and writes the files that differ from those of
@@ -365,20 +361,18 @@ impl Deployment for LiveSystem {
 
     fn script(&self, fault: u64, node: &str) -> Result<Action, String> {
         let planned = self.planned_fault(fault).map_err(error_text)?;
-        let custom = self
-            .cell
+        let mut definition = self.node_definition(node, self.node_params(node));
+        definition.params = planned.params.merged(&definition.params);
+        let custom = definition
             .system
             .fault(planned.fault.name())
-            .ok_or("the system does not define this fault")?;
-        let render = |hook| {
-            self.render_hook(hook, node, None, &planned.params)
-                .map_err(error_text)
-        };
+            .ok_or("the system on this node does not define this fault")?;
+        let render = |hook| definition.render_hook(hook, None).map_err(error_text);
         Ok(Action::Script(Script {
             inject: render(&custom.inject)?,
             verify: render(&custom.verify)?,
             heal: custom.heal.as_ref().map(render).transpose()?,
-            env: self.cell.system.secrets().env().to_vec(),
+            env: definition.system.secrets().env().to_vec(),
             timeout: custom.timeout,
         }))
     }

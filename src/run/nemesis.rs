@@ -371,12 +371,11 @@ impl Targets for LiveTargets {
     }
 
     fn chosen(&self, fault: u64, processes: &[(String, String)]) {
-        if let Some(aim) = self
-            .application
-            .as_ref()
-            .and_then(ApplicationTargets::take_aim)
-        {
-            self.annotate(fault, "aimed", aim.into());
+        if let Some(application) = &self.application {
+            application.note_choice();
+            if let Some(aim) = application.take_aim() {
+                self.annotate(fault, "aimed", aim.into());
+            }
         }
         let mut events = lock_fault_events(&self.fault_events);
         events.victims.insert(fault, processes.to_vec());

@@ -78,6 +78,8 @@ pub fn service_name(index: usize) -> String {
 /// workload in its handshake, so there is a process for each. The first reports the leader.
 pub struct Observer {
     node: Node,
+    /// What the client calls that node.
+    server: String,
     port: SocketAddr,
     processes: Vec<(ServiceSpec, Hello, ClientSession)>,
     has_exited: bool,
@@ -100,6 +102,7 @@ impl Observer {
         }
         Ok(Observer {
             node: node.clone(),
+            server: node.name().to_owned(),
             port,
             processes,
             has_exited: false,
@@ -122,6 +125,12 @@ impl Observer {
             });
         }
         async move { Observer::start(&node, spec, hellos, port, within).await }
+    }
+
+    /// For the client of an embedded system, which has its own name for the node.
+    pub fn asking_about(mut self, server: &str) -> Observer {
+        server.clone_into(&mut self.server);
+        self
     }
 
     /// Whether the last [`Observer::call`] found its process gone.
@@ -187,7 +196,8 @@ impl Observer {
         within: Duration,
     ) -> Result<StatusReport, StatusError> {
         let (spec, hello, session) = &mut self.processes[workload];
-        let mut request = Request::to(self.node.name(), STATUS, within);
+        let server = self.server.clone();
+        let mut request = Request::to(&server, STATUS, within);
         request.value = ready.then_some(true).into();
         match session.call(&request, within).await {
             Ok(Response::Ok(value)) => StatusReport::parse(value)

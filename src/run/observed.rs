@@ -9,11 +9,14 @@ mod departures;
 mod first_lines;
 mod followed;
 mod grants;
+mod late_lines;
 mod lease;
 mod line;
 mod log;
 mod matched;
 mod merge;
+mod recovery;
+mod shared_log;
 mod source;
 mod terms;
 mod timestamp;
@@ -22,12 +25,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::bail;
-use checkers::suspicions::{Symptom, Unready};
 use cluster::Cluster;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
+use super::context::RunContext;
 use super::deploy::{self, Layout, NodeDefinition};
 use super::error::not_ready;
 use super::exits::Exits;
@@ -36,10 +39,9 @@ use crate::definitions::suite::Cell;
 pub use log::ObservedLog;
 use log::POLL;
 pub(super) use merge::merge_observed;
+pub(super) use recovery::RecoveryCheck;
 use source::EventReader;
 
-/// An application that worked this shortly before a fault was still working when it began.
-const WORK_INTERVAL_MS: i64 = 2_000;
 const SILENCE_HINT: &str = "check that the application has work, and that `[events]` prints each line at once (`python3 -u`, `sed -u`)";
 
 /// The running event sources of a cluster.
@@ -54,11 +56,12 @@ pub struct ObservedApplication {
 impl ObservedApplication {
     /// Starts the sources, and waits for the application's first work. `None` without `[events]`.
     pub async fn start(
-        cell: &Cell,
+        run: &RunContext,
         cluster: &Cluster,
         exits: &Exits,
         pods: Option<Arc<LivePods>>,
     ) -> anyhow::Result<Option<ObservedApplication>> {
+        let cell = &run.cell;
         let Some(events) = cell.system.events() else {
             return Ok(None);
         };
@@ -89,7 +92,7 @@ impl ObservedApplication {
             ));
         }
         if events.works.is_some() {
-            first_lines::wait_for_rhythm(cell, events, cluster, exits, &log).await?;
+            first_lines::wait_for_rhythm(run, events, cluster, exits, &log).await?;
         }
         let needs_work = cell.is_asserted("stale-writes") || cell.is_asserted("job-once");
         let deadline = Instant::now() + Duration::from_nanos(cell.times.start_within);
@@ -127,50 +130,6 @@ impl ObservedApplication {
             stop,
             sources,
             pods,
-        }))
-    }
-
-    /// Gives a deposed lock holder time to write after the last fault, and returns the time then.
-    pub async fn await_deposed_holder(&self, cell: &Cell, healed_ms: Option<u64>) -> i64 {
-        if let Some(healed_ms) = healed_ms.filter(|_| self.log.ensure_no_error().is_ok()) {
-            // Its first line after a pause proves nothing, so it gets time for two.
-            let two_lines_ns = 2 * self.log.work_interval().as_nanos() as u64;
-            self.log
-                .sleep_until(healed_ms * 1_000_000 + cell.post_heal_ns().max(two_lines_ns))
-                .await;
-        }
-        self.log.now_ns()
-    }
-
-    /// Checks that the application has reported work since this time. Its silence proves nothing
-    /// unless it worked until the first fault: it may have run out of work.
-    pub fn check_work(
-        &self,
-        since_ns: i64,
-        first_fault_ms: Option<u64>,
-    ) -> anyhow::Result<Option<Unready>> {
-        self.log.ensure_no_error()?;
-        let last_ns = self
-            .log
-            .last_protected_work_ns()
-            .filter(|&ns| ns < since_ns);
-        let interval_ms = WORK_INTERVAL_MS.max(2 * self.log.work_interval().as_millis() as i64);
-        Ok(last_ns.map(|last_ns| {
-            let symptom = if first_fault_ms
-                .is_some_and(|ms| last_ns / 1_000_000 + interval_ms >= ms.cast_signed())
-            {
-                Symptom::NoWork
-            } else {
-                Symptom::Unobserved
-            };
-            Unready::new(
-                symptom,
-                None,
-                match self.log.state().lines[..] {
-                    [] => format!("no more work was reported ({SILENCE_HINT})"),
-                    _ => "no more lines matched `works`".to_owned(),
-                },
-            )
         }))
     }
 

@@ -113,7 +113,7 @@ impl<'a> Recording<'a> {
         let cluster = &testbed.cluster;
         let exits = &testbed.exits;
         let application = tokio::select! {
-            started = ObservedApplication::start(&run.cell, cluster, exits, testbed.pods.clone()) => started.map_err(abort_in_stage("events"))?,
+            started = ObservedApplication::start(run, cluster, exits, testbed.pods.clone()) => started.map_err(abort_in_stage("events"))?,
             () = run.until_cancelled() => return Err(Abort::Interrupted),
         };
         let log_lengths = lengths_before_workload(cluster, &run.cell, &run.layout).await;

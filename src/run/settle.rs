@@ -16,6 +16,7 @@ use super::deploy::{self, Observers};
 use super::experiment::Experiment;
 use super::generators::Generators;
 use super::journal::Journal;
+use super::observed::RecoveryCheck;
 use super::recording::Recording;
 use super::replicas::{Moment, read_replicas};
 use super::unready::Examiner;
@@ -133,14 +134,19 @@ async fn await_recovery(
     is_decided: bool,
 ) -> (Recovery, Option<Vec<String>>) {
     let Recording { driver, shared, .. } = recording;
-    let application = recording.application.as_ref();
     let cell = &run.cell;
     let leaders = &shared.state.leaders;
-    let faults = &healed.outcomes;
-    let first_fault_ms = faults.iter().filter_map(|fault| fault.begin_ms).min();
-    let healed_ms = faults.iter().filter_map(|fault| fault.end_ms).max();
+    let mut application = (shared.application.as_ref()).map(|log| {
+        RecoveryCheck::new(
+            log,
+            cell,
+            shared.cluster,
+            shared.exits,
+            &healed.outcomes,
+            &healed.events.down,
+        )
+    });
     let experiment = Experiment::start(run);
-    let mut work_due_ns = None;
     let mut examiner = Examiner::start(cell);
     loop {
         let check =
@@ -151,10 +157,8 @@ async fn await_recovery(
             .await;
         // A leader may resign while no request arrives. The final reads show whether service goes on.
         reasons.retain(|reason| reason.symptom != Symptom::NoLeader || !healed.was_led);
-        if let Some(application) = application.filter(|_| reasons.is_empty()) {
-            let deposed = application.await_deposed_holder(cell, healed_ms);
-            let due_ns = *work_due_ns.get_or_insert(driver.record_events_until(deposed).await);
-            match application.check_work(due_ns, first_fault_ms) {
+        if let Some(application) = application.as_mut().filter(|_| reasons.is_empty()) {
+            match driver.record_events_until(application.round()).await {
                 Ok(silence) => reasons.extend(silence),
                 Err(error) => return (Recovery::Failed(error.to_string()), None),
             }

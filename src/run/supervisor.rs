@@ -16,7 +16,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 use super::assertions::AssertionFiles;
 use super::deploy::{log_file, shell_command, shell_service};
 use super::logs::last_output::LastOutput;
-use crash_loops::{ExitLog, Purpose};
+use crash_loops::{ExitLog, Purpose, Uptime};
 
 /// The pause between two attempts of a hook.
 pub const RETRY_AFTER: Duration = Duration::from_millis(200);
@@ -182,6 +182,11 @@ impl Supervisor {
         let state = self.state();
         let mut counts = state.expected.exit_counts();
         counts.any(|(key, count)| key.0 == node && count >= LOOP_EXITS)
+    }
+
+    pub fn uptime(&self, node: &str, service: &str) -> Uptime {
+        let key = service_key(node, service);
+        self.state().expected.uptime(&key, Instant::now())
     }
 
     /// One sentence for each service that may be in a restart loop.

@@ -32,6 +32,7 @@ const DEFINITIONS: &[BuiltIn] = &[
     definition!("nats": "system.toml", "claims.toml", "admin.py", "client.py", "jetstream.py", "watches.py"),
     definition!("postgres": "system.toml", "client.py"),
     definition!("postgres-lease": "system.toml", "claims.toml", "client.py"),
+    definition!("mysql": "system.toml", "client.py"),
     definition!("kubernetes-lease": "system.toml", "claims.toml", "api.py", "events.py"),
     definition!("locked-job": "system.toml", "job.sh", "report.sh"),
     definition!("patroni": "system.toml", "claims.toml", "client.py"),

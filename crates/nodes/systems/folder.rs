@@ -208,6 +208,31 @@ impl Folder {
         is_replaced
     }
 
+    /// The entries below a subdirectory.
+    pub(crate) fn subdirectory(&self, dir: &Path) -> Folder {
+        fn below<T: Clone>(all: &BTreeMap<PathBuf, T>, dir: &Path) -> BTreeMap<PathBuf, T> {
+            let strip = |(name, entry): (&PathBuf, &T)| {
+                Some((name.strip_prefix(dir).ok()?.to_owned(), entry.clone()))
+            };
+            all.iter().filter_map(strip).collect()
+        }
+        Folder {
+            files: below(&self.files, dir),
+            links: below(&self.links, dir),
+            is_stored: self.is_stored,
+        }
+    }
+
+    /// Puts all entries of another folder into a subdirectory.
+    pub(crate) fn replace_subdirectory(&mut self, dir: &Path, other: &Folder) {
+        for (name, entry) in &other.files {
+            self.files.insert(dir.join(name), entry.clone());
+        }
+        for (name, original) in &other.links {
+            self.links.insert(dir.join(name), original.clone());
+        }
+    }
+
     /// Replaces the content of an existing file.
     pub(crate) fn set_text(&mut self, name: &str, text: String) {
         if let Some(entry) = self.files.get_mut(Path::new(name)) {

@@ -78,6 +78,8 @@ pub struct Secrets {
     /// Also matches fragments of the secrets, which may be ordinary words, and so count as withheld values.
     fragments: Option<Arc<Mask>>,
     withheld: Option<Arc<Withheld>>,
+    /// The masks of the values that embedded systems withhold.
+    embedded_masks: Vec<Arc<Mask>>,
 }
 
 impl std::fmt::Debug for Secrets {
@@ -96,6 +98,7 @@ impl Secrets {
             mask: None,
             fragments: None,
             withheld: None,
+            embedded_masks: Vec::new(),
         }
     }
 
@@ -142,6 +145,19 @@ impl Secrets {
         masks.extend(withheld.mask.as_ref().map(Arc::downgrade));
         self.withheld = Some(Arc::new(withheld));
         Ok(())
+    }
+
+    /// Adds the variables of an embedded system that these lack, and masks all that it does.
+    pub(crate) fn with_those_of(mut self, other: &Secrets) -> Secrets {
+        let withheld = other.withheld.iter().flat_map(|all| all.mask.clone());
+        self.embedded_masks
+            .extend(withheld.chain(other.mask.clone()));
+        let mut variables = other.variables.clone();
+        variables.retain(|(name, _)| self.variables.iter().all(|(own, _)| own != name));
+        let names = variables.iter().map(|(name, _)| name.clone());
+        self.unmasked
+            .extend(names.filter(|name| other.unmasked.contains(name)));
+        self.with_variables(variables)
     }
 
     pub(crate) fn has_withheld_values(&self) -> bool {
@@ -201,6 +217,7 @@ impl Secrets {
             .iter()
             .flat_map(|withheld| withheld.mask.clone());
         let own = own.chain(self.fragments.clone());
+        let own = own.chain(self.embedded_masks.iter().cloned());
         own.chain(withheld::masks_of_process()).collect()
     }
 

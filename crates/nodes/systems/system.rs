@@ -2,6 +2,7 @@
 //! in any language. `guide.md` documents the keys.
 
 mod documented;
+mod embedded;
 mod extension;
 mod functions;
 pub mod hooks;
@@ -105,6 +106,7 @@ pub struct System {
     secret_lines: BTreeMap<String, String>,
     environment_lines: BTreeMap<String, String>,
     withheld_line: Option<String>,
+    connection: Option<Spanned<String>>,
     secrets: Arc<OnceCell<Secrets>>,
     data: Option<Spanned<String>>,
     faults: BTreeMap<Spanned<String>, CustomFault>,
@@ -297,6 +299,9 @@ impl System {
             || self.generated_secret_names().next().is_some()
             || self.withheld_line.is_some()
             || self.source.contains(params::encrypted::PREFIX)
+            || self
+                .embedded_systems()
+                .any(|other| other.has_private_text())
             || self.folder.hidden_entries().next().is_some()
             || !self.secrets().is_empty()
     }
@@ -320,6 +325,9 @@ impl System {
             }
             for (file, content) in self.folder.files() {
                 secrets.check_no_secret_in_file(&file.display().to_string(), content)?;
+            }
+            for embedded in self.embedded_systems() {
+                secrets = secrets.with_those_of(Box::pin(embedded.ask_secrets()).await?);
             }
             // A client may read a generated secret as it loads, also when it is only probed.
             Ok(secrets.with_variables(
@@ -360,6 +368,10 @@ impl System {
         params: &Params,
         schism: &str,
     ) -> Result<Vec<Service>, SpecError> {
+        // An embedded system renders its own templates.
+        if self.embedded_on(&server.name).is_some() {
+            return Ok(Vec::new());
+        }
         let context = TemplateContext {
             member: None,
             server: Some(server),
@@ -437,10 +449,14 @@ impl System {
         context: TemplateContext<'_>,
         params: &Params,
     ) -> Result<String, SpecError> {
-        let names = self.deployment_variables(
+        let mut names = self.deployment_variables(
             context.server,
             host_names::is_set(params, host_names::BY_NAME),
         );
+        if self.embedded_systems().next().is_some() {
+            let connections = self.embedded_connections(context.schism)?;
+            names.insert("connections".to_owned(), connections.into());
+        }
         let filled = self.secrets().fill(text.get_ref());
         let filled = encryption::decrypt_if_possible(&filled);
         template::render(&filled, context, params, names).map_err(|error| {

@@ -53,7 +53,7 @@ fn command_that_prints_variable<'a>(name: &str, files: impl Iterator<Item = &'a 
     format!(r#""$SCHISM" env-file {}"#, words.join(" "))
 }
 
-pub(super) fn is_shell_variable_name(name: &str) -> bool {
+pub fn is_shell_variable_name(name: &str) -> bool {
     !name.is_empty() && split_variable_name(name).1.is_empty()
 }
 

@@ -37,11 +37,13 @@ pub enum Condition {
     Faults,
     /// A lost host is only a killed process.
     HostLoss,
+    /// The copies of an application work side by side, and nothing shows that they may.
+    SharedWork,
 }
 
 impl Condition {
     /// The names by which a user waives them.
-    pub const NAMES: [&str; 12] = [
+    pub const NAMES: [&str; 13] = [
         "settings",
         "version",
         "members",
@@ -54,6 +56,7 @@ impl Condition {
         "fencing",
         "faults",
         "host-loss",
+        "shared-work",
     ];
 
     pub fn name(self) -> &'static str {
@@ -70,6 +73,7 @@ impl Condition {
             Condition::Fencing => 9,
             Condition::Faults => 10,
             Condition::HostLoss => 11,
+            Condition::SharedWork => 12,
         };
         Condition::NAMES[index]
     }

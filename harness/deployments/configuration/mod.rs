@@ -64,6 +64,8 @@ use crate::text::{NOT_UTF_8, UNDECODED};
 use params::SpecError;
 
 pub use condition::{Condition, Defect};
+pub use containers::compose::stack::ComposeStack;
+pub use containers::compose::store::ComposeStore;
 pub use diff::ShownChange;
 pub use effective::ExpectedSettings;
 use input::Deployment;

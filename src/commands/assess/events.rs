@@ -19,6 +19,9 @@ const ATTACHED_LOSS: &str = "With `--attach`, a lost server or zone is only a ki
     connections. A host that fails is silent, and may take as long to replace as a frozen leader. Assess a copy of the \
     cluster for that.";
 
+/// A longer table takes longer, and is not read.
+const APPLICATION_EVENTS_MAX: usize = 26;
+
 fn unmet(condition: Condition, text: String, events: Vec<String>) -> Note {
     Note {
         events,
@@ -95,6 +98,13 @@ pub fn select_events(
         kinds.any(|kind| matches!(kind, NoteKind::Defect(defect) if defect.harm().0 == event.id))
     };
     all.retain(|event| is_selected(args, event) || shows_defect(event));
+    if application.is_some() {
+        if args.event.is_empty() {
+            let left_out = shorten_table(&mut all, shows_defect);
+            input.notes.extend(left_out);
+        }
+        name_events_of_stores(&mut input.notes, &all);
+    }
     let is_all_in_memory = |note: &Note| {
         matches!(
             note.kind.condition(),
@@ -112,6 +122,8 @@ pub fn select_events(
         Event {
             id: "start".to_owned(),
             title: "without any failure".to_owned(),
+            // The first run learns an application's rhythm, and the second shows that each copy can work.
+            runs_min: subject.can_learn_rhythm().then_some(2),
             ..Event::default()
         },
     );
@@ -131,6 +143,32 @@ pub fn select_events(
         }
     }
     Ok(all)
+}
+
+/// Keeps the table of an application short, however many stores it has. Its own events come first in the
+/// catalogue, then those of every store, and last those of the first store's servers.
+fn shorten_table(all: &mut Vec<Event>, is_needed: impl Fn(&Event) -> bool) -> Option<Note> {
+    let start = all.len().min(APPLICATION_EVENTS_MAX);
+    let left_out = Vec::from_iter(all.extract_if(start.., |it| !is_needed(it)).map(|it| it.id));
+    let text = format!(
+        "These events run only if --event names them: {}.",
+        left_out.join(", ")
+    );
+    (!left_out.is_empty()).then(|| Note::new(NoteKind::Limit, text))
+}
+
+/// Replaces the name of a store in a note about its version by the events on that store.
+fn name_events_of_stores(notes: &mut [Note], all: &[Event]) {
+    let of_store =
+        |note: &Note| note.kind == NoteKind::Unmet(Condition::Version) && !note.events.is_empty();
+    for note in notes.iter_mut().filter(|note| of_store(note)) {
+        let store = note.events.pop();
+        let events = all.iter().filter(|event| event.store == store);
+        note.events = events.map(|event| event.id.clone()).collect();
+        if note.events.is_empty() {
+            note.kind = NoteKind::Assumed;
+        }
+    }
 }
 
 /// The runs that every event gets.

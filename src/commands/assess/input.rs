@@ -17,7 +17,7 @@ use crate::commands::prepare::{SuiteSelection, assign_and_check_backends};
 use crate::commands::{
     harness_error, parse_duration_flag, parse_system_params, spec_error, usage_error,
 };
-use crate::definitions::application::Program;
+use crate::definitions::application::{Program, Store};
 use crate::definitions::events::{SupportingService, measuring_settings, server_names};
 use crate::definitions::suite::{Volume, parse_size, parse_speed};
 use crate::definitions::{machines, suite};
@@ -51,6 +51,24 @@ pub struct Input {
     pub program: Option<Program>,
     /// The name of the system beside which that program runs.
     pub cluster: Option<String>,
+    /// The values of `--system-param` that are for its system, and not for a further store.
+    pub(super) system_params: Vec<String>,
+}
+
+impl Input {
+    /// For the first store of a program, if that is no copy of files.
+    pub(super) fn of_system(store: &mut Store, layout: &Layout) -> Result<Input, Exit> {
+        if let Some(version) = &layout.version {
+            store.select_version(version);
+        }
+        let saved = store.system.directory().map(|dir| Saved::read(&dir));
+        let saved = saved.transpose().map_err(spec_error)?.unwrap_or_default();
+        Ok(Input {
+            original: saved.original,
+            notes: saved.notes,
+            ..Input::default()
+        })
+    }
 }
 
 /// Whether the arguments name a system, and not the files or the address of a deployment.
@@ -64,18 +82,33 @@ pub fn names_system(arguments: &[String]) -> bool {
     is_name || Path::new(name).join("system.toml").is_file()
 }
 
-fn read_input(args: &AssessArgs, layout: &Layout, scratch: &Path) -> Result<Input, Exit> {
-    let paths = Vec::from_iter(args.system.iter().map(PathBuf::from));
-    if names_system(&args.system) {
-        let (name, _) = suite::split_version_unless_dir(Path::new(""), &args.system[0]);
+/// Reads the arguments that name one cluster.
+pub(super) fn read_cluster(
+    args: &AssessArgs,
+    arguments: &[String],
+    layout: &Layout,
+    scratch: &Path,
+) -> Result<Input, Exit> {
+    let paths = Vec::from_iter(arguments.iter().map(PathBuf::from));
+    if names_system(arguments) {
+        let (name, _) = suite::split_version_unless_dir(Path::new(""), &arguments[0]);
         let version = layout.version.iter().map(|it| format!("@{it}"));
         let saved = Saved::read(Path::new(name)).map_err(spec_error)?;
         return Ok(Input {
-            system: args.system[0].clone() + &String::from_iter(version),
+            system: arguments[0].clone() + &String::from_iter(version),
             original: saved.original,
             notes: saved.notes,
             ..Input::default()
         });
+    }
+    if let [_, _, ..] = arguments
+        && let Some(name) = arguments
+            .iter()
+            .find(|it| systems::find(it).is_some() && !Path::new(it).exists())
+    {
+        return Err(usage_error(format_args!(
+            "`{name}` is a system of its own: assess one at a time, or name your service with --app to run it on several stores"
+        )));
     }
     let is_elsewhere = args.attach.is_some()
         || args.backend.machines.is_some()
@@ -85,7 +118,7 @@ fn read_input(args: &AssessArgs, layout: &Layout, scratch: &Path) -> Result<Inpu
             .backend
             .as_ref()
             .is_some_and(|it| it != "local");
-    let is_running = args.system.iter().any(|text| is_address(text));
+    let is_running = arguments.iter().any(|text| is_address(text));
     if is_running && (is_elsewhere || args.patch.is_some()) {
         return Err(usage_error(
             "a running cluster is only read, and its copy runs on this host: remove `--attach`, `--backend`, `--image`, `--machines` and `--patch`",
@@ -134,7 +167,7 @@ fn read_input(args: &AssessArgs, layout: &Layout, scratch: &Path) -> Result<Inpu
             .extension()
             .is_none_or(|it| it != "yml" && it != "yaml")
     {
-        let names = args.system.join(", ");
+        let names = arguments.join(", ");
         return Err(usage_error(format_args!(
             "{names}: expected the configuration of etcd, ZooKeeper, Patroni, Redis with Sentinel or NATS, a Compose file, Kubernetes manifests, the address of a running cluster such as ssh://HOST, or a system"
         )));
@@ -247,7 +280,13 @@ pub async fn prepare(args: &AssessArgs) -> Result<(Subject, Input), Exit> {
     let mut zones = Vec::from_iter(args.zones.iter().copied().map(usize::from));
     let layout = layout_of(args, &zones)?;
     let scratch = Scratch::new().map_err(harness_error)?;
-    let mut input = read_input(args, &layout, scratch.path())?;
+    let mut input = match program {
+        Some(program) => program::read(args, program, &layout, scratch.path()).await?,
+        None => Input {
+            system_params: args.system_param.clone(),
+            ..read_cluster(args, &args.system, &layout, scratch.path())?
+        },
+    };
     if args.patch.is_some() && input.configuration.is_none() {
         return Err(usage_error(
             "--patch edits the configuration files of servers: name those files, or remove `--patch`",
@@ -259,10 +298,6 @@ pub async fn prepare(args: &AssessArgs) -> Result<(Subject, Input), Exit> {
         && input.kinds.iter().all(|&kind| kind == 0)
     {
         zones = configuration.zone_sizes(input.members.len());
-    }
-    if let Some(program) = program {
-        program::add_to(&mut input, &program, scratch.path())?;
-        input.program = Some(program);
     }
     let nodes = Some(input.members.len())
         .filter(|&it| it > 0)
@@ -276,7 +311,7 @@ pub async fn prepare(args: &AssessArgs) -> Result<(Subject, Input), Exit> {
         SUITE,
         &input.system,
         nodes.map(|it| it as u32),
-        &args.system_param,
+        &input.system_params,
     )
     .map_err(spec_error)?;
     let mut selection = SuiteSelection::from_backend_args(&args.backend);
@@ -290,12 +325,13 @@ pub async fn prepare(args: &AssessArgs) -> Result<(Subject, Input), Exit> {
     })?;
     let params = params.merged(&parse_system_params(
         &plain.system,
-        &args.system_param,
+        &input.system_params,
         "--system-param",
     )?);
     input.notes.retain(|note| !is_settled(note, args, &layout));
     if input.original.product.is_empty() {
-        input.original.product = product_of(&plain.system);
+        input.original.product =
+            (input.cluster.clone()).unwrap_or_else(|| product_of(&plain.system));
     }
     if plain.system.events().is_none() {
         targets.client = Client::of(

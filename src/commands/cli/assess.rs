@@ -14,11 +14,14 @@ use crate::runner::shards::ShardArgs;
 pub struct AssessArgs {
     /// The configuration files of etcd, ZooKeeper, Patroni, Redis with Sentinel or NATS, or their directory;
     /// a Compose file or Kubernetes manifests; a running cluster to copy, as ssh://HOST..., docker://PROJECT or
-    /// k8s://NAMESPACE/statefulset/NAME; or a system.
+    /// k8s://NAMESPACE/statefulset/NAME; or a system. With --app, several stores, such as `redis postgres mysql`.
     #[arg(required = true, value_name = "FILE")]
     pub system: Vec<String>,
     #[command(flatten)]
     pub program: ProgramArgs,
+    /// The service of the Compose file that does the work, if several could.
+    #[arg(long, value_name = "NAME", requires = "works")]
+    pub service: Option<String>,
     /// Only print the commands that would read a running cluster.
     #[arg(long)]
     pub dry_run: bool,

@@ -2,32 +2,37 @@
 
 use clap::Args;
 
-use crate::definitions::application::Program;
+use crate::definitions::application::{COPIES, Program};
 
-/// A program that elects a leader through the cluster.
+/// A program that works on the stores.
 #[derive(Debug, Clone, Default, Args)]
 pub struct ProgramArgs {
-    /// Your service: the shell command of a program that elects a leader through the cluster. Two copies of
-    /// it run unchanged, and get the addresses in variables such as $ETCD_ENDPOINTS or $REDIS_URL.
+    /// Your service: the shell command of a job worker, or of a program that elects a leader. Its copies
+    /// run unchanged, and get the addresses of the stores in variables such as $DATABASE_URL or $REDIS_URL.
     #[arg(long, value_name = "COMMAND", requires = "works")]
     pub app: Option<String>,
     /// A regular expression for the line that it prints after each unit of work. A group names the unit, as in
     /// 'issued invoice (\d+)', so that work which is done twice shows.
-    #[arg(
-        long,
-        value_name = "PATTERN",
-        requires = "app",
-        allow_hyphen_values = true
-    )]
+    #[arg(long, value_name = "PATTERN", allow_hyphen_values = true)]
     pub works: Option<String>,
     /// A regular expression for the line that it prints each time it becomes the leader.
     #[arg(
         long,
         value_name = "PATTERN",
-        requires = "app",
+        requires = "works",
         allow_hyphen_values = true
     )]
     pub leads: Option<String>,
+    /// A shell command that runs once before the copies start, such as a migration.
+    #[arg(long, value_name = "COMMAND", requires = "works")]
+    pub setup: Option<String>,
+    /// The number of copies; by default that of the Compose file, or else 2.
+    #[arg(long, value_name = "N", requires = "works", value_parser = clap::value_parser!(u8).range(1..=25))]
+    pub copies: Option<u8>,
+    /// Point this variable at an HTTP server that accepts every request, in place of a payment or mail API.
+    /// With a command, that starts your own mock behind it. May be repeated.
+    #[arg(long, value_name = "VARIABLE[=COMMAND]", requires = "works")]
+    pub mock: Vec<String>,
 }
 
 impl ProgramArgs {
@@ -35,8 +40,24 @@ impl ProgramArgs {
     /// The command is empty, or a pattern is invalid.
     pub fn program(&self) -> anyhow::Result<Option<Program>> {
         let Some((command, works)) = self.app.clone().zip(self.works.clone()) else {
+            anyhow::ensure!(
+                self.works.is_none(),
+                "--works needs --app, the command that starts your service. `schism assess COMPOSE_FILE --backend docker` runs its image instead"
+            );
             return Ok(None);
         };
-        Program::new(&command, works, self.leads.clone()).map(Some)
+        let mut program = Program::new(&command, works, self.leads.clone())?;
+        if let Some(command) = &self.setup {
+            program.set_setup(command)?;
+        }
+        for mock in &self.mock {
+            program.add_mock(mock)?;
+        }
+        Ok(Some(program))
+    }
+
+    /// The number of copies, given the one in a Compose file.
+    pub fn copies(&self, replicas: Option<usize>) -> usize {
+        self.copies.map(usize::from).or(replicas).unwrap_or(COPIES)
     }
 }

@@ -25,6 +25,9 @@ impl Fitted for FaultEntry {
 
     fn restarts_a_server(&self) -> bool {
         let is_of_application = self.target.as_deref() == Some("holder");
+        if self.fault == "restart" {
+            return self.target.as_deref() == Some("all");
+        }
         ["kill", "rolling-restart", "upgrade"].contains(&&*self.fault) && !is_of_application
     }
 

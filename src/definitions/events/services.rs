@@ -2,6 +2,7 @@
 
 use systems::System;
 
+use super::application::is_of_cluster;
 use super::topology::SupportingService;
 use super::{InTurn, fill_in};
 use crate::definitions::suite::FaultEntry;
@@ -13,11 +14,14 @@ const BETWEEN_TURNS: &str = "10s";
 pub(super) fn all(
     system: &System,
     colocated: Option<&SupportingService>,
+    in_turn: Option<InTurn>,
 ) -> Vec<SupportingService> {
     let mut services = Vec::from_iter(colocated.cloned());
     for role in system.roles() {
         let is_application = system.application_role() == Some(&role.name);
-        if !is_application && services.iter().all(|service| service.name != role.name) {
+        // A further store has the events of a store, and a cluster among them also loses each server in turn.
+        let is_hit = is_of_cluster(role) || role.embedded.is_some() && in_turn.is_some();
+        if is_hit && !is_application && services.iter().all(|service| service.name != role.name) {
             services.push(SupportingService {
                 name: role.name.clone(),
                 nodes: role.nodes.clone(),

@@ -54,6 +54,9 @@ impl Cell {
         let lease_ns = self.effective_timing().ttl_ns.unwrap_or(0);
         // An abandoned lease must expire, or an unacknowledged message be delivered again.
         let timer_ns = lease_ns.max(self.workload_declaration().op_timeout_min_ns);
+        // A scheduled job may miss a turn meanwhile.
+        let interval_ns = self.system.work_interval_ns(&self.system_params);
+        let timer_ns = timer_ns + 2 * interval_ns.unwrap_or(0);
         bounds.settle_ns = self.times.settle.max(declared_ns.unwrap_or(0));
         // Long election timeouts make the default long, but they delay no write that the servers have passed over.
         let transfer_ns = self.cluster.volume.transfer_ns();

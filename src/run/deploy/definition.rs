@@ -37,6 +37,8 @@ pub fn bind_systems_to_cluster(cell: &Cell, dir: &Path, cluster: &Cluster) {
 /// A system or resource, with everything that its templates need on one node.
 pub struct NodeDefinition {
     pub node: Node,
+    /// The node as its templates see it. An embedded system has its own names for nodes.
+    pub server: Server,
     pub system: Arc<System>,
     pub params: Params,
     pub members: Vec<Server>,
@@ -62,29 +64,51 @@ impl NodeDefinition {
                 Layout::new(cell).all_server_template_vars(cluster),
             ),
         };
-        Ok(NodeDefinition {
-            node: node.clone(),
-            system: system.clone(),
-            params: params.clone(),
+        let executable = own_executable_on_nodes(cluster)?;
+        Ok(NodeDefinition::new(
+            node,
+            system,
+            params.clone(),
             members,
-            executable: own_executable_on_nodes(cluster)?,
-        })
+            executable,
+        ))
+    }
+
+    /// The definition of a node of this system, or of the one that the node's role runs.
+    pub fn new(
+        node: &Node,
+        system: &Arc<System>,
+        params: Params,
+        members: Vec<Server>,
+        executable: String,
+    ) -> NodeDefinition {
+        let mut definition = NodeDefinition {
+            node: node.clone(),
+            server: server_template_vars(node),
+            system: system.clone(),
+            params,
+            members,
+            executable,
+        };
+        if let Some((embedded, name)) = system.embedded_on(node.name()) {
+            definition.server.name = name;
+            definition.system = embedded.clone();
+            definition.params = embedded.defaults().clone();
+            definition.members = system.embedded_servers(node.name());
+        }
+        definition
     }
 
     /// The node's start scripts and files.
     pub fn services(&self) -> Result<Vec<Service>, SpecError> {
-        self.system.services(
-            &server_template_vars(&self.node),
-            &self.members,
-            &self.params,
-            &self.executable,
-        )
+        self.system
+            .services(&self.server, &self.members, &self.params, &self.executable)
     }
 
     /// Renders a hook. `member` is the node that it adds or removes.
     pub fn render_hook(&self, hook: &Hook, member: Option<&Server>) -> Result<String, SpecError> {
         let context = HookContext {
-            server: &server_template_vars(&self.node),
+            server: &self.server,
             members: &self.members,
             member,
             schism: &self.executable,
@@ -97,7 +121,7 @@ impl NodeDefinition {
         let services = self
             .services()?
             .into_iter()
-            .zip(self.system.services_on(self.node.name()));
+            .zip(self.system.services_on(&self.server.name));
         services
             .map(|(service, (_, definition))| {
                 Ok(ServicePolicy {

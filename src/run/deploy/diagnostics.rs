@@ -43,10 +43,16 @@ pub async fn explain_client_start<T>(
 pub async fn log_tail(node: &Node, service: &str) -> String {
     match node.tail(&log_file(service), LOG_LINES).await {
         Ok(tail) if !tail.trim().is_empty() => {
-            format!("\n{LOG_HEADING}\n{}", tail.trim_end())
+            format!("\n{LOG_HEADING}\n{}", quotable(&tail))
         }
         _ => String::new(),
     }
+}
+
+/// A program's output without the colours that it adds for a terminal.
+pub fn quotable(output: &str) -> String {
+    let plain = anstream::adapter::strip_str(output).to_string();
+    plain.trim_end().to_owned()
 }
 
 /// The log tails of all services, for a startup that timed out.

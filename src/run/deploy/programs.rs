@@ -84,7 +84,14 @@ pub fn observer_script(cell: &Cell, dir: &Path, cluster: &Cluster) -> anyhow::Re
 /// A script that runs a client command in its system's directory.
 fn script_in_copy(system: &System, dir: &Path, cluster: &Cluster, line: String) -> String {
     let line = crate::run::backend::wrap_client_command(system, cluster, line);
-    let dir = cluster.seen(&dir.canonicalize().unwrap_or_default());
+    script_in_dir(
+        &cluster.seen(&dir.canonicalize().unwrap_or_default()),
+        &line,
+    )
+}
+
+/// A script that runs a client command in a directory of its node.
+pub(super) fn script_in_dir(dir: &Path, line: &str) -> String {
     let dir = params::shell::quote(&dir.to_string_lossy());
     format!("export NODE_DIR=\"$PWD\"\ncd {dir} || exit\n{line}")
 }

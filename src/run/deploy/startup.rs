@@ -1,10 +1,13 @@
 //! Starts the system, the protected resource and the observers.
 
+mod application;
+
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use cluster::{Cluster, Node};
 use futures_util::future::try_join_all;
+use systems::hooks::Setup;
 use systems::protocol::Hello;
 
 use super::definition::NodeDefinition;
@@ -74,6 +77,9 @@ impl Startup<'_> {
         let exits = self.exits;
         let servers = layout.all_server_template_vars(cluster);
         self.start_services(layout).await?;
+        for role in cell.system.roles() {
+            self.await_embedded_system(role, hello).await?;
+        }
         if let Some(node) = cluster.node(VAULT) {
             self.set_wait_reason(format!("{VAULT} accepts no connections"));
             self.wait_for_port(node, cell.resource.port()).await?;
@@ -89,13 +95,9 @@ impl Startup<'_> {
         });
         self.set_wait_reason("a client has not completed its handshake".to_owned());
         let observers = try_join_all(observers).await?;
-        for observer in &observers {
-            wait_ready(cluster, observer, exits, |why| self.set_wait_reason(why)).await?;
-        }
-        self.set_wait_reason("no node reports a leader".to_owned());
-        while !has_leader(&observers).await {
-            ensure_no_exits(cluster, exits).await?;
-            tokio::time::sleep(POLL).await;
+        self.await_servers(&observers).await?;
+        if cell.system.matched_log().is_some() {
+            self.prepare_application().await?;
         }
         for node in layout.service_nodes(cluster) {
             for (name, _) in cell.system.services_on(node.name()) {
@@ -106,6 +108,19 @@ impl Startup<'_> {
             }
         }
         Ok(observers)
+    }
+
+    async fn await_servers(&self, observers: &Observers) -> anyhow::Result<()> {
+        let (cluster, exits) = (self.cluster, self.exits);
+        for observer in observers {
+            wait_ready(cluster, observer, exits, |why| self.set_wait_reason(why)).await?;
+        }
+        self.set_wait_reason("no node reports a leader".to_owned());
+        while !has_leader(observers).await {
+            ensure_no_exits(cluster, exits).await?;
+            tokio::time::sleep(POLL).await;
+        }
+        Ok(())
     }
 
     /// An application beside the servers starts when they are ready, so that its log begins without their errors.
@@ -148,6 +163,15 @@ impl Startup<'_> {
                 self.run_setup_hook(definition).await?;
             }
         }
+        for embedded in cell.system.embedded_systems() {
+            let runs_setup = |definition: &&NodeDefinition| {
+                let is_on = |setup: &Setup| embedded.is_on(&setup.on, &definition.server.name);
+                Arc::ptr_eq(&definition.system, embedded) && embedded.setup().is_some_and(is_on)
+            };
+            if let Some(definition) = definitions.iter().find(runs_setup) {
+                self.run_setup_hook(definition).await?;
+            }
+        }
         supervisor.mark_setup_done();
         self.start_services_in_order(&definitions, true).await?;
         while let Some(service) = supervisor.unstarted_services(&[]).into_iter().next() {
@@ -181,8 +205,9 @@ impl Startup<'_> {
             definitions.chunk_by(|one, other| start_stage_index(one) == start_stage_index(other))
         {
             let awaited = previous.iter().filter(|_| stage[0].node.name() != VAULT);
-            for NodeDefinition { node, system, .. } in awaited {
-                let name = node.name();
+            for definition in awaited {
+                let NodeDefinition { node, system, .. } = definition;
+                let name = definition.server.name.as_str();
                 if !after_setup
                     && system
                         .services_on(name)
@@ -209,8 +234,9 @@ impl Startup<'_> {
         stage: &[NodeDefinition],
         after_setup: bool,
     ) -> anyhow::Result<()> {
-        for NodeDefinition { node, system, .. } in stage {
-            let services: Vec<_> = system.services_on(node.name()).collect();
+        for definition in stage {
+            let NodeDefinition { node, system, .. } = definition;
+            let services: Vec<_> = system.services_on(&definition.server.name).collect();
             for (name, service) in services {
                 if service.after_setup == after_setup && !self.awaits_servers(node.name(), name) {
                     let started = self.exits.supervisor().start(node.name(), name).await;
@@ -246,7 +272,7 @@ impl Startup<'_> {
 }
 
 fn start_stage_index(definition: &NodeDefinition) -> usize {
-    match definition.node.name() {
+    match definition.server.name.as_str() {
         VAULT => usize::MAX,
         name => definition.system.start_stage(name),
     }

@@ -38,6 +38,9 @@ pub(super) fn enter(user: &str, visible: &Visible, dir: &Path) -> Result<()> {
     let mounts = fs::read("/proc/self/mountinfo").context("cannot list the mounts")?;
     let mounts = mount_points(&String::from_utf8_lossy(&mounts));
     create(user, visible.home.as_deref()).context("cannot create a root directory")?;
+    if let Some(hosts) = &visible.hosts {
+        fs::write(staged("/etc/hosts"), hosts).context("cannot write /etc/hosts")?;
+    }
     for path in visible.outermost().filter(|it| !it.starts_with(dir)) {
         show(path, &mounts).with_context(|| cannot_mount(path))?;
     }

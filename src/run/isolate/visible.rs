@@ -15,6 +15,21 @@ const IN_PREFIX: &str = "bin sbin lib lib32 lib64 libexec";
 const SHARED: [&str; 3] = ["/usr/share", "/usr/local/share", "/nix/store"];
 /// What a JDK or a virtual environment of Python needs beside `bin`.
 const BESIDE_BIN: &str = "lib lib64 conf/security pyvenv.cfg";
+/// What a user's runtime may need too, such as its time zones.
+const BESIDE_BIN_OF_RUNTIME: &str = "share libexec conf versions";
+/// Links are followed down to `versions/3.15` of a version manager, and `.venv/bin/python` of a project.
+const LINK_DEPTH_IN_INSTALLATION: usize = 2;
+const LINK_DEPTH_IN_PROJECT: usize = 4;
+/// These have thousands of entries, and no link to an installation.
+const LIBRARY_DIRS: [&str; 7] = [
+    ".git",
+    "include",
+    "lib",
+    "lib64",
+    "node_modules",
+    "results",
+    "share",
+];
 const IN_ETC: &str = "alternatives crypto-policies hosts ld.so.cache locale.alias localtime \
     os-release pki/tls/openssl.cnf protocols resolv.conf services ssl/openssl.cnf";
 /// Directories of `/etc` whose names go on with a version.
@@ -28,6 +43,8 @@ pub(super) struct Visible {
     pub workspace: Option<Workspace>,
     /// The user's home, if it is to stay at its path. It is empty but for the visible paths.
     pub home: Option<PathBuf>,
+    /// The text of `/etc/hosts`, if that replaces the host's.
+    pub hosts: Option<String>,
 }
 
 impl Visible {
@@ -75,9 +92,15 @@ impl Visible {
             self.add(&home.join(".local/lib"));
         }
         let mut paths = Vec::from_iter(env::split_paths(&env::var_os("PATH").unwrap_or_default()));
+        // A start script may run any program of the `PATH`, which may be a link to an installation.
+        for dir in paths.iter().filter(|dir| !is_of_distribution(dir)) {
+            for link in links_below(dir, 1) {
+                self.add_runtime(&link);
+            }
+        }
         for argument in command {
             let argument = argument.to_string_lossy();
-            let words = argument.split(|c: char| c.is_whitespace() || "=:,;'\"()*".contains(c));
+            let words = argument.split(|c: char| c.is_whitespace() || "=:,;'\"()*<".contains(c));
             paths.extend(words.filter(|word| word.contains('/')).map(PathBuf::from));
         }
         let entries = entries(&workspace.original);
@@ -90,9 +113,17 @@ impl Visible {
             // A script imports the files beside it, and a `bin` has its libraries beside it.
             self.add_unless_general(&path);
             self.add_unless_general(parent);
+            if path.ends_with("bin") || path.ends_with("shims") {
+                self.add_linked_dirs(parent);
+            }
             // The interpreter of a virtual environment is a link to another installation.
             for python in [path.join("python3"), parent.join("python3")] {
-                self.add_program(&python);
+                self.add_runtime(&python);
+            }
+        }
+        for link in links_below(&workspace.original, LINK_DEPTH_IN_PROJECT) {
+            if link.parent().is_some_and(|dir| dir.ends_with("bin")) {
+                self.add_runtime(&link);
             }
         }
         // The scratch directory has these.
@@ -101,12 +132,60 @@ impl Visible {
         self.workspace = Some(workspace);
     }
 
-    /// Adds a path, unless it has much more than one program's files, or belongs to the kernel.
-    fn add_unless_general(&mut self, path: &Path) {
-        let Ok(canonical) = path.canonicalize() else {
+    /// Adds names that resolve to the addresses of nodes, each given as `NAME=ADDRESS`.
+    pub fn add_hosts(&mut self, hosts: &[String]) {
+        if hosts.is_empty() {
+            return;
+        }
+        let path = Path::new("/etc/hosts");
+        let mut text = String::new();
+        for (name, address) in hosts.iter().filter_map(|host| host.split_once('=')) {
+            text += &format!("{address} {name}\n");
+        }
+        self.hosts = Some(text + &std::fs::read_to_string(path).unwrap_or_default());
+        self.paths.remove(path);
+    }
+
+    /// Adds an executable with its whole installation, through however many links it leads.
+    fn add_runtime(&mut self, program: &Path) {
+        let Some(canonical) = program.canonicalize().ok().filter(|it| it.is_file()) else {
             return;
         };
-        let is_general = canonical.components().count() <= 2
+        if let Ok(target) = program.read_link() {
+            self.add(&program.with_file_name("").join(target));
+        }
+        self.add_program(program);
+        let bin = canonical.parent().filter(|dir| dir.ends_with("bin"));
+        if let Some(prefix) = bin.and_then(Path::parent).filter(|it| !self.is_general(it)) {
+            self.add_below(prefix, BESIDE_BIN_OF_RUNTIME);
+            self.add_linked_dirs(prefix);
+        }
+    }
+
+    /// Adds the directories to which an installation links, as a version manager does to its versions.
+    fn add_linked_dirs(&mut self, installation: &Path) {
+        if self.is_general(installation) {
+            return;
+        }
+        for link in links_below(installation, LINK_DEPTH_IN_INSTALLATION) {
+            if link.is_dir() {
+                self.add_unless_general(&link);
+            }
+        }
+    }
+
+    fn add_unless_general(&mut self, path: &Path) {
+        if !self.is_general(path) {
+            self.add(path);
+        }
+    }
+
+    /// Whether a path has much more than one program's files, belongs to the kernel, or is missing.
+    fn is_general(&self, path: &Path) -> bool {
+        let Ok(canonical) = path.canonicalize() else {
+            return true;
+        };
+        canonical.components().count() <= 2
             || PREFIXES.iter().any(|prefix| canonical == Path::new(prefix))
             || self
                 .home
@@ -117,10 +196,7 @@ impl Visible {
                 .any(|dir| path.starts_with(dir))
             || ["passwd", "group", "nsswitch.conf", "host.conf"]
                 .iter()
-                .any(|name| canonical == Path::new("/etc").join(name));
-        if !is_general {
-            self.add(path);
-        }
+                .any(|name| canonical == Path::new("/etc").join(name))
     }
 
     /// The canonical paths, without those that another one contains.
@@ -158,6 +234,22 @@ impl Visible {
             self.add_below(prefix, BESIDE_BIN);
         }
     }
+}
+
+/// Whether the links in this directory stay within the directories that every program sees.
+fn is_of_distribution(dir: &Path) -> bool {
+    let mut dirs = ["/bin", "/sbin", "/usr/bin", "/usr/sbin"].into_iter();
+    dirs.any(|other| dir == Path::new(other))
+}
+
+/// The symbolic links down to this depth below a directory.
+fn links_below(dir: &Path, depth: usize) -> Vec<PathBuf> {
+    let walk = walkdir::WalkDir::new(dir).min_depth(1).max_depth(depth);
+    let entries = walk.into_iter().filter_entry(|entry| {
+        !entry.file_type().is_dir() || !LIBRARY_DIRS.iter().any(|name| entry.file_name() == *name)
+    });
+    let links = entries.flatten().filter(walkdir::DirEntry::path_is_symlink);
+    links.map(walkdir::DirEntry::into_path).collect()
 }
 
 fn entries(dir: &Path) -> impl Iterator<Item = PathBuf> + use<> {

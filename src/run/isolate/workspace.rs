@@ -93,6 +93,12 @@ impl Filling {
         {
             return Ok(());
         }
+        // The smallest entries come first, so that large ones cannot use up what may be copied.
+        names.sort_by_cached_key(|name| {
+            let (path, mut size) = (original.join(name), Size::default());
+            let is_measured = name != "results" && !self.scratch.starts_with(&path);
+            (is_measured && is_small(&path, &mut size)).then_some(size.bytes)
+        });
         for name in names {
             let (from, to) = (original.join(&name), copy.join(&name));
             // A hidden entry may be a secret, which must not get into the results.

@@ -15,6 +15,9 @@ use crate::run::observed::ObservedLog;
 
 /// A fault waits this long for the application to work, and two leases more.
 const FAILOVER_WAIT_NS: u64 = 10 * SECOND;
+/// A measured lease may be only a quick takeover between two jobs, while the lock of a job lasts much
+/// longer. So the first fault that sees no takeover waits at least this long.
+const FIRST_FAILOVER_WAIT_NS: u64 = 120 * SECOND;
 
 pub(super) struct ApplicationTargets {
     pub log: ObservedLog,
@@ -37,6 +40,10 @@ struct State {
     victim: Option<String>,
     /// Where its pause was placed.
     aim: Option<String>,
+    /// When the latest fault chose its victims.
+    chosen_ns: u64,
+    /// Whether a fault has waited for as long as it may.
+    has_waited_in_vain: bool,
     /// When each fault began to wait for a failover.
     waiting_since_ns: BTreeMap<u64, u64>,
 }
@@ -101,7 +108,13 @@ impl ApplicationTargets {
             self.state().aim = aim;
         }
         self.state().victim.clone_from(&holder);
+        self.note_choice();
         holder
+    }
+
+    /// Notes that a fault is about to begin. Only later work shows a takeover.
+    pub fn note_choice(&self) {
+        self.state().chosen_ns = self.clock.now();
     }
 
     /// Where the pause that has just been aimed is placed.
@@ -121,7 +134,16 @@ impl ApplicationTargets {
         let since_ns = *state.waiting_since_ns.entry(fault).or_insert(now_ns);
         let hits_holder = self.hits_holder.get(fault as usize - 1) == Some(&true);
         let victim = state.victim.as_deref().filter(|_| hits_holder);
-        now_ns - since_ns < self.wait_ns_max && !self.log.is_working_without(victim)
+        if self.log.is_working_without(victim, state.chosen_ns) {
+            return false;
+        }
+        let mut wait_ns_max = self.wait_ns_max;
+        if hits_holder && self.is_matched && !state.has_waited_in_vain {
+            wait_ns_max = wait_ns_max.max(FIRST_FAILOVER_WAIT_NS);
+        }
+        let is_over = now_ns - since_ns >= wait_ns_max + self.log.work_interval().as_nanos() as u64;
+        state.has_waited_in_vain |= is_over;
+        !is_over
     }
 
     fn state(&self) -> MutexGuard<'_, State> {

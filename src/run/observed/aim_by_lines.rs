@@ -33,6 +33,8 @@ const LINE_DELAY: Duration = Duration::from_millis(2);
 const READ_DELAY_MAX: Duration = Duration::from_millis(20);
 /// The time from an earlier reply to the work is long enough to be hit without holding anything.
 const REPLY_TO_WORK_NS_MAX: i64 = 400_000_000;
+/// The work of a slow job begins at most this long before its line is due.
+const SLOW_JOB_LEAD: Duration = Duration::from_secs(2);
 /// A reply is held for no longer, in case the pause is not injected.
 const HOLD_MAX: Duration = Duration::from_secs(1);
 
@@ -87,6 +89,9 @@ impl ObservedLog {
     /// Returns when the node is to be paused, and says where that is; `None` if it did not work meanwhile.
     /// Only the emulated network has a `tap`.
     pub async fn wait_for_check_of_lease(&self, node: &str, tap: Option<Tap>) -> Option<String> {
+        if self.is_slow() {
+            return self.wait_for_next_job(node, tap).await;
+        }
         let deadline = Instant::now() + self.aiming_time_max();
         let place = {
             let aim = &mut self.state().line_aim;
@@ -108,6 +113,45 @@ impl ObservedLog {
             .await
             .ok()?;
         Some(format!("{} ms before its work", lead.as_millis()))
+    }
+
+    /// Aims at a job that is too rare to count the replies before it: at the first reply shortly before
+    /// its line is due, or else at that line.
+    async fn wait_for_next_job(&self, node: &str, tap: Option<Tap>) -> Option<String> {
+        let interval_ns = self.work_interval().as_nanos() as i64;
+        let since_ns = (self.now_ns() - self.last_work_of(node)?) % interval_ns;
+        let due = Instant::now() + Duration::from_nanos((interval_ns - since_ns).unsigned_abs());
+        let lead = LEADS_WITHOUT_REPLY[0];
+        sleep_until(due - SLOW_JOB_LEAD).await;
+        if let Some(held) = tap.map(HeldReplies)
+            && let Ok(Ok(())) = timeout_at(due - lead, held.0.hold_next_reply()).await
+        {
+            self.keep_until_pause(held);
+            return Some("at a reply before its work".to_owned());
+        }
+        sleep_until(due - lead).await;
+        Some(format!("{} ms before its work", lead.as_millis()))
+    }
+
+    fn keep_until_pause(&self, held: HeldReplies) {
+        self.state().line_aim.held = Some(held);
+        let log = self.clone();
+        tokio::spawn(async move {
+            sleep(HOLD_MAX).await;
+            log.release_reply();
+        });
+    }
+
+    /// Returns shortly after a line of this node, when its job has had time to release its lock.
+    pub(super) async fn wait_until_between_jobs(&self, node: &str) {
+        let interval = self.work_interval();
+        if !self.is_slow() {
+            // It may have stopped working, or share the work with another.
+            let _ = tokio::time::timeout(2 * interval, self.wait_for_line(node)).await;
+        }
+        let since_ns = self.now_ns() - self.last_work_of(node).unwrap_or(0);
+        let since = Duration::from_nanos(since_ns.unsigned_abs());
+        sleep((interval / 4).min(SLOW_JOB_LEAD).saturating_sub(since)).await;
     }
 
     /// Lets the paused node receive the reply that was held for it.
@@ -155,12 +199,8 @@ impl ObservedLog {
             if aim.near_replies > Some(later_replies)
                 && aim.replies_per_work == Some(times.len() + later_replies)
             {
-                aim.held = Some(held);
-                let log = self.clone();
-                tokio::spawn(async move {
-                    sleep(HOLD_MAX).await;
-                    log.release_reply();
-                });
+                drop(state);
+                self.keep_until_pause(held);
                 return Some(());
             }
         }

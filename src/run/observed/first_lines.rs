@@ -4,15 +4,17 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::bail;
-use cluster::Cluster;
+use cluster::{Backend, Cluster, Node};
 use systems::hooks::EventSource;
 use tokio::time::{Instant, sleep};
 
 use super::log::{ObservedLog, POLL};
 use super::matched::{Meaning, work_interval_ns};
+use super::shared_log;
 use crate::base::sharing::logs::LOG_HEADING;
-use crate::definitions::suite::Cell;
+use crate::run::context::RunContext;
 use crate::run::deploy;
+use crate::run::events::CellEvent;
 use crate::run::exits::Exits;
 
 const READ_LINES: usize = 500;
@@ -21,69 +23,171 @@ const NO_OUTPUT: &str = "No copy has written to its standard output or error. If
     If it logs to a file, give each copy its own, and print that with `tail -F`";
 /// A program may claim the lead only after its first work, but not much later.
 const CLAIM_WITHIN: Duration = Duration::from_secs(5);
+/// A wrong pattern looks like a slow schedule, so the user sees the output long before the wait ends.
+const EXPLAIN_AFTER: Duration = Duration::from_secs(25);
+/// A copy stays up if it has run this much longer than before its last exit.
+const STAYS_UP: Duration = Duration::from_secs(3);
+/// It keeps exiting if it has not after this many restarts, and this time.
+const RESTARTS_MAX: usize = 2;
+const RESTARTS_WITHIN: Duration = Duration::from_secs(10);
+const EXIT_HINT: &str = "Run the program in the foreground, and put one that exits after each job in a loop. \
+    If the copies race in a migration, move that to --setup";
 const ADDRESS_HINT: &str = "It can reach only the servers of the test, and write only in its own directory and /tmp: \
     see `schism docs applications` for the variables that have their addresses";
 
-/// Returns when the program has worked often enough to show its rhythm.
+/// Returns when the program has worked often enough to show its rhythm, and all its copies stay up.
 pub(super) async fn wait_for_rhythm(
-    cell: &Cell,
+    run: &RunContext,
     source: &EventSource,
     cluster: &Cluster,
     exits: &Exits,
     log: &ObservedLog,
 ) -> anyhow::Result<()> {
-    let nodes = cell.nodes_for_placement(&source.on);
-    let within = Duration::from_nanos(cell.times.start_within);
-    let limit = params::format_ns(cell.times.start_within);
-    let mut last_work = (None, Instant::now());
-    let mut rhythm_since = None;
-    let problem = loop {
-        log.ensure_no_error()?;
-        deploy::ensure_no_exits(cluster, exits).await?;
-        let (has_rhythm, has_claim) = {
-            let lines = &log.state().lines;
-            let has_claim = lines.iter().any(|line| line.meaning == Meaning::Leads);
-            (work_interval_ns(lines).is_some(), has_claim)
-        };
-        if log.last_protected_work_ns() != last_work.0 {
-            last_work = (log.last_protected_work_ns(), Instant::now());
-        }
-        if has_rhythm && (has_claim || source.leads.is_none()) {
-            return Ok(());
-        } else if has_rhythm {
-            if rhythm_since.get_or_insert_with(Instant::now).elapsed() > CLAIM_WITHIN {
-                break "lines match `works`, but none matches `leads`: correct that pattern, or remove it".to_owned();
-            }
-        } else if last_work.0.is_none()
-            && nodes.iter().all(|node| exits.supervisor().is_looping(node))
-        {
-            break format!(
-                "the program keeps exiting before any line matches `works`. {ADDRESS_HINT}"
-            );
-        } else if last_work.1.elapsed() > within {
-            break match last_work.0 {
-                Some(_) => format!(
-                    "the program has stopped working: a line must match `works` at least every {limit}"
-                ),
-                None => format!(
-                    "no line matched `works` within {limit}: compare that pattern with the output below, or give the program work. {ADDRESS_HINT}"
-                ),
-            };
-        }
-        sleep(POLL).await;
+    let cell = &run.cell;
+    let names = cell.nodes_for_placement(&source.on);
+    let known_ns = cell.system.work_interval_ns(&cell.system_params);
+    log.state().work_interval_ns = known_ns.map(u64::cast_signed);
+    let start = Start {
+        run,
+        source,
+        nodes: names.iter().filter_map(|name| cluster.node(name)).collect(),
+        cluster,
+        exits,
+        log,
     };
-    let file = source.follow.as_deref().unwrap_or_default();
-    let mut outputs = String::new();
-    for node in nodes.iter().filter_map(|name| cluster.node(name)) {
-        let tail = distinct_lines(&node.tail(file, READ_LINES).await.unwrap_or_default());
-        if !outputs.contains(&tail) {
-            outputs += &format!("\n{}, {LOG_HEADING}\n{tail}", node.name());
+    if let Some(problem) = start.await_work().await? {
+        bail!("{problem}{}", start.outputs(&start.nodes).await);
+    }
+    if let Some(node) = start.find_exiting_copy().await {
+        let name = node.name();
+        bail!(
+            "{name} keeps exiting, although no fault has begun. {EXIT_HINT}{}",
+            start.outputs(&[node]).await
+        );
+    }
+    if let Some(works) = source.works.as_ref().filter(|_| start.is_local())
+        && let Some(file) = shared_log::find(&start.nodes, works, log).await?
+    {
+        bail!(
+            "several copies print the file {file}, so each would seem to do the work of all: give each its own, such as $SCHISM_COPY.log"
+        );
+    }
+    Ok(())
+}
+
+struct Start<'a> {
+    run: &'a RunContext,
+    source: &'a EventSource,
+    nodes: Vec<&'a Node>,
+    cluster: &'a Cluster,
+    exits: &'a Exits,
+    log: &'a ObservedLog,
+}
+
+impl<'a> Start<'a> {
+    /// Only there can copies share a file.
+    fn is_local(&self) -> bool {
+        self.run.cell.cluster.backend == Backend::Local && self.run.cell.cluster.attach.is_none()
+    }
+
+    /// Returns the problem, unless the program works.
+    async fn await_work(&self) -> anyhow::Result<Option<String>> {
+        let (cell, log) = (&self.run.cell, self.log);
+        let within = Duration::from_nanos(cell.times.start_within);
+        let limit = params::format_ns(cell.times.start_within);
+        let mut last_work = (None, Instant::now());
+        let mut rhythm_since = None;
+        let mut is_explained = log.work_interval() > Duration::ZERO || within <= 3 * EXPLAIN_AFTER;
+        loop {
+            log.ensure_no_error()?;
+            deploy::ensure_no_exits(self.cluster, self.exits).await?;
+            if log.last_protected_work_ns() != last_work.0 {
+                last_work = (log.last_protected_work_ns(), Instant::now());
+            }
+            let has_rhythm = work_interval_ns(&log.state().lines).is_some();
+            let has_claim = (log.state().lines.iter()).any(|line| line.meaning == Meaning::Leads);
+            let is_looping = |node: &&Node| self.exits.supervisor().is_looping(node.name());
+            if has_rhythm || log.is_slow() && last_work.0.is_some() {
+                if has_claim || self.source.leads.is_none() {
+                    return Ok(None);
+                } else if rhythm_since.get_or_insert_with(Instant::now).elapsed() > CLAIM_WITHIN {
+                    return Ok(Some("lines match `works`, but none matches `leads`: correct that pattern, or remove it".to_owned()));
+                }
+            } else if last_work.0.is_none() && self.nodes.iter().all(is_looping) {
+                return Ok(Some(format!(
+                    "the program keeps exiting before any line matches `works`. {ADDRESS_HINT}"
+                )));
+            } else if last_work.1.elapsed() > within {
+                return Ok(Some(match last_work.0 {
+                    Some(_) => format!(
+                        "the program has stopped working: a line must match `works` at least every {limit}"
+                    ),
+                    None => format!(
+                        "no line matched `works` within {limit}: compare that pattern with the output below, or give the program work. {ADDRESS_HINT}"
+                    ),
+                }));
+            } else if !is_explained
+                && last_work.0.is_none()
+                && last_work.1.elapsed() > EXPLAIN_AFTER
+            {
+                is_explained = true;
+                let text = format!(
+                    "no line has matched `works` yet. A slow schedule gets {limit}; if that pattern or the program is wrong, press Ctrl-C.{}",
+                    self.outputs(&self.nodes).await
+                );
+                let text = cell.system.secrets().hide(text);
+                self.run.events.emit(CellEvent::Warning(text));
+            }
+            sleep(POLL).await;
         }
     }
-    if outputs.is_empty() {
-        outputs = format!("\n{NO_OUTPUT}");
+
+    /// Waits until each copy that has exited stays up. A copy may lose a race at its start, such as
+    /// that of a migration, and work at its next attempt.
+    async fn find_exiting_copy(&self) -> Option<&'a Node> {
+        let service = self.source.follow.as_deref()?.strip_suffix(".log")?;
+        let system = &self.run.cell.system;
+        let uptime = |node: &Node| self.exits.supervisor().uptime(node.name(), service);
+        let began = Instant::now();
+        for &node in &self.nodes {
+            // A definition that lists its exits expects them.
+            let mut services = system.services_on(node.name());
+            if !services.any(|(name, own)| name == service && own.may_always_exit()) {
+                continue;
+            }
+            let starts_max = uptime(node).starts + RESTARTS_MAX;
+            loop {
+                let now = uptime(node);
+                if now
+                    .before_exit
+                    .is_none_or(|last| now.current > last + STAYS_UP)
+                {
+                    break;
+                } else if now.starts > starts_max && began.elapsed() > RESTARTS_WITHIN {
+                    return Some(node);
+                }
+                sleep(POLL).await;
+            }
+        }
+        None
     }
-    bail!("{problem}{outputs}")
+
+    /// The end of the output of each of these copies, unless another has the same.
+    async fn outputs(&self, nodes: &[&Node]) -> String {
+        let file = self.source.follow.as_deref().unwrap_or_default();
+        let mut outputs = String::new();
+        for node in nodes {
+            let tail = node.tail(file, READ_LINES).await.unwrap_or_default();
+            let tail = distinct_lines(&deploy::quotable(&tail));
+            if !outputs.contains(&tail) {
+                outputs += &format!("\n{}, {LOG_HEADING}\n{tail}", node.name());
+            }
+        }
+        if outputs.is_empty() {
+            outputs = format!("\n{NO_OUTPUT}");
+        }
+        outputs
+    }
 }
 
 /// The last lines, of which only one stands for those that differ in nothing but their numbers.

@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep};
 use super::aim::PauseTimer;
 use super::aim_by_lines::LineAim;
 use super::line::{Function, Operation};
-use super::matched::{MatchedLine, work_interval_ns};
+use super::matched::{MatchedLine, SLOW_INTERVAL_NS, work_interval_ns};
 use super::terms;
 use dispatcher::state::RunState;
 
@@ -57,6 +57,10 @@ pub(super) struct LogState {
     pub line_aim: LineAim,
     /// The longest time between two of those lines before the history began.
     pub work_interval_ns: Option<i64>,
+    /// When each node first said that it leads, in a line that no pattern matched.
+    pub unmatched_claims: BTreeMap<String, i64>,
+    /// Later lines become no operations.
+    pub closed_ns: Option<i64>,
     pub work_by_node: BTreeMap<String, NodeWork>,
     pub error: Option<String>,
     /// Notes for the result of the run.
@@ -95,7 +99,7 @@ impl ObservedLog {
         let mut state = self.state();
         state.zero_ns = (clock.instant(0) - self.clock.instant(0)).as_nanos() as i64;
         state.run = Some((run, ok));
-        state.work_interval_ns = work_interval_ns(&state.lines);
+        state.work_interval_ns = state.work_interval_ns.max(work_interval_ns(&state.lines));
     }
 
     /// The node with the latest grant. Without grants, the one with the highest token or the latest work.
@@ -108,15 +112,39 @@ impl ObservedLog {
     }
 
     /// The usual time between two lines of work; zero unless patterns match them.
-    pub(super) fn work_interval(&self) -> Duration {
+    pub fn work_interval(&self) -> Duration {
         Duration::from_nanos(self.state().work_interval_ns.unwrap_or(0).unsigned_abs())
     }
 
-    /// Whether a node other than `victim` has worked within the usual time.
-    pub fn is_working_without(&self, victim: Option<&str>) -> bool {
-        let recent = self.work_interval() + RECENT_SLACK;
-        let since_ns = self.now_ns() - recent.as_nanos() as i64;
+    /// Whether its units of work are so far apart that each wait for one counts.
+    pub(super) fn is_slow(&self) -> bool {
+        self.state().work_interval_ns >= Some(SLOW_INTERVAL_NS)
+    }
+
+    /// How long the application took to print its first line of work.
+    pub(super) fn start_time(&self) -> Duration {
         let state = self.state();
+        let first = state.lines.iter().find(|line| line.is_work());
+        Duration::from_nanos(first.map_or(0, |line| line.latest_ns.unsigned_abs()))
+    }
+
+    pub(super) fn last_work_of(&self, node: &str) -> Option<i64> {
+        Some(self.state().work_by_node.get(node)?.last_ns)
+    }
+
+    /// Keeps all further work out of the history.
+    pub(super) fn close_operations(&self) {
+        let now_ns = self.now_ns();
+        self.state().closed_ns.get_or_insert(now_ns);
+    }
+
+    /// Whether a node other than `victim` has worked within the usual time, and after `fault_ns` of the
+    /// history's clock.
+    pub fn is_working_without(&self, victim: Option<&str>, fault_ns: u64) -> bool {
+        let recent = self.work_interval() + RECENT_SLACK;
+        let state = self.state();
+        let since_ns =
+            (self.now_ns() - recent.as_nanos() as i64).max(state.zero_ns + fault_ns.cast_signed());
         let mut nodes = state.work_by_node.iter();
         nodes.any(|(node, work)| Some(node.as_str()) != victim && work.last_ns >= since_ns)
     }

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 use std::ops::Range;
+use std::sync::LazyLock;
 
 use regex::Regex;
 use systems::hooks::EventSource;
@@ -15,6 +16,8 @@ use systems::withheld::distinct_name;
 const TEXT_CHARS: usize = 200;
 /// A rhythm shows after this many separate times of work.
 const RHYTHM_READS: usize = 3;
+/// Two times of work that are this far apart are enough, because a third would take as long again.
+pub(super) const SLOW_INTERVAL_NS: i64 = 10_000_000_000;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Meaning {
@@ -97,10 +100,21 @@ pub(super) fn work_interval_ns<'a>(
 ) -> Option<i64> {
     let work = lines.into_iter().filter(|line| line.is_work());
     let times = Vec::from_iter(BTreeSet::from_iter(work.map(|line| line.latest_ns)));
-    if times.len() < RHYTHM_READS {
-        return None;
-    }
-    times.windows(2).map(|pair| pair[1] - pair[0]).max()
+    let longest_ns = times.windows(2).map(|pair| pair[1] - pair[0]).max();
+    longest_ns.filter(|&ns| times.len() >= RHYTHM_READS || ns >= SLOW_INTERVAL_NS)
+}
+
+/// Whether a program says in this line that it has become the leader.
+pub(super) fn is_claim(line: &str) -> bool {
+    static CLAIM: LazyLock<Regex> = LazyLock::new(|| {
+        let pattern = r"(?i)\b(became|become|i am|i'm|now|elected|started)( as| the| a)* (leader|leading)\b|^\W*(elected|leading)\W*$";
+        Regex::new(pattern).expect("a valid pattern")
+    });
+    static DENIAL: LazyLock<Regex> = LazyLock::new(|| {
+        let pattern = r"(?i)\b(not|cannot|to become|failed|waiting|trying)\b";
+        Regex::new(pattern).expect("a valid pattern")
+    });
+    CLAIM.is_match(line) && !DENIAL.is_match(line)
 }
 
 #[cfg(test)]

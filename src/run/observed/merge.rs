@@ -5,14 +5,19 @@ use std::fs::File;
 use std::io;
 
 use checkers::account::WORK_INTERVAL;
-use history::{Event, EventRef, Header, HistoryWriter, Kind, Lease, Process};
+use history::{
+    Event, EventRef, FaultEvent, Header, History, HistoryWriter, Kind, Lease, Process, Programs,
+};
+use policy::SharedWork;
 use serde_json::{Map, Value, json};
 
 use super::ObservedLog;
 use super::departures::{self, HolderNode};
 use super::grants::{inherit_tokens_and_ttls, mark_writes_without_grant};
+use super::late_lines::{self, Pause};
 use super::line::{Function, GrantEvidence, Operation};
-use super::terms;
+use super::log::LogState;
+use super::terms::{Calm, Terms};
 use crate::base::sharing::logs::LAST_LINE;
 use crate::definitions::suite::{Cell, Expect};
 use crate::run::context::RunContext;
@@ -21,8 +26,6 @@ use crate::run::observations::observer_event;
 
 /// How long a successor's grant may be reported before the release that allowed it.
 const RELEASE_DELAY_NS: i64 = 250_000_000;
-const SHARED_WORK: &str = "several replicas work even without a fault, so two leaders would not show: name the unit of \
-    work with a group in `works`, or match the one line with which a leader begins in `leads`";
 
 /// Replaces the history with one that includes the observed operations.
 pub fn merge_observed(
@@ -43,14 +46,7 @@ pub fn merge_observed(
     let mut header = recorded.header.clone();
     let mut shows_two_leaders = true;
     if cell.system.matched_log().is_some() {
-        let faults = recorded.faults();
-        let first_fault_ns = faults.iter().map(|fault| fault.begin.time()).min();
-        let first_fault_ns = first_fault_ns.map_or(i64::MAX, |ns| state.zero_ns + ns.cast_signed());
-        let terms = terms::infer(&state.lines, first_fault_ns);
-        let interval_ms = terms.interval_ns.unsigned_abs().div_ceil(1_000_000);
-        header
-            .params
-            .insert(WORK_INTERVAL.to_owned(), interval_ms.into());
+        let terms = infer_terms(cell, &recorded, &mut state, &mut header);
         (operations, shows_two_leaders) = (terms.operations, terms.shows_two_leaders);
     }
     let source = cell.system.events();
@@ -76,9 +72,6 @@ pub fn merge_observed(
         params.entry("clock_error_ms").or_insert(error_ms.into());
     }
     drop_inapplicable_checkers(cell, &operations, shows_two_leaders, &mut header);
-    if !shows_two_leaders && operations.iter().all(|op| op.f != Function::Run) {
-        state.error.get_or_insert_with(|| SHARED_WORK.to_owned());
-    }
     let is_end = |event: &EventRef<'_>| event.is_observer() && event.f() == "end";
     let mut events: Vec<Event> = recorded
         .events()
@@ -112,10 +105,55 @@ pub fn merge_observed(
         std::fs::rename(partial, &path)
     };
     write().map_err(failed)?;
-    if state.error.as_deref() == Some(SHARED_WORK) {
-        anyhow::bail!(SHARED_WORK);
-    }
     inherited
+}
+
+/// Turns the matched lines into terms, and notes in the header what they cannot show.
+fn infer_terms(
+    cell: &Cell,
+    recorded: &History,
+    state: &mut LogState,
+    header: &mut Header,
+) -> Terms {
+    let closed_ns = state.closed_ns.unwrap_or(i64::MAX);
+    state.lines.retain(|line| line.latest_ns <= closed_ns);
+    let on_log_clock = |ns: u64| state.zero_ns + ns.min(recorded.end()).cast_signed();
+    let faults = recorded.faults();
+    let first_fault_ns = faults.iter().map(|fault| fault.begin.time()).min();
+    let known_ns = cell.system.work_interval_ns(&cell.system_params);
+    let calm = Calm {
+        until_ns: first_fault_ns.map_or(closed_ns, on_log_clock),
+        interval_ns: known_ns.unwrap_or(0).cast_signed(),
+    };
+    let mut pauses = Vec::new();
+    for fault in &faults {
+        if FaultEvent::begin(fault).programs() == Some(Programs::Frozen) {
+            pauses.extend(fault.targets().into_iter().map(|node| Pause {
+                node: node.to_owned(),
+                begin_ns: on_log_clock(fault.begin_time()),
+                end_ns: on_log_clock(fault.end_time()),
+            }));
+        }
+    }
+    let (terms, may_be_late) = late_lines::infer(&state.lines, calm, &pauses);
+    let params = &mut header.params;
+    let interval_ms = terms.interval_ns.unsigned_abs().div_ceil(1_000_000);
+    params.insert(WORK_INTERVAL.to_owned(), interval_ms.into());
+    if may_be_late {
+        params.insert(policy::LATE_LINES.to_owned(), true.into());
+    }
+    if !terms.shows_two_leaders {
+        let claims = state.unmatched_claims.values();
+        let shared = if claims.filter(|&&ns| ns < calm.until_ns).count() > 1 {
+            SharedWork::Claimed
+        } else if terms.operations.iter().any(|op| op.f == Function::Run) {
+            SharedWork::Named
+        } else {
+            SharedWork::Unnamed
+        };
+        params.insert(SharedWork::PARAM.to_owned(), json!(shared));
+    }
+    terms
 }
 
 /// Describes a node by the services that may hold the lock.

@@ -14,7 +14,7 @@ use tokio::time::sleep;
 use super::followed::FollowedFile;
 use super::line::{self, SourceContext};
 use super::log::{ObservedLog, POLL};
-use super::matched::{MatchedLine, Patterns};
+use super::matched::{MatchedLine, Patterns, is_claim};
 use crate::base::error::error_text;
 use crate::definitions::suite::Cell;
 use crate::run::deploy::{self, EVENTS, NodeDefinition};
@@ -133,7 +133,14 @@ impl EventReader {
                 if !meanings.is_empty() {
                     log.state().last_lines.remove(&node);
                 } else if !text.is_empty() {
-                    log.state().last_lines.insert(node, text.clone());
+                    let mut state = log.state();
+                    if is_claim(&text) {
+                        state
+                            .unmatched_claims
+                            .entry(node.clone())
+                            .or_insert(latest_ns);
+                    }
+                    state.last_lines.insert(node, text.clone());
                 }
                 for meaning in meanings {
                     log.add_line(MatchedLine {

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use history::Kind;
 use serde_json::{Value, json};
 
+use super::late_lines::Pause;
 use super::line::{DEFAULT_LOCK, Function, GrantEvidence, Operation};
 use super::matched::{MatchedLine, Meaning, work_interval_ns};
 
@@ -35,6 +36,31 @@ pub(super) struct Terms {
     pub interval_ns: i64,
 }
 
+/// The part of a run before its first fault.
+#[derive(Clone, Copy)]
+pub(super) struct Calm {
+    pub until_ns: i64,
+    /// The time between two units of work, as far as it was known before the run; otherwise 0.
+    pub interval_ns: i64,
+}
+
+impl Terms {
+    /// Whether a write began after one of a later term had ended.
+    pub fn has_stale_work(&self) -> bool {
+        let writes = || self.operations.iter().filter(|op| op.f == Function::Put);
+        // The lines are in order, so the first write of a term ends first, and before those of later terms.
+        let mut first_ends = BTreeMap::new();
+        for write in writes() {
+            first_ends.entry(write.token).or_insert(write.end_ns);
+        }
+        let is_stale = |old: &Operation| {
+            let next = first_ends.get(&old.token.map(|token| token + 1));
+            next.is_some_and(|&end_ns| end_ns < old.begin_ns)
+        };
+        self.shows_two_leaders && writes().any(is_stale)
+    }
+}
+
 /// What the log shows before the first fault.
 struct Baseline {
     longest_gap_ns: i64,
@@ -55,7 +81,7 @@ struct Replica<'a> {
 }
 
 impl Baseline {
-    fn of(lines: &[&MatchedLine]) -> Baseline {
+    fn of(lines: &[&MatchedLine], known_gap_ns: i64) -> Baseline {
         let (work, claims): (Vec<&MatchedLine>, Vec<&MatchedLine>) =
             lines.iter().partition(|line| line.is_work());
         let span_ns = match work[..] {
@@ -63,9 +89,15 @@ impl Baseline {
             _ => 0,
         };
         let claimants = BTreeSet::from_iter(claims.iter().map(|line| &line.node));
+        let seen_gap_ns = work_interval_ns(work.iter().copied()).unwrap_or(span_ns);
         Baseline {
-            longest_gap_ns: work_interval_ns(work.iter().copied()).unwrap_or(span_ns),
-            mean_gap_ns: (span_ns / (work.len() as i64 - 1).max(1)).max(1),
+            longest_gap_ns: seen_gap_ns.max(known_gap_ns),
+            // A batch of a slow job does not show its pace.
+            mean_gap_ns: if span_ns < known_gap_ns {
+                known_gap_ns
+            } else {
+                (span_ns / (work.len() as i64 - 1).max(1)).max(1)
+            },
             has_one_worker: work.iter().all(|line| line.node == work[0].node),
             has_claims: !claims.is_empty() && claimants.len() == claims.len(),
         }
@@ -134,12 +166,13 @@ fn sorted_distances(
     distances
 }
 
-pub(super) fn infer(lines: &[MatchedLine], first_fault_ns: i64) -> Terms {
+/// The lines that follow one of the `pauses` count as reports of work from before it.
+pub(super) fn infer(lines: &[MatchedLine], calm: Calm, pauses: &[Pause]) -> Terms {
     let mut lines = Vec::from_iter(lines);
     lines.sort_by_key(|line| line.latest_ns);
-    let calm = lines.partition_point(|line| line.latest_ns < first_fault_ns);
-    let baseline = Baseline::of(&lines[..calm]);
-    let delay_ns = report_delay_ns(&lines, calm);
+    let calm_lines = lines.partition_point(|line| line.latest_ns < calm.until_ns);
+    let baseline = Baseline::of(&lines[..calm_lines], calm.interval_ns);
+    let delay_ns = report_delay_ns(&lines, calm_lines);
     let mut replicas: BTreeMap<&str, Replica<'_>> = BTreeMap::new();
     for &line in &lines {
         let replica = replicas.entry(&line.node).or_default();
@@ -160,6 +193,8 @@ pub(super) fn infer(lines: &[MatchedLine], first_fault_ns: i64) -> Terms {
         let begin_ns = own
             .begin_of(line, delay_ns)
             .unwrap_or(own.work[0].earliest_ns - delay_ns);
+        let delaying = pauses.iter().filter(|pause| pause.may_delay(line));
+        let begin_ns = delaying.fold(begin_ns, |ns, pause| ns.min(pause.begin_ns));
         let keeps_term = match (own.deposed_ns, terms.last()) {
             _ if own.has_new_claim => false,
             (Some(deposed_ns), Some(latest)) => {
@@ -252,6 +287,11 @@ mod tests {
 
     use super::*;
 
+    const CALM: Calm = Calm {
+        until_ns: 3000 * MS,
+        interval_ns: 0,
+    };
+
     fn line(node: &str, meaning: Meaning, ms: i64) -> MatchedLine {
         MatchedLine {
             node: node.to_owned(),
@@ -278,11 +318,7 @@ mod tests {
 
     /// Whether a write began after one of a later term had ended. The first fault is at 3 s.
     fn has_stale_write(parts: &[&[MatchedLine]]) -> bool {
-        let terms = infer(&parts.concat(), 3000 * MS);
-        let writes = || terms.operations.iter().filter(|op| op.f == Function::Put);
-        terms.shows_two_leaders
-            && writes()
-                .any(|old| writes().any(|new| old.token < new.token && new.end_ns < old.begin_ns))
+        infer(&parts.concat(), CALM, &[]).has_stale_work()
     }
 
     #[test]
@@ -341,7 +377,7 @@ mod tests {
         let turns = [work("a", 8000..20_000, 200), work("b", 8100..20_000, 200)].concat();
         assert!(!has_stale_write(&[&before, &turns]));
         let always = [work("a", 0..9000, 100), work("b", 50..9000, 100)].concat();
-        assert!(!infer(&always, 3000 * MS).shows_two_leaders);
+        assert!(!infer(&always, CALM, &[]).shows_two_leaders);
         assert!(has_stale_write(&[
             &always,
             &claims(&[("a", -10), ("b", 40)])

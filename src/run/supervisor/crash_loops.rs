@@ -65,6 +65,16 @@ struct Baseline<'l> {
     survivor: Duration,
 }
 
+/// How long a service has been running.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Uptime {
+    pub starts: usize,
+    /// Zero if it has exited.
+    pub current: Duration,
+    /// That of its latest process that exited by itself.
+    pub before_exit: Option<Duration>,
+}
+
 /// The starts and expected exits of a run's services.
 #[derive(Default)]
 pub(super) struct ExitLog {
@@ -91,6 +101,16 @@ impl ExitLog {
         let uptime = at - started;
         let exit = Some(ExpectedExit { how, at, uptime });
         lives.push(Life { started, exit });
+    }
+
+    pub(super) fn uptime(&self, key: &ServiceKey, now: Instant) -> Uptime {
+        let lives = self.lives.get(key).map_or(&[][..], Vec::as_slice);
+        let running = lives.last().filter(|life| life.exit.is_none());
+        Uptime {
+            starts: lives.len(),
+            current: running.map_or(Duration::ZERO, |life| now - life.started),
+            before_exit: exits_of(lives).last().map(|exit| exit.uptime),
+        }
     }
 
     /// The number of expected exits of each service.

@@ -441,6 +441,10 @@ pub fn facts_of_runs(all: &Assessment, result: &EventResult) -> Vec<Fact> {
         facts.push(fact("seen", text));
     }
     if all.application.is_some() {
+        let early = evidence(all, result).filter(|run| !result.runs.contains(run));
+        facts.extend(
+            early.map(|run| fact("seen", format!("in {}, before the first fault", run.dir))),
+        );
         facts.extend(super::application::fixes(all, result));
         // Other risks have the program's own lines.
         let run = evidence(all, result).filter(|run| {

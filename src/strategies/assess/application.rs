@@ -1,20 +1,25 @@
 //! What an assessment of an application has of its own: the lease that times its events, the lines that
 //! show a risk, and the usual fixes.
 
+use std::ops::Range;
+
 use checkers::impact::{ApplicationWork, Work};
 use history::{History, ValueRef};
 use report::impact::format_time;
 use report::published::document::{Block, Fact, Span, line};
 use systems::secrets::excerpt;
 
+use super::observed::first_fault_ns;
 use super::record::{Assessment, EventResult};
+use super::rhythm::{ASSUMED_LEASE_MS, Rhythm};
+use super::risks::Status;
 use super::sample::Sample;
 use super::wording::fact;
 use crate::base::sharing::logs::LAST_LINE;
-use deployments::configuration::{NoteKind, Risk};
+use crate::definitions::suite::FaultEntry;
+use deployments::configuration::{Condition, Note, NoteKind, Risk};
+use policy::SharedWork;
 
-/// The lease by which faults are timed if no takeover shows the real one.
-pub const ASSUMED_LEASE_MS: u64 = 10_000;
 const QUOTE_CHARS: usize = 200;
 /// What stands in place of the time in the quotation of a last line, which no pattern matched.
 const LAST: &str = "    last  ";
@@ -24,14 +29,24 @@ const IDEMPOTENCE: &str =
     "Make the work idempotent, or record it in the same transaction that does it";
 const ELECTION: &str = "Check that all copies compete for the same lock, and that the group of --works never repeats \
     for different work. If both copies print one log file, give each its own, such as $SCHISM_COPY.log";
-const CAMPAIGN: &str = "Give each request to the cluster a timeout, try its other servers, and campaign again after \
-    any error or lost lease, or else exit";
+const RECONNECT: &str = "Give each request to a store a timeout. After any error or lost lease, reconnect and go on, or \
+    else exit, so that the copy is restarted";
+const RELEASE: &str = "Give each lock and each claim of a job a time limit, after which another copy takes it. A lock of a \
+    session lasts until the store gives up that session";
+const IDLE_COPY: &str = "Look at that copy's log. If it only waits for a lease of more than a minute, state that, as in \
+    --system-param lease=5m";
+const DURABILITY: &str = "If the store forgot what it had acknowledged, make it durable, as with Redis's appendonly. \
+    Otherwise make the work idempotent";
 const SHORTER_LEASE: &str = "Shorten the lease, and release it in a graceful stop. `--margins` shows what a short lease survives";
 const LONGER_LEASE: &str = "Lengthen the lease, and retry a failed renewal until it ends, so that the leader outlasts \
     the cluster's own election";
 
-const SHARED_WORK: &str = "Both copies work even without a failure, so two leaders cannot be measured. If only one \
-    may work, its election is broken. To check that, give --leads a line that a copy prints once when it is elected";
+const SHARED_WORK: &str = "The copies share the work, so two leaders were not looked for, only repeated units. If only \
+    one may work, give --leads the line that a copy prints when it is elected";
+const UNNAMED_SHARED_WORK: &str = "The copies work side by side even without a failure, and their units have no names, so \
+    no harm could show. Give --works a group that names the unit, or give --leads the line that a copy prints when it is elected.";
+const CLAIMED_SHARED_WORK: &str = "Several copies say that they lead, and work side by side even without a failure. Give \
+    --leads that line, to check that only one does.";
 
 impl Assessment {
     /// The event whose takeover measures the lease, unless it cannot be tried.
@@ -47,6 +62,41 @@ impl Assessment {
             run.logged
                 .retain(|line| !has_failed && !line.contains(LAST));
         }
+    }
+
+    /// What its runs have shown so far.
+    pub fn rhythm(&self) -> Rhythm {
+        let first = self.events[0].runs.first();
+        Rhythm {
+            lease_ms: self.lease_ms(),
+            interval_ms: first.and_then(|run| run.observed.work_interval_ms),
+            shares_work: self.shared_work().is_some(),
+        }
+    }
+
+    /// How the copies share the work, as far as the runs that time the others have shown. A slow job may
+    /// not change hands in one of them.
+    fn shared_work(&self) -> Option<SharedWork> {
+        let events = [&self.events[0]].into_iter().chain(self.lease_event());
+        let runs = events.flat_map(|result| &result.runs);
+        runs.filter_map(|run| run.observed.shared_work).max()
+    }
+
+    /// Whether an application fails without any fault, which the event's runs would only repeat.
+    pub fn is_overshadowed(&self, result: &EventResult) -> bool {
+        let start = &self.events[0];
+        self.application.is_some()
+            && !result.event.faults.is_empty()
+            && !result.runs.is_empty()
+            && matches!(
+                self.targets.status(&start.event, &start.runs),
+                Status::AtRisk(_)
+            )
+    }
+
+    /// A run with harm from before its first fault.
+    pub fn run_with_early_harm(&self) -> Option<&Sample> {
+        self.samples().find(|run| !run.observed.early.is_empty())
     }
 
     /// The length of the first takeover, in whole seconds. `None` until its event has run.
@@ -70,8 +120,59 @@ impl Assessment {
 
 /// Why two leaders were not measured, if they were not.
 pub fn blind_spot(all: &Assessment) -> Option<Fact> {
-    all.hides_two_leaders()
-        .then(|| fact(NoteKind::Warning, SHARED_WORK))
+    let mut notes = all.notes.iter();
+    let has_condition = notes.any(|note| note.kind == NoteKind::Unmet(Condition::SharedWork));
+    (all.hides_two_leaders() && !has_condition).then(|| fact("shared work", SHARED_WORK))
+}
+
+/// The condition of copies that work side by side, unless a run would show the harm of that.
+pub fn condition_of(run: &Sample) -> Option<Note> {
+    let text = match run.observed.shared_work? {
+        SharedWork::Named => return None,
+        SharedWork::Unnamed => UNNAMED_SHARED_WORK,
+        SharedWork::Claimed => CLAIMED_SHARED_WORK,
+    };
+    Some(Note::new(NoteKind::Unmet(Condition::SharedWork), text))
+}
+
+/// The program's lines that show harm before the first fault.
+pub fn early_quotes(history: &History) -> Vec<String> {
+    let work = first_fault_ns(history).zip(ApplicationWork::of(history));
+    let harm = work.and_then(|(fault_ns, work)| quotes_of_harm(&work, 0..fault_ns));
+    harm.unwrap_or_default()
+}
+
+fn quote(unit: Work<'_>, work: &ApplicationWork<'_>) -> String {
+    let time = format_time(unit.event.time() / params::MS);
+    format!("{}  {time:>6}  {}", unit.node, text_of(unit, &work.all))
+}
+
+/// One entry for each unit of work. A named unit has both a write and a run.
+fn units<'h>(work: &ApplicationWork<'h>) -> Vec<Work<'h>> {
+    let mut writes = work.all.clone();
+    writes.retain(|unit| unit.event.f() != "run");
+    if writes.is_empty() {
+        work.all.clone()
+    } else {
+        writes
+    }
+}
+
+/// The lines of the first repeated unit within these times, or else of the first stale work.
+fn quotes_of_harm(work: &ApplicationWork<'_>, times: Range<u64>) -> Option<Vec<String>> {
+    let mut pairs = work.repeated.iter().flatten().copied();
+    let is_within =
+        |pair: &[Work<'_>; 2]| times.contains(&pair[0].event.time().max(pair[1].event.time()));
+    if let Some(mut pair) = pairs.find(is_within) {
+        pair.sort_by_key(|unit| unit.event.time());
+        return Some(pair.map(|unit| quote(unit, work)).to_vec());
+    }
+    let stale = work.stale.iter().flatten();
+    let &time = stale.filter(|time| times.contains(time)).min()?;
+    let units = units(work);
+    let index = units.partition_point(|unit| unit.event.time() < time);
+    let around = around_stale_work(&units, index).into_iter();
+    Some(around.map(|unit| quote(unit, work)).collect())
 }
 
 /// The program's lines that show the worst of a run: repeated work, or else two leaders, or else the longest stop.
@@ -79,43 +180,22 @@ pub fn quotes(history: &History, run: &Sample) -> Vec<String> {
     let Some(work) = ApplicationWork::of(history) else {
         return Vec::new();
     };
-    let quote = |unit: Work<'_>| {
-        let time = format_time(unit.event.time() / params::MS);
-        format!("{}  {time:>6}  {}", unit.node, text_of(unit, &work.all))
-    };
-    if let Some(mut pair) = work.repeated.iter().flatten().next().copied() {
-        pair.sort_by_key(|unit| unit.event.time());
-        return pair.map(quote).to_vec();
+    if let Some(lines) = quotes_of_harm(&work, first_fault_ns(history).unwrap_or(0)..u64::MAX) {
+        return lines;
     }
-    // A named unit has both a write and a run.
-    let writes = Vec::from_iter(
-        work.all
-            .iter()
-            .copied()
-            .filter(|unit| unit.event.f() != "run"),
-    );
-    let units = if writes.is_empty() {
-        &work.all
-    } else {
-        &writes
-    };
-    if let Some(&time) = work.stale.iter().flatten().min() {
-        let index = units.partition_point(|unit| unit.event.time() < time);
-        return around_stale_work(units, index)
-            .into_iter()
-            .map(quote)
-            .collect();
+    let mut quotes = Vec::new();
+    let idle_copy = run.observed.idle_copy.as_deref();
+    let begin_ms = run.outage().and_then(|outage| outage.begin_ms);
+    if let Some(begin_ms) = begin_ms.filter(|_| idle_copy.is_none()) {
+        let units = units(&work);
+        let next = units.partition_point(|unit| unit.event.time() / params::MS <= begin_ms);
+        let around = units.iter().skip(next.saturating_sub(1)).take(2);
+        quotes.extend(around.map(|&unit| quote(unit, &work)));
     }
-    let Some(begin_ms) = run.outage().and_then(|outage| outage.begin_ms) else {
-        return Vec::new();
-    };
-    let next = units.partition_point(|unit| unit.event.time() / params::MS <= begin_ms);
-    let around = units.iter().skip(next.saturating_sub(1)).take(2);
-    let mut quotes = Vec::from_iter(around.copied().map(quote));
-    if run.never_resumed() {
-        for event in history
-            .events()
-            .filter(|event| event.is_observer() && event.f() == LAST_LINE)
+    for event in history.events() {
+        if event.is_observer()
+            && event.f() == LAST_LINE
+            && (run.never_resumed() || idle_copy.is_some() && event.node() == idle_copy)
         {
             let [node, text] =
                 [event.node(), event.value().as_str()].map(Option::unwrap_or_default);
@@ -196,6 +276,10 @@ pub fn about_fencing() -> [Block; 4] {
     ]
 }
 
+fn may_lose_data(fault: &FaultEntry) -> bool {
+    ["kill", "power-loss", "wipe"].contains(&fault.fault.as_str())
+}
+
 /// The usual fix for each risk of an event. None is confirmed, because schism cannot edit a program.
 pub fn fixes(all: &Assessment, result: &EventResult) -> Vec<Fact> {
     let risks = all.risks(result);
@@ -208,11 +292,20 @@ pub fn fixes(all: &Assessment, result: &EventResult) -> Vec<Fact> {
             Some(fix) => fix.as_str(),
             None if event.faults.is_empty() => ELECTION,
             None if risks.contains(&Risk::TwoLeaders) => FENCING,
+            None if event.store.is_some() && event.faults.iter().any(may_lose_data) => DURABILITY,
             None => IDEMPOTENCE,
         });
     }
-    if risks.contains(&Risk::NoService) || risks.contains(&Risk::NoRecovery) {
-        fixes.push(CAMPAIGN);
+    let is_on_holder = event.faults.first().and_then(|it| it.target.as_deref()) == Some("holder");
+    let has_idle_copy = result
+        .runs
+        .iter()
+        .any(|run| run.observed.idle_copy.is_some());
+    if event.faults.is_empty() && has_idle_copy {
+        fixes.push(IDLE_COPY);
+    } else if risks.contains(&Risk::NoService) || risks.contains(&Risk::NoRecovery) {
+        let is_locked = is_on_holder && !has_idle_copy;
+        fixes.push(if is_locked { RELEASE } else { RECONNECT });
     } else if risks.contains(&Risk::LongOutage) {
         fixes.push(if hit_leader {
             SHORTER_LEASE

@@ -27,6 +27,7 @@ fn is_kinder(condition: Condition, event: &Event) -> bool {
         | Condition::Members
         | Condition::DynamicConfiguration
         | Condition::Jetstream
+        | Condition::SharedWork
         | Condition::Replicas => !event.faults.is_empty(),
         Condition::SharedHost => faults.any(Fitted::takes_a_host_by_role),
         Condition::TemporaryData { on_restart, .. } => {
@@ -73,7 +74,7 @@ impl Assessment {
         for note in self.notes.iter().filter(|_| !result.is_elsewhere) {
             if let Some(condition) = note.kind.condition()
                 && (note.events.contains(&event.id)
-                    || !is_untried && is_kinder(condition, event)
+                    || !is_untried && note.events.is_empty() && is_kinder(condition, event)
                     || shows(condition))
             {
                 all.push((note, condition));

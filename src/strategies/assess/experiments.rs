@@ -34,6 +34,7 @@ impl Experiments<'_> {
         if sample.is_of_application {
             if let Some(history) = &history {
                 sample.logged = application::quotes(history, &sample);
+                sample.observed.early_lines = application::early_quotes(history);
             }
             return Ok(sample);
         }

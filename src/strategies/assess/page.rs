@@ -56,7 +56,12 @@ pub(super) fn quoted_logs(all: &Assessment, result: &EventResult) -> Option<Stri
     if all.unexplained_start().is_some() && result.event.faults.is_empty() {
         return run.failed_start.clone();
     }
-    (run.is_of_application && !run.logged.is_empty()).then(|| run.logged.join("\n"))
+    let lines = if result.runs.contains(run) {
+        &run.logged
+    } else {
+        &run.observed.early_lines
+    };
+    (run.is_of_application && !lines.is_empty()).then(|| lines.join("\n"))
 }
 
 pub(super) fn table_of(facts: Vec<Fact>) -> Block {

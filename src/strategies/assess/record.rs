@@ -79,6 +79,9 @@ pub struct Application {
     pub copies: usize,
     /// The name of the cluster through which it elects its leader.
     pub cluster: String,
+    /// The names of its other stores.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub further_stores: Vec<String>,
 }
 
 #[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]

@@ -95,6 +95,10 @@ impl Targets {
                 "job-once" if run.is_of_application => Risk::DoneTwice,
                 _ => Risk::Violation,
             };
+            // The row of the run without faults has it.
+            if run.has_only_before_faults(risk) {
+                continue;
+            }
             signs.insert(risk, Sign::Certain);
         }
         signs
@@ -298,6 +302,9 @@ impl Assessment {
             self.targets.status(&result.event, &result.runs)
         };
         let mut risks = BTreeSet::from_iter(self.defects(result).into_iter().map(|it| it.1));
+        if result.event.faults.is_empty() {
+            risks.extend(self.samples().flat_map(|run| &run.observed.early));
+        }
         match of_runs {
             Status::AtRisk(shown) => risks.extend(shown),
             status if risks.is_empty() => return status,
@@ -309,6 +316,9 @@ impl Assessment {
     /// What they say about the original. A new risk stays one whatever else is unknown, but nothing else does.
     pub fn status(&self, result: &EventResult) -> Status {
         let status = self.status_of_copy(result);
+        if self.is_overshadowed(result) {
+            return Status::Undecided;
+        }
         if self.unmet(result).is_empty() {
             return status;
         }

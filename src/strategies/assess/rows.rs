@@ -16,7 +16,7 @@ use crate::runner::store::{self, copy_tree};
 use crate::strategies::rows::{Row, Summarized};
 
 impl Assessment {
-    fn row<'a>(&self, result: &'a EventResult) -> Option<Row<'a>> {
+    fn row<'a>(&'a self, result: &'a EventResult) -> Option<Row<'a>> {
         let outcome = match self.status(result) {
             Status::NotTried => return None,
             Status::Met => Outcome::Passed,

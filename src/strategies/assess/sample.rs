@@ -1,11 +1,13 @@
 //! Reduces a run to what an assessment needs of it.
 
 use checkers::impact::{ApplicationImpact, Impact, Outage, Resumed};
+use deployments::configuration::Risk;
 use history::History;
 use records::result::{Outcome, RunResult};
 use serde::{Deserialize, Serialize};
 use systems::System;
 
+use super::observed::Observed;
 use crate::definitions::events::Writes;
 use crate::strategies::effects::has_misplaced_fault;
 use crate::strategies::set_aside::LEADER_CHANGE;
@@ -50,6 +52,9 @@ pub struct Sample {
     /// The lines with which the servers explained a failure, or those of an application that show one.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub logged: Vec<String>,
+    /// What the run showed about an application, apart from the cost of its faults.
+    #[serde(flatten)]
+    pub observed: Observed,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -136,6 +141,7 @@ impl Sample {
             has_second_target: false,
             is_of_application,
             logged: Vec::new(),
+            observed: history.map(Observed::of).unwrap_or_default(),
         };
         sample.set_impacts(impacts, writes);
         sample
@@ -197,6 +203,15 @@ impl Sample {
 
     pub fn application(&self) -> Option<ApplicationImpact> {
         self.impact.as_ref()?.application
+    }
+
+    /// Whether an application did this harm before the first fault, and not afterwards.
+    pub fn has_only_before_faults(&self, risk: Risk) -> bool {
+        let later = self.application().and_then(|figures| match risk {
+            Risk::DoneTwice => figures.done_twice,
+            _ => figures.two_leaders_ms,
+        });
+        self.observed.early.contains(&risk) && later == Some(0)
     }
 
     pub fn has_verdict(&self) -> bool {

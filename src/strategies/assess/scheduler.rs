@@ -12,11 +12,12 @@ use super::candidates::{Candidate, SubjectCatalogue};
 use super::experiments::{Experiments, Stopped};
 use super::progress::Progress;
 use super::record::{Assessment, Delay, EventResult, Margin, Variant};
+use super::rhythm::timed_by;
 use super::risks::{RUNS, Status};
 use super::sample::Sample;
 use super::search::{self, Plan, Series, WantedRun};
-use super::subject::{Modification, Subject, timed_by};
-use super::{page, terminal};
+use super::subject::{Modification, Subject};
+use super::{application, estimate, page, terminal};
 use crate::definitions::events::Event;
 use crate::runner::progress::{format_minutes, say};
 use crate::runner::{AtDeadline, Runner, Strategy, Task, store};
@@ -156,7 +157,8 @@ fn slowest_first(subject: &Subject, events: &[EventResult]) -> Vec<usize> {
     let mut order = Vec::from_iter(1..events.len());
     order.sort_by_cached_key(|&at| {
         let event = &events[at].event;
-        (Reverse(planned_ns(event)), event.varies())
+        // Most bugs of an application show when a store fails, so the user gets those rows early.
+        (!event.of_store, Reverse(planned_ns(event)), event.varies())
     });
     order
 }
@@ -238,7 +240,13 @@ impl Scheduler<'_> {
                 .subject
                 .advice(&Candidate::combined(&wanted.set))
         };
+        let condition = application::condition_of(&run);
         result.add_run(&wanted.series.variant, advice, run);
+        let notes = &mut self.assessment.notes;
+        if let Some(note) = condition.filter(|new| notes.iter().all(|old| old.kind != new.kind)) {
+            say(&note.to_string());
+            notes.push(note);
+        }
         let result = &self.assessment.events[index];
         if !was_complete && is_row_complete(result) {
             if index == 0 && self.assessment.status(result) == Status::Met {
@@ -258,6 +266,14 @@ impl Scheduler<'_> {
             }
         }
         self.update_plan();
+        if index == 0 && self.assessment.events[0].runs.len() == 1 && !self.plan.wanted.is_empty() {
+            let Experiments {
+                subject, runner, ..
+            } = self.experiments;
+            let elapsed = runner.elapsed();
+            let sentence = estimate::sentence(subject, self.assessment, elapsed, runner.jobs());
+            sentence.inspect(|sentence| say(sentence));
+        }
         Ok(())
     }
 
@@ -333,12 +349,13 @@ impl<'r> Strategy<'r> for Scheduler<'r> {
             event = timed_by(&event, "election", election_ms);
         }
         let mut change = Candidate::combined(&wanted.set).change;
-        // Each run of the measuring event waits equally long, so that a slow takeover is not cut short.
-        change.lease_ms = lease_ms.filter(|_| {
-            self.assessment.application.is_some()
-                && !event.measures_lease
-                && !event.faults.is_empty()
-        });
+        if self.assessment.application.is_some() {
+            change.rhythm = self.assessment.rhythm();
+            // Each run of the measuring event waits equally long, so that a slow takeover is not cut short.
+            if event.measures_lease || event.faults.is_empty() {
+                change.rhythm.lease_ms = None;
+            }
+        }
         let cell = experiments.subject.cell(&event, &change)?;
         let place = self.free_place(series);
         self.running.push(Running {

@@ -13,10 +13,10 @@ use systems::scratch::Scratch;
 use systems::software::VERSION;
 use toml::Table;
 
-use super::application::ASSUMED_LEASE_MS;
 use super::record::Targets;
+use super::rhythm::Rhythm;
 use crate::definitions::events::{Event, Writes, server_names};
-use crate::definitions::suite::{self, Cell, CellSpec};
+use crate::definitions::suite::{Cell, CellSpec};
 use crate::strategies::placement::Hosts;
 use deployments::configuration::{Change, Configuration, ExpectedSettings, Layout, SystemCopy};
 use privacy::withheld::Withheld;
@@ -24,6 +24,9 @@ use privacy::withheld::Withheld;
 /// The workload outlasts the last fault by this, or up to twice this if elections are slow. A run goes on by itself
 /// while the cluster has not recovered.
 const TAIL_NS: u64 = 5 * SECOND;
+/// After an outage of its store, an application may be waiting for a retransmission or a long backoff.
+const STORE_TAIL_NS: u64 = 20 * SECOND;
+const WORK_INTERVAL: &str = "work-interval";
 /// Linux writes back what has been unsynced for this long.
 const UNSYNCED_MS_MAX: u64 = 30_000;
 /// The name of the suite in the plans of the runs.
@@ -56,8 +59,8 @@ pub struct Modification {
     pub zones: Vec<usize>,
     pub servers: Option<usize>,
     pub version: Option<String>,
-    /// The measured lease of an application.
-    pub lease_ms: Option<u64>,
+    /// The measured times of an application.
+    pub rhythm: Rhythm,
 }
 
 impl Modification {
@@ -149,20 +152,6 @@ pub fn fit_zones(sizes: &[usize], mut servers: usize) -> Vec<usize> {
     fitted
 }
 
-/// The event with its faults timed as if a `unit`, such as an election, took this long.
-pub fn timed_by(event: &Event, unit: &str, unit_ms: u64) -> Event {
-    let mut event = event.clone();
-    for fault in &mut event.faults {
-        let times = [&mut fault.at, &mut fault.delay, &mut fault.duration];
-        for time in times.into_iter().flatten() {
-            if let Some(fixed) = suite::with_fixed_unit(time, unit, unit_ms * params::MS) {
-                *time = fixed;
-            }
-        }
-    }
-    event
-}
-
 impl Subject {
     /// # Errors
     /// Why the event cannot be tried on this cluster.
@@ -177,8 +166,7 @@ impl Subject {
             bail!("the system defines no fault `{name}`");
         }
         let mut spec = self.modified_settings(change, servers);
-        let lease_ms = change.lease_ms.unwrap_or(ASSUMED_LEASE_MS);
-        spec.faults = timed_by(event, "lease", lease_ms).faults;
+        spec.faults = change.rhythm.time(event).faults;
         // A loss of all data must be older than its target, or than what Linux keeps unsynced.
         if let (Some(target_ms), [fault]) = (self.targets.lost_ms_max, &mut spec.faults[..])
             && fault.fault == "power-loss"
@@ -200,7 +188,9 @@ impl Subject {
         }
         if cell.is_observed() {
             // An application may notice only at its next renewal that it has lost its lease.
-            cell.schedule.tail_ns = Some(change.lease_ms.unwrap_or(0) * params::MS + 2 * SECOND);
+            let lease_ns = change.rhythm.lease_ms.unwrap_or(0) * params::MS;
+            let least_ns = if event.of_store { STORE_TAIL_NS } else { 0 };
+            cell.schedule.tail_ns = Some(least_ns.max(lease_ns + 2 * SECOND));
         } else if cell.timing().ttl_ns.is_none() {
             // A lease needs the derived time limit, which leaves time for a handover after the faults.
             let election_ns = cell.timing().election_timeout_ns.unwrap_or(0);
@@ -208,6 +198,12 @@ impl Subject {
         }
         self.hosts.place(&mut cell, &self.base)?;
         Ok(cell)
+    }
+
+    /// Whether the system takes what one run has learned about its application's rhythm.
+    pub fn can_learn_rhythm(&self) -> bool {
+        let (only_declared, _) = self.base.system.declared_and_unused_parameters(false);
+        only_declared.contains(&WORK_INTERVAL)
     }
 
     pub fn modified_layout(&self, change: &Modification) -> Layout {
@@ -266,10 +262,16 @@ impl Subject {
         }
         // If a template reads the parameter, it sets the application's lease, and must stay as it is.
         let (only_declared, _) = self.base.system.declared_and_unused_parameters(false);
-        if let Some(ms) = change.lease_ms
+        if let Some(ms) = change.rhythm.lease_ms
             && only_declared.contains(&"lease")
         {
             params.insert("lease".to_owned(), exact_ns(ms * params::MS).into());
+        }
+        if let Some(ms) = change.rhythm.interval_ms
+            && self.can_learn_rhythm()
+        {
+            let interval = exact_ns(ms.max(1) * params::MS);
+            params.entry(WORK_INTERVAL).or_insert(interval.into());
         }
         if spec.zones.is_some() {
             let sizes = if change.zones.is_empty() {

@@ -72,7 +72,7 @@ fn deserves_warning(all: &Assessment, result: &EventResult) -> bool {
 pub fn count_warnings(all: &Assessment) -> usize {
     let events = all.events.iter().filter(|it| sign(all, it)[0] == WARNING);
     let notes = all.notes.iter().filter(|it| it.kind == NoteKind::Warning);
-    events.count() + notes.count() + usize::from(all.hides_two_leaders())
+    events.count() + notes.count()
 }
 
 /// The sign of an event, and its CSS class.
@@ -99,6 +99,13 @@ fn harm_to_application(all: &Assessment, result: &EventResult) -> [String; 2] {
     let two_leaders = match figures().filter_map(|it| it.two_leaders_ms).max() {
         // An overlap of two grants has no work that would give it a length.
         None | Some(0) if all.risks(result).contains(&Risk::TwoLeaders) => "yes".to_owned(),
+        None if result
+            .runs
+            .iter()
+            .any(|run| run.observed.shared_work.is_some()) =>
+        {
+            "shared work".to_owned()
+        }
         None => NOT_MEASURED.to_owned(),
         Some(0) => "no".to_owned(),
         Some(ms) => format_time(ms),
@@ -175,6 +182,24 @@ fn describe_conditions(all: &Assessment, result: &EventResult) -> Option<String>
     (!parts.is_empty()).then(|| parts.join("; "))
 }
 
+/// For how long the faults on an application waited in vain, because all that the runs show is that nothing took over so soon.
+fn describe_missing_takeover(result: &EventResult) -> Option<String> {
+    let impacts = result.runs.iter().filter_map(|run| run.impact.as_ref());
+    let unresolved = impacts.filter(|impact| {
+        let outage = impact.worst_outage();
+        outage.is_some_and(|outage| outage.resumed >= Resumed::AfterRepair)
+    });
+    let waits_ms = unresolved.filter_map(|impact| impact.end_ms?.checked_sub(impact.begin_ms));
+    let event = &result.event;
+    let ms = waits_ms
+        .max()
+        .filter(|_| event.of_application && event.writes.must_resume())?;
+    Some(format!(
+        "no other copy took over within {}",
+        format_time(ms)
+    ))
+}
+
 /// What the columns of an event's row do not show.
 pub fn details(all: &Assessment, result: &EventResult) -> Vec<String> {
     let mut details = Vec::from_iter(describe_conditions(all, result));
@@ -191,6 +216,16 @@ pub fn details(all: &Assessment, result: &EventResult) -> Vec<String> {
         {
             details.push("a needless failover: your leader was healthy".to_owned());
         }
+        let idle = result
+            .runs
+            .iter()
+            .filter_map(|run| run.observed.idle_copy.as_ref());
+        for copy in BTreeSet::from_iter(idle) {
+            details.push(format!(
+                "{copy} does no work, even with the other copies stopped"
+            ));
+        }
+        details.extend(describe_missing_takeover(result));
         let impacts = result.runs.iter().filter_map(|run| run.impact.as_ref());
         let delays_ms = impacts
             .filter(|impact| has_awaited_repair(impact))
@@ -260,13 +295,27 @@ pub fn title_of_risk(all: &Assessment, result: &EventResult) -> String {
     let risks = all.risks(result).into_iter().take(1).collect();
     let risks = describe_risks(all, &risks);
     if result.event.faults.is_empty() {
+        let idle = result
+            .runs
+            .iter()
+            .find_map(|run| run.observed.idle_copy.as_ref());
+        if let Some(copy) = idle {
+            return format!("Without any failure, {copy} does no work");
+        }
         return format!("Without any failure, {risks}");
     }
     format!("If {}, {risks}", result.event.title)
 }
 
 /// The run that shows the event's risk, or else its last.
-pub fn evidence<'a>(all: &Assessment, result: &'a EventResult) -> Option<&'a Sample> {
+pub fn evidence<'a>(all: &'a Assessment, result: &'a EventResult) -> Option<&'a Sample> {
+    let is_met = all.targets.status(&result.event, &result.runs) == Status::Met;
+    if let Some(run) = all
+        .run_with_early_harm()
+        .filter(|_| result.event.faults.is_empty() && is_met)
+    {
+        return Some(run);
+    }
     let risks = all.risks(result);
     let shown = |run: &&Sample| {
         risks
@@ -345,6 +394,7 @@ pub fn remarks(all: &Assessment) -> Vec<Fact> {
             .find(|it| it.outcome != policy::Outcome::Passed)
             .map(|it| it.sentence.as_str());
         let (label, why) = match all.status_of_copy(result) {
+            _ if all.is_overshadowed(result) => ("undecided", Some("the service fails even without it")),
             // The note of its condition says why.
             Status::NotTried if !all.conditions(result).is_empty() && result.runs.is_empty() => continue,
             Status::NotTried => ("not tried", result.obstacle.as_deref().or(unpassed)),
@@ -403,7 +453,7 @@ fn describe_clients(all: &Assessment) -> String {
 
 pub fn untested(all: &Assessment) -> String {
     if all.application.is_some() {
-        return "load, failures of the service's other stores, and work that its log does not show"
+        return "load, and what the log does not show, such as a lost job or a single stale write"
             .to_owned();
     }
     let has_data = all
@@ -424,12 +474,14 @@ pub fn subject(all: &Assessment) -> String {
         name,
         copies,
         cluster,
+        further_stores,
     }) = &all.application
     {
         let version = all.version.trim_start_matches("unknown");
-        return format!("{name}, {copies} copies on {cluster} {version}")
-            .trim_end()
-            .to_owned();
+        let mut stores = vec![format!("{cluster} {version}").trim_end().to_owned()];
+        stores.extend_from_slice(further_stores);
+        let noun = if *copies == 1 { "copy" } else { "copies" };
+        return format!("{name}, {copies} {noun} on {}", stores.join(", "));
     }
     let name = format!("{} {}", all.system, all.version);
     format!(

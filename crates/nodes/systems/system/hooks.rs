@@ -52,9 +52,10 @@ impl System {
             .map(|(name, fault)| (name.get_ref().as_str(), fault))
     }
 
-    /// The user-defined fault with this name.
+    /// The user-defined fault with this name, which may be that of an embedded system.
     pub fn fault(&self, name: &str) -> Option<&CustomFault> {
-        self.faults.get(name)
+        let of_embedded = || self.embedded_systems().find_map(|other| other.fault(name));
+        self.faults.get(name).or_else(of_embedded)
     }
 
     /// The `setup` hook, if any.
@@ -108,10 +109,10 @@ impl System {
             .filter_map(|(_, service)| Some((service.after_start.as_ref()?, &service.on)));
         after_start
             .chain(self.setup().map(|setup| (&setup.run, &setup.on)))
-            .chain(
-                self.events()
-                    .and_then(|source| Some((source.run.as_ref()?, &source.on))),
-            )
+            .chain(self.events().into_iter().flat_map(|source| {
+                let hooks = source.run.iter().chain(&source.setup);
+                hooks.map(|hook| (hook, &source.on))
+            }))
     }
 
     pub(super) fn hooks_for_node(&self, node: &str) -> impl Iterator<Item = &Hook> {
@@ -157,6 +158,10 @@ impl System {
         nodes: usize,
         params: &Params,
     ) -> Result<(), SpecError> {
+        // An embedded system has checked its faults with its own parameters.
+        if !self.faults.values().any(|own| std::ptr::eq(own, fault)) {
+            return Ok(());
+        }
         let members: Vec<Server> = (1..=nodes.max(1)).map(Server::placeholder).collect();
         let context = HookContext::placeholder(&members[0], &members);
         fault
@@ -209,6 +214,9 @@ impl System {
         let events = source.get_ref();
         if events.leads.is_some() && events.works.is_none() {
             return Err(self.error_at(source.span(), "`leads` needs `works`"));
+        }
+        if events.setup.is_some() && events.works.is_none() {
+            return Err(self.error_at(source.span(), "`setup` needs `works`"));
         }
         if events.works.is_some() && (events.follow.is_none() || events.run.is_some()) {
             let error = self.error_at(source.span(), "`works` matches the lines of `follow`");

@@ -3,12 +3,13 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
 use minijinja::Value;
 
 use super::System;
+use super::schema::Role;
 use crate::secrets::{self, SecretError};
 use crate::server::Server;
 use crate::template::node_variables;
@@ -20,11 +21,25 @@ pub(super) struct Deployment {
     pub(super) nodes: Vec<Server>,
 }
 
+impl Deployment {
+    pub(super) fn nodes_of(&self, role: &Role) -> impl Iterator<Item = Server> {
+        let nodes = self.nodes.iter();
+        nodes
+            .filter(|node| role.nodes.contains(&node.name))
+            .cloned()
+    }
+}
+
 impl System {
     /// Copies the system for one cluster. Copies share `[secrets]`, so that their commands run only
     /// once.
     pub fn instance(&self) -> Arc<System> {
+        let mut roles = self.roles.clone();
+        for embedded in roles.iter_mut().filter_map(|role| role.embedded.as_mut()) {
+            embedded.system = embedded.system.instance();
+        }
         Arc::new(System {
+            roles,
             deployment: OnceLock::new(),
             generated: OnceLock::new(),
             zones: OnceLock::new(),
@@ -67,13 +82,29 @@ impl System {
     /// Sets the path of the system's directory on nodes, and the nodes of its roles. Only the first
     /// call has an effect.
     pub fn locate(&self, folder: PathBuf, nodes: Vec<Server>) {
-        self.deployment.get_or_init(|| Deployment { folder, nodes });
+        let deployment = self.deployment.get_or_init(|| Deployment { folder, nodes });
+        for role in &self.roles {
+            if let Some(embedded) = &role.embedded {
+                let nodes = embedded.rename(deployment.nodes_of(role));
+                embedded.locate(&deployment.folder, nodes);
+            }
+        }
+    }
+
+    /// The path of the system's directory on nodes, once it is [located](System::locate).
+    pub fn folder_on_nodes(&self) -> Option<&Path> {
+        Some(&self.deployment.get()?.folder)
     }
 
     /// Sets the zone of each node that has one, for the template variable `zone`. Only the first
     /// call has an effect.
     pub fn set_zones(&self, zone_by_node: BTreeMap<String, String>) {
         self.zones.get_or_init(|| zone_by_node);
+    }
+
+    pub(super) fn deployment_or_sample(&self) -> Deployment {
+        let located = self.deployment.get().cloned();
+        located.unwrap_or_else(|| self.sample_deployment())
     }
 
     /// A placeholder deployment for validating templates, with IP addresses reserved for
@@ -96,22 +127,17 @@ impl System {
         node: Option<&Server>,
         by_name: bool,
     ) -> BTreeMap<String, Value> {
-        let deployment = self
-            .deployment
-            .get()
-            .cloned()
-            .unwrap_or_else(|| self.sample_deployment());
+        let deployment = self.deployment_or_sample();
         let (mut names, mut roles) = (BTreeMap::new(), BTreeMap::new());
         for role in &self.roles {
-            let nodes = deployment
-                .nodes
-                .iter()
-                .filter(|node| role.nodes.contains(&node.name));
-            let nodes: Vec<Value> = nodes
-                .map(|node| {
-                    Value::from_object(node_variables(0, node, &self.layout.ports, by_name))
-                })
-                .collect();
+            let mut nodes = Vec::new();
+            for node in deployment.nodes_of(role) {
+                let mut variables = node_variables(0, &node, &self.layout.ports, by_name);
+                if let Some((system, name)) = self.embedded_on(&node.name) {
+                    variables.insert("port".to_owned(), system.port_of(&name).into());
+                }
+                nodes.push(Value::from_object(variables));
+            }
             names.extend(
                 nodes
                     .first()

@@ -87,7 +87,7 @@ impl System {
     fn parse(
         name: &str,
         path: &str,
-        folder: Folder,
+        mut folder: Folder,
         is_built_in: bool,
     ) -> Result<System, SpecError> {
         let Some(source) = folder.text(DEFINITION_FILE) else {
@@ -125,7 +125,7 @@ impl System {
         };
         let logs = raw.logs.map(|listed| logs::parse_patterns(listed, &at));
         let ranges = Ranges::parse(&raw.ranges, &defaults, &at)?;
-        let roles = roles::resolve_roles(raw.roles, &services, &defaults, &at)?;
+        let roles = roles::resolve_roles(raw.roles, &services, &defaults, &mut folder, path, &at)?;
         let mut bad_log: Vec<String> = CRASH_PATTERNS.iter().map(|&one| one.to_owned()).collect();
         for pattern in raw.bad_log {
             regex::Regex::new(pattern.get_ref())
@@ -207,6 +207,7 @@ impl System {
             secret_lines: commands(raw.secrets),
             environment_lines: commands(raw.environment),
             withheld_line: raw.withheld,
+            connection: raw.connection,
             secrets: Arc::default(),
             data: raw.data,
             faults: raw.faults,

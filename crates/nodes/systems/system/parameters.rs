@@ -19,6 +19,7 @@ const ELECTION_TIMEOUT: &str = "election_timeout";
 const RECOVERY_TIME: &str = "recovery_time";
 const EXCLUSIVE_LEADER: &str = "exclusive_leader";
 const LEASE: &str = "lease";
+const WORK_INTERVAL: &str = "work_interval";
 const LOCK_DELAY: &str = "lock_delay";
 const EXPIRY_FACTOR: &str = "lease_expiry_factor";
 
@@ -147,6 +148,13 @@ impl System {
     /// The lease of an observed application, from the parameter `lease`, in nanoseconds.
     pub fn lease_ns(&self, params: &Params) -> Option<u64> {
         find_param(params, LEASE).and_then(duration_ns)
+    }
+
+    /// The longest time between two units of an observed application's work, from the parameter
+    /// `work-interval`, in nanoseconds; `None` if a run must learn it.
+    pub fn work_interval_ns(&self, params: &Params) -> Option<u64> {
+        let declared = find_param(params, WORK_INTERVAL).and_then(duration_ns);
+        declared.filter(|&ns| ns > 0 && self.matched_log().is_some())
     }
 
     /// How long an abandoned lock may outlast its TTL, from the parameters `lease-expiry-factor`
@@ -336,6 +344,7 @@ impl System {
                 && find_param(&self.defaults, variable).is_some_and(Value::is_boolean)
                 && find_param(&self.defaults, ELECTION_TIMEOUT).is_some())
             || (variable == LEASE && self.events.is_some())
+            || (variable == WORK_INTERVAL && self.matched_log().is_some())
     }
 
     fn servers_use(&self, variable: &str) -> bool {

@@ -4,10 +4,12 @@ use params::{Params, SpecError};
 use toml::Spanned;
 
 use super::System;
+pub use super::embedded::Embedded;
 pub use super::schema::{Placement, Role, SERVERS};
 use super::schema::{RawRole, RawRoles, ServiceDefinition};
 use super::services::ErrorAt;
 use super::shorthand::Shorthand;
+use crate::folder::Folder;
 use crate::template::BUILT_IN;
 
 const NODES_MAX: usize = 25;
@@ -28,6 +30,8 @@ pub(super) fn resolve_roles(
     declared: Option<RawRoles>,
     services: &[(String, ServiceDefinition)],
     params: &Params,
+    folder: &mut Folder,
+    path: &str,
     at: ErrorAt<'_>,
 ) -> Result<Vec<Role>, SpecError> {
     let used: RawRoles = services
@@ -50,11 +54,20 @@ pub(super) fn resolve_roles(
                  n1, n2, ... have the role `servers`, and the suite's `nodes` sets their number",
             ));
         }
-        let (count, quorum, ports, image) = match role {
-            Shorthand::Scalar(count) => (count, None, Vec::new(), None),
-            Shorthand::Full(role) => (role.nodes.unwrap_or(1), role.quorum, role.ports, role.image),
+        let role = match role {
+            Shorthand::Scalar(count) => RawRole {
+                nodes: Some(count),
+                ..RawRole::default()
+            },
+            Shorthand::Full(role) => role,
         };
-        let quorum = quorum.unwrap_or(count / 2 + 1);
+        let load = |dir| Embedded::load(dir, role.nodes, folder, path, at);
+        let embedded = role.system.as_ref().map(load).transpose()?;
+        let count = match &embedded {
+            Some(embedded) => embedded.node_names().len(),
+            None => role.nodes.unwrap_or(1),
+        };
+        let quorum = role.quorum.unwrap_or(count / 2 + 1);
         if !(1..=NODES_MAX).contains(&count) || quorum > count {
             return Err(at(
                 span,
@@ -73,8 +86,9 @@ pub(super) fn resolve_roles(
             name,
             nodes,
             quorum,
-            ports,
-            image,
+            ports: role.ports,
+            image: role.image,
+            embedded,
         })
     };
     declared.unwrap_or(used).into_iter().map(role).collect()
@@ -113,6 +127,7 @@ impl System {
         let known: Vec<&str> = self
             .roles
             .iter()
+            .filter(|role| role.embedded.is_none())
             .map(|role| role.name.as_str())
             .chain([SERVERS])
             .collect();

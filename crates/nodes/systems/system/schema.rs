@@ -77,6 +77,7 @@ pub(super) struct RawDefinition {
     #[serde(default)]
     pub(super) environment: BTreeMap<String, Spanned<String>>,
     pub(super) withheld: Option<String>,
+    pub(super) connection: Option<Spanned<String>>,
     pub(super) data: Option<Spanned<String>>,
     #[serde(default)]
     pub(super) faults: BTreeMap<Spanned<String>, CustomFault>,
@@ -91,8 +92,8 @@ pub(super) struct RawDefinition {
     _scenarios: de::IgnoredAny,
     #[serde(default, rename = "workloads")]
     _workloads: de::IgnoredAny,
-    #[serde(default, rename = "connection")]
-    _connection: Option<String>,
+    #[serde(default, rename = "primary")]
+    _primary: Option<String>,
     #[serde(default, rename = "zones")]
     _zones: de::IgnoredAny,
     #[serde(default, rename = "affects")]
@@ -211,9 +212,11 @@ pub struct Role {
     pub ports: Vec<u16>,
     /// The container image of the role's nodes, if it differs from the test's default.
     pub image: Option<String>,
+    /// The system that its nodes run, in place of services of this one.
+    pub embedded: Option<super::embedded::Embedded>,
 }
 
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct RawRole {
     pub(super) nodes: Option<usize>,
@@ -221,6 +224,7 @@ pub(super) struct RawRole {
     #[serde(default)]
     pub(super) ports: Vec<u16>,
     pub(super) image: Option<String>,
+    pub(super) system: Option<Spanned<String>>,
 }
 
 pub(super) type RawRoles = BTreeMap<Spanned<String>, Shorthand<usize, RawRole>>;
@@ -276,6 +280,8 @@ pub struct EventSource {
     pub follow: Option<String>,
     /// A command that prints the events.
     pub run: Option<Hook>,
+    /// Runs once on the first replica, after the servers are ready and before the replicas start.
+    pub setup: Option<Hook>,
     /// The nodes to collect events from.
     #[serde(default)]
     pub on: Placement,

@@ -19,10 +19,14 @@ pub(super) type ErrorAt<'a> = &'a dyn Fn(Range<usize>, String) -> SpecError;
 impl System {
     /// The services that run on a node, by name.
     pub fn services_on(&self, node: &str) -> impl Iterator<Item = (&str, &ServiceDefinition)> {
-        let here = self
+        let (system, node) = match self.embedded_on(node) {
+            Some((embedded, name)) => (&**embedded, name),
+            None => (self, node.to_owned()),
+        };
+        let here = system
             .services
             .iter()
-            .filter(move |(_, service)| self.is_on(&service.on, node));
+            .filter(move |(_, service)| system.is_on(&service.on, &node));
         here.map(|(name, service)| (name.as_str(), service))
     }
 }

@@ -1,5 +1,8 @@
 //! Reads the containers of Compose files.
 
+pub mod stack;
+pub mod store;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 

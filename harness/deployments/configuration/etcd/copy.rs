@@ -55,6 +55,7 @@ pub fn build(
     let mut starts = Vec::new();
     let mut documents = Vec::new();
     let mut endpoints = Vec::new();
+    let mut grpc_ports = Vec::new();
     let mut peer_ports = BTreeSet::new();
     let mut uses_tls = false;
     let mut tunings = Vec::new();
@@ -66,6 +67,7 @@ pub fn build(
         admit_clients(&mut member, &mut definition);
         member.settings = kept_settings(&member, &mut rewriter, &mut definition)?;
         endpoints.extend(client_endpoint(&member)?);
+        grpc_ports.push(separate_grpc_port(&member)?);
         peer_ports.extend(
             member
                 .urls("listen-peer-urls")?
@@ -119,6 +121,11 @@ pub fn build(
         definition.set(&["port"], ports)
     }
     definition.set(&["extra-ports"], Vec::from_iter(peer_ports));
+    for (number, port) in (1..).zip(grpc_ports) {
+        if let Some(port) = port {
+            definition.environment(&format!("grpc-port-{number}"), &port.to_string());
+        }
+    }
     add_procedures(&mut definition, &endpoints[0]);
     let timeout = members
         .iter()
@@ -142,9 +149,9 @@ pub fn build(
 
 fn add_procedures(definition: &mut Definition, endpoint: &Address) {
     let options = if endpoint.scheme.as_deref() == Some("https") {
-        "https://${SERVER:-{{ip}}:{{port}}} --cacert tls/ca.pem --cert tls/cert.pem --key tls/key.pem"
+        "https://${SERVER:-{{ip}}:${GRPC_PORT_{{index}}:-{{port}}}} --cacert tls/ca.pem --cert tls/cert.pem --key tls/key.pem"
     } else {
-        "http://${SERVER:-{{ip}}:{{port}}}"
+        "http://${SERVER:-{{ip}}:${GRPC_PORT_{{index}}:-{{port}}}}"
     };
     definition.merge(include_str!("switchover.toml"));
     definition.merge(include_str!("replace.toml"));
@@ -287,6 +294,16 @@ fn client_endpoint(member: &Member) -> Result<Option<Address>, SpecError> {
         .into_iter()
         .flatten()
         .find(|url| !hosts::is_loopback(&url.host)))
+}
+
+/// The port that etcdctl and the usual drivers need, if the gateway has another.
+fn separate_grpc_port(member: &Member) -> Result<Option<u16>, SpecError> {
+    if member.urls("listen-client-http-urls")?.is_empty() {
+        return Ok(None);
+    }
+    let mut urls = member.urls("listen-client-urls")?.into_iter();
+    let reachable = urls.find(|url| !hosts::is_loopback(&url.host));
+    Ok(reachable.and_then(|url| url.port))
 }
 
 /// The commands that write a member's certificates, if it has any.

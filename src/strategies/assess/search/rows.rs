@@ -36,6 +36,11 @@ impl<'a> Search<'a> {
             && (self.all.application.is_none() || self.risks_of(start, variant).is_empty())
     }
 
+    fn knows_rhythm(&self) -> bool {
+        let start = &self.all.events[0];
+        self.all.targets.status(&start.event, &start.runs) == Status::Met
+    }
+
     /// The events of the table, the slowest first. The one without faults is tried with changes only if it went wrong.
     fn events_of(&self, set: &[Candidate]) -> Vec<&'a EventResult> {
         let start = &self.all.events[0];
@@ -52,6 +57,9 @@ impl<'a> Search<'a> {
                 Some(first) => events.push(first),
                 None => events.extend(&self.events),
             }
+        } else if self.all.application.is_some() && self.knows_rhythm() {
+            // The lease is measured while a second run without faults tries each copy.
+            events.extend(self.all.lease_event());
         }
         events
     }

@@ -1,0 +1,71 @@
+//! What one run shows about an application, apart from the cost of its faults.
+
+use checkers::account::WORK_INTERVAL;
+use checkers::impact::ApplicationWork;
+use checkers::suspicions::{Symptom, unready_servers};
+use deployments::configuration::Risk;
+use history::History;
+use policy::SharedWork;
+use serde::{Deserialize, Serialize};
+
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub struct Observed {
+    /// The longest time between two units of work before the first fault.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub work_interval_ms: Option<u64>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub shared_work: Option<SharedWork>,
+    /// A copy that did no work at the end, even alone.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub idle_copy: Option<String>,
+    /// The harm that preceded the first fault, and the lines that show it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub early: Vec<Risk>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub early_lines: Vec<String>,
+}
+
+pub fn first_fault_ns(history: &History) -> Option<u64> {
+    history.faults().iter().map(|it| it.begin_time()).min()
+}
+
+impl Observed {
+    /// It lacks the lines.
+    pub fn of(history: &History) -> Observed {
+        let Some(work) = ApplicationWork::of(history) else {
+            return Observed::default();
+        };
+        let is_early = |time: u64| first_fault_ns(history).is_some_and(|fault_ns| time < fault_ns);
+        let mut early = Vec::new();
+        if work
+            .stale
+            .iter()
+            .flatten()
+            .copied()
+            .min()
+            .is_some_and(is_early)
+        {
+            early.push(Risk::TwoLeaders);
+        }
+        let repeats = work.repeated.iter().flatten();
+        if repeats
+            .map(|[_, again]| again.event.time())
+            .min()
+            .is_some_and(is_early)
+        {
+            early.push(Risk::DoneTwice);
+        }
+        let mut suspicions = unready_servers(history).into_iter();
+        let idle = suspicions.find(|it| it.symptom == Symptom::NoWork && it.violation.is_some());
+        Observed {
+            work_interval_ms: history.header.param_u64(WORK_INTERVAL),
+            shared_work: SharedWork::of(history),
+            idle_copy: idle.and_then(|it| match it.subject {
+                checkers::Subject::Node(node) => Some(node),
+                _ => None,
+            }),
+            early,
+            early_lines: Vec::new(),
+        }
+    }
+}
