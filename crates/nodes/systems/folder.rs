@@ -223,9 +223,10 @@ impl Folder {
         }
     }
 
-    /// Puts all entries of another folder into a subdirectory.
+    /// Puts all entries of another folder into a subdirectory, with the modules that its client lacks.
     pub(crate) fn replace_subdirectory(&mut self, dir: &Path, other: &Folder) {
-        for (name, entry) in &other.files {
+        let modules = Folder::built_in(&Vec::from_iter(other.missing_modules().chain([PYTHON_MODULE])));
+        for (name, entry) in modules.files.iter().chain(&other.files) {
             self.files.insert(dir.join(name), entry.clone());
         }
         for (name, original) in &other.links {

@@ -262,6 +262,8 @@ impl Targets {
         };
         // A fault that touches nothing has no figure to repeat.
         let requested = match event.runs_min {
+            // A second run without faults builds on a first that worked.
+            Some(_) if event.faults.is_empty() && status != Status::Met => 0,
             Some(least) if status != Status::NotTried => least.saturating_sub(runs.len()),
             _ => 0,
         };
