@@ -214,7 +214,12 @@ fn flags(args: &AssessArgs, system: &System, program: Option<&Program>) -> Vec<S
         .reduce(|all, next| format!("{all},{next}"));
     let flags = [
         args.system.iter().map(name).collect(),
-        written_flags("app", program.map(|program| &program.stored_command)),
+        written_flags(
+            "app",
+            program
+                .filter(|_| args.program.app.is_some())
+                .map(|it| &it.stored_command),
+        ),
         program.map_or(Vec::new(), |program| program.stored_options.clone()),
         written_flags("copies", args.program.copies),
         written_flags("service", &args.service),

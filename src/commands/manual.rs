@@ -9,8 +9,8 @@ use crate::definitions::suite;
 pub const WAYS_IN: [[&str; 3]; 4] = [
     ["I run a cluster", "schism assess CONFIGURATION", "assess"],
     [
-        "My service elects a leader",
-        "schism assess CLUSTER --app",
+        "My service runs jobs or elects a leader",
+        "schism assess STORES --app",
         "applications",
     ],
     ["I build one", "schism init DIRECTORY", "tutorial"],
@@ -96,7 +96,7 @@ pub static PAGES: &[Page] = pages! {
         "inconclusive": "read and repair an inconclusive run",
         "exact": "replay a failure exactly, and look inside it",
         "explore": "search a system for bugs, without a suite",
-        "applications": "learn what failures cost your own service, which elects a leader",
+        "applications": "learn what failures cost your own service",
         "own-workloads": "define operations, generators and models",
         "own-tests": "run your tests under faults, inject faults from them, or script a cell",
         "custom-checkers": "check a property of your own",

@@ -1,6 +1,7 @@
 //! A user's program, and the system that runs it beside its stores.
 
 mod definition;
+mod image;
 mod stack;
 
 use std::collections::BTreeMap;
@@ -12,6 +13,7 @@ use regex::Regex;
 use systems::encryption;
 
 pub use self::definition::write;
+pub use self::image::observe;
 pub use self::stack::Store;
 use privacy::arguments::{Arguments, words_of_command};
 

@@ -32,7 +32,7 @@ fn a_frozen_leader_is_quoted_and_its_assessment_can_be_published() {
     let dir = tempfile::tempdir().unwrap();
     let out = assess_example(dir.path(), "python3 numberer.py", 1);
     let expected = [
-        "✗ your leader freezes",
+        "✗ a working copy freezes",
         "work is done twice",
         " s  numbered order ",
         "fencing token",
@@ -58,7 +58,7 @@ fn a_frozen_leader_is_quoted_and_its_assessment_can_be_published() {
 fn a_fenced_leader_is_not_accused() {
     let dir = tempfile::tempdir().unwrap();
     let out = assess_example(dir.path(), "python3 numberer.py --fenced", 0);
-    assert_contains(&out.stdout, &["✓ your leader freezes"]);
+    assert_contains(&out.stdout, &["✓ a working copy freezes"]);
 }
 
 #[test]
@@ -121,24 +121,31 @@ fn a_saved_system_finds_copies_that_elect_no_leader() {
 }
 
 #[test]
-fn copies_that_work_side_by_side_without_a_claim_get_a_warning() {
+fn copies_that_work_side_by_side_pass_only_if_that_could_show_harm() {
     let dir = tempfile::tempdir().unwrap();
-    let command = "while sleep 0.1; do echo job $(date +%s%N); done";
-    let arguments = [
-        "assess",
-        "conclave",
-        "--event",
-        "app-loss",
-        "--app",
-        command,
-        "--works",
-        r"job (\d+)",
-    ];
-    let out = assert_exits(0, dir.path(), &arguments);
-    assert_contains(
-        &out.stdout,
-        &["1 warning", "two leaders cannot be measured"],
-    );
+    let work = "while sleep 0.1; do echo job $(date +%s%N); done";
+    write(dir.path(), "queue.sh", work);
+    write(dir.path(), "lead.sh", format!("echo became leader; {work}"));
+    for (command, pattern, code, text) in [
+        ("sh queue.sh", r"job (\d+)", 0, "The copies share the work"),
+        ("sh queue.sh", "job", 3, "their units have no names"),
+        (
+            "sh lead.sh",
+            r"job (\d+)",
+            3,
+            "Several copies say that they lead",
+        ),
+    ] {
+        let arguments = [
+            "assess", "conclave", "--event", "app-loss", "--app", command,
+        ];
+        let out = assert_exits(
+            code,
+            dir.path(),
+            &[&arguments[..], &["--works", pattern]].concat(),
+        );
+        assert_contains(&out.stdout, &[text]);
+    }
 }
 
 #[test]

@@ -5,6 +5,7 @@ mod assertions;
 mod assess;
 mod assess_nights;
 mod assess_program;
+mod assess_stack;
 #[cfg(feature = "ssh")]
 mod attach;
 mod bad_input;

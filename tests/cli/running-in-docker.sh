@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # running-in-docker.sh SCHISM: starts etcd without a shell, and Redis with sentinels, in containers. It assesses both,
-# and then the images of a Compose file. The output of each is in NAME.log.
+# and then the images of Compose files. The output of each is in NAME.log.
 set -euo pipefail
 schism=$1
 ip link set lo up
@@ -87,3 +87,14 @@ services:
         exec redis-sentinel s.conf
 END
 assess images compose.yml --backend docker
+
+cat >service.yml <<'END'
+services:
+  queue: {image: test/redis, command: redis-server --protected-mode no}
+  worker:
+    image: test/redis
+    depends_on: [queue]
+    command: [sh, -c, 'while sleep 0.3; do [ -n "$$MAIL" ] && echo "did job $$(redis-cli -h queue incr jobs)"; done']
+END
+"$schism" assess service.yml --backend docker --works 'did job (1\d{3})$' --setup 'redis-cli -h queue set jobs 1000' --mock MAIL \
+    --copies 3 --event app-crash --results results-service 2>&1 | tee service.log

@@ -196,6 +196,8 @@ fn containers_are_copied_and_a_compose_file_keeps_its_sentinels() {
     assert_eq!(out.code, 0, "{}{}", out.stdout, out.stderr);
     let printed = |name: &str| read(dir.path().join(name));
     assert_eq!(printed("changes-before"), printed("changes-after"));
+    let of_service = ["worker, 3 copies on queue", "0 risks in 2 events"];
+    assert_contains(&printed("service.log"), &of_service);
     assert_contains(
         &printed("kv.log"),
         &[

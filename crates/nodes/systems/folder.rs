@@ -225,7 +225,9 @@ impl Folder {
 
     /// Puts all entries of another folder into a subdirectory, with the modules that its client lacks.
     pub(crate) fn replace_subdirectory(&mut self, dir: &Path, other: &Folder) {
-        let modules = Folder::built_in(&Vec::from_iter(other.missing_modules().chain([PYTHON_MODULE])));
+        let modules = Folder::built_in(&Vec::from_iter(
+            other.missing_modules().chain([PYTHON_MODULE]),
+        ));
         for (name, entry) in modules.files.iter().chain(&other.files) {
             self.files.insert(dir.join(name), entry.clone());
         }

@@ -30,6 +30,8 @@ pub struct Conversion {
     /// A list of the nodes, and of everything that was not converted.
     pub summary: String,
     pub withheld: Withheld,
+    /// The image of the servers.
+    pub image: String,
 }
 
 /// The client's settings, parameters and files in a generated system definition.
@@ -114,6 +116,7 @@ pub(super) fn render_conversion(
         files,
         summary,
         withheld: scripts.withheld,
+        image: servers[0].image.clone(),
     }
 }
 

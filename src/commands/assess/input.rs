@@ -38,8 +38,8 @@ pub struct Input {
     /// A built-in name or a directory, with any version.
     pub(super) system: String,
     pub(super) image: Option<String>,
-    configuration: Option<Configuration>,
-    expected: ExpectedSettings,
+    pub(super) configuration: Option<Configuration>,
+    pub(super) expected: ExpectedSettings,
     pub members: Vec<String>,
     pub kinds: Vec<usize>,
     pub colocated: Option<SupportingService>,
@@ -266,7 +266,15 @@ fn is_settled(note: &Note, args: &AssessArgs, layout: &Layout) -> bool {
 }
 
 pub async fn prepare(args: &AssessArgs) -> Result<(Subject, Input), Exit> {
-    let program = args.program.program().map_err(usage_error)?;
+    let backend = args.backend.backend.as_deref();
+    let runs_images = args.program.app.is_none()
+        && args.program.works.is_some()
+        && matches!(backend, Some("docker" | "podman"));
+    let program = if runs_images {
+        None
+    } else {
+        args.program.program().map_err(usage_error)?
+    };
     if program.is_some() {
         program::check_arguments(args)?;
     }
@@ -282,6 +290,7 @@ pub async fn prepare(args: &AssessArgs) -> Result<(Subject, Input), Exit> {
     let scratch = Scratch::new().map_err(harness_error)?;
     let mut input = match program {
         Some(program) => program::read(args, program, &layout, scratch.path()).await?,
+        None if runs_images => program::read_images(args, scratch.path())?,
         None => Input {
             system_params: args.system_param.clone(),
             ..read_cluster(args, &args.system, &layout, scratch.path())?

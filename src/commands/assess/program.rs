@@ -1,9 +1,10 @@
 //! Puts the program of `--app` beside the stores that the other arguments name.
 
 use std::os::unix::fs::symlink;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
-use deployments::configuration::{ComposeStore, Condition, Layout, Note, NoteKind};
+use deployments::compose;
+use deployments::configuration::{ComposeStack, ComposeStore, Condition, Layout, Note, NoteKind};
 use records::result::Exit;
 use systems::System;
 use systems::roles::Role;
@@ -16,7 +17,7 @@ use crate::commands::stack::Stack;
 use crate::commands::{harness_error, load_system, parse_params, spec_error, usage_error};
 use crate::definitions::application::{self, DIRECTORY_LINK, Program, Store};
 use crate::runner::progress::say;
-use crate::strategies::assess::subject::SUITE;
+use crate::strategies::assess::subject::{SUITE, write_system};
 
 const UNNAMED_UNITS: &str = "`--works` has no group that names the unit of work. Work that is done twice cannot show, \
     nor can a single stale write after a pause.";
@@ -143,6 +144,49 @@ pub async fn read(
     input.cluster = Some(stores[0].name().to_owned());
     input.program = Some(program);
     Ok(input)
+}
+
+/// The input whose system runs the images of a Compose file.
+pub fn read_images(args: &AssessArgs, scratch: &Path) -> Result<Input, Exit> {
+    let paths = Vec::from_iter(args.system.iter().map(PathBuf::from));
+    let read = match &paths[..] {
+        [path] if path.is_file() => ComposeStack::read(&paths, args.service.as_deref()),
+        _ => Ok(None),
+    };
+    let stack = read.map_err(spec_error)?.ok_or_else(|| {
+        usage_error("--works needs --app, or one Compose file whose images run in place of it")
+    })?;
+    let service = stack.service.as_deref().ok_or_else(|| {
+        usage_error("which service of the file does the work? Name it, as in `--service NAME`")
+    })?;
+    let mut program = args.program.with_command(service).map_err(usage_error)?;
+    program.copies = args.program.copies(stack.replicas);
+    let mut converted =
+        compose::convert(&paths[0], &[service.to_owned()], None).map_err(spec_error)?;
+    converted.files.retain(|(name, _)| name == "system.toml");
+    let (_, definition) = &mut converted.files[0];
+    *definition = application::observe(definition, &program).map_err(usage_error)?;
+    let name = program.system_name();
+    let system = write_system(scratch, &name, &converted.files, &converted.withheld)
+        .map_err(harness_error)?;
+    let loaded = load_system(&system)?;
+    let stores = loaded.roles().iter().filter(|role| role.quorum > 0);
+    let stores = Vec::from_iter(stores.map(|role| role.name.as_str()));
+    // The conversion expects a client, which an observed application does not need.
+    let lines = converted.summary.lines();
+    let lines = lines.filter(|line| !line.contains("client"));
+    let mut notes = Vec::from_iter(lines.map(|line| Note::new(NoteKind::Assumed, line)));
+    notes.extend((!program.names_units()).then(|| Note::new(NoteKind::Limit, UNNAMED_UNITS)));
+    Ok(Input {
+        system,
+        image: Some(converted.image),
+        notes,
+        withheld_digest: converted.withheld.encrypted_digest(),
+        cluster: Some(stores.join(" with ")),
+        system_params: args.system_param.clone(),
+        program: Some(program),
+        ..Input::default()
+    })
 }
 
 /// Gives each further store the values of `--system-param` that it has a parameter for, and returns

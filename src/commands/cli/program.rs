@@ -39,21 +39,30 @@ impl ProgramArgs {
     /// # Errors
     /// The command is empty, or a pattern is invalid.
     pub fn program(&self) -> anyhow::Result<Option<Program>> {
-        let Some((command, works)) = self.app.clone().zip(self.works.clone()) else {
-            anyhow::ensure!(
-                self.works.is_none(),
-                "--works needs --app, the command that starts your service. `schism assess COMPOSE_FILE --backend docker` runs its image instead"
-            );
-            return Ok(None);
-        };
-        let mut program = Program::new(&command, works, self.leads.clone())?;
+        anyhow::ensure!(
+            self.app.is_some() || self.works.is_none(),
+            "--works needs --app, the command that starts your service. `schism assess COMPOSE_FILE --backend docker` runs its image instead"
+        );
+        let command = self.app.as_deref();
+        command
+            .map(|command| self.with_command(command))
+            .transpose()
+    }
+
+    /// The program that this command starts, whatever `--app` says.
+    ///
+    /// # Errors
+    /// The same as for [`ProgramArgs::program`].
+    pub fn with_command(&self, command: &str) -> anyhow::Result<Program> {
+        let works = self.works.clone().unwrap_or_default();
+        let mut program = Program::new(command, works, self.leads.clone())?;
         if let Some(command) = &self.setup {
             program.set_setup(command)?;
         }
         for mock in &self.mock {
             program.add_mock(mock)?;
         }
-        Ok(Some(program))
+        Ok(program)
     }
 
     /// The number of copies, given the one in a Compose file.

@@ -18,13 +18,13 @@ use systems::roles::{SERVERS, is_role_name};
 use toml::{Table, Value};
 
 use super::stack::{Store, write_and_load};
-use super::{DIRECTORY_LINK, NAME, Program};
+use super::{DIRECTORY_LINK, Mock, NAME, Program};
 use crate::definitions::events::replicas;
 
-const MOCK_PORT: u16 = 80;
+pub(super) const MOCK_PORT: u16 = 80;
 /// What a team's own mock gets as `$PORT`. It may listen on any other.
-const OWN_MOCK_PORT: u16 = 8080;
-const PARAMS: &str = r#"
+pub(super) const OWN_MOCK_PORT: u16 = 8080;
+pub(super) const PARAMS: &str = r#"
 [params]
 lease = "1m"            # an upper bound; `schism assess` measures the real one
 work-interval = "0s"    # the longest time between two units of work; with 0s, each run learns it
@@ -53,6 +53,18 @@ struct Writer<'a> {
     exports: String,
     hosts: String,
     variables: Vec<String>,
+}
+
+impl Mock {
+    /// The start script of the built-in server.
+    pub(super) fn server_script(&self) -> String {
+        let forwards = if self.command.is_some() {
+            " --forward"
+        } else {
+            ""
+        };
+        format!("exec {{{{schism | quote}}}} mock {MOCK_PORT}{forwards}")
+    }
 }
 
 fn table_of(system: &System) -> anyhow::Result<Table> {
@@ -228,13 +240,7 @@ impl<'a> Writer<'a> {
 
     fn add_mocks(&mut self) -> anyhow::Result<()> {
         for mock in &self.program.mocks {
-            let forwards = if mock.command.is_some() {
-                " --forward"
-            } else {
-                ""
-            };
-            let start = format!("exec {{{{schism | quote}}}} mock {MOCK_PORT}{forwards}");
-            let role = self.add_helper("mock", MOCK_PORT, &start)?;
+            let role = self.add_helper("mock", MOCK_PORT, &mock.server_script())?;
             if let Some(command) = &mock.command {
                 let start = format!("export PORT={OWN_MOCK_PORT}\n{}", self.isolated(command)?);
                 self.add_service(&format!("own-{role}"), &role, &start)?;
@@ -349,7 +355,7 @@ fn is_simple(command: &str) -> bool {
 }
 
 /// A template that renders as this text, although it may have Jinja's delimiters.
-fn literal_template(text: &str) -> String {
+pub(super) fn literal_template(text: &str) -> String {
     let mut template = String::new();
     let mut characters = text.chars().peekable();
     while let Some(character) = characters.next() {

@@ -155,7 +155,8 @@ impl<'a> RecoveryCheck<'a> {
         let source = self.cell.system.matched_log()?;
         let service = source.follow.as_deref()?.strip_suffix(".log")?;
         let nodes = self.cell.nodes_for_placement(&source.on);
-        let is_output = (self.cell.system.services_on(nodes.first()?)).any(|(name, _)| name == service);
+        let is_output =
+            (self.cell.system.services_on(nodes.first()?)).any(|(name, _)| name == service);
         is_output.then_some((nodes, service))
     }
 

@@ -68,7 +68,8 @@ const RENDER: [&str; 2] = [
     "schism render slurm --shards 2 -- explore ./own --system-param token=canary-of-job --control=token=canary-of-control",
 ];
 const INIT: [&str; 3] = [
-    "schism init ../out/service --from conclave --app 'TOKEN=canary-of-init python3 service.py' --works worked",
+    "schism init ../out/service --from conclave --app 'TOKEN=canary-of-init python3 service.py' --works worked \
+        --setup 'echo canary-of-saved-setup' --mock 'API=KEY=canary-of-saved-mock python3 -m http.server'",
     "schism init ../out/file --from compose.yml",
     "cat compose.yml | schism init ../out/pipe --from /dev/stdin",
 ];
@@ -85,7 +86,8 @@ const CLIENT_TEST: [&str; 2] = [
 ];
 const UP: &str = "schism up ./own --nodes 1 --system-param token=canary-of-up --dir ../out/up";
 const ASSESS: &str = r#"schism assess ./own --system-param token=canary-of-assess --event app-loss --results ../out/results \
-    --app "TOKEN=\"canary-of-app it's {{x}}\" python3 service.py --pin 9081726302" --works 'worked (\d+)'"#;
+    --app "TOKEN=\"canary-of-app it's {{x}}\" python3 service.py --pin 9081726302" \
+    --setup 'echo canary-of-setup' --mock 'API=echo canary-of-mock; exec python3 -m http.server' --works 'worked (\d+)'"#;
 const EXPLORE: &str = "schism explore ./own --system-param token=canary-of-search --control token=canary-of-control \
     --workload register --nodes 3 --within 30s --results ../out/results";
 const SWEEP: &str = "schism sweep ./own --system-param token=canary-of-sweep --control token=canary-of-control \

@@ -55,9 +55,14 @@ impl Startup<'_> {
     /// it is not retried: a migration that failed halfway may not be safe to repeat.
     pub(super) async fn prepare_application(&self) -> anyhow::Result<()> {
         let (cell, cluster) = (self.cell, self.cluster);
-        // The ports of other roles may belong to the application, or open only when it asks.
-        for role in cell.system.roles().iter().filter(|role| role.quorum == 0) {
-            for (name, &port) in role.nodes.iter().zip(role.ports.iter().cycle()) {
+        let application = cell.system.application_role();
+        let roles = cell.system.roles().iter();
+        for role in roles.filter(|role| Some(&*role.name) != application) {
+            for (name, &port) in role
+                .nodes
+                .iter()
+                .zip(role.ports.first().into_iter().cycle())
+            {
                 self.set_wait_reason(format!("{name} accepts no connections on port {port}"));
                 self.wait_for_port(find_node(cluster, name)?, port).await?;
             }
