@@ -16,6 +16,9 @@ pub const EVENT_SOURCES: &str = "sources";
 /// The header parameter of a run in which lines after a pause may be a second leader's, or a late log's.
 pub const LATE_LINES: &str = "late_lines";
 
+/// The header parameter with the name of a log file that several replicas print.
+pub const SHARED_LOG: &str = "shared_log";
+
 /// What shows a fault of replicas that work side by side even without one, where two leaders cannot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -51,6 +54,11 @@ pub(crate) fn unmet_obligations(evidence: &Evidence<'_>) -> Vec<String> {
     let sources = params.get(EVENT_SOURCES).and_then(|all| all.as_array());
     let is_alone = params.contains_key(checkers::account::WORK_INTERVAL)
         && sources.is_some_and(|all| all.len() == 1);
+    if let Some(file) = params.get(SHARED_LOG).and_then(|name| name.as_str()) {
+        return vec![format!(
+            "several copies print the file {file}, so each seems to do the work of all: give each its own, such as $SCHISM_COPY.log"
+        )];
+    }
     let reason = if params.contains_key(LATE_LINES) {
         "after a pause, a replica printed work for a few seconds beside its successor. That is a second \
          leader or a late log, and only a repeated unit would tell: print each line at once, and give \

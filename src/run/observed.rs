@@ -4,6 +4,7 @@
 //! memory, where the nemesis finds the holder, and merged into the history when the run ends.
 
 mod aim;
+mod aim_at_job;
 mod aim_by_lines;
 mod departures;
 mod first_lines;

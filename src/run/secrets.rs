@@ -73,7 +73,7 @@ pub(super) fn stage(run: &mut RunContext) -> Result<(), Abort> {
         let admitted = staging.scratch.admit_other_users();
         admitted.map_err(abort_in_stage("secrets"))?;
     }
-    run.dir = staging.scratch.path().to_owned();
+    run.dir.clone_from(&staging.dir);
     run.staging = Some(staging);
     Ok(())
 }

@@ -19,6 +19,8 @@ const TOUCH_EVERY: Duration = Duration::from_secs(60);
 
 pub(super) struct Staging {
     pub scratch: Scratch,
+    /// The run's directory meanwhile. Its path ends like that in the results, which tells runs apart in a list of processes.
+    pub dir: PathBuf,
     /// The run's directory in the results.
     pub destination: PathBuf,
     _heartbeat: JoinSet<()>,
@@ -27,8 +29,12 @@ pub(super) struct Staging {
 impl Staging {
     pub fn begin(destination: &Path) -> io::Result<Staging> {
         let scratch = Scratch::on_disk()?;
+        let mut dir = scratch.path().to_owned();
+        dir.extend(destination.parent().and_then(Path::file_name));
+        dir.extend(destination.file_name());
+        fs::create_dir_all(&dir)?;
         let path = destination.join(STAGED);
-        fs::write(&path, format!("{NOTE}{}\n", scratch.path().display()))?;
+        fs::write(&path, format!("{NOTE}{}\n", dir.display()))?;
         let note = File::open(path)?;
         let mut heartbeat = JoinSet::new();
         heartbeat.spawn(async move {
@@ -38,6 +44,7 @@ impl Staging {
         });
         Ok(Staging {
             scratch,
+            dir,
             destination: destination.to_owned(),
             _heartbeat: heartbeat,
         })
@@ -47,7 +54,7 @@ impl Staging {
     pub fn finish(self, is_masked: impl Fn(&Path) -> bool) -> io::Result<()> {
         fs::remove_file(self.destination.join(STAGED))?;
         let mut entries = Vec::new();
-        for entry in fs::read_dir(self.scratch.path())? {
+        for entry in fs::read_dir(&self.dir)? {
             entries.push(entry?);
         }
         // If the disk fills, the history matters more than the nodes' directories.
@@ -96,7 +103,7 @@ mod tests {
         let results = results.path();
         fs::create_dir_all(results.join("nodes/n0")).unwrap();
         let staging = Staging::begin(results).unwrap();
-        let dir = staging.scratch.path().to_owned();
+        let dir = staging.dir.to_owned();
         fs::create_dir_all(dir.join("nodes/n1")).unwrap();
         for name in ["history.jsonl", "nodes/n1/db.log", "unmasked"] {
             fs::write(dir.join(name), "text").unwrap();

@@ -173,13 +173,13 @@ fn a_log_that_both_copies_print_is_refused() {
 #[test]
 fn a_repeat_before_the_fault_is_not_blamed_on_it() {
     let dir = tempfile::tempdir().unwrap();
-    // The runs without faults have no `faults.jsonl` by which a program could tell them apart, but their names differ.
+    // The path of a run ends with the name of its event. The restarted copy does not repeat the unit.
     let early = "! grep -q app-crash /proc/self/mountinfo || echo did job 0";
-    let script = format!("{early}; while sleep 0.2; do echo did job $(date +%s%N); done");
+    let works = "while sleep 0.2; do echo did job $(date +%s%N); done";
     write(
         dir.path(),
         "w.sh",
-        format!("[ -e $SCHISM_COPY ] || {{ touch $SCHISM_COPY; {script}; }}"),
+        format!("[ -e $SCHISM_COPY ] || {{ touch $SCHISM_COPY; {early}; }}; {works}"),
     );
     let out = assess(dir.path(), "conclave --event app-crash", "sh w.sh", 1);
     let expected = [

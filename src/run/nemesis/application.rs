@@ -1,6 +1,7 @@
 //! How the nemesis aims at the leader of an observed application, and waits for its successor.
 
 use std::collections::BTreeMap;
+use std::convert::Infallible;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -10,6 +11,7 @@ use history::clock::Clock;
 use nemeses::Effect;
 use params::SECOND;
 
+use crate::definitions::events::replicas;
 use crate::definitions::suite::Cell;
 use crate::run::observed::ObservedLog;
 
@@ -23,6 +25,8 @@ pub(super) struct ApplicationTargets {
     pub log: ObservedLog,
     /// Whether its events are lines that patterns match, which include no renewals.
     is_matched: bool,
+    /// Whether a line says which replica leads.
+    has_claims: bool,
     /// A pause that is shorter than the lease costs most just before a renewal, so it must not follow one.
     aims_pauses: bool,
     /// For each fault of the plan, whether it hits the holder.
@@ -60,7 +64,8 @@ impl ApplicationTargets {
         let faults = &cell.nemesis.faults;
         let lease_ns = cell.effective_timing().ttl_ns.unwrap_or(0);
         let mut taps = BTreeMap::new();
-        for node in cluster.nodes() {
+        let replicas = replicas(&cell.system, cell.cluster.nodes);
+        for node in replicas.iter().filter_map(|name| cluster.node(name)) {
             if let Ok(tap) = cluster.network().tap(node.index()) {
                 taps.insert(node.name().to_owned(), tap);
             }
@@ -71,6 +76,7 @@ impl ApplicationTargets {
         ApplicationTargets {
             log,
             is_matched: cell.system.matched_log().is_some(),
+            has_claims: (cell.system.events()).is_some_and(|source| source.leads.is_some()),
             aims_pauses: pauses
                 .any(|pause| pause.awaits_failover || pause.for_ns.is_none_or(|ns| ns > lease_ns)),
             hits_holder: faults
@@ -87,29 +93,58 @@ impl ApplicationTargets {
 
     /// Waits for the best moment to hit the holder, and returns it.
     pub async fn holder_at_write(&self, effect: Effect) -> Option<String> {
-        let is_pause = effect == Effect::Frozen;
         let mut holder = self.log.holder();
         if !self.is_matched {
             self.log.next_active_holder().await?;
-            if is_pause {
+            if effect == Effect::Frozen {
                 self.log.wait_until_renewal_due().await;
             }
             holder = self.log.holder();
-        } else if let Some(node) = holder.as_ref().filter(|_| is_pause && self.aims_pauses) {
-            if let Some(limit) = &self.time_limit {
-                let until_ns =
-                    self.clock.now() + self.log.aiming_time_max().as_nanos() as u64 + SECOND;
-                limit.fetch_max(until_ns.next_multiple_of(SECOND), Ordering::Relaxed);
-            }
-            let aim = self
-                .log
-                .wait_for_check_of_lease(node, self.taps.get(node).cloned())
-                .await;
-            self.state().aim = aim;
+        } else if self.aims_at(effect) {
+            // The aim may take several intervals of work, which the plan did not foresee.
+            let aiming = self.aim(effect);
+            let (node, place) = tokio::select! {
+                aimed = aiming => aimed.unzip(),
+                never = self.keep_extending_time_limit() => match never {},
+            };
+            holder = node.or_else(|| self.log.holder());
+            self.state().aim = place;
         }
         self.state().victim.clone_from(&holder);
         self.note_choice();
         holder
+    }
+
+    fn aims_at(&self, effect: Effect) -> bool {
+        match effect {
+            Effect::Frozen => self.aims_pauses,
+            Effect::Ended { .. } | Effect::Cut => true,
+            _ => false,
+        }
+    }
+
+    /// The node to hit now, and the place in its work.
+    async fn aim(&self, effect: Effect) -> Option<(String, String)> {
+        let takes_turns = !self.has_claims && self.log.takes_turns().await;
+        if takes_turns {
+            return self.log.wait_until_within_job(&self.taps).await;
+        } else if effect != Effect::Frozen {
+            return self.log.wait_until_within_job(&BTreeMap::new()).await;
+        }
+        let node = self.log.holder()?;
+        let tap = self.taps.get(&node).cloned();
+        let place = self.log.wait_for_check_of_lease(&node, tap).await?;
+        Some((node, place))
+    }
+
+    async fn keep_extending_time_limit(&self) -> Infallible {
+        loop {
+            if let Some(limit) = &self.time_limit {
+                let until_ns = (self.clock.now() + 2 * SECOND).next_multiple_of(SECOND);
+                limit.fetch_max(until_ns, Ordering::Relaxed);
+            }
+            tokio::time::sleep(Duration::from_millis(500)).await;
+        }
     }
 
     /// Notes that a fault is about to begin. Only later work shows a takeover.
@@ -117,7 +152,7 @@ impl ApplicationTargets {
         self.state().chosen_ns = self.clock.now();
     }
 
-    /// Where the pause that has just been aimed is placed.
+    /// Where the fault that has just been aimed is placed.
     pub fn take_aim(&self) -> Option<String> {
         self.state().aim.take()
     }

@@ -64,7 +64,7 @@ struct LineTime {
 }
 
 /// Delivers the replies of a node when it is dropped.
-struct HeldReplies(Tap);
+pub(super) struct HeldReplies(pub Tap);
 
 impl Drop for HeldReplies {
     fn drop(&mut self) {
@@ -78,7 +78,7 @@ impl Drop for HeldReplies {
 
 impl ObservedLog {
     /// The longest time that [`ObservedLog::wait_for_check_of_lease`] takes.
-    pub fn aiming_time_max(&self) -> Duration {
+    fn aiming_time_max(&self) -> Duration {
         2 * self.search_time()
     }
 

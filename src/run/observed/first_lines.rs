@@ -4,13 +4,12 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::bail;
-use cluster::{Backend, Cluster, Node};
+use cluster::{Cluster, Node};
 use systems::hooks::EventSource;
 use tokio::time::{Instant, sleep};
 
 use super::log::{ObservedLog, POLL};
 use super::matched::{Meaning, work_interval_ns};
-use super::shared_log;
 use crate::base::sharing::logs::LOG_HEADING;
 use crate::run::context::RunContext;
 use crate::run::deploy;
@@ -65,13 +64,6 @@ pub(super) async fn wait_for_rhythm(
             start.outputs(&[node]).await
         );
     }
-    if let Some(works) = source.works.as_ref().filter(|_| start.is_local())
-        && let Some(file) = shared_log::find(&start.nodes, works, log).await?
-    {
-        bail!(
-            "several copies print the file {file}, so each would seem to do the work of all: give each its own, such as $SCHISM_COPY.log"
-        );
-    }
     Ok(())
 }
 
@@ -85,11 +77,6 @@ struct Start<'a> {
 }
 
 impl<'a> Start<'a> {
-    /// Only there can copies share a file.
-    fn is_local(&self) -> bool {
-        self.run.cell.cluster.backend == Backend::Local && self.run.cell.cluster.attach.is_none()
-    }
-
     /// Returns the problem, unless the program works.
     async fn await_work(&self) -> anyhow::Result<Option<String>> {
         let (cell, log) = (&self.run.cell, self.log);

@@ -13,6 +13,7 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 
 use super::aim::PauseTimer;
+use super::aim_at_job::JobAim;
 use super::aim_by_lines::LineAim;
 use super::line::{Function, Operation};
 use super::matched::{MatchedLine, SLOW_INTERVAL_NS, work_interval_ns};
@@ -55,6 +56,9 @@ pub(super) struct LogState {
     /// The latest line of each node's log, if no pattern matched it.
     pub last_lines: BTreeMap<String, String>,
     pub line_aim: LineAim,
+    pub job_aim: JobAim,
+    /// A file that several nodes print.
+    pub shared_file: Option<String>,
     /// The longest time between two of those lines before the history began.
     pub work_interval_ns: Option<i64>,
     /// When each node first said that it leads, in a line that no pattern matched.

@@ -117,6 +117,15 @@ fn infer_terms(
 ) -> Terms {
     let closed_ns = state.closed_ns.unwrap_or(i64::MAX);
     state.lines.retain(|line| line.latest_ns <= closed_ns);
+    if let Some((file, first)) = state.shared_file.clone().zip(state.lines.first()) {
+        // One replica's log has every line once, so that nothing is accused of a repeat.
+        let node = first.node.clone();
+        state.lines.retain(|line| line.node == node);
+        header.params.insert(
+            policy::SHARED_LOG.to_owned(),
+            cell.system.secrets().hide(file).into(),
+        );
+    }
     let on_log_clock = |ns: u64| state.zero_ns + ns.min(recorded.end()).cast_signed();
     let faults = recorded.faults();
     let first_fault_ns = faults.iter().map(|fault| fault.begin.time()).min();

@@ -7,13 +7,13 @@
 use std::time::Duration;
 
 use checkers::suspicions::{Symptom, Unready};
-use cluster::Cluster;
+use cluster::{Backend, Cluster};
 use records::result::FaultOutcome;
 use systems::roles::SERVERS;
 use tokio::time::{Instant, sleep};
 
-use super::SILENCE_HINT;
 use super::log::{ObservedLog, POLL};
+use super::{SILENCE_HINT, shared_log};
 use crate::definitions::suite::Cell;
 use crate::run::deploy::find_node;
 use crate::run::exits::Exits;
@@ -72,6 +72,7 @@ impl<'a> RecoveryCheck<'a> {
         self.log.ensure_no_error()?;
         if let Stage::Healed = self.stage {
             self.stage = Stage::AwaitingWork(self.watch().await);
+            self.check_observer().await?;
         }
         if let Stage::AwaitingWork(since_ns) = self.stage {
             self.log.ensure_no_error()?;
@@ -124,6 +125,20 @@ impl<'a> RecoveryCheck<'a> {
             }
         }
         now_ns
+    }
+
+    /// Notes a log that several replicas print, which only those on this host can.
+    async fn check_observer(&self) -> anyhow::Result<()> {
+        let cluster = &self.cell.cluster;
+        let is_local = cluster.backend == Backend::Local && cluster.attach.is_none();
+        let source = self.cell.system.matched_log().filter(|_| is_local);
+        if let Some((works, on)) = source.and_then(|it| Some((it.works.as_ref()?, &it.on))) {
+            let names = self.cell.nodes_for_placement(on);
+            let nodes = Vec::from_iter(names.iter().filter_map(|name| self.cluster.node(name)));
+            let file = shared_log::find(&nodes, works, self.log).await?;
+            self.log.state().shared_file = file;
+        }
+        Ok(())
     }
 
     fn knows_rhythm(&self) -> bool {

@@ -17,8 +17,6 @@ for descriptor in $(find /proc/[0-9]*/fd -maxdepth 1 -type l ! -perm -u+w 2>/dev
     find -L "$descriptor" -maxdepth 0 -type f -mmin -10 -printf '%D:%i %p\n' 2>/dev/null
 done; true"#;
 const WITHIN: Duration = Duration::from_secs(10);
-/// A line that one replica has printed reaches the log of another within this time. `tail` polls each second.
-const COPY_DELAY: Duration = Duration::from_millis(1200);
 
 async fn output_of(node: &Node, script: &str) -> anyhow::Result<String> {
     let command = shell_command(script, &Secrets::none(), WITHIN);
@@ -41,6 +39,9 @@ pub(super) async fn find(
     works: &Regex,
     log: &ObservedLog,
 ) -> anyhow::Result<Option<String>> {
+    if !has_same_line_twice(log) {
+        return Ok(None);
+    }
     let mut first_readers = BTreeMap::new();
     for node in nodes {
         let listing = output_of(node, LIST_READ_FILES).await?;
@@ -49,11 +50,7 @@ pub(super) async fn find(
                 continue;
             }
             let end = output_of(node, &format!("tail -n 50 {descriptor}")).await?;
-            if !end.lines().any(|line| works.is_match(line)) {
-                continue;
-            }
-            tokio::time::sleep(COPY_DELAY).await;
-            if has_same_line_twice(log) {
+            if end.lines().any(|line| works.is_match(line)) {
                 let name =
                     output_of(node, &format!("basename \"$(readlink {descriptor})\"")).await?;
                 return Ok(Some(name.trim().to_owned()));
