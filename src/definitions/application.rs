@@ -157,6 +157,8 @@ impl Program {
     /// The name of its script, or else of its executable. An argument might be a secret.
     pub fn name(&self) -> String {
         let mut words = self.words();
+        // What precedes `exec` only prepares the program, or feeds it.
+        words.drain(..words.iter().rposition(|word| word == "exec").unwrap_or(0));
         words.retain(|word| {
             !word.contains('=')
                 && !word.starts_with('-')

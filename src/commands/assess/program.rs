@@ -224,8 +224,13 @@ fn differences(store: &ComposeStore, version: &str) -> Vec<Note> {
     if store.other_product.is_some() || !wanted.is_empty() && major(wanted) != major(version) {
         let product = store.other_product.as_deref().unwrap_or(store.system);
         let installed = store.system.replace("mysql", "mariadb");
+        let remedy = if store.other_product.is_none() && store.system != "mysql" {
+            format!("run `schism install {product}@{wanted}`")
+        } else {
+            "remove --app, and add --backend docker".to_owned()
+        };
         let text = format!(
-            "{name} runs {}, and this host has {installed} {version}. Put that version first on your PATH, or run the file's images with --backend docker.",
+            "{name} runs {}, and this host has {installed} {version}. To test yours, {remedy}.",
             format!("{product} {wanted}").trim_end()
         );
         notes.push(Note {

@@ -28,6 +28,7 @@ pub(super) const PARAMS: &str = r#"
 [params]
 lease = "1m"            # an upper bound; `schism assess` measures the real one
 work-interval = "0s"    # the longest time between two units of work; with 0s, each run learns it
+shared-work = false     # whether the copies are known to take turns, even if one does all work before a fault
 "#;
 
 /// The files of a program's system.

@@ -72,6 +72,13 @@ impl Store {
         store.params = (params.map(|(&name, text)| (name.into(), text.as_str().into()))).collect();
         store.service = Some(read.name.clone());
         store.port = read.port;
+        let wanted = read
+            .version
+            .as_deref()
+            .filter(|_| read.other_product.is_none());
+        if let Some(version) = wanted.and_then(|wanted| store.installed_version_like(wanted)) {
+            store.select_version(&version);
+        }
         store.hosts = read.hosts.iter().map(|host| (host.clone(), 0)).collect();
         for script in &read.scripts {
             let path = std::path::absolute(script).unwrap_or_default();
@@ -83,6 +90,15 @@ impl Store {
             });
         }
         store
+    }
+
+    /// A version of `schism install` with the same major number, and the very same if there is one.
+    fn installed_version_like(&self, wanted: &str) -> Option<String> {
+        let labels = self.system.installations().into_iter().map(|it| it.label);
+        let versions = labels.filter_map(|label| Some(split_version(&label).1?.to_owned()));
+        let alike =
+            versions.filter(|version| version.split('.').next() == wanted.split('.').next());
+        alike.max_by_key(|version| version == wanted)
     }
 
     pub fn select_version(&mut self, version: &str) {

@@ -27,6 +27,7 @@ pub(super) struct ApplicationTargets {
     is_matched: bool,
     /// Whether a line says which replica leads.
     has_claims: bool,
+    shares_work: bool,
     /// A pause that is shorter than the lease costs most just before a renewal, so it must not follow one.
     aims_pauses: bool,
     /// For each fault of the plan, whether it hits the holder.
@@ -77,6 +78,7 @@ impl ApplicationTargets {
             log,
             is_matched: cell.system.matched_log().is_some(),
             has_claims: (cell.system.events()).is_some_and(|source| source.leads.is_some()),
+            shares_work: cell.system.shares_work(&cell.system_params),
             aims_pauses: pauses
                 .any(|pause| pause.awaits_failover || pause.for_ns.is_none_or(|ns| ns > lease_ns)),
             hits_holder: faults
@@ -125,7 +127,7 @@ impl ApplicationTargets {
 
     /// The node to hit now, and the place in its work.
     async fn aim(&self, effect: Effect) -> Option<(String, String)> {
-        let takes_turns = !self.has_claims && self.log.takes_turns().await;
+        let takes_turns = !self.has_claims && (self.shares_work || self.log.takes_turns().await);
         if takes_turns {
             return self.log.wait_until_within_job(&self.taps).await;
         } else if effect != Effect::Frozen {

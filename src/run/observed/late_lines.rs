@@ -97,6 +97,7 @@ mod tests {
         let calm = Calm {
             until_ns: 3000 * MS,
             interval_ns: 0,
+            shares_work: false,
         };
         let (terms, is_open) = infer(&lines, calm, &[pause]);
         (terms.has_stale_work(), is_open)

@@ -133,6 +133,7 @@ fn infer_terms(
     let calm = Calm {
         until_ns: first_fault_ns.map_or(closed_ns, on_log_clock),
         interval_ns: known_ns.unwrap_or(0).cast_signed(),
+        shares_work: cell.system.shares_work(&cell.system_params),
     };
     let mut pauses = Vec::new();
     for fault in &faults {

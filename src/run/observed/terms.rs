@@ -42,6 +42,8 @@ pub(super) struct Calm {
     pub until_ns: i64,
     /// The time between two units of work, as far as it was known before the run; otherwise 0.
     pub interval_ns: i64,
+    /// Whether the replicas were known to share the work. One may still get all of it for a while.
+    pub shares_work: bool,
 }
 
 impl Terms {
@@ -81,7 +83,8 @@ struct Replica<'a> {
 }
 
 impl Baseline {
-    fn of(lines: &[&MatchedLine], known_gap_ns: i64) -> Baseline {
+    fn of(lines: &[&MatchedLine], calm: Calm) -> Baseline {
+        let known_gap_ns = calm.interval_ns;
         let (work, claims): (Vec<&MatchedLine>, Vec<&MatchedLine>) =
             lines.iter().partition(|line| line.is_work());
         let span_ns = match work[..] {
@@ -98,7 +101,7 @@ impl Baseline {
             } else {
                 (span_ns / (work.len() as i64 - 1).max(1)).max(1)
             },
-            has_one_worker: work.iter().all(|line| line.node == work[0].node),
+            has_one_worker: !calm.shares_work && work.iter().all(|line| line.node == work[0].node),
             has_claims: !claims.is_empty() && claimants.len() == claims.len(),
         }
     }
@@ -171,7 +174,7 @@ pub(super) fn infer(lines: &[MatchedLine], calm: Calm, pauses: &[Pause]) -> Term
     let mut lines = Vec::from_iter(lines);
     lines.sort_by_key(|line| line.latest_ns);
     let calm_lines = lines.partition_point(|line| line.latest_ns < calm.until_ns);
-    let baseline = Baseline::of(&lines[..calm_lines], calm.interval_ns);
+    let baseline = Baseline::of(&lines[..calm_lines], calm);
     let delay_ns = report_delay_ns(&lines, calm_lines);
     let mut replicas: BTreeMap<&str, Replica<'_>> = BTreeMap::new();
     for &line in &lines {
@@ -290,6 +293,7 @@ mod tests {
     const CALM: Calm = Calm {
         until_ns: 3000 * MS,
         interval_ns: 0,
+        shares_work: false,
     };
 
     fn line(node: &str, meaning: Meaning, ms: i64) -> MatchedLine {

@@ -27,6 +27,7 @@ const TAIL_NS: u64 = 5 * SECOND;
 /// After an outage of its store, an application may be waiting for a retransmission or a long backoff.
 const STORE_TAIL_NS: u64 = 20 * SECOND;
 const WORK_INTERVAL: &str = "work-interval";
+const SHARED_WORK: &str = "shared-work";
 /// Linux writes back what has been unsynced for this long.
 const UNSYNCED_MS_MAX: u64 = 30_000;
 /// The name of the suite in the plans of the runs.
@@ -272,6 +273,9 @@ impl Subject {
         {
             let interval = exact_ns(ms.max(1) * params::MS);
             params.entry(WORK_INTERVAL).or_insert(interval.into());
+        }
+        if change.rhythm.shares_work && only_declared.contains(&SHARED_WORK) {
+            params.insert(SHARED_WORK.to_owned(), true.into());
         }
         if spec.zones.is_some() {
             let sizes = if change.zones.is_empty() {

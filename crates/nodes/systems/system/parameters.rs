@@ -20,6 +20,7 @@ const RECOVERY_TIME: &str = "recovery_time";
 const EXCLUSIVE_LEADER: &str = "exclusive_leader";
 const LEASE: &str = "lease";
 const WORK_INTERVAL: &str = "work_interval";
+const SHARED_WORK: &str = "shared_work";
 const LOCK_DELAY: &str = "lock_delay";
 const EXPIRY_FACTOR: &str = "lease_expiry_factor";
 
@@ -155,6 +156,11 @@ impl System {
     pub fn work_interval_ns(&self, params: &Params) -> Option<u64> {
         let declared = find_param(params, WORK_INTERVAL).and_then(duration_ns);
         declared.filter(|&ns| ns > 0 && self.matched_log().is_some())
+    }
+
+    /// Whether the parameter `shared-work` says that the replicas of an application take turns.
+    pub fn shares_work(&self, params: &Params) -> bool {
+        find_param(params, SHARED_WORK) == Some(&Value::Bool(true))
     }
 
     /// How long an abandoned lock may outlast its TTL, from the parameters `lease-expiry-factor`
@@ -344,7 +350,7 @@ impl System {
                 && find_param(&self.defaults, variable).is_some_and(Value::is_boolean)
                 && find_param(&self.defaults, ELECTION_TIMEOUT).is_some())
             || (variable == LEASE && self.events.is_some())
-            || (variable == WORK_INTERVAL && self.matched_log().is_some())
+            || ([WORK_INTERVAL, SHARED_WORK].contains(&variable) && self.matched_log().is_some())
     }
 
     fn servers_use(&self, variable: &str) -> bool {

@@ -132,13 +132,20 @@ impl ComposeStore {
             unknown: Vec::new(),
         };
         store.read_variables(kind, service);
-        let words = server_words(service).unwrap_or_else(|| {
+        let mut words = server_words(service).unwrap_or_else(|| {
             store.unknown.push("its start script".to_owned());
             Vec::new()
         });
         for (source, target) in &service.mounts {
+            let init_file = format!("--init-file={target}");
             if kind == StoreKind::Redis && words.contains(target) {
                 store.read_redis_file(source);
+            } else if let Some(at) = words.iter().position(|word| *word == init_file) {
+                words.remove(at);
+                store.scripts.push(source.clone());
+            } else if let Some(at) = words.windows(2).position(|it| it.join("=") == init_file) {
+                words.drain(at..at + 2);
+                store.scripts.push(source.clone());
             } else {
                 store.read_mount(source, target);
             }
