@@ -20,6 +20,7 @@ const FAILOVER_WAIT_NS: u64 = 10 * SECOND;
 /// A measured lease may be only a quick takeover between two jobs, while the lock of a job lasts much
 /// longer. So the first fault that sees no takeover waits at least this long.
 const FIRST_FAILOVER_WAIT_NS: u64 = 120 * SECOND;
+const SAME_VICTIM_NS: u64 = 2 * SECOND;
 
 pub(super) struct ApplicationTargets {
     pub log: ObservedLog,
@@ -111,10 +112,20 @@ impl ApplicationTargets {
             };
             holder = node.or_else(|| self.log.holder());
             self.state().aim = place;
+        } else if let Some(victim) = self.recent_victim() {
+            holder = Some(victim);
         }
         self.state().victim.clone_from(&holder);
         self.note_choice();
         holder
+    }
+
+    /// The victim of a fault that has just begun. A second fault that comes with it hits the same replica,
+    /// although another may have worked since.
+    fn recent_victim(&self) -> Option<String> {
+        let state = self.state();
+        let is_recent = self.clock.now() < state.chosen_ns + SAME_VICTIM_NS;
+        state.victim.clone().filter(|_| is_recent)
     }
 
     fn aims_at(&self, effect: Effect) -> bool {

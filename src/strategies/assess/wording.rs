@@ -187,7 +187,9 @@ fn describe_missing_takeover(result: &EventResult) -> Option<String> {
     let impacts = result.runs.iter().filter_map(|run| run.impact.as_ref());
     let unresolved = impacts.filter(|impact| {
         let outage = impact.worst_outage();
-        outage.is_some_and(|outage| outage.resumed >= Resumed::AfterRepair)
+        outage.is_some_and(|outage| {
+            outage.resumed >= Resumed::AfterRepair && outage.repaired.is_none()
+        })
     });
     let waits_ms = unresolved.filter_map(|impact| impact.end_ms?.checked_sub(impact.begin_ms));
     let event = &result.event;
