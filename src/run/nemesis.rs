@@ -154,7 +154,7 @@ pub(super) fn build_nemesis(
                 let until_ns = run_clock.now()
                     + match event.phase {
                         Phase::Begin => planned.duration_and_recovery_ns(fault),
-                        Phase::End => planned.post_heal_ns(),
+                        Phase::End => planned.post_heal_ns() + planned.delay_after_ns(event.id),
                     };
                 limit.fetch_max(until_ns - until_ns % SECOND, Ordering::Relaxed);
             }

@@ -160,6 +160,13 @@ impl Cell {
         self.expected_duration_ns(fault) + self.post_heal_ns()
     }
 
+    /// The longest delay of the triggers of the faults that the plan lists after this one.
+    pub fn delay_after_ns(&self, fault: u64) -> u64 {
+        let later = self.nemesis.faults.iter().skip(fault as usize);
+        let delays = later.filter_map(|fault| Some(fault.trigger.as_ref()?.delay_ns));
+        delays.max().unwrap_or(0)
+    }
+
     pub(super) fn derive_fault_times_and_limit(&mut self) {
         let duration_ns = self.default_fault_duration_ns();
         let mut previous_end_ns = 0;

@@ -136,6 +136,14 @@ impl ObservedLog {
         Some(self.state().work_by_node.get(node)?.last_ns)
     }
 
+    /// The time of the first line of work after `ns`. Both are times of the history's clock.
+    pub(super) fn first_work_after(&self, ns: i64) -> Option<i64> {
+        let state = self.state();
+        let work = state.lines.iter().filter(|line| line.is_work());
+        let times = work.map(|line| line.latest_ns - state.zero_ns);
+        times.filter(|&at_ns| at_ns > ns).min()
+    }
+
     /// Keeps all further work out of the history.
     pub(super) fn close_operations(&self) {
         let now_ns = self.now_ns();

@@ -79,6 +79,7 @@ impl<'a> RecoveryCheck<'a> {
             if let Some(silence) = self.check_work(since_ns) {
                 return Ok(Some(silence));
             }
+            self.watch_resumed_work().await;
             self.watch_restarted_replicas().await;
             self.stage = Stage::Proving(self.replicas_to_prove(), self.recent_ns());
         }
@@ -173,6 +174,15 @@ impl<'a> RecoveryCheck<'a> {
         let is_output =
             (self.cell.system.services_on(nodes.first()?)).any(|(name, _)| name == service);
         is_output.then_some((nodes, service))
+    }
+
+    /// Replicas may reconnect long after the repair, and only then can two of them work at once.
+    async fn watch_resumed_work(&self) {
+        let healed_ns = self.healed_ms.map(|ms| ms.cast_signed() * MS);
+        if let Some(resumed_ns) = healed_ns.and_then(|ns| self.log.first_work_after(ns)) {
+            let until_ns = resumed_ns.unsigned_abs() + self.cell.post_heal_ns();
+            self.log.sleep_until(until_ns).await;
+        }
     }
 
     /// A replica that has exited may do harm only once it is back, so each is watched after its start.

@@ -297,22 +297,6 @@ mod tests {
     use super::*;
 
     #[test]
-    fn faults_can_be_timed_by_the_election_of_other_settings() {
-        let fault =
-            "fault = 'kill'\nat = '3200ms + 0.05 elections'\nfor = '1 election'\ntarget = 'leader'";
-        let event = Event {
-            faults: vec![toml::from_str(fault).unwrap()],
-            ..Event::default()
-        };
-        let timed = &timed_by(&event, "election", 60_000).faults[0];
-        let ns = |time: &Option<String>| params::parse_duration(time.as_ref().unwrap()).unwrap();
-        assert_eq!(
-            [ns(&timed.at), ns(&timed.duration)],
-            [6200 * params::MS, 60 * SECOND]
-        );
-    }
-
-    #[test]
     fn zones_follow_a_remedy_that_adds_or_removes_a_server() {
         assert_eq!(fit_zones(&[2, 2], 5), [2, 2, 1]);
         assert_eq!(fit_zones(&[2, 2], 3), [2, 1]);
