@@ -22,7 +22,7 @@ mod time_zone;
 use std::collections::BTreeMap;
 use std::num::NonZeroU16;
 use std::ops::Range;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
 use params::{Params, SpecError};
@@ -36,7 +36,7 @@ use crate::scratch::Scratch;
 use crate::secrets::{SecretError, Secrets};
 use crate::server::{Server, Service};
 use crate::template::{self, TemplateContext};
-use schema::{CustomFault, EventSource, Membership, RawSoftware, Role, ServiceDefinition, Setup};
+use schema::{CustomFault, EventSource, Membership, RawSoftware, ServiceDefinition, Setup};
 
 /// Patterns for the panic and crash messages of common language runtimes.
 const CRASH_PATTERNS: &[&str] = &[
@@ -111,6 +111,34 @@ pub struct System {
     data: Option<Spanned<String>>,
     faults: BTreeMap<Spanned<String>, CustomFault>,
     membership: Option<Membership>,
+}
+
+/// A group of nodes other than the servers.
+#[derive(Debug, Clone)]
+pub struct Role {
+    /// The role's name.
+    pub name: String,
+    /// The role's nodes: `db` alone, or `db1`, `db2`, ...
+    pub nodes: Vec<String>,
+    /// The number of the role's nodes that the system needs in order to be available.
+    pub quorum: usize,
+    /// The TCP ports that the nodes listen on.
+    pub ports: Vec<u16>,
+    /// The container image of the role's nodes, if it differs from the test's default.
+    pub image: Option<String>,
+    /// The system that its nodes run, in place of services of this one.
+    pub embedded: Option<Embedded>,
+}
+
+/// The system that a role runs.
+#[derive(Debug, Clone)]
+pub struct Embedded {
+    /// Its definition.
+    pub system: Arc<System>,
+    /// How many of the role's nodes are its servers. The nodes of its own roles follow them.
+    pub servers: usize,
+    /// Its subdirectory of the host system's directory.
+    dir: PathBuf,
 }
 
 impl System {

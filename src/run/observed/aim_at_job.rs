@@ -23,13 +23,6 @@ const ATTEMPTS: usize = 3;
 /// A slow job begins at most this long before its line is due.
 const JOB_TIME_MAX: Duration = Duration::from_secs(5);
 
-#[derive(Default)]
-pub(super) struct JobAim {
-    faults: usize,
-    /// Whether several replicas worked before the first fault.
-    takes_turns: Option<bool>,
-}
-
 impl ObservedLog {
     /// Whether several replicas work without any fault. The first call must precede the first fault.
     pub async fn takes_turns(&self) -> bool {

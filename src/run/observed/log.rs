@@ -13,7 +13,6 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 
 use super::aim::PauseTimer;
-use super::aim_at_job::JobAim;
 use super::aim_by_lines::LineAim;
 use super::line::{Function, Operation};
 use super::matched::{MatchedLine, SLOW_INTERVAL_NS, work_interval_ns};
@@ -77,6 +76,14 @@ pub(super) struct LogState {
     holder_work: u64,
     last_protected_work_ns: Option<i64>,
     run: Option<(RunState, Arc<AtomicU64>)>,
+}
+
+#[derive(Default)]
+pub(super) struct JobAim {
+    /// How many faults were aimed within a job.
+    pub faults: usize,
+    /// Whether several replicas worked before the first fault.
+    pub takes_turns: Option<bool>,
 }
 
 #[derive(Default)]

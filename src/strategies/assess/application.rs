@@ -31,6 +31,7 @@ const ELECTION: &str = "Check that all copies compete for the same lock, and tha
     for different work. If both copies print one log file, give each its own, such as $SCHISM_COPY.log";
 const RECONNECT: &str = "Give each request to a store a timeout. After any error or lost lease, reconnect and go on, or \
     else exit, so that the copy is restarted";
+const LOST_SCHEDULE: &str = "If Redis forgot the jobs or their schedule, turn on appendonly";
 const RELEASE: &str = "Give each lock and each claim of a job a time limit, after which another copy takes it. A lock of a \
     session lasts until the store gives up that session";
 const IDLE_COPY: &str = "Look at that copy's log. If it only waits for a lease of more than a minute, state that, as in \
@@ -306,6 +307,10 @@ pub fn fixes(all: &Assessment, result: &EventResult) -> Vec<Fact> {
     } else if risks.contains(&Risk::NoService) || risks.contains(&Risk::NoRecovery) {
         let is_locked = is_on_holder && !has_idle_copy;
         fixes.push(if is_locked { RELEASE } else { RECONNECT });
+        let is_on_redis = event.store.as_deref() == Some("redis");
+        if !has_idle_copy && is_on_redis && event.faults.iter().any(may_lose_data) {
+            fixes.push(LOST_SCHEDULE);
+        }
     } else if risks.contains(&Risk::LongOutage) {
         fixes.push(if hit_leader {
             SHORTER_LEASE

@@ -4,29 +4,18 @@
 //! its own parameters, ports and secrets.
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
 use params::SpecError;
 use toml::Spanned;
 
-use super::System;
 use super::hooks::is_plain_relative_path;
 use super::services::ErrorAt;
+use super::{Embedded, System};
 use crate::folder::{DEFINITION_FILE, Folder};
 use crate::server::Server;
 use crate::template::TemplateContext;
-
-/// The system that a role runs.
-#[derive(Debug, Clone)]
-pub struct Embedded {
-    /// Its definition.
-    pub system: Arc<System>,
-    /// How many of the role's nodes are its servers. The nodes of its own roles follow them.
-    pub servers: usize,
-    /// Its subdirectory of the host system's directory.
-    dir: PathBuf,
-}
 
 impl Embedded {
     /// Loads the system in a subdirectory, and completes that with what the system inherits, so that a

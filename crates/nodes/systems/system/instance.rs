@@ -8,8 +8,8 @@ use std::sync::{Arc, OnceLock};
 
 use minijinja::Value;
 
+use super::Role;
 use super::System;
-use super::schema::Role;
 use crate::secrets::{self, SecretError};
 use crate::server::Server;
 use crate::template::node_variables;

@@ -4,11 +4,11 @@ use params::{Params, SpecError};
 use toml::Spanned;
 
 use super::System;
-pub use super::embedded::Embedded;
-pub use super::schema::{Placement, Role, SERVERS};
+pub use super::schema::{Placement, SERVERS};
 use super::schema::{RawRole, RawRoles, ServiceDefinition};
 use super::services::ErrorAt;
 use super::shorthand::Shorthand;
+pub use super::{Embedded, Role};
 use crate::folder::Folder;
 use crate::template::BUILT_IN;
 

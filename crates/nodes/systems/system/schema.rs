@@ -199,22 +199,6 @@ pub const ANY_EXIT: &str = "any";
 
 /// The role name of the server nodes `n1`, `n2`, ...
 pub const SERVERS: &str = "servers";
-/// A group of nodes other than the servers.
-#[derive(Debug, Clone)]
-pub struct Role {
-    /// The role's name.
-    pub name: String,
-    /// The role's nodes: `db` alone, or `db1`, `db2`, ...
-    pub nodes: Vec<String>,
-    /// The number of the role's nodes that the system needs in order to be available.
-    pub quorum: usize,
-    /// The TCP ports that the nodes listen on.
-    pub ports: Vec<u16>,
-    /// The container image of the role's nodes, if it differs from the test's default.
-    pub image: Option<String>,
-    /// The system that its nodes run, in place of services of this one.
-    pub embedded: Option<super::embedded::Embedded>,
-}
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
